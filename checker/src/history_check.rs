@@ -178,24 +178,28 @@ fn linearizability(
     options: &Options,
 ) -> Result<(CheckResult, HistoryReport), CheckError> {
     let history = &source.history;
-    let model = object::model(name, history, options.model)?;
+    let models = object::models(name, history, options.model)?;
     let begun = Instant::now();
-    let found = linear::check(history, model, traces, options);
+    let found = linear::check(history, &models, traces, options);
     let check_ms = begun.elapsed().as_secs_f64() * 1e3;
     let until = begun + options.budget;
-    let senses = sense::Found { history, model, result: &found, options, until };
+    let senses = match models.kinds[..] {
+        [model] => sense::Found { history, model, result: &found, options, until }.notes(),
+        // Keys that name their models were written to be read here.
+        _ => Vec::new(),
+    };
     let report = HistoryReport {
         operations: history.operations.len() as u64,
         keys: history.keys() as u64,
         format: source.format.word().to_owned(),
-        model: model.to_string(),
+        model: models.kinds.iter().map(ModelKind::to_string).collect::<Vec<_>>().join(","),
         bytes: source.bytes,
         parse_ms: source.parse_ms,
         check_ms,
         keys_by_method: found.keys_by_method.clone(),
         configurations: found.configurations,
         undecided: found.undecided,
-        notes: [history.notes.clone(), senses.notes()].concat(),
+        notes: [history.notes.clone(), senses].concat(),
         slowest: found.slowest.clone(),
     };
     if found.verdict == Verdict::Pass && history.census().telling == 0 {
@@ -209,18 +213,26 @@ fn linearizability(
     let check = CheckResult {
         unlisted: found.violations.saturating_sub(told),
         state: found.verdict.into(),
-        ..HEADING.result(CheckState::Broken, summary(&found, &report, model), found.findings)
+        ..HEADING.result(
+            CheckState::Broken,
+            summary(&found, &report, &models.kinds),
+            found.findings,
+        )
     };
     Ok((check, report))
 }
 
-fn summary(found: &linear::Linearizability, report: &HistoryReport, model: ModelKind) -> String {
+fn summary(
+    found: &linear::Linearizability,
+    report: &HistoryReport,
+    models: &[ModelKind],
+) -> String {
     let mut summary = format!(
         "{} {}, {} operations on {}, ",
         grouped(report.keys),
         if report.keys == 1 { "key" } else { "keys" },
         grouped(report.operations),
-        model.plural()
+        models.iter().map(|model| model.plural()).collect::<Vec<_>>().join(" and ")
     );
     if found.violations > 0 {
         summary.push_str(&format!("{} violating, ", grouped(found.violations)));
@@ -308,5 +320,43 @@ mod tests {
         // And a violation outweighs what was too little.
         let read = [line("invoke", "read", "null", ""), line("ok", "read", "7", "")];
         assert_eq!(judged(&[&read[0], &read[1]]).verdict, Verdict::Violation);
+    }
+
+    #[test]
+    fn keys_that_name_their_models_are_each_judged_by_their_own() {
+        let history = |operations: &[(&str, &str, &str)]| {
+            let lines = operations.iter().flat_map(|(key, f, value)| {
+                ["invoke", "ok"].map(|kind| {
+                    format!(
+                        r#"{{"process":1,"type":"{kind}","f":"{f}","key":"{key}","value":{value}}}"#
+                    )
+                })
+            });
+            let input = std::io::Cursor::new(lines.collect::<Vec<_>>().join("\n").into_bytes());
+            check_reader("test", Box::new(input), &Options::default())
+        };
+        let keys = [
+            ("register-k1", "write", "1", "1", "null"),
+            ("append-k2", "append", r#""1;""#, r#""1;""#, r#""1;1;""#),
+            ("set-k3", "add", "1", "[1]", "[]"),
+            ("counter-k4", "add", "1", "1", "2"),
+        ];
+        let sound = keys.map(|(key, f, value, right, _)| [(key, f, value), (key, "read", right)]);
+        let sound = sound.concat();
+        let (found, report) = history(&sound).unwrap();
+        assert_eq!((found.verdict, &*report.model), (Verdict::Pass, "register,append,set,counter"));
+        for (key, .., wrong) in keys {
+            let (found, _) = history(&[&sound[..], &[(key, "read", wrong)]].concat()).unwrap();
+            let [finding] = &found.checks[0].findings[..] else { panic!("{found:?}") };
+            assert!(
+                finding.key.as_deref() == Some(key) && finding.witness.is_some(),
+                "{finding:?}"
+            );
+        }
+        let stray = history(&[&sound[..], &[("set-k3", "write", "2")]].concat()).unwrap_err();
+        assert!(stray.to_string().contains("told by the key's name"), "{stray}");
+        // A name alone says nothing: it may be anybody's.
+        let named = history(&[("set-k1", "write", "1"), ("set-k1", "read", "1")]).unwrap();
+        assert_eq!(named.1.model, "register");
     }
 }

@@ -46,7 +46,7 @@ impl Found<'_> {
     fn otherwise(&self, history: &History, model: ModelKind) -> Option<Linearizability> {
         let budget = self.until.saturating_duration_since(Instant::now());
         let options = Options { budget, progress: None, ..self.options.clone() };
-        (!budget.is_zero()).then(|| linear::check(history, model, None, &options))
+        (!budget.is_zero()).then(|| linear::check(history, &model.into(), None, &options))
     }
 
     /// Whether it is about single values, which a key may have had before the record began.

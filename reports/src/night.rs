@@ -115,8 +115,11 @@ impl<'a> Night<'a> {
             (None, Some(_)) => "again",
             (None, None) => "",
         };
-        let mut line =
-            format!("{word:<9}  {:<14} {kind:<7}  seed {:<9} {took:>8}", run.scenario, run.seed);
+        let mut line = format!(
+            "{word:<9}  {:<14} {kind:<7}  seed {:<9} {took:>8}",
+            run.scenario,
+            run.plan_seed()
+        );
         let is_as_wanted = ended.exit == 0;
         let why = ended.headline.as_ref().or(ended.failed.as_ref()).filter(|_| !is_as_wanted);
         line.extend(why.map(|why| format!("  {why}")));
@@ -272,7 +275,7 @@ impl<'a> Night<'a> {
             for (run, ended) in runs.iter().take(SHOWN_MAX) {
                 let place = ended.run.as_deref().map(|id| self.report(id)).unwrap_or_default();
                 let (scenario, place) = (plain(&run.scenario), code(&place));
-                let _ = writeln!(text, "- {scenario} seed {}: `{place}`", run.seed);
+                let _ = writeln!(text, "- {scenario} seed {}: `{place}`", run.plan_seed());
             }
             if runs.len() > SHOWN_MAX {
                 let _ = writeln!(text, "- {} more", runs.len() - SHOWN_MAX);
@@ -309,7 +312,7 @@ impl<'a> Night<'a> {
         let NightRecord { runs, started_at, host, night, .. } = self.record;
         let cases = runs.iter().map(|run| {
             let again = if run.again.is_some() { ", again" } else { "" };
-            let name = format!("seed {}{again}", run.seed);
+            let name = format!("seed {}{again}", run.plan_seed());
             let took_ms = run.ended.as_ref().map_or(0, |ended| ended.took_ms);
             (&run.scenario, Case { name, took_ms, ending: self.ending(run) })
         });

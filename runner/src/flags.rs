@@ -48,9 +48,9 @@ pub(crate) struct RunArguments {
     /// run in --runs-dir has met
     #[arg(long, conflicts_with = "plan")]
     pub(crate) search: bool,
-    /// What clients do
-    #[arg(long, env = "WHITEWATER_WORKLOAD", default_value = workload::catalogue::DEFAULT, value_parser = PossibleValuesParser::new(workload::catalogue::names()))]
-    pub(crate) workload: String,
+    /// What clients do; several, separated by commas, share the keys
+    #[arg(long, env = "WHITEWATER_WORKLOAD", value_delimiter = ',', default_value = workload::catalogue::DEFAULT, value_parser = PossibleValuesParser::new(workload::catalogue::names()))]
+    pub(crate) workload: Vec<String>,
     /// Fault families, separated by commas; `none` for a run without faults. `membership` and `transfer`
     /// need a target that can be asked for such changes [default: those of kill,pause,partition that the target can, and beside
     /// them what else it can]

@@ -1,6 +1,6 @@
 //! Chooses among drawn plans the one that is likely to lead a cluster where no earlier run has been.
 //!
-//! Where a plan leads is tried in the simulator, which lives through a minute in a tenth of a second. A server of others
+//! Where a plan leads is tried in the simulator, which lives through a minute in half a second. A server of others
 //! elects and recovers in its own time, so it is a forecast; what the run did meet is read from its own record.
 
 use std::cmp::Reverse;
@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use rayon::prelude::*;
 
+use crate::dice::Dice;
 use crate::nemesis::{Needs, PlannedFault, family, find};
 use crate::plan::Plan;
 use crate::sim;
@@ -16,6 +17,18 @@ use crate::sim;
 pub(crate) const CANDIDATES: u64 = 12;
 /// Of a longer plan so much is tried, milliseconds: what follows is more of the same.
 const TRIED_MS: u64 = 60_000;
+/// Operations a second with which it is tried, at most.
+const RATE_TRIED: u32 = 200;
+/// Separates these draws from those of a plan.
+const PURPOSE: u64 = 4;
+/// Seeds stay below it, so that a person can type them.
+const SEED_END: u64 = 100_000_000;
+
+/// The seeds to choose from: this one, and others that the next seed does not have as well.
+pub(crate) fn candidates(seed: u64) -> impl Iterator<Item = u64> {
+    let mut dice = Dice::new(seed, PURPOSE);
+    std::iter::once(seed).chain((1..CANDIDATES).map(move |_| dice.below(SEED_END)))
+}
 
 /// What a plan would lead to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,6 +59,10 @@ fn beginning(plan: &Plan) -> Plan {
         fault.end_ms() <= time_ms && find(&fault.fault).is_some_and(|(it, _)| is_simulated(it.name))
     };
     let mut plan = Plan { time_ms, is_calm: true, target: None, ..plan.clone() };
+    // Situations are those of nodes, and clients are most of the work.
+    if !(1..RATE_TRIED).contains(&plan.workload.rate) {
+        plan.workload.rate = RATE_TRIED;
+    }
     plan.faults.retain(is_tried);
     plan.families.retain(|name| is_simulated(name));
     plan
@@ -84,5 +101,11 @@ mod tests {
         let (_, forecast) = choose(vec![wild.clone()], &seen).unwrap();
         assert_eq!(forecast, Forecast { new: 0, met: seen.len() });
         assert_eq!(choose(Vec::new(), &seen), None);
+    }
+
+    #[test]
+    fn seeds_that_follow_each_other_choose_among_different_plans() {
+        let all: BTreeSet<u64> = (1..=20).flat_map(candidates).collect();
+        assert_eq!(all.len() as u64, 20 * CANDIDATES);
     }
 }

@@ -37,6 +37,10 @@ pub struct Config {
     pub election_timeout_min: Duration,
     pub election_timeout_max: Duration,
     pub heartbeat: Duration,
+    /// See [`whitewater_raft::Config::pre_vote`].
+    pub pre_vote: bool,
+    /// See [`whitewater_raft::Config::check_quorum`].
+    pub check_quorum: bool,
     pub read_mode: ReadMode,
     /// The mutant to run as. Never set but to test a checker.
     pub mutant: Option<Mutant>,
@@ -98,6 +102,8 @@ impl Config {
             election_timeout_min: Duration::from_millis(300),
             election_timeout_max: Duration::from_millis(600),
             heartbeat: Duration::from_millis(50),
+            pre_vote: true,
+            check_quorum: true,
             read_mode: ReadMode::Index,
             mutant: None,
             slow: None,

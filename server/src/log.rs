@@ -100,6 +100,7 @@ fn level_and_style(event: &Event) -> (u8, Style) {
         Event::Campaign { .. }
         | Event::Vote { .. }
         | Event::Term { .. }
+        | Event::SnapshotSent { .. }
         | Event::SnapshotWritten { .. } => (1, Style::new()),
         _ => (2, Style::new().dimmed()),
     }
@@ -147,6 +148,7 @@ fn describe(event: &Event) -> String {
             }
             text
         }
+        Event::SnapshotSent { to, last } => format!("sends n{to} its snapshot at {}", last.index),
         Event::SnapshotWritten { last, .. } => format!("snapshot at {} is durable", last.index),
         Event::SnapshotInstalled { last, applied_before, .. } => {
             format!("takes over the leader's snapshot at {} (was at {applied_before})", last.index)

@@ -11,7 +11,7 @@ use super::setting::{Decision, Known, Setting, Traces, verdict};
 use super::witness::{Asked, Confirmed, file};
 use crate::analysis::{Finding, KeyReport};
 use crate::history::{History, Ties};
-use crate::object::{ModelKind, card};
+use crate::object::{Models, card};
 use crate::options::{Options, Progress};
 use crate::verdict::Verdict;
 
@@ -75,12 +75,12 @@ struct Decided {
 
 pub(crate) fn check(
     history: &History,
-    model: ModelKind,
+    models: &Models,
     traces: Option<&Traces<'_>>,
     options: &Options,
 ) -> Linearizability {
     if !history.has_ties {
-        return check_placed(history, history, model, traces, options);
+        return check_placed(history, history, models, traces, options);
     }
     let end = Instant::now() + options.budget;
     let (strict, from) = history.tied(Ties::Strict);
@@ -88,7 +88,7 @@ pub(crate) fn check(
     let traces = traced.as_ref().map(|traced| traced as &Traces<'_>);
     let check = |decided: &History, told: &History| {
         let budget = end.saturating_duration_since(Instant::now());
-        check_placed(decided, told, model, traces, &Options { budget, ..options.clone() })
+        check_placed(decided, told, models, traces, &Options { budget, ..options.clone() })
     };
     if !strict.has_open_ties {
         return check(&strict, &strict);
@@ -109,28 +109,28 @@ pub(crate) fn check(
 fn check_placed(
     history: &History,
     told: &History,
-    model: ModelKind,
+    models: &Models,
     traces: Option<&Traces<'_>>,
     options: &Options,
 ) -> Linearizability {
     let known = &Known::new(told, traces);
     let begun = Instant::now();
     let budget = Budget::new(begun + options.budget, of_searches(options.memory_bytes));
-    let setting = Setting { history, model, known, budget: &budget };
-    let mut decided = first_look(&setting, options);
+    let setting = Setting { history, model: models.kinds[0], known, budget: &budget };
+    let mut decided = first_look(&setting, models, options);
     let has_violation = decided.iter().any(|decided| decided.decision.linearizable == Some(false));
     // One violation decides the history; then the hard keys are not worth the time.
     if !has_violation {
-        long_look(&setting, &mut decided);
+        long_look(&setting, models, &mut decided);
     }
     let end = Instant::now() + EXPLAIN_TIME;
     let end = end.min(begun + options.budget.mul_f64(BEYOND_BUDGET));
     let budget = &Budget::new(end, of_searches(options.memory_bytes));
-    summarize(&Setting { history: told, budget, ..setting }, decided)
+    summarize(&Setting { history: told, budget, ..setting }, models, decided)
 }
 
 /// Every key with all linear methods and a short search.
-fn first_look(setting: &Setting<'_>, options: &Options) -> Vec<Decided> {
+fn first_look(setting: &Setting<'_>, models: &Models, options: &Options) -> Vec<Decided> {
     let keys_total = setting.history.keys() as u64;
     let done = AtomicU64::new(0);
     let mut order: Vec<u32> = (0..keys_total as u32).collect();
@@ -139,6 +139,7 @@ fn first_look(setting: &Setting<'_>, options: &Options) -> Vec<Decided> {
     let setting = Setting { budget: &setting.budget.at_most(FIRST_LOOK_STEPS), ..*setting };
     let decide = |&key: &u32| {
         let begun = Instant::now();
+        let setting = Setting { model: models.of(key), ..setting };
         let decision = setting.decide(setting.operations(key));
         let keys = done.fetch_add(1, Ordering::Relaxed) + 1;
         if let Some(progress) = &options.progress
@@ -152,7 +153,7 @@ fn first_look(setting: &Setting<'_>, options: &Options) -> Vec<Decided> {
 }
 
 /// The keys that the first look left open, each with its share of the time that is left.
-fn long_look(setting: &Setting<'_>, decided: &mut [Decided]) {
+fn long_look(setting: &Setting<'_>, models: &Models, decided: &mut [Decided]) {
     let mut open: Vec<&mut Decided> =
         decided.iter_mut().filter(|decided| decided.decision.linearizable.is_none()).collect();
     let threads = rayon::current_num_threads();
@@ -163,7 +164,8 @@ fn long_look(setting: &Setting<'_>, decided: &mut [Decided]) {
         let waiting = left.fetch_sub(1, Ordering::Relaxed).max(1);
         let rest = setting.budget.deadline.saturating_duration_since(begun);
         let share = rest.mul_f64((threads as f64 / waiting as f64).min(1.0));
-        let own = Setting { budget: &setting.budget.until(begun + share), ..*setting };
+        let (model, budget) = (models.of(decided.key), &setting.budget.until(begun + share));
+        let own = Setting { model, budget, ..*setting };
         let before = decided.decision.configurations;
         decided.decision = own.decide(own.operations(decided.key));
         decided.decision.configurations += before;
@@ -171,11 +173,11 @@ fn long_look(setting: &Setting<'_>, decided: &mut [Decided]) {
     });
 }
 
-fn summarize(setting: &Setting<'_>, mut decided: Vec<Decided>) -> Linearizability {
+fn summarize(setting: &Setting<'_>, models: &Models, mut decided: Vec<Decided>) -> Linearizability {
     let mut result = Linearizability::default();
     // In the order of the keys, so that a check says the same each time.
     decided.sort_unstable_by_key(|decided| decided.key);
-    explain_violations(setting, &mut decided, &mut result);
+    explain_violations(setting, models, &mut decided, &mut result);
     let explained = result.findings.len();
     for Decided { key, decision, .. } in &decided {
         let method = match decision.linearizable {
@@ -203,6 +205,7 @@ fn summarize(setting: &Setting<'_>, mut decided: Vec<Decided>) -> Linearizabilit
 /// Explains the first violations, and of the others the first of each kind that is not among those, as far as the time goes.
 fn explain_violations(
     setting: &Setting<'_>,
+    models: &Models,
     decided: &mut [Decided],
     result: &mut Linearizability,
 ) {
@@ -218,6 +221,7 @@ fn explain_violations(
         let explain = |decided: &mut &mut Decided| {
             let begun = Instant::now();
             let share = (end.saturating_duration_since(begun) / 2).max(EXPLAIN_TIME_MIN);
+            let setting = Setting { model: models.of(decided.key), ..setting };
             let own = setting.operations(decided.key);
             let has_time = is_first || begun < end;
             let explained =

@@ -56,7 +56,7 @@ impl Decision {
 /// contradict each other. If neither, it does not apply.
 pub(crate) type Settled = Result<bool, Vec<u32>>;
 
-/// What is the same for all keys, and what one of them may take.
+/// What is the same for all keys, what one of them is, and what it may take.
 #[derive(Clone, Copy)]
 pub(crate) struct Setting<'a> {
     pub(crate) history: &'a History,

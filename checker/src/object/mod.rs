@@ -232,17 +232,64 @@ impl FromStr for ModelKind {
     }
 }
 
-/// The model of a history; an error names the first operation that does not fit.
-pub(crate) fn model(
+/// What the keys of a history are: mostly all the same.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Models {
+    /// Each of them once.
+    pub(crate) kinds: Vec<ModelKind>,
+    /// Empty where there is one kind.
+    by_key: Vec<ModelKind>,
+}
+
+impl From<ModelKind> for Models {
+    fn from(kind: ModelKind) -> Self {
+        Self { kinds: vec![kind], by_key: Vec::new() }
+    }
+}
+
+impl Models {
+    /// Those of a run with several workloads, all of whose keys say what they are: `register-k1`, `append-k2`.
+    fn named(history: &History) -> Option<Self> {
+        let named = |key: u32| {
+            let (model, number) = history.key(key).rsplit_once("-k")?;
+            number.parse::<u64>().ok().and(model.parse().ok())
+        };
+        let by_key: Vec<ModelKind> =
+            (0..history.keys() as u32).map(named).collect::<Option<_>>()?;
+        let kinds: Vec<_> = ModelKind::all().filter(|kind| by_key.contains(kind)).collect();
+        (kinds.len() > 1).then_some(Self { kinds, by_key })
+    }
+
+    pub(crate) fn of(&self, key: u32) -> ModelKind {
+        *self.by_key.get(key as usize).unwrap_or(&self.kinds[0])
+    }
+}
+
+/// The models of a history; an error names the first operation that does not fit.
+pub(crate) fn models(
     file: &str,
     history: &History,
     asked: Option<ModelKind>,
-) -> Result<ModelKind, CheckError> {
+) -> Result<Models, CheckError> {
     let told = || CARDS.iter().rfind(|card| (card.tells)(history)).map(|card| card.kind());
     let noted = || noted_model(history)?.parse().ok();
-    let model = asked.or_else(noted).or_else(told);
-    let model = model.expect("the first card takes every history");
+    let said = asked.or_else(noted).map(Models::from).or_else(|| Models::named(history));
+    let models = said.unwrap_or_else(|| told().expect("the first card takes every history").into());
+    models.kinds.iter().try_for_each(|model| fits(file, history, &models, *model, asked))?;
+    initial_fits(file, history, &models).map(|()| models)
+}
+
+/// Refuses the first operation on a key of this model that is none of its own.
+fn fits(
+    file: &str,
+    history: &History,
+    models: &Models,
+    model: ModelKind,
+    asked: Option<ModelKind>,
+) -> Result<(), CheckError> {
     let card = card(model);
+    let is_own = |it: &&Operation| models.by_key.is_empty() || models.of(it.key) == model;
+    let own = || history.operations.iter().filter(is_own);
     let refused = |position: u32, message: String| CheckError::Model {
         file: file.to_owned(),
         line: history.line(position),
@@ -250,7 +297,7 @@ pub(crate) fn model(
     };
     let is_stray = |operation: &&Operation| !card.functions.contains(&operation.function);
     if !history.census().has_only(card.functions)
-        && let Some(stray) = history.operations.iter().find(is_stray)
+        && let Some(stray) = own().find(is_stray)
     {
         let words: Vec<&str> = card.functions.iter().map(|function| function.word()).collect();
         let message = format!(
@@ -259,24 +306,32 @@ pub(crate) fn model(
             model.article(),
             model.word(),
             words.join(", "),
-            if asked.is_none() { " (the model was told by the other operations)" } else { "" },
+            match (asked, models.kinds.len()) {
+                (Some(_), _) => "",
+                (None, 1) => " (the model was told by the other operations)",
+                (None, _) => " (the model was told by the key's name)",
+            },
         );
         return Err(refused(stray.invoked, message));
     }
-    if let Some((operation, message)) = misfit(history, card) {
+    if let Some((operation, message)) = misfit(history, card, own()) {
         let is_answer = operation.function == Function::Read;
         let position = if is_answer { operation.completed } else { operation.invoked };
         return Err(refused(position, message));
     }
-    initial_fits(file, history, model).map(|()| model)
+    Ok(())
 }
 
 /// The first operation with a value that the model would read as something else.
-fn misfit<'a>(history: &'a History, card: &Card) -> Option<(&'a Operation, String)> {
+fn misfit<'a>(
+    history: &History,
+    card: &Card,
+    mut operations: impl Iterator<Item = &'a Operation>,
+) -> Option<(&'a Operation, String)> {
     if !history.census().has_untold_write && card.trouble.is_none() {
         return None;
     }
-    history.operations.iter().find_map(|operation| {
+    operations.find_map(|operation| {
         let message = match operation.is_untold_write() {
             true => Some(format!(
                 "a{} {} needs a value; it may be null, but has to be said",
@@ -289,13 +344,13 @@ fn misfit<'a>(history: &'a History, card: &Card) -> Option<(&'a Operation, Strin
     })
 }
 
-fn initial_fits(file: &str, history: &History, model: ModelKind) -> Result<(), CheckError> {
+fn initial_fits(file: &str, history: &History, models: &Models) -> Result<(), CheckError> {
     for key in 0..history.keys() as u32 {
         let initial = history.initial(key);
         if initial == Value::NIL {
             continue;
         }
-        let json = history.values.json(initial);
+        let (json, model) = (history.values.json(initial), models.of(key));
         (card(model).begins)(&json).map_err(|wanted| CheckError::Initial {
             file: file.to_owned(),
             key: history.key(key).to_owned(),

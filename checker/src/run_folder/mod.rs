@@ -123,6 +123,8 @@ pub const INDEX: &str = "index.html";
 pub const RUN_LINES: Stream<RunLine> = Stream::named("index.jsonl");
 /// Beside the folders of runs: a line for each run that was to find a bug.
 pub const POWER: Stream<PowerRun> = Stream::named("power.jsonl");
+/// Beside the folders of runs: the page of the newest measurement of that kind.
+pub const POWER_PAGE: &str = "power.html";
 /// Beside the folders of runs: a folder for each night, with a file for each of its shards ([`night::NightRecord`]).
 pub const NIGHTS: &str = "nights";
 /// Beside the folders of runs: a folder for each comparison of two builds ([`comparison::ComparisonRecord`]).

@@ -124,6 +124,9 @@ pub struct NightRunEnd {
     /// Its folder's name; `None`: it did not come to have one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<String>,
+    /// The seed of its plan, where a search chose that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub chosen_seed: Option<u64>,
     /// Its verdict.
     pub verdict: Verdict,
     /// What it counts as in the night's exit code: a control that found its bug counts 0, one that did not 3.
@@ -152,6 +155,13 @@ pub struct NightRunEnd {
     /// What was found out about a failure afterwards; `None`: nobody looked into it, or that did not come to its end.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub examined: Option<Examined>,
+}
+
+impl NightRun {
+    /// The seed that repeats it.
+    pub fn plan_seed(&self) -> u64 {
+        self.ended.as_ref().and_then(|ended| ended.chosen_seed).unwrap_or(self.seed)
+    }
 }
 
 /// What looking into a failure came to.

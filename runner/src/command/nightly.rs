@@ -77,6 +77,9 @@ pub(crate) struct NightlyArguments {
     /// Known failures (`known` in whitewater.toml) count as undecided until they expire, not as violations
     #[arg(long)]
     allow_known: bool,
+    /// Choose the plan of each new run as `run --search` does: the one that leads to most that no night has met
+    #[arg(long)]
+    search: bool,
     /// Length of every run's fault phase, whatever the file says
     #[arg(long, value_parser = duration, value_name = "DURATION")]
     time: Option<Duration>,
@@ -121,6 +124,7 @@ pub(crate) fn run(typed_now: &NightlyArguments) -> anyhow::Result<Exit> {
         shard: this,
         scenarios,
         seeds: arguments.seeds.or(profile.seeds),
+        searches: arguments.search,
         time_budget: arguments.time_budget.or(profile.time_budget).unwrap_or(TIME_BUDGET),
     };
     let mut record = match stored {
@@ -499,6 +503,7 @@ impl Driver<'_> {
             Some(plan) => format!("--plan={}", plan.display()),
             None => format!("--seed={}", run.seed),
         });
+        words.extend(self.agenda.is_searched(run).then(|| "--search".to_owned()));
         let part = Part::Night {
             night: self.record.night.clone(),
             scenario: run.scenario.clone(),
@@ -523,8 +528,10 @@ impl Driver<'_> {
         let scenario = self.agenda.scenario(&run.scenario);
         let repository = scenario.and_then(|scenario| scenario.repository.as_deref());
         let repository = repository.and_then(Place::of);
+        let chosen = ended.record.as_ref().filter(|_| self.agenda.is_searched(run));
         let noted = NightRunEnd {
             run: ended.id(),
+            chosen_seed: chosen.map(|record| record.seed),
             verdict,
             exit: exit.code(),
             signature: ended.signature(),

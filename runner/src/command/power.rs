@@ -4,6 +4,7 @@
 //! What each real run came to is written down at once, so that who measures loses one run at most and goes on.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -12,8 +13,9 @@ use anyhow::Context;
 use clap::{Args, ValueEnum};
 use serde_json::json;
 use whitewater_checker::Verdict;
-use whitewater_checker::run_folder::{POWER, PowerRun};
+use whitewater_checker::run_folder::{PLAN, POWER, POWER_PAGE, PowerRun, write_json};
 use whitewater_processes::OWN_PROGRAM;
+use whitewater_reports::{Power, PowerRow, write_power};
 use whitewater_server::Mutant;
 use whitewater_server::mutants::{CATALOGUE, Card, Real};
 use whitewater_target::BUNDLED;
@@ -26,7 +28,9 @@ use crate::exit::{Exit, Refusal, usage};
 use crate::flags::{CANARY, StoreArguments, duration};
 use crate::invocation::typed;
 use crate::long_work::LongWork;
+use crate::plan::Plan;
 use crate::progress::{Loudness, print, print_error, print_json};
+use crate::run::seen_from_here;
 use crate::series::{self, Wanted};
 use crate::sim::Batch;
 use crate::workload::catalogue::DEFAULT;
@@ -50,7 +54,8 @@ pub(crate) struct PowerArguments {
     /// Seeds of the simulator
     #[arg(long, default_value = "1..100", value_parser = seeds, value_name = "A..B")]
     seeds: RangeInclusive<u64>,
-    /// Give each real run the workload and the faults that its bug needs, and not what `run` does by default
+    /// Give each real run the workload and the faults that its bug needs, and not what `run` does by default; a few bugs
+    /// have a plan of their own, which lasts as long as it does
     #[arg(long)]
     aimed: bool,
     /// The kind of server under test, as `run` takes it
@@ -235,6 +240,13 @@ impl Subject {
     }
 }
 
+/// What aimed runs carry out for bugs that take faults at moments which drawn schedules seldom meet.
+const PLANS: [(Mutant, &str); 3] = [
+    (Mutant::StaleVoteCounted, include_str!("../../plans/stale-vote-counted.json")),
+    (Mutant::LengthBeforeTerm, include_str!("../../plans/length-before-term.json")),
+    (Mutant::ChunkMisplaced, include_str!("../../plans/chunk-misplaced.json")),
+];
+
 /// Seeds, and the length of each one's fault phase.
 type Seeds = (RangeInclusive<u64>, Duration);
 
@@ -246,7 +258,7 @@ struct Measurement {
     is_aimed: bool,
     /// What every real run is told beside.
     words: Vec<String>,
-    /// Real runs that were made before are not made again.
+    /// Real runs that were made before are not made again, and a page tells of all.
     goes_on: bool,
     runs_dir: PathBuf,
     /// Threads of the simulator; 0: one per core.
@@ -299,7 +311,38 @@ impl Measurement {
         if !form.json {
             print(&summary(&all));
         }
+        if self.goes_on {
+            write_power(&self.runs_dir, &self.page(&all))?;
+            let page = seen_from_here(&self.runs_dir.join(POWER_PAGE));
+            print_error(&format!("page  {}", page.display()));
+        }
         Ok(end(&all))
+    }
+
+    fn page<'a>(&self, all: &'a [Measured<'a>]) -> Power<'a> {
+        let rows = all.iter().flat_map(|measured| {
+            let Subject { name, broken, has_to_find, .. } = measured.subject;
+            measured.layers().map(|(layer, detection)| PowerRow {
+                name,
+                broken,
+                has_to_find: *has_to_find,
+                layer,
+                found: detection.found(),
+                median_s: detection.median_s(),
+                check: detection.checks().into_iter().next().map(|(check, _)| check),
+                runs: &detection.0,
+            })
+        });
+        Power {
+            headline: match summary(all).trim() {
+                "" => "Only controls were run".to_owned(),
+                lines => format!("By {}", lines.replace("\n\n", "; by ")),
+            },
+            method: self.in_words().replace('`', ""),
+            command: typed(),
+            doubts: all.iter().filter_map(Measured::failed_control).chain(failed(all)).collect(),
+            rows: rows.collect(),
+        }
     }
 
     fn simulate(&self, subject: &Subject, work: &LongWork) -> anyhow::Result<Option<Detection>> {
@@ -326,6 +369,12 @@ impl Measurement {
         let (programs, arguments) = (self.programs(subject), self.arguments(subject, seed));
         if let Some(run) = self.made_before(&programs, &arguments) {
             return Ok(Ok(run));
+        }
+        if let Some((path, text)) = self.plan(subject, seed) {
+            let plan = Plan { seed, ..Plan::of_json(text.as_bytes()).map_err(anyhow::Error::msg)? };
+            let written =
+                fs::create_dir_all(&self.runs_dir).and_then(|()| write_json(&path, &plan));
+            written.with_context(|| format!("write {}", path.display()))?;
         }
         let ended = series::wait_for(series::make(&Wanted {
             arguments: arguments.iter().map(Into::into).collect(),
@@ -362,20 +411,28 @@ impl Measurement {
         files.chain(target.map(Path::new)).filter_map(digest).collect()
     }
 
+    /// Where a run has its plan that does not draw one, and what that says.
+    fn plan(&self, subject: &Subject, seed: u64) -> Option<(PathBuf, &'static str)> {
+        let card = subject.card.filter(|_| self.is_aimed)?;
+        let (_, text) = PLANS.iter().find(|(mutant, _)| *mutant == card.mutant)?;
+        Some((self.runs_dir.join(format!("{}-{seed}.{PLAN}", card.name)), text))
+    }
+
     fn arguments(&self, subject: &Subject, seed: u64) -> Vec<String> {
         let time_ms = self.real.as_ref().map_or(0, |(_, time)| time.as_millis());
         let mut words = self.words.clone();
-        words.extend([
-            format!("--seed={seed}"),
-            format!("--time={time_ms}ms"),
-            "--keep-data=never".to_owned(),
-        ]);
+        let plan = self.plan(subject, seed);
+        match &plan {
+            Some((path, _)) => words.push(format!("--plan={}", path.display())),
+            None => words.extend([format!("--seed={seed}"), format!("--time={time_ms}ms")]),
+        }
+        words.push("--keep-data=never".to_owned());
         match &subject.program {
             Some(program) => words.push(format!("--server={}", program.display())),
             None if subject.has_to_find == Some(false) => {}
             None => words.push(format!("--mutant={}", subject.name)),
         }
-        if let Some(card) = subject.card.filter(|_| self.is_aimed) {
+        if let Some(card) = subject.card.filter(|_| self.is_aimed && plan.is_none()) {
             let Real { workload, faults, rate, snapshot_entries } = card.real;
             words.extend([
                 format!("--workload={workload}"),
@@ -393,7 +450,7 @@ impl Measurement {
             format!("seeds {}..{} of {}", seeds.start(), seeds.end(), in_words(*time))
         };
         let how = match self.is_aimed {
-            true => "with the workload and the faults that each bug needs",
+            true => "with the workload and the faults that each bug needs, or by its own plan",
             false => "with what `run` does by default",
         };
         let simulated = self.simulated.iter().map(|it| format!("Simulated: {}.", of(it)));
@@ -515,15 +572,17 @@ fn summary(all: &[Measured<'_>]) -> String {
     bugs.into_iter().map(line).collect()
 }
 
+/// A run that could not be carried out says nothing about its bug.
+fn failed(all: &[Measured<'_>]) -> Option<String> {
+    let why = all.iter().find_map(|it| it.real.as_ref()?.failed())?;
+    Some(format!("not every real run could be carried out: {why}"))
+}
+
 /// What all of it comes to: a control that failed weighs more than a run that could not be carried out.
 fn end(all: &[Measured<'_>]) -> Exit {
     let controls: Vec<String> = all.iter().filter_map(Measured::failed_control).collect();
     controls.iter().for_each(|why| print_error(&format!("error: {why}")));
-    let failed = all.iter().find_map(|it| it.real.as_ref()?.failed());
-    // A run that could not be carried out says nothing about its bug.
-    if let Some(why) = failed {
-        print_error(&format!("error: not every real run could be carried out: {why}"));
-    }
+    let failed = failed(all).inspect(|why| print_error(&format!("error: {why}")));
     match (controls.is_empty(), failed) {
         (false, _) => Exit::Violation,
         (true, Some(_)) => Exit::Environment,
@@ -596,6 +655,11 @@ mod tests {
         assert_eq!(measurement.arguments(subject, 2), plain);
         measurement.is_aimed = true;
         assert!(measurement.arguments(subject, 2).contains(&"--workload=append".to_owned()));
+        for (mutant, _) in PLANS {
+            let words = measurement.arguments(&Subject::of(mutant.card()), 2);
+            let plan = crate::flags::arguments(&words).unwrap().plan.unwrap();
+            assert_eq!(plan, Path::new(&format!("runs/{mutant}-2.plan.json")));
+        }
     }
 
     #[test]

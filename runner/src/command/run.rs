@@ -129,7 +129,7 @@ pub(super) fn target_of(name: &str, build: &Build) -> Result<Arc<dyn Target>, Re
 /// Of several plans the one that is likely to lead where no run of this folder has been.
 fn search_plan(arguments: &RunArguments, target: &dyn Target) -> anyhow::Result<Plan> {
     let seed = arguments.seed.unwrap_or_else(drawn_seed);
-    let seeds = (0..search::CANDIDATES).map(|more| seed.wrapping_add(more));
+    let seeds = search::candidates(seed);
     let plans = seeds.map(|seed| draw_plan(arguments, target, seed));
     let plans = plans.collect::<anyhow::Result<Vec<_>>>()?;
     let earlier = RunLine::read_all(&arguments.store.runs_dir, &mut Vec::new())?;
@@ -176,7 +176,7 @@ fn draw_plan(arguments: &RunArguments, target: &dyn Target, seed: u64) -> anyhow
         // Nodes that write traces tell of every entry.
         reads_at_every_node: !profile.traces,
         scrutiny: workload::Scrutiny::drawn(seed, arguments.clients),
-        ..WorkloadPlan::of(&arguments.workload)
+        ..WorkloadPlan::of(&arguments.workload.join(","))
     };
     // Who says what strikes, or how the server is started, is taken at his word.
     let is_open = arguments.faults.is_empty() && arguments.snapshot_entries.is_none();
@@ -195,8 +195,8 @@ fn draw_plan(arguments: &RunArguments, target: &dyn Target, seed: u64) -> anyhow
         tempo: server_settings.map_or(usual, |own| own.pace(usual)),
     });
     let plan = Plan { server_settings, ..plan.map_err(Refusal::Usage)? };
-    let bounds = bounds(target, arguments);
-    Ok(plan.within(bounds.map(|usual| server_settings.map_or(usual, |own| own.bounding(usual)))))
+    let bounds = bounds(target, arguments).map(|usual| plan.bounding(usual));
+    Ok(plan.within(bounds))
 }
 
 /// What the target promises in time. Whoever passes arguments on may have changed it.

@@ -18,7 +18,7 @@ use whitewater_server::{Config, Mutant, ServeError, Slowness, TlsFiles};
 
 use crate::exit::Exit;
 use crate::flags::duration;
-use crate::plan::SEGMENT_BYTES;
+use crate::plan::{ELECTIONS, Elections, SEGMENT_BYTES};
 use crate::progress::print_error;
 use crate::signals::Signals;
 use crate::{sentence, series};
@@ -55,6 +55,9 @@ pub(crate) struct ServerArguments {
     /// Shortest and longest time without a leader before a node campaigns
     #[arg(long, value_name = "MIN-MAX", default_value = "300ms-600ms", value_parser = parse_range)]
     election_timeout: (Duration, Duration),
+    /// What keeps elections from disturbing a leader
+    #[arg(long, env = ELECTIONS, value_enum, default_value_t)]
+    elections: Elections,
     /// Time between a leader's heartbeats
     #[arg(long, value_name = "TIME", default_value = "50ms", value_parser = parse_duration)]
     heartbeat: Duration,
@@ -177,6 +180,8 @@ impl ServerArguments {
             election_timeout_min: self.election_timeout.0,
             election_timeout_max: self.election_timeout.1,
             heartbeat: self.heartbeat,
+            pre_vote: self.elections.has_pre_vote(),
+            check_quorum: self.elections.checks_quorum(),
             read_mode: match self.read_mode {
                 Reads::Index => ReadMode::Index,
                 Reads::Log => ReadMode::Log,

@@ -54,9 +54,9 @@ pub(crate) struct SimArguments {
     /// Number of nodes; each seed draws 3 to 6 of its own where it is not given
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=15))]
     pub(crate) nodes: Option<u32>,
-    /// What clients do
-    #[arg(long, default_value = workload::catalogue::DEFAULT, value_parser = clap::builder::PossibleValuesParser::new(workload::catalogue::names()))]
-    pub(crate) workload: String,
+    /// What clients do; several, separated by commas, share the keys
+    #[arg(long, value_delimiter = ',', default_value = workload::catalogue::DEFAULT, value_parser = clap::builder::PossibleValuesParser::new(workload::catalogue::names()))]
+    pub(crate) workload: Vec<String>,
     /// Fault families, separated by commas
     #[arg(long, value_delimiter = ',', default_value = default_argument(), value_parser = clap::builder::PossibleValuesParser::new(family_names()), value_name = "FAMILIES")]
     pub(crate) faults: Vec<String>,
@@ -140,7 +140,7 @@ fn batch(arguments: &SimArguments) -> anyhow::Result<Batch> {
         is_calm: arguments.calm,
         nodes: arguments.nodes,
         time_ms: arguments.time.as_millis() as u64,
-        workload: workload_of(&arguments.workload, arguments.clients, arguments.rate)?,
+        workload: workload_of(&arguments.workload.join(","), arguments.clients, arguments.rate)?,
         families: arguments.faults.clone(),
         mutant: arguments.mutant,
         threads: threads(arguments.threads),

@@ -302,7 +302,8 @@ impl Injector {
         let is_struck = |node: &u32| self.live.iter().any(|live| live.nodes.contains(node));
         let struck = nodes.iter().copied().filter(is_struck).collect();
         let subject = moment.map(|moment| moment.node);
-        Roster { nodes, clients: self.clients, leader, subject, struck, turn: ground.turn() }
+        let (size, clients) = (ground.nodes().len() as u32, self.clients);
+        Roster { nodes, size, clients, leader, subject, struck, turn: ground.turn() }
     }
 
     fn record(&self, waiting: &Waiting) -> FaultRecord {

@@ -29,6 +29,6 @@ pub(crate) use catalogue::{
 pub(crate) use catalogue::{KILL, MEMBERSHIP};
 pub(crate) use ground::Ground;
 pub(crate) use injector::{Injector, Note};
-pub(crate) use moment::{Moment, Moments, Traffic, What};
+pub(crate) use moment::{Moment, Traffic, What};
 pub(crate) use real::Field;
 pub(crate) use trigger::{On, PlannedFault, Trigger};

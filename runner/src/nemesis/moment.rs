@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use whitewater_checker::MILLISECOND;
 use whitewater_checker::event::{Event as HistoryEvent, EventType};
 use whitewater_raft::event::{Event, Record, Role};
-use whitewater_raft::{Index, NodeId};
 use whitewater_target::NodeStatus;
 
 use crate::cluster::FileChange;
@@ -27,6 +26,7 @@ pub(crate) enum What {
     Led { term: u64 },
     Appended,
     SnapshotSent { from: u32 },
+    SnapshotInstalled,
     Behind { entries: u64 },
     Campaigned,
     Voted,
@@ -48,6 +48,30 @@ impl Moment {
         (event.kind == EventType::Ok).then(|| Self::new(event.time_ns, node, What::Served))
     }
 
+    /// What a line of a trace tells.
+    pub(crate) fn of_trace(record: &Record) -> Option<Self> {
+        let own = record.node;
+        let (node, what) = match &record.event {
+            Event::Campaign { .. } => (own, What::Campaigned),
+            Event::Vote { .. } => (own, What::Voted),
+            Event::Leader { .. } => (own, What::Led { term: record.term }),
+            Event::Append { .. } if record.role == Role::Leader => (own, What::Appended),
+            Event::SnapshotSent { to, .. } => {
+                (*to, What::SnapshotSent { from: own.try_into().ok()? })
+            }
+            // Older builds of the server tell of nothing sooner.
+            Event::SnapshotInstalled { .. } => (own, What::SnapshotInstalled),
+            Event::Commit { matched, .. } => {
+                let (_, most) = matched.iter().find(|(node, _)| *node == own)?;
+                let behind = matched.iter().filter(|(_, index)| index < most);
+                let (node, least) = behind.min_by_key(|(_, index)| *index)?;
+                (*node, What::Behind { entries: most - least })
+            }
+            _ => return None,
+        };
+        Some(Self::new(record.time_ns, node.try_into().ok()?, what))
+    }
+
     /// `n2 led term 7`, `a status poll told that n2 led term 7`.
     pub(super) fn words(&self) -> String {
         let node = self.node;
@@ -55,6 +79,7 @@ impl Moment {
             What::Led { term } => format!("n{node} led term {term}"),
             What::Appended => format!("n{node} appended as leader"),
             What::SnapshotSent { from } => format!("n{from} sent n{node} a snapshot"),
+            What::SnapshotInstalled => format!("n{node} installed a snapshot"),
             What::Behind { entries } => format!("n{node} was {entries} entries behind"),
             What::Campaigned => format!("n{node} began an election"),
             What::Voted => format!("n{node} voted"),
@@ -67,53 +92,6 @@ impl Moment {
             What::Served => format!("n{node} served a client"),
         };
         if self.is_polled { format!("a status poll told that {what}") } else { what }
-    }
-}
-
-/// Reads moments from trace lines.
-#[derive(Debug, Default)]
-pub(crate) struct Moments {
-    /// What each node has dropped from its log: who needs that is sent a snapshot.
-    purged: BTreeMap<NodeId, Index>,
-}
-
-impl Moments {
-    pub(crate) fn of(&mut self, record: &Record) -> [Option<Moment>; 2] {
-        let at = |node: NodeId, what| {
-            let node = u32::try_from(node).ok()?;
-            Some(Moment::new(record.time_ns, node, what))
-        };
-        match &record.event {
-            Event::Boot { snapshot, .. } => {
-                self.purged.insert(record.node, snapshot.index);
-                [None, None]
-            }
-            Event::Purge { to } => {
-                self.purged.insert(record.node, *to);
-                [None, None]
-            }
-            Event::Campaign { .. } => [at(record.node, What::Campaigned), None],
-            Event::Vote { .. } => [at(record.node, What::Voted), None],
-            Event::Leader { .. } => [at(record.node, What::Led { term: record.term }), None],
-            Event::Append { .. } if record.role == Role::Leader => {
-                [at(record.node, What::Appended), None]
-            }
-            Event::Commit { matched, .. } => {
-                let own = matched.iter().find(|(node, _)| *node == record.node);
-                let last = matched.iter().min_by_key(|(_, index)| *index);
-                let (Some((_, own)), Some((node, index))) = (own, last) else {
-                    return [None, None];
-                };
-                let entries = own.saturating_sub(*index);
-                let behind = at(*node, What::Behind { entries }).filter(|_| entries > 0);
-                let purged = self.purged.get(&record.node).copied().unwrap_or(0);
-                let from = u32::try_from(record.node).unwrap_or(0);
-                // The leader has dropped what this one needs next.
-                let sent = at(*node, What::SnapshotSent { from }).filter(|_| *index < purged);
-                [behind, sent]
-            }
-            _ => [None, None],
-        }
     }
 }
 
@@ -293,16 +271,20 @@ mod tests {
     }
 
     #[test]
-    fn a_leaders_commit_tells_who_is_behind_and_who_needs_a_snapshot() {
-        let mut moments = Moments::default();
-        let told = moments.of(&committed(&[(1, 25), (2, 24), (3, 5)]));
-        let behind = Moment::new(5, 3, What::Behind { entries: 20 });
-        assert_eq!(told, [Some(behind), None]);
-        moments.of(&record(1, Role::Leader, Event::Purge { to: 10 }));
-        let [_, sent] = moments.of(&committed(&[(1, 25), (2, 24), (3, 5)]));
-        assert_eq!(sent.map(|it| it.words()), Some("n1 sent n3 a snapshot".into()));
-        let [_, sent] = moments.of(&committed(&[(1, 25), (2, 24), (3, 10)]));
-        assert_eq!(sent, None, "what it needs next is still in the log");
-        assert_eq!(moments.of(&committed(&[])), [None, None], "a follower's commit");
+    fn a_leaders_commit_tells_who_is_behind() {
+        let told = Moment::of_trace(&committed(&[(1, 25), (2, 24), (3, 5)]));
+        assert_eq!(told, Some(Moment::new(5, 3, What::Behind { entries: 20 })));
+        assert_eq!(Moment::of_trace(&committed(&[])), None, "a follower's commit");
+    }
+
+    #[test]
+    fn a_snapshot_is_told_by_its_sender_and_else_by_who_has_it() {
+        let (last, chain) = (Position { index: 20, term: 7 }, Chain(1));
+        let words =
+            |node, event| Moment::of_trace(&record(node, Role::Leader, event)).unwrap().words();
+        assert_eq!(words(1, Event::SnapshotSent { to: 3, last }), "n1 sent n3 a snapshot");
+        let installed =
+            Event::SnapshotInstalled { last, chain, state_hash: chain, applied_before: 0 };
+        assert_eq!(words(3, installed), "n3 installed a snapshot");
     }
 }

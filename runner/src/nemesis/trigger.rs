@@ -114,7 +114,7 @@ impl Trigger {
     pub(super) fn is_met_by(&self, moment: &Moment) -> bool {
         match &moment.what {
             What::Led { .. } => self.on == On::NewLeader,
-            What::SnapshotSent { .. } => self.on == On::SnapshotSent,
+            What::SnapshotSent { .. } | What::SnapshotInstalled => self.on == On::SnapshotSent,
             What::Appended => self.on == On::Append,
             What::Behind { entries } => {
                 self.on == On::Behind && self.entries.is_some_and(|least| *entries >= least)

@@ -40,6 +40,8 @@ pub(crate) struct Agenda {
     /// New seeds for each scenario; `None`: as many as there is time for.
     pub(crate) seeds: Option<u32>,
     pub(crate) time_budget: Duration,
+    /// The plans of new runs are chosen among several.
+    pub(crate) searches: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -104,6 +106,11 @@ pub(crate) fn controls(like: &Scenario) -> [Scenario; 3] {
 impl Agenda {
     pub(crate) fn scenario(&self, name: &str) -> Option<&Scenario> {
         self.scenarios.iter().find(|scenario| scenario.name == name)
+    }
+
+    /// A control is the same every night, and what failed is tried again as it was.
+    pub(crate) fn is_searched(&self, run: &NightRun) -> bool {
+        self.searches && is_new(run)
     }
 
     fn seed(&self, scenario: &str, round: u32) -> u64 {
@@ -355,7 +362,14 @@ mod tests {
         let mut scenarios = controls(&kills).to_vec();
         scenarios.extend([kills, scenario("cuts").with("time", "20s")]);
         let time_budget = Duration::from_secs(600);
-        Agenda { night: "n".into(), shard: Shard { index, of }, scenarios, seeds, time_budget }
+        Agenda {
+            night: "n".into(),
+            shard: Shard { index, of },
+            scenarios,
+            seeds,
+            time_budget,
+            searches: false,
+        }
     }
 
     fn failure() -> Failure {
@@ -608,5 +622,21 @@ mod tests {
         of(2).unwrap();
         drop(first);
         of(1).unwrap();
+    }
+
+    #[test]
+    fn only_new_runs_are_searched_for_and_told_by_the_seed_that_was_chosen() {
+        let usual = agenda((1, 1), Some(1));
+        let searching = Agenda { searches: true, ..usual.clone() };
+        let new = NightRun { seed: 7, ..NightRun::default() };
+        let control = NightRun { expect: Some("pass".into()), ..new.clone() };
+        let again = NightRun { again: Some("a-run".into()), ..new.clone() };
+        assert_eq!(
+            [&new, &control, &again].map(|it| searching.is_searched(it)),
+            [true, false, false]
+        );
+        assert!(!usual.is_searched(&new));
+        let ended = Some(NightRunEnd { chosen_seed: Some(9), ..NightRunEnd::default() });
+        assert_eq!((new.plan_seed(), NightRun { ended, ..new }.plan_seed()), (7, 9));
     }
 }

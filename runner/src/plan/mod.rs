@@ -28,7 +28,7 @@ use whitewater_checker::version::Newer;
 use crate::nemesis::{PlannedFault, SWAP, SWAP_NEXT, find};
 use crate::tempo::Tempo;
 pub(crate) use crate::workload::WorkloadPlan;
-pub(crate) use server_settings::{SEGMENT_BYTES, ServerSettings};
+pub(crate) use server_settings::{ELECTIONS, Elections, SEGMENT_BYTES, ServerSettings};
 
 /// How long a node is down in a rolling upgrade, milliseconds: less than an election takes, as an operator's restart is.
 const SWAP_DOWN_MS: u64 = 300;
@@ -130,6 +130,7 @@ impl Plan {
     pub(crate) fn new(settings: PlanSettings) -> Result<Self, String> {
         let PlanSettings { seed, nodes, time_ms, workload, families, snapshot_entries, .. } =
             settings;
+        workload.validate()?;
         let cluster = Known { nodes, is_led: settings.is_led, tempo: settings.tempo };
         let least_ms = schedule::least_ms(cluster, &families)?;
         if time_ms < least_ms {
@@ -193,6 +194,11 @@ impl Plan {
     /// The same plan, for a target that is to work within these times.
     pub(crate) fn within(self, bounds: Option<Promises>) -> Self {
         Self { bounds, ..self }
+    }
+
+    /// What its servers promise, which would promise this with their usual settings.
+    pub(crate) fn bounding(&self, usual: Promises) -> Promises {
+        self.server_settings.map_or(usual, |own| own.bounding(usual))
     }
 
     /// The same plan, for this target.
@@ -300,14 +306,8 @@ impl Plan {
                 return Err(format!("{field} is {value}, which must be {least} to {most}"));
             }
         }
-        let workloads = crate::workload::catalogue::names();
-        if !workloads.contains(&self.workload.name.as_str()) {
-            return Err(format!(
-                "workload.name is `{}`, known are {}",
-                self.workload.name,
-                workloads.join(", ")
-            ));
-        }
+        self.workload.validate()?;
+        self.server_settings.map_or(Ok(()), ServerSettings::validate)?;
         self.faults.iter().enumerate().try_for_each(|(at, planned)| {
             let (family, fault) = find(&planned.fault)
                 .ok_or_else(|| format!("faults[{at}].fault `{}` is not known", planned.fault))?;

@@ -79,6 +79,9 @@ const AT_ONCE: Option<(u64, u64)> = None;
 /// What comes behind a scene in which nodes were away.
 pub(super) static DIES_AS_IT_CATCHES_UP: Beat = first("kill-follower", AT_ONCE).on(On::CatchUp);
 
+/// What some runs have beside all scenes, for half of their time.
+pub(super) static STAYS_AWAY: Beat = first("membership-remove-follower", LONG_AWAY);
+
 /// What every run has, as far as there is time: each of them shows bugs that hardly anything else does.
 pub(super) static SHARPEST: &[Scene] = &[
     SUCCESSOR_DIES,
@@ -196,8 +199,8 @@ const SENDER_DIES: Scene =
 /// What a node is sent takes long, and breaks off in the middle of it, twice: something has arrived, and the answer has not.
 const SENT_TWICE: Scene = &[
     first("kill-follower", Some((20, 30))),
-    then((85, 95), "link-delay-follower", Some((25, 30))),
-    then((25, 35), "partition-isolate-follower", AT_ONCE),
+    then((85, 95), "link-delay-follower", Some((25, 30))).again(),
+    then((25, 35), "link-reset-follower", AT_ONCE).again(),
     then((300, 500), "partition-isolate-follower", AT_ONCE).again(),
 ];
 
@@ -341,6 +344,8 @@ const DISKS: &[Scene] = &[
     // Who takes over has what the leader's disk lost.
     &[first("disk-fails-leader", REPLACED)],
     &[first("disk-torn-leader", AT_ONCE), then((100, 400), "kill-leader", AT_ONCE)],
+    // Votes wait for disks until their candidate has given up, and stands again.
+    &[first("disk-slow-followers", Some((35, 45))), then((5, 10), "kill-leader", Some((30, 35)))],
     // A leader that waits for its disk goes on being heard.
     &[first("disk-slow-leader", REPLACED), then((30, 60), "disk-slow-follower", REPLACED)],
 ];

@@ -11,7 +11,7 @@
 use whitewater_checker::fault::Scope;
 
 use super::Known;
-use super::scenes::{Beat, DIES_AS_IT_CATCHES_UP, LAST, SCENES, SHARPEST, Scene};
+use super::scenes::{Beat, DIES_AS_IT_CATCHES_UP, LAST, SCENES, SHARPEST, STAYS_AWAY, Scene};
 use crate::dice::Dice;
 use crate::nemesis::{Aim, Family, Fault, PlannedFault, Trigger, family, find};
 use crate::tempo::Tempo;
@@ -34,6 +34,9 @@ const QUICK_KILLS: usize = 2;
 
 /// So many scenes come before each single fault.
 const SCENES_EACH: usize = 4;
+
+/// In one run of so many a member stays away.
+const AWAY_ONCE_IN: u64 = 4;
 
 /// A fault, and its family.
 pub(super) type Card = (&'static Family, &'static Fault);
@@ -58,11 +61,19 @@ pub(super) fn faults(
     if pools.is_empty() {
         return Ok(Vec::new());
     }
-    let mut draft = Draft { cluster, time_ms, pools: &pools, dice, planned: Vec::new(), at_ms: 0 };
+    let mut draft = Draft {
+        cluster,
+        time_ms,
+        pools: &pools,
+        dice,
+        planned: Vec::new(),
+        at_ms: 0,
+        pauses: Vec::new(),
+    };
     draft.add_required();
-    let Draft { dice, planned, at_ms, .. } = draft;
+    let Draft { dice, planned, at_ms, pauses, .. } = draft;
     pools.extend(extras.iter().filter_map(|name| usable(name, cluster).ok()));
-    let mut draft = Draft { cluster, time_ms, pools: &pools, dice, planned, at_ms };
+    let mut draft = Draft { cluster, time_ms, pools: &pools, dice, planned, at_ms, pauses };
     draft.add_the_rest();
     Ok(draft.planned)
 }
@@ -76,6 +87,8 @@ struct Draft<'a> {
     planned: Vec<PlannedFault>,
     /// When the next thing may begin: what was planned is over, and there was a moment of work.
     at_ms: u64,
+    /// The middle of each pause behind what was not required.
+    pauses: Vec<u64>,
 }
 
 /// A fault with its place in time, milliseconds from the beginning of what it belongs to.
@@ -145,9 +158,26 @@ impl Draft<'_> {
         let whole_ms = self.time_ms;
         self.time_ms = whole_ms.saturating_sub(lasts_ms + self.breath_ms());
         self.fill();
+        self.add_absence(whole_ms / 2);
         self.at_ms = self.at_ms.max(self.time_ms);
         self.time_ms = whole_ms;
         self.place_where_it_fits(&last);
+    }
+
+    /// Now and then a member leaves for long, and what follows strikes the others: of five an even number, which can be halved
+    /// and split its votes. It comes back to snapshots and members that it never heard of.
+    fn add_absence(&mut self, lasts_ms: u64) {
+        let Some((_, fault)) = choices(&STAYS_AWAY, self.pools, self.cluster).pop() else { return };
+        // As late as can be: the sharpest scenes come first, and count on two nodes to spare.
+        let pause = self.pauses.iter().rfind(|at_ms| *at_ms + lasts_ms <= self.time_ms);
+        let Some(&at_ms) = pause.filter(|_| self.cluster.nodes >= 5) else { return };
+        if self.dice.once_in(AWAY_ONCE_IN) {
+            let (fault, pick) = (fault.slug.to_owned(), self.dice.draw());
+            let away =
+                PlannedFault { fault, at_ms, duration_ms: lasts_ms, pick, ..Default::default() };
+            self.planned.insert(self.planned.partition_point(|it| it.at_ms < at_ms), away);
+            self.planned.iter_mut().zip(1..).for_each(|(planned, id)| planned.id = id);
+        }
     }
 
     /// Scenes and single faults in turn, as many as have room: all of them, in a random order, and again.
@@ -183,6 +213,7 @@ impl Draft<'_> {
         if fits {
             let pause_ms = self.breath_ms();
             self.place(faults, pause_ms);
+            self.pauses.push(self.at_ms - pause_ms / 2);
         }
         fits
     }

@@ -547,3 +547,18 @@ fn every_node_is_swapped_there_and_back_between_the_plans_own_faults_and_after_t
     let there = own.rolling(1).faults;
     assert_eq!(there.iter().filter(|it| it.fault == SWAP_NEXT).count(), 5);
 }
+
+#[test]
+fn in_some_runs_a_member_stays_away_for_half_of_the_time_while_the_others_are_struck() {
+    let struck_meanwhile = |nodes, seed| {
+        let (extras, usual) =
+            (vec!["membership".into()], settings(nodes, 60_000, default_families()));
+        let faults = Plan::new(PlanSettings { seed, extras, ..usual }).unwrap().faults;
+        let away = faults.iter().find(|it| it.duration_ms == 30_000)?;
+        assert!(away.fault == "membership-remove-follower" && away.end_ms() < 60_000);
+        Some(faults.iter().filter(|it| span(away).contains(&it.at_ms)).count())
+    };
+    let struck: Vec<usize> = (0..100).filter_map(|seed| struck_meanwhile(5, seed)).collect();
+    assert!((15..=35).contains(&struck.len()) && struck.iter().all(|it| *it > 15), "{struck:?}");
+    assert!((0..100).all(|seed| struck_meanwhile(3, seed).is_none()), "two can spare nobody");
+}

@@ -15,6 +15,7 @@ use whitewater_checker::target::BUNDLED;
 
 use crate::nemesis::{PlannedFault, find};
 use crate::plan::Plan;
+use crate::workload::catalogue::cards;
 
 /// A plan on its way to a smaller one.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -393,8 +394,8 @@ impl Dimension {
                         plan.target.as_ref().map_or(BUNDLED, |target| target.name.as_str());
                     with(&|smaller| {
                         smaller.nodes = nodes;
-                        let bounds = || whitewater_target::promises(target, nodes);
-                        smaller.bounds = smaller.bounds.and_then(|_| bounds());
+                        let usual = plan.bounds.and(whitewater_target::promises(target, nodes));
+                        smaller.bounds = usual.map(|usual| plan.bounding(usual));
                     })
                 })
                 .collect(),
@@ -460,8 +461,8 @@ pub(crate) fn of_witness(plan: &Plan, witness: &Witness) -> Plan {
     let mut smaller = plan.clone();
     // Watchers come after all of the clients.
     smaller.workload.clients = last.map_or(clients, |last| (last + 1).min(clients)) as u32;
-    // Each key is judged by itself, so a witness has one.
-    smaller.workload.keys = 1;
+    // Each key is judged by itself, so a witness has one, of one of the workloads.
+    smaller.workload.keys = cards(&plan.workload.name).len() as u32;
     fitted(smaller)
 }
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::nemesis::{PlannedFault, default_families, find};
-use crate::plan::{PlanSettings, WorkloadPlan};
+use crate::plan::{PlanSettings, ServerSettings, WorkloadPlan};
 use crate::tempo::Tempo;
 
 /// A plan of a dozen faults and more, as a run draws it.
@@ -203,4 +203,15 @@ fn a_plan_is_decided_as_soon_as_the_rest_could_not_change_it() {
     for wrong in ["", "2", "0/3", "4/3", "1/0", "2/1000", "a/b"] {
         assert!(wrong.parse::<MinHits>().is_err(), "{wrong}");
     }
+}
+
+/// Held to the timeouts of usual settings, a sound server with shorter ones would break `election-timeouts`.
+#[test]
+fn fewer_nodes_are_held_to_what_the_plans_settings_promise() {
+    let plan = Plan { server_settings: Some(ServerSettings::of(1)), ..drawn(1) };
+    let bounds = plan.bounding(whitewater_target::promises(BUNDLED, 5).unwrap());
+    let fewer = Dimension::Nodes.ladder(&plan.within(Some(bounds)), true).remove(0);
+    let kept = fewer.bounds.unwrap();
+    assert_eq!((fewer.nodes, kept.timeouts_ms), (3, bounds.timeouts_ms));
+    assert_eq!(kept.undisturbed_ms, bounds.undisturbed_ms);
 }

@@ -155,6 +155,7 @@ impl Host {
         let Build { plan, mutant, weather, journals } = build;
         let (id, mutant) = (NodeId::from(self.node), *mutant);
         let voters = if self.joins { [].into() } else { (1..=u64::from(plan.nodes)).collect() };
+        let entries = plan.server_settings.map(|it| it.snapshot_entries(self.node));
         Setup {
             raft: Config {
                 id,
@@ -162,7 +163,7 @@ impl Host {
                 election_timeout_ticks_max: weather.election_ticks.1,
                 heartbeat_ticks: weather.heartbeat_ticks,
                 pre_vote: weather.pre_vote,
-                check_quorum: true,
+                check_quorum: weather.check_quorum,
                 read_mode: Mutant::read_mode(mutant, ReadMode::Index),
                 append_entries_max: 64,
                 append_bytes_max: 1 << 16,
@@ -177,7 +178,10 @@ impl Host {
             bootstrap: Membership { voters, ..Membership::default() },
             machine: Machine::new(Mutant::sessions(mutant)),
             intake: Mutant::intake(mutant),
-            snapshots: SnapshotPolicy { entries: weather.snapshot_entries, bytes: 0 },
+            snapshots: SnapshotPolicy {
+                entries: entries.unwrap_or(weather.snapshot_entries),
+                bytes: 0,
+            },
             waiting_max: 1_024,
             uncommitted_bytes_max: 64 << 20,
             journal: journals.as_ref().map(|it| it.recorder(id, self.boot)),

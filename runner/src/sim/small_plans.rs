@@ -1,4 +1,4 @@
-//! Small plans of `runner/tests/small_plans`, each of which brings out the mutant that it is named after. `whitewater shrink`
+//! Small plans of `runner/plans`, each of which brings out the mutant that it is named after. `whitewater shrink`
 //! found most of them; docs/replay.md says how one comes here.
 
 use std::collections::BTreeSet;
@@ -12,15 +12,17 @@ use super::outcome;
 use crate::plan::Plan;
 
 /// The mutant, and the signature of what its plan shows.
-const PLANS: [(&str, &str); 11] = [
+const PLANS: [(&str, &str); 13] = [
     ("ack-before-flush", "boot-equals-disk/disk-forgot"),
     ("ack-beyond-match", "log-matching/unmatched-entry"),
     ("ack-on-append", "answered-after-commit/answered-before-commit"),
+    ("chunk-misplaced", "processes/panic"),
     ("commit-no-min", "append-entries/commit-beyond-match"),
     ("leader-local-read", "read-index/read-unconfirmed"),
     ("length-before-term", "election-restriction/vote-for-old-log"),
     ("no-truncate", "log-matching/unmatched-entry"),
     ("quorum-off-by-one", "election-quorum/minority-leader"),
+    ("stale-vote-counted", "vote-once/vote-never-given"),
     ("term-volatile", "boot-equals-disk/disk-forgot"),
     ("truncate-always", "append-entries/needless-truncate"),
     ("vote-volatile", "boot-equals-disk/disk-forgot"),
@@ -29,7 +31,7 @@ const PLANS: [(&str, &str); 11] = [
 const SEEDS: u64 = 3;
 
 fn folder() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/small_plans")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("plans")
 }
 
 fn plan(mutant: &str) -> Plan {

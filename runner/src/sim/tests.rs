@@ -62,13 +62,33 @@ fn a_batch_gives_each_seed_the_outcome_it_has_alone() {
 }
 
 #[test]
+fn several_workloads_share_a_run_and_each_shows_a_bug_on_its_own_keys() {
+    let judged = |mutant, workloads| {
+        let batch = Batch { is_calm: true, ..batch(mutant, workloads, 10_000) };
+        let mut plan = batch.plan(1).unwrap();
+        plan.workload.scrutiny.repeats_once_in = 2;
+        plan.workload.scrutiny.sessionless = 1;
+        judge(&plan, &simulate(&plan, mutant))
+    };
+    assert_eq!(judged(None, "register,append").verdict, Verdict::Pass);
+    let broken = judged(Some(Mutant::NoDedupe), "register,append");
+    let check = broken.checks.iter().find(|it| it.name == "linearizability").unwrap();
+    let keys = check.findings.iter().filter_map(|it| it.key.as_deref()?.split('-').next());
+    assert_eq!(keys.collect::<BTreeSet<_>>(), ["append", "register"].into());
+    for (workloads, why) in [("set,set", "once"), ("set,lock", "no reads"), ("set,", "known are")] {
+        let refused = batch(None, workloads, 10_000).plan(1).unwrap_err();
+        assert!(refused.contains(why), "{refused}");
+    }
+}
+
+#[test]
 fn members_and_leaders_change_on_request_and_all_are_back_at_the_end() {
     every_fault_has_its_effect_and_nothing_is_wrong(&["membership", "transfer"], 4);
 }
 
 #[test]
 fn disks_fail_and_lie_and_a_correct_server_survives() {
-    every_fault_has_its_effect_and_nothing_is_wrong(&["disk", "corruption"], 8);
+    every_fault_has_its_effect_and_nothing_is_wrong(&["disk", "corruption"], 12);
 }
 
 /// Every kind of these families, in turn.

@@ -11,7 +11,7 @@ use whitewater_checker::promises::ElectionSettings;
 use super::chance::Chance;
 use super::network::LinkHabits;
 use super::volume::DiskHabits;
-use crate::plan::Plan;
+use crate::plan::{Plan, ServerSettings};
 
 const MICROSECOND: u64 = 1_000;
 /// The server's tick.
@@ -36,6 +36,8 @@ pub(super) struct Weather {
     pub(super) heartbeat_ticks: u32,
     /// Whether elections are tried before they are held.
     pub(super) pre_vote: bool,
+    /// Whether leaders have leases, and step down without a quorum.
+    pub(super) check_quorum: bool,
     /// How many times slower than the fastest disk the slowest one is.
     pub(super) disk_spread: u64,
     /// How much faster or slower than the others a node's clock may run, in a thousand.
@@ -52,7 +54,26 @@ impl Weather {
     /// The weather that a plan is carried out in.
     pub(super) fn over(plan: &Plan) -> Self {
         let weather = Self::of(plan.seed);
+        let weather = plan.server_settings.map_or(weather, |settings| weather.set_up(settings));
         if plan.is_calm { weather.calmed() } else { weather }
+    }
+
+    /// With servers as a plan has them: its faults are timed for their elections.
+    fn set_up(self, settings: ServerSettings) -> Self {
+        let ticks = |ms: u64| u32::try_from(ms.div_ceil(TICK_NS / MILLISECOND)).unwrap_or(u32::MAX);
+        Self {
+            snapshot_entries: settings.snapshot_entries(1),
+            chunk_bytes: settings.snapshot_chunk_bytes as usize,
+            segment_bytes: settings.segment_bytes.map_or(self.segment_bytes, |it| it as usize),
+            election_ticks: (
+                ticks(settings.election_timeout_min_ms),
+                ticks(settings.election_timeout_max_ms),
+            ),
+            heartbeat_ticks: ticks(ServerSettings::HEARTBEAT_MS),
+            pre_vote: settings.elections.has_pre_vote(),
+            check_quorum: settings.elections.checks_quorum(),
+            ..self
+        }
     }
 
     /// The same settings of the servers, and nothing that strikes beside the plan: links and disks are as usual, and clocks
@@ -177,6 +198,7 @@ impl Weather {
             election_ticks: (shortest_ticks, shortest_ticks + spread_ticks),
             heartbeat_ticks,
             pre_vote: chance.below(4) > 0,
+            check_quorum: true,
             disk_spread: 1 + chance.below(3) * chance.below(8),
             drift_in_a_thousand: chance.below(4) * 10,
             session_expiry_ms: SESSION_EXPIRY_MS,

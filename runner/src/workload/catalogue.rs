@@ -209,10 +209,10 @@ pub(crate) fn names() -> Vec<&'static str> {
     CARDS.iter().map(|card| card.name).collect()
 }
 
-/// The workload of a name that was checked when its plan was read or drawn.
-pub(crate) fn card(name: &str) -> &'static Card {
-    let found = CARDS.iter().copied().find(|card| card.name == name);
-    found.unwrap_or_else(|| panic!("no workload is called `{name}`"))
+/// The workloads that a plan names, with commas between them.
+pub(crate) fn cards(names: &str) -> Vec<&'static Card> {
+    let card = |name: &str| CARDS.iter().copied().find(|card| card.name == name);
+    names.split(',').filter_map(card).collect()
 }
 
 fn text(stored: &Bytes) -> String {

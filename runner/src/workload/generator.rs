@@ -58,12 +58,11 @@ const OTHER_KEY_ONCE_IN: u64 = 4;
 /// Says what to do next, and learns from what came of it: pure, so that a simulation can use it as well.
 #[derive(Clone, Debug)]
 pub(crate) struct Generator {
-    pub(super) card: &'static Card,
     keys: Keys,
     values: u64,
     has_cas: bool,
-    /// Whether changes are made of a read and a cas.
-    is_by_cas: bool,
+    /// Kinds of changes that are made of a read and a cas.
+    by_cas: Vec<String>,
     /// The nodes through each of which every key is read at the end; empty: through any.
     read_at: Vec<u32>,
     scrutiny: Scrutiny,
@@ -83,17 +82,29 @@ struct Acknowledged {
 
 impl Generator {
     pub(crate) fn new(plan: &WorkloadPlan) -> Self {
-        let count = usize::try_from(plan.keys).expect("a plan's keys fit into memory");
         Self {
-            card: catalogue::card(&plan.name),
-            keys: Keys::new(count, plan.operations_per_key, plan.unknown_per_key),
+            keys: Keys::new(plan),
             values: 0,
             has_cas: !plan.without.iter().any(|kind| kind == "cas"),
-            is_by_cas: !plan.by_cas.is_empty(),
+            by_cas: plan.by_cas.clone(),
             read_at: Vec::new(),
             scrutiny: plan.scrutiny,
             acknowledged: Acknowledged::default(),
         }
+    }
+
+    /// The workload of a key.
+    pub(super) fn card(&self, key: &str) -> &'static Card {
+        let cards = &self.keys.cards;
+        cards.iter().find(|card| key.starts_with(card.name)).unwrap_or(&cards[0])
+    }
+
+    pub(super) fn has_reads(&self) -> bool {
+        self.keys.cards.iter().all(|card| card.has_reads())
+    }
+
+    fn is_by_cas(&self, card: &Card) -> bool {
+        card.kinds.iter().any(|kind| self.by_cas.iter().any(|word| word == kind.word))
     }
 
     /// The next operation. A client without a session only reads, because a change that is retried
@@ -101,10 +112,11 @@ impl Generator {
     pub(crate) fn next(&mut self, may_change: bool, dice: &mut Dice) -> Operation {
         let place = self.place(may_change, dice);
         let fresh = self.values + 1;
-        let (is_by_cas, has_cas) = (self.is_by_cas, self.has_cas);
+        let card = self.keys.card(place);
+        let (is_by_cas, has_cas) = (self.is_by_cas(card), self.has_cas);
         let slot = self.keys.take(place);
         let drawn = match may_change {
-            true => (self.card.next)(slot.last_value.clone(), fresh, has_cas, dice),
+            true => (card.next)(slot.last_value.clone(), fresh, has_cas, dice),
             false => Action::Read,
         };
         let way = if is_by_cas { way(slot) } else { Some(Way::Asked) };
@@ -131,9 +143,11 @@ impl Generator {
             return place;
         }
         // What is made of a read and a cas would be at it for ever where many are, and a search would take as long.
-        let is_hot = hot_keys > 0 && self.card.stands_contention && !self.is_by_cas;
+        let cards = &self.keys.cards;
+        let stands_it = |card: &&Card| card.stands_contention && !self.is_by_cas(card);
+        let is_hot = hot_keys > 0 && cards.iter().all(stands_it);
         match is_hot && dice.once_in(2) {
-            true => dice.index(all.min(hot_keys as usize)),
+            true => dice.index(all.min(hot_keys as usize * cards.len())),
             false => dice.index(all),
         }
     }
@@ -152,7 +166,7 @@ impl Generator {
     pub(crate) fn watched(&mut self, dice: &mut Dice) -> Option<Operation> {
         let Acknowledged { node, node_before, .. } = self.acknowledged;
         let node = node_before.filter(|_| dice.once_in(2)).or(node);
-        let node = node.filter(|_| self.card.has_reads())?;
+        let node = node.filter(|_| self.has_reads())?;
         Some(Operation { node: Some(node), ..self.next(false, dice) })
     }
 
@@ -191,21 +205,23 @@ impl Generator {
     pub(crate) fn final_operations(&mut self) -> (Vec<Operation>, Vec<Operation>) {
         let (mut changes, mut looks) = (Vec::new(), Vec::new());
         for slot in &self.keys.slots {
-            let way = if self.is_by_cas { way(slot) } else { Some(Way::Asked) };
-            let (Some(way), Some(last)) = (way, self.card.last) else { continue };
+            let card = self.card(&slot.key);
+            let way = if self.is_by_cas(card) { way(slot) } else { Some(Way::Asked) };
+            let (Some(way), Some(last)) = (way, card.last) else { continue };
             self.values += 1;
             let (key, action) = (slot.key.clone(), last(self.values));
             changes.push(Operation { key, slot: 0, action, way, node: None });
         }
-        let Some(look) = &self.card.look else { return (changes, looks) };
-        let nodes: Vec<Option<u32>> = match self.read_at.is_empty() || !self.card.has_reads() {
+        // Workloads that share a run are all read.
+        let Some(look) = &self.keys.cards[0].look else { return (changes, looks) };
+        let nodes: Vec<Option<u32>> = match self.read_at.is_empty() || !self.has_reads() {
             true => vec![None],
             false => self.read_at.iter().copied().map(Some).collect(),
         };
         for node in nodes {
             let (action, way) = (look.clone(), Way::Asked);
             let look = |key| Operation { key, slot: 0, action: action.clone(), way, node };
-            looks.extend(self.keys.all().into_iter().map(look));
+            looks.extend(self.keys.used.iter().cloned().map(look));
         }
         (changes, looks)
     }
@@ -244,27 +260,45 @@ enum Beginning {
 
 #[derive(Clone, Debug)]
 struct Keys {
+    /// The workloads, which have the slots in turn.
+    cards: Vec<&'static Card>,
     slots: Vec<Slot>,
-    used: u64,
+    /// Every key that there was.
+    used: Vec<String>,
     operations_max: u32,
     unknown_max: u32,
 }
 
 impl Keys {
-    /// `count` keys in use at a time; each for so many operations, of which so many unknown.
-    fn new(count: usize, operations_max: u32, unknown_max: u32) -> Self {
-        let mut keys = Self { slots: Vec::new(), used: 0, operations_max, unknown_max };
-        for _ in 0..count {
-            let slot = keys.fresh();
+    fn new(plan: &WorkloadPlan) -> Self {
+        let mut keys = Self {
+            cards: catalogue::cards(&plan.name),
+            slots: Vec::new(),
+            used: Vec::new(),
+            operations_max: plan.operations_per_key,
+            unknown_max: plan.unknown_per_key,
+        };
+        for place in 0..plan.keys as usize {
+            let slot = keys.fresh(place);
             keys.slots.push(slot);
         }
         keys
     }
 
-    fn fresh(&mut self) -> Slot {
-        self.used += 1;
+    fn card(&self, slot: usize) -> &'static Card {
+        self.cards[slot % self.cards.len()]
+    }
+
+    /// Among several workloads a key is named after its own, by which the checker knows its model.
+    fn fresh(&mut self, slot: usize) -> Slot {
+        let number = self.used.len() + 1;
+        let key = match self.cards.len() {
+            1 => format!("k{number}"),
+            _ => format!("{}-k{number}", self.card(slot).name),
+        };
+        self.used.push(key.clone());
         let (last_value, beginning) = (None, Beginning::default());
-        Slot { key: format!("k{}", self.used), last_value, beginning, operations: 0, unknown: 0 }
+        Slot { key, last_value, beginning, operations: 0, unknown: 0 }
     }
 
     /// Takes a key for one operation; changes it first where it has served enough.
@@ -274,7 +308,7 @@ impl Keys {
             slot.operations >= self.operations_max || slot.unknown >= self.unknown_max
         };
         if is_worn {
-            self.slots[slot] = self.fresh();
+            self.slots[slot] = self.fresh(slot);
         }
         self.slots[slot].operations += 1;
         &mut self.slots[slot]
@@ -283,10 +317,6 @@ impl Keys {
     /// The slot, while it still holds this key.
     fn holding(&mut self, slot: usize, key: &str) -> Option<&mut Slot> {
         self.slots.get_mut(slot).filter(|slot| slot.key == key)
-    }
-
-    fn all(&self) -> Vec<String> {
-        (1..=self.used).map(|number| format!("k{number}")).collect()
     }
 }
 
@@ -401,8 +431,8 @@ mod tests {
 
     #[test]
     fn a_key_that_is_changed_by_cas_has_one_first_change_and_is_left_where_that_is_unknown() {
-        let new =
-            || Generator { is_by_cas: true, keys: Keys::new(1, u32::MAX, 5), ..generator("set") };
+        let plan = WorkloadPlan { keys: 1, by_cas: vec!["add".into()], ..WorkloadPlan::of("set") };
+        let new = || Generator::new(&plan);
         let mut dice = Dice::new(3, 0);
         let mut changes = |generator: &mut Generator| {
             let drawn = (0..50).map(|_| generator.next(true, &mut dice));
@@ -437,7 +467,12 @@ mod tests {
 
     #[test]
     fn a_key_is_left_after_its_operations_or_its_unknown_outcomes() {
-        let mut keys = Keys::new(2, 3, 2);
+        let mut keys = Keys::new(&WorkloadPlan {
+            keys: 2,
+            operations_per_key: 3,
+            unknown_per_key: 2,
+            ..WorkloadPlan::of_tests()
+        });
         for _ in 0..3 {
             assert_eq!(keys.take(0).key, "k1");
         }
@@ -449,7 +484,7 @@ mod tests {
         assert_eq!(keys.take(1).key, "k4");
         let in_use: Vec<&str> = keys.slots.iter().map(|slot| slot.key.as_str()).collect();
         assert_eq!(in_use, ["k3", "k4"]);
-        assert_eq!(keys.all(), ["k1", "k2", "k3", "k4"]);
+        assert_eq!(keys.used, ["k1", "k2", "k3", "k4"]);
     }
 
     #[test]

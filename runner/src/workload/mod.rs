@@ -10,13 +10,16 @@ mod driver;
 mod generator;
 mod scrutiny;
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use whitewater_reports::together;
 use whitewater_target::{Change, Offer, Offers};
 
-use catalogue::{Kind, Need, number};
+use catalogue::{Card, Kind, Need, number};
 pub(crate) use client::{Client, ClientSetup, Doze, Input, Step};
 pub(crate) use driver::{Crew, Worker};
 pub(crate) use generator::{Counts, Shared, Tally, Task, Work};
@@ -26,6 +29,7 @@ pub(crate) use scrutiny::Scrutiny;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct WorkloadPlan {
+    /// One workload, or several with commas between them: then each has its share of the keys.
     pub(crate) name: String,
     pub(crate) clients: u32,
     pub(crate) keys: u32,
@@ -54,19 +58,43 @@ pub(crate) struct WorkloadPlan {
 
 impl WorkloadPlan {
     pub(crate) fn of(name: &str) -> Self {
-        let card = catalogue::card(name);
+        let cards = catalogue::cards(name);
+        let least = |of: fn(&&Card) -> u32| cards.iter().map(of).min().unwrap_or(1);
         Self {
-            name: card.name.into(),
+            name: name.into(),
             clients: 10,
             keys: 20,
             rate: 1_000,
             operation_deadline_ms: 1_000,
-            operations_per_key: card.operations_per_key,
-            unknown_per_key: card.unknown_per_key,
+            operations_per_key: least(|card| card.operations_per_key),
+            unknown_per_key: least(|card| card.unknown_per_key),
             without: Vec::new(),
             by_cas: Vec::new(),
             reads_at_every_node: false,
             scrutiny: Scrutiny::default(),
+        }
+    }
+
+    /// Refuses workloads that there are not, or that do not go together.
+    pub(crate) fn validate(&self) -> Result<(), String> {
+        let Self { name, keys, .. } = self;
+        let cards = catalogue::cards(name);
+        let count = name.split(',').count();
+        if cards.len() < count {
+            let known = catalogue::names().join(", ");
+            return Err(format!("workload.name is `{name}`, known are {known}"));
+        }
+        let distinct: BTreeSet<&str> = name.split(',').collect();
+        match cards.iter().find(|card| !card.has_reads()) {
+            _ if count == 1 => Ok(()),
+            _ if distinct.len() < count => Err(format!("--workload {name}: name each one once")),
+            Some(Card { name: alone, .. }) => Err(format!(
+                "--workload {name}: `{alone}` has no reads, which half of the clients of the others do; give it a run of its own"
+            )),
+            None if (*keys as usize) < count => {
+                Err(format!("--workload {name}: each needs a key, so the least --keys is {count}"))
+            }
+            None => Ok(()),
         }
     }
 
@@ -83,9 +111,12 @@ fn is_false(flag: &bool) -> bool {
 
 /// The kinds of operation of a workload, with their shares in percent: those that its target offers.
 pub(crate) fn kinds(workload: &WorkloadPlan) -> Vec<(&'static str, u32)> {
-    let all = catalogue::card(&workload.name).kinds.iter();
+    let cards = catalogue::cards(&workload.name);
+    let all = cards.iter().flat_map(|card| card.kinds);
     let is_there = |kind: &&Kind| !workload.without.iter().any(|missing| missing == kind.word);
-    all.filter(is_there).map(|kind| (kind.word, kind.percent)).collect()
+    let shares = together(all.filter(is_there).map(|kind| (kind.word, kind.percent)));
+    let mean = |percents: Vec<u32>| percents.iter().sum::<u32>() / cards.len() as u32;
+    shares.into_iter().map(|(word, percents)| (word, mean(percents))).collect()
 }
 
 /// Fits a workload to what clients of a target can ask for: what it has not is made of a cas, or left out.
@@ -94,7 +125,7 @@ pub(crate) fn kinds(workload: &WorkloadPlan) -> Vec<(&'static str, u32)> {
 /// Where the workload is nothing without it; in words.
 pub(crate) fn offered(workload: WorkloadPlan, offers: &Offers) -> Result<WorkloadPlan, String> {
     let (mut without, mut by_cas) = (Vec::new(), Vec::new());
-    for kind in catalogue::card(&workload.name).kinds {
+    for kind in catalogue::cards(&workload.name).iter().flat_map(|card| card.kinds) {
         match kind.needs {
             Need::Nothing => {}
             Need::Wish(offer) | Need::OrCas(offer) | Need::Must(offer) if offers.has(offer) => {}
@@ -111,6 +142,9 @@ pub(crate) fn offered(workload: WorkloadPlan, offers: &Offers) -> Result<Workloa
             }
         }
     }
+    // Sets and counters both add.
+    by_cas.sort_unstable();
+    by_cas.dedup();
     Ok(WorkloadPlan { without, by_cas, ..workload })
 }
 

@@ -24,6 +24,8 @@ pub(crate) struct Scrutiny {
     pub(crate) trusting: u32,
     /// One acknowledged change in so many is sent again later, as the same command of the same session; 0: none.
     pub(crate) repeats_once_in: u32,
+    /// Clients that open no session: no table of the server hides it where their change is applied twice.
+    pub(crate) sessionless: u32,
 }
 
 impl Scrutiny {
@@ -37,6 +39,7 @@ impl Scrutiny {
             reads_back_once_in: between(4, 12),
             trusting: between(1, 2),
             repeats_once_in: between(10, 50),
+            sessionless: between(0, 1),
         }
     }
 

@@ -1,6 +1,6 @@
 //! A mutant on real processes is found by what clients saw, and explained as what it is.
 
-use crate::harness::Bench;
+use crate::harness::{Bench, turn};
 use serde_json::Value;
 
 /// Seeds tried before the bug counts as missed. Mostly it shows in the first.
@@ -38,4 +38,22 @@ fn leader_local_read_is_a_stale_read() {
     // And why the value is older.
     let reasons = ["which is older: ", " had replaced", "with which the key began"];
     assert!(reasons.iter().any(|reason| explanation.contains(reason)), "{explanation}");
+}
+
+/// Its plan has the servers hold no trials, so this is also seen to reach them.
+#[test]
+fn an_aimed_run_finds_a_stale_vote_and_the_page_leads_to_its_report() {
+    let bench = Bench::new();
+    let _turn = turn();
+    // Each call goes on with one more run.
+    let measured = |runs| {
+        let line = format!("power --aimed --mutants stale-vote-counted --json --runs {runs}");
+        bench.call(&line).expect(0).json()
+    };
+    let row = (1..=SEEDS).map(measured).find(|row| row["real_found"] == 1).expect("a find");
+    let found = row["real"].as_array().unwrap().last().unwrap();
+    assert_eq!(found["check"], "vote-once");
+    let report = format!("{}/report.html", found["run"].as_str().unwrap());
+    assert!(bench.read("../power.html").contains(&report));
+    assert!(!bench.read("trace/n1.jsonl").contains(r#""pre_vote":true"#));
 }

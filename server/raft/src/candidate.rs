@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::driver::ReadMode;
 use crate::event::Event;
 use crate::message::{Body, HardState, Message, NodeId, Position};
 use crate::raft::{Candidate, Raft, State};
@@ -89,7 +90,10 @@ impl Raft {
         if self.membership().all_voters().is_empty() && !self.has_caught_up {
             return self.refuse_vote(message, pre_vote);
         }
-        if !transfer && self.rules().refuses_vote_within_lease() && self.is_within_lease() {
+        // Reads that trust a lease need it kept, whatever else is switched off.
+        let has_leases = self.config.check_quorum || self.config.read_mode == ReadMode::Lease;
+        let keeps_lease = has_leases && !transfer && self.rules().refuses_vote_within_lease();
+        if keeps_lease && self.is_within_lease() {
             return self.refuse_vote(message, pre_vote);
         }
         if pre_vote {

@@ -84,7 +84,8 @@ pub struct Config {
     pub heartbeat_ticks: u32,
     /// Ask before campaigning (thesis 9.6).
     pub pre_vote: bool,
-    /// A leader without a quorum for an election timeout steps down (thesis 6.2).
+    /// A leader without a quorum for an election timeout steps down (thesis 6.2), and who hears from a leader votes for
+    /// nobody else (thesis 4.2.3). The second without the first would keep a deaf leader in office for ever.
     pub check_quorum: bool,
     pub read_mode: ReadMode,
     pub append_entries_max: usize,

@@ -220,4 +220,9 @@ events! {
         round: u64,
         index: Index,
     },
+    /// A leader begins to send its snapshot. Written by the driver.
+    SnapshotSent {
+        to: NodeId,
+        last: Position,
+    },
 }

@@ -675,7 +675,9 @@ impl<E: Effects> Node<E> {
                 self.snapshot_sent(*peer, false);
                 continue;
             };
+            let last = meta.last;
             if let Some(message) = self.raft.snapshot_message(*peer, meta) {
+                self.tell(vec![Event::SnapshotSent { to: *peer, last }]);
                 self.effects.send_snapshot(message, data);
             }
         }

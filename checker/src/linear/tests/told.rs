@@ -159,7 +159,7 @@ fn again(model: ModelKind, finding: &Finding, witness: &Witness, all: &str) {
         }
     }
     let history = source(text.clone()).history;
-    let told = object::model("file", &history, None).expect("a model");
+    let told = object::models("file", &history, None).expect("a model").of(0);
     assert_eq!(told, model, "{text}");
     let other = with_setting(&history, model, |setting| {
         let decision = setting.decide(setting.operations(0));

@@ -32,7 +32,7 @@ use crate::ci::Github;
 use crate::exit::{Exit, Refusal, usage};
 use crate::flags::{self, DRAWN, Flag, Given, RunArguments, StoreArguments, duration};
 use crate::invocation::{command, program};
-use crate::plan::Plan;
+use crate::plan::{Elections, Plan};
 use crate::progress::{Loudness, print, print_error, print_json};
 use crate::run::seen_from_here;
 use crate::series::{self, Ended, Looked, Wanted, read_plan};
@@ -179,7 +179,14 @@ fn plan_of(mut given: Given, server: &Path) -> anyhow::Result<Plan> {
     };
     let run = flags::arguments(&given.words(&flags::RUN, is_said));
     let run = run.map_err(|error| Refusal::Usage(error.to_string()))?;
-    Ok(target_and_plan(&run)?.1)
+    let mut plan = target_and_plan(&run)?.1;
+    // An older build takes no notice of other elections, and would be the quicker one for that.
+    if let Some(drawn) = plan.server_settings.as_mut().filter(|_| run.plan.is_none()) {
+        drawn.elections = Elections::default();
+        let usual = whitewater_target::promises(&run.target, plan.nodes);
+        plan.bounds = usual.map(|usual| plan.bounding(usual));
+    }
+    Ok(plan)
 }
 
 impl CompareArguments {

@@ -608,6 +608,7 @@ static DISK: Family = Family {
         Fault { slug: "disk-full-random", victims: ANYBODY, harm: FULL },
         Fault { slug: "disk-slow-leader", victims: LEADER, harm: SLOW },
         Fault { slug: "disk-slow-follower", victims: FOLLOWER, harm: SLOW },
+        Fault { slug: "disk-slow-followers", victims: FOLLOWERS, harm: SLOW },
         Fault { slug: "disk-slow-random", victims: ANYBODY, harm: SLOW },
     ],
 };
@@ -707,9 +708,9 @@ mod tests {
     use crate::proxy::Party;
 
     /// Nodes of which the second leads.
-    fn roster(nodes: u32) -> Roster {
-        let (nodes, leader) = ((1..=nodes).collect(), Some((2, 7)));
-        Roster { nodes, clients: 4, leader, subject: None, struck: Vec::new(), turn: None }
+    fn roster(size: u32) -> Roster {
+        let (nodes, leader) = ((1..=size).collect(), Some((2, 7)));
+        Roster { nodes, size, clients: 4, leader, subject: None, struck: Vec::new(), turn: None }
     }
 
     fn strike(slug: &str, roster: &Roster, seed: u64) -> Result<Strike, String> {
@@ -754,7 +755,7 @@ mod tests {
             let strike = match strike(fault.slug, &roster(voters), seed) {
                 Ok(strike) => strike,
                 Err(reason) => {
-                    assert!(voters < fault.nodes_min() && !reason.is_empty(), "{what}: {reason}");
+                    assert!(voters < 3 && family.scope == Scope::Members, "{what}: {reason}");
                     continue;
                 }
             };
@@ -889,5 +890,13 @@ mod tests {
             assert!(keeps.contains(&acts[0]), "{acts:?}");
             assert_eq!(acts[1], Act::Ask(Request::FailTransfer(nodes[0])));
         }
+    }
+
+    #[test]
+    fn a_leader_is_cut_off_with_its_own_clients_while_a_member_is_away() {
+        let four =
+            Roster { nodes: vec![1, 2, 3, 5], clients: 20, leader: Some((5, 7)), ..roster(5) };
+        let detail = strike("partition-leader-with-clients", &four, 1).unwrap().detail;
+        assert!(detail.ends_with("c19 | n1 n2 n3"), "{detail}");
     }
 }

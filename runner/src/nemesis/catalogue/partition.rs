@@ -147,7 +147,7 @@ pub(super) enum Cut {
 
 /// Cuts some nodes off. The detail is `n3 (leader, term 7), c0 c3 | n1 n2 n4 n5`.
 pub(super) fn cut(roster: &Roster, nodes: Vec<u32>, cut: Cut) -> Result<Strike, String> {
-    let is_inside = |client: &u32| match Habit::of(*client, roster.nodes.len() as u32) {
+    let is_inside = |client: &u32| match Habit::of(*client, roster.size) {
         Habit::Pinned(home) if nodes.contains(&home) => true,
         Habit::Pinned(_) | Habit::Roaming => client.is_multiple_of(3),
     };

@@ -9,6 +9,8 @@ use crate::proxy::Party;
 pub(crate) struct Roster {
     /// The voters' numbers.
     pub(crate) nodes: Vec<u32>,
+    /// How many nodes the run has, voters or not: clients are pinned to all of them.
+    pub(crate) size: u32,
     pub(crate) clients: u32,
     /// The leader and its term, where there is one.
     pub(crate) leader: Option<(u32, u64)>,
@@ -40,8 +42,11 @@ impl Roster {
         let leader = self.leader()?;
         let mut nodes = self.drawn(self.nodes.len(), dice);
         nodes.retain(|node| *node != leader);
+        if nodes.is_empty() {
+            return Err("there is no follower".into());
+        }
         nodes.truncate(count);
-        if nodes.is_empty() { Err("there is no follower".into()) } else { Ok(nodes) }
+        Ok(nodes)
     }
 
     /// So many by lot; the subject comes first, and last who has a fault in force, as long as a majority has none.

@@ -19,7 +19,7 @@ use super::act::{DiskFault, InForce, ProcessState, Wanted, Way};
 use super::action::{ANSWER_DEADLINE_NS, Mender};
 use super::ground::Ground;
 use super::injector::{Injector, Note};
-use super::moment::{Moment, Moments, Polls, Traffic, What};
+use super::moment::{Moment, Polls, Traffic, What};
 use super::trigger::On;
 use crate::cluster::{Changed, Cluster};
 use crate::observe::{Led, Observer, View};
@@ -344,7 +344,6 @@ async fn filed(files: &mut Option<mpsc::UnboundedReceiver<Changed>>) -> Moment {
 #[derive(Debug)]
 struct TraceTail {
     files: Vec<Tail>,
-    moments: Moments,
 }
 
 impl TraceTail {
@@ -353,7 +352,7 @@ impl TraceTail {
         let entries = fs::read_dir(folder).into_iter().flatten().flatten();
         let files = entries
             .map(|entry| Tail::from(entry.path(), entry.metadata().map_or(0, |it| it.len())));
-        Self { files: files.collect(), moments: Moments::default() }
+        Self { files: files.collect() }
     }
 
     /// The moments in what was written since, in order of time. What cannot be read now is read the next time.
@@ -365,8 +364,7 @@ impl TraceTail {
             records.extend(lines.filter_map(|line| serde_json::from_slice(line).ok()));
         }
         records.sort_by_key(|record| record.time_ns);
-        let moments = &mut self.moments;
-        records.iter().flat_map(|record| moments.of(record)).flatten().collect()
+        records.iter().filter_map(Moment::of_trace).collect()
     }
 }
 

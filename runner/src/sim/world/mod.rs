@@ -30,7 +30,7 @@ use super::record::Recording;
 use super::volume::{Crash, MemoryVolume};
 use super::weather::TICK_NS;
 use crate::cluster::node_name;
-use crate::nemesis::{Ground, Moment, What};
+use crate::nemesis::{Ground, Moment};
 use crate::observe::{View, poll_of};
 use crate::phases::{Ending, Log, Order, Phases, Sight, Step};
 use crate::record::HistoryWriter;
@@ -473,8 +473,6 @@ impl<'a> World<'a> {
             let ends = (parcel.message.from, peer);
             let bytes = HEAD_BYTES + parcel.chunk.data.len() as u64;
             self.carry(ends, None, (parcel, bytes), Arrival::Chunk);
-            let sent = What::SnapshotSent { from: node_of(host) };
-            self.notice(&Moment::new(self.now_ns, number_of(peer), sent));
         }
         for receipt in receipts {
             let boot = Some(receipt.boot);

@@ -14,8 +14,8 @@ use whitewater_server::node::Node;
 
 use super::{Arrival, Happening, OPERATOR, World};
 use crate::nemesis::{
-    DiskFault, Ground, InForce, Injector, Mender, Moment, Moments, Note, ProcessState, Traffic,
-    Wanted, Way, What,
+    DiskFault, Ground, InForce, Injector, Mender, Moment, Note, ProcessState, Traffic, Wanted, Way,
+    What,
 };
 use crate::observe::{Led, View};
 use crate::plan::Plan;
@@ -43,7 +43,6 @@ pub(super) struct Nemesis {
     asked: u64,
     /// Who waits for an answer to which of them.
     waiting: BTreeMap<u64, oneshot::Sender<Result<(), String>>>,
-    moments: Moments,
     traffic: Traffic,
     has_triggers: bool,
     chance: Chance,
@@ -146,10 +145,7 @@ impl World<'_> {
             }
         }
         if self.nemesis.is_active && self.nemesis.has_triggers {
-            let moments = self.nemesis.moments.of(record);
-            // That a snapshot is sent is told where it is sent.
-            let is_told = |it: &Moment| !matches!(it.what, What::SnapshotSent { .. });
-            moments.into_iter().flatten().filter(is_told).for_each(|moment| self.notice(&moment));
+            Moment::of_trace(record).into_iter().for_each(|moment| self.notice(&moment));
         }
     }
 

@@ -186,6 +186,8 @@ pub(crate) struct Client {
     /// It waits until it is told what came of a change, and takes a definite error at its word: what failed is not tried
     /// again, and must never take effect.
     is_trusting: bool,
+    /// It asks as if the server had no sessions.
+    is_sessionless: bool,
     /// Says when it dozes.
     doze_dice: Dice,
     /// When the next operation is due; at first, how long after the beginning.
@@ -227,6 +229,10 @@ impl Client {
             is_watcher: setup.number >= setup.clients,
             is_trusting: habit == Habit::Roaming
                 && (1..=setup.scrutiny.trusting).contains(&(setup.number / 2)),
+            // Those behind the trusting ones.
+            is_sessionless: habit == Habit::Roaming
+                && (1..=setup.scrutiny.sessionless)
+                    .contains(&(setup.number / 2).saturating_sub(setup.scrutiny.trusting)),
             doze_dice: Dice::new(setup.seed, DOZE_PURPOSE + number),
             // Spread over one pause, so that clients do not march in step.
             due_ns: setup.pause_ns * number / u64::from(processes),
@@ -274,7 +280,7 @@ impl Client {
                 None => self.rest(turn),
             },
             Work::List(_) if self.is_watcher => Step::Rest,
-            Work::Load if self.habit.only_reads() && turn.shared.generator.card.has_reads() => {
+            Work::Load if self.habit.only_reads() && turn.shared.generator.has_reads() => {
                 self.draw(turn, false)
             }
             Work::Load => match self.past.take_if(|_| self.dice.once_in(REPEATED_AFTER)) {
@@ -299,6 +305,9 @@ impl Client {
 
     /// Opens a session first, where there is none and it was not just tried in vain.
     fn with_session(&mut self, turn: &mut Turn<'_>, task: Option<Task>) -> Step {
+        if self.is_sessionless {
+            self.session = Some((NO_SESSION, 0));
+        }
         let now_ns = turn.now_ns;
         let tried = self.session_tried_ns.filter(|tried| now_ns < tried + SESSION_DEADLINE_NS);
         if self.session.is_some() || tried.is_some() && task.is_none() {
@@ -347,7 +356,7 @@ impl Client {
     }
 
     fn draw(&mut self, turn: &mut Turn<'_>, may_change: bool) -> Step {
-        if !may_change && !turn.shared.generator.card.has_reads() {
+        if !may_change && !turn.shared.generator.has_reads() {
             return self.rest(turn);
         }
         if let Some(owed) = self.owed.take() {
@@ -514,7 +523,7 @@ impl Client {
             term: answer.term,
             ..self.event(&attempt, EventType::Ok)
         };
-        let shown = turn.shared.generator.card.shown;
+        let shown = turn.shared.generator.card(&attempt.operation.key).shown;
         let (outcome, event) = match answer.result {
             Answered::Value(stored) => {
                 let value = shown(stored.as_ref());
@@ -603,7 +612,7 @@ impl Client {
     fn read_back_at(&mut self, turn: &Turn<'_>, node: u32) -> Option<u32> {
         let before = self.served_by.replace(node).filter(|before| *before != node);
         let once_in = u64::from(self.setup.scrutiny.reads_back_once_in);
-        let has_reads = turn.shared.generator.card.has_reads();
+        let has_reads = turn.shared.generator.has_reads();
         if once_in == 0 || self.setup.nodes == 1 || !has_reads || turn.shared.work != Work::Load {
             return None;
         }

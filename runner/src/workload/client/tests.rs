@@ -30,6 +30,8 @@ enum Line {
         trusting: Option<u32>,
         #[arg(key)]
         repeats: Option<u32>,
+        #[arg(key)]
+        sessionless: Option<u32>,
     },
     /// A node acknowledged a change of the second key to somebody else.
     Acknowledged(u32),
@@ -150,7 +152,16 @@ impl Script {
     /// What is no input of the client.
     fn arrange(&mut self, line: &Line) -> String {
         match line {
-            Line::Client { number, nodes, pause, doze, reads_back, trusting, repeats } => {
+            Line::Client {
+                number,
+                nodes,
+                pause,
+                doze,
+                reads_back,
+                trusting,
+                repeats,
+                sessionless,
+            } => {
                 let nodes = nodes.unwrap_or(3);
                 let for_ns = doze.unwrap_or_default() * MILLISECOND;
                 self.client = Client::new(ClientSetup {
@@ -160,6 +171,7 @@ impl Script {
                         reads_back_once_in: reads_back.unwrap_or_default(),
                         trusting: trusting.unwrap_or_default(),
                         repeats_once_in: repeats.unwrap_or_default(),
+                        sessionless: sessionless.unwrap_or_default(),
                         ..Scrutiny::default()
                     },
                     ..setup(*number, nodes)
@@ -323,6 +335,7 @@ scripts! {
     a_roaming_client_stays_with_the_leader
     a_server_without_sessions_is_not_sent_an_unknown_change_again
     a_session_that_cannot_be_had_is_not_asked_for_again_at_once
+    a_sessionless_client_opens_none_and_sends_nothing_twice
     a_watcher_asks_who_was_deposed_and_nobody_else
     an_operation_of_the_final_list_is_tried_three_times
 }

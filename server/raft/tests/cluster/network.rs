@@ -93,6 +93,7 @@ pub(crate) struct Cluster {
     pub(crate) rules: Arc<dyn Rules>,
     pub(crate) read_mode: ReadMode,
     pub(crate) pre_vote: bool,
+    pub(crate) check_quorum: bool,
     /// Shortest and longest election timeout; heartbeats go out every tick.
     pub(crate) election_ticks: (u32, u32),
     /// Most entries of one append.
@@ -119,6 +120,7 @@ impl Cluster {
             rules,
             read_mode: ReadMode::Index,
             pre_vote: true,
+            check_quorum: true,
             election_ticks: (4, 8),
             append_entries_max: 4,
             append_entries_min: 1,
@@ -171,7 +173,7 @@ impl Cluster {
             election_timeout_ticks_max: self.election_ticks.1,
             heartbeat_ticks: 1,
             pre_vote: self.pre_vote,
-            check_quorum: true,
+            check_quorum: self.check_quorum,
             read_mode: self.read_mode,
             append_entries_max: self.append_entries_max,
             append_bytes_max: 1 << 16,

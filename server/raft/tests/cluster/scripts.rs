@@ -22,6 +22,8 @@ enum Step {
         reads: String,
         #[arg(key)]
         pre_vote: Option<bool>,
+        #[arg(key)]
+        check_quorum: Option<bool>,
         /// Fewest entries of an append that leaves while another one is unanswered.
         #[arg(key)]
         gathers: Option<usize>,
@@ -131,9 +133,10 @@ impl Script {
     fn act(&mut self, step: &Step) -> Result<Vec<String>, Box<dyn Error>> {
         let cluster = &mut self.cluster;
         match step {
-            Step::Cluster { size, reads, pre_vote, gathers, rules } => {
+            Step::Cluster { size, reads, pre_vote, check_quorum, gathers, rules } => {
                 self.begin(reads, rules)?;
                 self.cluster.pre_vote = pre_vote.unwrap_or(true);
+                self.cluster.check_quorum = check_quorum.unwrap_or(true);
                 self.cluster.append_entries_min = gathers.unwrap_or(1);
                 self.cluster.start_voters(*size);
             }
@@ -356,6 +359,7 @@ scripts! {
     doubled_and_late_messages_change_nothing
     few_entries_gather_while_an_append_is_unanswered
     leadership_passes_without_a_timeout
+    plain_elections_know_no_lease_unless_reads_trust_one
     reads_share_a_heartbeat_round
     whole_terms_are_skipped_when_logs_differ
 }
