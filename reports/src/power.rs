@@ -82,7 +82,8 @@ fn page(power: &Power<'_>) -> String {
     let page = Page {
         title: "whitewater power".to_owned(),
         place: text("power"),
-        style: "td:first-child{min-width:16em;white-space:normal}.mark a{color:inherit;text-decoration:none}",
+        style: "th,td{white-space:nowrap}td:first-child,td:last-child{min-width:11em;white-space:normal}\
+                .mark a{color:inherit;text-decoration:none}",
         main: main.into(),
         footer: "One file, no network requests. Links lead into the run folders beside it.",
         ..Page::default()
