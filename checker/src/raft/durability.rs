@@ -102,7 +102,8 @@ impl Check for BootEqualsDisk {
             let headline = "A restarted node had lost a snapshot that it had said is durable.";
             lost(headline, what, node.snapshot.by);
         }
-        if let Some((was, by)) = lost_entries(node, hard_state.term, *last) {
+        // A leader's snapshot may be on disk before that leader's term is.
+        if let Some((was, by)) = lost_entries(node, hard_state.term.max(snapshot.term), *last) {
             let Position { index, term } = *last;
             let what = format!("its log ended at index {index} of term {term}, having {was}");
             let headline = "A restarted node had lost entries that it had said are durable.";

@@ -219,6 +219,13 @@ const FOUND: &str = "
     1 boot term 1 vote 1 last 6/1 => 1 boot term 2 last 6/1
     none
 
+    # A later leader's snapshot replaced the log, and the node died before it wrote that leader's term.
+    => 1 append 6/2..8/2; 1 durable 8/2; 1 killed; 1 boot term 2 snapshot 7/3
+    none
+
+    => 1 append 6/2..8/2; 1 durable 8/2; 1 killed; 1 boot term 2 snapshot 7/2
+    finds boot-equals-disk disk-forgot having been durable up to index 8
+
     # A later leader had cut the log, and the node did not live to tell.
     1 boot term 1 vote 1 last 6/1 => 1 boot term 2 last 5/2
     none

@@ -24,6 +24,15 @@ use crate::kv::{self, Effect, VALUE_BYTES_MAX};
 use crate::machine::{Machine, Reply};
 use crate::storage::Recovered;
 
+/// The term and vote that a node starts with. A leader's snapshot is written before that leader's term, and a crash may come
+/// between them: in its old term the node would tell a deposed leader that their logs match.
+fn starting_state(recovered: &Recovered) -> HardState {
+    match recovered.snapshot.as_ref().map(|(meta, _)| meta.last.term) {
+        Some(term) if term > recovered.hard_state.term => HardState { term, vote: None },
+        _ => recovered.hard_state,
+    }
+}
+
 /// What a node is made of.
 #[derive(Debug)]
 pub struct Setup {
@@ -133,10 +142,11 @@ impl<E: Effects> Node<E> {
             Some((meta, _)) => meta.membership.clone(),
             None => setup.bootstrap.clone(),
         };
-        let term = recovered.hard_state.term;
+        let hard_state = starting_state(&recovered);
+        let term = hard_state.term;
         let hints = hints_in(&recovered.entries);
         let restored = Restored {
-            hard_state: recovered.hard_state,
+            hard_state,
             snapshot: recovered.snapshot.as_ref().map(|(meta, _)| meta.clone()),
             entries: recovered.entries,
             bootstrap: setup.bootstrap,

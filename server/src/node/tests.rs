@@ -341,3 +341,21 @@ fn what_another_leader_removed_makes_room() {
     assert!(uncommitted.admits(100, |_| None));
     assert_eq!(uncommitted.bytes, 0);
 }
+
+#[test]
+fn a_node_that_died_between_a_snapshot_and_its_term_follows_no_older_leader() {
+    let voted = HardState { term: 3, vote: Some(2) };
+    let started = |term| {
+        let membership = Membership { voters: [1, 2, 3].into(), ..Membership::default() };
+        let meta = SnapshotMeta { last: Position { index: 9, term }, chain: Chain(1), membership };
+        let snapshot = Some((meta, Machine::default().save()));
+        node_among([].into(), Recovered { hard_state: voted, snapshot, ..Recovered::default() })
+    };
+    let mut node = started(4);
+    node.step(append(3, Position { index: 8, term: 3 }, Vec::new(), 0), None);
+    settle(&mut node);
+    let reply = node.effects().messages.pop().unwrap();
+    assert!(matches!(reply.body, Body::AppendReply { result: Err(_), .. }), "{reply:?}");
+    assert_eq!(node.status().hard_state, HardState { term: 4, vote: None });
+    assert_eq!(started(3).status().hard_state, voted);
+}
