@@ -4,7 +4,7 @@
 //! What each real run came to is written down at once, so that who measures loses one run at most and goes on.
 
 use std::collections::BTreeMap;
-use std::fs;
+use std::fs::{self, File};
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -389,11 +389,15 @@ impl Measurement {
         let run = PowerRun { programs, arguments, ..real(seed, ended) };
         // What could not be carried out is tried again.
         if self.goes_on && run.failed.is_none() {
-            // Read anew: somebody else may measure beside.
-            let noted = self.noted();
-            POWER.write(&self.runs_dir, noted.iter().chain([&run])).context("note a run")?;
+            self.note(&run)?;
         }
         Ok(Ok(run))
+    }
+
+    fn note(&self, run: &PowerRun) -> anyhow::Result<()> {
+        // Somebody else may measure beside. Where a file system has no locks, a run that is lost is made again.
+        let _held = File::open(&self.runs_dir).ok().filter(|folder| folder.lock().is_ok());
+        POWER.write(&self.runs_dir, self.noted().iter().chain([run])).context("note a run")
     }
 
     fn noted(&self) -> Vec<PowerRun> {
@@ -682,6 +686,19 @@ mod tests {
         assert!(!is_made(&measurement, &["another".into()], 1));
         measurement.goes_on = false;
         assert!(!is_made(&measurement, &made.programs, 1), "`mutants` measures anew");
+    }
+
+    #[test]
+    fn measurements_side_by_side_lose_no_run() {
+        let folder = tempfile::tempdir().unwrap();
+        let measurement = &measurement(folder.path());
+        let note = |seed| measurement.note(&PowerRun { seed, ..PowerRun::default() }).unwrap();
+        std::thread::scope(|scope| {
+            for first in [0, 10, 20, 30] {
+                scope.spawn(move || (first..first + 10).for_each(note));
+            }
+        });
+        assert_eq!(measurement.noted().len(), 40);
     }
 
     #[test]
