@@ -8,7 +8,8 @@
 //!
 //! It may block. What is not answered in time is unknown, and the process is killed and started anew, as it would
 //! come to the next request too late; before its first answer it has longer, as some take seconds to start, which is seen
-//! by their work. Lines that answer nothing that is asked are left out, up to a number.
+//! by their work. Until that answer it is asked nothing more: it would never catch up with requests that wait for a paused node.
+//! Lines that answer nothing that is asked are left out, up to a number.
 
 use std::process::Stdio;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -66,6 +67,8 @@ struct Running {
     errors: Arc<Mutex<Vec<u8>>>,
     started: Instant,
     has_answered: bool,
+    /// The request that was sent and is not answered yet.
+    owed: Option<u64>,
     /// What it had done when a request was late, in clock ticks.
     worked: u64,
 }
@@ -74,9 +77,9 @@ struct Running {
 enum Trouble {
     /// The request was not read.
     Unsent(String),
-    /// It may have been.
+    /// It may have been, or the one before it that is still owed.
     Sent(String),
-    /// It may have been, and the answer may still come.
+    /// The same, and the answer may still come.
     Late(String),
 }
 
@@ -110,7 +113,17 @@ impl Shim {
                 Some(running) => running,
                 None => self.start(until).await.map_err(|reason| refused(Next::Later, reason))?,
             };
-            match running.exchange(id, &line, until, time).await {
+            let exchanged = running.exchange(id, &line, until, time).await;
+            let is_sent = running.owed == Some(id);
+            let unanswered = |reason: String| match is_sent {
+                true => Setback::unreachable(asked.is_change(), reason),
+                // The node is not to blame.
+                false => refused(
+                    Next::Later,
+                    format!("not sent, as an earlier request is open: {reason}"),
+                ),
+            };
+            match exchanged {
                 Ok(answer) => {
                     running.has_answered = true;
                     self.running = Some(running);
@@ -125,7 +138,7 @@ impl Shim {
                 Err(Trouble::Late(reason)) if running.is_starting(self.patience) => {
                     let reason = reason + &running.words();
                     self.running = Some(running);
-                    return Err(Setback::unreachable(asked.is_change(), reason));
+                    return Err(unanswered(reason));
                 }
                 Err(Trouble::Unsent(_)) if !is_last => drop(running),
                 Err(Trouble::Unsent(reason)) => {
@@ -136,7 +149,7 @@ impl Shim {
                         self.patience = FIRST_ANSWER.min(self.patience * 2);
                     }
                     let reason = running.last_words(reason).await;
-                    return Err(Setback::unreachable(asked.is_change(), reason));
+                    return Err(unanswered(reason));
                 }
             }
         }
@@ -178,6 +191,7 @@ impl Shim {
             errors: tail,
             started,
             has_answered: false,
+            owed: None,
             worked: 0,
         })
     }
@@ -192,10 +206,14 @@ impl Running {
         time: Duration,
     ) -> Result<Value, Trouble> {
         let mut strays = Strays::default();
-        // What came too late for earlier requests.
+        if let Some(earlier) = self.owed {
+            self.answer(earlier, until, time, &mut strays).await?;
+        }
+        // What was printed behind the last answer.
         while let Ok(line) = self.lines.try_recv() {
             strays.note(&line).map_err(Trouble::Unsent)?;
         }
+        self.owed = Some(id);
         let write = async {
             self.requests.write_all(line.as_bytes()).await?;
             self.requests.flush().await
@@ -211,6 +229,16 @@ impl Running {
             }
             Err(_) => return Err(Trouble::Sent("the shim does not read its stdin".into())),
         }
+        self.answer(id, until, time, &mut strays).await
+    }
+
+    async fn answer(
+        &mut self,
+        id: u64,
+        until: Instant,
+        time: Duration,
+        strays: &mut Strays,
+    ) -> Result<Value, Trouble> {
         loop {
             match timeout_at(until, self.lines.recv()).await {
                 Err(_) => {
@@ -224,7 +252,10 @@ impl Running {
                     )));
                 }
                 Ok(Some(line)) => match serde_json::from_slice::<Value>(&line) {
-                    Ok(answer) if answer["id"] == id => return Ok(answer),
+                    Ok(answer) if answer["id"] == id => {
+                        self.owed = None;
+                        return Ok(answer);
+                    }
                     _ => strays.note(&line).map_err(Trouble::Sent)?,
                 },
             }

@@ -383,11 +383,32 @@ async fn a_shim_is_started_again_and_takes_late_answers_for_no_others() {
     );
 }
 
+/// Requests that wait in its pipe would each take as long as a paused node does, and all behind them be late as well.
+#[tokio::test]
+async fn a_shim_that_is_starting_is_asked_nothing_more_until_it_has_answered() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut client = shim(&format!(
+        "cd {}; until test -e up; do sleep 0.01; done; {ANSWERS}",
+        folder.path().display()
+    ));
+    client.shim.as_mut().unwrap().patience = Duration::MAX;
+    for may_have_happened in [true, false, false] {
+        let late = client.ask(1, put(), Duration::from_millis(20)).await.unwrap_err();
+        assert_eq!(late.is_indefinite, may_have_happened, "{late:?}");
+        let waits = late.reason.starts_with("not sent") && late.next == Next::Later;
+        assert_eq!(waits, !may_have_happened, "{late:?}");
+    }
+    std::fs::write(folder.path().join("up"), "").unwrap();
+    client.ask(1, put(), TIME).await.unwrap();
+    assert_eq!(std::fs::read_to_string(folder.path().join("asked")).unwrap(), "1\n4\n");
+}
+
+/// A shim that says yes to everything, and notes what it was asked.
+const ANSWERS: &str = r#"while read x; do id=${x#*\"id\":}; id=${id%%,*}; echo $id >> asked; echo "{\"id\":$id,\"ok\":true}"; done"#;
+
 /// How often a shim was started until it answered. Started first, it does something else before; two late requests are enough
 /// for that.
 async fn starts_until_an_answer(first: &str, time: Duration) -> Option<usize> {
-    const ANSWERS: &str =
-        r#"while read x; do id=${x#*\"id\":}; echo "{\"id\":${id%%,*},\"ok\":true}"; done"#;
     let folder = tempfile::tempdir().unwrap();
     let script =
         format!("echo >> starts; test $(wc -l < starts) -gt 1 || {{ {first}; }}; {ANSWERS}");
