@@ -21,7 +21,7 @@ NO_MESSAGE = 10037
 REPLICAS_MAX = 5
 OTHER_WITHIN = 0.2  # seconds for another server that takes itself for the leader
 MADE_WITHIN = 25  # seconds for the servers to find each other
-NOT_SENT, UNKNOWN, ABSENT, MISMATCH = 11, 13, 20, 22
+NOT_SENT, UNKNOWN, MISMATCH = 11, 13, 22
 
 
 class Failed(Exception):
@@ -164,11 +164,9 @@ class Bucket:
             held, sequence = self.get(asked)
         except Failed as failed:  # nothing was changed yet
             raise Failed(NOT_SENT, failed.text)
-        if held is None:
-            return {"error": ABSENT, "text": "absent"}
         if held != asked["old"]:
-            # What it holds is not told as its value: a deposed leader may have said so.
-            return {"error": MISMATCH, "text": f"it held {held}"}
+            # Neither a value nor its absence is told as seen: a deposed leader may have said so.
+            return {"error": MISMATCH, "text": f"it held {held or 'nothing'}"}
         self.put(asked, asked["new"], [f"Nats-Expected-Last-Subject-Sequence: {sequence}"])
         return {"ok": True}
 

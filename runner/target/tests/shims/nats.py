@@ -10,6 +10,7 @@ KEPT = {"message": {"seq": 7, "data": "Mw=="}}  # 3
 
 
 class Nats(socketserver.StreamRequestHandler):
+    kept = KEPT  # to a read
     said = None  # to a message that is to be stored
     deposed = False  # whether a server that was the leader before refuses it first
 
@@ -24,7 +25,7 @@ class Nats(socketserver.StreamRequestHandler):
                 is_read = words[1].startswith("$JS.API.STREAM.MSG.GET.")
                 if self.deposed and not is_read:
                     self.answer(words[2], refused(10071))
-                self.answer(words[2], KEPT if is_read else self.said)
+                self.answer(words[2], self.kept if is_read else self.said)
 
     def answer(self, inbox, said):
         if said is None:  # nobody is subscribed to that subject
@@ -64,3 +65,6 @@ for said, write, cas in [
 assert code(op="cas", old="2", new="4") == 22
 Nats.said, Nats.deposed = {"stream": "KV_b", "seq": 8}, True
 assert code(op="cas", old="3", new="4") is None
+# A deposed leader does not know of a key that is new: that is nothing which the cas saw.
+Nats.kept = {"error": {"code": 404, "err_code": 10037, "description": "no message found"}}
+assert code(op="cas", old="3", new="4") == 22
