@@ -433,7 +433,19 @@ pub enum Next {
     GiveUp,
 }
 
+const HELD_BACK: &str = "not sent, as an earlier request is open";
+
 impl Setback {
+    /// The client still waits for an earlier answer, for this reason. The node is not to blame.
+    pub fn held_back(reason: &str) -> Self {
+        Self { is_indefinite: false, next: Next::Later, reason: format!("{HELD_BACK}: {reason}") }
+    }
+
+    /// Whether it is [`Self::held_back`], and so says nothing of the node.
+    pub fn is_held_back(&self) -> bool {
+        self.reason.starts_with(HELD_BACK)
+    }
+
     /// The node was not reached, or has not answered.
     pub fn unreachable(is_indefinite: bool, reason: impl Into<String>) -> Self {
         Self { is_indefinite, next: Next::Elsewhere, reason: reason.into() }

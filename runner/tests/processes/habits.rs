@@ -228,7 +228,11 @@ fn shims() -> Vec<Case> {
         shim(
             "hangs",
             2,
-            &["the shim gave no answer within 1000 ms", "line 5, [client.…]: the program"],
+            &[
+                "the shim gave no answer within 1000 ms",
+                "may have happened",
+                "line 5, [client.…]: the program",
+            ],
         ),
         shim(
             "floods",

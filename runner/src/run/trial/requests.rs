@@ -148,7 +148,12 @@ impl Bench<'_> {
         let (write, mut answers, mut by) = (put(&self.fresh_key(), "1"), BTreeMap::new(), 0);
         let is_done = |node, came: &Came| {
             by = node;
-            came.as_ref().map_err(|setback| answers.insert(node, setback.clone())).is_ok()
+            let Err(setback) = came else { return true };
+            // What became of the write that was sent tells more.
+            if !(setback.is_held_back() && answers.contains_key(&node)) {
+                answers.insert(node, setback.clone());
+            }
+            false
         };
         match self.ask_until(None, write, within, is_done).await {
             Ok(_) => Ok((by, start.elapsed().as_millis())),

@@ -117,11 +117,7 @@ impl Shim {
             let is_sent = running.owed == Some(id);
             let unanswered = |reason: String| match is_sent {
                 true => Setback::unreachable(asked.is_change(), reason),
-                // The node is not to blame.
-                false => refused(
-                    Next::Later,
-                    format!("not sent, as an earlier request is open: {reason}"),
-                ),
+                false => Setback::held_back(&reason),
             };
             match exchanged {
                 Ok(answer) => {

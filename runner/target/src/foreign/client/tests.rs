@@ -395,7 +395,7 @@ async fn a_shim_that_is_starting_is_asked_nothing_more_until_it_has_answered() {
     for may_have_happened in [true, false, false] {
         let late = client.ask(1, put(), Duration::from_millis(20)).await.unwrap_err();
         assert_eq!(late.is_indefinite, may_have_happened, "{late:?}");
-        let waits = late.reason.starts_with("not sent") && late.next == Next::Later;
+        let waits = late.is_held_back() && late.next == Next::Later;
         assert_eq!(waits, !may_have_happened, "{late:?}");
     }
     std::fs::write(folder.path().join("up"), "").unwrap();
