@@ -1,82 +1,83 @@
-//! What the checks found, in the form that reports draw.
+//! The results of all checks: verdicts, findings and witnesses. Reports are rendered from these
+//! types.
 
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::verdict::Verdict;
 
-/// The nemesis event of a witness file that says which operations are the proof.
+/// The `f` of the nemesis event in a witness file that lists the operations that form the proof.
 pub(crate) const NOTE: &str = "witness";
 
-/// Everything that is known about a run after checking it.
+/// The result of checking a run or a history.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Analysis {
     /// The worst verdict of all checks.
     pub verdict: Verdict,
-    /// One result per check, in the order a reader wants them.
+    /// One result per check, in display order.
     #[serde(deserialize_with = "with_verdicts")]
     pub checks: Vec<CheckResult>,
 }
 
 impl Analysis {
-    /// Merges the checks' verdicts.
+    /// Combines check results. The overall verdict is the worst of their verdicts.
     pub fn of(checks: Vec<CheckResult>) -> Analysis {
-        let checks = told(checks);
+        let checks = with_verdicts_set(checks);
         let verdicts = checks.iter().map(|check| check.verdict);
         let verdict = verdicts.fold(Verdict::Pass, Verdict::merge);
         Analysis { verdict, checks }
     }
 
-    /// The names of the checks that are broken.
+    /// The names of the checks that found a violation.
     pub fn broken(&self) -> Vec<String> {
         let broken = self.checks.iter().filter(|check| check.state == CheckState::Broken);
         broken.map(|check| check.name.clone()).collect()
     }
 
-    /// How much was found: what is listed, and what is counted only. Every output takes its number from here.
+    /// The total number of findings, including those that are counted but not listed.
     pub fn findings_total(&self) -> u64 {
         self.checks.iter().map(|check| check.findings.len() as u64 + check.unlisted).sum()
     }
 
-    /// The number of checks in a state.
+    /// The number of checks in the given state.
     pub fn count(&self, state: CheckState) -> u64 {
         self.checks.iter().filter(|check| check.state == state).count() as u64
     }
 }
 
-/// Says in every check what its state is as a verdict.
-fn told(mut checks: Vec<CheckResult>) -> Vec<CheckResult> {
+/// Sets the `verdict` of every check from its `state`.
+fn with_verdicts_set(mut checks: Vec<CheckResult>) -> Vec<CheckResult> {
     checks.iter_mut().for_each(|check| check.verdict = check.state.verdict());
     checks
 }
 
 fn with_verdicts<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<CheckResult>, D::Error> {
-    Vec::deserialize(from).map(told)
+    Vec::deserialize(from).map(with_verdicts_set)
 }
 
-/// What a check came to. Only what was looked at can hold.
+/// The outcome of one check. A check can only hold if it had something to examine.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum CheckState {
-    /// What the check watches happened, and nothing was wrong.
+    /// The behaviour under test occurred, and it was correct.
     #[serde(alias = "pass")]
     Holds,
-    /// Nothing happened that could have broken the promise, or its record is not there. Grey, never
-    /// green; it takes nothing away from the verdict and adds nothing to it.
+    /// Nothing happened that could have violated the invariant, or the data is missing. Reports
+    /// show this in grey, never in green. It does not affect the verdict.
     #[default]
     NotExercised,
-    /// A budget ran out, or too little happened.
+    /// A search budget ran out, or the run did too little to support a pass.
     Undecided,
-    /// The record could not be judged: the environment or the tool failed.
+    /// The check could not run because the environment or the tool failed.
     Error,
-    /// The promise was broken; there is a finding that proves it.
+    /// The invariant was violated, and a finding proves it.
     #[serde(alias = "violation")]
     Broken,
 }
 
 impl CheckState {
-    /// What it adds to the verdict of the whole.
+    /// This state's contribution to the overall verdict.
     pub fn verdict(self) -> Verdict {
         match self {
             CheckState::Holds | CheckState::NotExercised => Verdict::Pass,
@@ -86,7 +87,7 @@ impl CheckState {
         }
     }
 
-    /// The word for people.
+    /// The state as shown in reports.
     pub fn word(self) -> &'static str {
         match self {
             CheckState::Holds => "holds",
@@ -98,7 +99,7 @@ impl CheckState {
     }
 }
 
-/// The state of a check that looked, by the verdict on what it looked at.
+/// The state of a check that was exercised and reached this verdict.
 impl From<Verdict> for CheckState {
     fn from(verdict: Verdict) -> CheckState {
         match verdict {
@@ -114,34 +115,37 @@ fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
-/// What one check came to.
+/// The result of one check.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct CheckResult {
     /// A stable slug: `linearizability`, `leader-per-term`, `vote-once`, `strength`, ….
     pub name: String,
-    /// The promise in words: `one leader per term`.
+    /// The invariant in plain words, such as `one leader per term`.
     pub title: String,
-    /// What it came to. Files of version 1 call it `verdict`.
+    /// The outcome. Version 1 files call this field `verdict`.
     #[serde(alias = "verdict")]
     pub state: CheckState,
-    /// What it adds to the verdict of the whole: [`Analysis`] says it in each of its checks. Files of runs do not repeat it.
+    /// This check's contribution to the overall verdict. [`Analysis`] derives it from `state`, so
+    /// run files do not store it.
     #[serde(skip)]
     pub verdict: Verdict,
-    /// What was looked at: `1,204 keys, 61,233 operations, 0 undecided, 12 ms`. Where the check was not
-    /// exercised: why.
+    /// The amount of data examined, such as `1,204 keys, 61,233 operations, 0 undecided, 12 ms`. If
+    /// the check was not exercised, the reason.
     pub summary: String,
-    /// What would exercise the check, where it was not: `a run with --faults kill`.
+    /// If the check was not exercised, the kind of run that would exercise it, such as `a run with
+    /// --faults kill`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exercise: Option<String>,
-    /// What is wrong, worst first; empty where the check holds or was not exercised.
+    /// The problems found, worst first. Empty if the check holds or was not exercised.
     pub findings: Vec<Finding>,
-    /// Findings of the same kinds that are counted only.
+    /// The number of further findings of the same kinds that are not listed.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub unlisted: u64,
 }
 
 impl CheckResult {
-    /// A check that had nothing to look at: why, and what would exercise it.
+    /// The result of a check that had nothing to examine. `why` is the reason, and `exercise`
+    /// describes a run that would exercise the check.
     pub fn not_exercised(name: &str, title: &str, why: &str, exercise: &str) -> CheckResult {
         CheckResult {
             name: name.to_owned(),
@@ -154,10 +158,11 @@ impl CheckResult {
     }
 }
 
-/// Findings shown of one check. A broken promise is broken over and over; the first ones tell most.
+/// The maximum number of findings listed per check. A violation usually repeats, and the first
+/// occurrences are the most useful.
 pub(crate) const SHOWN_MAX: usize = 8;
 
-/// What stands over the result of a check: its slug, and the promise in words.
+/// The name and title of a check.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Heading {
     pub(crate) name: &'static str,
@@ -169,12 +174,13 @@ impl Heading {
         Heading { name, title }
     }
 
-    /// A check that had nothing to look at: why, and what would exercise it.
+    /// See [`CheckResult::not_exercised`].
     pub(crate) fn not_exercised(self, why: &str, exercise: &str) -> CheckResult {
         CheckResult::not_exercised(self.name, self.title, why, exercise)
     }
 
-    /// A check that looked: `state` is what it comes to where there are findings.
+    /// The result of a check that was exercised. It holds if there are no findings, and otherwise
+    /// has the given `state`.
     pub(crate) fn result(
         self,
         state: CheckState,
@@ -191,7 +197,8 @@ impl Heading {
         }
     }
 
-    /// The same of a promise that may be broken many times: most of the findings are only counted.
+    /// Like [`Heading::result`] for violations. Lists the first [`SHOWN_MAX`] findings and counts
+    /// the rest.
     pub(crate) fn broken(
         self,
         summary: String,
@@ -203,41 +210,42 @@ impl Heading {
     }
 }
 
-/// One thing that is wrong, or that could not be decided.
+/// One violation, or one reason why a check is undecided.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Finding {
-    /// The class as a slug: `stale-read`, `lost-write`, `two-leaders`, `panic`, `no-recovery`,
-    /// `too-weak`, ….
+    /// The anomaly class as a slug: `stale-read`, `lost-write`, `two-leaders`, `panic`,
+    /// `no-recovery`, `too-weak`, ….
     pub anomaly: String,
-    /// One sentence for the top of a report, without values.
+    /// One sentence for the top of a report, without concrete values.
     pub headline: String,
-    /// Two or three sentences with values, clients and the gap in milliseconds. Proof only: what
-    /// follows from the record.
+    /// A few sentences with the values, clients and times involved. They state only facts that
+    /// follow from the recorded data. An undecided finding also says what to do next.
     pub explanation: String,
-    /// The key concerned.
+    /// The affected key.
     pub key: Option<String>,
-    /// The moment the violation became certain, CLOCK_MONOTONIC nanoseconds; of an outage, the moment service ended.
+    /// When the violation became certain, in CLOCK_MONOTONIC nanoseconds. For an outage, when
+    /// service stopped.
     pub at_ns: Option<u64>,
-    /// Where it is about a time and not a moment: when that ended, CLOCK_MONOTONIC nanoseconds; it began `at_ns`. Of an
-    /// outage it is the next success, or where there was none the end of what clients asked.
+    /// If the finding covers an interval that starts at `at_ns`, its end in CLOCK_MONOTONIC
+    /// nanoseconds. An outage ends with the next successful operation, or when the clients stop.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until_ns: Option<u64>,
-    /// Nodes concerned, as `n1`.
+    /// The affected nodes, such as `n1`.
     pub nodes: Vec<String>,
-    /// The raw lines that contradict each other, where that is the evidence.
+    /// The recorded lines that support the finding, if any.
     pub evidence: Vec<String>,
     /// The smallest failing set of operations.
     pub witness: Option<Witness>,
-    /// Operations of clients that a finding of the servers speaks of, where the record tells which.
+    /// The client operations involved in a server-side finding, if they can be identified.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub operations: Vec<OperationId>,
-    /// The first and the last log entry that it speaks of, by index.
+    /// The first and last index of the log entries involved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub entries: Option<(u64, u64)>,
 }
 
 impl Finding {
-    /// One of nothing but its class and its words.
+    /// A finding with only a class, a headline and an explanation.
     pub(crate) fn new(anomaly: &str, headline: &str, explanation: String) -> Finding {
         let (anomaly, headline) = (anomaly.to_owned(), headline.to_owned());
         Finding { anomaly, headline, explanation, ..Finding::default() }
@@ -247,40 +255,41 @@ impl Finding {
 /// A minimal failing sub-history and the reason why it fails.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Witness {
-    /// The value the key holds before the first operation, in words (`absent`, `37`).
+    /// The key's value before the first operation, formatted for display (`absent`, `37`).
     pub initial: String,
-    /// The operations by invocation, labelled A, B, C, ….
+    /// The operations in order of invocation, labelled A, B, C, ….
     pub operations: Vec<WitnessOperation>,
     /// The longest valid order found.
     pub order: Vec<OrderStep>,
-    /// The label of the operation that fits nowhere.
+    /// The label of the operation that cannot be linearized at any position.
     pub blocked: Option<String>,
-    /// For each slot of `order`: why the blocked operation does not fit there.
+    /// For each position in `order`, the reason why the blocked operation does not fit there.
     pub slots: Vec<Slot>,
-    /// The real-time gap that decides it: label that ended, label that began later, nanoseconds.
+    /// The real-time ordering that makes the sub-history invalid.
     pub gap: Option<Gap>,
-    /// A weaker promise that this sub-history still keeps, in words.
+    /// A description of a weaker guarantee that this sub-history still satisfies.
     pub weaker: Option<String>,
-    /// What a file of these operations needs to be judged as this was. Empty in files before version 2.
+    /// The data needed to write the witness as a standalone history. Empty in files before version
+    /// 2.
     #[serde(default)]
     pub file: WitnessFile,
 }
 
-/// The history of a witness, to be judged by itself.
+/// A witness as a standalone history that can be checked without the rest of the run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct WitnessFile {
-    /// The operations of the file, by invocation: the proof, what the explanation names beside it, and what
-    /// explains the values that they found.
+    /// The operations to write, in order of invocation: the proof, other operations that the
+    /// explanation mentions, and the writes of the values they observed.
     pub operations: Vec<OperationId>,
-    /// What the key holds before the first one; `None`: what every key begins with.
+    /// The key's value before the first operation. `None` means the default initial value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub initial: Option<serde_json::Value>,
-    /// What the operations cannot say.
+    /// Context that the operations alone do not carry.
     pub note: WitnessNote,
 }
 
 impl WitnessFile {
-    /// The lines before the operations: what the key begins with, and the note.
+    /// The lines that precede the operations in the file: the key's initial value and the note.
     pub fn head(&self, key: Option<&str>) -> String {
         let mut lines = String::new();
         let mut line = |json: serde_json::Value| lines.push_str(&format!("{json}\n"));
@@ -301,43 +310,45 @@ impl WitnessFile {
     }
 }
 
-/// An operation of a history. A client has one at a time, so process and moment tell which.
+/// Identifies an operation in a history. A client runs one operation at a time, so the process and
+/// the invocation time are unique.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct OperationId {
     /// The client process.
     pub process: u64,
-    /// When it began, CLOCK_MONOTONIC nanoseconds.
+    /// The invocation time, in CLOCK_MONOTONIC nanoseconds.
     pub invoked_at_ns: u64,
-    /// Of a drain: which of the elements that it took, from 0.
+    /// For a drain, the index of one of the removed elements, starting at 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub part: Option<u32>,
 }
 
-/// What the file of a witness says beside its operations: the value of a nemesis event `witness`.
+/// Metadata of a witness file, stored as the value of a `witness` nemesis event.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct WitnessNote {
-    /// The operations that have no order. A reader tries them first, and believes nothing.
+    /// The operations that have no valid order. The checker tries them first, but verifies the
+    /// claim.
     pub proof: Vec<OperationId>,
-    /// What the key is, by the model's name: a few operations do not always tell.
+    /// The name of the key's model. A few operations are not always enough to infer it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub model: Option<String>,
-    /// What traces tell of acknowledged operations.
+    /// The effects of acknowledged operations, according to the traces.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub effects: Vec<WitnessEffect>,
-    /// Operations that were left out may have changed the key before.
+    /// Whether omitted operations may have changed the key before the first listed one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_start_open: bool,
 }
 
-/// What traces tell of the command of an acknowledged operation.
+/// Where an acknowledged operation was applied, according to the traces.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct WitnessEffect {
     /// The operation.
     pub operation: OperationId,
-    /// The node that applied it, as `n1`; absent: no trace has it take effect.
+    /// The node that applied it, such as `n1`. Absent if no trace shows it being applied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// The log index at which it did.
+    /// The log index at which it was applied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub index: Option<u64>,
 }
@@ -351,28 +362,29 @@ pub struct WitnessOperation {
     pub process: u64,
     /// `read`, `write`, `cas`, ….
     pub f: String,
-    /// What it did, in words: `read → 37`, `write 41`, `cas 3 → 5`, `cas 3 → 5 rejected, saw 4`.
+    /// The operation formatted for display: `read → 37`, `write 41`, `cas 3 → 5`, `cas 3 → 5
+    /// rejected, saw 4`.
     pub text: String,
-    /// When it began, CLOCK_MONOTONIC nanoseconds.
+    /// The invocation time, in CLOCK_MONOTONIC nanoseconds.
     pub invoked_at_ns: u64,
-    /// When it ended; `None`: never, or nobody knows.
+    /// The completion time. `None` if it never completed or its outcome is unknown.
     pub completed_at_ns: Option<u64>,
-    /// The line of the file on which it begins, from 1.
+    /// The line number of its invocation in the history file, starting at 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub line: Option<u64>,
-    /// The `index` that the file gives its begin, where it has indices.
+    /// The `index` field of its invocation, if the file has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub index: Option<u64>,
     /// `ok`, `fail`, `info`.
     pub outcome: String,
-    /// The node that answered, as `n1`.
+    /// The node that responded, such as `n1`.
     pub node: Option<String>,
-    /// The term that node said it was in.
+    /// The term that the node reported in its response.
     pub term: Option<u64>,
-    /// False: shown for context; the proof does not need it.
+    /// Whether the proof uses this operation. If not, it is shown only for context.
     pub essential: bool,
-    /// The second checker has found an order of the essential operations without it, and without those that make no
-    /// sense when it is left out.
+    /// Whether the second checker confirmed that this operation is necessary: it found a valid
+    /// order of the essential operations after removing this one and those that depend on it.
     #[serde(default)]
     pub is_needed: bool,
 }
@@ -380,50 +392,50 @@ pub struct WitnessOperation {
 /// One step of a valid order.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct OrderStep {
-    /// The operation.
+    /// The label of the operation.
     pub label: String,
-    /// The key's state after it, in words.
+    /// The key's state after this step, formatted for display.
     pub state: String,
 }
 
-/// Why the blocked operation cannot stand at one place.
+/// A position in the valid order, and the reason why the blocked operation cannot go there.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Slot {
     /// `before A`, `between A and B`, `after C`.
     pub place: String,
-    /// The state there, in words.
+    /// The key's state at this position, formatted for display.
     pub state: String,
-    /// The reason: real time, or the wrong value.
+    /// The reason: either real-time order or a wrong value.
     pub reason: String,
 }
 
-/// A real-time order that decides.
+/// A real-time ordering between two operations that the proof relies on.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Gap {
-    /// The operation that had ended.
+    /// The label of the operation that completed first.
     pub before: String,
-    /// The operation that began after that.
+    /// The label of the operation that was invoked afterwards.
     pub after: String,
-    /// How long after, nanoseconds.
+    /// The time between the two, in nanoseconds.
     pub gap_ns: u64,
 }
 
-/// How one key was decided.
+/// Statistics on the check of one key.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct KeyReport {
     /// The key.
     pub key: String,
-    /// Its operations.
+    /// The number of operations on the key.
     pub operations: u64,
-    /// What decided it.
+    /// The algorithm that reached the verdict.
     pub method: String,
-    /// Configurations visited by its searches; 0 for the zone path.
+    /// The number of configurations that the searches visited. 0 if the zone algorithm was used.
     pub configurations: u64,
-    /// Time it took, milliseconds.
+    /// The time taken, in milliseconds.
     pub ms: f64,
-    /// What it came to.
+    /// The verdict for this key.
     pub verdict: Verdict,
-    /// Where undecided: how far the search got.
+    /// If the key is undecided, how far the search got.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub progress: Option<String>,
 }

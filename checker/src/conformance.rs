@@ -1,71 +1,72 @@
-//! What a replay of a run's journals found, one journal a line.
+//! The `conformance` check, and the format of journal replay results (one journal per line).
 //!
-//! The replay needs the protocol core, which the runner has; the judgement is the checker's.
+//! The runner replays the journals, because that needs the Raft core. The checker turns the results
+//! into a verdict.
 
 use serde::{Deserialize, Serialize};
 
 use crate::analysis::{CheckResult, CheckState, Finding, Heading};
 
-/// The version of a line. A reader refuses a higher one.
+/// The format version of a line. Readers reject higher versions.
 pub const SCHEMA_VERSION: u32 = 1;
 
-/// What came of one journal.
+/// The result of replaying one journal.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JournalReplay {
     /// [`SCHEMA_VERSION`].
     pub schema_version: u32,
     /// The journal's file name: `n1-boot1.journal`.
     pub journal: String,
-    /// The node, as `n1`; `None`: the journal could not be read so far.
+    /// The node, such as `n1`. `None` if the journal was unreadable before that point.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// The node's start that the journal is of, from 1.
+    /// The boot of the node that wrote the journal, starting at 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub boot: Option<u64>,
-    /// Steps replayed, a differing one included.
+    /// The number of steps replayed, including a diverging one.
     pub steps: u64,
-    /// Entries that the core handed out as committed.
+    /// The number of entries that the core reported as committed.
     pub entries: u64,
-    /// A kill cut it short.
+    /// Whether a kill truncated the journal.
     pub torn: bool,
-    /// The first step in which the reference core did something else.
+    /// The first step in which the reference core behaved differently.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub divergence: Option<JournalDivergence>,
-    /// Why it could not be replayed.
+    /// The reason if the journal could not be replayed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }
 
-/// Where a node's core and the reference core part.
+/// The first difference between a node's core and the reference core.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JournalDivergence {
-    /// The step, from 1; 0: the core could not even begin.
+    /// The step, starting at 1. It is 0 if the core could not be initialized.
     pub step: u64,
-    /// What differs, in one sentence.
+    /// The difference in one sentence.
     pub headline: String,
-    /// The inputs, and what only one of the two did, a line each.
+    /// The inputs, and the outputs that only one of the cores produced, one per line.
     pub lines: Vec<String>,
 }
 
 const HEADING: Heading = Heading::new(
     "conformance",
-    "every node's core did what the reference core does with the same inputs",
+    "every node behaves like the reference Raft core on the same inputs",
 );
 
-/// What there is of a run's journals.
+/// The state of a run's journals.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum Journals {
-    /// None were kept.
+    /// No journals were recorded.
     #[default]
     Absent,
-    /// They are there, and nobody replayed them.
+    /// Journals were recorded but not replayed.
     Unread,
     Replayed(Vec<JournalReplay>),
 }
 
 pub(crate) fn conformance(journals: &Journals) -> CheckResult {
     let replays = match journals {
-        Journals::Absent => return HEADING.not_exercised("no journals were kept", "--journal"),
+        Journals::Absent => return HEADING.not_exercised("no journals were recorded", "--journal"),
         Journals::Unread => {
             let why = "the journals were not replayed";
             return HEADING.not_exercised(why, "whitewater check RUN");
@@ -86,12 +87,16 @@ pub(crate) fn conformance(journals: &Journals) -> CheckResult {
     }
     if steps == 0 && findings.is_empty() {
         state = CheckState::Undecided;
-        findings.push(unreadable("no journal holds a step"));
+        findings.push(unreadable(
+            "No journal contains a step. Check the server logs for a failure at startup, then \
+             run again with --journal.",
+        ));
     }
-    // What is worst comes first.
+    // Violations come first.
     findings.sort_by_key(|finding| finding.anomaly != "nonconformance");
     let summary = format!(
-        "{steps} steps and {entries} entries of {} journals replayed, {cut_short} of them cut short by a kill",
+        "{steps} steps and {entries} entries from {} journals replayed, {cut_short} journals \
+         truncated by a kill",
         replays.len()
     );
     HEADING.result(state, summary, findings)
@@ -106,12 +111,12 @@ fn nonconformance(replay: &JournalReplay, divergence: &JournalDivergence) -> Fin
     let mut evidence = vec![format!("{}, step {}", replay.journal, divergence.step)];
     evidence.extend(divergence.lines.iter().cloned());
     let explanation = format!(
-        "At step {} of its boot {}, {}. Up to there both did the same, byte for byte.",
+        "At step {} of boot {}, {}. Until then both cores produced identical output.",
         divergence.step,
         replay.boot.unwrap_or_default(),
         divergence.headline
     );
-    let headline = &format!("{node} did what the reference core does not.");
+    let headline = &format!("{node} behaved differently from the reference Raft core.");
     Finding {
         nodes: replay.node.iter().cloned().collect(),
         evidence,
@@ -152,9 +157,12 @@ mod tests {
         assert_eq!(found.findings[0].explanation, "damaged at byte 12");
         let found = check(&[damaged, differs]);
         assert_eq!(found.state, CheckState::Broken);
-        assert_eq!(found.findings[0].headline, "n1 did what the reference core does not.");
+        assert_eq!(
+            found.findings[0].headline,
+            "n1 behaved differently from the reference Raft core."
+        );
         assert_eq!(found.findings[0].evidence[0], "n1-boot2.journal, step 7");
-        assert!(found.findings[0].explanation.contains("step 7 of its boot 2"));
+        assert!(found.findings[0].explanation.contains("step 7 of boot 2"));
         for idle in [Journals::Absent, Journals::Unread] {
             let check = conformance(&idle);
             assert_eq!(check.state, CheckState::NotExercised);

@@ -1,15 +1,15 @@
-//! One line of `history.jsonl`: a client's event, or the nemesis's.
+//! The format of `history.jsonl`: one client or nemesis event per line.
 //!
-//! This is the recording form: whoever drives clients builds these and writes them as JSON lines in
-//! real-time order. The checker's own compact form is made when a history is read.
+//! Test drivers build these events and write them as JSON lines in real-time order. The checker
+//! converts them to a compact form when it reads a history.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// Who acts: a client process, or the nemesis.
+/// The source of an event: a client process or the nemesis.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Process {
-    /// A client process: at most one open operation; retired after `info`.
+    /// A client process. It has at most one pending operation, and is retired after an `info`.
     Client(u64),
     /// The fault injector. Its events are always of type `info`. Written as `"nemesis"`.
     #[default]
@@ -43,19 +43,19 @@ impl<'de> Deserialize<'de> for Process {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum EventType {
-    /// The operation begins; stamped before anything is sent.
+    /// The invocation. It is timestamped before any request is sent.
     Invoke,
-    /// It took effect.
+    /// The operation took effect.
     Ok,
-    /// It took no effect, now or ever.
+    /// The operation did not take effect and never will.
     Fail,
-    /// Nobody knows; it may take effect at any later time.
+    /// The outcome is unknown. The operation may take effect at any later time.
     #[default]
     Info,
 }
 
 impl EventType {
-    /// The phase of a word in a history.
+    /// Parses the `type` of a history event.
     #[inline]
     pub(crate) fn of_word(word: &[u8]) -> Option<EventType> {
         match word {
@@ -71,33 +71,40 @@ impl EventType {
 /// One event. Fields after `time_ns` are optional extensions; a reader must ignore unknown ones.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Event {
-    /// Who acts.
+    /// The source of the event.
     pub process: Process,
-    /// Begin or outcome.
+    /// The invocation or the kind of completion.
     #[serde(rename = "type")]
     pub kind: EventType,
     /// `read`, `write`, `cas`, `append`, `delete`, …; for the nemesis: `phase`, `start`, `heal`.
     pub f: String,
-    /// The object acted on. Keys are independent of each other. Absent for the nemesis.
+    /// The key that the operation acts on. Keys are independent of each other. Absent for the
+    /// nemesis.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
-    /// read: null at invoke, the observed value at ok (null = absent); write: the value; cas:
-    /// `[from, to]`; append: the string; delete: null.
+    /// Depends on `f`:
+    ///
+    /// - read: null at invoke, and the observed value at ok (null means absent)
+    /// - write: the value
+    /// - cas: `[from, to]`
+    /// - append: the string
+    /// - delete: null
     #[serde(default)]
     pub value: Value,
     /// CLOCK_MONOTONIC, nanoseconds.
     pub time_ns: u64,
-    /// Why it failed or is unknown. A `fail` of a cas WITHOUT error says "the value was not `from`".
+    /// Why the operation failed or has an unknown outcome. A failed cas *without* an error asserts
+    /// that the value was not `from`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
-    /// On the `fail` of a cas without error: the value seen instead (`{"is": null}` = absent), which
-    /// makes the operation a read.
+    /// For a failed cas without an error, the value that it found instead (`{"is": null}` means
+    /// absent). The checker then treats the operation as a read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub saw: Option<Seen>,
-    /// The node the request was sent to, or that answered: `n1`.
+    /// The node that received the request or responded, such as `n1`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// The term the answering node said it was in.
+    /// The term that the node reported in its response.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub term: Option<u64>,
     /// The client session and command number, for the exactly-once check: `[session, sequence]`.
@@ -106,15 +113,15 @@ pub struct Event {
 }
 
 impl Event {
-    /// An event with nothing but who acts and how, yet without a time.
+    /// An event without a key or optional fields. The caller sets the time.
     pub fn new(process: Process, kind: EventType, f: impl Into<String>, value: Value) -> Self {
         Self { process, kind, f: f.into(), value, ..Self::default() }
     }
 }
 
-/// A value in a wrapper, so that "absent" and "not told" differ.
+/// Wraps a value to distinguish "the key was absent" from "no value was reported".
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Seen {
-    /// The value; null = absent.
+    /// The value. Null means absent.
     pub is: Value,
 }

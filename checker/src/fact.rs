@@ -1,7 +1,8 @@
-//! What a runner notes of its own run: facts, as nemesis events in the history. The checker judges them.
+//! Facts that the runner records about its own run, as nemesis events in the history. The checker
+//! uses them in the verdict.
 //!
-//! The last one is [`Fact::End`]. A runner that was killed leaves none, so a history without it tells by
-//! itself that its run did not come to its end.
+//! The last fact is [`Fact::End`]. A runner that is killed does not write it, so a history without
+//! it belongs to an unfinished run.
 
 use std::collections::BTreeMap;
 
@@ -14,92 +15,96 @@ use crate::event::{Event, EventType, Process};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "f", content = "value", rename_all = "snake_case")]
 pub enum Fact {
-    /// The first line: what follows, in this file and in those beside it, is of this version. Histories of version 1
-    /// have none.
+    /// The first line. It gives the format version of all files in the run folder. Version 1
+    /// histories do not have it.
     Recording {
         /// [`crate::run_folder::SCHEMA_VERSION`].
         schema_version: u32,
-        /// The checker is to report a violation that is not there: the positive control.
+        /// Whether the checker should report a fake violation, as a positive control.
         #[serde(default)]
         canary: bool,
     },
-    /// Something could not be brought back to what it was before the faults.
+    /// A fault could not be undone.
     Unhealed {
-        /// What, in words.
+        /// A description of the problem.
         trouble: String,
     },
-    /// A node was taken out of the cluster for good, and its server ended: its state at the end is nobody's.
+    /// A node was permanently removed from the cluster and stopped. Its final state is not
+    /// compared.
     Left {
-        /// `n3`.
+        /// The node, such as `n3`.
         node: String,
     },
-    /// A part of the plan was not carried out.
+    /// Part of the plan was not executed.
     Incomplete {
-        /// Which, in words.
+        /// A description of that part.
         reason: String,
     },
-    /// Who dialled whom, in a run whose nodes know each other's real addresses and whose dials are redirected.
+    /// The connections between nodes, in a run where nodes use each other's real addresses and
+    /// their connections are redirected to the proxies.
     Dials {
-        /// Dials that went through the proxies, by pair: `n1>n2`. What is missing here, no partition could touch.
+        /// The number of connections through the proxies, per pair such as `n1>n2`. Partitions
+        /// cannot affect a pair that is missing here.
         redirected: BTreeMap<String, u64>,
-        /// Those that went where no node listens: `n1>10.0.0.1:53`; at most 64 such.
+        /// Connections to addresses where no node listens, such as `n1>10.0.0.1:53`. At most 64 are
+        /// listed.
         elsewhere: BTreeMap<String, u64>,
-        /// Those beyond these.
+        /// The number of further such connections that are not listed.
         elsewhere_more: u64,
-        /// Dials that were refused, or whose destination could not be read, by what was the matter.
+        /// Connections that were refused or whose destination could not be read, counted by cause.
         trouble: BTreeMap<String, u64>,
     },
-    /// The machine held the run up, until the moment at which this was noted: what takes time is not judged there
-    /// ([`crate::starvation`]).
+    /// The host machine stalled the run until the time of this event. Time bounds are not checked
+    /// during a stall ([`crate::starvation`]).
     Starved {
-        /// For how long.
+        /// The duration of the stall.
         for_ms: u64,
-        /// What showed it.
+        /// How the stall was detected.
         sign: Sign,
     },
-    /// Something went less well than it should.
+    /// A warning that does not affect the verdict.
     Note {
-        /// What, in words.
+        /// The message.
         text: String,
     },
-    /// A signal cut the run short.
+    /// A signal interrupted the run.
     Interrupted {
         /// `SIGTERM`, `SIGINT`.
         signal: String,
     },
-    /// A violation was certain before the end, which was not waited for, as was asked (`--fail-fast`).
+    /// The run stopped early because a violation was certain (`--fail-fast`).
     Certain {
-        /// What was certain, as [`crate::ranking::signature`] has it.
+        /// The violation's [`crate::ranking::signature`].
         signature: String,
     },
-    /// The machine failed, or the cluster never worked: the run says nothing about the target.
+    /// The machine failed, or the cluster never worked. The run says nothing about the target.
     Environment {
-        /// How, in words.
+        /// A description of the failure.
         reason: String,
     },
-    /// The last line: everything was noted.
+    /// The last line of a complete recording.
     End {},
 }
 
-/// What shows that a machine does not let processes run in time.
+/// A symptom of an overloaded host machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Sign {
-    /// A thread of the runner that had nothing to do but wake woke so much too late.
+    /// An otherwise idle thread of the runner woke up late, by the duration of the stall.
     LateWake,
-    /// Nearly all the time some process waited for a processor, by the kernel's account.
+    /// The kernel reported that some process was waiting for a CPU nearly all the time.
     CpuPressure,
 }
 
 impl Fact {
-    /// The fact as an event of the history, yet without a time.
+    /// Converts the fact to a history event. The caller sets the time.
     pub fn event(&self) -> Event {
         let fact = serde_json::to_value(self).unwrap_or_default();
         let f = fact["f"].as_str().unwrap_or_default();
         Event::new(Process::Nemesis, EventType::Info, f, fact["value"].clone())
     }
 
-    /// The fact of a nemesis event; `None`: it is another kind of event.
+    /// Parses a nemesis event. `None` if the event is not a fact.
     pub fn of(event: &Event) -> Option<Fact> {
         let fact: Value = json!({ "f": event.f, "value": event.value });
         serde_json::from_value(fact).ok()

@@ -1,4 +1,4 @@
-//! One line of `faults.jsonl`: what was planned, what was done, and what was seen to happen.
+//! The format of `faults.jsonl`: each planned fault, its injection and its observed effects.
 
 use std::collections::BTreeMap;
 
@@ -7,53 +7,54 @@ use serde::{Deserialize, Serialize};
 use crate::event::Event;
 use crate::spans::Span;
 
-/// What became of a planned fault.
+/// Whether a planned fault was injected.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "status", rename_all = "snake_case")]
 pub enum FaultStatus {
-    /// It was put in place.
+    /// It was injected.
     #[default]
     Installed,
-    /// It was not put in place.
+    /// It was not injected.
     Skipped {
-        /// Why, in words.
+        /// The reason.
         reason: String,
     },
-    /// It may have been put in place.
+    /// It may or may not have been injected.
     Indeterminate {
-        /// Why, in words.
+        /// The reason.
         reason: String,
     },
 }
 
-/// What a fault acts on, and so whom it strikes: what checks and reports go by, in place of a family's name.
+/// The part of the system that a fault affects. Checks and reports use this instead of the name of
+/// the fault family.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Scope {
-    /// The named nodes have no process.
+    /// The listed nodes are not running.
     ProcessDown,
-    /// The named nodes' processes stand still.
+    /// The listed nodes are paused.
     ProcessPaused,
-    /// Links that have one of the named nodes at an end carry nothing.
+    /// Links to or from the listed nodes are blocked.
     LinksCut,
-    /// Links that have one of the named nodes at an end carry late, slowly, or with broken connections.
+    /// Links to or from the listed nodes are delayed, throttled or reset.
     LinksDegraded,
-    /// The cluster is asked for another leader.
+    /// The cluster is asked to transfer leadership.
     Leadership,
-    /// The cluster is asked for other members.
+    /// The cluster is asked to change its membership.
     Members,
-    /// What the named nodes write or read.
+    /// The disks of the listed nodes.
     Disk,
-    /// What the named nodes take for the time.
+    /// The clocks of the listed nodes.
     Clock,
-    /// Something that this build does not know: it counts for every node.
+    /// A scope that this build does not know. It is assumed to affect every node.
     #[default]
     #[serde(other)]
     Other,
 }
 
 impl Scope {
-    /// Every one.
+    /// All scopes.
     pub const ALL: [Scope; 9] = [
         Scope::ProcessDown,
         Scope::ProcessPaused,
@@ -66,16 +67,20 @@ impl Scope {
         Scope::Other,
     ];
 
-    /// Whether the nodes that its record does not name can go on without those that it names. A leader that is
-    /// down, paused or cut off is replaced, and one that is asked to hand over does or leads on; one with slow links or a slow
-    /// disk still leads, and all wait for it.
+    /// Whether the nodes that the fault does not list can make progress without those that it
+    /// lists.
+    ///
+    /// A leader that is down, paused or partitioned gets replaced, and one that is asked to
+    /// transfer leadership either does so or keeps leading. But a leader with slow links or a slow
+    /// disk keeps leading and slows down the whole cluster.
     pub fn frees_the_others(self) -> bool {
         use Scope::{Leadership, LinksCut, ProcessDown, ProcessPaused};
         matches!(self, ProcessDown | ProcessPaused | LinksCut | Leadership)
     }
 }
 
-/// The families of builds whose records name neither scopes nor the families that there are.
+/// The fault families of older builds, whose records list neither scopes nor the available
+/// families.
 pub const FAMILIES_BEFORE: [(&str, Scope); 6] = [
     ("kill", Scope::ProcessDown),
     ("pause", Scope::ProcessPaused),
@@ -88,67 +93,70 @@ pub const FAMILIES_BEFORE: [(&str, Scope); 6] = [
 /// One fault of a run. Times are CLOCK_MONOTONIC in nanoseconds.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct FaultRecord {
-    /// Its number in the plan, from 1.
+    /// The fault's number in the plan, starting at 1.
     pub id: u32,
-    /// The family a user asks for: `kill`, `pause`, `partition`, ….
+    /// The fault family, as given to `--faults`: `kill`, `pause`, `partition`, ….
     pub kind: String,
-    /// What it acts on; `None` in records of builds before there were scopes: see [`FaultRecord::scope`].
+    /// The affected part of the system. `None` in records of older builds, so prefer
+    /// [`FaultRecord::scope`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scope: Option<Scope>,
-    /// What exactly, in words: `isolate leader`, `SIGSTOP leader`, `kill -9 a follower`.
+    /// A description, such as `isolate leader`, `SIGSTOP leader` or `kill -9 a follower`.
     pub name: String,
     /// The target as planned: `leader`, `a follower`, `minority`, `n2`.
     pub target: String,
-    /// The nodes struck, once resolved: `["n3"]`.
+    /// The nodes that the target resolved to, such as `["n3"]`.
     pub nodes: Vec<String>,
-    /// The resolution in words: `n1 | n2 n3 n4 n5`, `n3 (leader, term 7)`.
+    /// The resolved target for display, such as `n1 | n2 n3 n4 n5` or `n3 (leader, term 7)`.
     pub detail: String,
-    /// When the plan wanted it.
+    /// The planned injection time.
     pub planned_at_ns: u64,
-    /// When the injector began.
+    /// When the injection started.
     pub started_at_ns: Option<u64>,
-    /// When it was seen to be in force (process in state T, exit seen, first byte blocked, …).
+    /// When the fault was confirmed to be active (process in state T, exit observed, first byte
+    /// blocked, …).
     pub effective_at_ns: Option<u64>,
-    /// When it was lifted and seen to be lifted.
+    /// When the fault was confirmed to be healed.
     pub healed_at_ns: Option<u64>,
-    /// What became of it.
+    /// Whether the fault was injected.
     #[serde(flatten)]
     pub status: FaultStatus,
-    /// What was observed, one fact each: `state T in /proc after 0.7 ms`, `312 bytes blocked on 8
-    /// links`, `exit by signal 9`, `leader changed n3 → n1 in 0.61 s`.
+    /// The observed effects, such as `state T in /proc after 0.7 ms`, `312 bytes blocked on 8
+    /// links`, `exit by signal 9` or `leader changed n3 → n1 in 0.61 s`.
     pub effects: Vec<String>,
-    /// Whether any effect was observed. A requested fault without one weakens the run.
+    /// Whether any effect was observed. A requested fault without an effect weakens the run.
     pub effective: bool,
-    /// Whether the leader of the moment was among the struck; `None` where nobody led.
+    /// Whether the fault hit the current leader. `None` if no leader was known.
     pub leader_hit: Option<bool>,
 }
 
 impl FaultRecord {
-    /// What it acts on.
+    /// The affected part of the system. For older records it is derived from the family.
     pub fn scope(&self) -> Scope {
         let before = || FAMILIES_BEFORE.iter().find(|(name, _)| *name == self.kind);
         self.scope.unwrap_or_else(|| before().map_or(Scope::Other, |(_, scope)| *scope))
     }
 
-    /// Whether it was put in place, or may have been.
+    /// Whether the fault was or may have been injected.
     pub(crate) fn has_struck(&self) -> bool {
         !matches!(self.status, FaultStatus::Skipped { .. })
     }
 
-    /// When it was, or may have been: what a verdict goes by.
+    /// The earliest time at which the fault may have been active. Verdicts use this time.
     pub(crate) fn struck_at_ns(&self) -> Option<u64> {
         self.started_at_ns.or(self.effective_at_ns).filter(|_| self.has_struck())
     }
 
-    /// When it was seen to be in force: what figures and pictures go by. To `last_ns` where nobody saw it lifted; `None`: it
-    /// never was.
+    /// The interval in which the fault was confirmed to be active, for statistics and charts. It
+    /// ends at `last_ns` if no heal was recorded. `None` if the fault was not injected.
     pub(crate) fn in_force(&self, last_ns: u64) -> Option<Span> {
         let from_ns = self.effective_at_ns.or(self.started_at_ns).filter(|_| self.has_struck())?;
         Some((from_ns, self.healed_at_ns.unwrap_or(last_ns).max(from_ns)))
     }
 }
 
-/// Adds the faults that have begun by the history's events and have no record: a run that was cut short leaves them nowhere else.
+/// Adds the faults that have a `start` event in the history but no record. A run that is
+/// interrupted during a fault leaves only the event.
 pub(crate) fn add_unrecorded<'a>(
     faults: &mut Vec<FaultRecord>,
     nemesis: impl IntoIterator<Item = &'a Event>,
@@ -174,7 +182,7 @@ pub(crate) fn add_unrecorded<'a>(
     faults.extend(begun.into_values());
 }
 
-/// What is known of a fault from its beginning alone.
+/// Builds a partial record from a fault's `start` event.
 fn cut_short(id: u32, event: &Event) -> FaultRecord {
     let text = |name: &str| event.value[name].as_str().unwrap_or_default().to_owned();
     let nodes = event.value["nodes"].as_array().into_iter().flatten();
@@ -187,7 +195,7 @@ fn cut_short(id: u32, event: &Event) -> FaultRecord {
         planned_at_ns: event.time_ns,
         started_at_ns: Some(event.time_ns),
         status: FaultStatus::Indeterminate {
-            reason: "the run ended before it was over".to_owned(),
+            reason: "the run ended while the fault was active".to_owned(),
         },
         ..FaultRecord::default()
     }
@@ -224,9 +232,9 @@ mod tests {
 
     #[test]
     fn a_skipped_fault_was_never_in_force() {
-        let struck = FaultRecord { started_at_ns: Some(5), ..FaultRecord::default() };
-        assert_eq!(struck.in_force(9), Some((5, 9)));
+        let injected = FaultRecord { started_at_ns: Some(5), ..FaultRecord::default() };
+        assert_eq!(injected.in_force(9), Some((5, 9)));
         let status = FaultStatus::Skipped { reason: "no leader".to_owned() };
-        assert_eq!(FaultRecord { status, ..struck }.in_force(9), None);
+        assert_eq!(FaultRecord { status, ..injected }.in_force(9), None);
     }
 }

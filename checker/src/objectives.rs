@@ -1,12 +1,13 @@
-//! Service-level objectives: what a run is to come to beside being right.
+//! Service-level objectives: performance and availability targets that a run should meet.
 //!
-//! An objective is `NAME OP VALUE` without more: `failover_p95<3s`, `served>=99%`, `operations_ok>=1000`. The
-//! names are the figures, which are read from [`Statistics`]; `OP` is one of `<`, `<=`, `>` and `>=`; a
-//! value is a decimal number with the unit that its figure has. Objectives stand in `plan.json`, so
-//! that a folder is held against them alike wherever and whenever it is.
+//! An objective has the form `NAME OP VALUE`, such as `failover_p95<3s`, `served>=99%` or
+//! `operations_ok>=1000`. `NAME` is a metric from [`Statistics`], `OP` is one of `<`, `<=`, `>` and
+//! `>=`, and `VALUE` is a decimal number with the metric's unit. Objectives are stored in
+//! `plan.json`, so a run folder is always evaluated against the same ones.
 //!
-//! A missed objective says nothing of the promises that the checks watch: it leaves the verdict alone. What was
-//! never seen (a failover, where no leader was lost) is neither met nor missed.
+//! A missed objective is not a correctness violation and does not change the verdict. If a metric
+//! has no value (failover time in a run without a failover), its objective is neither met nor
+//! missed.
 
 use std::fmt;
 use std::str::FromStr;
@@ -15,14 +16,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::statistics::{Statistics, percentile};
 
-/// A bound for one figure of a run. In files it is its text.
+/// A bound on one metric of a run. It is serialized as its text.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Objective {
-    figure: Figure,
-    /// How the figure has to stand to the bound.
+    metric: Metric,
+    /// Compares the metric with the bound.
     holds: Comparison,
-    /// In nanoseconds, percent or as a plain number, by the figure's unit.
+    /// In nanoseconds, percent or as a plain number, depending on the metric's unit.
     bound: f64,
     text: String,
 }
@@ -37,40 +38,42 @@ impl Eq for Objective {}
 
 type Comparison = fn(&f64, &f64) -> bool;
 
-/// The longer ones first: they begin like the shorter ones.
+/// `<=` and `>=` come first, because `<` and `>` are their prefixes.
 const COMPARISONS: [(&str, Comparison); 4] =
     [("<=", f64::le), (">=", f64::ge), ("<", f64::lt), (">", f64::gt)];
 
 impl FromStr for Objective {
-    /// Why a text is no objective; says what was expected.
+    /// A message that describes the expected syntax.
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
         let text: String = text.split_whitespace().collect();
         let none = || {
             format!(
-                "`{text}` compares nothing: expected NAME OP VALUE with one of < <= > >=, such as failover_p95<3s"
+                "`{text}` has no comparison: expected NAME OP VALUE, where OP is <, <=, > or >=, \
+                 such as failover_p95<3s"
             )
         };
         let at = text.find(['<', '>']).ok_or_else(none)?;
         let (name, rest) = text.split_at(at);
         let (operator, holds) =
             COMPARISONS.into_iter().find(|(it, _)| rest.starts_with(it)).ok_or_else(none)?;
-        let figure = FIGURES.into_iter().find(|figure| figure.name == name).ok_or_else(|| {
-            let known = FIGURES.map(|it| it.name).join(", ");
-            format!("`{name}` is no figure of a run; known are {known}")
+        let metric = METRICS.into_iter().find(|metric| metric.name == name).ok_or_else(|| {
+            let known = METRICS.map(|it| it.name).join(", ");
+            format!("unknown metric `{name}`; the metrics are {known}")
         })?;
         let value = &rest[operator.len()..];
-        let bound = figure.unit.read(value).ok_or_else(|| {
-            let (unit, example) = figure.unit.words();
+        let bound = metric.unit.read(value).ok_or_else(|| {
+            let (unit, example) = metric.unit.words();
             format!(
-                "`{value}` is no {unit} for {name}: expected {unit}, such as {name}{operator}{example}"
+                "invalid value `{value}` for {name}: expected a {unit}, such as \
+                 {name}{operator}{example}"
             )
         })?;
-        let objective = Objective { figure, holds, bound, text };
-        match objective.foregone() {
+        let objective = Objective { metric, holds, bound, text };
+        match objective.constant_result() {
             None => Ok(objective),
-            Some(how) => Err(format!("`{objective}` says nothing: whatever happens, it is {how}")),
+            Some(how) => Err(format!("`{objective}` is always {how}; choose a different bound")),
         }
     }
 }
@@ -96,10 +99,11 @@ impl fmt::Display for Objective {
 }
 
 impl Objective {
-    /// What it comes to whatever is seen, where that is so: no figure is negative, no share above 100 %.
-    fn foregone(&self) -> Option<&'static str> {
+    /// "met" or "missed" if the result is the same for every possible value. No metric is negative,
+    /// and no percentage exceeds 100.
+    fn constant_result(&self) -> Option<&'static str> {
         let holds = |seen| (self.holds)(&seen, &self.bound);
-        let most = if self.figure.unit == Unit::Share { 100.0 } else { f64::INFINITY };
+        let most = if self.metric.unit == Unit::Share { 100.0 } else { f64::INFINITY };
         match (holds(0.0), holds(most)) {
             (true, true) => Some("met"),
             (false, false) => Some("missed"),
@@ -107,46 +111,46 @@ impl Objective {
         }
     }
 
-    /// A figure as it is written, with so many digits that it stands to the bound as it does.
+    /// Formats a value, with enough digits that rounding does not move it across the bound.
     fn shown(&self, seen: f64) -> String {
         let holds = |seen| (self.holds)(&seen, &self.bound);
-        let (unit, factor) = self.figure.unit.scale(seen);
+        let (unit, factor) = self.metric.unit.scale(seen);
         let rounded = (seen / factor * 1e3).round() / 1e3;
         let is_enough = holds(rounded * factor) == holds(seen);
         format!("{}{unit}", if is_enough { rounded } else { seen / factor })
     }
 }
 
-/// What became of the objectives of a run. Part of `run.json`.
+/// The results of a run's objectives, stored in `run.json`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Outcomes {
-    /// Met, with what was seen.
+    /// The objectives that were met.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub objectives_met: Vec<Seen>,
-    /// Missed, with what was seen.
+    /// The objectives that were missed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub objectives_missed: Vec<Seen>,
-    /// Neither: nothing happened that they could be held against.
+    /// The objectives whose metric had no value in this run.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub objectives_not_measured: Vec<NotMeasured>,
 }
 
-/// An objective, and what its figure was.
+/// An objective and the measured value of its metric.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seen {
-    /// `failover_p95<3s`.
+    /// The objective, such as `failover_p95<3s`.
     pub objective: String,
-    /// `3.412s`: a value as objectives are written with.
+    /// The measured value in the syntax of objectives, such as `3.412s`.
     pub seen: String,
 }
 
-/// An objective whose figure has no value.
+/// An objective whose metric has no value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NotMeasured {
-    /// `failover_p95<3s`.
+    /// The objective, such as `failover_p95<3s`.
     pub objective: String,
-    /// `no leader was lost and replaced`.
+    /// The reason, such as `no leader was lost and replaced`.
     pub why: String,
 }
 
@@ -157,13 +161,13 @@ impl fmt::Display for Seen {
 }
 
 impl Outcomes {
-    /// Holds figures against objectives.
+    /// Evaluates objectives against the statistics of a run.
     pub fn of(objectives: &[Objective], statistics: &Statistics) -> Outcomes {
         let mut outcomes = Outcomes::default();
         for objective in objectives {
             let text = objective.text.clone();
-            let Some(seen) = (objective.figure.of)(statistics) else {
-                let why = objective.figure.without.to_owned();
+            let Some(seen) = (objective.metric.of)(statistics) else {
+                let why = objective.metric.without.to_owned();
                 outcomes.objectives_not_measured.push(NotMeasured { objective: text, why });
                 continue;
             };
@@ -181,11 +185,12 @@ impl Outcomes {
         *self == Outcomes::default()
     }
 
-    /// What is not as it was wanted, a line each: `objective missed: p99<50ms, seen 61.2ms`.
+    /// One line for each objective that was not met, such as `objective missed: p99<50ms, measured
+    /// 61.2ms`.
     pub fn lines(&self) -> Vec<String> {
         let missed = self.objectives_missed.iter();
         let missed =
-            missed.map(|it| format!("objective missed: {}, seen {}", it.objective, it.seen));
+            missed.map(|it| format!("objective missed: {}, measured {}", it.objective, it.seen));
         let not_measured = self.objectives_not_measured.iter();
         let not_measured =
             not_measured.map(|it| format!("objective not measured: {}, {}", it.objective, it.why));
@@ -193,18 +198,17 @@ impl Outcomes {
     }
 }
 
-/// A figure of a run. Each is read from [`Statistics`], where its definition stands.
+/// A metric of a run. [`Statistics`] has the definitions.
 #[derive(Clone, Copy, Debug)]
-struct Figure {
+struct Metric {
     name: &'static str,
     unit: Unit,
-    /// Its value in a run; `None` where nothing happened that has one.
+    /// Reads the value. `None` if the run had nothing to measure.
     of: fn(&Statistics) -> Option<f64>,
-    /// Why it has no value, where it has none.
+    /// The reason to show if there is no value.
     without: &'static str,
 }
 
-/// What values a figure has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Unit {
     /// Nanoseconds, written with `us`, `ms`, `s` or `m`.
@@ -215,71 +219,71 @@ enum Unit {
     Plain,
 }
 
-const fn figure(
+const fn metric(
     name: &'static str,
     unit: Unit,
     of: fn(&Statistics) -> Option<f64>,
     without: &'static str,
-) -> Figure {
-    Figure { name, unit, of, without }
+) -> Metric {
+    Metric { name, unit, of, without }
 }
 
 const NO_FAILOVER: &str = "no leader was lost and replaced";
 const NO_LOAD: &str = "no operation succeeded under load";
 const NO_SUCCESS: &str = "no operation succeeded";
-const NO_PEACE: &str = "no operation succeeded while no fault was in force";
-const NO_OPERATION: &str = "no operation was begun";
+const NO_FAULT_FREE_SUCCESS: &str = "no operation succeeded while no fault was active";
+const NO_OPERATION: &str = "no operation was invoked";
 
-/// Every figure, in the order of the documentation.
-const FIGURES: [Figure; 14] = [
-    figure("failover_p50", Unit::Time, |it| failover(it, 50), NO_FAILOVER),
-    figure("failover_p95", Unit::Time, |it| failover(it, 95), NO_FAILOVER),
-    figure("failover_max", Unit::Time, |it| failover(it, 100), NO_FAILOVER),
-    figure("served", Unit::Share, |it| Some(it.availability? * 100.0), NO_LOAD),
-    figure(
+/// All metrics, in the order of the documentation.
+const METRICS: [Metric; 14] = [
+    metric("failover_p50", Unit::Time, |it| failover(it, 50), NO_FAILOVER),
+    metric("failover_p95", Unit::Time, |it| failover(it, 95), NO_FAILOVER),
+    metric("failover_max", Unit::Time, |it| failover(it, 100), NO_FAILOVER),
+    metric("served", Unit::Share, |it| Some(it.availability? * 100.0), NO_LOAD),
+    metric(
         "longest_outage",
         Unit::Time,
         |it| it.longest_outage.as_ref().map(|it| (it.end_ns - it.start_ns) as f64),
         NO_LOAD,
     ),
-    figure("p50", Unit::Time, |it| some(it.latency.count, it.latency.p50_ns), NO_SUCCESS),
-    figure("p99", Unit::Time, |it| some(it.latency.count, it.latency.p99_ns), NO_SUCCESS),
-    figure("latency_max", Unit::Time, |it| some(it.latency.count, it.latency.max_ns), NO_SUCCESS),
-    figure(
+    metric("p50", Unit::Time, |it| some(it.latency.count, it.latency.p50_ns), NO_SUCCESS),
+    metric("p99", Unit::Time, |it| some(it.latency.count, it.latency.p99_ns), NO_SUCCESS),
+    metric("latency_max", Unit::Time, |it| some(it.latency.count, it.latency.max_ns), NO_SUCCESS),
+    metric(
         "p50_without_fault",
         Unit::Time,
         |it| some(it.latency_without_fault.count, it.latency_without_fault.p50_ns),
-        NO_PEACE,
+        NO_FAULT_FREE_SUCCESS,
     ),
-    figure(
+    metric(
         "p99_without_fault",
         Unit::Time,
         |it| some(it.latency_without_fault.count, it.latency_without_fault.p99_ns),
-        NO_PEACE,
+        NO_FAULT_FREE_SUCCESS,
     ),
-    figure(
+    metric(
         "operations_ok",
         Unit::Plain,
         |it| some(it.operations.total(), it.operations.ok),
         NO_OPERATION,
     ),
-    figure(
+    metric(
         "operations_unknown",
         Unit::Plain,
         |it| some(it.operations.total(), it.operations.info),
         NO_OPERATION,
     ),
-    figure("ok_per_s", Unit::Plain, |it| it.availability.map(|_| it.rate_per_s), NO_LOAD),
-    // Every term was won by somebody: without one nobody was seen to lead.
-    figure(
+    metric("ok_per_s", Unit::Plain, |it| it.availability.map(|_| it.rate_per_s), NO_LOAD),
+    // Zero elections means that no leader was observed, so there is no value.
+    metric(
         "elections",
         Unit::Plain,
         |it| some(it.elections.won, it.elections.won),
-        "nobody was seen to be elected",
+        "no election was observed",
     ),
 ];
 
-/// A value, where there is anything that has one.
+/// `value`, if there was at least one sample.
 fn some(count: u64, value: u64) -> Option<f64> {
     (count > 0).then_some(value as f64)
 }
@@ -288,26 +292,27 @@ fn failover(statistics: &Statistics, percent: usize) -> Option<f64> {
     percentile(&mut statistics.failovers_ns.clone(), percent).map(|time| time as f64)
 }
 
-/// Units of time and their nanoseconds. `m` comes last: others end like it.
+/// Time units and their length in nanoseconds. `s` must follow `us` and `ms`, which end with it.
 const TIMES: [(&str, f64); 4] = [("us", 1e3), ("ms", 1e6), ("s", 1e9), ("m", 60e9)];
 
 impl Unit {
-    /// What is expected, and a value that would do.
+    /// A description of the unit and an example value, for error messages.
     fn words(self) -> (&'static str, &'static str) {
         match self {
-            Unit::Time => ("time with us, ms, s or m", "50ms"),
-            Unit::Share => ("share with %, at most 100%", "99%"),
+            Unit::Time => ("duration in us, ms, s or m", "50ms"),
+            Unit::Share => ("percentage of at most 100%", "99%"),
             Unit::Plain => ("number without a unit", "1000"),
         }
     }
 
-    /// Reads a value; `None` where it is none of this unit.
+    /// Parses a value. `None` if it is not valid for this unit.
     fn read(self, text: &str) -> Option<f64> {
         match self {
             Unit::Time => {
                 let (digits, factor) =
                     TIMES.iter().find_map(|(unit, it)| Some((text.strip_suffix(unit)?, it)))?;
-                // Figures are whole nanoseconds: 1.1 s must be as many.
+                // Metrics are whole nanoseconds, so remove the floating-point error of values like
+                // 1.1 s.
                 Some((decimal(digits)? * factor).round())
             }
             Unit::Share => decimal(text.strip_suffix('%')?).filter(|share| *share <= 100.0),
@@ -315,7 +320,7 @@ impl Unit {
         }
     }
 
-    /// The unit that a value is written with, and how much that is.
+    /// The suffix for displaying a value, and the factor that the suffix represents.
     fn scale(self, value: f64) -> (&'static str, f64) {
         match self {
             Unit::Time if value >= 1e9 => ("s", 1e9),
@@ -327,7 +332,7 @@ impl Unit {
     }
 }
 
-/// A decimal number without a sign.
+/// Parses an unsigned decimal number.
 fn decimal(text: &str) -> Option<f64> {
     let is_plain = text.chars().all(|c| c.is_ascii_digit() || c == '.');
     let begins_and_ends = text.starts_with(|c: char| c.is_ascii_digit())
@@ -359,11 +364,11 @@ mod tests {
             ("p50<250us", "p50", [true, false, false], 250e3),
             ("operations_ok>1000", "operations_ok", [false, false, true], 1000.0),
         ];
-        for (text, figure, holds, bound) in cases {
+        for (text, metric, holds, bound) in cases {
             let objective = read(text).unwrap();
             let around = [-1.0, 0.0, 1.0].map(|by| (objective.holds)(&(bound + by), &bound));
-            let found = (objective.figure.name, around, objective.bound);
-            assert_eq!(found, (figure, holds, bound), "{text}");
+            let found = (objective.metric.name, around, objective.bound);
+            assert_eq!(found, (metric, holds, bound), "{text}");
             let json = serde_json::to_string(&objective).unwrap();
             assert_eq!(json, format!("{:?}", text.replace(' ', "")));
             assert_eq!(serde_json::from_str::<Objective>(&json).unwrap(), objective);
@@ -371,28 +376,28 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_objective_is_refused_with_what_is_expected() {
+    fn invalid_objectives_are_rejected_with_the_expected_syntax() {
         let cases = [
             ("", "expected NAME OP VALUE"),
             ("failover_p95", "expected NAME OP VALUE"),
             ("p99=5ms", "expected NAME OP VALUE"),
-            ("failover_p59<3s", "`failover_p59` is no figure of a run; known are failover_p50, "),
-            ("<3s", "`` is no figure"),
-            ("p99<", "`` is no time with us, ms, s or m for p99"),
+            ("failover_p59<3s", "unknown metric `failover_p59`; the metrics are failover_p50, "),
+            ("<3s", "unknown metric ``"),
+            ("p99<", "invalid value `` for p99: expected a duration in us, ms, s or m"),
             ("p99<50", "such as p99<50ms"),
-            ("p99<50%", "expected time with us, ms, s or m"),
-            ("p99<-5ms", "`-5ms` is no time"),
-            ("p99<.5ms", "`.5ms` is no time"),
-            ("p99<1.2.3ms", "`1.2.3ms` is no time"),
-            ("p99<1e3ms", "`1e3ms` is no time"),
-            ("p99<<5ms", "`<5ms` is no time"),
+            ("p99<50%", "expected a duration in us, ms, s or m"),
+            ("p99<-5ms", "invalid value `-5ms`"),
+            ("p99<.5ms", "invalid value `.5ms`"),
+            ("p99<1.2.3ms", "invalid value `1.2.3ms`"),
+            ("p99<1e3ms", "invalid value `1e3ms`"),
+            ("p99<<5ms", "invalid value `<5ms`"),
             ("served>=0.99", "such as served>=99%"),
             ("served>=101%", "at most 100%"),
             ("operations_ok>=1000s", "number without a unit"),
-            ("p99<0ms", "whatever happens, it is missed"),
-            ("served>100%", "whatever happens, it is missed"),
-            ("p99>=0s", "whatever happens, it is met"),
-            ("served<=100%", "whatever happens, it is met"),
+            ("p99<0ms", "is always missed"),
+            ("served>100%", "is always missed"),
+            ("p99>=0s", "is always met"),
+            ("served<=100%", "is always met"),
         ];
         for (text, expected) in cases {
             let error = read(text).unwrap_err();
@@ -404,7 +409,7 @@ mod tests {
         assert!(serde_json::from_str::<Objective>("\"p99<50\"").is_err());
     }
 
-    /// A run in which every figure has a value: each failover takes 0.1 s longer than the one before.
+    /// A run in which every metric has a value. The failover times are 0.1 s apart.
     fn statistics() -> Statistics {
         let latency = |p50_ns, p99_ns, max_ns| Latency { count: 9, p50_ns, p99_ns, max_ns };
         Statistics {
@@ -415,7 +420,7 @@ mod tests {
             availability: Some(0.985),
             longest_outage: Some(Outage { start_ns: 0, end_ns: 1_400 * MS, faults: Vec::new() }),
             elections: Elections { won: 4, ..Elections::default() },
-            // Not in order: percentiles are not places in a list.
+            // Reversed, to check that percentiles sort their input.
             failovers_ns: (1..=20).rev().map(|number| number * 100 * MS).collect(),
             ..Statistics::default()
         }
@@ -432,19 +437,19 @@ mod tests {
             ("p50", "<3ms", "<2ms", "2ms", "no operation succeeded"),
             ("p99", "<50ms", "<40ms", "40ms", "no operation succeeded"),
             ("latency_max", "<1s", "<0.9s", "900ms", "no operation succeeded"),
-            ("p50_without_fault", "<=1ms", "<1ms", "1ms", "while no fault was in force"),
-            ("p99_without_fault", "<21ms", "<20000us", "20ms", "while no fault was in force"),
-            ("operations_ok", ">=5000", ">5000", "5000", "no operation was begun"),
-            ("operations_unknown", "<=7", "<7", "7", "no operation was begun"),
+            ("p50_without_fault", "<=1ms", "<1ms", "1ms", "while no fault was active"),
+            ("p99_without_fault", "<21ms", "<20000us", "20ms", "while no fault was active"),
+            ("operations_ok", ">=5000", ">5000", "5000", "no operation was invoked"),
+            ("operations_unknown", "<=7", "<7", "7", "no operation was invoked"),
             ("ok_per_s", ">250", ">=251", "250.5", "no operation succeeded"),
-            ("elections", "<5", "<4", "4", "nobody was seen to be elected"),
+            ("elections", "<5", "<4", "4", "no election was observed"),
         ];
-        assert_eq!(table.map(|row| row.0), FIGURES.map(|it| it.name), "every figure has its row");
+        assert_eq!(table.map(|row| row.0), METRICS.map(|it| it.name), "every metric has a row");
         let seen = |objective: &str, statistics: &Statistics| {
             Outcomes::of(&[read(objective).unwrap()], statistics)
         };
-        for (figure, met, missed, value, why) in table {
-            let (met, missed) = (format!("{figure}{met}"), format!("{figure}{missed}"));
+        for (metric, met, missed, value, why) in table {
+            let (met, missed) = (format!("{metric}{met}"), format!("{metric}{missed}"));
             let found = seen(&met, &statistics());
             let expected = Seen { objective: met.clone(), seen: value.to_owned() };
             assert_eq!(found, Outcomes { objectives_met: vec![expected], ..Outcomes::default() });
@@ -454,7 +459,7 @@ mod tests {
                 found,
                 Outcomes { objectives_missed: vec![expected], ..Outcomes::default() }
             );
-            assert_eq!(found.lines(), [format!("objective missed: {missed}, seen {value}")]);
+            assert_eq!(found.lines(), [format!("objective missed: {missed}, measured {value}")]);
             let found = seen(&met, &Statistics::default());
             assert_eq!(found.objectives_not_measured.len(), 1, "{met}: {found:?}");
             let line = found.lines().concat();
@@ -477,7 +482,7 @@ mod tests {
     }
 
     #[test]
-    fn outcomes_survive_their_file_and_none_leave_no_trace_in_it() {
+    fn outcomes_round_trip_and_empty_ones_are_omitted() {
         assert_eq!(serde_json::to_string(&Outcomes::default()).unwrap(), "{}");
         let outcomes = Outcomes::of(
             &[read("p99<1us").unwrap(), read("failover_p95<3s").unwrap()],

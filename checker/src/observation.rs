@@ -1,7 +1,7 @@
-//! What the runner saw of the nodes from outside: status polls and process starts and exits.
+//! The runner's external observations of the nodes: status polls, process starts and exits.
 //!
-//! One JSON object a line in `status.jsonl` and `processes.jsonl`. Flushed as it happens, so that a
-//! run that was cut short can still be judged.
+//! They are stored as JSON lines in `status.jsonl` and `processes.jsonl`. Each line is flushed
+//! immediately, so that an interrupted run can still be checked.
 
 use std::collections::BTreeMap;
 
@@ -9,49 +9,51 @@ use serde::{Deserialize, Serialize};
 
 use crate::spans::Span;
 
-/// One answer of a node to a status poll.
+/// A node's response to a status poll.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct StatusPoll {
-    /// The node, as `n1`.
+    /// The node, such as `n1`.
     pub node: String,
-    /// CLOCK_MONOTONIC when the answer was received, nanoseconds.
+    /// When the response was received, in CLOCK_MONOTONIC nanoseconds.
     pub time_ns: u64,
     /// `follower`, `pre_candidate`, `candidate`, `leader`, `learner`.
     pub role: String,
     /// The node's term.
     pub term: u64,
-    /// The leader it knows, as `n1`.
+    /// The leader according to this node, such as `n1`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
     /// Commit index.
     pub commit: u64,
     /// Applied index.
     pub applied: u64,
-    /// Hash of the state machine at `applied`, 16 hex digits, where the target tells it.
+    /// The hash of the state machine at `applied` as 16 hex digits, if the target reports it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state_hash: Option<String>,
-    /// Chain hash of the log at `applied`, 16 hex digits, where the target tells it.
+    /// The chain hash of the log at `applied` as 16 hex digits, if the target reports it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub chain: Option<String>,
-    /// Where the node belongs to several Raft groups: what it says of each. `role` and `term` are those of one of them.
+    /// The node's status in each Raft group, if it belongs to several. `role` and `term` then
+    /// describe one of the groups.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub groups: BTreeMap<String, GroupPoll>,
-    /// Taken after the run was quiesced: all nodes' `applied` and hashes must agree.
+    /// Whether the poll was taken after the run quiesced. In final polls, `applied` and the hashes
+    /// must agree across all nodes.
     #[serde(default)]
     pub is_final: bool,
 }
 
-/// What a node says of itself in one of several Raft groups.
+/// A node's status in one of several Raft groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupPoll {
-    /// Its term there.
+    /// The node's term in the group.
     pub term: u64,
-    /// Whether it leads there.
+    /// Whether the node leads the group.
     pub leads: bool,
 }
 
 impl StatusPoll {
-    /// What the node says of each group that it belongs to; one without a name where there is but one.
+    /// The node's status in each of its groups. If it has only one group, the name is empty.
     pub(crate) fn of_groups(&self) -> impl Iterator<Item = (&str, GroupPoll)> {
         let own = GroupPoll { term: self.term, leads: self.role == "leader" };
         let alone = self.groups.is_empty().then_some(("", own));
@@ -59,22 +61,25 @@ impl StatusPoll {
     }
 }
 
-/// A server process began or ended.
+/// An event in the life of a server process.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ProcessEvent {
-    /// The node, as `n1`.
+    /// The node, such as `n1`.
     pub node: String,
     /// CLOCK_MONOTONIC, nanoseconds.
     pub time_ns: u64,
-    /// Its process id.
+    /// The process ID.
     pub pid: u32,
-    /// What happened.
+    /// The kind of event.
     #[serde(flatten)]
     pub change: ProcessChange,
 }
 
-/// The times in which something was the matter with a node's process, by these changes of it: each begins one, ends it, or
-/// neither. `since`: from when on that was so before the first change. What nobody saw the end of lasts to `last_ns`.
+/// The intervals in which a node's process was in some condition, such as down or stopped.
+///
+/// `begins` says whether an event starts the condition (`true`), ends it (`false`) or neither.
+/// `since` is its start if it already holds before the first event. An interval that is still open
+/// ends at `last_ns`.
 pub(crate) fn times<'a>(
     events: impl Iterator<Item = &'a ProcessEvent>,
     mut since: Option<u64>,
@@ -93,32 +98,33 @@ pub(crate) fn times<'a>(
     found
 }
 
-/// How a process's life changed.
+/// The kinds of process event.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "change", rename_all = "snake_case")]
 pub enum ProcessChange {
-    /// It was started.
+    /// The process was started.
     Started,
-    /// It answered its first status request.
+    /// The process responded to its first status request.
     Ready,
-    /// It was seen stopped (state `T`) though no fault had stopped it: somebody else did.
+    /// The process was stopped (state `T`) by something other than a fault.
     StoppedFromOutside,
-    /// It was no longer stopped.
+    /// The process continued after such a stop.
     ContinuedFromOutside,
-    /// Its node answered though this process, its last one, had ended: somebody else started another.
+    /// The node responded although this process, its latest, had exited. Something outside the run
+    /// must have started another one.
     AnsweredWhileDown,
-    /// Its log has a line that, by the word of its description, it has only where the server is broken.
+    /// The process logged a line that the target file lists as a sign of a bug.
     Complained {
-        /// The line.
+        /// The log line.
         line: String,
     },
-    /// It ended.
+    /// The process exited.
     Exited {
         /// `exit code 0`, `signal 9`.
         how: String,
-        /// True: the runner did this (a kill fault, the stop at the end).
+        /// Whether the runner caused the exit, by a kill fault or the final shutdown.
         expected: bool,
-        /// Lines of its log that look like a panic or a fatal error; empty where there are none.
+        /// The log lines that look like a panic or a fatal error, if any.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         last_words: Vec<String>,
     },

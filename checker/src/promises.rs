@@ -1,91 +1,100 @@
-//! What a target promises beyond safety, in time: how soon a healthy majority serves, and that it is left
-//! in peace.
+//! The liveness guarantees of a target: how soon a healthy majority must elect a leader and serve,
+//! and whether a stable leader may be deposed.
 //!
-//! Safety holds whatever the clock says; liveness only within bounds, and those follow from settings. The
-//! plan states them, so a folder is judged alike wherever and whenever it is judged. A target that says
-//! nothing is not judged.
+//! Safety does not depend on timing, but liveness can only be checked against time bounds. The
+//! bounds are derived from the server's settings and stored in the plan, so a run folder always
+//! gets the same verdict. A bound that the target does not state is not checked.
 //!
-//! **How long elections may take.** With timeouts drawn from `slots` equally likely values, an election
-//! fails at most when another node's timeout ends within the `window` that the first candidate needs to
-//! collect its votes. The chance that the first of `nodes` is alone is
-//! `nodes / slots * Σ ((slots - 1 - v - window) / slots)^(nodes - 1)` over the slots `v`. That overstates
-//! failure, for two candidates seldom split the votes evenly. Elections are independent, so `n` failures in
-//! a row have the chance `p^n`; `n` is chosen such that it is below [`BAD_LUCK`], and each lasts no longer
-//! than the longest timeout and a window. A range of timeouts too narrow for the window promises nothing
-//! within a minute, and then there is no bound.
+//! **How long elections may take.** Assume that timeouts are drawn from `slots` equally likely
+//! values. An election can only fail if another node times out within the `window` that the first
+//! candidate needs to collect its votes. The probability that the first of `nodes` has no such
+//! rival is `nodes / slots * Σ ((slots - 1 - v - window) / slots)^(nodes - 1)`, summed over the
+//! slots `v`. This overestimates failures, because two candidates rarely split the vote evenly.
+//! Elections are independent, so `n` consecutive failures have probability `p^n`. We choose `n` so
+//! that this is below [`BAD_LUCK`], and allow each election the longest timeout plus one window. If
+//! the timeout range is so narrow that the result exceeds a minute, there is no bound.
 //!
-//! **What needs no luck has a shorter bound.** Whoever hears of no leader stands for election within the longest
-//! timeout: two of them without anyone standing is no split vote. And a leader in office has won its election: what
-//! is left is that clients find it and are answered. Load makes messages, disks and clients slow, and not the clock by
-//! which timeouts run: it multiplies the window and the clients' time, and nothing else.
+//! **Steps that do not depend on chance have shorter bounds.** A node that hears from no leader
+//! campaigns within the longest timeout, so split votes cannot explain two timeouts without a
+//! candidate. Likewise, an elected leader only has to be found by the clients and respond. Load
+//! slows down messages, disks and clients but not the election timer, so the load factor applies to
+//! the window and the client time, and not to the timeouts of an election.
 
 use serde::{Deserialize, Serialize};
 
-/// The chance of a bound being missed by bad luck alone, for each time that a leader is lost.
+/// The accepted probability, per leader loss, that a correct server exceeds a bound by chance.
 pub const BAD_LUCK: f64 = 1e-9;
-/// The chance of an expectation being missed by bad luck alone: that costs a pass, not a promise.
+/// The accepted probability that a correct server exceeds an expected time by chance. This only
+/// makes a run undecided, so it can be higher than [`BAD_LUCK`].
 pub const RARE: f64 = 1e-6;
-/// A bound beyond this says nothing about runs of minutes.
+/// Longer bounds are dropped, because they are useless in runs that last minutes.
 const LONGEST_MS: u64 = 60_000;
 
-/// What a target promises. Part of `plan.json`, field `promises`.
+/// The liveness guarantees of a target, stored in the `promises` field of `plan.json`. A field that
+/// is `None` is not checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Promises {
-    /// A majority that runs and is connected has a leader within this; `None`: not promised.
+    /// A running, connected majority has a leader within this time.
     pub leader_within_ms: Option<u64>,
-    /// The same majority completes an operation within this; `None`: not promised.
+    /// A running, connected majority completes an operation within this time.
     pub service_within_ms: Option<u64>,
-    /// The same majority, with a leader in office among it all the time, completes an operation within this; `None`: not
-    /// promised.
+    /// A running, connected majority that includes a stable leader completes an operation within
+    /// this time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub in_office_within_ms: Option<u64>,
-    /// The same majority, without a leader, has a node that stands for election within this; `None`: not promised.
+    /// In a running, connected majority without a leader, some node campaigns within this time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stands_within_ms: Option<u64>,
-    /// It usually does so within this. What takes longer proves nothing, but costs the pass; `None`: nothing
-    /// is expected.
+    /// A running, connected majority usually completes an operation within this time. Exceeding it
+    /// makes the run undecided, but is not a violation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub service_expected_ms: Option<u64>,
-    /// How long service may be away each time that a leader may be lost or a majority comes back. What is away
-    /// beyond that and a tenth of the time costs the pass (the check `strength`); `None`: that is not judged.
+    /// The downtime allowed each time a leader may have been lost or a majority returns. If the
+    /// remaining downtime exceeds 10% of the time, the `strength` check is undecided.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recovery_allowance_ms: Option<u64>,
-    /// Each time that a node waits for a leader, it does so for a time anywhere between these (5.2); `None`: not promised.
+    /// The range over which election timeouts are randomized (Raft paper, section 5.2).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timeouts_ms: Option<(u64, u64)>,
-    /// The shortest election timeout, where a leader in contact with a quorum is not deposed by a node
-    /// that comes back (pre-vote and leases, thesis 9.6 and 4.2.3); `None`: not promised.
+    /// The shortest election timeout. Set only if a rejoining node cannot depose a leader that is
+    /// in contact with a quorum (pre-vote and leader leases, Raft thesis, sections 9.6 and 4.2.3).
     pub undisturbed_ms: Option<u64>,
 }
 
-/// What the bounds follow from.
+/// The server and environment settings from which the bounds are derived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ElectionSettings {
-    /// Voters.
+    /// The number of voters.
     pub nodes: u32,
-    /// Shortest and longest election timeout.
+    /// The shortest and longest election timeout.
     pub timeout_ms: (u64, u64),
-    /// Timeouts are whole multiples of this.
+    /// The tick length. Timeouts are multiples of it.
     pub tick_ms: u64,
-    /// How long a candidate needs to collect its votes: messages there and back, and the disk.
+    /// The time a candidate needs to collect its votes: one round trip plus disk writes.
     pub window_ms: u64,
-    /// How much slower than that everything may be: 1 on a virtual clock, more on a shared machine.
+    /// The slowdown factor to tolerate: 1 on a virtual clock, more on a shared machine.
     pub load: u64,
-    /// How long a client may need to find the leader and to be answered; half of it to find it.
+    /// The time a client may need to find the leader and get a response. Half of it is for finding
+    /// the leader.
     pub client_ms: u64,
-    /// Whether elections are tried first and refused within a lease.
+    /// Whether the server uses pre-vote and refuses votes during a leader's lease.
     pub pre_vote: bool,
 }
 
 impl Promises {
-    /// The bounds of these settings.
+    /// Whether the bounds were derived from settings that disable pre-vote.
+    pub(crate) fn is_pre_vote_off(&self) -> bool {
+        self.stands_within_ms.is_some() && self.undisturbed_ms.is_none()
+    }
+
+    /// Derives the bounds from the given settings.
     pub fn of(settings: &ElectionSettings) -> Promises {
         let ElectionSettings { timeout_ms: (shortest_ms, longest_ms), load, .. } = *settings;
         let loaded = ElectionSettings { window_ms: settings.window_ms * load, ..*settings };
         let round_ms = longest_ms + loaded.window_ms;
         let client_ms = settings.client_ms * load;
-        // What a fast clock makes of a narrow range proves nothing.
+        // With a narrow range, clock drift alone could make timeouts look non-random.
         let is_wide = 2 * longest_ms >= 3 * shortest_ms;
         let within_ms = elections_max(&loaded, BAD_LUCK)
             .map(|elections| (elections + 1) * round_ms)
@@ -102,9 +111,9 @@ impl Promises {
         }
     }
 
-    /// The same, expecting service to be away for two rounds, in which the loss is found out and a leader
-    /// elected, and the time that clients need to find it. More elections than one are the exception, and there
-    /// is room for some.
+    /// Adds the recovery allowance: two election rounds (one to detect the loss, one to elect a
+    /// leader) plus the time clients need to find the new leader. Repeated elections are rare, and
+    /// the `strength` check leaves room for a few.
     #[must_use]
     pub fn allowing(self, settings: &ElectionSettings) -> Promises {
         let round_ms = settings.timeout_ms.1 + settings.window_ms;
@@ -113,8 +122,8 @@ impl Promises {
         Promises { recovery_allowance_ms: elections.map(|_| allowance_ms), ..self }
     }
 
-    /// The same, expecting service after so many elections as fail in a row once in [`RARE`] times on a
-    /// machine that is not loaded.
+    /// Adds the expected time to service. It covers as many consecutive failed elections as occur
+    /// with probability [`RARE`] on an unloaded machine.
     #[must_use]
     pub fn expecting(self, settings: &ElectionSettings) -> Promises {
         let round_ms = settings.timeout_ms.1 + settings.window_ms;
@@ -127,17 +136,18 @@ impl Promises {
     }
 }
 
-/// How many elections in a row fail with a chance below this; `None`: none of them need succeed.
+/// The number of consecutive failed elections whose probability is below `chance`. `None` if every
+/// election may fail.
 fn elections_max(settings: &ElectionSettings, chance: f64) -> Option<u64> {
-    let failure = 1.0 - alone(settings);
+    let failure = 1.0 - no_rival(settings);
     if settings.nodes <= 1 || failure <= 0.0 {
         return Some(1);
     }
     (failure < 1.0).then(|| (chance.ln() / failure.ln()).ceil() as u64)
 }
 
-/// The chance that the first node to time out is alone for long enough.
-fn alone(settings: &ElectionSettings) -> f64 {
+/// The probability that the first node to time out has no rival while it collects votes.
+fn no_rival(settings: &ElectionSettings) -> f64 {
     let (shortest_ms, longest_ms) = settings.timeout_ms;
     let tick_ms = settings.tick_ms.max(1);
     let slots = longest_ms.saturating_sub(shortest_ms) / tick_ms + 1;
@@ -167,21 +177,21 @@ mod tests {
 
     #[test]
     fn the_bound_follows_from_the_chance_of_split_votes() {
-        // 31 slots, 5 nodes, a window of one slot: alone in 78 of 100 elections.
-        assert!((alone(&SETTINGS) - 0.780).abs() < 0.001, "{}", alone(&SETTINGS));
+        // With 31 slots, 5 nodes and a window of one slot, 78% of candidates have no rival.
+        assert!((no_rival(&SETTINGS) - 0.780).abs() < 0.001, "{}", no_rival(&SETTINGS));
         let promises = Promises::of(&SETTINGS);
-        // 0.22^14 is below 1e-9 and 0.22^13 is not; one more election finds out that a leader is lost.
+        // 0.22^14 is below 1e-9 and 0.22^13 is not. One more round detects the loss of the leader.
         assert_eq!(promises.leader_within_ms, Some(15 * 610));
         assert_eq!(promises.service_within_ms, Some(15 * 610 + 1_000));
         assert_eq!(promises.undisturbed_ms, Some(300));
-        // Votes that take two slots split more often: 0.344^20 is below 1e-9. Timeouts are no longer.
+        // A window of two slots splits more votes: 0.344^20 is below 1e-9. Timeouts do not grow.
         let loaded = Promises::of(&ElectionSettings { load: 2, ..SETTINGS });
         assert_eq!(loaded.leader_within_ms, Some(21 * 620));
         assert_eq!(loaded.service_within_ms, Some(21 * 620 + 2_000));
     }
 
     #[test]
-    fn what_needs_no_luck_has_a_bound_that_a_run_of_20_s_can_break() {
+    fn bounds_without_chance_are_short_enough_for_a_20_s_run() {
         let loaded = ElectionSettings { load: 2, client_ms: 2_000, ..SETTINGS };
         let promises = Promises::of(&loaded);
         assert_eq!(promises.in_office_within_ms, Some(2 * 620 + 4_000));
@@ -199,17 +209,17 @@ mod tests {
     }
 
     #[test]
-    fn a_range_too_narrow_promises_nothing() {
+    fn a_narrow_timeout_range_gives_no_bound() {
         let narrow = ElectionSettings { timeout_ms: (100, 120), ..SETTINGS };
         assert_eq!(Promises::of(&narrow).leader_within_ms, None);
         let fixed = ElectionSettings { timeout_ms: (300, 300), ..SETTINGS };
         assert_eq!(Promises::of(&fixed).service_within_ms, None);
-        let alone = ElectionSettings { nodes: 1, ..fixed };
-        assert!(Promises::of(&alone).leader_within_ms.is_some());
+        let single = ElectionSettings { nodes: 1, ..fixed };
+        assert!(Promises::of(&single).leader_within_ms.is_some());
     }
 
     #[test]
-    fn without_trial_elections_a_leader_may_be_disturbed() {
+    fn without_pre_vote_a_leader_may_be_deposed() {
         let plain = ElectionSettings { pre_vote: false, ..SETTINGS };
         assert_eq!(Promises::of(&plain).undisturbed_ms, None);
     }

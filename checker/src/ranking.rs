@@ -1,17 +1,19 @@
-//! Which finding leads, and in which order the others follow: what is proven and nearest to the cause first.
+//! Orders findings so that the proven one closest to the root cause comes first.
 //!
-//! The rule, as docs/checker.md has it:
+//! The rules are:
 //!
-//! 1. What decides the verdict comes before what does not: broken, error, undecided.
-//! 2. What was seen of the servers comes before what their clients saw of it, then comes what was seen of the
-//!    service as a whole, then what says something of the run alone ([`Standing`]).
-//! 3. Of what was seen of the servers the earliest comes first: a cause precedes what it leads to. A node tells what
-//!    it did when its disk has it, so what one message did is told some milliseconds apart: that is one moment.
-//! 4. At the same moment the step of one node comes before what it breaks between nodes (`STEPS`). Where clients
-//!    or the service speak, their moment says when somebody noticed, so there a table alone decides.
+//! 1. Findings that determine the verdict come first: violations, then errors, then undecided.
+//! 2. Server-side findings come first, then client-visible ones, then those about the service as a
+//!    whole, then those about the run itself ([`Standing`]).
+//! 3. Server-side findings are sorted by time, because a cause precedes its effects. A node traces
+//!    an action once it is on disk, so the effects of one message can be a few milliseconds apart.
+//!    They count as simultaneous.
+//! 4. Among simultaneous findings, a wrong step by one node comes before the cluster-wide invariant
+//!    that it violates (`STEPS`). The time of any other finding only shows when the problem was
+//!    noticed, so those are ordered by a fixed table.
 //!
-//! Every output asks here, so that the terminal, the page, the summary, JUnit, `sim` and `mutants` name the same
-//! finding. That one stands before another does not say that it caused it.
+//! All outputs use this module, so the terminal, the HTML report, the summary, JUnit, `sim` and
+//! `mutants` lead with the same finding. The order does not prove that one finding caused another.
 
 use std::collections::BTreeSet;
 
@@ -19,21 +21,21 @@ use crate::analysis::{Analysis, CheckResult, CheckState, Finding, OperationId, W
 use crate::linear::UNEXPLAINED;
 use crate::verdict::Verdict;
 
-/// Who saw it.
+/// The level at which a check observes the system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Standing {
-    /// Traces, status polls, exits: what servers did.
+    /// Server behaviour, from traces, status polls and exits.
     Servers,
-    /// Answers: what clients were told.
+    /// The responses that clients received.
     Clients,
-    /// Availability and what is left at the end.
+    /// Availability and the final state.
     Service,
-    /// What says how much the run is worth, and the positive control.
+    /// The quality of the run itself, and the positive control.
     Run,
 }
 
-/// Checks whose moment is when somebody noticed, by what they speak of; the order decides between those that
-/// stand alike. Every check that is not here speaks of what servers did.
+/// The checks whose findings are timed by when the problem was noticed, with their level. Within a
+/// level, this order breaks ties. All other checks are server-side.
 const LATE: [(&str, Standing); 12] = [
     ("linearizability", Standing::Clients),
     ("agreement", Standing::Clients),
@@ -45,14 +47,14 @@ const LATE: [(&str, Standing); 12] = [
     ("healing", Standing::Run),
     ("nemesis", Standing::Run),
     ("run", Standing::Run),
-    // Why too little happened comes before that it did.
+    // The cause of a weak run comes before the weakness itself.
     ("strength", Standing::Run),
     ("canary", Standing::Run),
 ];
 
-/// What servers do, for findings of the same moment: what one node must not do, in the order in which an entry
-/// goes through a cluster, and then what must hold between nodes. A check that is not here stands behind these; where a class
-/// of its findings is another step, it is named with the check.
+/// The order of simultaneous server-side findings. Rules for a single node come first, in the order
+/// in which an entry moves through the cluster. Cluster-wide invariants follow, and unlisted checks
+/// come last. An entry of the form `check/anomaly` gives one anomaly class its own position.
 const STEPS: [&str; 26] = [
     "monotonic/term-went-back",
     "boot-equals-disk",
@@ -72,7 +74,7 @@ const STEPS: [&str; 26] = [
     "monotonic",
     "undisturbed-leader",
     "election-timeouts",
-    // Between nodes.
+    // Cluster-wide invariants.
     "leader-per-term",
     "log-matching",
     "leader-completeness",
@@ -83,19 +85,20 @@ const STEPS: [&str; 26] = [
     "processes",
 ];
 
-/// What is told within this time of the first is of one moment: a write to disk, and the way of a message.
+/// Findings within this time of the first count as simultaneous. It covers one disk write and one
+/// message delay.
 const MOMENT_NS: u64 = 20_000_000;
 
-/// A finding with the check that made it.
+/// A finding and the check that produced it.
 pub type Found<'a> = (&'a CheckResult, &'a Finding);
 
-/// Every finding, the leading one first.
+/// All findings, most important first.
 pub fn ranked(analysis: &Analysis) -> Vec<Found<'_>> {
     let mut all: Vec<Found<'_>> = Vec::new();
     for check in &analysis.checks {
         all.extend(check.findings.iter().map(|finding| (check, finding)));
     }
-    // Stable: findings of one check that nothing tells apart keep the check's own order, worst first.
+    // The sort is stable, so ties keep the check's own order, which is worst first.
     all.sort_by_key(|found| key(*found));
     let mut rest = all.as_mut_slice();
     while let Some(first) = rest.first().copied() {
@@ -111,13 +114,13 @@ pub fn ranked(analysis: &Analysis) -> Vec<Found<'_>> {
     all
 }
 
-/// The finding that every report is about: the first one of those that decide the verdict.
+/// The finding that reports lead with: the first one that determines the verdict.
 pub fn leading(analysis: &Analysis) -> Option<Found<'_>> {
     ranked(analysis).into_iter().next().filter(|(check, _)| decides(analysis, check))
 }
 
-/// What clients saw, where the servers' own account leads: the first of those findings that has its operations,
-/// or the first one. `None` where it leads itself, and where clients saw nothing wrong.
+/// The client-visible violation to show after a leading server-side finding, preferably one with a
+/// witness. `None` if the leading finding is not server-side, or if clients saw nothing wrong.
 pub fn seen_by_clients(analysis: &Analysis) -> Option<Found<'_>> {
     let (leading, _) = leading(analysis)?;
     if standing(&leading.name) != Standing::Servers {
@@ -131,8 +134,8 @@ pub fn seen_by_clients(analysis: &Analysis) -> Option<Found<'_>> {
     seen.into_iter().nth(has_operations.unwrap_or(0))
 }
 
-/// Every finding in the order in which it is told: what leads, what clients saw of the same run, and the others as
-/// they are [ranked].
+/// All findings in display order: the leading one, the client-visible one, then the rest as
+/// [ranked].
 pub fn told(analysis: &Analysis) -> Vec<Found<'_>> {
     let mut all = ranked(analysis);
     if let Some((_, seen)) = seen_by_clients(analysis)
@@ -143,8 +146,8 @@ pub fn told(analysis: &Analysis) -> Vec<Found<'_>> {
     all
 }
 
-/// What shows in the record that what clients saw is of the same operation, or of the same log entry, as the
-/// finding that leads: nothing less is a link between the two. In words, a whole sentence.
+/// A sentence that links a client-visible finding to the leading one. `None` unless the two involve
+/// the same operation or the same log entry.
 pub fn link(leading: &Finding, seen: &Finding) -> Option<String> {
     let witness = seen.witness.as_ref()?;
     let label = |id: &OperationId| {
@@ -154,7 +157,7 @@ pub fn link(leading: &Finding, seen: &Finding) -> Option<String> {
         witness.operations.iter().find(own).map(|operation| operation.label.as_str())
     };
     if let Some(label) = leading.operations.iter().find_map(label) {
-        return Some(format!("{label} is the operation that the broken rule is told of."));
+        return Some(format!("{label} is the operation involved in the server-side violation."));
     }
     let (first, last) = leading.entries?;
     let effects = &witness.file.note.effects;
@@ -163,16 +166,17 @@ pub fn link(leading: &Finding, seen: &Finding) -> Option<String> {
         let (label, node) = (label(&effect.operation)?, effect.node.as_deref()?);
         let which = match first == last {
             true => "the index".to_owned(),
-            false => format!("one of the indexes, {first} to {last},"),
+            false => format!("one of the indexes ({first} to {last})"),
         };
         Some(format!(
-            "{label} took effect on {node} at index {index}, which is {which} that the broken rule is told of."
+            "{label} was applied on {node} at index {index}, which is {which} involved in the \
+             server-side violation."
         ))
     })
 }
 
-/// Groups failures with the same cause: the leading check and its class, without values, times, node numbers or
-/// anything that merely happened beside it. `None` where no promise was broken.
+/// A key that groups failures with the same cause: the leading check and its anomaly class. It
+/// contains no values, times or node numbers. `None` if there is no violation.
 pub fn signature(analysis: &Analysis) -> Option<String> {
     leading(analysis).filter(|_| analysis.verdict == Verdict::Violation).map(class)
 }
@@ -181,10 +185,10 @@ fn class((check, finding): Found<'_>) -> String {
     format!("{}/{}", check.name, finding.anomaly)
 }
 
-/// Classes of what nobody could decide: they stand beside violations, and are none.
+/// Anomaly classes that are undecided. A violated check may list them, but they are not violations.
 const OPEN: [&str; 4] = ["budget", "held-up", "too-little-service", UNEXPLAINED];
 
-/// The same of everything that was found, each once: the leading one first. Empty where no promise was broken.
+/// The distinct signatures of all violations, starting with the leading one.
 pub fn signatures(analysis: &Analysis) -> Vec<String> {
     let found = ranked(analysis).into_iter();
     let broken = found.filter(|(check, finding)| {
@@ -194,7 +198,7 @@ pub fn signatures(analysis: &Analysis) -> Vec<String> {
     broken.map(class).filter(|signature| seen.insert(signature.clone())).collect()
 }
 
-/// Who saw what a check speaks of.
+/// The level at which the named check observes the system.
 pub fn standing(check: &str) -> Standing {
     let late = LATE.iter().find(|(name, _)| *name == check);
     late.map_or(Standing::Servers, |(_, standing)| *standing)
@@ -204,7 +208,7 @@ fn decides(analysis: &Analysis, check: &CheckResult) -> bool {
     check.state.verdict() == analysis.verdict && analysis.verdict != Verdict::Pass
 }
 
-/// Smaller is nearer to the top.
+/// The sort key. Smaller keys rank first.
 fn key((check, finding): Found<'_>) -> (std::cmp::Reverse<CheckState>, Standing, u64, usize) {
     let standing = standing(&check.name);
     let name = check.name.as_str();
@@ -246,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn the_servers_own_account_comes_before_what_clients_saw_and_the_earliest_breach_first() {
+    fn server_side_findings_come_first_in_order_of_time() {
         let checks = vec![
             check("strength", CheckState::Undecided, "too-weak", None),
             broken("linearizability", "stale-read", 3),
@@ -264,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn at_one_moment_a_step_of_a_node_comes_before_what_it_breaks_between_nodes() {
+    fn a_simultaneous_node_step_ranks_before_a_cluster_invariant() {
         let checks = vec![
             broken("state-machine-safety", "states-diverge", 4),
             broken("a-check-of-tomorrow", "new", 4),
@@ -278,17 +282,18 @@ mod tests {
     }
 
     #[test]
-    fn what_one_message_did_is_of_one_moment_however_its_lines_are_apart() {
+    fn the_effects_of_one_message_count_as_simultaneous() {
         let at = |name: &str, anomaly: &str, ms: u64| {
             check(name, CheckState::Broken, anomaly, Some(ms * 1_000_000))
         };
-        // The commit index goes back in memory, and what removed the entries is told when the disk has it.
+        // The commit index regresses in memory, but the truncation is only traced once it is on
+        // disk.
         let checks = vec![
             at("monotonic", "commit-went-back", 1_000),
             at("append-entries", "needless-truncate", 1_003),
             at("commit-immutable", "commit-removed", 1_003),
             at("append-entries", "another", 1_019),
-            // Another moment, though within reach of the one before.
+            // Close to the previous finding, but too far from the first to be simultaneous.
             at("boot-equals-disk", "disk-forgot", 1_021),
             at("vote-once", "double-vote", 1_042),
         ];
@@ -304,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn where_clients_and_the_service_speak_their_moment_decides_nothing() {
+    fn client_and_service_findings_are_not_ordered_by_time() {
         let checks = vec![
             broken("recovery", "no-recovery", 1),
             broken("liveness", "no-leader", 70),
@@ -315,14 +320,14 @@ mod tests {
     }
 
     #[test]
-    fn why_too_little_happened_comes_before_that_it_did() {
+    fn the_cause_of_a_weak_run_ranks_before_the_weakness() {
         let open = |name: &str, anomaly: &str| check(name, CheckState::Undecided, anomaly, None);
         let checks = vec![open("strength", "too-weak"), open("run", "incomplete")];
         assert_eq!(order(checks), ["incomplete", "too-weak"]);
     }
 
     #[test]
-    fn only_what_decides_the_verdict_leads_and_only_a_broken_promise_has_a_signature() {
+    fn the_leading_finding_matches_the_verdict_and_only_violations_have_signatures() {
         let open = check("linearizability", CheckState::Undecided, "undecided", None);
         let undecided = Analysis::of(vec![open.clone()]);
         assert_eq!(leading(&undecided).unwrap().1.anomaly, "undecided");
@@ -333,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn what_clients_saw_is_told_second_with_its_operations_where_it_has_some() {
+    fn the_client_visible_finding_comes_second_preferably_with_a_witness() {
         let mut stale = broken("linearizability", "stale-read", 3);
         stale.findings[0].witness = Some(Witness::default());
         let lost = broken("durability", "lost-write", 2);
@@ -347,20 +352,20 @@ mod tests {
         let (seen, told) = of([&rules[..], &[lost.clone(), stale.clone()]].concat());
         assert_eq!(seen.as_deref(), Some("stale-read"));
         assert_eq!(told, "double-vote stale-read diverge lost-write");
-        // Without operations it is told all the same.
+        // It comes second even without a witness.
         let (seen, told) = of([&rules[..], std::slice::from_ref(&lost)].concat());
         assert_eq!(
             (seen.as_deref(), told.as_str()),
             (Some("lost-write"), "double-vote lost-write diverge")
         );
-        // What leads is not told twice, and what does not decide is no consequence.
+        // The leading finding is not repeated, and an undecided finding is not a consequence.
         assert_eq!(of(vec![lost.clone(), stale]).0, None);
         let open = check("linearizability", CheckState::Undecided, "budget", None);
         assert_eq!(of([&rules[..], &[open]].concat()).0, None);
     }
 
     #[test]
-    fn two_findings_are_linked_by_an_operation_or_an_entry_and_by_nothing_less() {
+    fn findings_are_linked_only_by_a_shared_operation_or_entry() {
         let id = |process| OperationId { process, invoked_at_ns: process * 10, part: None };
         let operation = |label: &str, process| WitnessOperation {
             label: label.to_owned(),
@@ -380,31 +385,33 @@ mod tests {
         let by = |operations: Vec<OperationId>, entries| {
             link(&Finding { operations, entries, ..Finding::default() }, &seen)
         };
-        let told = |text: &str| Some(text.to_owned());
+        let some = |text: &str| Some(text.to_owned());
         assert_eq!(
             by(vec![id(7), id(1)], None),
-            told("A is the operation that the broken rule is told of.")
+            some("A is the operation involved in the server-side violation.")
         );
         assert_eq!(
             by(vec![], Some((41, 41))),
-            told(
-                "B took effect on n1 at index 41, which is the index that the broken rule is told of."
+            some(
+                "B was applied on n1 at index 41, which is the index involved in the server-side \
+                 violation."
             )
         );
         assert_eq!(
             by(vec![], Some((40, 44))),
-            told(
-                "B took effect on n1 at index 41, which is one of the indexes, 40 to 44, that the broken rule is told of."
+            some(
+                "B was applied on n1 at index 41, which is one of the indexes (40 to 44) \
+                 involved in the server-side violation."
             )
         );
         assert_eq!(by(vec![id(7)], Some((42, 44))), None);
         assert_eq!(by(vec![], None), None);
-        // The same client at another time is another operation.
+        // The same client at a different time is a different operation.
         assert_eq!(by(vec![OperationId { process: 1, invoked_at_ns: 11, part: None }], None), None);
     }
 
     #[test]
-    fn what_happened_beside_it_is_no_part_of_a_signature() {
+    fn a_signature_ignores_nodes_and_times() {
         let of = |nodes: &[&str], at_s| {
             let mut check = broken("vote-once", "double-vote", at_s);
             check.findings[0].nodes = nodes.iter().map(|node| (*node).to_owned()).collect();

@@ -1,17 +1,18 @@
-//! How often something happened in a number of runs, and what that says of the next ones.
+//! The frequency of an event over several runs, with its confidence interval.
 
-/// `hits` of `runs`.
+/// A frequency: `hits` out of `runs`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Rate {
-    /// Runs in which it happened.
+    /// The number of runs in which the event occurred.
     pub hits: u64,
-    /// All runs.
+    /// The total number of runs.
     pub runs: u64,
 }
 
 impl Rate {
-    /// The 95 % interval of the share, from 0 to 1: Wilson's score interval, which is right for few runs and for
-    /// shares near 0 and 1, too (<https://doi.org/10.1080/01621459.1927.10502953>).
+    /// The 95% confidence interval of the rate, between 0 and 1. This is the Wilson score interval,
+    /// which is also accurate for few runs and for rates near 0 or 1
+    /// (<https://doi.org/10.1080/01621459.1927.10502953>).
     pub fn interval(self) -> (f64, f64) {
         const Z: f64 = 1.959_964;
         let runs = self.runs.max(1) as f64;
@@ -22,8 +23,8 @@ impl Rate {
         (((centre - reach) / scale).max(0.0), ((centre + reach) / scale).min(1.0))
     }
 
-    /// In so many runs it happens at least once, with a probability of 95 %, if its share is the one that was seen. `None`:
-    /// it was never seen.
+    /// The number of runs needed to see the event at least once with 95% probability, at the
+    /// observed rate. `None` if it never occurred.
     pub fn runs_for_95(self) -> Option<u64> {
         let misses = 1.0 - self.hits as f64 / self.runs.max(1) as f64;
         (self.hits > 0).then(|| (0.05f64.ln() / misses.ln()).ceil().max(1.0) as u64)
@@ -31,7 +32,7 @@ impl Rate {
 }
 
 impl std::fmt::Display for Rate {
-    /// `8 of 10 (95 % CI 49–94 %)`.
+    /// Formats as `8 of 10 (95 % CI 49–94 %)`.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { hits, runs } = self;
         if *runs == 0 {
@@ -52,18 +53,18 @@ mod tests {
             let (low, high) = Rate { hits, runs }.interval();
             ((low * 100.0).round(), (high * 100.0).round())
         };
-        // By the formula's own tables: 0 of 40 allows up to 9 %.
+        // Published value: 0 of 40 is compatible with a rate of up to 9%.
         assert_eq!(percent(0, 40), (0.0, 9.0));
         assert_eq!(percent(8, 10), (49.0, 94.0));
         assert_eq!(percent(7, 40), (9.0, 32.0));
         assert_eq!(percent(3, 3), (44.0, 100.0));
-        assert_eq!(percent(0, 0), (0.0, 79.0), "no run says next to nothing");
+        assert_eq!(percent(0, 0), (0.0, 79.0), "zero runs give almost no information");
         assert_eq!(Rate { hits: 8, runs: 10 }.to_string(), "8 of 10 (95 % CI 49–94 %)");
         assert_eq!(Rate::default().to_string(), "no run");
     }
 
     #[test]
-    fn what_is_seen_seldom_takes_many_runs() {
+    fn a_rare_event_needs_many_runs() {
         let runs = |hits, runs| Rate { hits, runs }.runs_for_95();
         assert_eq!((runs(4, 100), runs(1, 10), runs(1, 2)), (Some(74), Some(29), Some(5)));
         assert_eq!((runs(3, 5), runs(5, 5)), (Some(4), Some(1)));

@@ -1,9 +1,9 @@
-//! Times with a beginning and an end: joined, cut out of each other, measured.
+//! Arithmetic on time intervals.
 
-/// A time: from, and to, nanoseconds.
+/// The start and end of an interval, in nanoseconds.
 pub(crate) type Span = (u64, u64);
 
-/// The same times, sorted and apart from each other.
+/// Merges intervals into a sorted, disjoint list.
 pub(crate) fn union(mut spans: Vec<Span>) -> Vec<Span> {
     spans.sort_unstable();
     let mut apart: Vec<Span> = Vec::new();
@@ -16,7 +16,7 @@ pub(crate) fn union(mut spans: Vec<Span>) -> Vec<Span> {
     apart
 }
 
-/// What is left of each time without `holes`, which are sorted and apart.
+/// Subtracts `holes`, which must be sorted and disjoint, from each interval.
 pub(crate) fn without(spans: impl IntoIterator<Item = Span>, holes: &[Span]) -> Vec<Span> {
     let mut left = Vec::new();
     for (mut from_ns, to_ns) in spans {
@@ -36,7 +36,7 @@ pub(crate) fn without(spans: impl IntoIterator<Item = Span>, holes: &[Span]) -> 
     left
 }
 
-/// The times between moments, and between them and the ends of the time that they are looked for in.
+/// Splits an interval at the given points in time.
 pub(crate) fn between(moments: impl Iterator<Item = u64>, (from_ns, to_ns): Span) -> Vec<Span> {
     let inside = moments.filter(|at_ns| (from_ns..to_ns).contains(at_ns));
     let mut edges: Vec<u64> = inside.chain([from_ns, to_ns.max(from_ns)]).collect();
@@ -44,7 +44,7 @@ pub(crate) fn between(moments: impl Iterator<Item = u64>, (from_ns, to_ns): Span
     edges.windows(2).map(|two| (two[0], two[1])).collect()
 }
 
-/// What two times have in common.
+/// The intersection of two intervals, unless it is empty.
 pub(crate) fn common(one: Span, other: Span) -> Option<Span> {
     let (from_ns, to_ns) = (one.0.max(other.0), one.1.min(other.1));
     (from_ns < to_ns).then_some((from_ns, to_ns))

@@ -1,10 +1,10 @@
-//! When the machine held a run up, and what of a promise in time is left to judge then.
+//! Detects when the host machine stalled a run, so that timing checks do not blame the servers.
 //!
-//! The runner notes it as it happens ([`Fact::Starved`]); a simulated run has none of it. Servers are on the same
-//! machine: what woke the runner too late woke them too late, their election timeouts expire by themselves, and what
-//! clients then see is no proof against them. So a promise in time is broken only where it is broken within a time in
-//! which the machine was free throughout, by the same bound as ever: bounds hold from any state of the cluster on, so
-//! nothing of what was before excuses a server for longer. What is broken only with the rest is undecided, and says so.
+//! The runner records stalls as they happen ([`Fact::Starved`]). Simulated runs have none. The
+//! servers share the runner's machine, so a stall delays them too and can trigger elections. A time
+//! bound therefore only counts as violated if it is exceeded within one stall-free interval. The
+//! bound is not extended after a stall, because it holds from any cluster state. If it is exceeded
+//! only when the stalls are included, the check is undecided.
 
 use crate::analysis::Finding;
 use crate::event::Event;
@@ -13,97 +13,105 @@ use crate::history::History;
 use crate::numbers::{MILLISECOND, seconds};
 use crate::spans::{Span, length_ns, overlap_ns, union, without};
 
-/// What was held up comes all at once when the machine lets go, and is worked off within this.
+/// The time allowed after a stall to work off the backlog.
 const BACKLOG_NS: u64 = 1_000_000_000;
-/// A run that was held up for one part in so many of its time is weak.
-const MUCH: u64 = 4;
+/// A run is weak if it was stalled for at least 1/n of its duration.
+const WEAK_FRACTION: u64 = 4;
 
-/// The times in which a run was held up.
+/// The intervals in which the host machine stalled a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Starvation {
-    /// The first moment of the run.
+    /// The start of the run.
     first_ns: u64,
-    /// Sorted and apart.
-    held: Vec<Span>,
+    /// Sorted and disjoint.
+    stalls: Vec<Span>,
 }
 
 impl Starvation {
-    /// What a run's own events tell.
+    /// Collects the stalls from a run's events.
     pub fn of<'a>(events: impl IntoIterator<Item = &'a Event>) -> Starvation {
         let mut first_ns = None;
-        let mut held = Vec::new();
+        let mut stalls = Vec::new();
         for event in events {
             first_ns.get_or_insert(event.time_ns);
-            // Most events are no facts, and there are many.
+            // Compare `f` first, because parsing every event as a fact would be slow.
             if let Some(Fact::Starved { for_ms, .. }) =
                 Some(event).filter(|it| it.f == "starved").and_then(Fact::of)
             {
                 let for_ns = for_ms.saturating_mul(MILLISECOND);
-                held.push((event.time_ns.saturating_sub(for_ns), event.time_ns));
+                stalls.push((event.time_ns.saturating_sub(for_ns), event.time_ns));
             }
         }
-        Starvation { first_ns: first_ns.unwrap_or(0), held: union(held) }
+        Starvation { first_ns: first_ns.unwrap_or(0), stalls: union(stalls) }
     }
 
-    /// The same of a history.
+    /// Collects the stalls from a history's nemesis events.
     pub(crate) fn of_history(history: Option<&History>) -> Starvation {
         Starvation::of(history.iter().flat_map(|it| &it.nemesis).map(|(_, event)| event))
     }
 
-    /// Each time with what was left to work off after it.
-    fn felt(&self) -> Vec<Span> {
-        union(self.held.iter().map(|(from_ns, to_ns)| (*from_ns, to_ns + BACKLOG_NS)).collect())
+    /// The stalls, each extended by [`BACKLOG_NS`].
+    fn with_backlog(&self) -> Vec<Span> {
+        union(self.stalls.iter().map(|(from_ns, to_ns)| (*from_ns, to_ns + BACKLOG_NS)).collect())
     }
 
-    /// The parts of a time in which the machine was free.
+    /// The parts of `span` that no stall affected.
     pub(crate) fn free(&self, span: Span) -> Vec<Span> {
-        without([span], &self.felt())
+        without([span], &self.with_backlog())
     }
 
-    /// When the machine was free for good.
+    /// The time from which no stall affects the run any more.
     pub(crate) fn over_ns(&self) -> u64 {
-        self.felt().last().map_or(0, |(_, to_ns)| *to_ns)
+        self.with_backlog().last().map_or(0, |(_, to_ns)| *to_ns)
     }
 
-    /// What is to be said of a time in which, or shortly before which, the run was held up; `None`: it was not.
+    /// Describes the stalls during or shortly before `span`. `None` if there were none.
     pub(crate) fn told(&self, span: Span) -> Option<String> {
-        let is_felt = |held: &&Span| overlap_ns((held.0, held.1 + BACKLOG_NS), span) > 0;
-        let felt: Vec<Span> = self.held.iter().filter(is_felt).copied().collect();
-        let at_ns = felt.first()?.0.saturating_sub(self.first_ns);
-        let (held, at) = (seconds(length_ns(&felt)), seconds(at_ns));
-        Some(match felt.len() {
-            1 => format!("The machine held this run up for {held} at {at}"),
-            _ => format!("The machine held this run up for {held} in all, from {at} on"),
+        let is_relevant = |stall: &&Span| overlap_ns((stall.0, stall.1 + BACKLOG_NS), span) > 0;
+        let relevant: Vec<Span> = self.stalls.iter().filter(is_relevant).copied().collect();
+        let at_ns = relevant.first()?.0.saturating_sub(self.first_ns);
+        let (length, at) = (seconds(length_ns(&relevant)), seconds(at_ns));
+        Some(match relevant.len() {
+            1 => format!("The host machine stalled the run for {length} at {at}"),
+            _ => {
+                format!("The host machine stalled the run for {length} in total, starting at {at}")
+            }
         })
     }
 
-    /// The same where no free part of the time is longer than what is allowed: then nothing is proven.
+    /// Describes the stalls that excuse exceeding `allowed_ns` in `span`. `None` if there were no
+    /// stalls, or if a stall-free part exceeds the bound by itself.
     pub(crate) fn excuse(&self, span: Span, allowed_ns: u64) -> Option<String> {
         let is_proven = self.free(span).iter().any(|(from_ns, to_ns)| to_ns - from_ns > allowed_ns);
         self.told(span).filter(|_| !is_proven)
     }
 
-    /// What a reader has to know of a run, from its beginning to its end, that was held up for much of its time.
+    /// A warning if the run was stalled for a large part of `span`, its whole duration.
     pub fn weakness(&self, span: (u64, u64)) -> Option<String> {
-        let held_ns: u64 = self.held.iter().map(|held| overlap_ns(*held, span)).sum();
+        let stalled_ns: u64 = self.stalls.iter().map(|stall| overlap_ns(*stall, span)).sum();
         let whole_ns = span.1.saturating_sub(span.0);
-        (held_ns > 0 && held_ns >= whole_ns / MUCH).then(|| {
+        (stalled_ns > 0 && stalled_ns >= whole_ns / WEAK_FRACTION).then(|| {
             format!(
-                "the machine held the run up for {} of its {}: what servers promise in time was not judged there",
-                seconds(held_ns),
+                "the host machine stalled the run for {} of its {}, and time bounds were not \
+                 checked during the stalls",
+                seconds(stalled_ns),
                 seconds(whole_ns)
             )
         })
     }
 }
 
-/// A finding that proves nothing, because of what was `told`.
-pub(crate) fn unproven(finding: Finding, told: &str) -> Finding {
+/// Turns a timing violation into an undecided finding. The second argument describes the stalls
+/// that excuse it.
+pub(crate) fn unproven(finding: Finding, stalls: &str) -> Finding {
     Finding {
         anomaly: "held-up".to_owned(),
-        headline: "The machine held the run up, so that a promise in time could not be judged."
+        headline: "The host machine stalled the run, so a time bound could not be checked."
             .to_owned(),
-        explanation: format!("{} {told}, so this breaks no promise.", finding.explanation),
+        explanation: format!(
+            "{} {stalls}, so this is not a violation. Run again on a less busy machine.",
+            finding.explanation
+        ),
         ..finding
     }
 }
@@ -115,8 +123,8 @@ mod tests {
 
     const S: u64 = 1_000_000_000;
 
-    /// A run from 100 s on that was held up for so long until then, milliseconds.
-    fn held(times: &[(u64, u64)]) -> Starvation {
+    /// A run that starts at 100 s. Each stall is given as its duration and end, in milliseconds.
+    fn stalls(times: &[(u64, u64)]) -> Starvation {
         let at = |at_ms: u64, fact: Fact| Event { time_ns: at_ms * MILLISECOND, ..fact.event() };
         let begun = at(100_000, Fact::Recording { schema_version: 2, canary: false });
         let starved = times.iter().map(|(for_ms, until_ms)| {
@@ -127,43 +135,46 @@ mod tests {
     }
 
     #[test]
-    fn a_time_is_free_where_nothing_held_it_up_and_nothing_was_left_to_work_off() {
-        let starvation = held(&[(1_800, 114_100), (500, 114_200)]);
+    fn stall_free_time_excludes_stalls_and_their_backlog() {
+        let starvation = stalls(&[(1_800, 114_100), (500, 114_200)]);
         assert_eq!(
             starvation.free((110 * S, 120 * S)),
             [(110 * S, 112_300 * MILLISECOND), (115_200 * MILLISECOND, 120 * S)]
         );
         assert_eq!(starvation.free((116 * S, 120 * S)), [(116 * S, 120 * S)]);
         assert_eq!(starvation.over_ns(), 115_200 * MILLISECOND);
-        assert_eq!(held(&[]).free((1, 2)), [(1, 2)]);
+        assert_eq!(stalls(&[]).free((1, 2)), [(1, 2)]);
     }
 
     #[test]
-    fn what_happened_is_told_with_its_time_in_the_run() {
-        let once = held(&[(1_800, 114_100)]);
-        let told = "The machine held this run up for 1.8 s at 12.3 s";
-        assert_eq!(once.told((110 * S, 120 * S)).as_deref(), Some(told));
-        assert_eq!(once.told((115 * S, 120 * S)).as_deref(), Some(told), "shortly before");
+    fn stalls_are_described_with_their_time_in_the_run() {
+        let once = stalls(&[(1_800, 114_100)]);
+        let text = "The host machine stalled the run for 1.8 s at 12.3 s";
+        assert_eq!(once.told((110 * S, 120 * S)).as_deref(), Some(text));
+        assert_eq!(once.told((115 * S, 120 * S)).as_deref(), Some(text), "shortly before");
         assert_eq!(once.told((116 * S, 120 * S)), None);
-        let twice = held(&[(1_800, 114_100), (200, 118_000)]);
-        let told = "The machine held this run up for 2.0 s in all, from 12.3 s on";
-        assert_eq!(twice.told((110 * S, 120 * S)).as_deref(), Some(told));
+        let twice = stalls(&[(1_800, 114_100), (200, 118_000)]);
+        let text = "The host machine stalled the run for 2.0 s in total, starting at 12.3 s";
+        assert_eq!(twice.told((110 * S, 120 * S)).as_deref(), Some(text));
     }
 
     #[test]
-    fn what_is_too_long_by_itself_is_not_excused() {
-        let starvation = held(&[(1_000, 112_000)]);
+    fn an_outage_that_is_too_long_without_the_stall_is_not_excused() {
+        let starvation = stalls(&[(1_000, 112_000)]);
         assert!(starvation.excuse((110 * S, 120 * S), 8 * S).is_some());
-        assert!(starvation.excuse((110 * S, 120 * S), 6 * S).is_none(), "7 s were free");
-        assert!(held(&[]).excuse((110 * S, 120 * S), 8 * S).is_none());
+        assert!(starvation.excuse((110 * S, 120 * S), 6 * S).is_none(), "7 s were free of stalls");
+        assert!(stalls(&[]).excuse((110 * S, 120 * S), 8 * S).is_none());
     }
 
     #[test]
-    fn a_run_that_was_held_up_for_a_quarter_of_its_time_is_weak() {
+    fn a_run_stalled_for_a_quarter_of_its_time_is_weak() {
         let run = (100 * S, 120 * S);
-        assert_eq!(held(&[]).weakness(run), None);
-        assert_eq!(held(&[(4_900, 110_000)]).weakness(run), None);
-        let told = held(&[(5_000, 110_000)]).weakness(run).unwrap();
-        assert!(told.starts_with("the machine held the run up for 5.0 s of its 20.0 s"), "{told}");
+        assert_eq!(stalls(&[]).weakness(run), None);
+        assert_eq!(stalls(&[(4_900, 110_000)]).weakness(run), None);
+        let text = stalls(&[(5_000, 110_000)]).weakness(run).unwrap();
+        assert!(
+            text.starts_with("the host machine stalled the run for 5.0 s of its 20.0 s"),
+            "{text}"
+        );
     }
 }

@@ -1,45 +1,44 @@
-//! What is known of the server under test beforehand, as far as it decides what may be held against it.
+//! The declared properties of the server under test. They determine which checks apply to it.
 
 use serde::{Deserialize, Serialize};
 
-/// The name of the server that comes with this toolkit.
+/// The target name of the bundled server.
 pub const BUNDLED: &str = "bundled";
 
-/// The server under test. Part of `plan.json`, field `target`.
+/// The server under test, stored in the `target` field of `plan.json`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TargetOutline {
-    /// Its name, or that of the file that describes it.
+    /// The name of the target or of its target file.
     pub name: String,
-    /// What it promises.
+    /// The guarantees that it claims.
     pub promises: Promised,
-    /// Whether its nodes tell who leads.
+    /// Whether its nodes report the leader.
     pub tells_leader: bool,
-    /// Whether they tell their term.
+    /// Whether its nodes report their term.
     pub tells_term: bool,
-    /// Whether that is read from their logs, where it may stand before it is on disk.
+    /// Whether the term is read from the logs, where it may appear before it is durable.
     pub logs_term: bool,
 }
 
-/// What a target promises of what it answers and of what it keeps. A plan that says nothing holds all of it against
-/// its target.
+/// The consistency and durability guarantees of a target. The default is the strongest guarantee.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Promised {
-    /// What reads show.
+    /// The consistency of reads.
     pub reads: Reads,
-    /// Whether a node that was killed comes back with what it had acknowledged.
+    /// Whether a killed node restarts with all the data that it had acknowledged.
     pub persistent: bool,
 }
 
-/// What reads show.
+/// The consistency of reads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Reads {
-    /// The newest value.
+    /// A read returns the latest value.
     #[default]
     Linearizable,
-    /// Any value that was ever there.
+    /// A read may return any earlier value.
     Stale,
 }
 

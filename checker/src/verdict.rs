@@ -2,20 +2,20 @@
 
 use serde::{Deserialize, Serialize};
 
-/// What a check, or a whole run, comes to. Ordered so that the worst one is the greatest.
+/// The verdict of a check or a whole run. A worse verdict compares as greater.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 #[serde(rename_all = "lowercase")]
 pub enum Verdict {
-    /// Checked completely, nothing wrong.
+    /// The check completed and found nothing wrong.
     #[default]
     Pass,
-    /// Too little happened, or a budget ran out. Never a pass.
+    /// The run did too little, or a search budget ran out. This never counts as a pass.
     Undecided,
-    /// The environment or the tool failed; says nothing about the target.
+    /// The environment or the tool failed. This says nothing about the target.
     Error,
-    /// The target broke a promise; there is a witness.
+    /// The target violated a guarantee, and there is evidence for it.
     Violation,
 }
 

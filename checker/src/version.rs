@@ -1,10 +1,10 @@
-//! The versions of formats: what is newer than this build is refused, with both versions named.
+//! Rejects files whose format is newer than this build supports.
 
 use std::fmt;
 
 use serde::Deserialize;
 
-/// A version beyond what this build knows. A later form may mean what this build cannot read, or would misread.
+/// The error for a format version that is too new. This build might misread such a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Newer {
     version: u64,
@@ -12,12 +12,13 @@ pub struct Newer {
 }
 
 impl Newer {
-    /// `Some` where a version is beyond the newest that is known.
+    /// Returns the error if `version` is greater than `known`.
     pub fn than(known: u32, version: u64) -> Option<Newer> {
         (version > u64::from(known)).then_some(Newer { version, known })
     }
 
-    /// The same of the `schema_version` in a JSON object; what is none, or says none, is not newer.
+    /// Like [`Newer::than`] for the `schema_version` of a JSON object. Returns `None` if the text
+    /// is not such an object or has no version.
     pub fn in_json(known: u32, text: &[u8]) -> Option<Newer> {
         #[derive(Deserialize)]
         struct Version {
@@ -33,8 +34,8 @@ impl fmt::Display for Newer {
         let Newer { version, known } = self;
         write!(
             f,
-            "schema_version {version} is newer than {known}, the newest that this build knows: use a newer \
-             whitewater"
+            "schema_version {version} is newer than {known}, the latest that this build \
+             supports: use a newer whitewater"
         )
     }
 }

@@ -1,15 +1,16 @@
-//! Compares two builds by what their runs under the same plans came to.
+//! Compares two builds, A and B, using pairs of runs with the same plan.
 //!
-//! One violation in B, and none in A, proves that B is broken, whatever a test of significance says; statistics only
-//! answer whether a rate changed, and whether it could have been seen. Each measure gets one of four words:
+//! A single violation in B and none in A shows that B is broken, regardless of significance.
+//! Statistics only show whether a rate changed, and how large a change could have been detected.
+//! Each measure gets one of four results:
 //!
-//! - **worse**, **better**: there is a change (the interval of it does not touch zero), and it is larger than the margin;
-//! - **same**: the whole 90 % interval lies inside the margin;
-//! - **can't tell**: neither.
+//! - **worse** or **better**: the confidence interval excludes zero, and the change exceeds the
+//!   margin;
+//! - **same**: the whole 90% interval lies within the margin;
+//! - **can't tell**: neither applies.
 //!
-//! Two equal builds must not come out as different by chance. So the intervals are wide enough to hold all at once in 19 of 20
-//! comparisons: the 5 % that may go wrong are shared among the measures, and among the moments at which the comparison
-//! may end early ([`may_end_at`]).
+//! Identical builds must rarely appear to differ. The 5% error rate is therefore divided among the
+//! measures and among the points at which the comparison may stop ([`may_end_at`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,11 +28,11 @@ use crate::run_folder::comparison::{
 use crate::statistics::Statistics;
 use crate::verdict::Verdict;
 
-/// What may go wrong by chance in a whole comparison.
+/// The false-positive rate of a whole comparison.
 const ERROR: f64 = 0.05;
 
 impl Measured {
-    /// What a run's statistics say.
+    /// Extracts the measures from a run's statistics.
     pub fn of(statistics: &Statistics) -> Measured {
         let latency = &statistics.latency_without_fault;
         let ms = |ns: u64| (latency.count > 0).then_some(ns as f64 / 1e6);
@@ -44,7 +45,7 @@ impl Measured {
         }
     }
 
-    /// One value of a run; `None` where it has none that can be compared.
+    /// The value of one measure. `None` if the run has no positive value for it.
     pub fn value(&self, measure: Measure) -> Option<f64> {
         let value = match measure {
             Measure::Throughput => self.throughput_per_s,
@@ -69,13 +70,14 @@ impl Measure {
     }
 }
 
-/// After so many pairs a comparison may end early where something is worse: once, halfway, so that looking does not make
-/// chance into a finding. `None`: too few pairs are wanted.
+/// The number of pairs after which a comparison may stop early if B is worse. There is only one
+/// such point, halfway, because every extra look raises the false-positive rate. `None` if there
+/// are too few pairs.
 pub fn may_end_at(pairs_wanted: u32) -> Option<u32> {
     Some(pairs_wanted / 2).filter(|half| *half >= PAIRS_MIN)
 }
 
-/// What a comparison comes to, by the runs that it has.
+/// Evaluates a comparison from the runs recorded so far.
 pub fn judge(record: &ComparisonRecord) -> Judgement {
     let looks = if may_end_at(record.pairs_wanted).is_some() { 2.0 } else { 1.0 };
     let mut left_out = Vec::new();
@@ -95,7 +97,7 @@ pub fn judge(record: &ComparisonRecord) -> Judgement {
     let are_broken = [Side::A, Side::B].map(|side| broken(record, side).next().is_some());
     Judgement {
         outcome: match outcome(are_broken, is_enough(record), violations_p, &measures) {
-            // Whatever was measured, nobody knows of which build.
+            // The program changed during the comparison, so the measurements mix builds.
             ComparisonOutcome::Same | ComparisonOutcome::Better | ComparisonOutcome::Worse
                 if !is_one_build =>
             {
@@ -115,8 +117,8 @@ pub fn judge(record: &ComparisonRecord) -> Judgement {
     }
 }
 
-/// Runs with a violation, of those that were decided. The plan that failed, made again, counts for whether a build
-/// is broken, and not for how often.
+/// The violation rate among a side's decided runs. Reruns of a failed plan are excluded: they show
+/// whether a build is broken, but would bias the rate.
 fn violations(record: &ComparisonRecord, side: Side) -> Rate {
     let mut rate = Rate::default();
     for run in record.runs.iter().filter(|run| run.side == side && !run.again) {
@@ -126,31 +128,32 @@ fn violations(record: &ComparisonRecord, side: Side) -> Rate {
     rate
 }
 
-/// Runs of a side with a violation, whatever they were made for.
+/// All runs of a side that had a violation, including reruns.
 pub fn broken(record: &ComparisonRecord, side: Side) -> impl Iterator<Item = &ComparedRun> {
     let is_broken = |run: &&ComparedRun| run.verdict == Some(Verdict::Violation);
     record.runs.iter().filter(move |run| run.side == side).filter(is_broken)
 }
 
-/// What the runs of a measure's pairs say, A's first.
+/// The values of one measure and the machine's pace, as (A, B) for each pair of runs.
 struct Paired {
     values: Vec<(f64, f64)>,
     paces: Vec<(f64, f64)>,
 }
 
-/// The values of both sides, a pair each; in words why there are none.
+/// The paired values of a measure, or the reason why there are none.
 fn values(record: &ComparisonRecord, measure: Measure) -> Result<Paired, String> {
     if measure == Measure::Throughput && record.rate > 0 {
         let rate = crate::grouped(record.rate.into());
         return Err(format!(
-            "clients were held to {rate} operations a second; --rate 0 lifts that"
+            "clients were limited to {rate} operations per second; use --rate 0 to measure \
+             throughput"
         ));
     }
-    /// A run's value, and the machine's pace under it.
-    type Seen = (f64, Option<f64>);
-    let mut pairs: BTreeMap<u32, [Option<Seen>; 2]> = BTreeMap::new();
+    /// A run's value and the machine's pace during that run.
+    type Sample = (f64, Option<f64>);
+    let mut pairs: BTreeMap<u32, [Option<Sample>; 2]> = BTreeMap::new();
     for run in record.runs.iter().filter(|run| !run.again) {
-        // A run that broke may have ended early, and one that was not carried out measured something else.
+        // Skip runs with a violation, which may have ended early, and runs that failed to execute.
         let is_whole = matches!(run.verdict, Some(Verdict::Pass | Verdict::Undecided));
         let value = run.measured.value(measure).filter(|_| is_whole && run.failed.is_none());
         let pace_ns = run.environment.pace_ns.filter(|_| record.rate == 0);
@@ -188,7 +191,7 @@ fn compared(
         b: mean(&mut pairs.iter().map(|pair| pair.1)),
         pairs: u32::try_from(pairs.len()).unwrap_or(u32::MAX),
         change: change.mean.exp_m1(),
-        machine: change.lean.map(|lean| lean.share().exp_m1()),
+        machine: change.correction.map(|correction| correction.share().exp_m1()),
         interval: change.interval(word),
         margin,
         seen_from: change.seen_from(measure.worse(), margin),
@@ -196,8 +199,9 @@ fn compared(
     }
 }
 
-/// Whether the runs say something of both builds: half of each side's were decided, and B's were decided and carried out as often
-/// as A's. A build that forms no cluster now and then is not the same, however fast it is when it does.
+/// Whether enough runs were decided to compare the builds. At least half of each side's runs must
+/// be decided, and B must not fail or be undecided more often than A. A build that sometimes cannot
+/// form a cluster is not the same, however fast it is otherwise.
 fn is_enough(record: &ComparisonRecord) -> bool {
     let [a, b] = [Side::A, Side::B].map(|side| {
         let runs = || record.runs.iter().filter(move |run| run.side == side && !run.again);
@@ -232,72 +236,80 @@ fn outcome(
     }
 }
 
-/// Fewer pairs say nothing of how far they scatter.
+/// The minimum number of pairs needed to estimate the variance.
 pub const PAIRS_MIN: u32 = 5;
-/// Samples of the bootstrap of an interval: the tails that are looked at still hold dozens.
+/// The number of bootstrap samples. It leaves dozens of samples in each tail of an interval.
 const SAMPLES: usize = 10_000;
-/// The same files give the same page.
+/// A fixed seed, so that the same runs always give the same report.
 const SEED: u64 = 1;
-/// How often the interval by which things are the same may miss: a half of that on each side.
+/// The error rate of the interval used to conclude "same", half on each side.
 const SAME_ERROR: f64 = 0.1;
-/// The normal distribution's quantile for 4 of 5.
+/// The 80% quantile of the normal distribution.
 const POWER_QUANTILE: f64 = 0.841_6;
 
-/// Which way is worse: more, or less.
+/// The direction in which a measure gets worse.
 const UP: f64 = 1.0;
 const DOWN: f64 = -1.0;
 
-/// How far one measure changed from A to B, as the logarithm of B's value over A's: so twice as much and half as much are
-/// equally far.
+/// The change in one measure, as the logarithm of B's value over A's. Doubling and halving
+/// therefore have the same size.
 ///
-/// A pair ran under one plan, one run after the other; what the plan and the hour did to both falls out of its ratio. The
-/// interval is a bootstrap's, which follows the pairs where they scatter to one side; and it is never
-/// narrower than Student's, because the bootstrap of a few pairs is too sure of itself (with 8 pairs it errs twice as often
-/// as it says).
+/// The two runs of a pair use the same plan and run back to back, so the effects of the plan and
+/// the time of day cancel in their ratio. Intervals come from a bootstrap, which handles skewed
+/// data. They are widened to at least Student's t interval, because a bootstrap of few pairs is
+/// overconfident (with 8 pairs its error rate is twice the nominal one).
 ///
-/// Two intervals answer two questions. That there is a change is said by a wide one, since chance has as many tries as there are
-/// measures. That there is none to speak of is said by the usual 90 % interval, all of which has to lie within the margin: two
-/// one-sided tests, each of which errs in 1 of 20 (Schuirmann 1987, <https://doi.org/10.1007/BF01068419>). Those who want every
-/// measure to be the same need no wider one: chance would have to fool all of them.
+/// There are two intervals. A wide one, corrected for multiple comparisons, detects a change. The
+/// usual 90% interval shows equivalence if it lies within the margin. That amounts to two one-sided
+/// tests at 5% each (Schuirmann 1987, <https://doi.org/10.1007/BF01068419>). It needs no
+/// correction, because "same" requires every measure to pass.
 #[derive(Clone, Copy, Debug)]
 struct Change {
     mean: f64,
-    /// What of the values' change was the machine's.
-    lean: Option<Lean>,
-    /// `None`: too few pairs.
+    /// The correction for the machine's speed.
+    correction: Option<PaceCorrection>,
+    /// `None` if there are too few pairs.
     spread: Option<Spread>,
 }
 
-/// How far a mean may be off. Intervals are by both ends.
+/// The uncertainty of a mean. Intervals are (low, high).
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Spread {
-    /// By which a change is there.
+    /// The interval used to detect a change.
     wide: (f64, f64),
-    /// By which there is none.
+    /// The interval used to show equivalence.
     same: (f64, f64),
     standard_error: f64,
 }
 
 impl Change {
-    /// Of at least one pair of values above zero. The interval misses the true change with at most this probability.
-    /// `paces` are the pairs' own; none where the machine is not to be taken out.
+    /// Estimates the change from at least one pair of positive values. `error` is the error rate of
+    /// the wide interval. `paces` has the machine's pace for each pair, or is empty to skip that
+    /// correction.
     fn of(pairs: &[(f64, f64)], paces: &[(f64, f64)], worse: f64, error: f64) -> Change {
         let in_logarithms = |pairs: &[(f64, f64)]| -> Vec<f64> {
             pairs.iter().map(|(a, b)| (b / a).ln()).collect()
         };
         let (mut ratios, paces) = (in_logarithms(pairs), in_logarithms(paces));
-        // A slope takes a pair more.
-        let can_lean = ratios.len() > PAIRS_MIN as usize;
-        let lean = Lean::of(&ratios, &paces, worse).filter(|_| can_lean);
-        if let Some(lean) = lean {
-            ratios.iter_mut().zip(&paces).for_each(|(ratio, pace)| *ratio -= lean.slope * pace);
+        // Estimating a slope needs one more pair.
+        let can_correct = ratios.len() > PAIRS_MIN as usize;
+        let correction = PaceCorrection::of(&ratios, &paces, worse).filter(|_| can_correct);
+        if let Some(correction) = correction {
+            ratios
+                .iter_mut()
+                .zip(&paces)
+                .for_each(|(ratio, pace)| *ratio -= correction.slope * pace);
         }
         let mean = ratios.iter().sum::<f64>() / ratios.len() as f64;
         let is_enough = ratios.len() >= PAIRS_MIN as usize;
-        Change { mean, lean, spread: is_enough.then(|| spread(&ratios, mean, lean, error)) }
+        Change {
+            mean,
+            correction,
+            spread: is_enough.then(|| spread(&ratios, mean, correction, error)),
+        }
     }
 
-    /// The interval by which a word was said, as shares of A's value.
+    /// The interval that supports the given result, relative to A's value.
     fn interval(self, word: Word) -> Option<(f64, f64)> {
         let spread = self.spread?;
         let (low, high) = if word == Word::Same { spread.same } else { spread.wide };
@@ -316,8 +328,8 @@ impl Change {
         }
     }
 
-    /// The change for the worse that would have been called so in 4 of 5 comparisons like this one: its estimate then
-    /// lies beyond the margin, and its interval off zero.
+    /// The smallest regression that a comparison like this one would detect with 80% power.
+    /// Detection requires an estimate beyond the margin and an interval that excludes zero.
     fn seen_from(self, worse: f64, margin: f64) -> Option<f64> {
         let Spread { wide: (low, high), standard_error, .. } = self.spread?;
         let least = ((high - low) / 2.0).max(margin.ln_1p()) + POWER_QUANTILE * standard_error;
@@ -325,12 +337,12 @@ impl Change {
     }
 }
 
-fn spread(ratios: &[f64], mean: f64, lean: Option<Lean>, error: f64) -> Spread {
+fn spread(ratios: &[f64], mean: f64, correction: Option<PaceCorrection>, error: f64) -> Spread {
     let count = ratios.len();
     let squares: f64 = ratios.iter().map(|ratio| (ratio - mean).powi(2)).sum();
-    // The slope was estimated from the same pairs.
-    let degrees = (count - 1 - usize::from(lean.is_some())) as f64;
-    let doubt = 1.0 + lean.map_or(0.0, |lean| lean.doubt);
+    // Estimating the slope costs one degree of freedom.
+    let degrees = (count - 1 - usize::from(correction.is_some())) as f64;
+    let doubt = 1.0 + correction.map_or(0.0, |correction| correction.doubt);
     let standard_error = (squares / degrees / count as f64 * doubt).sqrt();
     let mut random = Random::new(SEED);
     let mut means: Vec<f64> = (0..SAMPLES)
@@ -348,30 +360,32 @@ fn spread(ratios: &[f64], mean: f64, lean: Option<Lean>, error: f64) -> Spread {
     Spread { wide: interval(error), same: interval(SAME_ERROR), standard_error }
 }
 
-/// Twice the time for the same work does not cost more than this power of it: what a slope beyond would say is chance.
+/// The largest plausible exponent of a measure's dependence on the machine's pace. A steeper slope
+/// is noise.
 const SLOPE_MAX: f64 = 3.0;
 
-/// The part of a change that is the machine's: how fast it was while a build was measured, taken out of what is said of the build.
+/// Corrects a change for variations in the machine's speed.
 ///
-/// On a machine that is shared with strangers a processor may do a third less for seconds at a time, and what clients see
-/// follows it. So each run notes how long a fixed piece of work took ([`Environment::pace_ns`]), and the
-/// pairs themselves say how much of a measure follows that (a regression with one covariate, as in an analysis of covariance). This is done where
-/// clients ask for as much as they are given: then all processors are busy whichever build runs, and no build
-/// has a part in the pace.
+/// On a shared machine, a CPU can be a third slower for seconds at a time, which affects the
+/// measures. Each run therefore times a fixed piece of work ([`Environment::pace_ns`]). A
+/// regression over the pairs, with this pace as the only covariate, estimates its effect (analysis
+/// of covariance). The correction is only used without a rate limit. All CPUs are then busy with
+/// either build, so the build cannot influence the pace.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-struct Lean {
-    /// By how much the logarithm of the measure changes with that of the pace.
+struct PaceCorrection {
+    /// The slope of the log measure against the log pace.
     slope: f64,
-    /// The mean difference of the pace, B's over A's, as a logarithm.
+    /// The mean logarithm of B's pace over A's.
     pace: f64,
-    /// How much less sure the mean is, because the slope was estimated: a part of its variance.
+    /// The relative increase in the variance of the mean that comes from estimating the slope.
     doubt: f64,
 }
 
-impl Lean {
-    /// Of the logarithms of B's values over A's, and of B's pace over A's; `worse` is 1 where more is worse, else −1. `None`:
-    /// nobody knows the pace, a steady machine, or a measure that does not follow its pace.
-    fn of(ratios: &[f64], paces: &[f64], worse: f64) -> Option<Lean> {
+impl PaceCorrection {
+    /// Fits the correction to the log ratios (B over A) of the values and the paces. `worse` is 1
+    /// if higher is worse, and −1 otherwise. `None` if the pace is unknown or constant, or if the
+    /// measure does not follow it.
+    fn of(ratios: &[f64], paces: &[f64], worse: f64) -> Option<PaceCorrection> {
         let count = ratios.len() as f64;
         let mean = |values: &[f64]| values.iter().sum::<f64>() / count;
         let (ratio, pace) = (mean(ratios), mean(paces));
@@ -379,42 +393,42 @@ impl Lean {
         let products: f64 =
             ratios.iter().zip(paces).map(|(own, at)| (own - ratio) * (at - pace)).sum();
         let slope = products / squares;
-        // More time for the same work makes everything worse, or it is not the machine that shows.
+        // A slower machine can only make a measure worse. The opposite slope has some other cause.
         let is_plain = slope.is_finite() && slope * worse > 0.0;
-        (is_plain && ratios.len() == paces.len()).then(|| Lean {
+        (is_plain && ratios.len() == paces.len()).then(|| PaceCorrection {
             slope: slope.clamp(-SLOPE_MAX, SLOPE_MAX),
             pace,
             doubt: count * pace * pace / squares,
         })
     }
 
-    /// What of the mean change is the machine's, as a logarithm.
+    /// The part of the mean log change that is due to the machine.
     fn share(self) -> f64 {
         self.slope * self.pace
     }
 }
 
-/// Seen in 4 comparisons of 5.
+/// The statistical power used to report detectable changes.
 const POWER: f64 = 0.8;
 
-/// Fisher's exact test, two-sided: the probability of all outcomes that are no likelier than this one, if both had one rate.
+/// The two-sided p-value of Fisher's exact test for equal rates.
 fn p_value(a: Rate, b: Rate) -> f64 {
     let Ok(hits) = Hypergeometric::new(a.runs + b.runs, a.hits + b.hits, b.runs) else {
         return 1.0;
     };
-    // Equal probabilities differ in their last digits.
+    // Allow for rounding errors between equal probabilities.
     let limit = hits.pmf(b.hits) * (1.0 + 1e-7);
     let range = (a.hits + b.hits).saturating_sub(a.runs)..=(a.hits + b.hits).min(b.runs);
     range.map(|hits_b| hits.pmf(hits_b)).filter(|it| *it <= limit).sum::<f64>().min(1.0)
 }
 
-/// The share of runs that a violation has to strike to be seen at least once in so many, in 19 of 20 comparisons.
+/// The lowest violation rate that shows up at least once in `runs` runs with 95% probability.
 fn seen_once_from(runs: u64) -> Option<f64> {
     (runs > 0).then(|| 1.0 - ERROR.powf(1.0 / runs as f64))
 }
 
-/// The least rate, in whole percents, to which a rise from none passes the test in 4 of 5 comparisons with so many runs a
-/// side; `None`: with so few none does.
+/// The lowest violation rate, in whole percent, that the test distinguishes from zero with 80%
+/// power, given `runs` runs per side. `None` if there are too few runs for any rate.
 fn rise_seen_from(runs: u64) -> Option<f64> {
     let least = (1..=runs)
         .find(|hits| p_value(Rate { hits: 0, runs }, Rate { hits: *hits, runs }) < ERROR)?;
@@ -423,42 +437,43 @@ fn rise_seen_from(runs: u64) -> Option<f64> {
         .find(|rate| Binomial::new(*rate, runs).is_ok_and(|hits| hits.sf(least - 1) >= POWER))
 }
 
-/// Something of an environment: its name, and how it is read.
-type Trait = (&'static str, fn(&Environment) -> String);
+/// A property of the environment: its name and its accessor.
+type Property = (&'static str, fn(&Environment) -> String);
 
-/// What has to be the same on both sides.
-const SAME: [Trait; 7] = [
+/// The properties that should be equal on both sides.
+const SAME: [Property; 7] = [
     ("host", |it| it.host.clone()),
     ("system", |it| it.system.clone()),
     ("number of cores", |it| it.cores.to_string()),
     ("memory", |it| format!("{} MiB", it.memory_mib)),
     ("file system", |it| it.file_system.clone()),
-    // What follows is told of the single run.
+    // The text after the tier's name is specific to one run.
     ("fault tier", |it| it.fault_tier.split([':', ';']).next().unwrap_or_default().to_owned()),
-    ("build of this tool", |it| format!("{} {}", it.tool_version, it.tool_commit)),
+    ("whitewater build", |it| format!("{} {}", it.tool_version, it.tool_commit)),
 ];
 
-/// What a reader has to know before trusting a comparison: whatever differs between the sides beside the build, and
-/// runs that say nothing.
+/// Warnings that limit trust in a comparison: differences between the sides other than the build,
+/// and runs without a result.
 fn warnings(record: &ComparisonRecord) -> Vec<String> {
     let mut found = Vec::new();
     for (name, value) in SAME {
         let [a, b] = [Side::A, Side::B].map(|side| all(record, side, value));
         if !a.is_empty() && !b.is_empty() && a != b {
             let (a, b) = (listed(&a), listed(&b));
-            found.push(format!("Beside the build, the {name} differs: A {a}, B {b}."));
+            found.push(format!("Apart from the build, the {name} also differs: A {a}, B {b}."));
         }
     }
     let [a, b] = [Side::A, Side::B].map(|side| all(record, side, |it| it.server_digest.clone()));
-    // The runs of both sides begin as A where nodes are swapped one by one.
-    let is_told = !record.is_rolling && record.a.arguments == record.b.arguments;
-    if is_told && a == b && a.len() == 1 {
-        let text = "The programs of A and B have the same content: what differs, if anything, lies beside them.";
+    // In a rolling upgrade, the runs of both sides start with build A.
+    let is_comparable = !record.is_rolling && record.a.arguments == record.b.arguments;
+    if is_comparable && a == b && a.len() == 1 {
+        let text = "The programs of A and B are identical, so any difference comes from something else, \
+             such as files that they load.";
         found.push(text.to_owned());
     }
     for side in [Side::A, Side::B].into_iter().filter(|side| builds(record, *side) > 1) {
         found.push(format!(
-            "The program of {side} was built anew while it was compared: its runs are of {} builds.",
+            "The program of {side} was rebuilt during the comparison, so its runs mix {} builds.",
             builds(record, side)
         ));
     }
@@ -466,21 +481,21 @@ fn warnings(record: &ComparisonRecord) -> Vec<String> {
         let runs: Vec<&ComparedRun> = record.runs.iter().filter(|run| run.side == side).collect();
         let undecided = runs.iter().filter(|run| run.verdict == Some(Verdict::Undecided)).count();
         let failed = runs.iter().filter(|run| run.failed.is_some()).count();
-        for (count, what) in [(undecided, "undecided"), (failed, "not carried out")] {
+        for (count, label) in [(undecided, "undecided"), (failed, "could not be executed")] {
             if count > 0 {
-                found.push(format!("{side}: {count} of {} runs {what}.", runs.len()));
+                found.push(format!("{side}: {count} of {} runs {label}.", runs.len()));
             }
         }
     }
     found
 }
 
-/// How many builds the runs of a side were of, as far as is known.
+/// The number of distinct known builds among a side's runs.
 fn builds(record: &ComparisonRecord, side: Side) -> usize {
     all(record, side, |it| it.server_digest.clone()).len()
 }
 
-/// The values that a side's runs had, without those that nobody knows.
+/// The distinct non-empty values of a property among a side's runs.
 fn all(
     record: &ComparisonRecord,
     side: Side,

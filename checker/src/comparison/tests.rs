@@ -1,8 +1,8 @@
-//! Comparisons of made-up runs: what each comes to, and that chance alone makes no finding.
+//! Tests of comparisons on synthetic runs, including their false-positive rates.
 
 use super::*;
 
-/// So many pairs of passing runs; B's values are A's times the factor, and both scatter by up to this share.
+/// Pairs of passing runs. B is slower than A by `factor`, and `scatter` is the relative noise.
 fn record(pairs: u32, factor: f64, scatter: f64, seed: u64) -> ComparisonRecord {
     let mut random = Random::new(seed);
     let mut around = |value: f64| {
@@ -51,32 +51,39 @@ fn one_violation_in_b_and_none_in_a_proves_b_broken() {
     let judgement = judge(&record);
     assert_eq!(judgement.outcome, ComparisonOutcome::BBroken);
     assert_eq!(judgement.violations_b, Rate { hits: 1, runs: 8 });
-    assert!(judgement.violations_p > 0.9, "whatever a test of significance says");
-    // A pair that broke measures nothing.
+    assert!(
+        judgement.violations_p > 0.9,
+        "B is broken even though the difference is not significant"
+    );
+    // A pair with a violation is excluded from the measures.
     assert!(judgement.measures.iter().all(|measure| measure.pairs == 7));
     breaks(&mut record, 0);
     assert_eq!(judge(&record).outcome, ComparisonOutcome::BothBroken);
 }
 
 #[test]
-fn a_plan_made_again_says_whose_failure_it_is() {
+fn a_rerun_shows_which_build_is_broken() {
     let mut record = record(8, 1.0, 0.01, 1);
     breaks(&mut record, 5);
     let again = ComparedRun { again: true, side: Side::A, ..record.runs[5].clone() };
     record.runs.push(again);
     let judgement = judge(&record);
     assert_eq!(judgement.outcome, ComparisonOutcome::BothBroken);
-    assert_eq!(judgement.violations_a, Rate { hits: 0, runs: 8 }, "no rate is made of it");
+    assert_eq!(
+        judgement.violations_a,
+        Rate { hits: 0, runs: 8 },
+        "a rerun does not count towards the rate"
+    );
 }
 
 #[test]
-fn a_base_that_breaks_is_mended_only_where_chance_is_ruled_out() {
+fn a_fix_counts_only_if_it_is_significant() {
     let mut record = record(8, 1.0, 0.01, 1);
     breaks(&mut record, 0);
     assert_eq!(judge(&record).outcome, ComparisonOutcome::ABroken);
     (0..16).step_by(2).take(7).for_each(|index| breaks(&mut record, index));
     assert_eq!(judge(&record).outcome, ComparisonOutcome::Better);
-    // Nothing was mended by runs that nobody could decide.
+    // Undecided runs are no evidence of a fix.
     let of_b = record.runs.iter_mut().filter(|run| run.side == Side::B);
     of_b.take(5).for_each(|run| run.verdict = Some(Verdict::Undecided));
     assert!(judge(&record).violations_p < 0.05);
@@ -102,7 +109,7 @@ fn a_slower_build_is_worse_and_a_faster_one_better() {
 }
 
 #[test]
-fn what_is_not_known_is_never_the_same() {
+fn an_uncertain_result_is_never_the_same() {
     let scattered = judge(&record(8, 1.0, 0.5, 4));
     assert_eq!(scattered.outcome, ComparisonOutcome::Undecided);
     assert_eq!(judge(&record(4, 1.0, 0.01, 1)).outcome, ComparisonOutcome::Undecided, "few pairs");
@@ -116,7 +123,7 @@ fn what_is_not_known_is_never_the_same() {
     assert_eq!(judge(&ComparisonRecord::default()).outcome, ComparisonOutcome::Undecided);
 }
 
-/// However fast a build is in the runs that it lives through.
+/// This holds however fast the build is in its successful runs.
 #[test]
 fn builds_of_which_too_few_runs_say_something_are_not_the_same() {
     let outcome_of = |change: &dyn Fn(&mut ComparisonRecord)| {
@@ -128,7 +135,8 @@ fn builds_of_which_too_few_runs_say_something_are_not_the_same() {
         let runs = record.runs.iter_mut().filter(|run| run.side == side);
         runs.take(count).for_each(|run| run.verdict = Some(Verdict::Undecided));
     };
-    // A's say nothing of B; a B that is undecided more often than chance has it is another build.
+    // Up to half of A's runs may be undecided, but B must not be undecided significantly more
+    // often.
     for (side, same, open) in [(Side::A, 8, 9), (Side::B, 3, 8)] {
         assert_eq!(outcome_of(&|it| undecided(it, side, same)), ComparisonOutcome::Same);
         assert_eq!(outcome_of(&|it| undecided(it, side, open)), ComparisonOutcome::Undecided);
@@ -142,7 +150,7 @@ fn builds_of_which_too_few_runs_say_something_are_not_the_same() {
 }
 
 #[test]
-fn a_build_that_changed_under_way_is_told_and_is_not_the_same() {
+fn a_build_that_changed_midway_is_reported_and_undecided() {
     let mut record = record(8, 1.0, 0.01, 1);
     for (number, run) in record.runs.iter_mut().enumerate() {
         let is_later = run.side == Side::B && number > 8;
@@ -150,32 +158,35 @@ fn a_build_that_changed_under_way_is_told_and_is_not_the_same() {
     }
     let judgement = judge(&record);
     assert_eq!(judgement.outcome, ComparisonOutcome::Undecided);
-    let told = "The program of B was built anew while it was compared: its runs are of 2 builds.";
-    assert!(judgement.warnings.iter().any(|it| it == told), "{:?}", judgement.warnings);
+    let expected = "The program of B was rebuilt during the comparison, so its runs mix 2 builds.";
+    assert!(judgement.warnings.iter().any(|it| it == expected), "{:?}", judgement.warnings);
 }
 
 #[test]
-fn a_rate_that_clients_were_held_to_says_nothing_of_a_build() {
+fn throughput_is_not_compared_under_a_rate_limit() {
     let held = ComparisonRecord { rate: 1_000, ..record(8, 1.0, 0.01, 1) };
     let judgement = judge(&held);
     assert_eq!(judgement.left_out[0].0, Measure::Throughput);
-    assert!(judgement.left_out[0].1.contains("held to 1,000"), "{:?}", judgement.left_out);
+    assert!(judgement.left_out[0].1.contains("limited to 1,000"), "{:?}", judgement.left_out);
     assert_eq!(judgement.measures.len(), 4);
     assert!(judgement.confidence < judge(&record(8, 1.0, 0.01, 1)).confidence);
 }
 
 #[test]
-fn whatever_differs_beside_the_build_is_told() {
+fn environment_differences_are_reported() {
     let mut record = record(5, 1.0, 0.01, 1);
     assert!(judge(&record).warnings.is_empty());
     record.runs[3].environment.host = "there".into();
     let warnings = judge(&record).warnings;
-    assert_eq!(warnings, ["Beside the build, the host differs: A here, B here and there."]);
+    assert_eq!(
+        warnings,
+        ["Apart from the build, the host also differs: A here, B here and there."]
+    );
 }
 
-/// On a machine whose pace changes by a third, clients see that, and the pace is known.
+/// The machine's pace varies by a third, affects the measures, and is recorded.
 #[test]
-fn what_the_machine_does_to_a_run_is_no_builds() {
+fn machine_speed_is_not_attributed_to_a_build() {
     let unsteady = |factor: f64, seed: u64| {
         let mut record = record(8, factor, 0.04, seed);
         let mut random = Random::new(seed + 100);
@@ -199,13 +210,14 @@ fn what_the_machine_does_to_a_run_is_no_builds() {
     unknown.runs[3].environment.pace_ns = None;
     let machine = |record: &ComparisonRecord| judge(record).measures[0].machine;
     assert!(machine(&equal).is_some());
-    assert_eq!(machine(&unknown), None, "one that nobody knows is enough");
-    // Clients that are held to a rate leave processors idle, and a build that takes more of them has a part in the pace.
+    assert_eq!(machine(&unknown), None, "one unknown pace disables the correction");
+    // With a rate limit, CPUs are partly idle, so a build that uses more CPU affects the pace
+    // itself.
     let held = ComparisonRecord { rate: 1_000, ..equal };
     assert_eq!(machine(&held), None);
 }
 
-/// A build that is worse by as much as is allowed is called the same in 1 of 20 comparisons, and not more often.
+/// A build that is worse by exactly the margin is called the same in about 5% of comparisons.
 #[test]
 fn a_change_as_large_as_the_margin_is_hardly_ever_the_same() {
     let count = |factor| {
@@ -221,9 +233,9 @@ fn a_change_as_large_as_the_margin_is_hardly_ever_the_same() {
     assert!(equal >= 190, "{equal} of 200 comparisons");
 }
 
-/// Equal builds on a machine that scatters by more than the margin: the hardest case for chance.
+/// The hardest case for false positives: identical builds, and noise larger than the margin.
 #[test]
-fn equal_builds_are_hardly_ever_told_apart() {
+fn equal_builds_rarely_appear_different() {
     let is_wrong = |seed: &u64| {
         let judgement = judge(&record(8, 1.0, 0.3, *seed));
         judgement.measures.iter().any(|it| matches!(it.word, Word::Worse | Word::Better))
@@ -238,7 +250,8 @@ fn pairs(ratios: &[f64]) -> Vec<(f64, f64)> {
 
 #[test]
 fn an_interval_is_at_least_as_wide_as_students() {
-    // Mean 0.1 and standard deviation 0.1 of the logarithms; t of 7 degrees is 2.3646 at 95 %.
+    // The logarithms have mean 0.1 and standard deviation 0.1. With 7 degrees of freedom, t is
+    // 2.3646 at 95%.
     let wave = [1.0, -1.0].repeat(4);
     let step = 0.1 * (7.0_f64 / 8.0).sqrt();
     let ratios: Vec<f64> = wave.iter().map(|sign| (0.1 + sign * step).exp()).collect();
@@ -249,7 +262,7 @@ fn an_interval_is_at_least_as_wide_as_students() {
     assert!((low - (0.1 - 2.3646 * error)).abs() < 1e-4, "{low}");
     assert!((high - (0.1 + 2.3646 * error)).abs() < 1e-4, "{high}");
     let again = change(&ratios).spread.unwrap();
-    assert_eq!(again, spread, "the same pairs, the same interval");
+    assert_eq!(again, spread, "the interval is deterministic");
     // 1.8946 at 90 %.
     assert!((same.0 - (0.1 - 1.8946 * error)).abs() < 1e-4, "{same:?}");
 }
@@ -263,7 +276,7 @@ fn the_four_words() {
     assert_eq!(word(&steady(1.2), DOWN), Word::Better);
     assert_eq!(word(&steady(0.8), DOWN), Word::Worse);
     assert_eq!(word(&steady(1.0), UP), Word::Same);
-    // There is a change, and it does not matter.
+    // The change is significant but within the margin.
     assert_eq!(word(&steady(1.05), UP), Word::Same);
     let wild = [0.5, 2.0, 0.7, 1.4, 1.0, 0.6, 1.9, 1.1];
     assert_eq!(word(&wild, UP), Word::CantTell);
@@ -271,7 +284,7 @@ fn the_four_words() {
 }
 
 #[test]
-fn what_would_have_been_seen_is_beyond_margin_and_interval() {
+fn the_detectable_change_exceeds_margin_and_interval() {
     let wild = [0.5, 2.0, 0.7, 1.4, 1.0, 0.6, 1.9, 1.1];
     let change = Change::of(&pairs(&wild), &[], UP, 0.01);
     let (low, high) = change.interval(Word::CantTell).unwrap();
@@ -280,26 +293,26 @@ fn what_would_have_been_seen_is_beyond_margin_and_interval() {
     let steady = Change::of(&pairs(&[1.0; 8]), &[], UP, 0.01);
     let seen = steady.seen_from(UP, 0.1).unwrap();
     assert!((seen - 0.1).abs() < 1e-9, "{seen}");
-    // Of what can only fall, no more than all is lost.
+    // A measure cannot fall by more than 100%.
     assert!(change.seen_from(DOWN, 0.1).unwrap() < 1.0);
 }
 
 const PACES: [f64; 8] = [0.3, -0.2, 0.1, -0.1, 0.25, -0.3, 0.05, 0.1];
 
 #[test]
-fn what_follows_the_pace_is_found_and_nothing_else() {
+fn the_pace_correction_fits_only_plausible_slopes() {
     let (up, down) = (1.0, -1.0);
     let of = |ratio: &dyn Fn(f64) -> f64, worse: f64| {
         let ratios: Vec<f64> = PACES.iter().map(|pace| ratio(*pace)).collect();
-        Lean::of(&ratios, &PACES, worse)
+        PaceCorrection::of(&ratios, &PACES, worse)
     };
     let slower = of(&|pace| 0.05 - 1.5 * pace, down).unwrap();
     assert!((slower.slope + 1.5).abs() < 1e-9 && (slower.pace - 0.025).abs() < 1e-9);
     assert!((slower.share() + 0.0375).abs() < 1e-9 && slower.doubt > 0.0);
-    assert_eq!(of(&|pace| 1.5 * pace, down), None, "no machine serves more by being slow");
+    assert_eq!(of(&|pace| 1.5 * pace, down), None, "a slower machine cannot raise throughput");
     assert_eq!(of(&|pace| -9.0 * pace, down).unwrap().slope, -SLOPE_MAX);
-    assert_eq!(Lean::of(&[0.1; 8], &[0.0; 8], up), None, "a steady machine");
-    assert_eq!(Lean::of(&[0.1, 0.2], &[], up), None, "nobody looked");
+    assert_eq!(PaceCorrection::of(&[0.1; 8], &[0.0; 8], up), None, "a steady machine");
+    assert_eq!(PaceCorrection::of(&[0.1, 0.2], &[], up), None, "the pace is unknown");
 }
 
 fn p(a: (u64, u64), b: (u64, u64)) -> f64 {
@@ -309,19 +322,20 @@ fn p(a: (u64, u64), b: (u64, u64)) -> f64 {
 
 #[test]
 fn the_test_gives_the_published_values() {
-    // Fisher's tea tasting, as R's fisher.test has it.
+    // Fisher's tea-tasting experiment, with the value from R's fisher.test.
     assert!((p((3, 4), (1, 4)) - 0.485_714_3).abs() < 1e-6);
     // 0 of 40 against 7 of 40: 2 * C(40,7) / C(80,7).
     assert!((p((0, 40), (7, 40)) - 0.011_737).abs() < 1e-5, "{}", p((0, 40), (7, 40)));
     assert!((p((0, 4), (4, 4)) - 2.0 / 70.0).abs() < 1e-9);
     assert_eq!(p((0, 20), (0, 20)), 1.0);
     assert_eq!(p((0, 0), (0, 0)), 1.0);
-    assert!((p((2, 9), (5, 6)) - p((5, 6), (2, 9))).abs() < 1e-12, "both ways the same");
+    assert!((p((2, 9), (5, 6)) - p((5, 6), (2, 9))).abs() < 1e-12, "the test is symmetric");
 }
 
 #[test]
-fn what_could_have_been_seen() {
-    // With 40 runs a side it takes 6 hits, which a rate of 20 % brings 84 times in 100 and 15 % 57 times.
+fn detectable_violation_rates() {
+    // With 40 runs per side, significance needs 6 hits. A rate of 20% reaches that 84% of the time,
+    // and a rate of 15% only 57% of the time.
     assert!(p((0, 40), (5, 40)) > ERROR && p((0, 40), (6, 40)) < ERROR);
     assert_eq!(rise_seen_from(40), Some(0.2));
     assert_eq!(rise_seen_from(3), None);

@@ -1,8 +1,9 @@
-//! How a run ended, from the facts its runner noted in the history: the checks `run` and `healing`.
+//! The `run` and `healing` checks: did the run finish as planned, and were all faults undone?
 //!
-//! A runner that was killed noted no end, so a history without one tells of a run that was cut short. A
-//! history of before the facts (no `recording`) is complete where its phase `end` began and its run has a
-//! record, which knows the rest.
+//! Both use the facts that the runner recorded in the history. A killed runner records no `end`
+//! fact, so a history without one is unfinished. Old histories have no facts at all (no
+//! `recording`). They are complete if the `end` phase started and `run.json` exists, which then
+//! supplies the other facts.
 
 use super::{began_ns, facts, phases};
 use crate::analysis::{Analysis, CheckResult, CheckState, Finding, Heading};
@@ -12,37 +13,42 @@ use crate::history::History;
 use crate::numbers::grouped;
 use crate::ranking::{Standing, standing};
 
-/// The record ends before the run did: the runner did not live to write one.
+/// The anomaly class of a run whose runner did not live to record its end.
 pub(crate) const CUT_OFF: &str = "cut-off";
 
-const RUN: Heading = Heading::new("run", "the run was carried out to its end");
-const HEALING: Heading = Heading::new("healing", "every fault was undone");
+const RUN: Heading = Heading::new("run", "the run completed as planned");
+const HEALING: Heading = Heading::new("healing", "every fault was healed");
 
-/// What a runner noted.
+// The text around the runner's reasons. `facts_of_record` strips it to recover them.
+const INCOMPLETE_PREFIX: &str = "The recorded data was checked, but ";
+const INCOMPLETE_ADVICE: &str = " Fix that cause and run again; the server logs may show more.";
+const UNHEALED_ADVICE: &str = ". The final checks are therefore incomplete. Look for the cause in the server logs, then run again.";
+
+/// The facts about how a run ended.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Ending {
-    /// Whether there is anything that could tell: facts, or phases.
-    is_told: bool,
+    /// Whether the history has any facts or phases.
+    has_data: bool,
     has_ended: bool,
-    /// Whether clients were ever let loose.
+    /// Whether the clients were ever started.
     has_served: bool,
-    /// Whether the positive control was asked for.
+    /// Whether the positive control was requested.
     pub(crate) is_canary: bool,
-    /// Why the run could not be carried out.
+    /// The environment failure that prevented the run, if any.
     environment: Option<String>,
     signal: Option<String>,
-    /// The violation that the end was not waited for.
+    /// The signature of the violation that ended the run early.
     certain: Option<String>,
     incomplete: Vec<String>,
     unhealed: Vec<String>,
     notes: Vec<String>,
-    /// What was seen of the nodes' dials that a reader has to know.
+    /// Warnings about the connections between nodes.
     dials: Vec<String>,
 }
 
 impl Ending {
-    /// From the history. Where that is from before the facts: also from what the run's record knows;
-    /// `None`: there is no record.
+    /// Collects the facts from the history. For an old history without facts, `record` supplies
+    /// them. It is `None` if there is no `run.json`.
     pub(crate) fn of(history: Option<&History>, record: Option<&[Fact]>) -> Ending {
         let Some(history) = history else { return Ending::default() };
         let mut facts: Vec<Fact> = facts(history).map(|(_, fact)| fact).collect();
@@ -55,7 +61,7 @@ impl Ending {
             facts.extend(record.into_iter().flatten().cloned());
         }
         let mut ending = Ending {
-            is_told: !facts.is_empty() || phases(history).next().is_some(),
+            has_data: !facts.is_empty() || phases(history).next().is_some(),
             has_ended,
             has_served: began_ns(history, "warm-up").is_some(),
             ..Ending::default()
@@ -64,7 +70,7 @@ impl Ending {
         ending
     }
 
-    /// Of what can be noted several times and ends a run, the first counts.
+    /// Adds a fact. If several facts of one kind could have ended the run, the first one counts.
     fn take(&mut self, fact: Fact) {
         match fact {
             Fact::Recording { canary, .. } => self.is_canary |= canary,
@@ -82,8 +88,9 @@ impl Ending {
             Fact::Note { text } => self.notes.push(text),
             Fact::Dials { redirected, trouble, .. } => {
                 if redirected.is_empty() {
-                    let told = "no node was ever seen to dial another, so that no partition could cut anything";
-                    self.dials.push(told.to_owned());
+                    let notes = "no connection between nodes was observed, so partitions had nothing to \
+                         block";
+                    self.dials.push(notes.to_owned());
                 }
                 self.dials.extend(trouble.into_keys());
             }
@@ -91,58 +98,69 @@ impl Ending {
         }
     }
 
-    /// Whether the run came to its end, and as planned. `is_broken`: a promise is proven to be broken.
+    /// The `run` check. `is_broken` says whether another check found a violation.
     pub(crate) fn run(&self, is_broken: bool) -> CheckResult {
-        if !self.is_told {
-            let why = "the record does not tell how the run ended";
-            return RUN.not_exercised(why, "a run of this tool");
+        if !self.has_data {
+            let why = "the history does not show how the run ended";
+            return RUN.not_exercised(why, "whitewater run");
         }
         if let Some(signature) = self.certain.as_ref().filter(|_| self.has_ended) {
             return ended_early(signature, is_broken);
         }
-        let judged = "What was recorded until then was judged.";
+        let checked = "Only the data recorded until then was checked.";
         if let Some(reason) = &self.environment {
-            let headline = "The run could not be carried out.";
+            let headline = "The run could not be executed.";
             let finding = Finding::new("environment", headline, reason.clone());
             return RUN.result(CheckState::Error, String::new(), vec![finding]);
         }
         if let Some(signal) = &self.signal {
-            let summary = format!("cut short by {signal}");
-            return weak(RUN, summary, "interrupted", "The run was cut short.", judged.to_owned());
+            let summary = format!("interrupted by {signal}");
+            let explanation = format!("{checked} Run again and let the run finish.");
+            return weak(RUN, summary, "interrupted", "The run was interrupted.", explanation);
         }
         if !self.has_ended {
-            let explanation = format!("The runner was killed, or still works. {judged}");
-            let summary = "no end was noted".to_owned();
-            return weak(RUN, summary, CUT_OFF, "The record ends before the run did.", explanation);
+            let explanation = format!(
+                "The runner was killed or is still running. {checked} Wait for it to finish, or \
+                 run again."
+            );
+            let summary = "the end of the run was not recorded".to_owned();
+            return weak(
+                RUN,
+                summary,
+                CUT_OFF,
+                "The recording ends before the end of the run.",
+                explanation,
+            );
         }
         if !self.incomplete.is_empty() {
             let all = [&self.incomplete[..], &self.notes].concat().join("; ");
             let missing = self.incomplete.join("; ");
-            let explanation = format!("What was recorded was judged. But {missing}.");
-            let headline = "The plan was not carried out as a whole.";
+            let explanation = format!("{INCOMPLETE_PREFIX}{missing}.{INCOMPLETE_ADVICE}");
+            let headline = "Part of the plan was not executed.";
             return weak(RUN, all, "incomplete", headline, explanation);
         }
-        let told = [&self.notes[..], &self.dials].concat();
-        let summary = if told.is_empty() { "as planned".to_owned() } else { told.join("; ") };
+        let notes = [&self.notes[..], &self.dials].concat();
+        let summary = if notes.is_empty() { "as planned".to_owned() } else { notes.join("; ") };
         RUN.result(CheckState::Holds, summary, Vec::new())
     }
 
-    /// Whether the cluster at the end was the one from before the faults. A run that was cut short has faults
-    /// in force by its nature.
+    /// The `healing` check. It does not apply to an unfinished run, which is expected to have
+    /// active faults.
     pub(crate) fn healing(&self, faults: &[FaultRecord]) -> CheckResult {
         let is_cut = [&self.signal, &self.environment, &self.certain].iter().any(|it| it.is_some());
         if !self.has_ended || is_cut {
-            let why = match self.is_told {
-                true => "the run did not come to its end",
-                false => "the record does not tell how the run ended",
+            let why = match self.has_data {
+                true => "the run did not finish",
+                false => "the history does not show how the run ended",
             };
-            return HEALING.not_exercised(why, "a run that is not cut short");
+            return HEALING.not_exercised(why, "a run that is not interrupted");
         }
         let trouble = &self.unhealed;
         if !trouble.is_empty() {
-            // They leave another cluster than the one that was to be judged.
-            let headline = "The cluster was not brought back to what it was before the faults.";
-            return weak(HEALING, trouble.join("; "), "unhealed", headline, trouble.join(". "));
+            // The final checks saw a different cluster from the one they were meant to check.
+            let headline = "The cluster could not be restored after the faults.";
+            let explanation = trouble.join(". ") + UNHEALED_ADVICE;
+            return weak(HEALING, trouble.join("; "), "unhealed", headline, explanation);
         }
         let count = faults.iter().filter(|fault| fault.has_struck()).count() as u64;
         if count == 0 {
@@ -151,43 +169,43 @@ impl Ending {
         HEALING.result(CheckState::Holds, format!("{} faults", grouped(count)), Vec::new())
     }
 
-    /// A run that was ended because a violation was certain is judged by it: what it did not get to is not held
-    /// against it.
+    /// If `--fail-fast` ended the run on a violation, withdraws the service-level and run-level
+    /// checks that are undecided, because the run never reached their phases.
     pub(crate) fn excuse(&self, checks: &mut [CheckResult]) {
         if self.certain.is_none() || !checks.iter().any(|it| it.state == CheckState::Broken) {
             return;
         }
         for check in checks.iter_mut().filter(|it| it.state == CheckState::Undecided) {
             if standing(&check.name) > Standing::Clients {
-                let why = "the run was ended early, as asked";
+                let why = "--fail-fast ended the run early";
                 withdraw(check, why, "a run without --fail-fast");
             }
         }
     }
 
-    /// A run that could not be carried out says nothing about the target: nothing of it holds, and what
-    /// came of a cluster that never served (a server that cannot start) is no broken promise. What traces
-    /// prove stays proven.
+    /// Withdraws the results of a run that could not be executed, since it says nothing about the
+    /// target. No check holds, and a cluster that never served (for example, a server that cannot
+    /// start) is not a violation. Violations proven by traces remain.
     pub(crate) fn silence(&self, checks: &mut [CheckResult]) {
         if self.environment.is_none() {
             return;
         }
         for check in checks {
             let is_outside = !check.findings.is_empty() && OUTSIDE.contains(&check.name.as_str());
-            let is_said = match check.state {
+            let is_kept = match check.state {
                 CheckState::NotExercised | CheckState::Error => true,
                 CheckState::Broken => self.has_served || !is_outside,
                 CheckState::Holds | CheckState::Undecided => false,
             };
-            if !is_said {
-                let why = "the run could not be carried out";
-                withdraw(check, why, "a run that can be carried out");
+            if !is_kept {
+                let why = "the run could not be executed";
+                withdraw(check, why, "a new run, after fixing the reported error");
             }
         }
     }
 }
 
-/// What a check came to does not count.
+/// Replaces a check's result with "not exercised".
 fn withdraw(check: &mut CheckResult, why: &str, exercise: &str) {
     let why = match check.summary.is_empty() {
         true => why.to_owned(),
@@ -196,7 +214,7 @@ fn withdraw(check: &mut CheckResult, why: &str, exercise: &str) {
     *check = CheckResult::not_exercised(&check.name, &check.title, &why, exercise);
 }
 
-/// A run that is worth less than was asked for.
+/// An undecided result with one finding.
 fn weak(
     heading: Heading,
     summary: String,
@@ -208,46 +226,52 @@ fn weak(
     heading.result(CheckState::Undecided, summary, vec![finding])
 }
 
-/// A run that was to end as soon as a violation was certain, and did. Where the whole record does not show one, the
-/// look that ended it was wrong, and nobody knows what the rest would have shown.
+/// The result for a run that `--fail-fast` ended. If the full recording shows no violation, the
+/// live check was wrong and the run is undecided.
 fn ended_early(signature: &str, is_broken: bool) -> CheckResult {
     if is_broken {
         let why =
-            format!("it was ended as soon as a violation was certain ({signature}), as asked");
+            format!("--fail-fast ended the run as soon as a violation was certain ({signature})");
         return RUN.not_exercised(&why, "a run without --fail-fast");
     }
     let explanation = format!(
-        "While it went on, {signature} seemed to be certain. The whole record has no violation, and the rest of \
-             the plan was not carried out."
+        "During the run, {signature} appeared to be certain, so the rest of the plan was \
+         skipped. The full recording contains no violation. Run again without --fail-fast."
     );
-    let headline = "The run was ended early for a violation that its record does not show.";
-    let summary = format!("ended early for {signature}, which is not found again");
+    let headline = "The run ended early for a violation that the recording does not confirm.";
+    let summary = format!("ended early for {signature}, which was not confirmed");
     weak(RUN, summary, "ended-early", headline, explanation)
 }
 
-/// Checks that see a server from outside: one that cannot start breaks them all.
+/// The black-box checks that fail whenever a server cannot start.
 const OUTSIDE: [&str; 3] = ["processes", "recovery", "liveness"];
 
-/// Whether the check `run` found this.
+/// Whether the `run` check has a finding of this anomaly class.
 pub(crate) fn has_found(analysis: &Analysis, anomaly: &str) -> bool {
     let run = analysis.checks.iter().filter(|check| check.name == RUN.name);
     run.flat_map(|check| &check.findings).any(|finding| finding.anomaly == anomaly)
 }
 
-/// The facts that a record keeps as results of checks. Histories of before the facts have no other source, and
-/// a record that was judged anew still has them.
+/// Recovers facts from the check results in `run.json`. This is the only source for old histories
+/// without facts. It parses the wording of both older builds and this one, because `run.json` may
+/// have been rewritten by a later check.
 pub(crate) fn facts_of_record(analysis: &Analysis) -> Vec<Fact> {
     let mut facts = Vec::new();
     for check in &analysis.checks {
         for finding in &check.findings {
             let explanation = finding.explanation.clone();
-            let signal = || check.summary.trim_start_matches("cut short by ").to_owned();
+            let signal = || {
+                let text = check.summary.trim_start_matches("cut short by ");
+                text.trim_start_matches("interrupted by ").to_owned()
+            };
+            let trouble = || explanation.trim_end_matches(UNHEALED_ADVICE).to_owned();
             let incomplete = || {
                 let text = explanation.trim_start_matches("What was recorded was judged. But ");
-                text.trim_end_matches('.').to_owned()
+                let text = text.trim_start_matches(INCOMPLETE_PREFIX);
+                text.trim_end_matches(INCOMPLETE_ADVICE).trim_end_matches('.').to_owned()
             };
             facts.extend(match (check.name.as_str(), finding.anomaly.as_str()) {
-                ("healing", "unhealed") => Some(Fact::Unhealed { trouble: explanation.clone() }),
+                ("healing", "unhealed") => Some(Fact::Unhealed { trouble: trouble() }),
                 ("run", "interrupted") => Some(Fact::Interrupted { signal: signal() }),
                 ("run", "incomplete") => Some(Fact::Incomplete { reason: incomplete() }),
                 ("run", "environment") => Some(Fact::Environment { reason: explanation.clone() }),

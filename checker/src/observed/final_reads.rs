@@ -1,15 +1,17 @@
-//! What is read at the end, when every fault is healed, no client writes, and every key is read once more through every
-//! node: no acknowledged write is lost, and every node shows the same.
+//! The `durability` and `agreement` checks. Both use the final reads: after all faults are healed
+//! and writes have stopped, every key is read through every node.
 //!
-//! **No acknowledged write is lost:** it is still there, or was replaced. This covers keys that were read then; where
-//! acknowledged writes were not, it is undecided. On registers, a key whose values were written once each: the value read is not
-//! older than an acknowledged change that began after it was written. On append lists and sets: every acknowledged element is in
-//! the list. Sums name nobody, and are left to linearizability. Linearizability implies all of this; this check says it in the
-//! words of whoever lost data, and in linear time whatever the budget.
+//! **Durability:** every acknowledged write is still visible or was overwritten. If a key with
+//! acknowledged writes was not read at the end, the check is undecided. For a register whose values
+//! are unique, the final value must not have been written before another acknowledged write began.
+//! For a list or set, every acknowledged element must be present. Counters are left to the
+//! linearizability check, because a sum does not identify its writes. Linearizability implies
+//! durability, but this check reports the problem as data loss and runs in linear time regardless
+//! of the search budget.
 //!
-//! **Every node shows the same:** two nodes that show different values of one key have diverged, even where clients that ask the
-//! leader never see it. A key is left out while a change of it has an unknown outcome and wrote what was read: it may take effect
-//! between two reads.
+//! **Agreement:** all nodes return the same value for a key. This detects divergence even if
+//! clients of the leader never see it. A key is skipped if a write with an unknown outcome produced
+//! one of the values read, because that write may take effect between two reads.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -23,20 +25,28 @@ use crate::numbers::grouped;
 use crate::run_folder::HISTORY;
 
 const DURABILITY: Heading = Heading::new("durability", "no acknowledged write lost");
-const AGREEMENT: Heading = Heading::new("agreement", "every node shows the same at the end");
+const AGREEMENT: Heading = Heading::new("agreement", "all nodes return the same values at the end");
 
-/// The history, and when its final reads began; else why there are none.
+/// The history and the start time of its final reads, or the reason why there are none.
 fn at_the_end(history: Option<&History>) -> Result<(&History, u64), String> {
     let history = history.ok_or_else(|| format!("no {HISTORY}"))?;
-    Ok((history, began_ns(history, "final").ok_or("the run did not get to its final reads")?))
+    Ok((history, began_ns(history, "final").ok_or("the run did not reach its final reads")?))
+}
+
+/// The advice for a run without final reads.
+fn run_with_final_reads(history: Option<&History>) -> &'static str {
+    match history {
+        None => "whitewater run, which records the client history",
+        Some(_) => "a run that is not interrupted before its final reads",
+    }
 }
 
 fn is_final(operation: &Operation, final_ns: u64) -> bool {
     operation.shown().is_some() && operation.invoked_at_ns >= final_ns
 }
 
-/// The operations of a key, and the last successful read through each node that began in the final phase, the newest first: what
-/// one node has lost, others may show.
+/// The operations on a key, and the last successful final read through each node, newest first.
+/// Every node matters, because one may have lost data that the others still have.
 fn of_key(history: &History, key: u32, final_ns: u64) -> (Vec<&Operation>, Vec<&Operation>) {
     let at = history.by_key().operations(key).iter();
     let operations: Vec<&Operation> = at.map(|at| &history[*at]).collect();
@@ -48,17 +58,11 @@ fn of_key(history: &History, key: u32, final_ns: u64) -> (Vec<&Operation>, Vec<&
     (operations, reads)
 }
 
-/// Judges whether what was acknowledged is still there.
+/// Checks that no acknowledged write was lost.
 pub(crate) fn durability(history: Option<&History>) -> CheckResult {
     let (history, final_ns) = match at_the_end(history) {
         Ok(found) => found,
-        Err(why) => {
-            let exercise = match history {
-                None => "a run of this tool, which records what clients saw",
-                Some(_) => "a run that is not cut short before its phase final",
-            };
-            return DURABILITY.not_exercised(&why, exercise);
-        }
+        Err(why) => return DURABILITY.not_exercised(&why, run_with_final_reads(history)),
     };
     let (mut keys, mut others, mut writes, mut unread, mut lost) = (0, 0, 0, 0, Vec::new());
     for key in 0..history.keys() as u32 {
@@ -83,7 +87,7 @@ pub(crate) fn durability(history: Option<&History>) -> CheckResult {
         }
     }
     let mut summary = format!(
-        "{} of {} keys read at the end, {} acknowledged writes before",
+        "{} of {} keys read at the end, {} acknowledged writes",
         grouped(keys),
         grouped(history.keys() as u64),
         grouped(writes)
@@ -97,8 +101,8 @@ pub(crate) fn durability(history: Option<&History>) -> CheckResult {
     }
     if keys == 0 && others > 0 {
         return DURABILITY.not_exercised(
-            "the last read of a key does not name the writes before it",
-            "a run of registers, lists or sets whose values are written once each",
+            "the final reads do not identify individual writes",
+            "a register, append or set workload with unique values",
         );
     }
     if writes == 0 {
@@ -108,20 +112,21 @@ pub(crate) fn durability(history: Option<&History>) -> CheckResult {
     DURABILITY.result(CheckState::Holds, summary, Vec::new())
 }
 
-/// What nobody read at the end may be lost.
+/// The undecided finding for keys without a successful final read.
 fn not_read(keys: u64) -> Finding {
     let explanation = format!(
-        "No read of the final phase succeeded for {} keys, so nobody knows whether what was acknowledged \
-             there is still there.",
+        "No final read succeeded for {} keys, so their acknowledged writes may or may not have \
+         survived. Check the server logs for the reason why reads failed after the faults. If the \
+         server recovers slowly, raise `[times] election` or `restart` in the target file.",
         grouped(keys)
     );
-    let headline = "Keys with acknowledged writes were not read at the end.";
+    let headline = "Some keys with acknowledged writes could not be read at the end.";
     Finding::new("unread", headline, explanation)
 }
 
-/// What is done to a key.
+/// The data type of a key, inferred from its operations.
 enum Kind {
-    /// Writes and cas, each value once.
+    /// Writes and cas operations with unique values.
     Register,
     /// Appends, or additions to a set.
     List,
@@ -145,7 +150,7 @@ impl Kind {
         (is_register && written.all(|value| seen.insert(value))).then_some(Kind::Register)
     }
 
-    /// The acknowledged changes that a read should have seen, or something newer.
+    /// The acknowledged writes that `read` shows to be lost.
     fn lost<'a>(
         &self,
         history: &History,
@@ -162,12 +167,12 @@ impl Kind {
                 let newest = acknowledged.into_iter().max_by_key(|operation| operation.invoked);
                 let writer = operations.iter().find(|it| it.written() == Some(read.value));
                 let is_lost = |newest: &&Operation| match writer {
-                    // An indeterminate write may have taken effect at any time.
+                    // A write with an unknown outcome may have taken effect at any time.
                     Some(writer) => {
                         writer.outcome == Outcome::Ok && writer.completed < newest.invoked
                     }
-                    // Null says that nothing is there any more, and the initial value is what was there before anything
-                    // was written. Another value that nobody wrote is another check's finding.
+                    // Null or the initial value means that the writes are gone. Any other value
+                    // without a writer is left to the linearizability check.
                     None => read.value == Value::NIL || read.value == history.initial(read.key),
                 };
                 acknowledged = newest.filter(is_lost).into_iter().collect();
@@ -177,8 +182,8 @@ impl Kind {
     }
 }
 
-/// Whether an element is in what a read shows: a list, or a string that words were appended to. Words that end with `;` are looked
-/// up as a whole.
+/// Returns a test for whether a read value contains an element. The value is a list, or a string of
+/// appended words. Words that end with `;` must match in full.
 fn shown_by(shown: Json) -> impl Fn(&Json) -> bool {
     let elements: HashSet<String> = match &shown {
         Json::Array(elements) => elements.iter().map(Json::to_string).collect(),
@@ -196,13 +201,14 @@ fn shown_by(shown: Json) -> impl Fn(&Json) -> bool {
     }
 }
 
-/// The changes that were acknowledged before a read began.
+/// The writes that were acknowledged before `read` was invoked.
 fn acknowledged_before<'a>(operations: &[&'a Operation], read: &Operation) -> Vec<&'a Operation> {
     let is_before = |it: &&Operation| is_acknowledged(it) && it.completed < read.invoked;
     operations.iter().copied().filter(is_before).collect()
 }
 
-/// Whether what it does is seen by a read; a queue is emptied instead, and a lock shows nothing.
+/// Whether a read can observe this operation's effect. Queues are drained instead, and locks cannot
+/// be read.
 fn is_readable(function: Function) -> bool {
     use Function::{Acquire, Dequeue, Drain, Enqueue, Release};
     !matches!(function, Enqueue | Dequeue | Drain | Acquire | Release)
@@ -212,7 +218,7 @@ fn is_acknowledged(operation: &Operation) -> bool {
     operation.function != Function::Read && operation.outcome == Outcome::Ok
 }
 
-/// An acknowledged write is gone, and a read shows it.
+/// The finding for an acknowledged write that is missing from a final read.
 fn is_lost(history: &History, (write, read): (&Operation, &Operation)) -> Finding {
     let value = write.written().unwrap_or(write.value);
     let node = |operation| match history.node(operation) {
@@ -221,7 +227,7 @@ fn is_lost(history: &History, (write, read): (&Operation, &Operation)) -> Findin
     };
     let explanation = format!(
         "Client {}’s {} of {}{} was acknowledged. {:.1} s later, in the final reads, client {} \
-             read {}{}, which is without it and not newer.",
+         read {}{}, which neither includes that write nor comes from a later one.",
         write.process,
         write.function.word(),
         history.values.words(value),
@@ -233,7 +239,7 @@ fn is_lost(history: &History, (write, read): (&Operation, &Operation)) -> Findin
     );
     let both = [write, read];
     let line = |operation: &Operation| format!("{HISTORY}:{}", history.line(operation.completed));
-    let headline = "A final read is without an acknowledged write.";
+    let headline = "An acknowledged write is missing from a final read.";
     Finding {
         key: Some(history.key(read.key).to_owned()),
         at_ns: Some(read.completed_at_ns),
@@ -243,12 +249,13 @@ fn is_lost(history: &History, (write, read): (&Operation, &Operation)) -> Findin
     }
 }
 
-/// Judges whether all show the same. `nodes`: those that belong to the cluster at the end.
+/// Checks that all nodes return the same values. `nodes` are the cluster members at the end of the
+/// run.
 pub(crate) fn agreement(history: Option<&History>, nodes: &BTreeSet<String>) -> CheckResult {
-    let exercise = "a run of a target whose nodes answer reads themselves";
+    let exercise = "a target whose followers serve reads themselves";
     let (history, final_ns) = match at_the_end(history) {
         Ok(found) => found,
-        Err(why) => return AGREEMENT.not_exercised(&why, exercise),
+        Err(why) => return AGREEMENT.not_exercised(&why, run_with_final_reads(history)),
     };
     let (mut compared, mut open, mut findings) = (0, 0, Vec::new());
     for key in 0..history.keys() as u32 {
@@ -269,17 +276,25 @@ pub(crate) fn agreement(history: Option<&History>, nodes: &BTreeSet<String>) -> 
             findings.push(differ(history, key, &seen));
         }
     }
+    if compared == 0 && open > 0 {
+        let why = "every key had a write with an unknown outcome";
+        return AGREEMENT.not_exercised(why, "a register workload, or a run with fewer timeouts");
+    }
     if compared == 0 {
         return AGREEMENT.not_exercised("no key was read through two nodes at the end", exercise);
     }
     let mut summary = format!("{} keys read through more than one node", grouped(compared));
     if open > 0 {
-        summary.push_str(&format!(", {} more left out: a change is unknown", grouped(open)));
+        summary.push_str(&format!(
+            ", {} more skipped because of a write with an unknown outcome",
+            grouped(open)
+        ));
     }
     if !findings.is_empty() {
         summary.push_str(&format!(", {} with different values", grouped(findings.len() as u64)));
     }
-    // Where a leader serves all reads, a change of it may have two nodes serve some.
+    // If only the leader serves reads, a leader change can make two nodes serve a few keys. Expect
+    // reads from every node only if most keys were read through several.
     let is_usual = 2 * (compared + open) > history.keys() as u64;
     let silent: Vec<String> = nodes.difference(&readers(Some(history))).cloned().collect();
     if findings.is_empty() && is_usual && !silent.is_empty() {
@@ -288,18 +303,19 @@ pub(crate) fn agreement(history: Option<&History>, nodes: &BTreeSet<String>) -> 
     AGREEMENT.broken(summary, findings.into_iter())
 }
 
-/// The nodes that served a read at the end. Where reads are linearizable, whoever did so had applied everything that came before.
+/// The nodes that served a final read. If reads are linearizable, these nodes had applied all
+/// earlier writes.
 pub(crate) fn readers(history: Option<&History>) -> BTreeSet<String> {
     let Ok((history, final_ns)) = at_the_end(history) else { return BTreeSet::new() };
     let reads = history.operations.iter().filter(|operation| is_final(operation, final_ns));
     reads.filter_map(|read| history.node(read).map(str::to_owned)).collect()
 }
 
-/// Whether a change that nobody knows the end of wrote one of these.
+/// Whether a write with an unknown outcome may have produced one of the values read.
 fn is_open(operations: &[&Operation], seen: &BTreeMap<&str, Value>) -> bool {
     let mut writers: HashMap<Value, Outcome> = HashMap::new();
     for operation in operations {
-        // A list, a set or a sum may have grown by any of them.
+        // Any such write may have extended a list, a set or a counter.
         let grows = matches!(operation.function, Function::Append | Function::Add);
         if grows && operation.outcome == Outcome::Info {
             return true;
@@ -309,10 +325,12 @@ fn is_open(operations: &[&Operation], seen: &BTreeMap<&str, Value>) -> bool {
     seen.values().any(|value| writers.get(value) == Some(&Outcome::Info))
 }
 
-/// What these nodes have is not known, and may be something else.
+/// The undecided finding for nodes that served no final read.
 fn not_asked(silent: Vec<String>) -> Finding {
     let explanation = format!(
-        "Every key was read through several nodes, and no read through {} came to an end.",
+        "Most keys were read through several nodes, but no final read through {} succeeded, so \
+         the data there could not be compared. Check the server logs. If a node restarts slowly, \
+         raise `[times] restart` in the target file.",
         silent.join(", ")
     );
     let headline = "Not every node served a read at the end.";
@@ -324,18 +342,19 @@ fn differ(history: &History, key: u32, seen: &BTreeMap<&str, Value>) -> Finding 
         true => "nothing".to_owned(),
         false => history.values.json(value).to_string(),
     };
-    let said: Vec<String> =
-        seen.iter().map(|(node, value)| format!("{node} shows {}", shown(*value))).collect();
+    let values_read: Vec<String> =
+        seen.iter().map(|(node, value)| format!("{node} returned {}", shown(*value))).collect();
     let name = history.key(key);
     let explanation = format!(
-        "At the end, with every fault undone and no client writing, key {name} was read through each node: {}.",
-        said.join(", ")
+        "At the end, with all faults healed and no client writing, key {name} was read through \
+         each node: {}.",
+        values_read.join(", ")
     );
-    let headline = "Nodes show different values of one key, and nothing changes it any more.";
+    let headline = "Nodes return different values for a key after all writes have stopped.";
     Finding {
         key: Some(name.to_owned()),
         nodes: seen.keys().map(|node| (*node).to_owned()).collect(),
-        evidence: said,
+        evidence: values_read,
         ..Finding::new("diverged", headline, explanation)
     }
 }
@@ -356,11 +375,11 @@ mod tests {
     }
 
     #[test]
-    fn what_one_node_has_lost_is_lost_whatever_the_others_show() {
+    fn a_write_missing_on_one_node_is_lost() {
         let added = "add 1 ok\nadd 2 info\nadd 3 ok\nfinal";
         assert_eq!(lost(&format!("{added}\nread [1,3] ok\nread [1,3] ok n2")), 0);
         assert_eq!(lost(&format!("{added}\nread [1] ok\nread [1,2,3] ok n2")), 1);
-        assert_eq!(lost(&format!("{added}\nread [1] ok\nread [1,3] ok")), 0, "it had to catch up");
+        assert_eq!(lost(&format!("{added}\nread [1] ok\nread [1,3] ok")), 0, "the node caught up");
     }
 
     #[test]
@@ -373,7 +392,7 @@ mod tests {
         assert!(check.findings[0].explanation.contains("write of 2 was acknowledged"));
         assert_eq!(
             check.summary,
-            "1 of 1 keys read at the end, 2 acknowledged writes before, 1 of them lost"
+            "1 of 1 keys read at the end, 2 acknowledged writes, 1 of them lost"
         );
     }
 
@@ -385,12 +404,12 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_was_promised_is_not_lost() {
+    fn unacknowledged_writes_are_not_lost() {
         assert_eq!(lost("write 1 ok\nwrite 2 info\nfinal\nread 1 ok"), 0);
         assert_eq!(
             lost("write 1 info\nwrite 2 ok\nfinal\nread 1 ok"),
             0,
-            "it may be the later one"
+            "the unknown write may have been applied last"
         );
         assert_eq!(lost("write 1 ok\nwrite 2 fail\nfinal\nread 1 ok"), 0);
         assert_eq!(lost("write 1 ok\nwrite 2 ok\nread 1 ok\nfinal\nread 2 ok"), 0);
@@ -407,19 +426,19 @@ mod tests {
         assert_eq!(lost(&format!("{sets}read [1,2] ok")), 0);
         assert_eq!(lost(&format!("{sets}read [1] ok")), 1);
         let counter = check("add 1 ok\nadd 1 ok\nfinal\nread 1 ok");
-        assert_eq!(counter.state, CheckState::NotExercised, "a sum names nobody");
+        assert_eq!(counter.state, CheckState::NotExercised, "a sum does not identify its writes");
         let queue = check("enqueue 1 ok\nfinal\ndequeue 1 ok");
-        assert_eq!(queue.state, CheckState::NotExercised, "nobody reads a queue");
+        assert_eq!(queue.state, CheckState::NotExercised, "a queue has no final read");
         let lists = "append 1 ok\nappend 2 ok\nfinal\n";
         assert_eq!(lost(&format!("{lists}read [1,2] ok")), 0);
         assert_eq!(lost(&format!("{lists}read [2] ok")), 1);
     }
 
     #[test]
-    fn without_final_reads_it_says_that_it_did_not_look() {
+    fn without_final_reads_the_check_is_not_exercised() {
         assert_eq!(check("write 1 ok").state, CheckState::NotExercised);
         let unread = check("write 1 ok\nfinal\nread 1 fail");
-        assert_eq!(unread.summary, "0 of 1 keys read at the end, 0 acknowledged writes before");
+        assert_eq!(unread.summary, "0 of 1 keys read at the end, 0 acknowledged writes");
         assert_eq!(unread.state, CheckState::Undecided);
         assert_eq!(check("write 1 fail\nfinal\nread 1 fail").state, CheckState::NotExercised);
     }
@@ -439,12 +458,15 @@ mod tests {
             assert_eq!(found.findings[0].nodes, ["n1", "n2", "n3"]);
         }
         let found = compare(&format!("{start}\nread 1 ok n3"), &[]);
-        let said = &found.findings[0].explanation;
-        assert!(said.ends_with("n1 shows 2, n2 shows 2, n3 shows 1."), "{said}");
+        let values_read = &found.findings[0].explanation;
+        assert!(
+            values_read.ends_with("n1 returned 2, n2 returned 2, n3 returned 1."),
+            "{values_read}"
+        );
     }
 
     #[test]
-    fn a_node_that_served_no_read_at_the_end_may_have_something_else() {
+    fn a_node_without_a_final_read_makes_the_check_undecided() {
         let start = "write 1 ok n1\nfinal\nread 1 ok n1\nread 1 ok n2";
         assert_eq!(compare(start, &["n1", "n2"]).state, CheckState::Holds);
         let silent = compare(start, &["n1", "n2", "n3"]);
@@ -455,7 +477,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_change_may_take_effect_between_two_reads() {
+    fn an_unknown_write_may_take_effect_between_two_reads() {
         let unknown = "write 1 ok n1\nwrite 2 info n1\nfinal\nread 1 ok n1\nread 2 ok n2";
         assert_eq!(compare(unknown, &[]).state, CheckState::NotExercised);
         let unknown = "add 1 ok n1\nadd 2 info n1\nfinal\nread [1] ok n1\nread [1,2] ok n2";
@@ -465,9 +487,11 @@ mod tests {
     }
 
     #[test]
-    fn one_node_alone_agrees_with_nobody() {
+    fn agreement_needs_reads_through_two_nodes() {
         let alone = "write 1 ok n1\nfinal\nread 1 ok n1\nread null fail n2";
         assert_eq!(compare(alone, &[]).state, CheckState::NotExercised);
-        assert_eq!(compare("write 1 ok n1", &[]).state, CheckState::NotExercised);
+        let unfinished = compare("write 1 ok n1", &[]);
+        assert_eq!(unfinished.state, CheckState::NotExercised);
+        assert!(unfinished.exercise.unwrap().contains("not interrupted"));
     }
 }

@@ -1,13 +1,14 @@
-//! At the end, with nothing going on, all nodes have the same state.
+//! The `final-state` check: once the cluster is idle, all nodes have the same state.
 //!
-//! Nodes are asked once everything is quiet. States are compared where nodes applied the same index;
-//! a node that did not answer, or is behind, was not compared, and that makes the check undecided. What was told before
-//! the end is compared too: a snapshot may have covered a difference since.
+//! The state hashes of nodes at the same applied index are compared. If a node does not respond or
+//! lags behind, it cannot be compared and the check is undecided. Earlier polls are compared too,
+//! because a snapshot may have overwritten a difference since.
 //!
-//! A follower that stays where it is while nothing stops it breaks a promise: it knew one and the same leader,
-//! which led all the time and had committed more, both answered whenever they were asked, and it applied
-//! nothing for as long as the cluster may take to elect a leader many times over. Bad luck in elections has
-//! no part in that, and a machine that starves its processes leaves gaps in their answers, which are not judged.
+//! A follower that stops making progress for no reason is a violation. All of the following must
+//! hold for longer than the bound for electing a leader: the follower knew the same leader, that
+//! leader kept leading and had committed more, both responded to every poll, and the follower
+//! applied nothing. Unlucky elections cannot cause this. An overloaded host leaves gaps in the
+//! polls, and those intervals are ignored.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -17,39 +18,45 @@ use crate::run_folder::STATUS;
 
 const HEADING: Heading = Heading::new("final-state", "all nodes end in the same state");
 
-/// Longest time between two answers of a node that is not starved.
+/// A longer gap between two poll responses suggests that the node was starved of CPU.
 const GAP_NS: u64 = 1_000_000_000;
+const LAGGING_ADVICE: &str = "Check the server logs. If a node needs longer to restart or catch up, \
+                              raise `[times] restart` in the target file.";
 
-/// What is promised of a follower once everything is quiet.
+/// The time bound for a follower to make progress once the cluster is idle.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CatchingUp {
-    /// Nothing goes on since then, and the machine holds nobody up.
+    /// The time since which the cluster is idle and the host has not stalled.
     pub(crate) since_ns: u64,
-    /// A follower gets somewhere within this.
+    /// A lagging follower must apply something within this time.
     pub(crate) within_ms: u64,
 }
 
-/// Judges the last answers in `status.jsonl`; `None`: there is no such file. `nodes` are all nodes that
-/// were ever heard of; `readers` are those that served a read at the end, which are not behind. They count where a target tells
-/// no index.
+/// Checks the final polls in `status.jsonl`. `polls` is `None` if the file is missing. `nodes` are
+/// all known nodes. `readers` are the nodes that served a final read and so are up to date. They
+/// are the ones compared if the target reports no applied index.
 pub(crate) fn final_state(
     polls: Option<&[(u32, StatusPoll)]>,
     nodes: &BTreeSet<String>,
     readers: &BTreeSet<String>,
-    promise: Option<CatchingUp>,
+    bound: Option<CatchingUp>,
 ) -> CheckResult {
     let Some(polls) = polls else {
         return HEADING
-            .not_exercised(&format!("no {STATUS}"), "a run of this tool, which polls its nodes");
+            .not_exercised(&format!("no {STATUS}"), "whitewater run, which polls the nodes");
     };
+    if polls.is_empty() {
+        let exercise = "a target file with [status.*] and [state.*] sections";
+        return HEADING.not_exercised("no node reported its status", exercise);
+    }
     let mut last: BTreeMap<&str, &(u32, StatusPoll)> = BTreeMap::new();
     for poll in polls.iter().filter(|(_, poll)| poll.is_final) {
         last.insert(&poll.1.node, poll);
     }
     if last.is_empty() {
         return HEADING.not_exercised(
-            "the run did not get to its last status poll",
-            "a run that is not cut short before its phase quiesce",
+            "the run did not reach its final status poll",
+            "a run that is not interrupted before its quiesce phase",
         );
     }
     let mut by_applied: BTreeMap<u64, Vec<&(u32, StatusPoll)>> = BTreeMap::new();
@@ -62,8 +69,8 @@ pub(crate) fn final_state(
     if differences.is_empty() {
         differences.extend(differed_before(polls));
     }
-    if let Some(promise) = promise {
-        differences.extend(last.values().filter_map(|poll| stuck(polls, &poll.1, &promise)));
+    if let Some(bound) = bound {
+        differences.extend(last.values().filter_map(|poll| stuck(polls, &poll.1, &bound)));
     }
     let summary = summary(&last, &by_applied);
     if !differences.is_empty() {
@@ -71,41 +78,45 @@ pub(crate) fn final_state(
     }
     if last.values().all(|(_, poll)| poll.state_hash.is_none() && poll.chain.is_none()) {
         return HEADING.not_exercised(
-            "the target tells no state hash",
-            "a target whose status tells a hash of its state",
+            "the target reports no state hash",
+            "a [state.*] section in the target file",
         );
     }
     let unread = last.values().filter(|(_, poll)| !is_compared(poll));
     let unread = unread.map(|(_, poll)| poll.node.clone()).collect();
     let mut findings = not_compared(&last, &by_applied, nodes);
     let headline = "Not every node served a read at the end.";
-    findings.extend(left_out(unread, headline, "did not, and may be behind the others"));
+    findings.extend(left_out(
+        unread,
+        headline,
+        "served no final read and may lag behind the others",
+    ));
     HEADING.result(CheckState::Undecided, summary, findings)
 }
 
-/// Nodes that applied the same and differ, each against the first that tells what it has.
+/// Compares nodes at the same applied index with the first one that reports a hash.
 fn differs(polls: &[&(u32, StatusPoll)]) -> Vec<Finding> {
-    let tells = |poll: &StatusPoll| poll.chain.is_some() || poll.state_hash.is_some();
-    let mut telling = polls.iter().filter(|(_, poll)| tells(poll));
-    let Some(first) = telling.next() else { return Vec::new() };
-    telling.filter_map(|other| diverged(first, other)).collect()
+    let has_hash = |poll: &StatusPoll| poll.chain.is_some() || poll.state_hash.is_some();
+    let mut with_hash = polls.iter().filter(|(_, poll)| has_hash(poll));
+    let Some(first) = with_hash.next() else { return Vec::new() };
+    with_hash.filter_map(|other| diverged(first, other)).collect()
 }
 
-/// Two nodes that applied the same and tell different logs, or else different states.
+/// The finding for two nodes at the same applied index whose log hashes or state hashes differ.
 fn diverged(first: &(u32, StatusPoll), second: &(u32, StatusPoll)) -> Option<Finding> {
     let (own, other) = (&first.1, &second.1);
-    let differ = |what: &str, own: &Option<String>, other: &Option<String>| {
+    let differ = |hashes: &str, own: &Option<String>, other: &Option<String>| {
         let (own, other) = own.as_ref().zip(other.as_ref()).filter(|(own, other)| own != other)?;
-        Some(format!("{what} {own} and {other}"))
+        Some(format!("{hashes} {own} and {other}"))
     };
-    let what = differ("logs with chains", &own.chain, &other.chain)
+    let hashes = differ("logs with chain hashes", &own.chain, &other.chain)
         .or_else(|| differ("states with hashes", &own.state_hash, &other.state_hash))?;
-    // A server that tells a hash need not tell of which index.
+    // A server may report a hash without an applied index.
     let applied = match own.applied {
         0 => String::new(),
         index => format!(" having applied index {index},"),
     };
-    let explanation = format!("At the end,{applied} {} and {} had {what}.", own.node, other.node);
+    let explanation = format!("At the end,{applied} {} and {} had {hashes}.", own.node, other.node);
     let headline = "Two nodes ended in different states.";
     Some(Finding {
         at_ns: Some(other.time_ns),
@@ -115,12 +126,13 @@ fn diverged(first: &(u32, StatusPoll), second: &(u32, StatusPoll)) -> Option<Fin
     })
 }
 
-/// The first two nodes that differed after the same entries, where at the end none do. By their states alone: a node that
-/// took a snapshot does not know the chain of its log at once.
+/// The first difference between two nodes at the same applied index in any poll. Only state hashes
+/// are compared, because a node that has installed a snapshot does not know its chain hash
+/// immediately.
 fn differed_before(polls: &[(u32, StatusPoll)]) -> Option<Finding> {
     let mut first: HashMap<u64, &(u32, StatusPoll)> = HashMap::new();
-    let tells = |poll: &StatusPoll| poll.applied > 0 && poll.state_hash.is_some();
-    polls.iter().filter(|(_, poll)| tells(poll)).find_map(|poll| {
+    let has_hash = |poll: &StatusPoll| poll.applied > 0 && poll.state_hash.is_some();
+    polls.iter().filter(|(_, poll)| has_hash(poll)).find_map(|poll| {
         let earlier = *first.entry(poll.1.applied).or_insert(poll);
         if earlier.1.node == poll.1.node || earlier.1.state_hash == poll.1.state_hash {
             return None;
@@ -129,9 +141,9 @@ fn differed_before(polls: &[(u32, StatusPoll)]) -> Option<Finding> {
             |(line, poll): &(u32, StatusPoll)| (*line, StatusPoll { chain: None, ..poll.clone() });
         let finding = diverged(&state(earlier), &state(poll))?;
         Some(Finding {
-            headline: "Two nodes had different states after the same entries.".to_owned(),
+            headline: "Two nodes had different states at the same applied index.".to_owned(),
             explanation: format!(
-                "{} Later, and at the end, no answer shows it any more.",
+                "{} The difference was no longer visible at the end of the run.",
                 finding.explanation.replacen("At the end, having", "Having", 1)
             ),
             ..finding
@@ -144,35 +156,35 @@ fn evidence((line, poll): &(u32, StatusPoll)) -> String {
     format!("{STATUS}:{line}: {text}")
 }
 
-/// A follower that got nowhere; `end` is its last answer.
-fn stuck(polls: &[(u32, StatusPoll)], end: &StatusPoll, promise: &CatchingUp) -> Option<Finding> {
+/// The finding for a follower that made no progress. `end` is its final poll.
+fn stuck(polls: &[(u32, StatusPoll)], end: &StatusPoll, bound: &CatchingUp) -> Option<Finding> {
     let leader = end.leader.as_ref().filter(|leader| **leader != end.node)?;
-    let stayed = tail(polls, &end.node, promise.since_ns, |poll| {
+    let stayed = tail(polls, &end.node, bound.since_ns, |poll| {
         let same = (poll.term, &poll.leader, poll.applied) == (end.term, &end.leader, end.applied);
         same && poll.role == "follower"
     });
-    let led = tail(polls, leader, promise.since_ns, |poll| {
+    let led = tail(polls, leader, bound.since_ns, |poll| {
         poll.role == "leader" && poll.term == end.term && poll.commit > end.applied
     });
     let (first, first_led) = (stayed.first()?, led.first()?);
     let from_ns = first.1.time_ns.max(first_led.1.time_ns);
     let to_ns = end.time_ns.min(led.last()?.1.time_ns);
     let stayed_ms = to_ns.saturating_sub(from_ns) / 1_000_000;
-    if stayed_ms < promise.within_ms {
+    if stayed_ms < bound.within_ms {
         return None;
     }
     let explanation = format!(
-        "At the end {} followed {leader} in term {} and stayed at applied index {} for {:.1} s, while \
-             {leader} had committed up to {}. No fault was in force, and both answered all the time. \
-             Electing a leader takes {:.1} s at most here, and this needed no election.",
+        "At the end {} followed {leader} in term {} and stayed at applied index {} for {:.1} s, \
+         while {leader} had committed up to {}. No fault was active, and both nodes responded to \
+         every poll. Even an election must finish within {:.1} s, and none was needed.",
         end.node,
         end.term,
         end.applied,
         stayed_ms as f64 / 1e3,
         first_led.1.commit,
-        promise.within_ms as f64 / 1e3,
+        bound.within_ms as f64 / 1e3,
     );
-    let headline = "A follower never caught up, and nothing stopped it.";
+    let headline = "A follower never caught up, although no fault was active.";
     Some(Finding {
         at_ns: Some(end.time_ns),
         nodes: vec![leader.clone(), end.node.clone()],
@@ -181,7 +193,7 @@ fn stuck(polls: &[(u32, StatusPoll)], end: &StatusPoll, promise: &CatchingUp) ->
     })
 }
 
-/// The last answers of a node, without a gap, as long as this holds.
+/// The longest gap-free suffix of a node's polls in which `holds` is true.
 fn tail<'a>(
     polls: &'a [(u32, StatusPoll)],
     node: &str,
@@ -197,14 +209,14 @@ fn tail<'a>(
     own.split_off(broken.max(gap))
 }
 
-/// Nodes that could not be compared, if there are any, and why.
+/// The undecided finding for nodes that could not be compared, if there are any.
 fn left_out(nodes: Vec<String>, headline: &str, why: &str) -> Option<Finding> {
-    let explanation = format!("{} {why}.", nodes.join(", "));
+    let explanation = format!("{} {why}. {LAGGING_ADVICE}", nodes.join(", "));
     let finding = Finding::new("not-compared", headline, explanation);
     (!nodes.is_empty()).then_some(Finding { nodes, ..finding })
 }
 
-/// Who could not be compared, as the reason for being undecided.
+/// The findings for nodes that did not respond, reported no hash or lagged behind.
 fn not_compared(
     last: &BTreeMap<&str, &(u32, StatusPoll)>,
     by_applied: &BTreeMap<u64, Vec<&(u32, StatusPoll)>>,
@@ -215,15 +227,19 @@ fn not_compared(
     let mute =
         last.values().filter(|poll| is_mute(&poll.1)).map(|poll| poll.1.node.clone()).collect();
     let mut findings = Vec::new();
-    let headline = "Not every node answered at the end.";
-    findings.extend(left_out(silent, headline, "did not answer the last status poll"));
-    let headline = "Not every node told its state at the end.";
-    findings.extend(left_out(mute, headline, "told no hash of what it has"));
+    let headline = "Not every node responded at the end.";
+    findings.extend(left_out(silent, headline, "did not respond to the final status poll"));
+    let headline = "Not every node reported its state at the end.";
+    findings.extend(left_out(mute, headline, "reported no state hash"));
     if by_applied.len() > 1 {
         let applied: Vec<String> =
             last.values().map(|(_, poll)| format!("{} {}", poll.node, poll.applied)).collect();
-        let explanation = format!("Applied up to: {}.", applied.join(", "));
-        let headline = "The nodes had not applied the same at the end.";
+        let explanation = format!(
+            "Only states at the same index can be compared. The applied indexes were: {}. \
+             {LAGGING_ADVICE}",
+            applied.join(", ")
+        );
+        let headline = "The nodes ended at different applied indexes.";
         findings.push(Finding {
             nodes: last.keys().map(|node| (*node).to_owned()).collect(),
             evidence: last.values().map(|poll| evidence(poll)).collect(),
@@ -240,12 +256,12 @@ fn summary(
     let applied: Vec<String> = by_applied
         .iter()
         .map(|(index, polls)| match index {
-            // Nobody told it.
+            // The target reports no applied index.
             0 => format!("{} of them compared", polls.len()),
             _ => format!("{} at applied index {index}", polls.len()),
         })
         .collect();
-    format!("{} nodes answered at the end: {}", last.len(), applied.join(", "))
+    format!("{} nodes responded at the end: {}", last.len(), applied.join(", "))
 }
 
 #[cfg(test)]
@@ -270,7 +286,7 @@ mod tests {
 
     type Change = fn(u64, &mut StatusPoll);
 
-    /// For twelve seconds n1 leads and n2 stays behind, n3 does not.
+    /// Checks 12 s of polls in which n1 leads, n2 lags behind and n3 is up to date.
     fn quiet(change: impl Fn(u64, &mut StatusPoll)) -> CheckResult {
         let mut polls = Vec::new();
         for second in 0..=24_u64 {
@@ -290,12 +306,12 @@ mod tests {
             }
         }
         let nodes = ["n1", "n2", "n3"].map(str::to_owned).into();
-        let promise = CatchingUp { since_ns: 0, within_ms: 10_000 };
-        final_state(Some(&polls), &nodes, &BTreeSet::new(), Some(promise))
+        let bound = CatchingUp { since_ns: 0, within_ms: 10_000 };
+        final_state(Some(&polls), &nodes, &BTreeSet::new(), Some(bound))
     }
 
     #[test]
-    fn a_follower_that_never_catches_up_breaks_a_promise() {
+    fn a_follower_that_never_catches_up_is_a_violation() {
         let stuck = quiet(|_, _| {});
         assert_eq!(stuck.state, CheckState::Broken);
         let finding = &stuck.findings[0];
@@ -312,11 +328,11 @@ mod tests {
         assert_eq!(finding.evidence.len(), 3);
     }
 
-    /// Whatever else could be the reason is none of the follower's fault.
+    /// If there is any other explanation, the follower is not blamed.
     #[test]
     fn a_follower_that_something_stopped_is_undecided() {
         let changes: [(&str, Change); 6] = [
-            ("it gets on, however slowly", |second, poll| {
+            ("it makes slow progress", |second, poll| {
                 poll.applied -= u64::from(poll.node == "n2" && second < 8);
             }),
             ("it was in another term", |second, poll| {
@@ -327,12 +343,12 @@ mod tests {
                     poll.role = "pre_candidate".to_owned();
                 }
             }),
-            ("another one led", |second, poll| {
+            ("another node led", |second, poll| {
                 if poll.node == "n1" && second < 12 {
                     poll.role = "follower".to_owned();
                 }
             }),
-            ("the leader had no more until late", |second, poll| {
+            ("the leader only got ahead late", |second, poll| {
                 if poll.node == "n1" && second < 12 {
                     poll.commit = 6;
                 }
@@ -352,7 +368,7 @@ mod tests {
     fn equal_states_pass_and_different_ones_do_not() {
         let equal = [poll("n1", 7, Some("a")), poll("n2", 7, Some("a")), poll("n3", 7, Some("a"))];
         assert_eq!(check(&equal).state, CheckState::Holds);
-        assert_eq!(check(&equal).summary, "3 nodes answered at the end: 3 at applied index 7");
+        assert_eq!(check(&equal).summary, "3 nodes responded at the end: 3 at applied index 7");
         let other = [equal[0].clone(), equal[1].clone(), poll("n3", 7, Some("b"))];
         let check = check(&other);
         assert_eq!(check.state, CheckState::Broken);
@@ -361,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn a_difference_that_a_snapshot_covered_is_told() {
+    fn a_difference_that_a_snapshot_overwrote_is_reported() {
         let before = |node: &str, applied: u64, hash: &str| {
             (1, StatusPoll { is_final: false, ..poll(node, applied, Some(hash)).1 })
         };
@@ -371,7 +387,7 @@ mod tests {
             check(&[&polls[..], &end].concat())
         };
         assert_eq!(with("a", 7).state, CheckState::Holds);
-        assert_eq!(with("b", 6).state, CheckState::Holds, "after other entries");
+        assert_eq!(with("b", 6).state, CheckState::Holds, "different applied indexes");
         let found = with("b", 7);
         assert_eq!(
             (found.state, &*found.findings[0].anomaly),
@@ -381,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn a_first_node_that_tells_nothing_hides_no_difference_between_the_others() {
+    fn a_node_without_a_hash_hides_no_difference_between_the_others() {
         let polls = [poll("n1", 7, None), poll("n2", 7, Some("a")), poll("n3", 7, Some("b"))];
         let check = check(&polls);
         assert_eq!(check.state, CheckState::Broken);
@@ -404,7 +420,7 @@ mod tests {
     }
 
     #[test]
-    fn without_an_index_those_are_compared_that_served_a_read_at_the_end() {
+    fn without_an_index_only_nodes_with_final_reads_are_compared() {
         let polls = |other: &str, third: &str| {
             check(&[
                 poll("n1", 0, Some("a")),
@@ -422,6 +438,7 @@ mod tests {
     fn a_target_without_hashes_is_not_checked() {
         let blank = check(&[poll("n1", 7, None), poll("n2", 7, None)]);
         assert_eq!(blank.state, CheckState::NotExercised);
+        assert!(check(&[]).exercise.unwrap().contains("[status.*]"), "the target has no status");
         let early = StatusPoll { is_final: false, ..poll("n1", 7, None).1 };
         assert_eq!(check(&[(1, early)]).state, CheckState::NotExercised);
     }

@@ -1,8 +1,10 @@
-//! Checks of what anyone can see from outside: exits, recovery, and what is there at the end.
+//! Black-box checks: process exits, liveness, recovery and the final state.
 //!
-//! They need no trace, so they hold for every target. Each looks at one of the runner's files and at
-//! the phases in the history; where its file is missing it says that it did not look.
+//! These checks need no trace, so they apply to every target. Each reads one of the runner's files
+//! and the phases in the history. If its file is missing, the check is not exercised.
 
+#[cfg(test)]
+mod advice_tests;
 mod ending;
 mod final_reads;
 mod final_state;
@@ -33,29 +35,29 @@ use crate::target::TargetOutline;
 pub(crate) use ending::{CUT_OFF, Ending, facts_of_record, has_found};
 pub(crate) use strength::Asked;
 
-/// What a run left behind, beside its traces. What is `None` was not there.
+/// The recorded data of a run. A field is `None` if its file is missing.
 #[derive(Debug, Default)]
 pub(crate) struct Observed {
     pub(crate) history: Option<Source>,
-    /// What errors call the history.
+    /// The name of the history in error messages.
     pub(crate) name: String,
     pub(crate) status: Option<Numbered<StatusPoll>>,
     pub(crate) processes: Option<Numbered<ProcessEvent>>,
     pub(crate) faults: Vec<FaultRecord>,
     pub(crate) asked: Asked,
-    /// What the target promises beyond safety.
+    /// The target's liveness guarantees.
     pub(crate) promises: Option<Promises>,
-    /// What is known of the target; `None`: it is the bundled server.
+    /// The target's declared properties. `None` for the bundled server.
     pub(crate) target: Option<TargetOutline>,
-    /// What became of the nodes' journals.
     pub(crate) journals: Journals,
-    /// What the run's record knows of its end, for a history that tells nothing of it; `None`: no record.
+    /// Facts recovered from `run.json`, for old histories that do not contain them. `None` if there
+    /// is no `run.json`.
     pub(crate) record: Option<Vec<Fact>>,
-    /// What the run recorded and is gone, in words.
+    /// Descriptions of recorded data that has since gone missing.
     pub(crate) missing: Vec<String>,
-    /// So many nodes are known to write traces.
+    /// The number of nodes that should have written a trace.
     pub(crate) traced: u32,
-    /// What nodes told in their traces.
+    /// The node states reconstructed from the traces.
     pub(crate) nodes: Nodes,
 }
 
@@ -68,7 +70,7 @@ impl Observed {
         self.history.as_ref().map(|source| &source.history)
     }
 
-    /// The status answers that prove something of terms and of who leads.
+    /// The status polls that are reliable evidence of terms and leaders.
     pub(crate) fn terms_told(&self) -> Option<Cow<'_, [(u32, StatusPoll)]>> {
         let polls = self.status.as_deref()?;
         Some(match self.target {
@@ -77,7 +79,7 @@ impl Observed {
         })
     }
 
-    /// Every check of what was observed, in the order a reader wants them.
+    /// Runs all black-box checks and returns the results in display order.
     pub(crate) fn checks(&self) -> Vec<CheckResult> {
         let history = self.history();
         let processes = self.processes.as_deref().map(|events| match interrupted_at_ns(history) {
@@ -104,8 +106,9 @@ impl Observed {
         ]
     }
 
-    /// What is promised of followers at the end, once the machine lets them, and all are members again: a node that is none is told
-    /// nothing.
+    /// The time bound for followers to catch up at the end of the run. It starts after the last
+    /// host stall. `None` if a membership change was not undone, because a removed node receives no
+    /// entries.
     fn catching_up(&self) -> Option<final_state::CatchingUp> {
         let quiesce = began_ns(self.history()?, "quiesce")?;
         let within_ms = self.promises?.leader_within_ms?;
@@ -118,7 +121,7 @@ impl Observed {
         is_settled.then_some(final_state::CatchingUp { since_ns, within_ms })
     }
 
-    /// Every node that was started or that answered, without those that left for good.
+    /// All nodes that were started or that responded, except permanently removed ones.
     fn nodes_at_the_end(&self) -> BTreeSet<String> {
         let started = self.processes.iter().flatten().map(|(_, event)| &event.node);
         let answered = self.status.iter().flatten().map(|(_, poll)| &poll.node);
@@ -132,30 +135,31 @@ impl Observed {
     }
 }
 
-/// When somebody ended the run by a signal. That is noted once all servers have ended; before, they were told to.
+/// When a signal interrupted the run. The fact is only recorded after the servers have exited, so
+/// the start of the `end` phase is used if it is earlier.
 fn interrupted_at_ns(history: Option<&History>) -> Option<u64> {
     let history = history?;
     let (noted_ns, _) = facts(history).find(|it| matches!(it.1, Fact::Interrupted { .. }))?;
     Some(began_ns(history, "end").map_or(noted_ns, |end_ns| end_ns.min(noted_ns)))
 }
 
-/// What the runner noted, and when.
+/// The facts that the runner recorded, with their times.
 fn facts(history: &History) -> impl Iterator<Item = (u64, Fact)> {
     history.nemesis.iter().filter_map(|(_, event)| Some((event.time_ns, Fact::of(event)?)))
 }
 
-/// The phases of a run, by name, and the events with which they began.
+/// The names of the run's phases, with the events that started them.
 fn phases(history: &History) -> impl Iterator<Item = (&str, &Event)> {
     let events = history.nemesis.iter().map(|(_, event)| event).filter(|event| event.f == "phase");
     events.filter_map(|event| Some((event.value["name"].as_str()?, event)))
 }
 
-/// When a phase began.
+/// The start time of a phase.
 fn began_ns(history: &History, name: &str) -> Option<u64> {
     phases(history).find(|(known, _)| *known == name).map(|(_, event)| event.time_ns)
 }
 
-/// Small records of clusters that serve, or do not, beside what was done to them.
+/// Builders of small histories, faults and process events for tests.
 #[cfg(test)]
 mod written {
     use crate::fault::FaultRecord;
@@ -166,7 +170,8 @@ mod written {
 
     pub(super) const S: u64 = 1_000_000_000;
 
-    /// Clients that ask so many times a second for 30 s and succeed where `is_served` says so, of milliseconds.
+    /// A 30 s history of `per_s` reads per second. A read succeeds if `is_served` returns true for
+    /// its time in milliseconds.
     pub(super) fn clients(per_s: u64, is_served: impl Fn(u64) -> bool) -> Source {
         let mut events = Events::default();
         events.phase(0, "warm-up");
@@ -198,7 +203,7 @@ mod written {
         (1, ProcessEvent { node, time_ns, pid: 1, change })
     }
 
-    /// Five nodes that run from the beginning.
+    /// Five nodes that are ready from the start.
     pub(super) fn five() -> Vec<(u32, ProcessEvent)> {
         (1..=5).map(|node| process(node, 0, ProcessChange::Ready)).collect()
     }

@@ -1,8 +1,8 @@
-//! Nobody but the run touched the servers: none was stopped or killed by somebody else, none answered while the run had
-//! it down, and none failed because its machine did.
+//! The `outside` check: nothing but the run interfered with the servers.
 //!
-//! What somebody else or the machine does is no promise of the server's broken, and no fault of the plan either: such a
-//! run proves less than was asked for, so it is undecided.
+//! It detects servers that were stopped or killed externally, that responded while the run had them
+//! down, or that failed because of the host machine. These are neither bugs in the server nor
+//! planned faults, so they make the run undecided.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,10 +11,10 @@ use crate::numbers::grouped;
 use crate::observation::{ProcessChange, ProcessEvent};
 use crate::run_folder::PROCESSES;
 
-const HEADING: Heading = Heading::new("outside", "nobody but the run stopped or started a server");
+const HEADING: Heading = Heading::new("outside", "no outside interference with the servers");
 const FULL: &str = "the disk is full";
-/// What servers say where their machine fails them, in lower case, and what that is: the system's words (strerror(3)), which
-/// runtimes repeat, and those that the bundled server has for them.
+/// Lower-case log fragments that indicate a failure of the host, each with its cause. They are the
+/// strerror(3) messages, which most runtimes repeat, and the bundled server's own wording.
 const REASONS: [(&str, &str); 8] = [
     ("no space left on device", FULL),
     ("disk is full", FULL),
@@ -26,73 +26,91 @@ const REASONS: [(&str, &str); 8] = [
     (": it is in use", "its address is in use"),
 ];
 
-/// Judges `processes.jsonl`; `None`: there is none.
+/// Checks `processes.jsonl`. `events` is `None` if the file is missing.
 pub(crate) fn outside(events: Option<&[(u32, ProcessEvent)]>) -> CheckResult {
     let Some(events) = events else {
-        let exercise = format!("a run of this tool, which writes {PROCESSES}");
+        let exercise = format!("whitewater run, which writes {PROCESSES}");
         return HEADING.not_exercised(&format!("no {PROCESSES}"), &exercise);
     };
     if events.is_empty() {
-        let exercise = "a run that starts its servers";
+        let exercise = "a run in which the servers start";
         return HEADING.not_exercised("no server was started", exercise);
     }
     let is_full = is_disk_full(events);
-    let mut first: BTreeMap<(&str, Trouble), (u32, &ProcessEvent, u64)> = BTreeMap::new();
+    let mut first: BTreeMap<(&str, Interference), (u32, &ProcessEvent, u64)> = BTreeMap::new();
     for (line, event) in events {
-        let trouble = match &event.change {
-            ProcessChange::StoppedFromOutside => Trouble::Stopped,
-            ProcessChange::AnsweredWhileDown => Trouble::Answered,
-            ProcessChange::Exited { how, expected: false, .. } if is_sent(how) => Trouble::Killed,
+        let kind = match &event.change {
+            ProcessChange::StoppedFromOutside => Interference::Stopped,
+            ProcessChange::AnsweredWhileDown => Interference::Answered,
+            ProcessChange::Exited { how, expected: false, .. } if is_sent(how) => {
+                Interference::Killed
+            }
             change => match machine(change, is_full) {
-                Some(reason) => Trouble::Machine(reason),
+                Some(reason) => Interference::Machine(reason),
                 None => continue,
             },
         };
-        first.entry((&event.node, trouble)).or_insert((*line, event, 0)).2 += 1;
+        first.entry((&event.node, kind)).or_insert((*line, event, 0)).2 += 1;
     }
     let nodes: BTreeSet<&str> = events.iter().map(|(_, event)| event.node.as_str()).collect();
     let summary = match first.len() {
-        0 => format!("{} servers watched", grouped(nodes.len() as u64)),
+        0 => format!("{} servers monitored", grouped(nodes.len() as u64)),
         _ => {
-            let told = first.keys().map(|(node, trouble)| format!("{node} {}", trouble.words()));
-            told.collect::<Vec<_>>().join(", ")
+            let texts = first.keys().map(|(node, kind)| format!("{node} {}", kind.words()));
+            texts.collect::<Vec<_>>().join(", ")
         }
     };
-    let findings = first.into_iter().map(|((_, trouble), seen)| trouble.finding(seen));
+    let findings = first.into_iter().map(|((_, kind), seen)| kind.finding(seen));
     HEADING.result(CheckState::Undecided, summary, findings.collect())
 }
 
-/// What came to a server from outside.
+/// A kind of outside interference.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Trouble {
+enum Interference {
     Answered,
     Killed,
-    /// Its machine failed it, for this reason.
+    /// The host machine failed, for this reason.
     Machine(&'static str),
     Stopped,
 }
 
-impl Trouble {
+impl Interference {
     fn anomaly(self) -> &'static str {
         match self {
-            Trouble::Answered => "answered-while-down",
-            Trouble::Killed => "killed-from-outside",
-            Trouble::Machine(FULL) => "disk-full",
-            Trouble::Machine(_) => "machine-failed",
-            Trouble::Stopped => "stopped-from-outside",
+            Interference::Answered => "answered-while-down",
+            Interference::Killed => "killed-from-outside",
+            Interference::Machine(FULL) => "disk-full",
+            Interference::Machine(_) => "machine-failed",
+            Interference::Stopped => "stopped-from-outside",
+        }
+    }
+
+    fn advice(self) -> &'static str {
+        match self {
+            Interference::Answered => {
+                "Stop any leftover server or supervisor that uses its address, then run again."
+            }
+            Interference::Killed => {
+                "Check `dmesg` for the OOM killer and look for other programs that signal it, then run again."
+            }
+            Interference::Machine(_) => "Fix that on the host machine, then run again.",
+            Interference::Stopped => {
+                "Find the debugger, shell or script that paused it, then run again."
+            }
         }
     }
 
     fn words(self) -> String {
         match self {
-            Trouble::Answered => "answered while it was down".to_owned(),
-            Trouble::Killed => "was killed by a signal that the run had not sent".to_owned(),
-            Trouble::Machine(reason) => format!("failed because {reason}"),
-            Trouble::Stopped => "was stopped though no fault had stopped it".to_owned(),
+            Interference::Answered => "responded while it should have been down".to_owned(),
+            Interference::Killed => "was killed by a signal that the run did not send".to_owned(),
+            Interference::Machine(reason) => format!("failed because {reason}"),
+            Interference::Stopped => "was paused by something other than a fault".to_owned(),
         }
     }
 
-    /// `seen`: the first line that tells of it, and how many do.
+    /// Builds the finding from the first event of this kind, its line number and the number of
+    /// occurrences.
     fn finding(self, (line, event, times): (u32, &ProcessEvent, u64)) -> Finding {
         let (node, anomaly) = (&event.node, self.anomaly());
         let times = match times {
@@ -105,10 +123,10 @@ impl Trouble {
             _ => Vec::new(),
         };
         let place = format!("{PROCESSES}:{line}: {node} {anomaly}");
-        let explanation = format!("{node} {}{times}.", self.words());
+        let explanation = format!("{node} {}{times}. {}", self.words(), self.advice());
         let headline = match self {
-            Trouble::Machine(reason) => format!("A server failed because {reason}."),
-            _ => "Somebody but the run stopped or started a server.".to_owned(),
+            Interference::Machine(reason) => format!("A server failed because {reason}."),
+            _ => "Something outside the run stopped or started a server.".to_owned(),
         };
         Finding {
             at_ns: Some(event.time_ns),
@@ -119,12 +137,13 @@ impl Trouble {
     }
 }
 
-/// Whether some server said that there is no room left. Others may then have no room for their last words.
+/// Whether any server reported a full disk. Other servers may then have been unable to log why they
+/// exited.
 pub(super) fn is_disk_full(events: &[(u32, ProcessEvent)]) -> bool {
     events.iter().any(|(_, event)| machine(&event.change, false) == Some(FULL))
 }
 
-/// Why its machine failed a server, where that ended it or made it panic; `None`: nothing says so.
+/// The host failure that made a server exit or panic, if the log shows one.
 pub(super) fn machine(change: &ProcessChange, is_disk_full: bool) -> Option<&'static str> {
     let reason = |said: &str| {
         let said = said.to_lowercase();
@@ -141,14 +160,14 @@ pub(super) fn machine(change: &ProcessChange, is_disk_full: bool) -> Option<&'st
     }
 }
 
-/// Signals that a process does not bring on itself: SIGHUP, SIGINT, SIGKILL and SIGTERM are sent, by somebody or, where
-/// there is no memory left, by the kernel.
+/// Whether a process was ended by SIGHUP, SIGINT, SIGKILL or SIGTERM. These signals come from
+/// another process or from the kernel's OOM killer, not from a crash.
 pub(super) fn is_sent(how: &str) -> bool {
     signal(how).is_some_and(|number| [1, 2, 9, 15].contains(&number))
 }
 
-/// The signal that ended a process. A shell that waited for a server tells its signal as 128 and the number. What follows a
-/// comma is told of its children.
+/// The signal that ended a process. A wrapper shell reports it as exit code 128 plus the signal
+/// number. Text after a comma describes child processes and is ignored.
 pub(super) fn signal(how: &str) -> Option<u8> {
     let how = how.split(',').next().unwrap_or(how);
     let code = how.strip_prefix("exit code ").and_then(|code| code.parse::<u8>().ok());
@@ -156,8 +175,8 @@ pub(super) fn signal(how: &str) -> Option<u8> {
     number.or_else(|| code?.checked_sub(128))
 }
 
-/// Takes back what the cluster or a server cannot be blamed for after somebody else touched it: that it did
-/// not recover, and that a touched server ended. A panic stays what it is.
+/// After outside interference, downgrades two kinds of violation to undecided: a failure to
+/// recover, and an unexpected exit of an affected server. A panic remains a violation.
 pub(crate) fn excuse(check: CheckResult, outside: &CheckResult) -> CheckResult {
     let touched: BTreeSet<&String> = outside.findings.iter().flat_map(|it| &it.nodes).collect();
     let is_excused = |finding: &Finding| match finding.anomaly.as_str() {
@@ -187,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn what_somebody_else_did_is_told_and_undecided() {
+    fn outside_interference_is_reported_and_undecided() {
         let quiet = [event("n1", ProcessChange::Started), event("n1", ProcessChange::Ready)];
         assert_eq!(outside(Some(&quiet)).state, CheckState::Holds);
         assert_eq!(outside(None).state, CheckState::NotExercised);
@@ -195,16 +214,17 @@ mod tests {
         let answered = event("n2", ProcessChange::AnsweredWhileDown);
         let check = outside(Some(&[stopped.clone(), stopped, answered]));
         assert_eq!(check.state, CheckState::Undecided);
-        let told: Vec<_> = check.findings.iter().map(|it| it.explanation.as_str()).collect();
+        let texts: Vec<_> =
+            check.findings.iter().map(|it| it.explanation.split_once(". ").unwrap().0).collect();
         let expected = [
-            "n1 was stopped though no fault had stopped it, 2 times.",
-            "n2 answered while it was down.",
+            "n1 was paused by something other than a fault, 2 times",
+            "n2 responded while it should have been down",
         ];
-        assert_eq!(told, expected);
+        assert_eq!(texts, expected);
     }
 
     #[test]
-    fn whoever_is_killed_did_not_end_by_itself() {
+    fn an_external_kill_is_not_an_unexpected_exit() {
         let ended = |how: &str, expected: bool| {
             let change =
                 ProcessChange::Exited { how: how.to_owned(), expected, last_words: Vec::new() };
@@ -224,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_failed_by_its_machine_is_told_with_the_reason_and_undecided() {
+    fn a_host_failure_is_reported_with_its_cause_and_undecided() {
         for (words, reason) in [
             ("error: could not write wal segment n1/1.wal: the disk is full; make room", FULL),
             ("panic: write wal: no space left on device", FULL),
@@ -249,14 +269,14 @@ mod tests {
     }
 
     #[test]
-    fn a_run_whose_disk_was_full_accuses_nobody_when_it_is_judged_again() {
+    fn a_stored_run_with_a_full_disk_is_not_a_violation() {
         let folder = tempfile::tempdir().unwrap();
         let phase = |name: &str, more: &str, at_ns: u64| {
             format!(
                 r#"{{"process":"nemesis","type":"info","f":"phase","value":{{"name":"{name}"{more}}},"time_ns":{at_ns}}}"#
             )
         };
-        // All three ended, so that nothing was served after the faults.
+        // All three servers exited, so nothing was served after the faults.
         let deadline = r#","deadline_ms":10"#;
         let history = [
             phase("warm-up", "", 1),

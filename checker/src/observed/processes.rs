@@ -1,7 +1,7 @@
-//! No server ended by itself, and none panicked, or said in its log that it is broken.
+//! The `processes` check: no server exited unexpectedly, panicked or logged a fatal error.
 //!
-//! What a process said and how it ended is told together: one panic is one finding, whether it was read in the log while
-//! the process lived or found there when it had ended.
+//! Log lines and the exit are grouped by process. One panic therefore produces one finding, whether
+//! it was read from the log while the process was running or after it exited.
 
 use std::collections::BTreeMap;
 
@@ -16,10 +16,10 @@ use crate::run_folder::PROCESSES;
 use crate::spans::Span;
 
 const HEADING: Heading = Heading::new("processes", "no crash or panic");
-/// How lines begin that say that a process panicked: in Rust, after the thread's name, and in Go.
+/// Markers of a panic in Rust (after the thread name) and Go logs.
 const PANICS: [&str; 3] = ["panicked at ", "panic: ", "fatal error: "];
 
-/// Judges `processes.jsonl`; `None`: there is none.
+/// Checks `processes.jsonl`. `events` is `None` if the file is missing.
 pub(crate) fn processes(
     events: Option<&[(u32, ProcessEvent)]>,
     history: Option<&History>,
@@ -27,11 +27,11 @@ pub(crate) fn processes(
     let Some(events) = events else {
         return HEADING.not_exercised(
             &format!("no {PROCESSES}"),
-            &format!("a run of this tool, which writes {PROCESSES}"),
+            &format!("whitewater run, which writes {PROCESSES}"),
         );
     };
     if events.is_empty() {
-        let exercise = "a run that starts its servers";
+        let exercise = "a run in which the servers start";
         return HEADING.not_exercised("no server was started", exercise);
     }
     let count = |is: fn(&ProcessChange) -> bool| {
@@ -47,10 +47,11 @@ pub(crate) fn processes(
         count(|it| matches!(it, ProcessChange::Started)),
         count(|it| matches!(it, ProcessChange::Exited { .. })),
     );
-    let told = [(&panics, "panics"), (&exits, "wrong exits"), (&complaints, "complaints in logs")];
-    let wrong = told.iter().filter(|(found, _)| !found.is_empty());
+    let described =
+        [(&panics, "panics"), (&exits, "unexpected exits"), (&complaints, "fatal log lines")];
+    let wrong = described.iter().filter(|(found, _)| !found.is_empty());
     let wrong: Vec<String> =
-        wrong.map(|(found, what)| format!("{} {what}", grouped(found.len() as u64))).collect();
+        wrong.map(|(found, noun)| format!("{} {noun}", grouped(found.len() as u64))).collect();
     summary.push_str(&match wrong.is_empty() {
         true => "all of them expected".to_owned(),
         false => wrong.join(", "),
@@ -58,12 +59,13 @@ pub(crate) fn processes(
     HEADING.result(CheckState::Broken, summary, [panics, exits, complaints].concat())
 }
 
-/// One process of a node, from its start to its end.
+/// One process of a node, from start to exit.
 #[derive(Default)]
 struct Life<'a> {
     node: &'a str,
     started_ns: Option<u64>,
-    /// What its log says only where the server is broken: where that stands, when it was read, and what it is.
+    /// Its fatal log lines: the line number in `processes.jsonl`, the time it was read, and the
+    /// text.
     said: Vec<(u32, u64, &'a str)>,
     exit: Option<Exit<'a>>,
 }
@@ -78,7 +80,7 @@ struct Exit<'a> {
     last_words: &'a [String],
 }
 
-/// The processes that these events tell of, each with its own.
+/// Groups events by process.
 fn lives<'a>(events: impl Iterator<Item = &'a (u32, ProcessEvent)>) -> Vec<Life<'a>> {
     let mut by_node: BTreeMap<&str, Vec<Life<'_>>> = BTreeMap::new();
     for (line, event) in events {
@@ -99,7 +101,7 @@ fn lives<'a>(events: impl Iterator<Item = &'a (u32, ProcessEvent)>) -> Vec<Life<
                 own[last].exit = Some(Exit { line, at_ns, how, is_expected, last_words });
             }
             ProcessChange::Complained { line: said } => {
-                // A log is read a moment after it was written: by then another process may have begun.
+                // Logs are read with a delay, so the node may have been restarted in the meantime.
                 let own_words = own.iter().rposition(|life| life.has_last_words(said));
                 own[own_words.unwrap_or(last)].said.push((*line, event.time_ns, said));
             }
@@ -109,19 +111,19 @@ fn lives<'a>(events: impl Iterator<Item = &'a (u32, ProcessEvent)>) -> Vec<Life<
     by_node.into_values().flatten().collect()
 }
 
-/// The same events, where whoever ended the run by a signal ended the servers as well: a batch system signals every
-/// process of a job. A panic or a crash stays what it is.
+/// Marks exits around the time of an interrupt as expected, because batch systems signal every
+/// process of a job. Panics and crashes are still reported.
 pub(crate) fn ended_with_the_run(
     events: &[(u32, ProcessEvent)],
     interrupted_at_ns: u64,
 ) -> Vec<(u32, ProcessEvent)> {
-    /// The runner may hear of it last.
+    /// The runner may receive the signal this much later than the servers.
     const LATE_MAX_NS: u64 = 1_000 * MILLISECOND;
     let mut events = events.to_vec();
     for (_, event) in &mut events {
         let is_then = event.time_ns + LATE_MAX_NS >= interrupted_at_ns;
         if let ProcessChange::Exited { how, expected, .. } = &mut event.change {
-            // Nobody had asked for it yet, so that any signal but those that are sent is its own.
+            // The runner had not stopped the server yet, so any other signal is a crash.
             let is_own = how.starts_with("signal ") && !is_sent(how);
             *expected |= is_then && !is_own;
         }
@@ -129,7 +131,7 @@ pub(crate) fn ended_with_the_run(
     events
 }
 
-/// Whether a process ended as those do that broke: SIGILL, SIGABRT, SIGBUS, SIGFPE and SIGSEGV.
+/// Whether a process ended with SIGILL, SIGABRT, SIGBUS, SIGFPE or SIGSEGV.
 fn is_crash(how: &str) -> bool {
     signal(how).is_some_and(|number| [4, 6, 7, 8, 11].contains(&number))
 }
@@ -144,13 +146,13 @@ impl Life<'_> {
         words.map(|word| word.trim()).any(|word| !word.is_empty() && said.starts_with(word))
     }
 
-    /// Its panic, if it had one: also where it lived on, and where it was about to be killed.
+    /// The finding for this process's panic, even if it kept running or was killed afterwards.
     fn panic(&self, history: Option<&History>) -> Option<Finding> {
         let read = self.said.iter().find(|(_, _, said)| is_panic(said));
         let last_words = self.exit.and_then(|exit| quoted(exit.last_words));
         let last_words = last_words.filter(|words| is_panic(words));
         let exited_ns = self.exit.map(|exit| exit.at_ns);
-        // Without a moment of its own it is bounded by the end of the process.
+        // If the time of the panic is unknown, the exit time is an upper bound.
         let at_ns = read.map(|(_, at_ns, _)| *at_ns).into_iter().chain(exited_ns).min()?;
         let own_end = self.exit.filter(|exit| !exit.is_expected);
         let words = match (own_end, read) {
@@ -174,7 +176,8 @@ impl Life<'_> {
         Some(self.finding("panic", headline, explanation, at_ns))
     }
 
-    /// What became of a process that did not end by its panic, which was read at a moment or is known from its end only.
+    /// The headline and description for a process that survived its panic. `read_ns` is when the
+    /// panic was read from the log, or `None` if it was only found after the exit.
     fn lived_on(&self, read_ns: Option<u64>, history: Option<&History>) -> (&'static str, String) {
         let exit = self.exit.map(|exit| (exit.at_ns, named(exit.how)));
         let Some(read_ns) = read_ns else {
@@ -185,32 +188,33 @@ impl Life<'_> {
         let lived = match exit {
             Some((at_ns, how)) => {
                 let lived = seconds(at_ns.saturating_sub(read_ns));
-                format!("Its process lived on for {lived}, until the run stopped it ({how})")
+                format!("The process kept running for {lived}, until the run stopped it ({how})")
             }
-            None => "Its process lived on".to_owned(),
+            None => "The process kept running".to_owned(),
         };
         let then = match served(history, self.node, (read_ns, end_ns)) {
             (0, _) => format!("{lived}."),
             (asked, 0) if asked >= ASKED_MIN => {
                 let asked = grouped(asked as u64);
                 let then = format!(
-                    "{lived}, and none of the {asked} operations that asked it meanwhile succeeded."
+                    "{lived}, and none of the {asked} operations sent to it in that time \
+                     succeeded."
                 );
-                return ("A server panicked and lived on without serving.", then);
+                return ("A server panicked and kept running without serving requests.", then);
             }
             (asked, served) => {
-                format!("{lived}, and served {served} of {asked} operations meanwhile.")
+                format!("{lived}, and served {served} of {asked} operations in that time.")
             }
         };
         ("A server panicked.", then)
     }
 
-    /// What is wrong with its end, where no panic tells why.
+    /// The finding for an unexpected exit or a crash that no panic explains.
     fn wrong_exit(&self) -> Option<Finding> {
         let exit = self.exit?;
         let has_panicked = exit.last_words.iter().any(|words| is_panic(words))
             || self.said.iter().any(|(_, _, said)| is_panic(said));
-        // Whoever was killed did not end by itself: the check `outside` tells of that.
+        // The `outside` check reports processes that were killed externally.
         if has_panicked || is_sent(exit.how) || exit.is_expected && !is_crash(exit.how) {
             return None;
         }
@@ -223,32 +227,32 @@ impl Life<'_> {
             ),
             false => (
                 "unexpected-exit",
-                "A server ended by itself.",
-                format!("{node} ended with {how}, and nothing in the run had asked it to."),
+                "A server exited unexpectedly.",
+                format!("{node} ended with {how}, although the run had not stopped it."),
             ),
         };
         let explanation = match quoted(exit.last_words) {
-            Some(words) => format!("{ended} Its last words in the log: {words}"),
-            None => format!("{ended} Its log has no last words."),
+            Some(words) => format!("{ended} Last error in its log: {words}"),
+            None => format!("{ended} Its log shows no fatal error."),
         };
         Some(self.finding(anomaly, headline, explanation, exit.at_ns))
     }
 
-    /// What else its log says only where the server is broken.
+    /// The findings for fatal log lines other than panics.
     fn complaints(&self) -> impl Iterator<Item = Finding> {
         let others = self.said.iter().filter(|(_, _, said)| !is_panic(said));
         others.map(|(line, at_ns, said)| {
             let node = self.node;
             let explanation = format!(
-                "{node} logged what, by its description, it logs only where something is broken: {said}"
+                "{node} logged a line that matches a `panics` pattern of its target: {said}"
             );
             let evidence = vec![format!("{PROCESSES}:{line}: {node} logged: {said}")];
-            let headline = "A server's log says that it is broken.";
+            let headline = "A server logged a fatal error.";
             Finding { evidence, ..self.finding("complaint", headline, explanation, *at_ns) }
         })
     }
 
-    /// A finding of this process, with all that it said.
+    /// A finding with this process's fatal log lines and exit as evidence.
     fn finding(&self, anomaly: &str, headline: &str, explanation: String, at_ns: u64) -> Finding {
         let node = self.node;
         let read = self
@@ -268,14 +272,15 @@ impl Life<'_> {
     }
 }
 
-/// How many operations were begun in a time that a node was the last to be asked for, and how many of them it served.
+/// The number of operations invoked in `span` whose last attempt went to `node`, and the number of
+/// those that it served.
 fn served(history: Option<&History>, node: &str, span: Span) -> (usize, usize) {
     let Some(history) = history else { return (0, 0) };
     let own = history.begun(span).iter().filter(|it| history.node(it) == Some(node));
     own.fold((0, 0), |(asked, served), it| (asked + 1, served + usize::from(it.is_answered())))
 }
 
-/// What a process said last: its last panic from its first line on, or else its last line.
+/// The end of a process's log: everything from its last panic on, or else the last line.
 fn quoted(last_words: &[String]) -> Option<String> {
     let panic = last_words.iter().rposition(|word| is_panic(word));
     let from = panic.or(last_words.len().checked_sub(1))?;
@@ -283,7 +288,7 @@ fn quoted(last_words: &[String]) -> Option<String> {
     Some(words.join(" "))
 }
 
-/// Signals whose default action ends a process and that servers meet, by their numbers on Linux (signal(7)).
+/// The Linux numbers of the fatal signals that servers commonly receive (signal(7)).
 const SIGNALS: [(&str, &str); 15] = [
     ("1", "SIGHUP"),
     ("2", "SIGINT"),
@@ -302,7 +307,7 @@ const SIGNALS: [(&str, &str); 15] = [
     ("25", "SIGXFSZ"),
 ];
 
-/// `signal 6` with the signal's name; any other way to end as it is.
+/// Adds the signal's name to a text like `signal 6`. Other texts are returned unchanged.
 fn named(how: &str) -> String {
     let number = how.strip_prefix("signal ");
     let name = SIGNALS.iter().find(|(known, _)| Some(*known) == number);
@@ -320,47 +325,47 @@ mod tests {
         (7, ProcessEvent { node: "n3".to_owned(), time_ns: 5, pid: 1, change })
     }
 
-    fn judged(events: &[(u32, ProcessEvent)]) -> CheckResult {
+    fn checked(events: &[(u32, ProcessEvent)]) -> CheckResult {
         processes(Some(events), None)
     }
 
     #[test]
-    fn only_exits_that_nobody_asked_for_and_panics_are_wrong() {
+    fn only_unexpected_exits_and_panics_are_violations() {
         let killed = exited("signal 9", true, &["disk is slow"]);
-        let check = judged(std::slice::from_ref(&killed));
+        let check = checked(std::slice::from_ref(&killed));
         assert_eq!((check.state, check.findings.len()), (CheckState::Holds, 0));
         assert_eq!(check.summary, "0 starts, 1 exits, all of them expected");
 
         let crashed = exited("exit code 101", false, &["thread 'disk' panicked at wal.rs:7"]);
         let gone = exited("exit code 1", false, &[]);
         let hidden = exited("signal 9", true, &["thread 'main' panicked at x.rs:1"]);
-        let check = judged(&[killed, crashed, gone, hidden]);
+        let check = checked(&[killed, crashed, gone, hidden]);
         assert_eq!(check.state, CheckState::Broken);
         let anomalies: Vec<_> = check.findings.iter().map(|f| f.anomaly.as_str()).collect();
         assert_eq!(anomalies, ["panic", "panic", "unexpected-exit"]);
         assert!(check.findings[0].explanation.contains("wal.rs:7"));
         assert_eq!(check.findings[2].nodes, ["n3"]);
-        assert_eq!(check.summary, "0 starts, 4 exits, 2 panics, 1 wrong exits");
+        assert_eq!(check.summary, "0 starts, 4 exits, 2 panics, 1 unexpected exits");
     }
 
     #[test]
-    fn a_server_that_crashes_while_it_stops_did_not_stop_as_it_was_asked_to() {
+    fn a_crash_during_shutdown_is_a_violation() {
         for how in ["signal 11", "signal 6, and 2 processes that it had started", "exit code 139"] {
-            let check = judged(&[exited(how, true, &[])]);
+            let check = checked(&[exited(how, true, &[])]);
             assert_eq!(check.findings[0].anomaly, "crash-on-stop", "{how}");
         }
         for how in ["signal 15", "signal 3", "exit code 0", "exit code 1", "exit code 143"] {
-            assert_eq!(judged(&[exited(how, true, &[])]).state, CheckState::Holds, "{how}");
+            assert_eq!(checked(&[exited(how, true, &[])]).state, CheckState::Holds, "{how}");
         }
     }
 
     #[test]
-    fn whoever_ended_the_run_may_have_ended_its_servers() {
+    fn an_interrupt_may_also_end_the_servers() {
         let at_ns = 10_000 * MILLISECOND;
         let state = |how: &str, time_ns: u64, last_words: &[&str]| {
             let (line, event) = exited(how, false, last_words);
             let events = [(line, ProcessEvent { time_ns, ..event })];
-            judged(&ended_with_the_run(&events, at_ns)).state
+            checked(&ended_with_the_run(&events, at_ns)).state
         };
         let then = at_ns - 20 * MILLISECOND;
         assert_eq!(state("exit code 0", then, &[]), CheckState::Holds);
@@ -372,17 +377,17 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_a_server_logs_only_where_it_is_broken_is_a_violation() {
+    fn a_fatal_log_line_is_a_violation() {
         let change = ProcessChange::Complained { line: "data corruption at 7".to_owned() };
         let event = ProcessEvent { node: "n2".to_owned(), time_ns: 5, pid: 1, change };
-        let check = judged(&[exited("signal 9", true, &[]), (8, event)]);
+        let check = checked(&[exited("signal 9", true, &[]), (8, event)]);
         assert_eq!((check.state, check.findings.len()), (CheckState::Broken, 1));
-        assert!(check.findings[0].explanation.ends_with("broken: data corruption at 7"));
-        assert_eq!(check.summary, "0 starts, 1 exits, 1 complaints in logs");
+        assert!(check.findings[0].explanation.ends_with("target: data corruption at 7"));
+        assert_eq!(check.summary, "0 starts, 1 exits, 1 fatal log lines");
     }
 
     #[test]
-    fn a_crash_is_told_by_its_signal_and_its_last_words() {
+    fn a_crash_is_reported_with_its_signal_and_log() {
         let words = [
             "fatal: the first complaint",
             "thread 'main' panicked at src/a.rs:1:",
@@ -390,23 +395,23 @@ mod tests {
             "thread 'disk' panicked at src/wal.rs:7:",
             "entry 4 follows entry 2",
         ];
-        let told = |how: &str, words: &[&str]| {
-            judged(&[exited(how, false, words)]).findings[0].explanation.clone()
+        let described = |how: &str, words: &[&str]| {
+            checked(&[exited(how, false, words)]).findings[0].explanation.clone()
         };
         assert_eq!(
-            told("signal 6", &words),
+            described("signal 6", &words),
             "n3 panicked: thread 'disk' panicked at src/wal.rs:7: entry 4 follows entry 2. It ended with \
              SIGABRT (signal 6)."
         );
-        assert!(told("signal 11", &["a", "b"]).ends_with("log: b"));
-        assert!(told("signal 11", &[]).contains("SIGSEGV (signal 11)"));
-        assert!(told("signal 64", &[]).contains("ended with signal 64,"));
-        assert!(told("exit code 6", &[]).contains("ended with exit code 6,"));
+        assert!(described("signal 11", &["a", "b"]).ends_with("log: b"));
+        assert!(described("signal 11", &[]).contains("SIGSEGV (signal 11)"));
+        assert!(described("signal 64", &[]).contains("ended with signal 64,"));
+        assert!(described("exit code 6", &[]).contains("ended with exit code 6,"));
     }
 
     const S: u64 = 1_000_000_000;
 
-    /// A process of n1 that begins at 10 s and panics at 12 s; the rest as it is told.
+    /// A process of n1 that starts at 10 s and panics at 12 s, followed by the given events.
     fn panicked(rest: &[(u64, ProcessChange)]) -> Vec<(u32, ProcessEvent)> {
         let line = "thread 'raft' panicked at src/node.rs:7: a vote for nobody".to_owned();
         let all = [(10, ProcessChange::Started), (12, ProcessChange::Complained { line })];
@@ -417,7 +422,7 @@ mod tests {
         all.into_iter().chain(rest.iter().cloned()).map(event).collect()
     }
 
-    /// So many operations that asked n1 from 13 s on, of which so many were served.
+    /// A history of `count` operations sent to n1 from 13 s on, of which `served` succeed.
     fn asked(count: usize, served: usize) -> History {
         let mut events = Events::default();
         for at in 0..count {
@@ -428,58 +433,59 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_lives_on_after_a_panic_is_told_with_what_it_served() {
+    fn a_server_that_survives_a_panic_is_reported_with_its_availability() {
         let killed =
             exited("signal 9", true, &["thread 'raft' panicked at src/node.rs:7:", "a vote"]);
         let events = panicked(&[(20, killed.1.change)]);
-        let told = |events: &[(u32, ProcessEvent)], count, served| {
+        let described = |events: &[(u32, ProcessEvent)], count, served| {
             let check = processes(Some(events), Some(&asked(count, served)));
             assert_eq!((check.state, check.findings.len()), (CheckState::Broken, 1), "{check:?}");
             let Finding { headline, explanation, at_ns, .. } = check.findings[0].clone();
-            assert_eq!(at_ns, Some(12 * S), "the moment at which it was read");
+            assert_eq!(at_ns, Some(12 * S), "the time at which the panic was read");
             (headline, explanation)
         };
-        let mute = "A server panicked and lived on without serving.";
-        let (headline, explanation) = told(&events, 7, 0);
+        let mute = "A server panicked and kept running without serving requests.";
+        let (headline, explanation) = described(&events, 7, 0);
         assert_eq!(headline, mute);
         assert_eq!(
             explanation,
-            "n1 panicked 2.0 s after it was started: thread 'raft' panicked at src/node.rs:7: a vote for nobody. Its \
-             process lived on for 8.0 s, until the run stopped it (SIGKILL (signal 9)), and none of the 7 operations \
-             that asked it meanwhile succeeded."
+            "n1 panicked 2.0 s after it was started: thread 'raft' panicked at src/node.rs:7: a \
+             vote for nobody. The process kept running for 8.0 s, until the run stopped it \
+             (SIGKILL (signal 9)), and none of the 7 operations sent to it in that time \
+             succeeded."
         );
-        assert_eq!(told(&events, 7, 1).0, "A server panicked.");
-        assert_eq!(told(&events, 2, 0).0, "A server panicked.", "hardly anybody asked it");
-        assert_eq!(told(&panicked(&[]), 7, 0).0, mute, "it still does");
-        // One that panicked and ended is told once, also where its log was read after the next one had begun.
+        assert_eq!(described(&events, 7, 1).0, "A server panicked.");
+        assert_eq!(described(&events, 2, 0).0, "A server panicked.", "too few requests");
+        assert_eq!(described(&panicked(&[]), 7, 0).0, mute, "it is still running");
+        // A panic and its exit are one finding, even if the log was read after the restart.
         let words = ["thread 'raft' panicked at src/node.rs:7:", "a vote for nobody"];
         let mut events = panicked(&[(12, exited("signal 6", false, &words).1.change)]);
         let again = panicked(&[]).remove(0);
         events.insert(1, events[2].clone());
         events.remove(3);
         events.insert(2, (13, ProcessEvent { time_ns: 12 * S, ..again.1 }));
-        let (headline, explanation) = told(&events, 7, 7);
+        let (headline, explanation) = described(&events, 7, 7);
         assert_eq!(headline, "A server panicked.");
         assert!(explanation.ends_with("It ended with SIGABRT (signal 6)."), "{explanation}");
     }
 
     #[test]
-    fn a_process_that_its_machine_failed_broke_no_promise() {
+    fn a_host_failure_is_not_a_violation() {
         for words in [
             "panic: write wal: no space left on device",
             "thread 'x' panicked at a.rs:1: Os { code: 28, message: \"No space left on device\" }",
         ] {
             let full = exited("exit code 2", false, &[words]);
-            assert_eq!(judged(std::slice::from_ref(&full)).state, CheckState::Holds, "{words}");
-            // Where there is no room, there is none for last words.
+            assert_eq!(checked(std::slice::from_ref(&full)).state, CheckState::Holds, "{words}");
+            // On a full disk, a server cannot log why it exits.
             let mute = exited("exit code 4", false, &[]);
-            assert_eq!(judged(&[full, mute.clone()]).state, CheckState::Holds);
-            assert_eq!(judged(&[mute]).state, CheckState::Broken);
+            assert_eq!(checked(&[full, mute.clone()]).state, CheckState::Holds);
+            assert_eq!(checked(&[mute]).state, CheckState::Broken);
         }
     }
 
     #[test]
-    fn without_the_file_it_says_that_it_did_not_look() {
+    fn without_the_file_the_check_is_not_exercised() {
         assert_eq!(processes(None, None).state, CheckState::NotExercised);
         assert_eq!(processes(None, None).summary, "no processes.jsonl");
     }

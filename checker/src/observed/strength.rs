@@ -1,7 +1,7 @@
-//! A pass must be earned: what has to have happened for "nothing wrong" to mean something.
+//! The `strength` and `failover` checks: did the run do enough for a pass to be meaningful?
 //!
-//! The plan states the requirements; this check compares them with the record. What falls short
-//! makes the run undecided, never a violation.
+//! The plan states the requirements, and these checks compare them with the recording. A shortfall
+//! makes the run undecided. It is never a violation.
 
 use std::collections::BTreeMap;
 
@@ -17,141 +17,152 @@ use crate::numbers::{grouped, times};
 use crate::observation::StatusPoll;
 use crate::run_folder::PLAN;
 
-const HEADING: Heading = Heading::new("strength", "enough happened for a pass to mean something");
-const FAILOVER: Heading = Heading::new("failover", "leaders that were struck were replaced");
-/// Faults that could not strike and are named one by one.
+const HEADING: Heading = Heading::new("strength", "the run did enough for a meaningful pass");
+const FAILOVER: Heading = Heading::new("failover", "leaders hit by faults were replaced");
+/// The maximum number of skipped faults that a finding lists.
 const SKIPPED_SHOWN_MAX: usize = 5;
-/// Of what a server does undisturbed in that time, one in so many operations must have succeeded during the faults, however
-/// slow it is: below it the cluster was down most of the time.
+/// For a slow server, the minimum during the faults drops to 1/n of its fault-free throughput.
+/// Below that, the cluster was down most of the time.
 const UNDISTURBED_SHARE: f64 = 5.0;
-/// Below this nothing is excused by a slow server.
+/// The minimum is never reduced below this number of operations.
 const DURING_LEAST: u64 = 50;
 
-/// What a run must have seen. Part of `plan.json`, field `requirements`.
+/// The conditions for a meaningful pass, stored in the `requirements` field of `plan.json`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Requirements {
-    /// Least number of ok operations of each kind (`read`, `write`, `cas`, …) in each of the three
-    /// phases: before, during and after the faults.
+    /// The minimum number of successful operations of each kind (`read`, `write`, `cas`, …) before,
+    /// during and after the faults.
     pub operations_ok_min: BTreeMap<String, PhaseMinimum>,
-    /// Fault kinds asked for; each must have had an observed effect at least once.
+    /// The requested fault families. Each must have an observed effect at least once.
     pub fault_kinds: Vec<String>,
-    /// What each of them must have done; a plan of an older version does not say it.
+    /// Further requirements for each family. Older plans do not have this field.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub families: BTreeMap<String, FamilyMinimum>,
-    /// At least one effective fault of any kind must have struck the leader of the moment. Only plans of
-    /// an older version ask for it: [`Requirements::families`] asks it of each kind.
+    /// Whether at least one effective fault of any family must hit the leader. Only older plans set
+    /// this. Newer ones use [`Requirements::families`].
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub leader_hit: bool,
-    /// The same of one that spared it.
+    /// Whether at least one effective fault of any family must spare the leader.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub leader_spared: bool,
-    /// After one that struck the leader another one must have led.
+    /// Whether a new leader must be elected after a fault has hit the leader.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub leader_replaced: bool,
 }
 
-/// What the effective faults of one family must have done.
+/// The requirements for the effective faults of one family.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct FamilyMinimum {
-    /// One must have struck the leader of its moment.
+    /// Whether at least one must hit the current leader.
     pub leader_hit: bool,
-    /// One must have spared it.
+    /// Whether at least one must spare the current leader.
     pub leader_spared: bool,
 }
 
-/// Least numbers for one kind of operation.
+/// The minimum numbers of successful operations of one kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PhaseMinimum {
     /// Before the first fault (phases `start` and `warm-up`).
     pub before: u64,
-    /// In phase `faults`; of a server that does little in `warm-up` already, a part of what that comes to.
+    /// In the `faults` phase. The minimum is reduced for a server that is already slow in
+    /// `warm-up`.
     pub during: u64,
     /// From phase `recovery` on.
     pub after: u64,
 }
 
-/// What was asked of a run.
+/// The requirements of a run, as far as they are known.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum Asked {
-    /// Nothing: it is a history, not a run, or its plan requires nothing.
+    /// There are none: the input is a plain history, or the plan states no requirements.
     #[default]
     Nothing,
-    /// Nobody knows: it is a run whose plan is missing.
+    /// The input is a run whose plan is missing.
     Unknown,
     For(Requirements),
 }
 
-/// Compares what happened with what was asked for.
-pub(crate) fn strength(happened: &Observed) -> CheckResult {
-    let required = match &happened.asked {
+/// Compares the run with its requirements.
+pub(crate) fn strength(observed: &Observed) -> CheckResult {
+    let required = match &observed.asked {
         Asked::For(required) => required,
         Asked::Nothing => {
             return HEADING.not_exercised(
-                &format!("no {PLAN} that says what is required"),
-                "a run of this tool: its plan says what is required",
+                &format!("no {PLAN} with requirements"),
+                "whitewater run, whose plan states the requirements",
             );
         }
         Asked::Unknown => {
-            let summary = "what was asked for is not known".to_owned();
-            let unknown = finding(format!("{summary}: there is no {PLAN}"));
+            let summary = "the requirements of the run are unknown".to_owned();
+            let unknown = finding(format!(
+                "The requirements of the run are unknown because {PLAN} is missing. Restore the \
+                 file, or run again."
+            ));
             return HEADING.result(CheckState::Undecided, summary, vec![unknown]);
         }
     };
-    let counts = Counts::of(happened.history());
+    let counts = Counts::of(observed.history());
     let mut reasons = too_few(required, &counts);
-    reasons.extend(without_effect(required, happened));
-    reasons.extend(leader_spared_or_hit(required, &happened.faults));
-    reasons.extend(skipped(required, &happened.faults));
-    let served = Served::of(happened);
+    reasons.extend(without_effect(required, observed));
+    reasons.extend(leader_spared_or_hit(required, &observed.faults));
+    reasons.extend(skipped(required, &observed.faults));
+    let served = Served::of(observed);
     reasons.extend(served.and_then(|served| served.shortfall()));
-    let summary = summary(required, &counts, &happened.faults, served);
+    let summary = summary(required, &counts, &observed.faults, served);
     let findings = reasons.into_iter().map(finding).collect();
     HEADING.result(CheckState::Undecided, summary, findings)
 }
 
-/// Whether another leader followed one that a fault struck: what elections can break shows only then.
-pub(crate) fn failover(happened: &Observed) -> CheckResult {
-    // Where nobody tells who leads, any of them may have.
+/// Checks that a new leader was elected after a fault hit the leader. Election bugs cannot show up
+/// otherwise.
+pub(crate) fn failover(observed: &Observed) -> CheckResult {
+    // If the leader is unknown, any fault may have hit it.
     let is_hit = |fault: &&FaultRecord| fault.effective && fault.leader_hit != Some(false);
-    let hits: Vec<&FaultRecord> = happened.faults.iter().filter(is_hit).collect();
+    let hits: Vec<&FaultRecord> = observed.faults.iter().filter(is_hit).collect();
     let Some(since_ns) = hits.iter().filter_map(|fault| fault.started_at_ns).min() else {
-        return FAILOVER.not_exercised("no fault struck a leader", "a run with --faults kill");
+        return FAILOVER.not_exercised(
+            "no fault hit a leader",
+            "a run with --faults kill,pause,partition, or a longer --time",
+        );
     };
-    let longer = "faults that last longer than an election, which `[times] election` in the description of the server \
-                  is about, or more of them, by a longer --time";
-    let Some(count) = replaced(&happened.terms_told().unwrap_or_default(), since_ns) else {
-        let status = "[status.…] in the description of the server";
-        return FAILOVER.not_exercised("nobody tells who leads", status);
+    let longer = "faults that outlast an election (raise `[times] election` in the target file), or more \
+         faults (raise --time)";
+    let Some(count) = replaced(&observed.terms_told().unwrap_or_default(), since_ns) else {
+        let status = "a [status.*] section in the target file";
+        return FAILOVER.not_exercised("the target does not report its leader", status);
     };
     let mut findings = Vec::new();
     if count == 0 {
-        if !matches!(&happened.asked, Asked::For(required) if required.leader_replaced) {
+        if !matches!(&observed.asked, Asked::For(required) if required.leader_replaced) {
             return FAILOVER.not_exercised("no leader was ever replaced", longer);
         }
         let lasted = |it: &&FaultRecord| it.healed_at_ns?.checked_sub(it.started_at_ns?);
         let longest_ns = hits.iter().filter_map(lasted).max().unwrap_or(0);
         let explanation = format!(
-            "The leader was struck {}, for {:.1} s at the most, and went on leading or came back in its own term. It takes {longer}.",
+            "Faults hit the leader {}, for at most {:.1} s, but it kept leading or came back in \
+             the same term. Run again with {longer}.",
             times(hits.len() as u64),
             longest_ns as f64 / 1e9,
         );
-        let headline = "No leader was ever replaced, so that no election was tested.".to_owned();
+        let headline = "No leader was ever replaced, so failover was not tested.".to_owned();
         findings.push(Finding { headline, ..finding(explanation) });
     }
     FAILOVER.result(CheckState::Undecided, times(count), findings)
 }
 
-/// How often from then on a later term had a leader; where no terms are told, another node; and where it is not told who
-/// leads, how often there was a later term. `None`: nothing of it is told.
+/// The number of leader changes since `since_ns`. A change is a leader in a higher term. If the
+/// target reports no terms, it is a different leader, and if it reports no leaders, it is a higher
+/// term. `None` if it reports neither.
 fn replaced(polls: &[(u32, StatusPoll)], since_ns: u64) -> Option<u64> {
-    let said = || polls.iter().flat_map(|(_, poll)| poll.of_groups().map(move |own| (poll, own)));
-    let are_leaders_told = said().any(|(_, (_, own))| own.leads);
+    let reported =
+        || polls.iter().flat_map(|(_, poll)| poll.of_groups().map(move |own| (poll, own)));
+    let has_leaders = reported().any(|(_, (_, own))| own.leads);
     let (mut last, mut count) = (BTreeMap::new(), 0);
-    for (poll, (group, own)) in said() {
-        if !own.leads && (are_leaders_told || own.term == 0) {
+    for (poll, (group, own)) in reported() {
+        if !own.leads && (has_leaders || own.term == 0) {
             continue;
         }
         let (term, node) = last.entry(group).or_insert((own.term, &poll.node));
@@ -164,15 +175,15 @@ fn replaced(polls: &[(u32, StatusPoll)], since_ns: u64) -> Option<u64> {
 }
 
 fn finding(explanation: String) -> Finding {
-    let headline = "Too little happened for a pass to mean something.";
+    let headline = "The run did too little for a meaningful pass.";
     Finding::new("too-weak", headline, explanation)
 }
 
-/// Ok operations by kind: before, during and after the faults.
+/// The successful operations of each kind before, during and after the faults.
 #[derive(Debug, Default)]
 struct Counts {
     by_kind: BTreeMap<&'static str, [u64; 3]>,
-    /// How many times as long as the warm-up the faults lasted, where both are known.
+    /// The duration of the fault phase divided by that of the warm-up, if both are known.
     faults_per_warm_up: Option<f64>,
 }
 
@@ -208,7 +219,8 @@ impl Counts {
         self.by_kind.get(kind).copied().unwrap_or_default()
     }
 
-    /// How many of a kind a run needs during the faults of which its plan asks for so many.
+    /// The number of operations required during the faults: the plan's minimum, reduced for a slow
+    /// server.
     fn needed_during(&self, kind: &str, asked: u64) -> u64 {
         let undisturbed = |times| self.of_kind(kind)[0] as f64 * times;
         let share = self.faults_per_warm_up.map(|times| undisturbed(times) / UNDISTURBED_SHARE);
@@ -232,33 +244,44 @@ fn too_few(required: &Requirements, counts: &Counts) -> Vec<String> {
             if count < least {
                 let (count, least) = (grouped(count), grouped(least));
                 reasons
-                    .push(format!("{count} {kind} operations succeeded {when}; {least} needed."));
+                    .push(format!("Too few {kind} operations succeeded {when}: {count} of the required {least}. Look at the client errors in the report; if the server is just \
+                         slow, raise --time or --clients."));
             }
         }
     }
     reasons
 }
 
-fn without_effect(required: &Requirements, happened: &Observed) -> Vec<String> {
+fn without_effect(required: &Requirements, observed: &Observed) -> Vec<String> {
     let mut reasons = Vec::new();
-    let dials = happened.history().and_then(dials);
+    let dials = observed.history().and_then(dials);
     for kind in &required.fault_kinds {
-        let of_kind: Vec<_> = happened.faults.iter().filter(|fault| &fault.kind == kind).collect();
+        let of_kind: Vec<_> = observed.faults.iter().filter(|fault| &fault.kind == kind).collect();
         if !of_kind.iter().any(|fault| fault.effective) {
             let count = of_kind.len();
             reasons.push(match count {
-                0 => format!("No {kind} fault struck, and the plan asked for one."),
-                _ if dials.as_ref().is_some_and(|dials| are_never_dialled(&of_kind, dials)) => format!(
-                    "None of the {count} {kind} faults had an observed effect: no server was ever seen to dial another across them."
+                0 => format!(
+                    "No {kind} fault was injected, although the plan requires one. Raise --time \
+                     so that the schedule reaches it."
                 ),
-                _ => format!("None of the {count} {kind} faults had an observed effect."),
+                _ if dials.as_ref().is_some_and(|dials| are_never_dialled(&of_kind, dials)) => {
+                    format!(
+                        "None of the {count} {kind} faults had an observed effect, because no \
+                     connection between the partitioned nodes was ever seen. Check that `ports` \
+                     in the target file lists every port that the nodes use to reach each other."
+                    )
+                }
+                _ => format!(
+                    "None of the {count} {kind} faults had an observed effect. Look at the fault \
+                     table in the report, then raise --time or remove {kind} from --faults."
+                ),
             });
         }
     }
     reasons
 }
 
-/// How often each pair of nodes, `n1>n2`, was seen to dial; `None`: nobody looked.
+/// The number of connections per pair of nodes, such as `n1>n2`. `None` if they were not recorded.
 fn dials(history: &History) -> Option<BTreeMap<String, u64>> {
     facts(history).find_map(|(_, fact)| match fact {
         Fact::Dials { redirected, .. } => Some(redirected),
@@ -266,7 +289,8 @@ fn dials(history: &History) -> Option<BTreeMap<String, u64>> {
     })
 }
 
-/// Whether all of these are cuts, and nobody dialled across any of them at any time: then they cut nothing.
+/// Whether all these faults are partitions that no connection ever crossed, so that they had
+/// nothing to block.
 fn are_never_dialled(faults: &[&FaultRecord], dials: &BTreeMap<String, u64>) -> bool {
     let is_inside = |fault: &FaultRecord, name: &str| fault.nodes.iter().any(|node| node == name);
     faults.iter().all(|fault| {
@@ -284,48 +308,56 @@ fn leader_spared_or_hit(required: &Requirements, faults: &[FaultRecord]) -> Vec<
     for (family, minimum) in families.chain([(None, of_all)]) {
         let is_own = |it: &&FaultRecord| it.effective && family.is_none_or(|own| it.kind == *own);
         let own: Vec<&FaultRecord> = faults.iter().filter(is_own).collect();
-        // A family without any effect has been told of.
+        // A family without any effect has already been reported.
         if family.is_some() && own.is_empty() {
             continue;
         }
         let kind = family.map_or_else(String::new, |family| format!("{family} "));
-        for (is_asked, hit, what) in
-            [(minimum.leader_hit, true, "struck"), (minimum.leader_spared, false, "spared")]
+        for (is_asked, hit, verb) in
+            [(minimum.leader_hit, true, "hit"), (minimum.leader_spared, false, "spared")]
         {
             if is_asked && !own.iter().any(|fault| fault.leader_hit == Some(hit)) {
-                reasons.push(format!("No effective {kind}fault {what} the leader of its moment."));
+                reasons.push(format!(
+                    "No effective {kind}fault {verb} the current leader. Raise --time to inject \
+                     more faults; for a third-party server, also check that `[status.*]` reports \
+                     the leader."
+                ));
             }
         }
     }
     reasons
 }
 
-/// What was planned and could not strike: another schedule was run than the one that was asked for. Families beside those
-/// strike where there is an opportunity.
+/// Describes the requested faults that were skipped, since the run then differs from its plan.
+/// Families that were not requested are only injected when possible, so they may be skipped.
 fn skipped(required: &Requirements, faults: &[FaultRecord]) -> Option<String> {
     let kinds = &required.fault_kinds;
     let is_asked_for = |fault: &&FaultRecord| kinds.is_empty() || kinds.contains(&fault.kind);
-    // Each with how often it is told.
-    let mut told: Vec<(String, u64)> = Vec::new();
+    // The distinct descriptions with their counts.
+    let mut texts: Vec<(String, u64)> = Vec::new();
     for fault in faults.iter().filter(is_asked_for) {
         let FaultStatus::Skipped { reason } = &fault.status else { continue };
         let text = format!("{} ({reason})", fault.name);
-        match told.iter_mut().find(|(known, _)| *known == text) {
+        match texts.iter_mut().find(|(known, _)| *known == text) {
             Some((_, count)) => *count += 1,
-            None => told.push((text, 1)),
+            None => texts.push((text, 1)),
         }
     }
-    if told.is_empty() {
+    if texts.is_empty() {
         return None;
     }
-    let (count, all) = (told.iter().map(|(_, count)| count).sum(), grouped(faults.len() as u64));
-    let more = if told.len() > SKIPPED_SHOWN_MAX { ", …" } else { "" };
-    let shown = told.into_iter().take(SKIPPED_SHOWN_MAX).map(|(text, count)| match count {
+    let (count, all) = (texts.iter().map(|(_, count)| count).sum(), grouped(faults.len() as u64));
+    let more = if texts.len() > SKIPPED_SHOWN_MAX { ", …" } else { "" };
+    let shown = texts.into_iter().take(SKIPPED_SHOWN_MAX).map(|(text, count)| match count {
         1 => text,
         count => format!("{text} {}", times(count)),
     });
     let shown = shown.collect::<Vec<_>>().join(", ");
-    Some(format!("{} of {all} planned faults could not strike: {shown}{more}.", grouped(count)))
+    Some(format!(
+        "{} of {all} planned faults could not be injected: {shown}{more}. Fix the cause given in \
+         parentheses, or remove that family from --faults.",
+        grouped(count)
+    ))
 }
 
 fn summary(
@@ -346,7 +378,7 @@ fn summary(
         summary.push_str(&format!(", {served}"));
     }
     if required.fault_kinds.is_empty() {
-        summary.push_str(", no faults asked for: what faults bring out was not required");
+        summary.push_str(", no faults requested, so fault tolerance was not required");
     }
     summary
 }
@@ -374,7 +406,7 @@ mod tests {
         }
     }
 
-    fn happened(asked: Requirements, history: Option<Source>, faults: &[FaultRecord]) -> Observed {
+    fn observed(asked: Requirements, history: Option<Source>, faults: &[FaultRecord]) -> Observed {
         let (asked, faults) = (Asked::For(asked), faults.to_vec());
         Observed { history, faults, asked, ..Observed::default() }
     }
@@ -392,54 +424,54 @@ mod tests {
         }
     }
 
-    fn judge(writes: [u64; 3], faults: &[FaultRecord]) -> CheckResult {
-        strength(&happened(required(), Some(history(writes)), faults))
+    fn checked(writes: [u64; 3], faults: &[FaultRecord]) -> CheckResult {
+        strength(&observed(required(), Some(history(writes)), faults))
     }
 
     #[test]
-    fn what_meets_every_requirement_passes() {
+    fn a_run_that_meets_every_requirement_passes() {
         let faults = [fault("kill", true, Some(true)), fault("kill", true, Some(false))];
-        let check = judge([2, 3, 1], &faults);
+        let check = checked([2, 3, 1], &faults);
         assert_eq!(check.state, CheckState::Holds);
         assert_eq!(check.summary, "6 ok operations, kill effective twice");
     }
 
     #[test]
-    fn whatever_falls_short_is_named_and_undecided() {
-        let check = judge([2, 2, 0], &[fault("kill", false, Some(true))]);
+    fn every_shortfall_is_reported_and_undecided() {
+        let check = checked([2, 2, 0], &[fault("kill", false, Some(true))]);
         assert_eq!(check.state, CheckState::Undecided);
-        let reasons: Vec<_> = check.findings.iter().map(|f| f.explanation.as_str()).collect();
         assert_eq!(
-            reasons,
+            reasons(&check),
             [
-                "2 write operations succeeded during the faults; 3 needed.",
-                "0 write operations succeeded after the faults; 1 needed.",
-                "None of the 1 kill faults had an observed effect.",
+                "Too few write operations succeeded during the faults: 2 of the required 3",
+                "Too few write operations succeeded after the faults: 0 of the required 1",
+                "None of the 1 kill faults had an observed effect",
             ]
         );
-        let none = judge([2, 3, 1], &[]);
+        let none = checked([2, 3, 1], &[]);
         assert_eq!(
             none.findings[0].explanation,
-            "No kill fault struck, and the plan asked for one."
+            "No kill fault was injected, although the plan requires one. Raise --time so that \
+             the schedule reaches it."
         );
     }
 
     #[test]
-    fn a_slow_server_owes_a_part_of_what_it_does_undisturbed() {
+    fn the_minimum_is_reduced_for_a_slow_server() {
         let of = |before, faults_per_warm_up| Counts {
             by_kind: BTreeMap::from([("cas", [before, 0, 0])]),
             faults_per_warm_up,
         };
         let needed = |before, times| of(before, times).needed_during("cas", 500);
-        assert_eq!(needed(20, Some(1000.0)), 500, "it does 20,000 in that time");
-        assert_eq!(needed(20, Some(50.0)), 200, "it does 1,000");
+        assert_eq!(needed(20, Some(1000.0)), 500, "20,000 operations without faults");
+        assert_eq!(needed(20, Some(50.0)), 200, "1,000 operations without faults");
         assert_eq!(needed(20, Some(2.0)), DURING_LEAST);
-        assert_eq!(needed(20, None), 500, "nobody knows how fast it is");
+        assert_eq!(needed(20, None), 500, "the throughput is unknown");
         assert_eq!(of(20, Some(2.0)).needed_during("cas", 30), 30);
     }
 
     #[test]
-    fn cuts_across_which_nobody_dials_are_told_from_cuts_that_stopped_nothing() {
+    fn partitions_that_no_connection_crosses_are_recognized() {
         let cut = |nodes: &[&str], scope| FaultRecord {
             nodes: nodes.iter().map(|node| (*node).to_owned()).collect(),
             scope: Some(scope),
@@ -450,14 +482,19 @@ mod tests {
         let two = cut(&["n1", "n2"], Scope::LinksCut);
         assert!(are_never_dialled(&[&one, &two], &dials(&[])));
         assert!(are_never_dialled(&[&two], &dials(&["n1>n2", "n2>n1", "n3>n4"])));
-        assert!(!are_never_dialled(&[&one, &two], &dials(&["n1>n2"])), "n1 is cut off from n2");
+        assert!(!are_never_dialled(&[&one, &two], &dials(&["n1>n2"])), "n1 is partitioned from n2");
         assert!(!are_never_dialled(&[&two], &dials(&["n3>n2"])));
         let killed = cut(&["n1"], Scope::ProcessDown);
-        assert!(!are_never_dialled(&[&killed], &dials(&[])), "it is no cut");
+        assert!(!are_never_dialled(&[&killed], &dials(&[])), "a kill is not a partition");
     }
 
+    /// The first sentence of each finding. Panics if no advice follows it.
     fn reasons(check: &CheckResult) -> Vec<&str> {
-        check.findings.iter().map(|finding| finding.explanation.as_str()).collect()
+        check
+            .findings
+            .iter()
+            .map(|finding| finding.explanation.split_once(". ").unwrap().0)
+            .collect()
     }
 
     #[test]
@@ -467,46 +504,51 @@ mod tests {
         required.fault_kinds.push("pause".to_owned());
         let hits = FamilyMinimum { leader_hit: true, leader_spared: false };
         required.families.insert("pause".to_owned(), hits);
-        let judge = |faults: Vec<FaultRecord>| {
-            strength(&happened(required.clone(), Some(history([2, 3, 1])), &faults))
+        let checked = |faults: Vec<FaultRecord>| {
+            strength(&observed(required.clone(), Some(history([2, 3, 1])), &faults))
         };
         let pauses = |pause: FaultRecord| kills.iter().cloned().chain([pause]).collect();
-        assert_eq!(judge(pauses(fault("pause", true, Some(true)))).state, CheckState::Holds);
-        let spared = judge(pauses(fault("pause", true, Some(false))));
-        assert_eq!(reasons(&spared), ["No effective pause fault struck the leader of its moment."]);
-        let nobody_led = judge(pauses(fault("pause", true, None)));
+        assert_eq!(checked(pauses(fault("pause", true, Some(true)))).state, CheckState::Holds);
+        let spared = checked(pauses(fault("pause", true, Some(false))));
+        assert_eq!(reasons(&spared), ["No effective pause fault hit the current leader"]);
+        let nobody_led = checked(pauses(fault("pause", true, None)));
         assert_eq!(nobody_led.state, CheckState::Undecided);
-        let none = judge(kills.to_vec());
-        assert_eq!(reasons(&none), ["No pause fault struck, and the plan asked for one."]);
+        let none = checked(kills.to_vec());
+        assert_eq!(reasons(&none), ["No pause fault was injected, although the plan requires one"]);
     }
 
     #[test]
-    fn a_fault_that_could_not_strike_costs_the_pass() {
+    fn a_skipped_fault_makes_the_run_undecided() {
         let mut skipped = fault("kill", false, None);
         skipped.status = FaultStatus::Skipped { reason: "no node led".to_owned() };
         skipped.name = "kill -9 leader".to_owned();
         let faults = [fault("kill", true, Some(true)), fault("kill", true, Some(false)), skipped];
-        let check = judge([2, 3, 1], &faults);
+        let check = checked([2, 3, 1], &faults);
         assert_eq!(check.state, CheckState::Undecided);
-        let told = "1 of 3 planned faults could not strike: kill -9 leader (no node led).";
-        assert_eq!(reasons(&check), [told]);
+        let text = "1 of 3 planned faults could not be injected: kill -9 leader (no node led)";
+        assert_eq!(reasons(&check), [text]);
         let twice = [&faults[..], &faults[2..]].concat();
-        let told = "2 of 4 planned faults could not strike: kill -9 leader (no node led) twice.";
-        assert_eq!(reasons(&judge([2, 3, 1], &twice)), [told]);
+        let text =
+            "2 of 4 planned faults could not be injected: kill -9 leader (no node led) twice";
+        assert_eq!(reasons(&checked([2, 3, 1], &twice)), [text]);
         let beside = faults.map(|fault| match fault.status {
             FaultStatus::Skipped { .. } => FaultRecord { kind: "transfer".to_owned(), ..fault },
             _ => fault,
         });
-        assert_eq!(judge([2, 3, 1], &beside).state, CheckState::Holds, "nobody asked for it");
+        assert_eq!(
+            checked([2, 3, 1], &beside).state,
+            CheckState::Holds,
+            "the family was not requested"
+        );
     }
 
-    /// What nodes said of themselves: the time, who, its term, and whether it leads.
-    fn polls(said: &[(u64, &str, u64, bool)]) -> Vec<(u32, StatusPoll)> {
+    /// Status polls from tuples of time, node, term and whether the node leads.
+    fn polls(reported: &[(u64, &str, u64, bool)]) -> Vec<(u32, StatusPoll)> {
         let poll = |&(time_ns, node, term, leads): &(u64, &str, u64, bool)| {
             let role = if leads { "leader" } else { "follower" }.to_owned();
             (1, StatusPoll { time_ns, node: node.into(), term, role, ..StatusPoll::default() })
         };
-        said.iter().map(poll).collect()
+        reported.iter().map(poll).collect()
     }
 
     #[test]
@@ -516,58 +558,66 @@ mod tests {
             [FaultRecord { started_at_ns, healed_at_ns, ..fault("kill", true, leader_hit) }]
         };
         let required = Requirements { leader_replaced: true, ..Requirements::default() };
-        let judge = |required: &Requirements, faults: &[FaultRecord], said: &[_]| {
-            let status = Some(polls(said));
-            failover(&Observed { status, ..happened(required.clone(), None, faults) })
+        let checked = |required: &Requirements, faults: &[FaultRecord], reported: &[_]| {
+            let status = Some(polls(reported));
+            failover(&Observed { status, ..observed(required.clone(), None, faults) })
         };
-        let of = |said: &[_]| judge(&required, &kill(Some(true)), said).state;
-        // A term before the fault struck is none that it led to.
+        let of = |reported: &[_]| checked(&required, &kill(Some(true)), reported).state;
+        // A term change before the fault does not count.
         let before = [(1, "n1", 1, true), (5, "n2", 2, true), (9, "n1", 2, false)];
         let came_back = [&before[..], &[(20, "n2", 2, true)]].concat();
-        let found = judge(&required, &kill(Some(true)), &came_back);
+        let found = checked(&required, &kill(Some(true)), &came_back);
         assert_eq!(found.state, CheckState::Undecided);
-        let told = &found.findings[0].explanation;
-        assert!(told.starts_with("The leader was struck once, for 1.5 s at the most"), "{told}");
+        let text = &found.findings[0].explanation;
+        assert!(text.starts_with("Faults hit the leader once, for at most 1.5 s"), "{text}");
         assert_eq!(of(&[&came_back[..], &[(30, "n1", 3, true)]].concat()), CheckState::Holds);
-        // Another node, where no terms are told.
+        // Without terms, a different leader counts.
         assert_eq!(of(&[(1, "n1", 0, true), (20, "n1", 0, true)]), CheckState::Undecided);
         assert_eq!(of(&[(1, "n1", 0, true), (20, "n2", 0, true)]), CheckState::Holds);
-        // A later term, where it is not told who leads.
+        // Without leaders, a higher term counts.
         assert_eq!(of(&[(1, "n1", 1, false), (20, "n2", 1, false)]), CheckState::Undecided);
         assert_eq!(of(&[(1, "n1", 1, false), (20, "n2", 2, false)]), CheckState::Holds);
         let idle = CheckState::NotExercised;
-        assert_eq!(of(&[(1, "n1", 0, false), (20, "n2", 0, false)]), idle, "nothing is told");
-        assert_eq!(judge(&required, &kill(Some(false)), &came_back).state, idle, "it was spared");
-        let old = judge(&Requirements::default(), &kill(Some(true)), &came_back);
-        assert_eq!(old.state, idle, "a plan of before did not ask for it");
+        assert_eq!(
+            of(&[(1, "n1", 0, false), (20, "n2", 0, false)]),
+            idle,
+            "neither terms nor leaders are reported"
+        );
+        assert_eq!(
+            checked(&required, &kill(Some(false)), &came_back).state,
+            idle,
+            "the leader was spared"
+        );
+        let old = checked(&Requirements::default(), &kill(Some(true)), &came_back);
+        assert_eq!(old.state, idle, "older plans do not require a failover");
     }
 
     #[test]
-    fn a_plan_of_an_older_version_asks_it_of_all_faults_together() {
+    fn an_older_plan_applies_leader_requirements_to_all_faults_together() {
         let old = Requirements { leader_hit: true, leader_spared: true, ..Requirements::default() };
         let faults = [fault("kill", true, Some(true)), fault("pause", true, Some(false))];
-        let judge = |faults| strength(&happened(old.clone(), None, faults));
-        assert_eq!(judge(&faults).state, CheckState::Holds);
+        let checked = |faults| strength(&observed(old.clone(), None, faults));
+        assert_eq!(checked(&faults).state, CheckState::Holds);
         assert_eq!(
-            reasons(&judge(&faults[..1])),
-            ["No effective fault spared the leader of its moment."]
+            reasons(&checked(&faults[..1])),
+            ["No effective fault spared the current leader"]
         );
     }
 
     #[test]
     fn a_run_that_asked_for_no_faults_says_so() {
         let required = Requirements::default();
-        let check = strength(&happened(required, None, &[]));
+        let check = strength(&observed(required, None, &[]));
         assert_eq!(check.state, CheckState::Holds);
-        assert!(check.summary.contains("no faults asked for"), "{}", check.summary);
+        assert!(check.summary.contains("no faults requested"), "{}", check.summary);
     }
 
     #[test]
-    fn a_history_is_required_nothing_and_a_run_without_its_plan_is_undecided() {
+    fn a_history_has_no_requirements_and_a_run_without_its_plan_is_undecided() {
         let check = strength(&Observed::default());
         assert_eq!(check.state, CheckState::NotExercised);
         let check = strength(&Observed { asked: Asked::Unknown, ..Observed::default() });
         assert_eq!(check.state, CheckState::Undecided);
-        assert_eq!(check.summary, "what was asked for is not known");
+        assert_eq!(check.summary, "the requirements of the run are unknown");
     }
 }

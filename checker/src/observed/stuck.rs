@@ -1,8 +1,10 @@
-//! Keys that nobody can change any more, though they are read and other keys are changed.
+//! Detects stuck keys: keys that can be read but no longer written, while other keys can be
+//! written.
 //!
-//! A transaction or a lock that outlives whoever had it does this. It is told from a slow recovery and from bad luck by what
-//! happens at the same moments: only attempts count beside which a read of the same key was served, so whoever keeps it is
-//! there, and so many of them have to fail that the share of other changes that do would not explain it.
+//! A typical cause is a transaction or lock that outlives its owner. Two conditions rule out a slow
+//! recovery and chance. First, a failed write only counts if a read of the same key succeeded at
+//! about the same time, which shows that the key's server is up. Second, there must be too many
+//! such failures for the failure rate of other keys to explain them.
 
 use std::collections::HashSet;
 
@@ -11,72 +13,76 @@ use crate::history::{Function, History, Operation, Outcome, Value};
 use crate::numbers::{grouped, seconds};
 use crate::promises::{BAD_LUCK, RARE};
 
-/// A read that was served so long before or after an attempt was served at the same moment.
+/// A read within this time of a write attempt counts as simultaneous.
 const BESIDE_NS: u64 = 1_000_000_000;
-/// What outlives whoever had it mostly expires within this.
+/// Most abandoned locks expire within this time.
 const EXPIRES_NS: u64 = 15_000_000_000;
-/// So many attempts after the last fault must have failed, too.
+/// The minimum number of failed writes after the last fault was healed.
 const LATE_MIN: usize = 3;
-/// Keys that are named beside the first.
+/// The maximum number of further keys that a finding lists.
 const NAMED_MAX: usize = 5;
 
-/// What is wrong with keys at the end of a history whose faults were undone at a moment, and what that comes to.
+/// The state and finding for keys that are stuck at the end of the history, if there are any.
+/// `healed_ns` is when the last fault was healed.
 pub(super) fn stuck(history: &History, healed_ns: u64) -> Option<(CheckState, Finding)> {
     let all = (0..history.keys() as u32).filter_map(|key| Stuck::of(history, key, healed_ns));
     let mut keys: Vec<Stuck> = all.collect();
-    // What a sound key meets then is to be told from what is wrong with these.
+    // The baseline failure rate must exclude the suspect keys.
     let suspects: HashSet<u32> = keys.iter().map(|it| it.key).collect();
     let others = Others::of(history, &suspects);
     let count = history.keys() as f64;
-    keys.iter_mut().for_each(|it| it.luck = count * others.all_fail(&it.tries_ns));
-    keys.retain(|it| it.luck < RARE);
+    keys.iter_mut().for_each(|it| it.chance = count * others.all_fail(&it.tries_ns));
+    keys.retain(|it| it.chance < RARE);
     keys.sort_by_key(|it| std::cmp::Reverse(it.served_ns));
     let first = keys.first()?;
     let finding = first.finding(history, &keys[1..]);
-    // Those that a lock which expires does not explain; each of them makes it less likely that it was luck.
+    // Keep the keys that were stuck for longer than a lock lives. Each of them makes chance a less
+    // likely explanation.
     let lasting = keys.iter().take_while(|it| it.served_ns >= EXPIRES_NS);
-    let luck = lasting.map(|it| it.luck).reduce(|all, one| all * one);
-    if luck.is_some_and(|luck| luck < BAD_LUCK) {
+    let chance = lasting.map(|it| it.chance).reduce(|all, one| all * one);
+    if chance.is_some_and(|chance| chance < BAD_LUCK) {
         return Some((CheckState::Broken, finding));
     }
-    let doubt = match luck {
-        Some(luck) => format!(
-            "Other changes failed then, too: bad luck alone does this in one of {} runs, and it is taken for proof from one of {} \
-             on",
-            grouped((1.0 / luck) as u64),
+    let doubt = match chance {
+        Some(chance) => format!(
+            "Writes to other keys failed too, so this would happen by chance in 1 of {} runs. A \
+             violation requires 1 in {} or less",
+            grouped((1.0 / chance) as u64),
             grouped((1.0 / BAD_LUCK) as u64)
         ),
         None => format!(
-            "Reads were served for {} of that time, and a lock may take {} to expire",
+            "Reads were served for only {} of that time, and a lock may take {} to expire",
             seconds(first.served_ns),
             seconds(EXPIRES_NS)
         ),
     };
-    let explanation = format!("{} {doubt}; a longer run may tell.", finding.explanation);
-    let headline = "Some keys could not be changed at the end.".to_owned();
+    let explanation = format!("{} {doubt}. Run again with a longer --time.", finding.explanation);
+    let headline = "Some keys could not be written at the end of the run.".to_owned();
     Some((CheckState::Undecided, Finding { headline, explanation, ..finding }))
 }
 
-/// A key that was not changed any more.
+/// A key whose last writes all failed.
 struct Stuck {
     key: u32,
-    /// When the first and the last attempt began that came to nothing since.
+    /// The invocation times of the first and last of these failed writes.
     span_ns: (u64, u64),
-    /// For how long it was read meanwhile, or other keys were while nobody asked for this one: so long a lock had to expire.
+    /// The time within `span_ns` in which a lock could have expired: this key was being read, or
+    /// other keys were while no client used this one.
     served_ns: u64,
-    /// When those began beside which a read was served.
+    /// The invocation times of the failed writes that coincided with a successful read.
     tries_ns: Vec<u64>,
-    /// How many began after the last fault was undone.
+    /// The number of failed writes invoked after the last fault was healed.
     late: usize,
-    /// The chance that so many attempts at any key fail, if each does as often as those at sound keys at the same moments.
-    luck: f64,
+    /// The probability that all these writes fail on some key by chance, given the failure rate of
+    /// healthy keys at the same times.
+    chance: f64,
 }
 
 impl Stuck {
     fn of(history: &History, key: u32, healed_ns: u64) -> Option<Stuck> {
         let own = history.by_key().operations(key).iter();
         let own = own.map(|at| &history.operations[*at as usize]);
-        // Most keys were changed last of all, and nobody has to know what was read there.
+        // Fast path: on most keys the last write succeeded, so the reads do not matter.
         let last = changes(own.clone().rev()).find(|it| it.outcome != Outcome::Rejected)?;
         if last.outcome == Outcome::Ok {
             return None;
@@ -84,7 +90,8 @@ impl Stuck {
         let reads: Vec<(u64, Value)> =
             own.clone().filter_map(|it| Some((it.invoked_at_ns, it.shown()?))).collect();
         let has_failed = |it: &&Operation| match it.outcome {
-            // A cas that did not match says nothing of whether the key can be changed.
+            // A cas mismatch does not show whether the key can be written, and is filtered out
+            // below.
             Outcome::Fail | Outcome::Rejected => true,
             Outcome::Info => {
                 it.written().is_some_and(|own| reads.iter().all(|(_, seen)| *seen != own))
@@ -111,7 +118,7 @@ impl Stuck {
         served.retain(is_between);
         let pauses = served.windows(2).map(|pair| pair[1] - pair[0]);
         let served_ns = pauses.filter(|it| *it <= 2 * BESIDE_NS).sum();
-        Some(Stuck { key, span_ns, served_ns, tries_ns, late, luck: 1.0 })
+        Some(Stuck { key, span_ns, served_ns, tries_ns, late, chance: 1.0 })
     }
 
     fn finding(&self, history: &History, more: &[Stuck]) -> Finding {
@@ -122,12 +129,13 @@ impl Stuck {
                 let named = more.iter().take(NAMED_MAX).map(|it| history.key(it.key));
                 let dots = if count > NAMED_MAX { ", …" } else { "" };
                 let named = named.collect::<Vec<_>>().join(", ");
-                format!(" So it is with {} more: {named}{dots}.", grouped(count as u64))
+                format!(" {} more keys are affected: {named}{dots}.", grouped(count as u64))
             }
         };
         let explanation = format!(
-            "Nobody could change key {name} for {}, up to the end. {} attempts failed at moments at which it was read and other keys \
-             were changed, and so did all {} since the last fault was undone.{others}",
+            "No write to key {name} succeeded in the last {} of the run. {} writes failed while \
+             the key could be read and other keys could be written, and all {} writes after the \
+             last fault was healed failed.{others}",
             seconds(to_ns - from_ns),
             grouped(self.tries_ns.len() as u64),
             grouped(self.late as u64),
@@ -136,15 +144,15 @@ impl Stuck {
             key: Some(name.to_owned()),
             at_ns: Some(from_ns),
             until_ns: Some(to_ns),
-            ..Finding::new("stuck-key", "Nobody can change some keys any more.", explanation)
+            ..Finding::new("stuck-key", "Some keys can no longer be written.", explanation)
         }
     }
 }
 
-/// How changes of sound keys went, in the order of time.
+/// The outcomes of writes to healthy keys, in order of invocation.
 struct Others {
     begun_ns: Vec<u64>,
-    /// How many of those before each one were decided, and of all of them.
+    /// Prefix sums: element `i` is the number of answered writes among the first `i`.
     decided: Vec<u32>,
 }
 
@@ -162,7 +170,8 @@ impl Others {
         Others { begun_ns: all.into_iter().map(|(at_ns, _)| at_ns).collect(), decided }
     }
 
-    /// The chance that changes at all of these moments fail, if each does as often as the others near it.
+    /// The probability that writes at all these times fail, given the failure rate of healthy keys
+    /// near each time.
     fn all_fail(&self, moments_ns: &[u64]) -> f64 {
         let failed = |from: usize, to: usize, one_more: f64| {
             let (all, decided) = ((to - from) as f64, self.decided[to] - self.decided[from]);
@@ -171,21 +180,22 @@ impl Others {
         let place = |at_ns: u64| self.begun_ns.partition_point(|it| *it < at_ns);
         let near = |at_ns: u64| (place(at_ns.saturating_sub(BESIDE_NS)), place(at_ns + BESIDE_NS));
         let (Some(first), Some(last)) = (moments_ns.first(), moments_ns.last()) else { return 1.0 };
-        // One more that failed: where nobody tried, nothing is known. What few near a moment do not tell, all of them do.
+        // Add one failure, so that no data means a failure rate of 1. The overall rate is then the
+        // prior for each local rate, which has few samples.
         let usual = failed(near(*first).0, near(*last).1, 1.0);
         let at_moment = |at_ns: &u64| failed(near(*at_ns).0, near(*at_ns).1, usual);
         moments_ns.iter().map(at_moment).product()
     }
 }
 
-/// Whether one of these moments, which are in order, is near.
+/// Whether any of the sorted `moments_ns` is within [`BESIDE_NS`] of `at_ns`.
 fn is_beside(at_ns: u64, moments_ns: &[u64]) -> bool {
     let next = moments_ns.partition_point(|it| *it < at_ns);
     let near = moments_ns[next.saturating_sub(1)..].iter().take(2);
     near.into_iter().any(|it| it.abs_diff(at_ns) <= BESIDE_NS)
 }
 
-/// Those of a key's value, without what takes and gives back.
+/// Keeps the operations that write a key's value. Queue and lock operations are excluded.
 pub(super) fn changes<'a>(
     operations: impl Iterator<Item = &'a Operation>,
 ) -> impl Iterator<Item = &'a Operation> {
@@ -200,9 +210,10 @@ mod tests {
 
     const S: u64 = 1_000_000_000;
 
-    /// From 1 s to 30 s, twice a second: key `a` is read, `b` is changed, and `a` is tried in vain from `locked_s` on. Faults are
-    /// undone at 28 s. `change` makes another line of each, or none.
-    fn judged(
+    /// Twice a second from 1 s to 30 s, clients read key `a`, write `b` and write `a`. Writes to
+    /// `a` fail from `locked_s` on, and faults are healed at 28 s. `change` can replace or drop
+    /// each operation.
+    fn checked(
         locked_s: u64,
         change: impl Fn(&str, u64) -> Option<String>,
     ) -> Option<(CheckState, Finding)> {
@@ -227,22 +238,23 @@ mod tests {
 
     #[test]
     fn a_key_that_is_read_and_never_changed_again_is_stuck() {
-        let (state, finding) = judged(12, same).unwrap();
+        let (state, finding) = checked(12, same).unwrap();
         assert_eq!((state, finding.key.as_deref()), (CheckState::Broken, Some("a")));
         assert_eq!((finding.at_ns.unwrap() / S, finding.until_ns.unwrap() / S), (12, 29));
         assert_eq!(
             finding.explanation,
-            "Nobody could change key a for 17.5 s, up to the end. 36 attempts failed at moments at which it was read and \
-             other keys were changed, and so did all 4 since the last fault was undone."
+            "No write to key a succeeded in the last 17.5 s of the run. 36 writes failed while \
+             the key could be read and other keys could be written, and all 4 writes after the \
+             last fault was healed failed."
         );
-        // Where answers come too late, nobody knows what became of a change; a read tells that it was none.
+        // A write with an unknown outcome counts as failed if no read ever returns its value.
         let unknown = |line: &str, _| Some(line.replace("fail", "info"));
-        assert_eq!(judged(12, unknown).unwrap().0, CheckState::Broken);
+        assert_eq!(checked(12, unknown).unwrap().0, CheckState::Broken);
     }
 
-    /// Clients go on to fresh keys, and come back to this one at the end.
+    /// Clients move on to new keys and return to this one at the end.
     #[test]
-    fn a_lock_has_had_its_time_while_others_were_served_and_nobody_asked_for_its_key() {
+    fn time_without_requests_for_a_key_counts_towards_lock_expiry() {
         fn left(line: &str, at_s: u64, others: &str) -> Option<String> {
             match (line, at_s) {
                 ("a read ok", 12..28) => Some(others.into()),
@@ -250,20 +262,24 @@ mod tests {
                 _ => Some(line.into()),
             }
         }
-        let state = |others| judged(4, |line, at_s| left(line, at_s, others)).unwrap().0;
+        let state = |others| checked(4, |line, at_s| left(line, at_s, others)).unwrap().0;
         assert_eq!(state("b read ok"), CheckState::Broken);
-        assert_eq!(state("b read fail"), CheckState::Undecided, "nobody was served");
+        assert_eq!(state("b read fail"), CheckState::Undecided, "no read succeeded");
         let is_down = |line: &str, at_s| match (line, at_s) {
             ("a read ok", 12..28) => Some("b read ok".to_owned()),
             _ => Some(line.to_owned()),
         };
-        assert_eq!(judged(4, is_down).unwrap().0, CheckState::Undecided, "asked, and not served");
+        assert_eq!(
+            checked(4, is_down).unwrap().0,
+            CheckState::Undecided,
+            "reads of the key failed"
+        );
     }
 
     #[test]
     fn many_stuck_keys_do_not_excuse_each_other() {
         let third = |line: &str, _| Some(line.replace("b write ok", "c write fail"));
-        assert_eq!(judged(12, third), None, "nobody can change anything");
+        assert_eq!(checked(12, third), None, "no key can be written");
         let half = |line: &str, at_s: u64| {
             Some(if at_s.is_multiple_of(2) {
                 line.replace("b write ok", "c write fail")
@@ -271,29 +287,29 @@ mod tests {
                 line.into()
             })
         };
-        let (state, finding) = judged(12, half).unwrap();
+        let (state, finding) = checked(12, half).unwrap();
         assert_eq!(state, CheckState::Broken, "{}", finding.explanation);
     }
 
     #[test]
-    fn what_may_pass_or_has_another_reason_is_no_proof() {
+    fn temporary_or_explained_failures_are_not_violations() {
         assert_eq!(
-            judged(22, same).unwrap().0,
+            checked(22, same).unwrap().0,
             CheckState::Undecided,
-            "8 s: a lock may expire yet"
+            "a lock may still expire after 8 s"
         );
         type Change = fn(&str, u64) -> Option<String>;
         let near: [(&str, Change); 4] = [
-            ("it was changed at last", |line, at_s| {
+            ("the last write succeeded", |line, at_s| {
                 Some(if at_s == 29 { line.replace("fail", "ok") } else { line.into() })
             }),
-            ("hardly anybody tried", |line, at_s| {
+            ("too few writes were attempted", |line, at_s| {
                 (line != "a write fail" || at_s == 28).then(|| line.into())
             }),
             ("it was not read either", |line, at_s| {
                 (line != "a read ok" || at_s < 12).then(|| line.into())
             }),
-            ("most changes failed", |line, at_s| {
+            ("most writes to other keys failed", |line, at_s| {
                 Some(if at_s % 8 > 0 {
                     line.replace("b write ok", "b write fail")
                 } else {
@@ -302,12 +318,12 @@ mod tests {
             }),
         ];
         for (why, change) in near {
-            let found = judged(12, change);
+            let found = checked(12, change);
             assert!(
                 found.as_ref().is_none_or(|(state, _)| *state != CheckState::Broken),
                 "{why}: {found:?}"
             );
         }
-        assert_eq!(judged(40, same), None);
+        assert_eq!(checked(40, same), None);
     }
 }

@@ -1,9 +1,9 @@
-//! What nodes say of their terms: they never go back, and they change where a leader is lost.
+//! The `terms` check: a node's term never decreases, and a new leader has a new term.
 //!
-//! Taken from status polls, so that it holds for targets without a trace. A node that says a term and, later, an earlier
-//! one has forgotten what it promised in the later one (paper 5.2: the current term is on disk before anything is
-//! answered). And where another node led after a leader that was killed, and no node ever said another term, what is asked of
-//! the nodes is not their term: the description of the target is wrong, and nothing that follows from it counts.
+//! It uses status polls, so it also applies to targets without traces. A node whose term decreases
+//! has lost durable state, including its vote (Raft paper, section 5.2: the current term is
+//! persisted before responding). If a killed leader is replaced but no node ever reports a
+//! different term, the target file must be reading the wrong value. The check is then undecided.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,71 +15,77 @@ use crate::run_folder::STATUS;
 use crate::target::TargetOutline;
 
 const HEADING: Heading =
-    Heading::new("terms", "a node's term never goes back, and another leader has another term");
+    Heading::new("terms", "terms never decrease, and a new leader has a new term");
 
-/// Judges the polls of a target that tells its term.
+/// Checks the status polls of a target that reports its term.
 pub(crate) fn terms(
     polls: Option<&[(u32, StatusPoll)]>,
     faults: &[FaultRecord],
     target: Option<&TargetOutline>,
 ) -> CheckResult {
-    let idle = |why: &str| HEADING.not_exercised(why, "a target whose status tells its term");
-    // Without a target the nodes are the bundled server's.
-    let is_told = target.is_none_or(|target| target.tells_term);
+    let idle = |why: &str| {
+        HEADING.not_exercised(why, "a [status.*] section with `term` in the target file")
+    };
+    // `None` means the bundled server, which reports its term.
+    let has_term = target.is_none_or(|target| target.tells_term);
     let polls = polls.unwrap_or_default();
     if polls.is_empty() {
         return idle(&format!("no {STATUS} polls"));
     }
-    if !is_told {
-        return idle("its nodes do not tell their term");
+    if !has_term {
+        return idle("the nodes do not report their term");
     }
     let is_logged = target.is_some_and(|target| target.logs_term);
-    let falls = if is_logged { Vec::new() } else { falls(polls, faults, target) };
+    let decreases = if is_logged { Vec::new() } else { decreases(polls, faults, target) };
     let groups = polls.iter().flat_map(|(_, poll)| poll.of_groups());
     let terms: BTreeSet<(&str, u64)> = groups.map(|(group, own)| (group, own.term)).collect();
     let lost = faults.iter().filter(|fault| is_leader_replaced(fault, polls)).count() as u64;
     let mut summary =
         format!("{} polls, {} terms", grouped(polls.len() as u64), grouped(terms.len() as u64));
-    if !falls.is_empty() {
-        summary.push_str(&format!(", {} times a term went back", grouped(falls.len() as u64)));
-        return HEADING.broken(summary, falls.into_iter().map(went_back));
+    if !decreases.is_empty() {
+        summary.push_str(&format!(", {} term decreases", grouped(decreases.len() as u64)));
+        return HEADING.broken(summary, decreases.into_iter().map(went_back));
     }
     if terms.len() < 2 && lost > 0 {
         return HEADING.result(CheckState::Undecided, summary, vec![never_changed(lost)]);
     }
     if is_logged {
-        let why = "its nodes name their term in a log, where it may stand before it is on disk";
-        return HEADING.not_exercised(why, "a target whose status tells its term");
+        let why = "the term is read from a log, where it may appear before it is durable";
+        return HEADING.not_exercised(
+            why,
+            "a target file that reads `term` through [status.http], [status.command] or \
+             [status.resp]",
+        );
     }
     HEADING.result(CheckState::Holds, summary, Vec::new())
 }
 
-/// A group, and what a node said of its term there: the term, the answer, and its line.
-type Said<'a> = (&'a str, u64, &'a StatusPoll, u32);
+/// A reported term: the group, the term, the poll and its line number.
+type ReportedTerm<'a> = (&'a str, u64, &'a StatusPoll, u32);
 
-/// Where a term went back: what was said first, and then.
-fn falls<'a>(
+/// The pairs of consecutive polls in which a node's term decreased.
+fn decreases<'a>(
     polls: &'a [(u32, StatusPoll)],
     faults: &[FaultRecord],
     target: Option<&TargetOutline>,
-) -> Vec<[Said<'a>; 2]> {
+) -> Vec<[ReportedTerm<'a>; 2]> {
     let (mut last, mut found) = (BTreeMap::new(), Vec::new());
-    // A node that keeps nothing begins anew when it is started.
+    // A node without persistence starts from scratch after a restart.
     let forgets = target.is_some_and(|target| !target.promises.persistent);
     for (line, poll) in polls {
         for (group, own) in poll.of_groups() {
-            let said = (group, own.term, poll, *line);
-            let before = last.insert((&poll.node, group), said);
+            let reported = (group, own.term, poll, *line);
+            let before = last.insert((&poll.node, group), reported);
             let before = before.filter(|before| before.1 > own.term && !forgets);
             if let Some(before) = before.filter(|_| !is_replaced(faults, poll)) {
-                found.push([before, said]);
+                found.push([before, reported]);
             }
         }
     }
     found
 }
 
-/// Whether the node may be a new one of the same name by then, whose disk was emptied on purpose.
+/// Whether a membership change may have replaced the node by an empty one with the same name.
 fn is_replaced(faults: &[FaultRecord], poll: &StatusPoll) -> bool {
     faults.iter().any(|fault| {
         let has_begun = fault.started_at_ns.is_some_and(|at_ns| at_ns <= poll.time_ns);
@@ -87,8 +93,8 @@ fn is_replaced(faults: &[FaultRecord], poll: &StatusPoll) -> bool {
     })
 }
 
-/// Whether the leader was killed and another node led afterwards. One that comes back may lead on in its own term: openraft
-/// keeps on disk that it was elected.
+/// Whether this fault killed the leader and a different node led afterwards. A restarted leader may
+/// resume in its old term: openraft, for example, persists that it was elected.
 fn is_leader_replaced(fault: &FaultRecord, polls: &[(u32, StatusPoll)]) -> bool {
     let is_lost =
         fault.effective && fault.leader_hit == Some(true) && fault.scope() == Scope::ProcessDown;
@@ -101,47 +107,50 @@ fn is_leader_replaced(fault: &FaultRecord, polls: &[(u32, StatusPoll)]) -> bool 
     is_lost && polls.iter().any(|(_, poll)| is_next(poll))
 }
 
-fn went_back(said: [Said<'_>; 2]) -> Finding {
-    let [(_, before, ..), (group, after, poll, _)] = said;
+fn went_back(reported: [ReportedTerm<'_>; 2]) -> Finding {
+    let [(_, before, ..), (group, after, poll, _)] = reported;
     let node = &poll.node;
     let of_group = if group.is_empty() { String::new() } else { format!(" of group {group}") };
-    let line = |(_, term, poll, line): Said<'_>| match group.is_empty() {
+    let line = |(_, term, poll, line): ReportedTerm<'_>| match group.is_empty() {
         true => format!("{STATUS}:{line}: {node} is {} in term {term}", poll.role),
         false => format!("{STATUS}:{line}: {node} is in term {term}{of_group}"),
     };
     let explanation = format!(
-        "{node} said that it was in term {before}{of_group} and later, in term {after}. Whatever it promised in the \
-             later term, a vote among others, it no longer knows: it can vote twice, and two leaders of one term can follow."
+        "{node} reported term {before}{of_group}, and later term {after}. It has forgotten its \
+         state in the higher term, including its vote. It can therefore vote twice, which can \
+         produce two leaders in one term."
     );
     let headline = &format!("{node} went back from term {before} to term {after}{of_group}.");
     Finding {
         at_ns: Some(poll.time_ns),
         nodes: vec![node.clone()],
-        evidence: said.map(line).to_vec(),
+        evidence: reported.map(line).to_vec(),
         ..Finding::new("term-went-back", headline, explanation)
     }
 }
 
 fn never_changed(lost: u64) -> Finding {
     let explanation = format!(
-        "{} leaders were killed and replaced, and a leader after them has a later term. What the target's description takes for the \
-             term is something else, so that nothing is known of its leaders.",
+        "{} leaders were killed and replaced, so the term must have increased. The value that \
+         the target file reads is therefore not the Raft term, and leaders could not be checked. \
+         Fix `term` in its `[status.*]` section.",
         grouped(lost)
     );
-    let headline = "No node ever said another term, though leaders were replaced.";
+    let headline = "Leaders were replaced, but no node ever reported a new term.";
     Finding::new("term-never-changed", headline, explanation)
 }
 
-/// The answers in which a node repeats what it last said of its term and of who leads, group by group: those that prove something.
+/// Keeps the polls in which a node repeats its previous term and leadership status, for each group.
 ///
-/// A server that others wrote may read its role and its term one after the other while it steps down, or tell a term that
-/// is not on its disk yet. So what such a node says counts once it says the same again in its next answer. The bundled
-/// server answers from one durable state, and its first word counts.
+/// A third-party server may read its role and term non-atomically while it steps down, or report a
+/// term that is not yet durable. Its status therefore only counts once two consecutive polls agree.
+/// The bundled server responds from one durable state, so its polls do not need this filter.
 pub(crate) fn settled(polls: &[(u32, StatusPoll)]) -> Vec<(u32, StatusPoll)> {
-    let mut said: BTreeMap<(&str, &str), GroupPoll> = BTreeMap::new();
+    let mut reported: BTreeMap<(&str, &str), GroupPoll> = BTreeMap::new();
     let mut settled = Vec::new();
     for (line, poll) in polls {
-        let mut repeats = |(group, own)| said.insert((poll.node.as_str(), group), own) == Some(own);
+        let mut repeats =
+            |(group, own)| reported.insert((poll.node.as_str(), group), own) == Some(own);
         let repeated: Vec<&str> =
             poll.of_groups().filter(|it| repeats(*it)).map(|(group, _)| group).collect();
         if !repeated.is_empty() {
@@ -206,18 +215,18 @@ mod tests {
     }
 
     #[test]
-    fn what_a_log_names_need_not_be_on_disk() {
+    fn a_logged_term_need_not_be_durable() {
         let back = polls(&[("n1", 3), ("n1", 2)]);
         let target =
             TargetOutline { tells_term: true, logs_term: true, ..TargetOutline::default() };
         assert_eq!(terms(Some(&back), &[], Some(&target)).state, CheckState::NotExercised);
         let same = led_by("n2", polls(&[("n1", 3), ("n1", 3), ("n1", 3), ("n2", 3)]));
         let found = terms(Some(&same), &[kill_of_a_leader()], Some(&target));
-        assert_eq!(found.state, CheckState::Undecided, "it is no term at all");
+        assert_eq!(found.state, CheckState::Undecided, "the value is not a term");
     }
 
     #[test]
-    fn nodes_that_keep_nothing_begin_anew_and_those_that_do_not_tell_are_not_judged() {
+    fn nodes_without_persistence_or_terms_are_not_violations() {
         let back = polls(&[("n1", 3), ("n1", 2)]);
         let mut target = TargetOutline { tells_term: true, ..TargetOutline::default() };
         target.promises.persistent = false;
@@ -228,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_replaced_by_an_empty_one_begins_anew() {
+    fn a_replaced_node_may_restart_its_terms() {
         let back = polls(&[("n1", 3), ("n2", 3), ("n1", 0)]);
         let replaced = |node: &str| {
             let scope = Some(Scope::Members);
@@ -240,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_term_that_survives_its_leader_is_none() {
+    fn a_term_that_never_changes_across_leaders_is_undecided() {
         let same = polls(&[("n1", 3), ("n2", 3), ("n2", 3), ("n1", 3), ("n2", 3)]);
         let succeeded = led_by("n2", same.clone());
         assert_eq!(terms(Some(&succeeded), &[], None).state, CheckState::Holds);
@@ -253,23 +262,23 @@ mod tests {
     }
 
     #[test]
-    fn what_is_said_once_is_no_proof() {
+    fn a_single_poll_is_not_trusted() {
         let torn = [
             poll("n1", "leader", 1, &[]),
             poll("n1", "leader", 1, &[]),
-            // Its role is read before it steps down, its term after that.
+            // The role was read before the node stepped down, and the term afterwards.
             poll("n1", "leader", 2, &[]),
             poll("n2", "leader", 2, &[]),
             poll("n1", "follower", 2, &[]),
             poll("n2", "leader", 2, &[]),
         ];
-        let told: Vec<(String, u64)> =
+        let kept: Vec<(String, u64)> =
             settled(&torn).into_iter().map(|(_, it)| (it.node, it.term)).collect();
-        assert_eq!(told, [("n1".to_owned(), 1), ("n2".to_owned(), 2)]);
+        assert_eq!(kept, [("n1".to_owned(), 1), ("n2".to_owned(), 2)]);
     }
 
     #[test]
-    fn every_group_is_repeated_by_itself() {
+    fn each_group_is_confirmed_separately() {
         let polls =
             [poll("n1", "", 0, &[("a", 1), ("b", 1)]), poll("n1", "", 0, &[("a", 2), ("b", 1)])];
         let settled = settled(&polls);

@@ -57,6 +57,10 @@ pub(crate) trait Check {
     fn needs_trace(&self) -> bool {
         true
     }
+    /// Whether the check cannot be exercised while pre-vote is disabled.
+    fn needs_pre_vote(&self) -> bool {
+        false
+    }
 }
 
 /// What is to be known of a check.
@@ -88,13 +92,16 @@ impl Card {
 }
 
 const NO_TRACE: [&str; 2] =
-    ["no trace", "a target that writes traces: the bundled server, or your own by docs/formats.md"];
+    ["no trace", "a run of the bundled server, the only target that writes traces"];
+const NO_PRE_VOTE: [&str; 2] =
+    ["pre-vote was disabled in this run", "another --seed: three seeds in four enable pre-vote"];
 
 pub(crate) struct RaftChecks {
     /// In the order a reader wants them.
     checks: Vec<(Box<dyn Check>, Findings)>,
     pub(crate) nodes: Nodes,
     lines: u64,
+    is_pre_vote_off: bool,
 }
 
 impl RaftChecks {
@@ -129,7 +136,8 @@ impl RaftChecks {
             Box::new(answers::ExactlyOnce::new(has_history)),
         ];
         let checks = checks.into_iter().map(|check| (check, Findings::default())).collect();
-        RaftChecks { checks, nodes: Nodes::default(), lines: 0 }
+        let is_pre_vote_off = promises.is_pre_vote_off();
+        RaftChecks { checks, nodes: Nodes::default(), lines: 0, is_pre_vote_off }
     }
 
     pub(crate) fn trace<R: Borrow<Record>>(
@@ -201,6 +209,8 @@ impl RaftChecks {
         let result = |(check, found): (Box<dyn Check>, Findings)| {
             let Card { heading, summary, idle } = check.card();
             let no_trace = (self.lines == 0 && check.needs_trace()).then_some(NO_TRACE);
+            let lacks_pre_vote = self.is_pre_vote_off && check.needs_pre_vote();
+            let idle = idle.map(|own| if lacks_pre_vote { NO_PRE_VOTE } else { own });
             let idle = no_trace.or(idle.filter(|_| found.count == 0));
             if let Some([why, exercise]) = idle {
                 return heading.not_exercised(why, exercise);

@@ -65,14 +65,22 @@ impl Check for ElectionTimeouts {
     fn card(&self) -> Card {
         let all = u64::from(self.early + self.late);
         let title = "nodes wait for different times before they stand for election";
-        let not_promised = [
-            "the target does not promise it",
-            "a target that promises different timeouts, such as the bundled server",
-        ];
+        let not_promised =
+            ["the plan states no range of election timeouts", "a plan with timeouts_ms"];
         Card::new("election-timeouts", title)
             .unless(self.early_ns.is_some(), not_promised)
-            .unless(all > 0, ["no node tried twice in a row", "a run that cuts nodes off"])
+            .unless(
+                all > 0,
+                [
+                    "no node started two pre-votes in a row",
+                    "a partition that isolates a node for several election timeouts",
+                ],
+            )
             .of("{} of {} waits were short", &[self.early.into(), all])
+    }
+
+    fn needs_pre_vote(&self) -> bool {
+        true
     }
 
     fn see(&mut self, line: &Line<'_>, _found: &mut Findings) {

@@ -171,10 +171,8 @@ impl Undisturbed {
 impl Check for Undisturbed {
     fn card(&self) -> Card {
         let title = "no leader in contact with a quorum is deposed by a node that comes back";
-        let not_promised = [
-            "the target does not promise it",
-            "a target that promises undisturbed leaders, such as the bundled server",
-        ];
+        let not_promised =
+            ["the plan does not guarantee stable leaders", "a plan with undisturbed_ms"];
         Card::new("undisturbed-leader", title)
             .unless(self.promised_ns.is_some(), not_promised)
             .unless(self.reigns > 0, ["nobody led", "a run that elects a leader"])
@@ -205,6 +203,10 @@ impl Check for Undisturbed {
             }
             _ => {}
         }
+    }
+
+    fn needs_pre_vote(&self) -> bool {
+        true
     }
 
     fn doubt(&self) -> Option<Finding> {

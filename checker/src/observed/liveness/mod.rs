@@ -1,12 +1,15 @@
-//! A majority that runs and is connected has a leader and serves, within what the plan promises.
+//! The `liveness` check: a running, connected majority elects a leader and serves within the plan's
+//! bounds.
 //!
-//! Looks at every time without a success longer than promised: where one and the same majority of the
-//! voters ran, was not struck by any fault and was asked to do something for longer than the bound, a
-//! promise was broken. Two parts of such a time have shorter bounds, because no luck of elections is needed there: that a
-//! leader is in office, and that nobody stands for election (see `outage`). What is not known to be healthy is not judged
-//! (see `stretches`), a time in which the clients stood still as well is given on top, and what is too long only together
-//! with times in which the machine held the run up is undecided ([`crate::starvation`]). The bounds and why bad luck
-//! does not break them: [`crate::promises`].
+//! The check examines every interval without a successful operation. It is a violation if, for
+//! longer than the bound, the same majority of voters was running, unaffected by faults and
+//! receiving requests. Two cases do not depend on election luck and have shorter bounds: a stable
+//! leader that does not serve, and a leaderless majority in which no node campaigns (see `outage`).
+//!
+//! The check is conservative. Nodes only count if they are known to be healthy (see `stretches`),
+//! and time in which the clients were stalled too is not counted. If the bound is only exceeded
+//! when host stalls are included, the check is undecided ([`crate::starvation`]).
+//! [`crate::promises`] derives the bounds.
 
 mod outage;
 mod stretches;
@@ -25,28 +28,39 @@ use crate::starvation::{Starvation, unproven};
 
 const HEADING: Heading =
     Heading::new("liveness", "a healthy majority elects a leader and serves in time");
-/// So many operations must have begun in a time without a success, or nobody asked for service.
+/// An interval without a success only counts as an outage if at least this many operations were
+/// invoked in it.
 pub(crate) const ASKED_MIN: usize = 5;
-/// Clients give an operation up after a second: a longer time in which none began or ended anything is the machine's.
+/// Clients time out after one second, so a longer time without any client event means that the host
+/// stalled.
 const STILL_NS: u64 = 1_500_000_000;
+/// The advice for downtime that makes a run undecided.
+pub(crate) const SLOW_ADVICE: &str = "A busy machine can cause this, so it is not a violation. Run \
+    again on an idle machine; if it recurs, look at the outages in the report's timeline.";
 
 pub(crate) fn liveness(observed: &Observed) -> CheckResult {
+    if observed.promises.is_none() && observed.target.is_some() {
+        let why = "no liveness bounds are known for this target";
+        return HEADING.not_exercised(why, "a plan with leader_within_ms and service_within_ms");
+    }
     let Some(promises) = observed.promises else {
         return HEADING.not_exercised(
-            "no plan that says what is promised",
-            "a run of this tool: its plan says what is promised",
+            "no plan with liveness bounds",
+            "whitewater run, whose plan states the bounds",
         );
     };
     let (Some(leader_ms), Some(service_ms)) =
         (promises.leader_within_ms, promises.service_within_ms)
     else {
-        return HEADING
-            .not_exercised("the target promises no bound", "a target that promises bounds");
+        return HEADING.not_exercised(
+            "the target states no liveness bound",
+            "a plan with leader_within_ms and service_within_ms",
+        );
     };
     let (Some(history), Some(processes)) = (observed.history(), &observed.processes) else {
         return HEADING.not_exercised(
             &format!("no {HISTORY} or no {PROCESSES}"),
-            "a run of this tool, which writes both",
+            "whitewater run, which writes both",
         );
     };
     let stretches = Stretches::of(processes, &observed.faults, &observed.nodes);
@@ -57,7 +71,7 @@ pub(crate) fn liveness(observed: &Observed) -> CheckResult {
     }
     let state = if findings.is_empty() { CheckState::Undecided } else { CheckState::Broken };
     let summary = format!(
-        "longest time without a success while a majority could work {}; allowed are {}, and {} without a leader",
+        "longest outage with a healthy majority {}; the limit is {}, or {} without a leader",
         seconds(longest_ns),
         seconds(service_ms * MILLISECOND),
         seconds(leader_ms * MILLISECOND),
@@ -65,36 +79,35 @@ pub(crate) fn liveness(observed: &Observed) -> CheckResult {
     let count = findings.len();
     let summary = match (count, late.len()) {
         (0, 0) => summary,
-        (0, late) => format!("{summary}; longer than is expected {}", times(late as u64)),
-        _ => format!("{summary}; longer {}", times(count as u64)),
+        (0, late) => format!("{summary}; longer than expected {}", times(late as u64)),
+        _ => format!("{summary}; exceeded {}", times(count as u64)),
     };
     findings.extend(late);
     findings.truncate(SHOWN_MAX);
     HEADING.result(state, summary, findings)
 }
 
-/// The times in which reads were answered, and no change was carried out: a leader that cannot commit may go on answering.
+/// Finds outages that affect only writes. A leader that cannot commit may still serve reads.
 fn without_changes(observed: &Observed, history: &History, stretches: &Stretches) -> Vec<Finding> {
     let mut alone = History::default();
     alone.operations.extend(changes(history.operations.iter()).cloned());
     alone.nemesis.clone_from(&history.nemesis);
-    let headline =
-        "A healthy majority answered reads, and carried out no change for longer than is promised.";
-    let told = |finding: Finding| Finding {
+    let headline = "A healthy majority served reads, but completed no write within the time limit.";
+    let of_writes = |finding: Finding| Finding {
         anomaly: "no-change".to_owned(),
         headline: headline.to_owned(),
-        explanation: format!("Of the changes alone: {}", finding.explanation),
+        explanation: format!("Counting only writes: {}", finding.explanation),
         ..finding
     };
-    Outages::of(observed, &alone, stretches).broken.into_iter().map(told).collect()
+    Outages::of(observed, &alone, stretches).broken.into_iter().map(of_writes).collect()
 }
 
-/// What came of all times without a success.
+/// The results for all intervals without a successful operation.
 struct Outages {
-    /// The longest part in which a majority could work.
+    /// The longest outage during which a majority was healthy.
     longest_ns: u64,
     broken: Vec<Finding>,
-    /// Longer than is expected, and no promise proven to be broken.
+    /// Outages that were longer than expected but are not proven violations.
     late: Vec<Finding>,
 }
 
@@ -121,9 +134,9 @@ impl Outages {
             match outage.judge(history) {
                 Some(broken) => match starvation.told(span) {
                     None => outages.broken.push(broken),
-                    Some(told) => match outage.judge_parts(history, &starvation.free(span)) {
+                    Some(stalls) => match outage.judge_parts(history, &starvation.free(span)) {
                         Some(broken) => outages.broken.push(broken),
-                        None => outages.late.push(unproven(broken, &told)),
+                        None => outages.late.push(unproven(broken, &stalls)),
                     },
                 },
                 None => outages.late.extend(outage.later()),
@@ -133,7 +146,7 @@ impl Outages {
     }
 }
 
-/// The times between two successes while clients were at work.
+/// The intervals between consecutive successful operations while clients were running.
 pub(crate) fn gaps(history: &History) -> Vec<(u64, u64)> {
     let begun = || history.operations.iter().map(|operation| operation.invoked_at_ns);
     let Some(first_ns) = begun().next() else { return Vec::new() };
@@ -147,10 +160,10 @@ pub(crate) fn gaps(history: &History) -> Vec<(u64, u64)> {
     gaps
 }
 
-/// For how much of a time the clients themselves stood still: none of them began or ended anything for longer than
-/// their deadlines allow, so the machine did not let them.
+/// The total time in an interval in which the clients themselves were stalled, as shown by gaps
+/// between client events that exceed the client timeout.
 fn stalled_ns(history: &History, (from_ns, to_ns): (u64, u64)) -> u64 {
-    // Too short to hold such a time, as nearly all are.
+    // Fast path: nearly all intervals are too short to contain a stall.
     if to_ns - from_ns <= STILL_NS {
         return 0;
     }

@@ -1,7 +1,7 @@
-//! One time without a success: which bound it breaks, if any, and its story from the last success on.
+//! Checks one outage against the liveness bounds and describes it.
 
 use super::stretches::Stretch;
-use super::{ASKED_MIN, stalled_ns};
+use super::{ASKED_MIN, SLOW_ADVICE, stalled_ns};
 use crate::analysis::Finding;
 use crate::fault::FaultRecord;
 use crate::history::History;
@@ -10,29 +10,29 @@ use crate::observed::Observed;
 use crate::raft::Reign;
 use crate::spans::{Span, between, common};
 
-/// A fault that was healed this long before may still be why service ended.
+/// A fault healed at most this long before an outage is mentioned as a possible cause.
 const REACH_NS: u64 = 5_000_000_000;
-/// What strikes so soon after the last success may have ended the service.
+/// A fault injected at most this long after the last success is mentioned as a possible cause.
 const NEXT_NS: u64 = 1_000_000_000;
-/// Leaders named in a sentence.
+/// The maximum number of leaders listed in an explanation.
 const LEADERS_MAX: usize = 3;
 
-/// A time without a success, and the longest part of it in which one majority could have worked.
+/// An interval without a successful operation, and its longest part with one healthy majority.
 pub(super) struct Outage<'a> {
     /// From the last success to the next.
     pub(super) gap: Span,
-    /// False: nothing had succeeded before.
+    /// Whether any operation succeeded before the outage.
     pub(super) is_ended: bool,
-    /// False: nothing succeeded after.
+    /// Whether any operation succeeded after the outage.
     pub(super) is_over: bool,
     pub(super) stretch: Stretch,
-    /// Of the stretch, what the machine took from everyone: given on top of every bound.
+    /// The time within the stretch in which the clients were stalled. It is added to every bound.
     pub(super) stalled_ns: u64,
     pub(super) observed: &'a Observed,
 }
 
 impl Outage<'_> {
-    /// What is wrong with it, if anything is.
+    /// The finding if this outage exceeds a bound.
     pub(super) fn judge(&self, history: &History) -> Option<Finding> {
         let nodes: Vec<u64> = self.stretch.nodes().collect();
         let (reigns, span) = (self.observed.nodes.reigns(), self.stretch.span);
@@ -41,72 +41,74 @@ impl Outage<'_> {
             is_elected || nodes.contains(id) && common(reign.span, span).is_some()
         };
         match !reigns.is_empty() && !reigns.iter().any(leads) {
-            true => self.nobody_stood().or_else(|| self.nobody_led()),
-            false => self.in_office(history, &nodes).or_else(|| self.nobody_served()),
+            true => self.no_campaign().or_else(|| self.no_leader()),
+            false => self.idle_leader(history, &nodes).or_else(|| self.no_service()),
         }
     }
 
-    /// When nodes stood for election, and whether that was more than a trial.
+    /// The times at which nodes campaigned, each with `true` for a real election and `false` for a
+    /// pre-vote.
     fn stood(&self) -> impl Iterator<Item = (u64, bool)> {
         let stood = self.observed.nodes.nodes.values().flat_map(|node| &node.stood);
         stood.map(|(at_ns, term)| (*at_ns, term.is_some()))
     }
 
-    /// Elections begun in the stretch.
+    /// The number of elections started in the stretch.
     fn elections(&self) -> usize {
         let (from_ns, to_ns) = self.stretch.span;
         self.stood().filter(|(at_ns, begun)| *begun && (from_ns..to_ns).contains(at_ns)).count()
     }
 
-    fn nobody_stood(&self) -> Option<Finding> {
+    fn no_campaign(&self) -> Option<Finding> {
         let rests = between(self.stood().map(|(at_ns, _)| at_ns), self.stretch.span).into_iter();
         let rest = rests.max_by_key(|(from_ns, to_ns)| to_ns - from_ns)?;
-        // A trace without any election says nothing of who stood.
+        // If the traces contain no campaign at all, they may simply not record campaigns.
         let within_ms = self.observed.promises?.stands_within_ms;
         let within_ms = within_ms.filter(|_| self.stood().next().is_some());
         let headline = "A healthy majority without a leader held no election.";
         self.broken(within_ms, rest, "no-election", headline, || {
             let lasted = seconds(rest.1 - rest.0);
-            format!("none of them led, and for {lasted} of it nobody stood for election")
+            format!("none of them was leader, and no node campaigned for {lasted} of that time")
         })
     }
 
-    fn nobody_led(&self) -> Option<Finding> {
-        let headline = "A healthy majority had no leader for longer than is promised.";
+    fn no_leader(&self) -> Option<Finding> {
+        let headline = "A healthy majority did not elect a leader within the time limit.";
         let within_ms = self.observed.promises?.leader_within_ms;
         self.broken(within_ms, self.stretch.span, "no-leader", headline, || {
             let begun = self.elections();
-            format!("none of them led and nobody was elected, in {begun} elections")
+            format!("none of them was leader, and none of {begun} elections succeeded")
         })
     }
 
-    fn in_office(&self, history: &History, nodes: &[u64]) -> Option<Finding> {
+    fn idle_leader(&self, history: &History, nodes: &[u64]) -> Option<Finding> {
         let reigns = self.observed.nodes.reigns().into_iter().filter(|(id, _)| nodes.contains(id));
         let parts = reigns.filter_map(|(id, reign)| {
             Some((id, reign.term, common(reign.span, self.stretch.span)?))
         });
         let (node, term, reign) = parts.max_by_key(|(.., part)| part.1 - part.0)?;
-        let headline = "A leader in office, in reach of a majority, served nobody for longer than is promised.";
+        let headline = "A leader connected to a majority served no request within the time limit.";
         let within_ms = self.observed.promises?.in_office_within_ms;
         let broken = self.broken(within_ms, reign, "no-service", headline, || {
             let lasted = seconds(reign.1 - reign.0);
             format!(
-                "n{node} was in office as the leader of term {term} for {lasted} of it, and no operation succeeded"
+                "no operation succeeded, although n{node} was the leader of term {term} for \
+                 {lasted} of that time"
             )
         });
         broken.filter(|_| history.begun(reign).len() >= ASKED_MIN)
     }
 
-    fn nobody_served(&self) -> Option<Finding> {
-        let headline = "A healthy majority served nobody for longer than is promised.";
+    fn no_service(&self) -> Option<Finding> {
+        let headline = "A healthy majority served no request within the time limit.";
         let within_ms = self.observed.promises?.service_within_ms;
         self.broken(within_ms, self.stretch.span, "no-service", headline, || {
             let begun = self.elections();
-            format!("no operation succeeded ({begun} elections were begun)")
+            format!("no operation succeeded ({begun} elections were started)")
         })
     }
 
-    /// The same, looking at each of these parts of the stretch by itself.
+    /// Checks each of the given parts of the stretch separately.
     pub(super) fn judge_parts(&self, history: &History, parts: &[Span]) -> Option<Finding> {
         let asked = parts.iter().filter(|part| history.begun(**part).len() >= ASKED_MIN);
         asked.copied().find_map(|part| {
@@ -115,14 +117,15 @@ impl Outage<'_> {
         })
     }
 
-    /// A part of it that lasted longer than is promised; `what` says how.
+    /// The finding if the given part of the outage exceeds `within_ms`. The closure describes the
+    /// symptom.
     fn broken(
         &self,
         within_ms: Option<u64>,
         (from_ns, to_ns): Span,
         anomaly: &str,
         headline: &str,
-        what: impl FnOnce() -> String,
+        symptom: impl FnOnce() -> String,
     ) -> Option<Finding> {
         let bound_ns = within_ms? * MILLISECOND;
         if (to_ns - from_ns).saturating_sub(self.stalled_ns) <= bound_ns {
@@ -131,45 +134,46 @@ impl Outage<'_> {
         let stalled = match self.stalled_ns {
             0 => String::new(),
             stalled_ns => {
-                format!(" beside the {} in which the clients stood still too", seconds(stalled_ns))
+                format!(", plus {} in which the clients were stalled too", seconds(stalled_ns))
             }
         };
         let lead = match self.stretch.span.0 - self.gap.0 {
             0 => String::new(),
-            later_ns => format!("From {} after that on ", seconds(later_ns)),
+            later_ns => format!("Starting {} into the outage, ", seconds(later_ns)),
         };
         let explanation = format!(
-            "{} {lead}{} ran, were struck by no fault and reached each other for {}, and {}; {} is allowed{stalled}.{}",
+            "{} {lead}{} were running, connected and free of faults for {}, but {}. The limit is \
+             {}{stalled}.{}",
             self.ending(),
             self.names().join(", "),
             seconds(self.stretch.length_ns()),
-            what(),
+            symptom(),
             seconds(bound_ns),
             self.leaders(),
         );
         Some(self.finding(anomaly, headline, explanation))
     }
 
-    /// One that breaks no promise, and is too long for a pass to mean something.
+    /// The undecided finding for an outage that is within the bound but longer than expected.
     pub(super) fn later(&self) -> Option<Finding> {
         let expected_ns = self.observed.promises?.service_expected_ms? * MILLISECOND;
         if self.stretch.length_ns() <= expected_ns {
             return None;
         }
         let explanation = format!(
-            "{} {} ran, were struck by no fault and reached each other for {}, and no operation succeeded; {} \
-             is expected. A busy machine may be the reason, so this breaks no promise.{}",
+            "{} {} were running, connected and free of faults for {}, but no operation \
+             succeeded. At most {} is expected.{} {SLOW_ADVICE}",
             self.ending(),
             self.names().join(", "),
             seconds(self.stretch.length_ns()),
             seconds(expected_ns),
             self.leaders(),
         );
-        let headline = "A majority that could work served nobody for longer than is expected.";
+        let headline = "A healthy majority was unavailable for longer than expected.";
         Some(self.finding("too-little-service", headline, explanation))
     }
 
-    /// Service ended at its beginning.
+    /// A finding that spans the whole outage.
     fn finding(&self, anomaly: &str, headline: &str, explanation: String) -> Finding {
         Finding {
             at_ns: Some(self.gap.0),
@@ -183,27 +187,27 @@ impl Outage<'_> {
         self.stretch.nodes().map(|node| format!("n{node}")).collect()
     }
 
-    /// When service ended and came back, and what was in force then.
+    /// Describes when service stopped and resumed, and which faults were active when it stopped.
     fn ending(&self) -> String {
         let (from_ns, to_ns) = self.gap;
         let began = match self.is_ended {
-            true => "The last operation to succeed ended here",
-            false => "Clients began to ask here and nothing had succeeded before",
+            true => "The outage began with the last successful operation",
+            false => "The outage began when the clients started",
         };
         let back = match self.is_over {
-            true => format!("the next one to succeed ended {} later", seconds(to_ns - from_ns)),
+            true => format!("the next success came {} later", seconds(to_ns - from_ns)),
             false => format!(
-                "none succeeded in the {} until the clients stopped",
+                "nothing succeeded in the {} until the clients stopped",
                 seconds(to_ns - from_ns)
             ),
         };
         format!("{began}; {back}. {}", in_force(&self.observed.faults, from_ns))
     }
 
-    /// Who led meanwhile; nothing where no trace tells.
+    /// Describes the leaders during the outage. Empty if there are no traces.
     fn leaders(&self) -> String {
         let (reigns, (from_ns, to_ns)) = (self.observed.nodes.reigns(), self.gap);
-        let told = |(node, reign): &(u64, &Reign)| {
+        let describe = |(node, reign): &(u64, &Reign)| {
             let part = common(reign.span, self.gap)?;
             let [begin, end] = [part.0, part.1].map(|at_ns| at_ns - from_ns);
             let when = match (begin, part.1 == to_ns) {
@@ -214,22 +218,23 @@ impl Outage<'_> {
             };
             Some(format!("n{node} led term {} {when}", reign.term))
         };
-        let mut told: Vec<String> = reigns.iter().filter_map(told).collect();
+        let mut parts: Vec<String> = reigns.iter().filter_map(describe).collect();
         if reigns.is_empty() {
             return String::new();
         }
-        if told.is_empty() {
-            return " Nobody led meanwhile.".to_owned();
+        if parts.is_empty() {
+            return " There was no leader during the outage.".to_owned();
         }
-        if told.len() > LEADERS_MAX {
-            let more = told.split_off(LEADERS_MAX).len();
-            told.push(format!("{more} more were elected"));
+        if parts.len() > LEADERS_MAX {
+            let more = parts.split_off(LEADERS_MAX).len();
+            parts.push(format!("{more} more were elected"));
         }
-        format!(" Meanwhile {}.", told.join(", "))
+        format!(" During the outage, {}.", parts.join(", "))
     }
 }
 
-/// The faults in force at a moment and the one that struck right after it; else the one that was healed last before it.
+/// Describes the faults active at `at_ns` and a fault injected right afterwards. If there are none,
+/// mentions the most recently healed fault.
 fn in_force(faults: &[FaultRecord], at_ns: u64) -> String {
     let name = |fault: &FaultRecord| {
         let nodes = match fault.nodes.is_empty() {
@@ -242,11 +247,11 @@ fn in_force(faults: &[FaultRecord], at_ns: u64) -> String {
         .iter()
         .filter_map(|fault| Some((fault, fault.struck_at_ns()?)))
         .partition(|(_, began_ns)| *began_ns <= at_ns);
-    // Service ends with the last success, which is a moment before whatever ended it.
+    // An outage is timed from the last success, which comes slightly before its cause.
     let next = later.into_iter().min_by_key(|(_, began_ns)| *began_ns);
     let next = next.filter(|(_, began_ns)| began_ns - at_ns <= NEXT_NS);
-    let struck = next.map(|(fault, began_ns)| {
-        format!("{} struck {} later", name(fault), seconds(began_ns - at_ns))
+    let injected = next.map(|(fault, began_ns)| {
+        format!("{} was injected {} after the outage began", name(fault), seconds(began_ns - at_ns))
     });
     let in_force: Vec<String> = begun
         .iter()
@@ -254,16 +259,16 @@ fn in_force(faults: &[FaultRecord], at_ns: u64) -> String {
         .map(|(fault, _)| name(fault))
         .collect();
     let now = match in_force.is_empty() {
-        true => "No fault was in force then".to_owned(),
-        false => format!("In force then: {}", in_force.join(", ")),
+        true => "No fault was active at its start".to_owned(),
+        false => format!("Active at its start: {}", in_force.join(", ")),
     };
     let healed = begun.iter().filter_map(|(fault, _)| Some((fault, fault.healed_at_ns?)));
     let healed = healed.filter(|_| in_force.is_empty()).max_by_key(|(_, healed_ns)| *healed_ns);
     let healed =
         healed.filter(|(_, healed_ns)| at_ns - healed_ns <= REACH_NS).map(|(fault, it)| {
-            format!("{} had been healed {} before", name(fault), seconds(at_ns - it))
+            format!("{} had been healed {} earlier", name(fault), seconds(at_ns - it))
         });
-    match struck.or(healed) {
+    match injected.or(healed) {
         Some(more) => format!("{now}; {more}."),
         None => format!("{now}."),
     }

@@ -1,9 +1,10 @@
-//! For how long one and the same majority could have worked: from recorded faults and from starts and
-//! exits.
+//! Computes the intervals in which one fixed majority was healthy, from faults and process events.
 //!
-//! A node is *good* while its process runs and no fault in force names it. Every fault that acts on links
-//! names one end of each, so good nodes reach each other. A fault that the nodes beside it cannot go on from
-//! ([`Scope::frees_the_others`](crate::fault::Scope::frees_the_others)) counts for every node. This errs to one side: what cannot be shown to be good is not.
+//! A node is *good* while its process is running and no active fault lists it. Every link fault
+//! lists one end of each affected link, so good nodes can reach each other. A fault that can also
+//! hold back the nodes it does not list (see
+//! [`Scope::frees_the_others`](crate::fault::Scope::frees_the_others)) counts against every node.
+//! When in doubt, a node is not good.
 
 use std::collections::BTreeSet;
 use std::iter;
@@ -15,28 +16,28 @@ use crate::observation::{ProcessChange, ProcessEvent, times};
 use crate::raft::{Nodes, number};
 use crate::spans::{Span, common};
 
-/// Nodes are bits of a number.
+/// The highest node ID that fits in a [`Mask`].
 const NODES_MAX: NodeId = 127;
 
-/// A set of nodes.
+/// A set of nodes, one bit per node.
 type Mask = u128;
 
-/// A time in which neither the good nodes nor the memberships changed.
+/// An interval in which the good nodes and the memberships are constant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Segment {
     from_ns: u64,
     good: Mask,
-    /// Each must have a majority among the good.
+    /// The voter sets. Progress needs a majority of each.
     quorums: Vec<Mask>,
 }
 
-/// The whole run in segments; the last one has no end.
+/// The whole run as consecutive segments. The last one is open-ended.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Stretches {
     segments: Vec<Segment>,
 }
 
-/// A time in which one majority could have worked throughout.
+/// An interval throughout which the same majority was healthy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Stretch {
     pub(crate) span: Span,
@@ -48,12 +49,12 @@ impl Stretch {
         self.span.1 - self.span.0
     }
 
-    /// The part of it that lies in this time.
+    /// The part of this stretch that lies within the given interval.
     pub(crate) fn within(self, (from_ns, to_ns): Span) -> Stretch {
         Stretch { span: (self.span.0.max(from_ns), self.span.1.min(to_ns)), ..self }
     }
 
-    /// The majority.
+    /// The nodes of the majority.
     pub(crate) fn nodes(&self) -> impl Iterator<Item = NodeId> {
         let nodes = self.nodes;
         (1..=NODES_MAX).filter(move |node| nodes & bit(*node) != 0)
@@ -61,7 +62,7 @@ impl Stretch {
 }
 
 impl Stretches {
-    /// What the record tells. Without traces every node that was started votes.
+    /// Builds the segments. Without traces, every started node is assumed to be a voter.
     pub(crate) fn of(
         processes: &[(u32, ProcessEvent)],
         faults: &[FaultRecord],
@@ -69,18 +70,18 @@ impl Stretches {
     ) -> Stretches {
         let names: BTreeSet<&str> = processes.iter().map(|(_, event)| &*event.node).collect();
         let started = all_of(names.iter().filter_map(|name| mask_of(name)));
-        // Nodes that are not good, and when.
+        // The intervals in which nodes are not good.
         let mut away: Vec<(Mask, Span)> =
-            faults.iter().filter_map(|fault| strike(fault, started)).collect();
+            faults.iter().filter_map(|fault| affected(fault, started)).collect();
         for name in names {
             let own = processes.iter().map(|(_, event)| event).filter(|event| event.node == name);
             let own = times(own, Some(0), u64::MAX, is_away);
             away.extend(own.into_iter().filter_map(|span| Some((mask_of(name)?, span))));
         }
-        let told = traced.nodes.values().flat_map(|node| &node.memberships);
+        let known = traced.nodes.values().flat_map(|node| &node.memberships);
         let changed = away.iter().flat_map(|(_, span)| [span.0, span.1]);
-        let changed: BTreeSet<u64> = changed.chain(told.map(|(at_ns, _)| *at_ns)).collect();
-        // One way through all of them: a long run has a hundred thousand.
+        let changed: BTreeSet<u64> = changed.chain(known.map(|(at_ns, _)| *at_ns)).collect();
+        // Use a single sweep, because a long run has about 100,000 intervals.
         away.sort_by_key(|(_, span)| span.0);
         let (mut later, mut now) = (away.into_iter().peekable(), Vec::new());
         let segment = |from_ns| {
@@ -92,7 +93,7 @@ impl Stretches {
         Stretches { segments: changed.into_iter().map(segment).collect() }
     }
 
-    /// The longest stretch within a time.
+    /// The longest stretch within an interval.
     pub(crate) fn longest(&self, (from_ns, to_ns): Span) -> Option<Stretch> {
         let first = self.segments.partition_point(|it| it.from_ns <= from_ns).saturating_sub(1);
         let inside = self.segments[first.min(self.segments.len())..]
@@ -118,14 +119,14 @@ impl Stretches {
         best
     }
 
-    /// The parts of a time in which some majority could have worked.
+    /// The parts of `span` in which some majority was healthy.
     pub(crate) fn healthy(&self, span: Span) -> impl Iterator<Item = Span> {
         let ends = self.segments.iter().skip(1).map(|it| it.from_ns).chain([u64::MAX]);
         let parts = self.segments.iter().zip(ends).filter(|(it, _)| it.holds(it.good));
         parts.filter_map(move |(segment, end_ns)| common((segment.from_ns, end_ns), span))
     }
 
-    /// When within a time a majority could work that could not the moment before.
+    /// The times within an interval at which the cluster regained a healthy majority.
     pub(crate) fn returns(&self, (from_ns, to_ns): Span) -> impl Iterator<Item = u64> {
         let works = |segment: &Segment| segment.holds(segment.good);
         let pairs = self.segments.windows(2);
@@ -138,7 +139,7 @@ impl Stretches {
 }
 
 impl Segment {
-    /// Whether these nodes are a majority of every membership in force.
+    /// Whether these nodes form a majority of every current voter set.
     fn holds(&self, nodes: Mask) -> bool {
         !self.quorums.is_empty()
             && self.quorums.iter().all(|voters| {
@@ -159,14 +160,14 @@ fn mask_of(name: &str) -> Option<Mask> {
     number(name).map(bit)
 }
 
-/// Whom a fault keeps from being good, and when.
-fn strike(fault: &FaultRecord, all: Mask) -> Option<(Mask, Span)> {
+/// The nodes that a fault makes unhealthy, and for which interval.
+fn affected(fault: &FaultRecord, all: Mask) -> Option<(Mask, Span)> {
     let named = fault.nodes.iter().map(|name| mask_of(name).unwrap_or(all));
-    let struck = if fault.scope().frees_the_others() { all_of(named) } else { all };
-    Some((struck, (fault.struck_at_ns()?, fault.healed_at_ns.unwrap_or(u64::MAX))))
+    let nodes = if fault.scope().frees_the_others() { all_of(named) } else { all };
+    Some((nodes, (fault.struck_at_ns()?, fault.healed_at_ns.unwrap_or(u64::MAX))))
 }
 
-/// A node is not good before it is ready, and after it ended.
+/// Whether an event makes a node unhealthy (`true`) or healthy again (`false`).
 fn is_away(change: &ProcessChange) -> Option<bool> {
     match change {
         ProcessChange::Exited { .. } | ProcessChange::StoppedFromOutside => Some(true),
@@ -175,16 +176,16 @@ fn is_away(change: &ProcessChange) -> Option<bool> {
     }
 }
 
-/// The sets of voters of which a majority is needed: whoever's membership is not the latest errs to the
-/// safe side.
+/// The voter sets that each need a majority at `at_ns`. To be safe, this includes the membership of
+/// every node, even an outdated one.
 fn quorums(started: Mask, traced: &Nodes, at_ns: u64) -> Vec<Mask> {
-    let told = traced.nodes.values().map(|node| &node.memberships);
-    let told = told.map(|own| &own[..own.partition_point(|(told_ns, _)| *told_ns <= at_ns)]);
-    let told: Vec<&Membership> = told.filter_map(|own| Some(&own.last()?.1)).collect();
-    if told.is_empty() {
+    let known = traced.nodes.values().map(|node| &node.memberships);
+    let known = known.map(|own| &own[..own.partition_point(|(traced_ns, _)| *traced_ns <= at_ns)]);
+    let known: Vec<&Membership> = known.filter_map(|own| Some(&own.last()?.1)).collect();
+    if known.is_empty() {
         return vec![started];
     }
-    let sets = told.into_iter().flat_map(|it| [&it.voters, &it.voters_outgoing]);
+    let sets = known.into_iter().flat_map(|it| [&it.voters, &it.voters_outgoing]);
     let mut masks: Vec<Mask> = sets
         .filter(|set| !set.is_empty())
         .map(|set| all_of(set.iter().map(|node| bit(*node))))

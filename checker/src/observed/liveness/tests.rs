@@ -1,6 +1,6 @@
-//! Small records in which a majority could work and did not, and ones in which it could not.
+//! Tests of the `liveness` check on small synthetic runs.
 
-use whitewater_raft::event::{Event as Told, Record, Role};
+use whitewater_raft::event::{Event as TraceEvent, Record, Role};
 use whitewater_raft::{Chain, Membership, Position};
 
 use super::*;
@@ -28,21 +28,26 @@ fn exited() -> ProcessChange {
     ProcessChange::Exited { how: "signal 9".into(), expected: true, last_words: Vec::new() }
 }
 
-/// A node tells something of term 1.
-fn tell(traced: &mut Nodes, node: u64, at_s: u64, event: Told) {
+/// Adds a trace event in term 1.
+fn add_trace(traced: &mut Nodes, node: u64, at_s: u64, event: TraceEvent) {
     let (time_ns, role) = (at_s * S, Role::Leader);
     let record = Record { node, boot: 1, seq: 1, time_ns, term: 1, role, event };
     let by = Line::new(&record, Place::default(), traced).by;
     traced.take(&record, by);
 }
 
-/// A node is elected at the first time and steps down at the second.
+/// Traces from tuples of a node, its election time and its step-down time.
 fn led(reigns: &[(u64, u64, u64)]) -> Nodes {
     let mut traced = Nodes::default();
     for (node, from_s, to_s) in reigns {
         let (last, chain) = (Position::default(), Chain::default());
-        tell(&mut traced, *node, *from_s, Told::Leader { votes: vec![*node], last, chain });
-        tell(&mut traced, *node, *to_s, Told::Stepdown { cause: "told to".into() });
+        add_trace(
+            &mut traced,
+            *node,
+            *from_s,
+            TraceEvent::Leader { votes: vec![*node], last, chain },
+        );
+        add_trace(&mut traced, *node, *to_s, TraceEvent::Stepdown { cause: "told to".into() });
     }
     traced
 }
@@ -68,29 +73,31 @@ fn check(
 }
 
 #[test]
-fn a_healthy_majority_that_serves_nobody_breaks_its_promise() {
+fn a_healthy_majority_that_does_not_serve_is_a_violation() {
     let faults = [fault("partition", &[1], 10, Some(12))];
     let found = check((10, 18), &five(), &faults, &led(&[(1, 0, 11), (2, 11, 30)]));
     assert_eq!(found.state, CheckState::Broken, "{found:?}");
     assert_eq!(found.findings[0].anomaly, "no-service");
-    let words = "n2, n3, n4, n5 ran, were struck by no fault and reached each other for 8.2 s";
+    let words = "n2, n3, n4, n5 were running, connected and free of faults for 8.2 s";
     assert!(found.findings[0].explanation.contains(words), "{found:?}");
-    // The story is told from the last success on, which ended at 9.9 s, to the next.
-    let told = "The last operation to succeed ended here; the next one to succeed ended 8.2 s later. No fault was in \
-                force then; fault 1 (partition: n1) struck 0.1 s later.";
-    assert!(found.findings[0].explanation.starts_with(told), "{found:?}");
-    let leaders = "Meanwhile n1 led term 1 for the first 1.1 s, n2 led term 1 from 1.1 s on.";
+    // The explanation starts with the last success, which completed at 9.9 s.
+    let text = "The outage began with the last successful operation; the next success came 8.2 s later. \
+         No fault was active at its start; fault 1 (partition: n1) was injected 0.1 s after the \
+         outage began.";
+    assert!(found.findings[0].explanation.starts_with(text), "{found:?}");
+    let leaders =
+        "During the outage, n1 led term 1 for the first 1.1 s, n2 led term 1 from 1.1 s on.";
     assert!(found.findings[0].explanation.ends_with(leaders), "{found:?}");
     assert_eq!(found.findings[0].at_ns, Some(99 * S / 10));
     assert_eq!(found.findings[0].until_ns, Some(181 * S / 10));
-    // What is allowed is no violation.
+    // An outage within the bound is not a violation.
     let short = check((10, 15), &five(), &faults, &led(&[(1, 0, 11), (2, 11, 30)]));
     assert_eq!(short.state, CheckState::Holds, "{short:?}");
 }
 
 #[test]
-fn a_majority_that_answers_reads_and_changes_nothing_breaks_its_promise() {
-    let judged = |silent: std::ops::Range<u64>| {
+fn a_majority_that_serves_only_reads_is_a_violation() {
+    let checked = |silent: std::ops::Range<u64>| {
         let mut events = Events::default();
         events.phase(0, "warm-up");
         for at_ns in (0..30 * S).step_by(S as usize / 5) {
@@ -100,15 +107,15 @@ fn a_majority_that_answers_reads_and_changes_nothing_breaks_its_promise() {
         }
         events.phase(30 * S, "final");
         let history = Some(events.source());
-        // A leader that hands over in vain has to lead on.
+        // A leader must keep serving after a failed leadership transfer.
         let faults = vec![fault("transfer", &[4], 10, Some(20))];
         let traced = led(&[(1, 0, 30)]);
         liveness(&Observed { history, faults, ..observed((0, 0), &traced, PROMISES) })
     };
-    let found = judged(10..18);
+    let found = checked(10..18);
     assert_eq!(found.state, CheckState::Broken, "{found:?}");
     assert_eq!((found.findings[0].anomaly.as_str(), found.findings.len()), ("no-change", 1));
-    assert_eq!(judged(10..15).state, CheckState::Holds);
+    assert_eq!(checked(10..15).state, CheckState::Holds);
 }
 
 #[test]
@@ -116,18 +123,18 @@ fn a_healthy_majority_without_a_leader_has_less_time() {
     let faults = [fault("kill", &[1], 10, Some(20))];
     let found = check((10, 15), &five(), &faults, &led(&[(1, 0, 10), (2, 16, 30)]));
     assert_eq!(found.findings[0].anomaly, "no-leader", "{found:?}");
-    assert!(found.findings[0].explanation.contains("4.0 s is allowed"), "{found:?}");
+    assert!(found.findings[0].explanation.contains("The limit is 4.0 s"), "{found:?}");
 }
 
 #[test]
-fn what_cannot_work_is_not_judged() {
+fn an_outage_without_a_healthy_majority_is_allowed() {
     let traced = led(&[(1, 0, 10), (2, 20, 30)]);
     let cases = [
         ("a majority is down", vec![fault("kill", &[1, 2, 3], 9, Some(20))]),
         ("never healed", vec![fault("pause", &[1, 2, 3], 9, None)]),
         ("an unknown kind", vec![fault("clock", &[1], 9, Some(20))]),
         (
-            "others and others again",
+            "the healthy majority keeps changing",
             vec![
                 fault("pause", &[1, 2], 9, Some(13)),
                 fault("pause", &[3, 4], 13, Some(17)),
@@ -135,9 +142,9 @@ fn what_cannot_work_is_not_judged() {
             ],
         ),
     ];
-    for (what, faults) in cases {
+    for (case, faults) in cases {
         let found = check((10, 20), &five(), &faults, &traced);
-        assert_eq!(found.state, CheckState::Holds, "{what}: {found:?}");
+        assert_eq!(found.state, CheckState::Holds, "{case}: {found:?}");
     }
     let mut processes = five();
     for node in 1..=3 {
@@ -156,7 +163,7 @@ fn a_majority_is_one_of_every_membership_in_force() {
         let mut traced = led(&[(1, 0, 10), (2, 20, 30)]);
         for node in nodes {
             let membership = Membership { voters: voters.into(), ..Membership::default() };
-            tell(&mut traced, node, 0, Told::Config { index: 1, membership });
+            add_trace(&mut traced, node, 0, TraceEvent::Config { index: 1, membership });
         }
         check((10, 20), &five(), &[fault("pause", &[2, 3], 9, Some(20))], &traced).state
     };
@@ -165,15 +172,15 @@ fn a_majority_is_one_of_every_membership_in_force() {
 }
 
 #[test]
-fn without_a_promise_it_says_that_it_did_not_look() {
+fn without_bounds_the_check_is_not_exercised() {
     let mut observed = observed((0, 30), &Nodes::default(), Promises::default());
-    assert_eq!(liveness(&observed).summary, "the target promises no bound");
+    assert_eq!(liveness(&observed).summary, "the target states no liveness bound");
     observed.promises = None;
-    assert_eq!(liveness(&observed).summary, "no plan that says what is promised");
+    assert_eq!(liveness(&observed).summary, "no plan with liveness bounds");
 }
 
 #[test]
-fn longer_than_expected_and_within_the_promise_costs_the_pass_alone() {
+fn an_outage_longer_than_expected_but_within_the_bound_is_undecided() {
     let state = |expected_ms| {
         let promises = Promises { service_expected_ms: Some(expected_ms), ..PROMISES };
         let check = liveness(&observed((10, 15), &Nodes::default(), promises));
@@ -184,7 +191,7 @@ fn longer_than_expected_and_within_the_promise_costs_the_pass_alone() {
 }
 
 #[test]
-fn a_majority_that_somebody_else_stopped_promises_nothing() {
+fn an_externally_stopped_majority_need_not_serve() {
     let mut processes = five();
     processes.extend((1..=3).map(|node| process(node, 10_000, ProcessChange::StoppedFromOutside)));
     processes
@@ -195,7 +202,7 @@ fn a_majority_that_somebody_else_stopped_promises_nothing() {
 }
 
 #[test]
-fn a_leader_in_office_that_serves_nobody_has_less_time_than_an_election() {
+fn a_stable_leader_has_a_shorter_bound() {
     let promises = Promises {
         leader_within_ms: Some(20_000),
         service_within_ms: Some(22_000),
@@ -208,23 +215,23 @@ fn a_leader_in_office_that_serves_nobody_has_less_time_than_an_election() {
     };
     let found = state((10, 16), &led(&[(1, 0, 30)]), &promises);
     assert_eq!(found.state, CheckState::Broken, "{found:?}");
-    let told = &found.findings[0].explanation;
-    assert!(told.contains("In force then: fault 1 (partition: n5)."), "{told}");
-    assert!(told.contains("n1 was in office as the leader of term 1 for 6.2 s of it"), "{told}");
-    assert!(told.contains("5.0 s is allowed"), "{told}");
-    // Shorter, without the bound, or with no leader in office for so long, it is what an election may take.
+    let text = &found.findings[0].explanation;
+    assert!(text.contains("Active at its start: fault 1 (partition: n5)."), "{text}");
+    assert!(text.contains("n1 was the leader of term 1 for 6.2 s of that time"), "{text}");
+    assert!(text.contains("The limit is 5.0 s"), "{text}");
+    // The check holds if the outage is shorter, the bound is not set, or the leader changes.
     assert_eq!(state((10, 14), &led(&[(1, 0, 30)]), &promises).state, CheckState::Holds);
     let unbounded = Promises { in_office_within_ms: None, ..promises };
     assert_eq!(state((10, 16), &led(&[(1, 0, 30)]), &unbounded).state, CheckState::Holds);
     let changing = led(&[(1, 0, 13), (2, 13, 30)]);
     assert_eq!(state((10, 16), &changing, &promises).state, CheckState::Holds);
-    // A leader that is cut off, or in reach of a minority alone, is in nobody's office.
+    // The shorter bound does not apply to a leader outside the healthy majority.
     let outside = led(&[(5, 0, 30)]);
     assert_eq!(state((10, 16), &outside, &promises).state, CheckState::Holds);
 }
 
 #[test]
-fn a_majority_without_a_leader_of_which_nobody_stands_has_less_time_still() {
+fn a_majority_without_a_candidate_has_the_shortest_bound() {
     let promises = Promises {
         leader_within_ms: Some(20_000),
         service_within_ms: Some(22_000),
@@ -234,21 +241,29 @@ fn a_majority_without_a_leader_of_which_nobody_stands_has_less_time_still() {
     let state = |stood_s: &[u64]| {
         let mut traced = led(&[(1, 0, 9), (2, 16, 30)]);
         for at_s in stood_s {
-            tell(&mut traced, 3, *at_s, Told::Campaign { pre_vote: true, transfer: false });
+            add_trace(
+                &mut traced,
+                3,
+                *at_s,
+                TraceEvent::Campaign { pre_vote: true, transfer: false },
+            );
         }
         liveness(&observed((10, 15), &traced, promises))
     };
     let found = state(&[10, 11]);
     assert_eq!(found.findings.first().map(|it| it.anomaly.as_str()), Some("no-election"));
-    let told = &found.findings[0].explanation;
-    assert!(told.contains("for 4.1 s of it nobody stood for election; 2.0 s is allowed"), "{told}");
-    assert!(told.ends_with("Nobody led meanwhile."), "{told}");
-    assert_eq!(state(&[10, 11, 12, 13, 14]).state, CheckState::Holds, "they try");
-    assert_eq!(state(&[]).state, CheckState::Holds, "no trace tells who stood");
+    let text = &found.findings[0].explanation;
+    assert!(
+        text.contains("no node campaigned for 4.1 s of that time. The limit is 2.0 s"),
+        "{text}"
+    );
+    assert!(text.ends_with("There was no leader during the outage."), "{text}");
+    assert_eq!(state(&[10, 11, 12, 13, 14]).state, CheckState::Holds, "the nodes keep campaigning");
+    assert_eq!(state(&[]).state, CheckState::Holds, "the traces record no campaigns");
 }
 
 #[test]
-fn a_time_in_which_the_clients_stood_still_too_is_the_machines() {
+fn time_in_which_the_clients_stalled_is_not_counted() {
     let promises = Promises { in_office_within_ms: Some(5_000), ..PROMISES };
     let state = |still: (u64, u64)| {
         let mut observed = observed((10, 17), &led(&[(1, 0, 30)]), promises);
@@ -259,12 +274,12 @@ fn a_time_in_which_the_clients_stood_still_too_is_the_machines() {
         liveness(&observed)
     };
     assert_eq!(state((0, 0)).state, CheckState::Broken, "7.2 s");
-    assert_eq!(state((11, 12)).state, CheckState::Broken, "a second is no stall");
-    assert_eq!(state((11, 14)).state, CheckState::Holds, "4.2 s beside the stall");
+    assert_eq!(state((11, 12)).state, CheckState::Broken, "one second is not a stall");
+    assert_eq!(state((11, 14)).state, CheckState::Holds, "4.2 s without the stall");
 }
 
 #[test]
-fn a_time_in_which_the_machine_held_the_run_up_proves_nothing() {
+fn an_outage_during_a_host_stall_is_undecided() {
     let state = |held: &[(u64, u64)]| {
         let mut observed = observed((10, 18), &led(&[(1, 0, 30)]), PROMISES);
         let starved = held.iter().map(|(for_ms, until_ms)| {
@@ -278,9 +293,10 @@ fn a_time_in_which_the_machine_held_the_run_up_proves_nothing() {
     let held = state(&[(1_800, 14_100)]);
     assert_eq!(held.state, CheckState::Undecided, "{held:?}");
     assert_eq!(held.findings[0].anomaly, "held-up");
-    let told = "The machine held this run up for 1.8 s at 12.3 s, so this breaks no promise.";
-    assert!(held.findings[0].explanation.ends_with(told), "{held:?}");
-    // What is left without it is too long by itself, and what was long before has no part in it.
+    let text = "The host machine stalled the run for 1.8 s at 12.3 s, so this is not a violation.";
+    assert!(held.findings[0].explanation.contains(text), "{held:?}");
+    // A stall is no excuse if the rest of the outage is too long by itself, or if it came long
+    // before.
     let short = state(&[(200, 10_400)]);
     assert_eq!((short.state, short.findings.len()), (CheckState::Broken, 1), "{short:?}");
     assert_eq!(short.findings[0].anomaly, "no-service");

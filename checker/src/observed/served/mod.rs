@@ -1,56 +1,57 @@
-//! Outside of what the plan did to it, a cluster serves.
+//! Measures availability for the `strength` check: a cluster must serve whenever the plan allows it
+//! to.
 //!
-//! The faults of a run say when a majority had to be there: while they are in force and leave none, and until
-//! the servers that they took down are ready again, nothing is asked for. After each moment that may cost a
-//! leader there is the plan's `recovery_allowance_ms`, and the time that this machine took to start a server:
-//! a machine that is slow at the one is slow at the other. The rest is time in which clients are to be served.
-//! What somebody else did to the servers (stopped them, killed them) excuses nothing here, whether or not it
-//! was seen: such a run proves less than was asked for.
+//! No service is expected while the faults leave no majority, or until the servers that they
+//! stopped are ready again. After each possible leader loss, the cluster gets the plan's
+//! `recovery_allowance_ms`. The longest server start-up time is added to that, because a machine
+//! that starts servers slowly also recovers slowly. The remaining time is *stable*, and clients
+//! must be served in it. Outside interference does not excuse downtime, whether or not it was
+//! detected.
 //!
-//! Of that time a tenth ([`UNCAUSED_SHARE`]) and one recovery more may go without a success, for elections that
-//! nobody caused: on a busy machine timeouts expire by themselves.
+//! The downtime allowed in the stable time is 10% ([`UNCAUSED_SHARE`]) plus one recovery. This
+//! covers spontaneous elections on a busy machine.
 //!
-//! Faults can come so close that they leave no time in peace. So the whole time in which a majority was left is
-//! looked at too: a fault that strikes while nobody is served takes no service away, so all that may be lost is
-//! one recovery for each that did, and the same tenth.
+//! Faults can be so frequent that no stable time remains, so a second limit applies to all the time
+//! with a majority: 10% plus one recovery for each fault that interrupted service. A fault injected
+//! during an outage adds no allowance.
 //!
-//! What is more proves nothing, and costs the pass.
+//! Exceeding either limit makes the run undecided. It is not a violation.
 
 use std::collections::HashMap;
 
 use super::Observed;
-use super::liveness::{ASKED_MIN, Stretches, gaps};
+use super::liveness::{ASKED_MIN, SLOW_ADVICE, Stretches, gaps};
 use crate::fault::FaultRecord;
 use crate::numbers::{MILLISECOND, seconds};
 use crate::observation::{ProcessChange, ProcessEvent};
 use crate::spans::{Span, length_ns, overlap_ns, union, without};
 
-/// A gap between two ok completions longer than this counts as time not served. Half a second is
-/// the shortest election time-out pair of the bundled server and well above its ordinary latency.
+/// A longer gap between two successful operations counts as downtime. Half a second is about one
+/// election timeout of the bundled server, and far above its normal latency.
 pub const AVAILABILITY_GAP_NS: u64 = 500_000_000;
 
-/// Of the time in which the cluster is to serve, so much may go without a success and without a cause.
+/// The fraction of time that the cluster may be down without a fault to explain it.
 const UNCAUSED_SHARE: f64 = 0.1;
 
-/// How much was served of what was to be.
+/// The expected and actual availability of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Served {
-    /// Time in which the plan left a majority in peace.
+    /// The stable time: a majority was available and no recovery was in progress.
     pub(crate) expected_ns: u64,
-    /// Of that, in gaps too long to count as served.
+    /// The downtime within the stable time.
     pub(crate) lost_ns: u64,
-    /// How long a recovery may take.
+    /// The time allowed for one recovery.
     pub(crate) allowance_ns: u64,
-    /// Time in which the plan left a majority, in peace or not.
+    /// All the time in which a majority was available, including recoveries.
     pub(crate) with_majority_ns: u64,
-    /// Of that, in gaps too long to count as served.
+    /// The downtime while a majority was available.
     pub(crate) away_ns: u64,
-    /// How often service was there and may have been taken away; the first election is one.
+    /// The number of events that may have interrupted service, including the first election.
     pub(crate) losses: u64,
 }
 
 impl Served {
-    /// Compares them; `None` where the target promises nothing, nobody asked, or nobody can tell.
+    /// `None` if the target has no recovery allowance, no client ran, or the data is missing.
     pub(crate) fn of(observed: &Observed) -> Option<Served> {
         let allowance_ms = observed.promises?.recovery_allowance_ms?;
         let (history, processes) = (observed.history()?, observed.processes.as_ref()?);
@@ -63,7 +64,7 @@ impl Served {
         let stretches = Stretches::of(&by_plan, &observed.faults, &observed.nodes);
         let mut moments: Vec<u64> = stretches.returns(span).collect();
         moments.push(span.0);
-        moments.extend(observed.faults.iter().filter_map(|fault| strike(fault, &gaps)));
+        moments.extend(observed.faults.iter().filter_map(|fault| leader_loss_ns(fault, &gaps)));
         let losses = moments.iter().filter(|at_ns| was_served(**at_ns, &gaps)).count() as u64;
         let with_majority: Vec<Span> = stretches.healthy(span).collect();
         let recoveries = moments.into_iter().map(|at_ns| (at_ns, at_ns + allowance_ns)).collect();
@@ -89,20 +90,20 @@ impl Served {
         self.allowance_ns + (self.expected_ns as f64 * UNCAUSED_SHARE) as u64
     }
 
-    /// How much of the time with a majority may be lost, in peace or not.
+    /// The downtime allowed while a majority was available.
     pub(crate) fn away_allowed_ns(&self) -> u64 {
         let recoveries_ns = (self.losses + 1) * self.allowance_ns;
         recoveries_ns + (self.with_majority_ns as f64 * UNCAUSED_SHARE) as u64
     }
 
-    /// Why this costs the pass, if it does.
+    /// The reason why the run is undecided, if there was too much downtime.
     pub(crate) fn shortfall(&self) -> Option<String> {
         if self.lost_ns <= self.allowed_ns() {
             return (self.away_ns > self.away_allowed_ns()).then(|| {
                 format!(
-                    "For {} the plan left a majority, and {} of it went without a success; {} may: {} for each of \
-                     {} losses of a leader and one more, and {:.0} % of the time. A busy machine may be the reason, \
-                     so this breaks no promise.",
+                    "The cluster had a healthy majority for {}, but served nothing for {} of \
+                     that time. The limit is {}: {} for each of {} leader losses and one spare, \
+                     plus {:.0} % of the time. {SLOW_ADVICE}",
                     seconds(self.with_majority_ns),
                     seconds(self.away_ns),
                     seconds(self.away_allowed_ns()),
@@ -113,9 +114,9 @@ impl Served {
             });
         }
         Some(format!(
-            "For {} the plan left a majority in peace, {} after each loss of a leader not counted, and {} of it went \
-             without a success; {} may, {:.0} % of the time and one recovery more. A busy machine may be the reason, \
-             so this breaks no promise.",
+            "The cluster had a healthy majority for {} (excluding {} after each leader loss), \
+             but served nothing for {} of that time. The limit is {}: {:.0} % of the time plus \
+             one recovery. {SLOW_ADVICE}",
             seconds(self.expected_ns),
             seconds(self.allowance_ns),
             seconds(self.lost_ns),
@@ -124,21 +125,23 @@ impl Served {
         ))
     }
 
-    /// `served 91 % of the 61.2 s with a majority, 100 % of the 13.5 s in peace`.
+    /// For example `available for 91 % of the 61.2 s with a majority, 100 % of the 13.5 s outside
+    /// recoveries`.
     pub(crate) fn summary(&self) -> Option<String> {
         let share = |lost_ns: u64, of_ns: u64| {
             let share = 100.0 * (1.0 - lost_ns as f64 / of_ns as f64);
             format!("{share:.0} % of the {}", seconds(of_ns))
         };
-        let whole =
-            || format!("served {} with a majority", share(self.away_ns, self.with_majority_ns));
-        let peace = || format!(", {} in peace", share(self.lost_ns, self.expected_ns));
-        let peace = if self.expected_ns > 0 { peace() } else { String::new() };
-        (self.with_majority_ns > 0).then(|| whole() + &peace)
+        let whole = || {
+            format!("available for {} with a majority", share(self.away_ns, self.with_majority_ns))
+        };
+        let stable = || format!(", {} outside recoveries", share(self.lost_ns, self.expected_ns));
+        let stable = if self.expected_ns > 0 { stable() } else { String::new() };
+        (self.with_majority_ns > 0).then(|| whole() + &stable)
     }
 }
 
-/// Whether a run does this to its servers itself.
+/// Whether the run itself caused this event.
 fn is_by_plan(change: &ProcessChange) -> bool {
     match change {
         ProcessChange::Started | ProcessChange::Ready => true,
@@ -147,7 +150,7 @@ fn is_by_plan(change: &ProcessChange) -> bool {
     }
 }
 
-/// The longest that a server took from its start until it was ready.
+/// The longest time that any server took from start to ready.
 fn start_ns(processes: &[(u32, ProcessEvent)]) -> u64 {
     let (mut begun, mut longest_ns) = (HashMap::new(), 0);
     for (_, event) in processes {
@@ -164,9 +167,9 @@ fn start_ns(processes: &[(u32, ProcessEvent)]) -> u64 {
     longest_ns
 }
 
-/// When a fault may have taken the leader away. One that struck while nobody was served and nobody led took
-/// nothing away.
-fn strike(fault: &FaultRecord, gaps: &[Span]) -> Option<u64> {
+/// When a fault may have removed the leader. `None` if it spared the leader, or if there was no
+/// known leader and the cluster was already down.
+fn leader_loss_ns(fault: &FaultRecord, gaps: &[Span]) -> Option<u64> {
     let at_ns = fault.struck_at_ns()?;
     match fault.leader_hit {
         Some(true) => Some(at_ns),
@@ -175,7 +178,7 @@ fn strike(fault: &FaultRecord, gaps: &[Span]) -> Option<u64> {
     }
 }
 
-/// Whether somebody had been served shortly before.
+/// Whether an operation succeeded shortly before `at_ns`.
 fn was_served(at_ns: u64, gaps: &[Span]) -> bool {
     let gap = gaps.iter().find(|(from_ns, to_ns)| (*from_ns..*to_ns).contains(&at_ns));
     gap.is_none_or(|(from_ns, _)| at_ns - from_ns <= AVAILABILITY_GAP_NS)

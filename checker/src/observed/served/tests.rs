@@ -1,4 +1,4 @@
-//! Small records of clusters that serve, or do not, beside what a plan did to them.
+//! Tests of the availability limits on small synthetic runs.
 
 use super::*;
 use crate::fault::FaultStatus;
@@ -44,10 +44,10 @@ fn is_enough(is_served: impl Fn(u64) -> bool, faults: &[FaultRecord]) -> bool {
 }
 
 #[test]
-fn a_majority_that_somebody_stopped_excuses_nothing_seen_or_unseen() {
+fn an_externally_stopped_majority_excuses_no_downtime() {
     let faults: Vec<FaultRecord> = (0..8)
         .map(|number| {
-            // From the sixth second on nobody leads: such faults struck no leader.
+            // There is no leader after 6 s, so later faults do not hit one.
             let leader_hit = (number < 2).then_some(true);
             fault("kill", &[4], 3 * number + 1, 3 * number + 2, leader_hit)
         })
@@ -63,9 +63,9 @@ fn a_majority_that_somebody_stopped_excuses_nothing_seen_or_unseen() {
         })
         .collect();
     let processes = [five(), seen].concat();
-    let told = served(until_6_s, &processes, &faults).shortfall().unwrap();
-    assert!(told.contains("2.0 s after each loss of a leader not counted"), "{told}");
-    // Somebody's kill excuses nothing either; the run's own does, until the servers are ready again.
+    let text = served(until_6_s, &processes, &faults).shortfall().unwrap();
+    assert!(text.contains("excluding 2.0 s after each leader loss"), "{text}");
+    // An external kill is no excuse either. A planned kill is, until the servers are ready again.
     let killed = |expected: bool| {
         let how = "signal 9".to_owned();
         let exited = ProcessChange::Exited { how, expected, last_words: Vec::new() };
@@ -79,16 +79,16 @@ fn a_majority_that_somebody_stopped_excuses_nothing_seen_or_unseen() {
 
 #[test]
 fn a_loss_of_the_leader_excuses_one_recovery_and_a_follower_none() {
-    let strikes = |leader_hit| -> Vec<FaultRecord> {
+    let faults = |leader_hit| -> Vec<FaultRecord> {
         (0..10).map(|it| fault("kill", &[1 + it % 5], 3 * it + 1, 3 * it + 2, leader_hit)).collect()
     };
-    // Away for 1.9 s of every three, from the moment that a fault strikes.
+    // The cluster is down for 1.9 s after each fault, every 3 s.
     let flapping = |at_ms: u64| !(1_000..2_900).contains(&(at_ms % 3_000));
-    assert!(is_enough(flapping, &strikes(Some(true))));
-    assert!(is_enough(flapping, &strikes(None)), "it was served, so somebody led");
-    assert!(!is_enough(flapping, &strikes(Some(false))));
+    assert!(is_enough(flapping, &faults(Some(true))));
+    assert!(is_enough(flapping, &faults(None)), "the cluster was serving, so it had a leader");
+    assert!(!is_enough(flapping, &faults(Some(false))));
     assert!(!is_enough(flapping, &[]));
-    // Longer than a recovery takes is lost from then on.
+    // Downtime beyond the recovery allowance counts.
     let slow = |at_ms: u64| !(10_000..18_000).contains(&at_ms);
     let one = [fault("kill", &[1], 10, 11, Some(true))];
     let found = served(slow, &five(), &one);
@@ -97,26 +97,26 @@ fn a_loss_of_the_leader_excuses_one_recovery_and_a_follower_none() {
 }
 
 #[test]
-fn a_leader_that_is_struck_again_and_again_does_not_excuse_an_outage_for_ever() {
-    // A leader every time, and nobody is served from 4 s on: there is no time in peace.
-    let strikes: Vec<FaultRecord> = (0..19)
+fn repeated_leader_faults_do_not_excuse_an_endless_outage() {
+    // Every fault hits a leader, so no stable time remains. Service stops at 4 s.
+    let faults: Vec<FaultRecord> = (0..19)
         .map(|it| fault("pause", &[1], 3 * it / 2 + 1, 3 * it / 2 + 2, Some(true)))
         .collect();
-    let found = served(|at_ms| at_ms < 4_000, &five(), &strikes);
+    let found = served(|at_ms| at_ms < 4_000, &five(), &faults);
     assert_eq!(found.expected_ns, 0, "{found:?}");
-    let told = found.shortfall().unwrap();
-    assert!(told.contains("2.0 s for each of 4 losses of a leader and one more"), "{told}");
-    assert!(is_enough(|at_ms| at_ms % 1_500 < 700, &strikes));
+    let text = found.shortfall().unwrap();
+    assert!(text.contains("2.0 s for each of 4 leader losses and one spare"), "{text}");
+    assert!(is_enough(|at_ms| at_ms % 1_500 < 700, &faults));
 }
 
 #[test]
-fn a_busy_machine_has_room_for_elections_that_nobody_caused() {
-    // 28 s are expected: 2.8 s and one recovery of 2 s may be lost.
+fn the_limit_leaves_room_for_spontaneous_elections() {
+    // The stable time is 28 s, so the limit is 2.8 s plus one recovery of 2 s.
     let away = |ms: u64| move |at_ms: u64| !(10_000..10_000 + ms).contains(&at_ms);
     assert!(is_enough(|_| true, &[]));
     assert!(is_enough(away(4_600), &[]));
     assert!(!is_enough(away(5_000), &[]));
-    // Short gaps are service.
+    // Short gaps are not downtime.
     assert!(is_enough(|at_ms| at_ms % 600 < 200, &[]));
 }
 
@@ -129,15 +129,15 @@ fn a_machine_that_starts_servers_slowly_recovers_slowly() {
     let found = |took_ms| served(|_| true, &with_start(took_ms), &[]).allowance_ns / MILLISECOND;
     assert_eq!(found(0), 2_000);
     assert_eq!(found(700), 2_700);
-    assert_eq!(found(9_000), 4_000, "no longer than the recovery itself");
+    assert_eq!(found(9_000), 4_000, "the extension is capped at the allowance");
 }
 
 #[test]
-fn while_the_plan_leaves_no_majority_nothing_is_asked_for() {
+fn no_service_is_expected_without_a_majority() {
     let away = |at_ms: u64| !(10_000..18_000).contains(&at_ms);
     assert!(!is_enough(away, &[]));
     assert!(is_enough(away, &[fault("pause", &[1, 2, 3], 10, 17, Some(true))]));
-    // Of another kind nobody knows whom it strikes.
+    // A link fault may slow down every node.
     assert!(is_enough(away, &[fault("link", &[1], 10, 17, Some(false))]));
     let skipped = FaultStatus::Skipped { reason: "nobody led".into() };
     let skipped = FaultRecord { status: skipped, ..fault("pause", &[1, 2, 3], 10, 17, Some(true)) };
@@ -145,17 +145,20 @@ fn while_the_plan_leaves_no_majority_nothing_is_asked_for() {
 }
 
 #[test]
-fn nobody_asked_or_nothing_promised_is_not_judged() {
+fn availability_needs_clients_and_an_allowance() {
     assert_eq!(Served::of(&observed(|_| true, &five(), &[], None)), None);
     let nobody = observed(|_| true, &five(), &[], Some(1));
     assert_eq!(Served::of(&Observed { history: Some(source("")), ..nobody }), None);
-    // Clients that do not ask are not refused: one operation in 20 s.
     let summary = served(|_| true, &five(), &[]).summary().unwrap();
-    assert_eq!(summary, "served 100 % of the 29.9 s with a majority, 100 % of the 27.9 s in peace");
+    assert_eq!(
+        summary,
+        "available for 100 % of the 29.9 s with a majority, 100 % of the 27.9 s outside \
+         recoveries"
+    );
 }
 
 #[test]
-fn times_are_taken_out_of_times() {
+fn interval_arithmetic() {
     assert_eq!(union(vec![(5, 7), (1, 3), (2, 4)]), [(1, 4), (5, 7)]);
     assert_eq!(without([(0, 10)], &[(1, 4), (5, 7)]), [(0, 1), (4, 5), (7, 10)]);
     assert_eq!(without([(2, 6), (8, 9)], &[(0, 3), (6, 20)]), [(3, 6)]);
