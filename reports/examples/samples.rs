@@ -1,5 +1,7 @@
-//! Writes the invented runs and nights that the tests draw, with their reports: for looking at pages while
-//! working on them. `cargo run -p whitewater-reports --example samples -- FOLDER [OPERATIONS]`
+//! Writes the tests' synthetic runs and campaigns with their reports, to preview pages during
+//! development.
+//!
+//! Usage: `cargo run -p whitewater-reports --example samples -- FOLDER [OPERATIONS]`
 
 #[path = "../tests/reports/sample/mod.rs"]
 #[expect(clippy::unwrap_used, reason = "shared with the tests, which fail by panicking")]

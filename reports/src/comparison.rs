@@ -1,7 +1,8 @@
-//! Two builds side by side: `compare.html`, whose first line is what the comparison came to, a line for each pair as it ends,
-//! and the result at a terminal.
+//! Renders a comparison of two builds: `compare.html`, a progress line per pair of runs, and the
+//! terminal result.
 //!
-//! What is worse, better or the same is decided by the checker and stands in the record; here it is told and drawn.
+//! The checker has already decided which measures are worse, better or the same. This module only
+//! presents the record.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -24,7 +25,7 @@ use crate::terminal::{indented, ink, painted};
 use crate::words::{clean, counted, duration, listed, plain, thousands, together, wrapped};
 use crate::{ReportError, TerminalStyle};
 
-/// Writes a comparison's page into its folder, below that of all runs.
+/// Writes a comparison's page into its folder under the runs directory.
 pub fn write_comparison(runs_dir: &Path, record: &ComparisonRecord) -> Result<(), ReportError> {
     crate::write(&comparison::page(runs_dir, &record.name), &page(record))
 }
@@ -43,22 +44,22 @@ fn page(record: &ComparisonRecord) -> String {
         section(
             "violations",
             "Violations",
-            "share of runs that broke a promise, with its 95 % interval",
+            "share of runs with a violation, with its 95 % confidence interval",
             tag("div.card", [facts("dl.mono", violations), power.collect()]),
         ),
         signatures(record),
         section(
             "measures",
             "Measures",
-            "change from A to B; while no fault was in force, but for failover and time served",
+            "change from A to B; throughput and latency are measured while no fault is active",
             tag("div.card.scroll", measures(judgement)),
         ),
-        section("failovers", "Failover", "how many were over by a time", failovers(record)),
+        section("failovers", "Failover", "distribution of failover times", failovers(record)),
         section("builds", "Builds", "", tag("div.two", builds)),
         section(
             "runs",
             "Runs",
-            "each plan was carried out by both builds; each links to its report",
+            "both builds ran each plan; each result links to its report",
             tag("div.card.scroll", table("table", "plan|A|B", pairs(record))),
         ),
     ];
@@ -67,8 +68,8 @@ fn page(record: &ComparisonRecord) -> String {
         place: text(format!("compare / {}", record.name)),
         style: include_str!("../templates/compare.css"),
         main: main.into(),
-        footer: "One file, no network requests. Links lead into the run folders beside it; the figures are in \
-                 compare.json.",
+        footer: "One file, no network requests. Links point to the run folders next to it; the data \
+             is in compare.json.",
         ..Page::default()
     };
     page.render()
@@ -78,7 +79,7 @@ fn top(record: &ComparisonRecord) -> Html {
     let words = Words::of(record);
     let pairs = record.runs.iter().filter(|run| !run.again).map(|run| run.pair).max().unwrap_or(0);
     let note = format!(
-        "A = {} · B = {} · {} of runs under the same plans, in turns{}",
+        "A = {} · B = {} · {} of alternating runs with the same plans{}",
         build_name(&record.a),
         build_name(&record.b),
         counted(pairs.into(), "pair"),
@@ -89,11 +90,9 @@ fn top(record: &ComparisonRecord) -> Html {
         [text(" "), link(&address, "Open the report of B’s first failure"), text(".")]
     });
     let shrunk = record.shrunk.as_ref().map(|shrunk| {
-        let words = format!(
-            "The smallest plan that was found breaks B in {}: {}.",
-            shrunk.rate, shrunk.size
-        );
-        let again = tag("p.note.muted", "The comparison again:");
+        let words =
+            format!("The smallest plan found makes B fail in {}: {}.", shrunk.rate, shrunk.size);
+        let again = tag("p.note.muted", "To repeat the comparison:");
         [tag("p.note", words), command(&shrunk.command), again]
     });
     let more = [
@@ -106,7 +105,7 @@ fn top(record: &ComparisonRecord) -> Html {
 }
 
 fn measures(judgement: &Judgement) -> Html {
-    const HEADS: &str = "measure|>A|>B|>change|>margin|>seen from|";
+    const HEADS: &str = "measure|>A|>B|>change|>margin|>detectable|";
     let left_out = left_out(judgement).into_iter().map(|words| tag("p.muted.note", words));
     let left_out: Html = left_out.collect();
     if judgement.measures.is_empty() {
@@ -142,11 +141,11 @@ fn signatures(record: &ComparisonRecord) -> Html {
     };
     let rows = together(found).into_iter().map(row);
     let rows = some("div.card.scroll", table("table", "signature|A|B", rows));
-    let note = "the same bug under another seed has the same one";
+    let note = "runs that fail in the same way share a signature";
     section("signatures", "Failure signatures", note, rows)
 }
 
-/// The address of a run's report; empty where its name is none.
+/// The relative URL of a run's report. Empty if the run has no valid name.
 fn report(run: &ComparedRun) -> String {
     let is_name = |name: &&String| name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
     let name = run.run.as_ref().filter(is_name);
@@ -157,7 +156,7 @@ fn build(record: &ComparisonRecord, side: Side) -> Html {
     let build = record.build(side);
     let ran = record.runs.iter().find(|run| run.side == side).map(|run| &run.environment);
     let known = [
-        ("asked for", text(&build.name)),
+        ("requested as", text(&build.name)),
         ("revision", text(build.revision.as_deref().unwrap_or_default())),
         ("program", text(build.program.display().to_string())),
         ("arguments", text(build.arguments.join(" "))),
@@ -167,7 +166,7 @@ fn build(record: &ComparisonRecord, side: Side) -> Html {
     tag("div.card", [tag("h3", side.to_string()), facts("dl", known)])
 }
 
-/// A row for each plan, and one for all times that it was made again.
+/// One table row per plan, plus one for all reruns of that plan.
 fn pairs(record: &ComparisonRecord) -> impl Iterator<Item = Html> {
     let mark = |run: &&ComparedRun| {
         let (tone, words) = match (&run.failed, run.verdict.map(of_verdict)) {
@@ -189,7 +188,7 @@ fn pairs(record: &ComparisonRecord) -> impl Iterator<Item = Html> {
     })
 }
 
-/// How long failovers took on each side; nothing where there are hardly any.
+/// The percentiles of failover time per side. A side with too few failovers is omitted.
 fn failovers(record: &ComparisonRecord) -> Html {
     const FAILOVERS_MIN: usize = 3;
     let row = |side: Side| {
@@ -210,18 +209,25 @@ fn failovers(record: &ComparisonRecord) -> Html {
     )
 }
 
-/// `pair 3 of 20  A PASS 1,024/s, p50 3.1 ms · B PASS 998/s, p50 3.3 ms`; `None`: its other run is still to come.
+/// The progress line for the latest pair, such as `pair 3 of 20  A PASS 1,024/s 3.1 ms · B PASS
+/// 998/s 3.3 ms`. `None` if its second run has not finished.
 pub fn comparison_line(record: &ComparisonRecord) -> Option<String> {
     let (last, earlier) = record.runs.split_last()?;
     if last.again {
-        return Some(format!("plan {} again  {}", last.pair, came_to(last)));
+        return Some(format!("plan {} again  {}", last.pair, result_of(last)));
     }
     let other = earlier.last().filter(|run| run.pair == last.pair && !run.again)?;
     let (a, b) = if last.side == Side::A { (last, other) } else { (other, last) };
-    Some(format!("pair {} of {}  {} · {}", last.pair, record.pairs_wanted, came_to(a), came_to(b)))
+    Some(format!(
+        "pair {} of {}  {} · {}",
+        last.pair,
+        record.pairs_wanted,
+        result_of(a),
+        result_of(b)
+    ))
 }
 
-fn came_to(run: &ComparedRun) -> String {
+fn result_of(run: &ComparedRun) -> String {
     let verdict = match (&run.failed, run.verdict) {
         (Some(why), _) => why.as_str(),
         (None, Some(verdict)) => of_verdict(verdict).word,
@@ -237,13 +243,13 @@ fn came_to(run: &ComparedRun) -> String {
     clean(&parts.join(" "))
 }
 
-/// What it came to, in a line: `B IS BROKEN: B breaks a promise in 1 of 1 run, A in none of 1`.
+/// The result in one line, such as `B IS BROKEN: B has a violation in 1 of 1 run, A in none of 1`.
 pub fn comparison_headline(record: &ComparisonRecord) -> String {
     let Words { badge, headline, .. } = Words::of(record);
     format!("{}: {headline}", badge.trim_start_matches(|c: char| !c.is_alphabetic()))
 }
 
-/// What it came to, for a person at a terminal.
+/// Renders the result for a terminal.
 pub fn comparison_text(record: &ComparisonRecord, style: TerminalStyle) -> String {
     let style = TerminalStyle { width: style.width.clamp(40, 110), ..style };
     let (judgement, words) = (&record.judgement, Words::of(record));
@@ -257,7 +263,7 @@ pub fn comparison_text(record: &ComparisonRecord, style: TerminalStyle) -> Strin
     let measures = judgement.measures.iter().map(|it| {
         let (a, b) = (value(it.measure, it.a), value(it.measure, it.b));
         let (name, change, (_, word)) = (measure_name(it.measure), change(it), word_of(it.word));
-        let seen = it.seen_from.map(|it| format!("seen from {}", percent(it))).unwrap_or_default();
+        let seen = it.seen_from.map(|it| format!("detectable {}", percent(it))).unwrap_or_default();
         let line = format!("{name:<12} {a:>9} {b:>9}  {change:<26} {word:<13} {seen}");
         plain(line.trim_end(), style.unicode)
     });
@@ -272,7 +278,7 @@ pub fn comparison_text(record: &ComparisonRecord, style: TerminalStyle) -> Strin
 }
 
 struct Words {
-    /// Whose tone the page has.
+    /// The verdict whose colour the page uses.
     verdict: Verdict,
     badge: &'static str,
     headline: String,
@@ -292,27 +298,30 @@ impl Words {
             ComparisonOutcome::Better => (Verdict::Pass, "✓ B IS BETTER"),
         };
         let mut sentences = violations(record);
-        let told = match judgement.outcome {
-            // The headline has said it.
+        let stated = match judgement.outcome {
+            // Omit the results that the headline already states.
             ComparisonOutcome::Worse => vec![Word::Better, Word::Same, Word::CantTell],
             ComparisonOutcome::Same => vec![],
             _ => vec![Word::Worse, Word::Better, Word::Same, Word::CantTell],
         };
-        sentences.extend(told.into_iter().filter_map(|word| sentence(judgement, word)));
+        sentences.extend(stated.into_iter().filter_map(|word| sentence(judgement, word)));
         if let Some(why) = &record.ended_early {
-            sentences.push(format!("It ended before all {} pairs: {why}.", record.pairs_wanted));
+            sentences.push(format!(
+                "The comparison stopped before all {} pairs: {why}.",
+                record.pairs_wanted
+            ));
         } else if record.ended_at.is_none() {
-            sentences.push("It has not ended.".to_owned());
+            sentences.push("The comparison has not finished.".to_owned());
         }
         Words { verdict, badge, headline: headline(judgement), explanation: sentences.join(" ") }
     }
 }
 
-/// What there is to know of a rolling comparison, behind the names of its builds.
+/// The note that follows the build names in a rolling-upgrade comparison.
 fn rolling(record: &ComparisonRecord) -> &'static str {
-    const TOLD: &str =
-        " · every run began as A; its nodes were restarted one by one as the build of its side";
-    if record.is_rolling { TOLD } else { "" }
+    const NOTE: &str = " · every run started with A, then restarted its nodes one by one with the build under \
+         test";
+    if record.is_rolling { NOTE } else { "" }
 }
 
 fn headline(judgement: &Judgement) -> String {
@@ -321,34 +330,34 @@ fn headline(judgement: &Judgement) -> String {
         0 => format!("in none of {}", rate.runs),
         hits => format!("in {hits} of {}", counted(rate.runs, "run")),
     };
-    let told =
+    let stated =
         |word| sentence(judgement, word).unwrap_or_default().trim_end_matches('.').to_owned();
     match judgement.outcome {
-        ComparisonOutcome::BBroken => format!("B breaks a promise {}, A {}", runs(b), runs(a)),
-        // Rates are of pairs, and a plan that B failed under is made again for both.
+        ComparisonOutcome::BBroken => format!("B has a violation {}, A {}", runs(b), runs(a)),
+        // Rates exclude reruns, so A may have failed only when B's failing plan was rerun.
         ComparisonOutcome::BothBroken if a.hits == 0 => {
-            format!("Both break promises: B {}, A as that plan was made again", runs(b))
+            format!("Both have violations: B {}, and A when that plan was rerun", runs(b))
         }
         ComparisonOutcome::BothBroken => {
-            format!("Both break promises: A {}, B {}", runs(a), runs(b))
+            format!("Both have violations: A {}, B {}", runs(a), runs(b))
         }
         ComparisonOutcome::ABroken => {
-            format!("A breaks a promise {}, B {}: that may be luck", runs(a), runs(b))
+            format!("A has a violation {}, B {}: the difference may be chance", runs(a), runs(b))
         }
         ComparisonOutcome::Better if a.hits > 0 => {
-            format!("B mends what A breaks: A {}, B {}", runs(a), runs(b))
+            format!("B fixes a violation of A: A fails {}, B {}", runs(a), runs(b))
         }
-        ComparisonOutcome::Worse => told(Word::Worse),
-        ComparisonOutcome::Better => told(Word::Better),
+        ComparisonOutcome::Worse => stated(Word::Worse),
+        ComparisonOutcome::Better => stated(Word::Better),
         ComparisonOutcome::Same => {
             let pairs = counted(a.runs.min(b.runs), "pair");
-            format!("No violation, and no change that matters, in {pairs}")
+            format!("No violation and no change beyond the margin in {pairs}")
         }
         ComparisonOutcome::Undecided if a.runs == 0 || b.runs == 0 => {
-            "Too little has run to compare the two".to_owned()
+            "Too few runs were decided to compare the builds".to_owned()
         }
         ComparisonOutcome::Undecided => {
-            "No violation, and no telling whether B is worse".to_owned()
+            "No violation, but the data cannot show whether B is worse".to_owned()
         }
     }
 }
@@ -370,22 +379,25 @@ fn violations(record: &ComparisonRecord) -> Vec<String> {
     let ((a, a_runs), (b, b_runs)) = (again(Side::A), again(Side::B));
     if a_runs + b_runs > 0 {
         sentences.push(format!(
-            "The plan under which B broke first was carried out again: A broke in {a} of {a_runs} runs, B in {b} of {b_runs}."
+            "The first plan on which B failed was rerun: A failed in {a} of {a_runs} runs, B in \
+             {b} of {b_runs}."
         ));
     }
-    // Of a build that is proven broken it says nothing but whether the rate rose.
+    // If B is proven broken, the test is only worth mentioning when it is significant.
     let is_about_rates =
         judgement.outcome != ComparisonOutcome::BBroken || judgement.violations_p < 0.05;
     if judgement.violations_a.hits + judgement.violations_b.hits > 0 && is_about_rates {
         sentences.push(format!(
-            "If both broke equally often, chance alone would set them so far apart in {} of comparisons (Fisher’s exact test).",
+            "If both builds failed equally often, a difference this large would occur by chance \
+             in {} of comparisons (Fisher’s exact test).",
             percent(judgement.violations_p)
         ));
     }
     sentences
 }
 
-/// `Throughput is worse: −17 % (−21 to −12 %).`
+/// Lists the measures with the given result, such as `B is worse in throughput by −17 % (−21 to −12
+/// %).`
 fn sentence(judgement: &Judgement, word: Word) -> Option<String> {
     let own = judgement.measures.iter().filter(|measure| measure.word == word);
     let names: Vec<String> = own
@@ -408,7 +420,7 @@ fn sentence(judgement: &Judgement, word: Word) -> Option<String> {
     })
 }
 
-/// What could have been seen.
+/// Sentences on the violation rates that this comparison could have detected.
 fn power(judgement: &Judgement) -> Vec<String> {
     let mut sentences = Vec::new();
     if judgement.outcome == ComparisonOutcome::BBroken {
@@ -417,7 +429,8 @@ fn power(judgement: &Judgement) -> Vec<String> {
     let b = judgement.violations_b;
     if let Some(share) = judgement.violations_seen_from.filter(|_| b.hits == 0) {
         sentences.push(format!(
-            "No violation in {} of B does not prove it right: one that strikes {} of runs or more would have been seen in 19 of 20 comparisons like this one.",
+            "No violation in {} does not prove B correct. A bug that affects at least {} of runs \
+             would have been found with 95 % probability.",
             counted(b.runs, "run"),
             percent(share)
         ));
@@ -425,35 +438,41 @@ fn power(judgement: &Judgement) -> Vec<String> {
     let runs = judgement.violations_a.runs.min(b.runs);
     sentences.push(match judgement.rise_seen_from {
         Some(share) => format!(
-            "With {} a side, a rise from none to {} is told from chance in 4 of 5.",
+            "With {} per side, an increase from zero to {} would be detected with 80 % \
+             probability.",
             counted(runs, "run"),
             percent(share)
         ),
-        None => format!("With {} a side, no rise can be told from chance.", counted(runs, "run")),
+        None => format!(
+            "With {} per side, no increase can be distinguished from chance.",
+            counted(runs, "run")
+        ),
     });
     sentences
 }
 
-/// What was the machine's, and is no build's.
+/// A sentence on the correction for machine speed, if it was significant.
 fn machine(judgement: &Judgement) -> Option<String> {
-    const TOLD_MIN: f64 = 0.01;
+    const SHOWN_MIN: f64 = 0.01;
     let part = |measure: &ComparedMeasure| {
-        let share = measure.machine.filter(|share| share.abs() >= TOLD_MIN)?;
+        let share = measure.machine.filter(|share| share.abs() >= SHOWN_MIN)?;
         Some(format!("{} {} %", measure_name(measure.measure), signed(share)))
     };
     let parts: Vec<String> = judgement.measures.iter().filter_map(part).collect();
     (!parts.is_empty()).then(|| {
         format!(
-            "The machine itself was not as fast under both builds, which is taken out of the changes: {}.",
+            "The machine's speed differed between the builds. The changes were corrected for its \
+             effect: {}.",
             listed(&parts)
         )
     })
 }
 
-/// Measures that say nothing, by what keeps them from it, and what was taken out of the others.
+/// Notes on the measures that were not compared, grouped by reason, and on the correction for
+/// machine speed.
 fn left_out(judgement: &Judgement) -> Vec<String> {
     if judgement.outcome == ComparisonOutcome::BBroken {
-        // It ended there: nobody waits for measures.
+        // The comparison stopped at the violation, so missing measures are expected.
         return Vec::new();
     }
     let left_out = judgement.left_out.iter().map(|(measure, why)| (why, measure_name(*measure)));
@@ -463,7 +482,7 @@ fn left_out(judgement: &Judgement) -> Vec<String> {
     left_out.chain(machine(judgement)).collect()
 }
 
-/// A build as it was asked for, with what its servers alone are told.
+/// The name of a build, followed by its extra server arguments.
 fn build_name(build: &ComparedBuild) -> String {
     build.arguments.iter().fold(build.name.clone(), |name, word| name + " " + word)
 }
@@ -474,7 +493,7 @@ fn measure_name(measure: Measure) -> &'static str {
         Measure::P50 => "p50 latency",
         Measure::P99 => "p99 latency",
         Measure::Failover => "failover",
-        Measure::Served => "time served",
+        Measure::Served => "availability",
     }
 }
 
@@ -495,14 +514,14 @@ fn value(measure: Measure, value: f64) -> String {
     }
 }
 
-/// `17 %`; with a digit more where it is small.
+/// Formats a fraction as `17 %`, with one decimal for small values.
 fn percent(share: f64) -> String {
     let percent = share * 100.0;
     let digits = usize::from(percent.fract().abs() >= 0.05 && percent.abs() < 20.0);
     format!("{percent:.digits$} %")
 }
 
-/// `−17`, of a hundred.
+/// Formats a fraction as a signed percentage without the unit, such as `−17`.
 fn signed(share: f64) -> String {
     let tenths = (share * 1000.0).round();
     let (sign, percent) = (if tenths < 0.0 { "−" } else { "+" }, tenths.abs() / 10.0);

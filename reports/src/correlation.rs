@@ -1,7 +1,7 @@
-//! "Where to look": what nodes and faults were doing when something went wrong.
+//! The "Where to look" hints: the state of nodes and faults at the time of a finding.
 //!
-//! All of this is correlation from traces, status polls and fault records. It is never part of a
-//! proof, and every output prints it under a label that says so.
+//! These hints are correlations from traces, status polls and fault records. They are never part of
+//! a proof, and every output labels them as such.
 
 use std::collections::BTreeSet;
 
@@ -11,20 +11,20 @@ use whitewater_raft::event::Role;
 
 use crate::words::{Clock, duration, listed};
 
-/// How long before the violation a fault must have been lifted to be mentioned no more. Clients'
-/// operations and elections settle within a few seconds of a heal.
+/// A fault healed longer than this before a violation is not mentioned. Operations and elections
+/// settle within a few seconds of a heal.
 const FAULT_REACH_NS: u64 = 5_000_000_000;
 
-/// A node that was let go this recently is still finding out what it missed: an election time-out
-/// and a half of the bundled server.
-const JUST_LIFTED_NS: u64 = 1_000_000_000;
-/// Service ends with its last success, a moment before whatever ended it.
-const JUST_STRUCK_NS: u64 = 1_000_000_000;
+/// A node whose fault was healed within this time is probably still catching up. This is about 1.5
+/// election timeouts of the bundled server.
+const JUST_HEALED_NS: u64 = 1_000_000_000;
+/// An outage is timed from the last success, so its cause may come up to this much later.
+const CAUSE_DELAY_NS: u64 = 1_000_000_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Correlation {
     pub(crate) sentences: Vec<String>,
-    /// The fault nearest to it that struck one of its nodes, by number.
+    /// The ID of the nearest fault that hit one of the finding's nodes.
     pub(crate) fault: Option<u32>,
 }
 
@@ -36,14 +36,14 @@ pub(crate) fn of_finding(statistics: &Statistics, clock: Clock, finding: &Findin
     let suspect = blocked
         .and_then(|operation| operation.node.clone())
         .or_else(|| finding.nodes.first().cloned());
-    // An outage is the whole cluster's: the nodes that it names are those that should have served.
+    // An outage concerns the whole cluster. The nodes that it lists are the healthy ones.
     let is_outage = finding.until_ns.is_some() && blocked.is_none();
-    let (struck, concerned) = match is_outage {
+    let (hit, concerned) = match is_outage {
         true => (None, None),
         false => (suspect.as_deref(), concerned(finding)),
     };
-    let within_ns = if is_outage { JUST_STRUCK_NS } else { 0 };
-    let fault = nearest_fault(statistics, struck, concerned.as_ref(), (at_ns, within_ns));
+    let within_ns = if is_outage { CAUSE_DELAY_NS } else { 0 };
+    let fault = nearest_fault(statistics, hit, concerned.as_ref(), (at_ns, within_ns));
     let mut sentences = Vec::new();
     let span = blocked.and_then(|operation| answering(&statistics.nodes, operation));
     if let Some(operation) = blocked {
@@ -52,17 +52,17 @@ pub(crate) fn of_finding(statistics: &Statistics, clock: Clock, finding: &Findin
     } else {
         sentences.extend(leaders_then(&statistics.nodes, at_ns));
     }
-    // An outage's explanation names faults itself.
-    let is_told = |(fault, _): &InForce<'_>| {
+    // Do not repeat a fault that the explanation already names, as an outage's does.
+    let is_named = |(fault, _): &InForce<'_>| {
         finding.explanation.contains(&format!("ault {} ({}", fault.id, fault.name))
     };
-    let untold = fault.filter(|fault| !is_told(fault));
-    sentences.extend(untold.map(|fault| fault_then(fault, clock, at_ns)));
+    let unnamed = fault.filter(|fault| !is_named(fault));
+    sentences.extend(unnamed.map(|fault| fault_then(fault, clock, at_ns)));
     Correlation { sentences, fault: fault.map(|(fault, _)| fault.id) }
 }
 
-/// The nodes that a finding is about: those it names, and those that answered its operations. `None` where it is
-/// about the cluster as a whole (no recovery, say).
+/// The nodes that a finding lists or that served its operations. `None` if it concerns the whole
+/// cluster, such as a failure to recover.
 fn concerned(finding: &Finding) -> Option<BTreeSet<&str>> {
     if finding.nodes.is_empty() && finding.key.is_none() && finding.witness.is_none() {
         return None;
@@ -72,8 +72,8 @@ fn concerned(finding: &Finding) -> Option<BTreeSet<&str>> {
     Some(finding.nodes.iter().map(String::as_str).chain(answered).collect())
 }
 
-/// The span in which a node answered an operation: where it changed meanwhile, the one whose term the answer names, else the
-/// last.
+/// The role span in which a node served an operation. If the role changed during the operation,
+/// prefers the span with the term in the response, and otherwise takes the last one.
 fn answering<'a>(nodes: &'a [NodeRoles], operation: &WitnessOperation) -> Option<&'a Span> {
     let roles = nodes.iter().find(|roles| Some(&roles.node) == operation.node.as_ref())?;
     let from_ns = operation.invoked_at_ns;
@@ -87,7 +87,8 @@ pub(crate) fn leads(span: &Span) -> bool {
     span.role == Role::Leader && span.state == State::Running
 }
 
-/// Who led at a moment: a leader that was deposed may not know it.
+/// All nodes that acted as leader at a time. There may be several, because a deposed leader may not
+/// know it yet.
 fn leaders_at(nodes: &[NodeRoles], time_ns: u64) -> impl Iterator<Item = (&str, &Span)> {
     let spans =
         nodes.iter().flat_map(|it| it.spans.iter().map(move |span| (it.node.as_str(), span)));
@@ -110,7 +111,7 @@ fn answered_by(
     let label = &operation.label;
     let own = match (span.role, span.state) {
         (Role::Leader, _) => {
-            format!("which took itself for the leader{}", term_after("of", span.term))
+            format!("which considered itself the leader{}", term_after("of", span.term))
         }
         (Role::Follower, _) => format!("a follower{}", term_after("in", span.term)),
         _ => format!("a {}{}", span.role.name(), term_after("in", span.term)),
@@ -123,7 +124,7 @@ fn answered_by(
             let since = reigns(nodes).iter().find(is_own).map(|reign| reign.start_ns);
             let since = since.map(|time| format!(" since {}", clock.moment(time)));
             let since = since.unwrap_or_default();
-            let own = own.replacen("took", "still took", 1);
+            let own = own.replacen("considered", "still considered", 1);
             format!(
                 "{label} was answered by {node}, {own}, while {other} had led term {}{since}.",
                 there.term
@@ -136,7 +137,8 @@ fn answered_by(
     })
 }
 
-/// A leader that had gone down and leads its own term again: it may not yet know what it had acknowledged.
+/// Describes a leader that restarted and resumed its old term. It may not yet know everything that
+/// it had acknowledged.
 fn came_back(nodes: &[NodeRoles], clock: Clock, at_ns: u64) -> Option<String> {
     let was_down = |node: &str, (from_ns, to_ns): (u64, u64)| {
         let own = nodes.iter().filter(|roles| roles.node == node).flat_map(|roles| &roles.spans);
@@ -148,14 +150,15 @@ fn came_back(nodes: &[NodeRoles], clock: Clock, at_ns: u64) -> Option<String> {
         let pauses = reign.acted.windows(2).map(|pair| (pair[0].1, pair[1].0));
         pauses.filter_map(move |pause| Some((reign, was_down(&reign.node, pause)?, pause.1)))
     });
-    // Answers to status polls tell of it a moment later.
+    // Status polls show the return with a delay.
     let is_near =
-        |back_ns: u64| back_ns <= at_ns + JUST_STRUCK_NS && at_ns <= back_ns + FAULT_REACH_NS;
+        |back_ns: u64| back_ns <= at_ns + CAUSE_DELAY_NS && at_ns <= back_ns + FAULT_REACH_NS;
     let (reign, (from_ns, to_ns), back_ns) = returns
         .filter(|(_, _, back_ns)| is_near(*back_ns))
         .max_by_key(|(_, _, back_ns)| *back_ns)?;
     Some(format!(
-        "{node} led term {term}, was down from {} to {}, and led the same term {term} again from {} on, without an election.",
+        "{node} led term {term}, was down from {} to {}, and resumed leading term {term} at {} \
+         without an election.",
         clock.moment(from_ns),
         clock.moment(to_ns),
         clock.moment(back_ns),
@@ -164,7 +167,7 @@ fn came_back(nodes: &[NodeRoles], clock: Clock, at_ns: u64) -> Option<String> {
     ))
 }
 
-/// `n1 led term 7`; without the term where nobody told it.
+/// `n1 led term 7`, or `n1 led` if the term is unknown.
 fn led(node: &str, span: &Span) -> String {
     match span.term {
         0 => format!("{node} led"),
@@ -175,20 +178,20 @@ fn led(node: &str, span: &Span) -> String {
 fn leaders_then(nodes: &[NodeRoles], at_ns: u64) -> Option<String> {
     let leaders = leaders_at(nodes, at_ns).map(|(node, span)| led(node, span));
     let leaders: Vec<String> = leaders.collect();
-    // Traces tell of every leader. Answers to status polls may say nothing of it, and then nobody knows.
+    // Traces show every leader, but status polls may not report leaders at all.
     let has_leader = |roles: &NodeRoles| roles.spans.iter().any(|span| span.role == Role::Leader);
     if !nodes.iter().any(|roles| roles.from_trace || has_leader(roles)) {
         return None;
     }
     Some(match leaders.as_slice() {
-        [] => "No running node was leader at that moment.".to_owned(),
-        some => format!("At that moment {}.", listed(some)),
+        [] => "No running node was leader at that time.".to_owned(),
+        some => format!("At that time {}.", listed(some)),
     })
 }
 
-/// The fault that most likely has to do with a finding: one in force on the suspect, then one just lifted
-/// from it, then one on another node of the finding. A fault without effect, or on nodes that have no part in
-/// the finding, is a bystander and is not named.
+/// The fault most likely related to a finding. It prefers an active fault on the suspect node, then
+/// one just healed there, then one on another node of the finding. Faults without an effect or on
+/// unrelated nodes are ignored.
 fn nearest_fault<'a>(
     statistics: &'a Statistics,
     suspect: Option<&str>,
@@ -204,11 +207,11 @@ fn nearest_fault<'a>(
     };
     statistics.in_force().filter(is_candidate).max_by_key(|(fault, (from_ns, to_ns))| {
         let lifted_ns = at_ns.saturating_sub(*to_ns);
-        let strikes = fault.nodes.iter().any(|node| Some(node.as_str()) == suspect);
-        let closeness = match (lifted_ns, strikes) {
+        let hits_suspect = fault.nodes.iter().any(|node| Some(node.as_str()) == suspect);
+        let closeness = match (lifted_ns, hits_suspect) {
             _ if *from_ns > at_ns => 5,
             (0, true) => 4,
-            (0..=JUST_LIFTED_NS, true) => 3,
+            (0..=JUST_HEALED_NS, true) => 3,
             (0, false) => 2,
             (_, true) => 1,
             (_, false) => 0,
@@ -219,14 +222,14 @@ fn nearest_fault<'a>(
 
 fn fault_then((fault, (from, to)): InForce<'_>, clock: Clock, at_ns: u64) -> String {
     let nodes = listed(&fault.nodes);
-    let what = format!("Fault {} ({}, {nodes})", fault.id, fault.name);
+    let name = format!("Fault {} ({}, {nodes})", fault.id, fault.name);
     if from > at_ns {
-        format!("{what} struck {} later.", duration(from - at_ns))
+        format!("{name} was injected {} later.", duration(from - at_ns))
     } else if to >= at_ns {
-        format!("{what} was in force since {}.", clock.moment(from))
+        format!("{name} had been active since {}.", clock.moment(from))
     } else {
         format!(
-            "{what} had lasted {} and ended at {}, {} before.",
+            "{name} lasted {} and ended at {}, {} earlier.",
             duration(to - from),
             clock.moment(to),
             duration(at_ns - to)
@@ -234,7 +237,7 @@ fn fault_then((fault, (from, to)): InForce<'_>, clock: Clock, at_ns: u64) -> Str
     }
 }
 
-/// ` in term 7`; nothing where nobody told the term.
+/// A phrase such as ` in term 7`. Empty if the term is unknown.
 pub(crate) fn term_after(before: &str, term: u64) -> String {
     if term == 0 { String::new() } else { format!(" {before} term {term}") }
 }
@@ -294,19 +297,22 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_that_the_explanation_names_is_not_told_again() {
+    fn a_fault_named_in_the_explanation_is_not_repeated() {
         let faults = [fault(1, "pause", "n3", 4, 9)];
-        let told = |explanation: &str| {
+        let described = |explanation: &str| {
             let explanation = explanation.to_owned();
             let found = found(&[], &faults, &Finding { explanation, ..stale_read("n3", 8) });
             assert_eq!(found.fault, Some(1));
             found.sentences.len()
         };
-        assert_eq!((told("Nothing."), told("In force then: fault 1 (pause: n3).")), (1, 0));
+        assert_eq!(
+            (described("Nothing."), described("Active at its start: fault 1 (pause: n3).")),
+            (1, 0)
+        );
     }
 
     #[test]
-    fn a_fault_that_struck_the_suspect_wins_over_a_later_one() {
+    fn a_fault_on_the_suspect_wins_over_a_later_one() {
         let nodes = [roles("n1", 8, 5, 30), roles("n3", 7, 1, 20)];
         let faults = [fault(1, "pause", "n3", 4, 9), fault(2, "kill", "n2", 9, 12)];
         let found = found(&nodes, &faults, &stale_read("n3", 10));
@@ -314,15 +320,15 @@ mod tests {
         assert_eq!(
             found.sentences,
             [
-                "D was answered by n3, which still took itself for the leader of term 7, while n1 had led \
-                 term 8 since 5.000 s.",
-                "Fault 1 (pause, n3) had lasted 5.00 s and ended at 9.000 s, 1.00 s before.",
+                "D was answered by n3, which still considered itself the leader of term 7, while \
+                 n1 had led term 8 since 5.000 s.",
+                "Fault 1 (pause, n3) lasted 5.00 s and ended at 9.000 s, 1.00 s earlier.",
             ]
         );
     }
 
     #[test]
-    fn a_leader_that_came_back_in_its_own_term_is_told_first() {
+    fn a_leader_that_resumed_its_term_is_mentioned_first() {
         let mut nodes = [roles("n1", 3, 1, 20), roles("n2", 2, 0, 1)];
         nodes[0].spans = vec![
             span(Role::Leader, RUNS, 3, (1, 8)),
@@ -331,14 +337,17 @@ mod tests {
             span(Role::Leader, RUNS, 3, (10, 20)),
         ];
         let killed = [fault(1, "kill", "n1", 8, 9)];
-        let told =
+        let described =
             |nodes: &[NodeRoles], at_s| found(nodes, &killed, &stale_read("n2", at_s)).sentences;
-        let first = "n1 led term 3, was down from 8.000 s to 9.000 s, and led the same term 3 again from 10.000 s on, \
-                     without an election.";
-        assert_eq!(told(&nodes, 12)[0], first);
-        assert!(!told(&nodes, 16).iter().any(|it| it == first), "long ago");
+        let first = "n1 led term 3, was down from 8.000 s to 9.000 s, and resumed leading term 3 at \
+             10.000 s without an election.";
+        assert_eq!(described(&nodes, 12)[0], first);
+        assert!(!described(&nodes, 16).iter().any(|it| it == first), "long ago");
         nodes[0].spans[1].state = State::Paused;
-        assert!(!told(&nodes, 12).iter().any(|it| it == first), "it had forgotten nothing");
+        assert!(
+            !described(&nodes, 12).iter().any(|it| it == first),
+            "a paused node loses no state"
+        );
     }
 
     #[test]
@@ -348,13 +357,13 @@ mod tests {
         let faults = [fault(5, "pause", "n2", 1, 7), fault(7, "partition", "n3", 9, 12), idle];
         let named = |finding: &Finding| found(&[roles("n2", 5, 5, 30)], &faults, finding).fault;
         let mut finding = stale_read("n2", 10);
-        assert_eq!(named(&finding), Some(5), "in force on n3, and n3 has no part in it");
+        assert_eq!(named(&finding), Some(5), "the active fault is on n3, which is not involved");
         assert_eq!(named(&stale_read("n4", 10)), None);
-        // The operation that another node answered is part of the finding.
+        // A node that served another operation of the witness is involved.
         let other = WitnessOperation { node: Some("n3".to_owned()), ..WitnessOperation::default() };
         finding.witness.as_mut().unwrap().operations.push(other);
         assert_eq!(named(&finding), Some(7));
-        // What is about the whole cluster is touched by whatever touched a part of it.
+        // Any fault is relevant to a finding about the whole cluster.
         finding.witness = None;
         assert_eq!(named(&finding), Some(7));
         finding.key = Some("k1".to_owned());
@@ -362,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn an_outage_is_told_with_what_struck_right_after_the_last_success() {
+    fn an_outage_names_the_fault_injected_right_after_the_last_success() {
         let faults = [fault(4, "pause", "n2", 1, 9), fault(5, "kill", "n1", 10, 12)];
         let outage = Finding {
             at_ns: Some(10 * S - 2_000_000),
@@ -372,21 +381,21 @@ mod tests {
         };
         let found = found(&[], &faults, &outage);
         assert_eq!(found.fault, Some(5));
-        assert_eq!(found.sentences, ["Fault 5 (kill, n1) struck 2.0 ms later."]);
+        assert_eq!(found.sentences, ["Fault 5 (kill, n1) was injected 2.0 ms later."]);
     }
 
     #[test]
-    fn an_answer_is_of_the_role_that_the_node_had_when_it_gave_it() {
+    fn a_response_is_attributed_to_the_role_that_gave_it() {
         let mut node = roles("n2", 8, 10, 20);
         node.spans.insert(0, span(Role::Follower, RUNS, 7, (0, 10)));
         let mut finding = stale_read("n2", 9);
-        let mut told = |term: Option<u64>| {
+        let mut described = |term: Option<u64>| {
             let operation = &mut finding.witness.as_mut().unwrap().operations[0];
             (operation.completed_at_ns, operation.term) = (Some(11 * S), term);
             found(std::slice::from_ref(&node), &[], &finding).sentences.remove(0)
         };
-        assert!(told(None).contains("leader of term 8"), "{}", told(None));
-        assert!(told(Some(7)).contains("a follower in term 7"), "{}", told(Some(7)));
+        assert!(described(None).contains("leader of term 8"), "{}", described(None));
+        assert!(described(Some(7)).contains("a follower in term 7"), "{}", described(Some(7)));
     }
 
     #[test]
@@ -394,12 +403,12 @@ mod tests {
         let long_over = [fault(1, "pause", "n1", 1, 2)];
         let found = found(&[roles("n1", 8, 5, 30)], &long_over, &stale_read("n1", 10));
         assert_eq!(found.fault, None);
-        let told = ["D was answered by n1, which took itself for the leader of term 8."];
-        assert_eq!(found.sentences, told);
+        let described = ["D was answered by n1, which considered itself the leader of term 8."];
+        assert_eq!(found.sentences, described);
     }
 
     #[test]
-    fn without_a_moment_nothing_is_claimed() {
+    fn a_finding_without_a_time_has_no_hints() {
         assert!(found(&[], &[], &Finding::default()).sentences.is_empty());
     }
 }

@@ -1,5 +1,5 @@
-//! The page of a history without a run around it: what its operations tell, and nothing else. No seed,
-//! no nodes, no faults, no traces: whatever was not recorded is not shown.
+//! The report for a standalone history. It shows only the operations, because a history has no
+//! seed, node states, faults or traces.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -17,10 +17,10 @@ use crate::story::Story;
 use crate::words::{beyond, counted, thousands};
 
 const KEYS_MAX: usize = 1_000;
-/// Operations of the picture of a key at most: more hide each other.
+/// The maximum number of operations drawn for one key. More would overlap.
 const PICTURE_MAX: usize = 40;
 
-/// A run that holds a history alone. `name` is what the reader calls it.
+/// Wraps a history as a run with the display name `name`.
 pub(crate) fn run_of(history: &History, analysis: &Analysis, name: &str) -> Run {
     let recording = recording(history);
     let record = RunRecord {
@@ -34,22 +34,23 @@ pub(crate) fn run_of(history: &History, analysis: &Analysis, name: &str) -> Run 
     Run { record, recording, statistics, ..Run::default() }
 }
 
-/// The run in words, without what a history does not tell.
+/// The story of a history, without the parts that only a run has.
 pub(crate) fn story_of<'a>(run: &'a Run, command: &str) -> Story<'a> {
     let mut story = Story::of(run);
     let figures = &run.statistics;
     story.correlation = Correlation::default();
     story.signature = None;
-    story.commands = vec![("Judge this history again", command.to_owned())];
+    story.commands = vec![("Check this history again", command.to_owned())];
     if story.finding.is_none() {
         let held = run.record.analysis.verdict == whitewater_checker::Verdict::Pass;
         story.headline = match held {
-            true => format!("Nothing wrong in {} ok operations", thousands(figures.operations.ok)),
+            true => {
+                format!("No violation found in {} ok operations", thousands(figures.operations.ok))
+            }
             false => "The history has no verdict".to_owned(),
         };
         story.explanation = format!(
-            "{} of {} client processes on {} were looked at. The verdict covers this history and nothing \
-             else.",
+            "Checked {} from {} client processes on {}. The verdict covers only this history.",
             counted(figures.operations.total(), "operation"),
             thousands(figures.processes),
             counted(figures.keys, "key"),
@@ -58,7 +59,8 @@ pub(crate) fn story_of<'a>(run: &'a Run, command: &str) -> Story<'a> {
     story
 }
 
-/// What only this page has: all keys with their verdicts, and a picture of one where no violation has its own.
+/// The sections specific to a history: a picture of one key if there is no finding, and the
+/// verdicts of all keys.
 pub(crate) fn sections(run: &Run, history: &History) -> Html {
     [picture(run, history).unwrap_or_default(), keys(&run.record.analysis, history)].into()
 }
@@ -109,8 +111,8 @@ fn end(operation: &Operation) -> Option<u64> {
         .then_some(operation.completed_at_ns)
 }
 
-/// What is known of each key: one without a finding holds only where the whole history does, for not
-/// every violating key need have a finding of its own.
+/// The table of verdicts per key. A key without a finding is only shown as holding if the whole
+/// history passes, because not every violating key gets its own finding.
 fn keys(analysis: &Analysis, history: &History) -> Html {
     let mut states: BTreeMap<&str, CheckState> = BTreeMap::new();
     let mut all_hold = false;
@@ -131,7 +133,7 @@ fn keys(analysis: &Analysis, history: &History) -> Html {
             Some(CheckState::Broken) => (0, "bad", "broken"),
             Some(_) => (1, "warn", "see the findings"),
             None if all_hold => (3, "good", "holds"),
-            None => (2, "idle", "no violation shown"),
+            None => (2, "idle", "no violation listed"),
         };
         let name = match key {
             "" => tag("span.muted", "the only object"),
@@ -146,11 +148,11 @@ fn keys(analysis: &Analysis, history: &History) -> Html {
     let left_out = beyond(rows.len(), KEYS_MAX);
     let rows = rows.into_iter().take(KEYS_MAX).map(|(_, row)| row);
     let rows = some("div.card.scroll.log-box", table("table", "key|verdict|>operations", rows));
-    let note = format!("each judged by itself, broken ones first{left_out}");
+    let note = format!("each key is checked separately; violations first{left_out}");
     section("keys", "Keys", note, rows)
 }
 
-/// The first operations of the key with the most, a lane for each client.
+/// A timeline of the first operations on the busiest key, with one lane per client.
 fn picture(run: &Run, history: &History) -> Option<Html> {
     if run.record.analysis.checks.iter().any(|check| !check.findings.is_empty()) {
         return None;
@@ -180,8 +182,8 @@ fn picture(run: &Run, history: &History) -> Option<Html> {
     let picture = draw("witness-picture", run, &Finding { witness, ..Finding::default() })?;
     let all = by_key.operations(key).len();
     let which = match all.min(PICTURE_MAX) {
-        shown if shown == all => format!("all its {}", counted(all as u64, "operation")),
-        shown => format!("the first {shown} of its {}", counted(all as u64, "operation")),
+        shown if shown == all => format!("all {}", counted(all as u64, "operation")),
+        shown => format!("the first {shown} of {}", counted(all as u64, "operation")),
     };
     let name = match history.key(key) {
         "" => String::new(),
@@ -189,6 +191,6 @@ fn picture(run: &Run, history: &History) -> Option<Html> {
     };
     let picture = tag("div.card.scroll", picture).with("tabindex", "0").with("role", "region");
     let picture = picture.with("aria-label", "Operations of one key");
-    let note = format!("{name}{which}, a lane for each client");
+    let note = format!("{name}{which}, one lane per client");
     Some(section("lanes", "The busiest key", note, picture))
 }

@@ -1,8 +1,9 @@
-//! Pages as values. Whatever text goes into one is escaped: names, values and log lines come from the system under test.
+//! A small HTML builder. It escapes all text, because names, values and log lines come from the
+//! system under test.
 
 use whitewater_checker::run_folder::INDEX;
 
-/// Markup that can stand on a page as it is.
+/// Markup that is safe to insert into a page.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Html(String);
 
@@ -60,7 +61,7 @@ impl<const N: usize> From<[Html; N]> for Html {
 }
 
 impl Html {
-    /// What this crate has drawn, which is markup already.
+    /// Wraps markup that this crate generated, without escaping it.
     pub(crate) fn drawn(markup: String) -> Html {
         Html(markup)
     }
@@ -69,7 +70,7 @@ impl Html {
         self.0.is_empty()
     }
 
-    /// Gives an element an attribute; none where there is no value.
+    /// Adds an attribute to the first element, unless the value is empty.
     pub(crate) fn with(mut self, name: &str, value: &str) -> Html {
         if let Some(end) = self.0.find('>').filter(|_| !value.is_empty()) {
             self.0.insert_str(end, &format!(" {name}=\"{}\"", escape(value)));
@@ -87,7 +88,7 @@ pub(crate) fn text(text: impl AsRef<str>) -> Html {
     Html(escape(text.as_ref()))
 }
 
-/// An element by its name, id and classes, as a style sheet selects it: `ul#files.wide.muted`.
+/// Builds an element from a CSS-like selector with its name, id and classes: `ul#files.wide.muted`.
 pub(crate) fn tag(selector: &str, inside: impl Into<Html>) -> Html {
     let (head, classes) = selector.split_once('.').unwrap_or((selector, ""));
     let (name, id) = head.split_once('#').unwrap_or((head, ""));
@@ -96,23 +97,23 @@ pub(crate) fn tag(selector: &str, inside: impl Into<Html>) -> Html {
         .with("class", classes.replace('.', " ").trim())
 }
 
-/// The same of parts that are found one by one.
+/// Like [`tag`], with the content from an iterator.
 pub(crate) fn each(selector: &str, parts: impl IntoIterator<Item = Html>) -> Html {
     tag(selector, parts.into_iter().collect::<Html>())
 }
 
-/// The same, but nothing where nothing would be in it.
+/// Like [`tag`], but empty if the content is empty.
 pub(crate) fn some(selector: &str, inside: impl Into<Html>) -> Html {
     let inside = inside.into();
     if inside.is_empty() { inside } else { tag(selector, inside) }
 }
 
-/// Text as a machine has it; nothing where there is none.
+/// A `code` element, or nothing if the text is empty.
 pub(crate) fn code(text: &str) -> Html {
     some("code", text)
 }
 
-/// A link, or what it would stand on where it leads nowhere.
+/// A link, or only its content if the address is empty.
 pub(crate) fn link(address: &str, inside: impl Into<Html>) -> Html {
     match address {
         "" => inside.into(),
@@ -120,13 +121,13 @@ pub(crate) fn link(address: &str, inside: impl Into<Html>) -> Html {
     }
 }
 
-/// A command to paste; nothing where there is none.
+/// A command line with a copy button, or nothing if the line is empty.
 pub(crate) fn command(line: &str) -> Html {
     let copy = tag("button.script", "copy").with("type", "button");
     if line.is_empty() { Html::default() } else { tag("div.command", [code(line), copy]) }
 }
 
-/// A title and what stands beside it in small.
+/// A heading, followed by a note in small print.
 pub(crate) fn heading(title: &str, note: impl Into<Html>) -> Html {
     match some("small", note) {
         none if none.is_empty() => tag("h2", title),
@@ -134,7 +135,7 @@ pub(crate) fn heading(title: &str, note: impl Into<Html>) -> Html {
     }
 }
 
-/// A part of the page that its menu can lead to; nothing where nothing would be in it.
+/// A section that appears in the page's menu, or nothing if its content is empty.
 pub(crate) fn section(id: &str, title: &str, note: impl Into<Html>, inside: Html) -> Html {
     match inside.is_empty() {
         true => inside,
@@ -142,13 +143,13 @@ pub(crate) fn section(id: &str, title: &str, note: impl Into<Html>, inside: Html
     }
 }
 
-/// Names with their values; those without a value are left out.
+/// A definition list. Entries with an empty value are omitted.
 pub(crate) fn facts(selector: &str, facts: impl IntoIterator<Item = (&'static str, Html)>) -> Html {
     let known = facts.into_iter().filter(|(_, value)| !value.is_empty());
     each(selector, known.map(|(name, value)| [tag("dt", name), tag("dd", value)].into()))
 }
 
-/// The heads of columns, which `|` parts; `>` before one says that numbers stand below it.
+/// Column headers from a `|`-separated list. A leading `>` marks a numeric column.
 pub(crate) fn heads(heads: &str) -> Html {
     let head = |head: &str| match head.strip_prefix('>') {
         Some(head) => tag("th.num", head).with("scope", "col"),
@@ -157,7 +158,7 @@ pub(crate) fn heads(heads: &str) -> Html {
     heads.split('|').map(head).collect()
 }
 
-/// A table under its [`heads`]; nothing without rows.
+/// A table with the given [`heads`], or nothing if there are no rows.
 pub(crate) fn table(selector: &str, names: &str, rows: impl IntoIterator<Item = Html>) -> Html {
     let rows = some("tbody", rows.into_iter().collect::<Html>());
     match rows.is_empty() {
@@ -178,7 +179,7 @@ pub(crate) fn num(inside: impl Into<Html>) -> Html {
     tag("td.num", inside)
 }
 
-/// The card that a page begins with: what came out, what that is of, and in words what else is to be known first.
+/// The verdict card at the top of a page: a badge with a note, a headline and details.
 pub(crate) fn verdict(
     class: &str,
     (badge, note): (&str, &str),
@@ -187,30 +188,30 @@ pub(crate) fn verdict(
     aside: Html,
 ) -> Html {
     let tagline = [tag("span.badge", badge), text(" "), tag("span.muted", note)];
-    let told = tag("div", [tag("p.tag", tagline), tag("h1", headline), more.into()]);
+    let body = tag("div", [tag("p.tag", tagline), tag("h1", headline), more.into()]);
     let single = if aside.is_empty() { ".single" } else { "" };
-    tag(&format!("div#verdict.verdict{single}.{class}"), [told, aside]).with("tabindex", "-1")
+    tag(&format!("div#verdict.verdict{single}.{class}"), [body, aside]).with("tabindex", "-1")
 }
 
 #[derive(Default)]
 pub(crate) struct Page<'a> {
     pub(crate) title: String,
-    /// What it is among the pages of this tool.
+    /// The breadcrumb in the page header.
     pub(crate) place: Html,
-    /// Style sheets of this page, beside those of every page.
+    /// Additional CSS for this page.
     pub(crate) style: &'a str,
     pub(crate) main: Html,
-    /// Markup.
+    /// Trusted markup, which is not escaped.
     pub(crate) footer: &'a str,
-    /// Whom its script may ask, as its policy says it; empty: nobody.
+    /// Content-Security-Policy directives that allow network requests. Empty to allow none.
     pub(crate) asks: &'a str,
-    /// Scripts of this page, beside that of every page.
+    /// Additional JavaScript for this page.
     pub(crate) script: String,
 }
 
 impl Page<'_> {
     pub(crate) fn render(self) -> String {
-        // Recorded text cannot look like a section: it is escaped.
+        // Recorded text is escaped, so it cannot be mistaken for a section.
         let sections = self.main.0.split("<section id=\"").skip(1);
         let ids = sections.filter_map(|section| Some(section.split_once('"')?.0));
         let menu: Html = ids.map(|id| link(&format!("#{id}"), id)).collect();
@@ -234,16 +235,16 @@ impl Page<'_> {
     }
 }
 
-/// The page of a run in progress, for whoever serves it beside `live.json`. It holds nothing of a run: its script asks for
-/// that once a second.
+/// The page for a run in progress, to be served next to `live.json`. It contains no run data. Its
+/// script polls that file once a second.
 pub fn live_page() -> String {
     let page = Page {
         title: "whitewater · the run in progress".to_owned(),
         place: [link(INDEX, "all runs"), text(" · "), tag("code#run", "")].into(),
         style: include_str!("../templates/live.css"),
         main: Html::drawn(include_str!("../templates/live.html").to_owned()),
-        footer: "Asks only the program that serves it, once a second. What is drawn here is what was recorded so far; the \
-                 verdict comes when the run has ended.",
+        footer: "This page polls only its own server, once a second. It shows the data recorded so \
+             far; the verdict appears when the run ends.",
         asks: "connect-src 'self'; ",
         script: include_str!("../templates/script/live.js").to_owned(),
     };

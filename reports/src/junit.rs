@@ -1,12 +1,15 @@
-//! junit.xml: one suite for the scenario, one case for each check, so that CI names the broken promise.
+//! Renders junit.xml with one suite per scenario and one case per check, so that CI names the
+//! violated invariant.
 //!
-//! A violation is `<failure>`, an error is `<error>`; undecided and not exercised are `<skipped>` with
-//! the reason: a CI system that shows skipped cases must not show them green.
+//! A violation is a `<failure>` and an error is an `<error>`. Undecided checks and those not
+//! exercised are `<skipped>` with the reason, so that CI does not show them as passed. Each
+//! objective is a case too, which fails if the objective was missed.
 //!
-//! Two schemas are in use and no library writes what both take: Ant's (<https://github.com/windyroad/JUnit-Schema>,
-//! JUnit.xsd) wants host, time and outputs and knows no attributes of `testsuites`; that of Jenkins's xunit plugin
-//! (<https://github.com/jenkinsci/xunit-plugin>, junit-10.xsd) knows no `disabled`. What is written here is in both;
-//! `reports/tests/reports/junit.rs` holds their rules. An objective that was missed fails a case of its own.
+//! Two schemas are in common use, and no library satisfies both. Ant's
+//! (<https://github.com/windyroad/JUnit-Schema>, JUnit.xsd) requires a host, a time and outputs,
+//! and allows no attributes on `testsuites`. The Jenkins xunit plugin's
+//! (<https://github.com/jenkinsci/xunit-plugin>, junit-10.xsd) does not allow `disabled`. The
+//! output is valid under both, which `reports/tests/reports/junit.rs` verifies.
 
 use std::fmt::Write as _;
 
@@ -18,7 +21,7 @@ use crate::html::escape;
 use crate::load::Run;
 use crate::story::{Story, scenario, sorted};
 
-/// How a case ended, as the element in it.
+/// The child element of a case that did not pass.
 pub(crate) struct Ending {
     /// `failure`, `error` or `skipped`.
     element: &'static str,
@@ -39,9 +42,9 @@ pub(crate) fn ending(
 
 pub(crate) struct Case {
     pub(crate) name: String,
-    /// 0: it has no time of its own.
+    /// 0 if the case has no duration of its own.
     pub(crate) took_ms: u64,
-    /// `None`: it passed.
+    /// `None` if the case passed.
     pub(crate) ending: Option<Ending>,
 }
 
@@ -49,7 +52,7 @@ pub(crate) struct Suite {
     pub(crate) name: String,
     /// RFC 3339 in UTC.
     pub(crate) began: String,
-    /// Empty where nobody knows.
+    /// Empty if unknown.
     pub(crate) host: String,
     pub(crate) took_ms: u64,
     pub(crate) properties: Vec<(&'static str, String)>,
@@ -70,7 +73,7 @@ pub(crate) fn render(run: &Run, story: &Story<'_>) -> String {
     }
     let outcomes = &record.objectives;
     let missed = outcomes.objectives_missed.iter().map(|it| {
-        let seen = format!("seen {}", it.seen);
+        let seen = format!("measured {}", it.seen);
         let message = format!("objective missed: {seen}");
         (&it.objective, ending("failure", "objective-missed", &message, &seen))
     });
@@ -80,7 +83,7 @@ pub(crate) fn render(run: &Run, story: &Story<'_>) -> String {
     let met = outcomes.objectives_met.iter().map(|it| (&it.objective, None));
     let objectives = missed.chain(not_measured).chain(met);
     cases.extend(objectives.map(|(name, ending)| case(format!("objective {name}"), ending)));
-    // What failed comes first, whether it is a check or an objective.
+    // Failed cases come first, whether they are checks or objectives.
     cases.sort_by_key(|case| case.ending.as_ref().is_none_or(|it| it.element == "skipped"));
     let outputs = record.analysis.checks.iter().filter(|check| !check.summary.is_empty());
     let outputs: Vec<String> =
@@ -127,11 +130,11 @@ fn write_suite(text: &mut String, id: usize, suite: &Suite) {
         suite.cases.iter().filter(own).count()
     };
     let host = match suite.host.as_str() {
-        // What the schema of Ant asks for where the name is not known.
+        // Ant's schema requires this value for an unknown host.
         "" => "localhost",
         host => host,
     };
-    // Ant's schema takes the time without a zone, to the second.
+    // Ant's schema requires whole seconds and no time zone.
     let began = suite.began.get(..19).unwrap_or("1970-01-01T00:00:00");
     let _ = writeln!(
         text,
@@ -184,12 +187,12 @@ fn write_case(text: &mut String, suite: &str, case: &Case) {
     );
 }
 
-/// Text of an element. XML has no place for the two characters that are none.
+/// Escapes element text. XML also forbids the noncharacters U+FFFE and U+FFFF.
 fn body(text: &str) -> String {
     escape(text).replace(['\u{fffe}', '\u{ffff}'], "\u{fffd}")
 }
 
-/// Text of an attribute, where a line's end would be lost.
+/// Escapes attribute text. Newlines and tabs become spaces.
 fn quoted(text: &str) -> String {
     body(&text.replace(['\n', '\t'], " "))
 }

@@ -1,15 +1,15 @@
-//! Draws what the checker found.
+//! Renders the checker's results as reports.
 //!
-//! A run folder goes in; what comes out is one self-contained `report.html`, `summary.md` for a CI
-//! step summary, `junit.xml`, `witness/explain.txt`, the verdict for the terminal, and an index page
-//! over many runs. This crate never decides anything: verdicts, findings and witnesses come from the
-//! checker, figures from its statistics. It keeps proof and correlation apart, and it draws whatever
-//! is left of a run that went wrong.
+//! From a run folder this crate produces a self-contained `report.html`, `summary.md` for a CI step
+//! summary, `junit.xml`, `witness/explain.txt` and the terminal verdict. It also builds an index
+//! page over many runs. It makes no decisions: verdicts, findings, witnesses and statistics all
+//! come from the checker. Reports label correlation separately from proof, and they work on the
+//! incomplete folder of a failed run.
 //!
-//! `load` reads a run folder, `story` puts it into the words that all outputs share, `picture` places it in time. Each
-//! output is a file or a folder of its own, and decides how that looks.
+//! `load` reads a run folder, `story` builds the text that all outputs share, and `picture` lays
+//! out timelines. Each output format has its own module.
 //!
-//! Everything recorded comes from a system under test and is escaped wherever it is printed.
+//! All recorded text comes from the system under test, so it is escaped wherever it is printed.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -54,25 +54,25 @@ pub use story::quoted;
 pub use terminal::terminal;
 pub use words::{ascii, counted, together};
 
-/// Why a report could not be made.
+/// An error that prevented a report from being written.
 #[derive(Debug, thiserror::Error)]
 pub enum ReportError {
     /// A file of the run folder could not be read or written.
     #[error("{action} {}: {source}", path.display())]
     File {
-        /// What was tried: `read`, `write`.
+        /// The failed action, such as `read` or `write`.
         action: &'static str,
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The operating system's error.
         source: std::io::Error,
     },
-    /// The run folder could not be read, or is not what it should be.
+    /// The run folder is unreadable or malformed.
     #[error(transparent)]
     Unread(#[from] CheckError),
 }
 
-/// How the terminal verdict is to look.
+/// Formatting options for terminal output.
 #[derive(Clone, Copy, Debug)]
 pub struct TerminalStyle {
     /// Use ANSI colours.
@@ -83,20 +83,20 @@ pub struct TerminalStyle {
     pub width: usize,
 }
 
-/// Writes report.html, summary.md, junit.xml, figures.json (for the index page) and, where something
-/// was found, witness/explain.txt and witness/history.jsonl into a run folder.
+/// Writes report.html, summary.md, junit.xml and figures.json (for the index page) into a run
+/// folder. If there is a finding, it also writes witness/explain.txt and witness/history.jsonl.
 ///
-/// Without run.json (the runner was killed) the recorded files are judged anew and the report says
-/// that the run has no verdict of its own.
+/// If run.json is missing because the runner was killed, the recorded files are checked again and
+/// the report says that the run did not finish.
 pub fn write_all(folder: &Path) -> Result<(), ReportError> {
     write_with(folder, &record(folder)?)
 }
 
-/// Like [`write_all`] for a record that is at hand, whether run.json exists or not.
+/// Like [`write_all`], but uses the given record instead of run.json.
 pub fn write_with(folder: &Path, record: &RunRecord) -> Result<(), ReportError> {
     let run = Run::with_record(folder, record.clone())?;
     let story = Story::of(&run);
-    // The smallest files first: whatever stops a later one, CI still learns the verdict.
+    // Write the smallest files first, so that CI gets the verdict even if a later write fails.
     write(&folder.join(JUNIT), &junit::render(&run, &story))?;
     write(&folder.join(SUMMARY), &summary::render(&run, &story))?;
     write_witness(&run, &story)?;
@@ -105,17 +105,17 @@ pub fn write_with(folder: &Path, record: &RunRecord) -> Result<(), ReportError> 
     write(&folder.join(REPORT), &page::render(&run, &story, Html::default(), true))
 }
 
-/// Where `check` writes what it found, beside the verdict.
+/// The optional output files of the `check` command.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Outputs<'a> {
-    /// The page.
+    /// The path of the HTML report.
     pub page: Option<&'a Path>,
-    /// The JUnit file.
+    /// The path of the JUnit file.
     pub junit: Option<&'a Path>,
 }
 
-/// Writes the page of a history that has no run around it. `name` is what the page calls it, `command`
-/// the line that judges it again.
+/// Writes the reports of a standalone history. `name` is its display name, and `command` is the
+/// command line that checks it again.
 pub fn write_history(
     history: &History,
     analysis: &Analysis,
@@ -127,7 +127,7 @@ pub fn write_history(
     write_some(&run, &story, history_page::sections(&run, history), outputs)
 }
 
-/// Writes the page of a run folder with what a new check of it found, and leaves the folder as it is.
+/// Writes the reports of a run folder with the results of a new check. The folder is not modified.
 pub fn write_checked(
     folder: &Path,
     analysis: &Analysis,
@@ -154,7 +154,7 @@ fn write_some(
     Ok(())
 }
 
-/// The headline of a run and what explains it, each without what only figures tell.
+/// The headline and the explanation of a run, computed without its statistics.
 pub fn sentences(record: &RunRecord) -> (String, String) {
     let none = Statistics::default();
     (story::headline(record, &none), story::explanation(record, &none))

@@ -1,5 +1,5 @@
-//! Reads a run folder for drawing. Whatever is missing becomes a remark in the report, never a panic:
-//! a report is wanted most when a run went wrong.
+//! Loads a run folder for reporting. Missing data becomes a remark in the report instead of an
+//! error, because reports matter most when a run went wrong.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -21,13 +21,13 @@ use crate::{ReportError, failed};
 #[derive(Debug, Default)]
 pub(crate) struct Run {
     pub(crate) folder: PathBuf,
-    /// Its record, or what could be put together in its place.
+    /// The contents of run.json, or a reconstruction if it is missing.
     pub(crate) record: RunRecord,
     pub(crate) recording: Recording,
     pub(crate) statistics: Statistics,
-    /// How often its plan failed in the same way again, where that was tried.
+    /// How often replays of the plan failed in the same way, if it was replayed.
     pub(crate) replays: Option<Rate>,
-    /// The smallest plan that does, where one was searched for.
+    /// The smallest plan that fails in the same way, if it was shrunk.
     pub(crate) shrunk: Option<Shrunk>,
 }
 
@@ -45,12 +45,12 @@ impl Run {
         Ok(Run { folder, record, recording, statistics, replays, shrunk })
     }
 
-    /// Whether there is a history and no run around it: then nothing is known of nodes, faults or seed.
+    /// Whether this is a standalone history, with no data on nodes, faults or seed.
     pub(crate) fn is_history(&self) -> bool {
         self.folder.as_os_str().is_empty()
     }
 
-    /// The folder as a person would type it here.
+    /// The folder's path, relative to the current directory if possible.
     pub(crate) fn path_shown(&self) -> String {
         let here = std::env::current_dir().unwrap_or_default();
         let path = self.folder.strip_prefix(&here).unwrap_or(&self.folder);
@@ -58,8 +58,8 @@ impl Run {
     }
 }
 
-/// The record of a run: the one it left, or where there is none (the runner was killed, or still works) what
-/// can be put together from the files it left, judged anew.
+/// Reads a run's record. If there is none, because the runner was killed or is still running,
+/// checks the recorded files and reconstructs it.
 pub fn record(folder: &Path) -> Result<RunRecord, CheckError> {
     if let Some(record) = RunRecord::read(folder)? {
         return Ok(record);
@@ -68,17 +68,17 @@ pub fn record(folder: &Path) -> Result<RunRecord, CheckError> {
         Err(CheckError::NothingToCheck { .. }) => {
             Analysis { verdict: Verdict::Undecided, ..Analysis::default() }
         }
-        judged => judged?,
+        checked => checked?,
     };
-    of_leftovers(folder, &analysis)
+    reconstruct(folder, &analysis)
 }
 
-/// The record of a run with what a new look at it found. One that is not there, or cannot be read, is put together from the
-/// files that the run left.
+/// A run's record, updated with the results of a new check. A missing or malformed record is
+/// reconstructed from the other files.
 pub fn record_judged(folder: &Path, analysis: &Analysis) -> Result<RunRecord, CheckError> {
     let record = match RunRecord::read(folder) {
         Ok(Some(record)) => record,
-        Ok(None) | Err(CheckError::Malformed { .. }) => return of_leftovers(folder, analysis),
+        Ok(None) | Err(CheckError::Malformed { .. }) => return reconstruct(folder, analysis),
         Err(error) => return Err(error),
     };
     let (schema_version, verdict) = (SCHEMA_VERSION, analysis.verdict);
@@ -86,7 +86,7 @@ pub fn record_judged(folder: &Path, analysis: &Analysis) -> Result<RunRecord, Ch
     Ok(RunRecord { schema_version, verdict, signature, analysis, ..record })
 }
 
-fn of_leftovers(folder: &Path, analysis: &Analysis) -> Result<RunRecord, CheckError> {
+fn reconstruct(folder: &Path, analysis: &Analysis) -> Result<RunRecord, CheckError> {
     let plan = PlanOutline::read(folder)?.unwrap_or_default();
     let id = folder.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
     Ok(RunRecord {
@@ -96,21 +96,22 @@ fn of_leftovers(folder: &Path, analysis: &Analysis) -> Result<RunRecord, CheckEr
         verdict: analysis.verdict,
         seed: plan.seed,
         settings: settings_of(plan),
-        interrupted: Some(format!("the runner did not live to write {RUN}")),
+        interrupted: Some(format!("the runner stopped before it wrote {RUN}")),
         signature: ranking::signature(analysis),
         analysis: analysis.clone(),
-        // A plan whose objectives cannot be read has been told of by the judgement above.
+        // The check has already reported a plan with unreadable objectives.
         objectives: objectives_of_run(folder).unwrap_or_default(),
         ..RunRecord::default()
     })
 }
 
-/// What a run without a run.json comes to by the report that was drawn of it; undecided where none was.
+/// The verdict of a run without run.json, taken from its last report. Undecided if it has no
+/// report.
 pub fn verdict_without_record(folder: &Path) -> Verdict {
     Figures::read(folder).and_then(|figures| figures.verdict).unwrap_or(Verdict::Undecided)
 }
 
-/// How a run was asked for, as far as its plan tells.
+/// The settings that can be recovered from a plan.
 pub(crate) fn settings_of(plan: PlanOutline) -> Settings {
     Settings {
         target: plan.target.map(|target| target.name).unwrap_or_default(),
@@ -126,28 +127,29 @@ pub(crate) fn settings_of(plan: PlanOutline) -> Settings {
     }
 }
 
-/// A folder name's `2026-11-24T06-40-00Z` as RFC 3339; empty where it is none.
+/// Converts the `2026-11-24T06-40-00Z` prefix of a folder name to RFC 3339. Empty if there is no
+/// such prefix.
 pub(crate) fn time_of_name(name: &str) -> String {
     let (date, time) = name.get(..20).and_then(|time| time.split_once('T')).unwrap_or_default();
     let text = format!("{date}T{}", time.replace('-', ":"));
     text.parse::<jiff::Timestamp>().map(|time| time.to_string()).unwrap_or_default()
 }
 
-/// Calls `take` with the events of the history within a window and their lines, in file order. The figures keep no values, so
-/// what is shown with them is read once more, and only where it is shown.
+/// Calls `take` with each history event in a time window and its raw line, in file order. The
+/// statistics do not keep values, so the few that a report shows are read again here.
 pub(crate) fn read_events(
     folder: &Path,
     (from_ns, to_ns): (u64, u64),
     mut take: impl FnMut(Event, &[u8]),
 ) {
-    // A history alone has no folder; the file of that name in the current one is another.
+    // A standalone history has no folder. Do not read an unrelated file from the current directory.
     if folder.as_os_str().is_empty() {
         return;
     }
     let finder = memmem::Finder::new(b"\"time_ns\":");
-    // What cannot be read, the recording has remarked.
+    // Read errors are ignored, because the recording already has remarks for them.
     HISTORY.each_line(folder, &mut Vec::new(), |line| {
-        // A history is long and the window short: most lines are passed over by their time alone.
+        // The window is short, so check the timestamp before parsing the whole line.
         let digits = finder.find(line).map(|place| &line[place + 10..]).unwrap_or_default();
         let time = digits.trim_ascii_start().iter().take_while(|byte| byte.is_ascii_digit());
         let time = time
@@ -161,9 +163,9 @@ pub(crate) fn read_events(
     });
 }
 
-/// witness/history.jsonl: the lines of the smallest failing set as they were recorded, so that it can be judged on its own, here
-/// or by another checker. Before them stands what the key held, and which of them are the proof. `None` where the finding has no
-/// witness or the history no longer holds it.
+/// Builds witness/history.jsonl, which this or another checker can check on its own. It has a
+/// header with the initial value and the proof, followed by the recorded lines of the smallest
+/// failing set. `None` if the finding has no witness or the history no longer contains it.
 pub(crate) fn witness_history(run: &Run, finding: Option<&Finding>) -> Option<String> {
     let finding = finding?;
     let witness = finding.witness.as_ref()?;
@@ -172,14 +174,14 @@ pub(crate) fn witness_history(run: &Run, finding: Option<&Finding>) -> Option<St
         invoked_at_ns,
         part: None,
     };
-    // Runs of earlier builds do not say what the file needs.
+    // Records of older builds do not list the file's operations.
     let ids = match witness.file.operations.as_slice() {
         [] => witness.operations.iter().map(id).collect(),
         ids => ids.to_vec(),
     };
     let first = ids.iter().map(|id| id.invoked_at_ns).min()?;
     let mut lines = String::new();
-    // The operation that each client has open: its completion may come long after.
+    // Track each client's pending invocation, to match its completion.
     let mut open: BTreeMap<u64, u64> = BTreeMap::new();
     read_events(&run.folder, (first, u64::MAX), |event, line| {
         let Process::Client(process) = event.process else { return };
@@ -230,7 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_folder_name_tells_the_time() {
+    fn the_start_time_is_parsed_from_a_folder_name() {
         assert_eq!(time_of_name("2026-11-24T06-40-00Z-7f3a"), "2026-11-24T06:40:00Z");
         assert_eq!(time_of_name("notes"), "");
     }

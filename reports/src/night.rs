@@ -1,8 +1,8 @@
-//! A night of runs for people and for CI: a line for each run as it ends, what it all came to, the same in short for a
-//! step summary, and one JUnit file.
+//! Reports on a nightly campaign: a line per finished run, a terminal summary, a CI step summary
+//! and one JUnit file.
 //!
-//! Runs that fail in one way are one problem, however many they are. Controls stand apart: what they came to says whether
-//! the rest can be believed.
+//! Runs with the same failure signature are reported as one problem. Controls are listed
+//! separately, because they show whether the other results can be trusted.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -18,17 +18,17 @@ use crate::palette::of_verdict;
 use crate::summary::{code, limited, plain};
 use crate::words::{counted, duration, together};
 
-/// So many problems are annotated, and so many runs of one are named.
+/// The maximum number of CI annotations, and of runs listed per problem.
 const SHOWN_MAX: usize = 10;
 
-/// A night, or one part of it.
+/// A nightly campaign, or one shard of it.
 #[derive(Clone, Copy, Debug)]
 pub struct Night<'a> {
-    /// What is known of it.
+    /// The campaign's record.
     pub record: &'a NightRecord,
-    /// Where its runs are.
+    /// The directory that contains its runs.
     pub runs_dir: &'a Path,
-    /// What it left undecided by not coming to it, in words.
+    /// Descriptions of the planned work that the campaign did not complete.
     pub missing: &'a [String],
 }
 
@@ -42,7 +42,7 @@ struct Problem<'a> {
 }
 
 impl Problem<'_> {
-    /// How often it came, and where: `2 runs of cuts, kills`.
+    /// The number of runs and their scenarios, such as `2 runs of cuts, kills`.
     fn seen(&self) -> String {
         let names: BTreeSet<&str> = self.runs.iter().map(|(run, _)| &*run.scenario).collect();
         let names = names.into_iter().collect::<Vec<_>>().join(", ");
@@ -51,7 +51,7 @@ impl Problem<'_> {
 
     fn facts(&self) -> Vec<String> {
         let known = self.known.map(|Known { owner, link, expires, .. }| {
-            format!("known to {owner}, until {expires}: {link}")
+            format!("known failure, owner {owner}, expires {expires}: {link}")
         });
         let commits = self.runs.iter().map(|(_, ended)| &ended.commits).find(|it| !it.is_empty());
         let commits = commits.map(|it| format!("commits since the last pass: {}", it.join("; ")));
@@ -65,27 +65,29 @@ impl Problem<'_> {
     }
 }
 
-/// What looking into a failure came to, a sentence each.
+/// The results of replaying and shrinking a failure, one sentence each.
 fn found(examined: &Examined) -> Vec<String> {
     let rate = examined.replays.map(|rate| format!("the same plan fails again in {rate}"));
     let shrunk = examined.shrunk.iter().flat_map(|Shrunk { size, rate, command, .. }| {
-        let found = format!(
-            "the smallest plan that still fails, in {} of {}: {size}",
-            rate.hits, rate.runs
-        );
+        let found =
+            format!("smallest plan that still fails ({} of {} runs): {size}", rate.hits, rate.runs);
         [found, format!("again: {command}")]
     });
-    let others =
-        examined.others.iter().map(|other| format!("another violation on the way: {other}"));
+    let others = examined
+        .others
+        .iter()
+        .map(|other| format!("another violation found during the analysis: {other}"));
     rate.into_iter().chain(shrunk).chain(others).chain(examined.missing.iter().cloned()).collect()
 }
 
 fn beside(ended: &NightRunEnd) -> Option<String> {
     let is_any = !ended.beside.is_empty();
-    is_any.then(|| format!("and beside it, known to nobody: {}", ended.beside.join(", ")))
+    is_any.then(|| {
+        format!("also has violations that are not listed as known: {}", ended.beside.join(", "))
+    })
 }
 
-/// What a run is called that has to come to something.
+/// The result word for a control run, given its expected outcome.
 fn control_word(expect: &str, ended: &NightRunEnd) -> &'static str {
     match (ended.exit, expect) {
         (0, "pass") => "PASS",
@@ -97,7 +99,7 @@ fn control_word(expect: &str, ended: &NightRunEnd) -> &'static str {
 }
 
 impl<'a> Night<'a> {
-    /// The line of a run that ended; `at`: its place in the list.
+    /// The progress line of the run at index `at`. Empty if the run has not ended.
     pub fn line(&self, at: usize) -> String {
         let Some((run, ended)) =
             self.record.runs.get(at).and_then(|run| Some((run, run.ended.as_ref()?)))
@@ -124,22 +126,23 @@ impl<'a> Night<'a> {
         let why = ended.headline.as_ref().or(ended.failed.as_ref()).filter(|_| !is_as_wanted);
         line.extend(why.map(|why| format!("  {why}")));
         let known = self.known(ended.signature.as_deref()).filter(|_| run.expect.is_none());
-        line.extend(known.map(|known| format!("  known to {}", known.owner)));
-        line.extend(beside(ended).map(|told| format!(", {told}")));
+        line.extend(known.map(|known| format!("  known failure, owner {}", known.owner)));
+        line.extend(beside(ended).map(|text| format!(", {text}")));
         if let Some(id) = ended.run.as_ref().filter(|_| !is_as_wanted) {
             let _ = write!(line, "\n{:11}{}", "", self.report(id));
         }
         line.trim_end().to_owned()
     }
 
-    /// What looking into a failure found, for a person: lines below that of its run.
+    /// The results of replaying and shrinking the run at index `at`, indented to follow its line.
     pub fn examined(&self, at: usize) -> String {
         let ended = self.record.runs.get(at).and_then(|run| run.ended.as_ref());
         let examined = ended.and_then(|ended| ended.examined.as_ref());
         examined.into_iter().flat_map(found).map(|line| format!("{:11}{line}\n", "")).collect()
     }
 
-    /// What is known of a failure from looking into it tonight, or since, or when its seed failed in an earlier night.
+    /// The replay and shrink results for a failure. They come from this campaign, from a later
+    /// manual command, or from the earlier campaign in which the seed first failed.
     fn found_of(&self, run: &NightRun, ended: &NightRunEnd) -> Option<Examined> {
         let of_folder = |id: &String| {
             let folder = self.runs_dir.join(id);
@@ -164,7 +167,7 @@ impl<'a> Night<'a> {
         self.record.runs.iter().filter_map(|run| Some((run, run.ended.as_ref()?)))
     }
 
-    /// What broke a promise, the most frequent first; what is known comes last.
+    /// The violations grouped by signature, most frequent first. Known failures come last.
     fn problems(&self) -> Vec<Problem<'a>> {
         let failed = self.ended().filter(|(_, ended)| ended.verdict == Verdict::Violation);
         let failed = failed.filter(|(run, _)| !run.is_to_fail());
@@ -172,7 +175,7 @@ impl<'a> Night<'a> {
         let problem =
             |(signature, runs): (&'a str, Vec<(&'a NightRun, &'a NightRunEnd)>)| Problem {
                 signature,
-                headline: runs[0].1.headline.as_deref().unwrap_or("A promise was broken."),
+                headline: runs[0].1.headline.as_deref().unwrap_or("A violation was found."),
                 known: self
                     .known(Some(signature))
                     .filter(|_| runs.iter().all(|(_, ended)| ended.beside.is_empty())),
@@ -184,38 +187,38 @@ impl<'a> Night<'a> {
         problems
     }
 
-    /// What was neither a pass nor a broken promise, with how often: `2 undecided`.
+    /// The number of non-control runs with each outcome, such as `2 undecided`.
     fn others(&self) -> Vec<String> {
         let mut counts = [
             (0, "passed"),
-            (0, "broke a promise"),
+            (0, "found a violation"),
             (0, "missed an objective"),
             (0, "undecided"),
-            (0, "could not be carried out"),
+            (0, "could not be executed"),
         ];
         for (_, ended) in self.ended().filter(|(run, _)| run.expect.is_none()) {
-            let came_to = match (ended.verdict, ended.exit) {
+            let outcome = match (ended.verdict, ended.exit) {
                 (Verdict::Pass, 0) => 0,
                 (Verdict::Violation, _) => 1,
                 (Verdict::Pass, _) => 2,
                 (Verdict::Undecided, _) => 3,
                 (Verdict::Error, _) => 4,
             };
-            counts[came_to].0 += 1;
+            counts[outcome].0 += 1;
         }
         let counts = counts.iter().filter(|(count, _)| *count > 0);
-        counts.map(|(count, what)| format!("{count} {what}")).collect()
+        counts.map(|(count, label)| format!("{count} {label}")).collect()
     }
 
     fn controls(&self) -> Vec<String> {
         let controls = self.record.runs.iter().filter_map(|run| Some((run, run.expect.as_ref()?)));
-        let told = |(run, expect): (&NightRun, &String)| match &run.ended {
-            None => format!("{} not made", run.scenario),
+        let describe = |(run, expect): (&NightRun, &String)| match &run.ended {
+            None => format!("{} not run", run.scenario),
             Some(ended) => {
                 format!("{} {}", run.scenario, control_word(expect, ended).to_lowercase())
             }
         };
-        controls.map(told).collect()
+        controls.map(describe).collect()
     }
 
     fn verdict(&self) -> (&'static str, &'static str) {
@@ -232,11 +235,11 @@ impl<'a> Night<'a> {
 
     fn name(&self) -> String {
         let NightRecord { night, shard, profile, .. } = self.record;
-        let part = if shard.of > 1 { format!(", part {shard}") } else { String::new() };
+        let part = if shard.of > 1 { format!(", shard {shard}") } else { String::new() };
         format!("night {night}{part} · {profile}")
     }
 
-    /// What it came to, for a person at a terminal.
+    /// Renders the campaign's result for a terminal.
     pub fn terminal(&self) -> String {
         let (_, word) = self.verdict();
         let mut text = format!("\n{word}  {}\n", self.name());
@@ -256,7 +259,7 @@ impl<'a> Night<'a> {
         text
     }
 
-    /// The same as Markdown, for a CI step summary.
+    /// Renders the campaign's result as Markdown, for a CI step summary.
     pub fn summary(&self) -> String {
         let (sign, word) = self.verdict();
         let mut text = format!("## {sign} {word} · {}\n\n", plain(&self.name()));
@@ -281,11 +284,11 @@ impl<'a> Night<'a> {
                 let _ = writeln!(text, "- {} more", runs.len() - SHOWN_MAX);
             }
         }
-        let _ = writeln!(text, "\nAgain: `{}`", code(&self.record.command));
+        let _ = writeln!(text, "\nRun again: `{}`", code(&self.record.command));
         limited(text)
     }
 
-    /// What CI marks its step with: whether it is an error, a word, and a sentence.
+    /// The CI annotations: whether each is an error, its title and its message.
     pub fn marks(&self) -> Vec<(bool, String, String)> {
         let problem = |problem: Problem<'_>| {
             let report = problem.first_run().map(|run| self.report(run)).unwrap_or_default();
@@ -297,7 +300,7 @@ impl<'a> Night<'a> {
         let controls = self.ended().filter_map(|(run, ended)| {
             let expect = run.expect.as_ref().filter(|_| run.is_to_fail() && ended.exit != 0)?;
             let text = format!(
-                "the control `{}` had to find a violation and came to: {}",
+                "the control `{}` must find a violation, but its result was: {}",
                 run.scenario,
                 control_word(expect, ended).to_lowercase()
             );
@@ -307,7 +310,7 @@ impl<'a> Night<'a> {
         controls.chain(problems).chain(missing).take(SHOWN_MAX).collect()
     }
 
-    /// All runs as JUnit has them: suite = scenario, case = seed.
+    /// Renders all runs as JUnit XML, with one suite per scenario and one case per seed.
     pub fn junit(&self) -> String {
         let NightRecord { runs, started_at, host, night, .. } = self.record;
         let cases = runs.iter().map(|run| {
@@ -328,10 +331,10 @@ impl<'a> Night<'a> {
         document(&together(cases).into_iter().map(suite).collect::<Vec<_>>())
     }
 
-    /// How the case of a run ended; `None`: as it had to.
+    /// The JUnit result of a run. `None` if it ended as expected.
     fn ending(&self, run: &NightRun) -> Option<Ending> {
         let Some(ended) = &run.ended else {
-            return ending("skipped", "", "it was not made: the night ended before", "");
+            return ending("skipped", "", "not run: the campaign ended first", "");
         };
         let report = ended.run.as_deref().map(|id| self.report(id));
         let mut text: Vec<String> = report.into_iter().map(|it| format!("report {it}")).collect();
@@ -340,7 +343,7 @@ impl<'a> Night<'a> {
         let headline = ended.headline.as_deref().or(ended.failed.as_deref()).unwrap_or_default();
         if let Some(expect) = run.expect.as_ref().filter(|_| run.is_to_fail()) {
             let word = control_word(expect, ended).to_lowercase();
-            let message = format!("a control: {expect} was wanted, and it came to: {word}");
+            let message = format!("control run: expected {expect}, but the result was: {word}");
             return if ended.exit == 0 { None } else { ending("error", "control", &message, text) };
         }
         match (ended.verdict, ended.exit) {

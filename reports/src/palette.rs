@@ -1,10 +1,11 @@
-//! How a verdict, a check and a fault look, wherever they are shown. The colours stand in `templates/colours.css`.
+//! The symbols and CSS classes of verdicts, checks and faults. The colours are defined in
+//! `templates/colours.css`.
 
 use whitewater_checker::Verdict;
 use whitewater_checker::analysis::CheckState;
 use whitewater_checker::fault::Scope;
 
-/// The colour class and the sign that every page has for faults of a scope, so that a new family needs nothing here.
+/// The colour class and symbol for a fault scope. A new fault family needs no change here.
 pub fn fault_look(scope: Scope) -> (&'static str, &'static str) {
     match scope {
         Scope::ProcessDown => ("kill", "✝"),
@@ -18,14 +19,14 @@ pub fn fault_look(scope: Scope) -> (&'static str, &'static str) {
     }
 }
 
-/// How a verdict, or what comes to one, is shown in every output: told apart without colour.
+/// The appearance of a verdict in all outputs. Verdicts must be distinguishable without colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Shown {
     pub(crate) word: &'static str,
     pub(crate) sign: &'static str,
-    /// The class of what is filled with its colour: a badge, a card, a cell.
+    /// The CSS class for filled elements such as badges, cards and cells.
     pub(crate) class: &'static str,
-    /// The class of words in it.
+    /// The CSS class for text.
     pub(crate) tone: &'static str,
 }
 
@@ -39,7 +40,7 @@ pub(crate) const fn of_verdict(verdict: Verdict) -> Shown {
     Shown { word, sign, class, tone }
 }
 
-/// How a check is shown: what was not looked at has none of the verdicts' signs.
+/// The appearance of a check. One that was not exercised has its own symbol.
 pub(crate) fn of_state(state: CheckState) -> Shown {
     match state {
         CheckState::NotExercised => {
@@ -66,7 +67,7 @@ mod tests {
         (one.max(other) + 0.05) / (one.min(other) + 0.05)
     }
 
-    /// A colour by its name, in the light and in the dark theme.
+    /// The light and dark values of a named colour.
     fn find(name: &str) -> (&'static str, &'static str) {
         let colours = include_str!("../templates/colours.css");
         let (_, pair) = colours.split_once(&format!("--{name}:light-dark(")).unwrap();

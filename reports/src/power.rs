@@ -1,4 +1,5 @@
-//! How often runs found which bug, as a page: what was missed comes first, and each real run links to its report.
+//! Renders the mutation testing page: how often runs detected each bug. Missed bugs come first, and
+//! each real run links to its report.
 
 use std::path::Path;
 
@@ -11,43 +12,43 @@ use crate::html::{
     Html, Page, code, command, link, num, section, some, table, tag, td, text, tr, verdict,
 };
 
-/// A measurement of how often bugs are found.
+/// The results of a mutation test.
 #[derive(Clone, Debug)]
 pub struct Power<'a> {
-    /// What it came to.
+    /// The overall result.
     pub headline: String,
-    /// Which runs were made.
+    /// A description of the runs.
     pub method: String,
-    /// What makes them again.
+    /// The command that repeats the measurement.
     pub command: String,
-    /// Why it is not to be believed: controls that failed, runs that could not be carried out.
+    /// Reasons to distrust the results, such as failed controls or runs that could not be executed.
     pub doubts: Vec<String>,
-    /// One for each bug or control, and layer.
+    /// One row per layer and bug or control.
     pub rows: Vec<PowerRow<'a>>,
 }
 
-/// The runs of one layer that were to find one bug.
+/// The results of one layer for one bug.
 #[derive(Clone, Debug)]
 pub struct PowerRow<'a> {
     /// The mutant, build or control.
     pub name: &'a str,
-    /// What is wrong with it.
+    /// A description of the bug.
     pub broken: &'a str,
-    /// Of a control: whether every run has to find something, or none may.
+    /// For a control, whether every run must find a violation (`true`) or none may (`false`).
     pub has_to_find: Option<bool>,
-    /// What looked for it.
+    /// The test layer that looked for the bug.
     pub layer: &'a str,
-    /// How many runs found it.
+    /// The share of runs that found it.
     pub found: Rate,
-    /// Within which time half of them did.
+    /// The median time to detection.
     pub median_s: Option<f64>,
-    /// The check that led most of their reports.
+    /// The check that most often reported it first.
     pub check: Option<String>,
-    /// Each of them.
+    /// The individual runs.
     pub runs: &'a [PowerRun],
 }
 
-/// Writes the page beside the runs that it is about.
+/// Writes the page into the runs directory.
 pub fn write_power(runs_dir: &Path, power: &Power<'_>) -> Result<(), ReportError> {
     std::fs::create_dir_all(runs_dir).map_err(crate::failed("create", runs_dir))?;
     crate::write(&runs_dir.join(POWER_PAGE), &page(power))
@@ -59,14 +60,14 @@ fn page(power: &Power<'_>) -> String {
     bugs.sort_by_key(|row| (row.layer, row.found.hits * 1_000 / row.found.runs.max(1)));
     let is_controlled = controls.iter().any(|row| row.has_to_find == Some(false));
     let (class, badge) = match (power.doubts.is_empty(), is_controlled) {
-        (false, _) => ("error", "NOT TO BE BELIEVED"),
-        (true, false) => ("undecided", "MEASURED WITHOUT A SOUND SERVER"),
+        (false, _) => ("error", "UNRELIABLE"),
+        (true, false) => ("undecided", "MEASURED WITHOUT A BUG-FREE CONTROL"),
         (true, true) => ("pass", "MEASURED"),
     };
     let doubts: Html = power.doubts.iter().map(|doubt| tag("p.lead", doubt)).collect();
     let more = [doubts, command(&power.command)];
     let rows = |rows: Vec<&PowerRow<'_>>| {
-        let heads = "what is wrong|in|found|>median|>runs for 95 %|first check to fire|reports";
+        let heads = "bug|layer|found|>median|>runs for 95 %|first check to fire|reports";
         some("div.card.scroll", table("table", heads, rows.into_iter().map(row)))
     };
     let main = [
@@ -74,10 +75,15 @@ fn page(power: &Power<'_>) -> String {
         section(
             "bugs",
             "Bugs",
-            "the least often found first; ● found, ○ not found, ! not carried out",
+            "least often found first; ● found, ○ not found, ! could not be executed",
             rows(bugs),
         ),
-        section("controls", "Controls", "whether to believe the rest", rows(controls)),
+        section(
+            "controls",
+            "Controls",
+            "runs with a known result, which validate the measurement",
+            rows(controls),
+        ),
     ];
     let page = Page {
         title: "whitewater power".to_owned(),
@@ -85,7 +91,7 @@ fn page(power: &Power<'_>) -> String {
         style: "th,td{white-space:nowrap}td:first-child,td:last-child{min-width:11em;white-space:normal}\
                 .mark a{color:inherit;text-decoration:none}",
         main: main.into(),
-        footer: "One file, no network requests. Links lead into the run folders beside it.",
+        footer: "One file, no network requests. Links point to the run folders next to it.",
         ..Page::default()
     };
     page.render()
@@ -121,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_missed_comes_first_and_green_takes_a_control_that_held() {
+    fn missed_bugs_come_first_and_green_requires_a_passing_control() {
         let runs = [PowerRun { run: Some("a-run".into()), ..PowerRun::default() }];
         let row = |name, hits, has_to_find| {
             let (found, median_s, check) = (Rate { hits, runs: 1 }, None, None);

@@ -1,4 +1,4 @@
-//! What every output says in the same words: the verdict, the headline, what to do next.
+//! The text that all outputs share: the verdict, the headline, and the commands to run next.
 
 use std::cmp::Reverse;
 
@@ -6,7 +6,7 @@ use whitewater_checker::Verdict;
 use whitewater_checker::analysis::{Analysis, CheckResult, CheckState, Finding};
 use whitewater_checker::fault::{FaultRecord, FaultStatus};
 use whitewater_checker::ranking;
-use whitewater_checker::run_folder::{Figures, PLAN, RunRecord, Shrunk, WITNESS};
+use whitewater_checker::run_folder::{Figures, PLAN, RunRecord, Settings, Shrunk, WITNESS};
 use whitewater_checker::statistics::Statistics;
 
 use crate::correlation::{self, Correlation};
@@ -15,29 +15,29 @@ use crate::words::{Clock, clean, counted, dotted, duration, thousands, together}
 
 #[derive(Debug)]
 pub(crate) struct Story<'a> {
-    /// `broken: linearizable · stale read · key k17`.
+    /// For example `violated: linearizable · stale read · key k17`.
     pub(crate) tagline: String,
     pub(crate) headline: String,
     pub(crate) explanation: String,
     pub(crate) finding: Option<&'a Finding>,
-    /// What clients saw, where the servers' own account leads.
+    /// The client-visible violation, if the leading finding is server-side.
     pub(crate) seen: Option<Seen<'a>>,
-    /// Findings beside these, each with its check, in the order of [`whitewater_checker::ranking`].
+    /// The remaining findings with their checks, in the order of [`whitewater_checker::ranking`].
     pub(crate) others: Vec<(&'a CheckResult, &'a Finding)>,
     pub(crate) correlation: Correlation,
-    /// Groups failures with the same cause: no values, times or node numbers.
+    /// Groups failures with the same cause. It contains no values, times or node numbers.
     pub(crate) signature: Option<String>,
     pub(crate) commands: Vec<Command>,
-    /// Why the run counts for less than it looks: faults without effect, missing files.
+    /// Caveats that weaken the run, such as faults without an effect or host stalls.
     pub(crate) weaknesses: Vec<String>,
 }
 
-/// What clients saw of a run in which the servers' own account leads: the consequence, as far as is known.
+/// The client-visible violation in a run whose leading finding is server-side.
 #[derive(Clone, Debug)]
 pub(crate) struct Seen<'a> {
     pub(crate) finding: &'a Finding,
     pub(crate) headline: String,
-    /// How it hangs together with the finding that leads: what shows it, or that nothing does.
+    /// A sentence on whether the recording links it to the leading finding.
     pub(crate) relation: String,
     pub(crate) is_linked: bool,
 }
@@ -52,18 +52,19 @@ impl<'a> Seen<'a> {
             headline: format!("{}.", told_first(check, finding)),
             is_linked: link.is_some(),
             relation: link.unwrap_or_else(|| {
-                "Nothing recorded shows whether it came of the broken rule.".to_owned()
+                "The recording does not show whether the server-side violation caused this."
+                    .to_owned()
             }),
         })
     }
 
-    /// The words before its sentence: `Clients, in the same run:`.
+    /// The label that precedes the headline.
     pub(crate) fn lead(&self) -> &'static str {
         if self.is_linked { "Clients saw it:" } else { "Clients, in the same run:" }
     }
 }
 
-/// What a command is for, and its line for the reader to paste.
+/// The title of a command and its command line.
 pub(crate) type Command = (&'static str, String);
 
 impl<'a> Story<'a> {
@@ -75,7 +76,7 @@ impl<'a> Story<'a> {
         }
     }
 
-    /// What a record and its figures tell, without commands and weaknesses.
+    /// Builds the story from a record and its statistics, without commands and weaknesses.
     pub(crate) fn told(record: &'a RunRecord, statistics: &Statistics) -> Story<'a> {
         let main = ranking::leading(&record.analysis);
         let clock = Clock(record.origin_ns);
@@ -103,16 +104,18 @@ impl<'a> Story<'a> {
         }
     }
 
-    /// The finding whose operations are drawn, proven and kept as a history of their own, whichever leads.
+    /// The finding whose witness is drawn and saved as a history: the leading one, or else the
+    /// client-visible one.
     pub(crate) fn witnessed(&self) -> Option<&'a Finding> {
         let seen = self.seen.as_ref().map(|seen| seen.finding);
         [self.finding, seen].into_iter().flatten().find(|finding| finding.witness.is_some())
     }
 
-    /// How many findings there are beside the told ones, those that are counted only included.
+    /// The number of findings other than the leading and client-visible ones, including unlisted
+    /// findings.
     pub(crate) fn others_total(&self, analysis: &Analysis) -> u64 {
-        let told = u64::from(self.finding.is_some()) + u64::from(self.seen.is_some());
-        analysis.findings_total().saturating_sub(told)
+        let shown = u64::from(self.finding.is_some()) + u64::from(self.seen.is_some());
+        analysis.findings_total().saturating_sub(shown)
     }
 
     /// The command to try first.
@@ -121,7 +124,7 @@ impl<'a> Story<'a> {
     }
 }
 
-/// How long a run took: of a simulated one that is the time of its own clock, and said so.
+/// The duration of a run. For a simulated run it is labelled as virtual time.
 pub(crate) fn lasted(record: &RunRecord) -> String {
     let time = duration(record.duration_ms * 1_000_000);
     match record.settings.is_simulated() {
@@ -130,33 +133,33 @@ pub(crate) fn lasted(record: &RunRecord) -> String {
     }
 }
 
-/// A slug as words: `stale-read` is `stale read`.
+/// Turns a slug into words: `stale-read` becomes `stale read`.
 pub(crate) fn words(slug: &str) -> String {
     slug.replace('-', " ")
 }
 
-/// A check's promise where it is short, otherwise its slug as words: for chips and taglines.
+/// A short name of a check for chips and taglines: its title if that fits, or else its slug.
 pub(crate) fn short_title(check: &CheckResult) -> String {
     const FITS: usize = 34;
     if check.title.chars().count() <= FITS { check.title.clone() } else { words(&check.name) }
 }
 
 pub(crate) fn tagline(record: &RunRecord) -> String {
-    let cut = record.interrupted.as_ref().map(|reason| format!("cut short: {reason}"));
+    let cut = record.interrupted.as_ref().map(|reason| format!("interrupted: {reason}"));
     let Some((check, finding)) = ranking::leading(&record.analysis) else {
         return dotted([Some(checks_in_words(&record.analysis)), cut]);
     };
     let lead = match record.verdict {
-        Verdict::Violation => "broken: ",
-        Verdict::Undecided => "open: ",
+        Verdict::Violation => "violated: ",
+        Verdict::Undecided => "undecided: ",
         Verdict::Error | Verdict::Pass => "",
     };
-    let what = format!("{lead}{}", short_title(check));
+    let subject = format!("{lead}{}", short_title(check));
     let key = finding.key.as_ref().map(|key| format!("key {key}"));
-    dotted([Some(what), Some(words(&finding.anomaly)), key, cut])
+    dotted([Some(subject), Some(words(&finding.anomaly)), key, cut])
 }
 
-/// `14 checks held, 9 not exercised`.
+/// For example `14 checks held, 9 not exercised`.
 pub(crate) fn checks_in_words(analysis: &Analysis) -> String {
     let held = format!("{} held", counted(analysis.count(CheckState::Holds), "check"));
     match analysis.count(CheckState::NotExercised) {
@@ -165,7 +168,7 @@ pub(crate) fn checks_in_words(analysis: &Analysis) -> String {
     }
 }
 
-/// What is told first of a finding, without its full stop.
+/// A finding's headline without the final period.
 pub(crate) fn told_first(check: &CheckResult, finding: &Finding) -> String {
     match finding.headline.trim_end_matches('.') {
         "" => format!("{}: {}", check.title, words(&finding.anomaly)),
@@ -179,19 +182,22 @@ pub(crate) fn headline(record: &RunRecord, statistics: &Statistics) -> String {
         None if record.verdict == Verdict::Pass => {
             let (ok, faults) = (statistics.operations.ok, statistics.effective_faults() as u64);
             let is_mutant = record.settings.mutant.is_some();
-            let what = if is_mutant { "The mutant was not seen" } else { "Nothing wrong" };
-            of_pass(what, ok, faults)
+            let subject =
+                if is_mutant { "The mutant was not detected" } else { "No violation found" };
+            of_pass(subject, ok, faults)
         }
         None => match &record.interrupted {
-            Some(_) => "The run was cut short; what was recorded holds no violation".to_owned(),
-            None => "The run ended without a verdict of its own".to_owned(),
+            Some(_) => {
+                "The run was interrupted; the recorded part contains no violation".to_owned()
+            }
+            None => "The run ended without recording a verdict".to_owned(),
         },
     }
 }
 
-pub(crate) fn of_pass(what: &str, ok: u64, faults: u64) -> String {
-    let (ok, faults) = (thousands(ok), counted(faults, "fault"));
-    format!("{what} in {ok} ok operations under {faults} with an effect")
+pub(crate) fn of_pass(subject: &str, ok: u64, faults: u64) -> String {
+    let (ok, faults) = (thousands(ok), counted(faults, "effective fault"));
+    format!("{subject} in {ok} ok operations with {faults}")
 }
 
 pub(crate) fn explanation(record: &RunRecord, statistics: &Statistics) -> String {
@@ -200,12 +206,12 @@ pub(crate) fn explanation(record: &RunRecord, statistics: &Statistics) -> String
     }
     if record.verdict == Verdict::Pass {
         return format!(
-            "{} of {} client processes on {} were judged, across {}. A pass covers the recorded \
-             history and nothing else; what was tested stands below.",
+            "Checked {} from {} client processes on {}, across {}. A pass covers only the \
+             recorded history; the details are below.",
             counted(statistics.operations.total(), "operation"),
             thousands(statistics.processes),
             counted(statistics.keys, "key"),
-            counted(statistics.elections.won, "won election"),
+            counted(statistics.elections.won, "leader election"),
         );
     }
     record.interrupted.as_ref().map(|reason| format!("Reason: {reason}.")).unwrap_or_default()
@@ -240,26 +246,27 @@ fn commands(record: &RunRecord, path: &str, shrunk: Option<&Shrunk>) -> Vec<Comm
         list.push((title, shrunk.command.clone()));
     }
     if record.verdict == Verdict::Violation {
-        list.push(("See how often it comes again", format!("{program} replay {path}")));
+        list.push(("Measure how often it reproduces", format!("{program} replay {path}")));
         if shrunk.is_none() {
             let title = "Search for a smaller plan that fails in the same way";
             list.push((title, format!("{program} shrink {path}")));
         }
     }
-    let told = [ranking::leading(&record.analysis), ranking::seen_by_clients(&record.analysis)];
-    if told.into_iter().flatten().any(|(_, finding)| finding.witness.is_some()) {
+    let shown = [ranking::leading(&record.analysis), ranking::seen_by_clients(&record.analysis)];
+    if shown.into_iter().flatten().any(|(_, finding)| finding.witness.is_some()) {
         let line = format!("{program} check {path}/{WITNESS}");
-        list.push(("Judge the smallest failing set alone", line));
+        list.push(("Check only the smallest failing set", line));
     }
-    let check = "Judge the recorded history again, without a cluster";
+    let check = "Check the recorded history again, without a cluster";
     list.push((check, format!("{program} check {path}")));
-    list.push(("Draw this report again", format!("{program} report {path}")));
+    list.push(("Regenerate this report", format!("{program} report {path}")));
     list
 }
 
-/// How the tool was started that made a run, by the command that repeats it: what else is printed is pasted there, too.
+/// The part of a run's command line that starts whitewater. Suggested commands use the same prefix,
+/// so that they work when pasted.
 fn program(command: &str) -> &str {
-    // The words of `cargo run --release --` end so.
+    // With `cargo run --release --`, the prefix ends after the `--`.
     let end = match command.starts_with("cargo run ") {
         true => command.find(" -- ").map(|at| at + 3),
         false => [" run ", " sim "].iter().find_map(|word| command.find(word)),
@@ -267,7 +274,7 @@ fn program(command: &str) -> &str {
     end.map_or("whitewater", |end| &command[..end])
 }
 
-/// A word as a POSIX shell takes it.
+/// Quotes a word for a POSIX shell, if necessary.
 pub fn quoted(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,@%+".contains(c);
     if !word.is_empty() && word.chars().all(plain) {
@@ -276,33 +283,50 @@ pub fn quoted(word: &str) -> String {
     format!("'{}'", word.replace('\'', "'\\''"))
 }
 
-/// What ran: `register · kill, pause, partition`, and of another server than ours its name first.
+/// The requested configuration of a run, such as `register · kill, pause, partition`, preceded by
+/// the name of a third-party target. The index and JUnit group runs by it, so it must not depend on
+/// the faults that one seed happened to inject.
 pub(crate) fn scenario(record: &RunRecord) -> String {
-    let settings = &record.settings;
-    let target = settings.is_foreign().then(|| settings.target.clone());
-    let mutant = settings.mutant.as_ref().map(|mutant| format!("mutant {mutant}"));
-    let (workload, faults) = (settings.workload.clone(), settings.faults.join(", "));
-    clean(&dotted([target, Some(workload), Some(faults), mutant]))
+    describe(&record.settings, &record.settings.faults.join(", "))
 }
 
-/// Broken ones first, then what could not be judged, what held, and what had nothing to look at.
+/// Like [`scenario`], but lists the fault families that were injected. The requested ones come
+/// first, followed by the others in order of their first injection.
+pub(crate) fn as_executed(record: &RunRecord, statistics: &Statistics) -> String {
+    let faults = statistics.faults.iter().map(|fault| &fault.record);
+    let injected = faults.filter(|fault| !matches!(fault.status, FaultStatus::Skipped { .. }));
+    let families = together(injected.map(|fault| (fault.kind.as_str(), ())));
+    let mut families: Vec<&str> = families.into_iter().map(|(family, _)| family).collect();
+    let requested = &record.settings.faults;
+    families
+        .sort_by_key(|family| requested.iter().position(|it| it == family).unwrap_or(usize::MAX));
+    describe(&record.settings, &families.join(", "))
+}
+
+fn describe(settings: &Settings, faults: &str) -> String {
+    let target = settings.is_foreign().then(|| settings.target.clone());
+    let mutant = settings.mutant.as_ref().map(|mutant| format!("mutant {mutant}"));
+    clean(&dotted([target, Some(settings.workload.clone()), Some(faults.to_owned()), mutant]))
+}
+
+/// The checks in display order: violated, error, undecided, held, not exercised.
 pub(crate) fn sorted(analysis: &Analysis) -> Vec<&CheckResult> {
     let rank = |state: CheckState| Reverse((state.verdict(), state == CheckState::Holds));
-    // Those with findings in the order in which these are told, so that every output names the same one first.
-    let told = ranking::told(analysis);
+    // Order checks by their findings, so that every output names the same one first.
+    let findings = ranking::told(analysis);
     let place = |check: &CheckResult| {
-        let own = told.iter().position(|(of, _)| std::ptr::eq(*of, check));
-        own.unwrap_or(told.len())
+        let own = findings.iter().position(|(of, _)| std::ptr::eq(*of, check));
+        own.unwrap_or(findings.len())
     };
     let mut checks: Vec<&CheckResult> = analysis.checks.iter().collect();
     checks.sort_by_key(|check| (rank(check.state), place(check)));
     checks
 }
 
-/// What a verdict says nothing about: the checks that had nothing to look at, the weaknesses, and the fault families without
-/// effect. What has one reason, and one remedy if any is known, stands together behind them.
+/// The gaps in a run's coverage: checks that were not exercised, weaknesses, and fault families
+/// without an effect. They are grouped by reason and advice. The advice may be empty.
 pub(crate) fn untested(run: &Run, story: &Story<'_>) -> Vec<((String, String), Vec<String>)> {
-    let of = |why: &str, how: String, what: String| ((why.to_owned(), how), what);
+    let of = |why: &str, how: String, subject: String| ((why.to_owned(), how), subject);
     let checks = run.record.analysis.checks.iter();
     let idle = checks.filter(|check| check.state == CheckState::NotExercised);
     let idle = idle.map(|check| {
@@ -310,8 +334,8 @@ pub(crate) fn untested(run: &Run, story: &Story<'_>) -> Vec<((String, String), V
     });
     let weak = story.weaknesses.iter().map(|it| of(it, String::new(), "weakness".to_owned()));
     let servers = run.is_history().then(|| {
-        let what = "everything but the answers to clients".to_owned();
-        of("a history alone says nothing of the servers", "whitewater run".to_owned(), what)
+        let subject = "everything except the client responses".to_owned();
+        of("a history contains no data about the servers", "whitewater run".to_owned(), subject)
     });
     let settings = &run.record.settings;
     let families = families_by_reason(&run.record, &run.statistics);
@@ -342,36 +366,36 @@ pub(crate) fn families_untested(
         }
         match left_out.get(name) {
             Some(why) => Some(why.clone()),
-            // A run without what was asked for does not pass, and says so.
+            // The `strength` check already reports a requested family that is missing.
             None if settings.faults.iter().any(|own| own == name) => None,
-            // Records of earlier builds name no reasons.
-            None if left_out.is_empty() => Some("not asked for".to_owned()),
-            None => Some("the run ended before its turn".to_owned()),
+            // Records of older builds give no reasons.
+            None if left_out.is_empty() => Some("not requested".to_owned()),
+            None => Some("the run ended before one was scheduled".to_owned()),
         }
     };
     let possible = settings.families();
     let others = left_out.keys().map(String::as_str);
     let others = others.filter(|name| !settings.families().any(|own| own == *name));
-    // A record without settings does not tell what was asked for.
+    // A record without settings does not show which families were requested.
     let names = possible.chain(others).filter(|_| settings.nodes > 0);
     names.filter_map(|name| Some((name.to_owned(), why(name)?))).collect()
 }
 
-/// The same by their reasons.
+/// The untested fault families, grouped by reason.
 fn families_by_reason(record: &RunRecord, statistics: &Statistics) -> Vec<(String, Vec<String>)> {
     let families = families_untested(record, statistics).into_iter();
     together(families.map(|(name, why)| (why, name)))
 }
 
-/// The same in a line: `not tested: membership, transfer (`etcd` cannot be asked for this)`.
+/// The untested fault families as one line, such as `faults not tested: link (not requested)`.
 pub(crate) fn families_untested_in_words(
     record: &RunRecord,
     statistics: &Statistics,
 ) -> Option<String> {
     let families = families_by_reason(record, statistics).into_iter();
-    let told = families.map(|(why, names)| format!("{} ({why})", names.join(", ")));
-    let told: Vec<String> = told.collect();
-    (!told.is_empty()).then(|| format!("faults not tested: {}", told.join("; ")))
+    let parts = families.map(|(why, names)| format!("{} ({why})", names.join(", ")));
+    let parts: Vec<String> = parts.collect();
+    (!parts.is_empty()).then(|| format!("faults not tested: {}", parts.join("; ")))
 }
 
 pub(crate) fn figures(run: &Run, story: &Story<'_>) -> Figures {
@@ -391,7 +415,7 @@ pub(crate) fn figures(run: &Run, story: &Story<'_>) -> Figures {
         latency_p99_without_fault_ns: statistics.latency_without_fault.p99_ns,
         failover_p50_ns: statistics.median_failover_ns(),
         certain_after_ns: certain_after_ns(run, story),
-        // More digits say nothing of a run, and every run keeps them.
+        // Round to save space: the index keeps this value for every run.
         availability: statistics.availability.map(|share| (share * 1e4).round() / 1e4),
         situations: statistics.situations.met.clone(),
         situations_named: statistics.situations.named.clone(),
@@ -399,7 +423,8 @@ pub(crate) fn figures(run: &Run, story: &Story<'_>) -> Figures {
     }
 }
 
-/// When the violation became certain that leads, or where nobody knows that of it, the one that clients saw.
+/// The time into the run at which the leading violation became certain. Falls back to the
+/// client-visible violation.
 fn certain_after_ns(run: &Run, story: &Story<'_>) -> Option<u64> {
     let seen = story.seen.as_ref().map(|seen| seen.finding);
     let at_ns = [story.finding, seen].into_iter().flatten().find_map(|finding| finding.at_ns);
@@ -428,7 +453,10 @@ mod tests {
     fn a_run_without_command_is_repeated_by_its_plan() {
         let list = commands(&RunRecord::default(), "runs/x", None);
         assert_eq!(list[0].1, "whitewater run --plan runs/x/plan.json");
-        assert!(list.iter().all(|(_, line)| !line.contains("shrink")), "it did not fail");
+        assert!(
+            list.iter().all(|(_, line)| !line.contains("shrink")),
+            "a passing run is not shrunk"
+        );
     }
 
     #[test]

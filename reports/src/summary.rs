@@ -1,15 +1,15 @@
-//! summary.md: the body of a CI step summary. Stands alone, at most 64 KiB, no pictures.
+//! Renders summary.md, a self-contained CI step summary of at most 64 KiB without images.
 
 use crate::load::Run;
 use crate::palette::{of_state, of_verdict};
 use crate::picture::characters;
-use crate::story::{Story, families_untested_in_words, lasted, scenario, sorted};
+use crate::story::{Story, as_executed, families_untested_in_words, lasted, sorted};
 use crate::words::{Clock, dotted, duration, thousands};
 use whitewater_checker::run_folder::REPORT;
 
-/// GitHub takes 1 MiB a step; a page nobody scrolls through is better.
+/// GitHub allows 1 MiB per step, but a summary should stay short.
 const BYTES_MAX: usize = 64 * 1024;
-/// Columns of the timeline: a step summary is about this wide.
+/// The width of the timeline in columns, which is about the width of a step summary.
 const WIDTH: usize = 100;
 const EVIDENCE_MAX: usize = 12;
 const FAULTS_MAX: usize = 60;
@@ -27,13 +27,17 @@ pub(crate) fn render(run: &Run, story: &Story<'_>) -> String {
 
 fn head(run: &Run, story: &Story<'_>) -> String {
     let look = of_verdict(run.record.verdict);
-    let mut text =
-        format!("## {} {} · {}\n\n", look.sign, look.word, plain(&scenario(&run.record)));
+    let mut text = format!(
+        "## {} {} · {}\n\n",
+        look.sign,
+        look.word,
+        plain(&as_executed(&run.record, &run.statistics))
+    );
     text.push_str(&format!("{}\n\n", plain(&story.tagline)));
     text.push_str(&format!("**{}**\n\n{}\n", plain(&story.headline), plain(&story.explanation)));
     if let Some(seen) = &story.seen {
-        let told = [seen.lead(), &seen.headline, &seen.finding.explanation, &seen.relation];
-        let [lead, headline, explanation, relation] = told.map(plain);
+        let parts = [seen.lead(), &seen.headline, &seen.finding.explanation, &seen.relation];
+        let [lead, headline, explanation, relation] = parts.map(plain);
         text.push_str(&format!("\n{lead} **{headline}** {explanation} {relation}\n"));
     }
     let lines: Vec<String> =
@@ -65,7 +69,8 @@ fn proof(run: &Run, story: &Story<'_>) -> String {
     let picture = characters::draw(finding, &run.statistics, clock, WIDTH, true);
     let witness = finding.witness.as_ref();
     let blocked = plain(witness.and_then(|witness| witness.blocked.as_deref()).unwrap_or("it"));
-    let head = format!("| If {blocked} went… | state there | ruled out because |\n|---|---|---|");
+    let head =
+        format!("| Position of {blocked} | state there | ruled out because |\n|---|---|---|");
     let slots = witness.iter().flat_map(|witness| &witness.slots);
     let slots = table(&head, slots.map(|slot| row([&slot.place, &slot.state, &slot.reason])));
     let evidence = &leading.evidence[..leading.evidence.len().min(EVIDENCE_MAX)];
@@ -76,7 +81,7 @@ fn checks(run: &Run) -> String {
     let rows = sorted(&run.record.analysis).into_iter().map(|check| {
         format!("| {} {}", of_state(check.state).sign, row([&check.title, &check.summary]))
     });
-    table("| | check | looked at |\n|---|---|---|", rows)
+    table("| | check | details |\n|---|---|---|", rows)
 }
 
 fn figures(run: &Run) -> String {
@@ -86,7 +91,7 @@ fn figures(run: &Run) -> String {
     let outage = it.longest_outage.as_ref().map(|outage| duration(outage.end_ns - outage.start_ns));
     let figures = dotted([
         Some(format!("{ok} ok, {fail} rejected, {info} unknown operations · p50 {p50}, p99 {p99}")),
-        it.availability.map(|served| format!("{:.2} % of the time served", served * 100.0)),
+        it.availability.map(|served| format!("{:.2} % availability", served * 100.0)),
         outage.map(|longest| format!("longest outage {longest}")),
         it.median_failover_ns().map(|median| format!("median failover {}", duration(median))),
     ]);
@@ -102,7 +107,8 @@ fn faults(run: &Run) -> String {
     }
     let clock = Clock(run.record.origin_ns);
     let mut text = format!(
-        "\n<details><summary>{} faults, {} with an observed effect</summary>\n\n| # | fault | struck | at | longest gap | observed |\n|---:|---|---|---:|---:|---|\n",
+        "\n<details><summary>{} faults, {} with an observed effect</summary>\n\n| # | fault | \
+         nodes | at | longest gap | observed |\n|---:|---|---|---:|---:|---|\n",
         faults.len(),
         run.statistics.effective_faults()
     );
@@ -112,8 +118,8 @@ fn faults(run: &Run) -> String {
         let gap = figures.longest_gap_ns.map_or("–".to_owned(), duration);
         let effects =
             if fault.effective { fault.effects.join("; ") } else { "no effect".to_owned() };
-        let (id, what) = (fault.id.to_string(), format!("{} · {}", fault.kind, fault.name));
-        text.push_str(&row([&id, &what, &fault.nodes.join(" "), &at, &gap, &effects]));
+        let (id, name) = (fault.id.to_string(), format!("{} · {}", fault.kind, fault.name));
+        text.push_str(&row([&id, &name, &fault.nodes.join(" "), &at, &gap, &effects]));
     }
     if faults.len() > FAULTS_MAX {
         text.push_str(&format!("\n{} more in the report.\n", faults.len() - FAULTS_MAX));
@@ -126,13 +132,13 @@ fn row<const N: usize>(cells: [&str; N]) -> String {
     format!("| {} |\n", cells.map(plain).join(" | "))
 }
 
-/// Rows under the head of their table; nothing without rows.
+/// A Markdown table. Empty if there are no rows.
 fn table(head: &str, rows: impl Iterator<Item = String>) -> String {
     let rows: String = rows.collect();
     if rows.is_empty() { rows } else { format!("\n{head}\n{rows}") }
 }
 
-/// Text that Markdown and HTML leave alone: recorded values must not format the page.
+/// Escapes Markdown and HTML, so that recorded values cannot format the page.
 pub(crate) fn plain(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {
@@ -150,12 +156,12 @@ pub(crate) fn plain(text: &str) -> String {
     escaped
 }
 
-/// Text for a code span: a backquote would end it.
+/// Replaces the characters that would break a code span.
 pub(crate) fn code(text: &str) -> String {
     text.chars().map(|c| if c == '`' || c.is_control() { '\u{fffd}' } else { c }).collect()
 }
 
-/// A fenced block; the fence is longer than any run of backquotes inside.
+/// A fenced code block whose fence is longer than any run of backquotes in the text.
 fn fenced(text: &str, language: &str) -> String {
     let longest = text.split(|c| c != '`').map(str::len).max().unwrap_or(0);
     let fence = "`".repeat(longest.max(2) + 1);
@@ -164,9 +170,9 @@ fn fenced(text: &str, language: &str) -> String {
     format!("{fence}{language}\n{text}\n{fence}\n")
 }
 
-/// Cuts at a line end, saying so, and closes a code block that the cut left open.
+/// Truncates a summary at a line end, closes any open code block and adds a note.
 pub(crate) fn limited(mut text: String) -> String {
-    const NOTE: &str = "\nCut at 64 KiB; the rest is in the report.\n";
+    const NOTE: &str = "\nTruncated at 64 KiB; the rest is in the report.\n";
     const CLOSE: &str = "\n```\n";
     if text.len() <= BYTES_MAX {
         return text;
@@ -200,8 +206,8 @@ mod tests {
     fn a_long_summary_is_cut_at_a_line() {
         let text = limited("ä line\n".repeat(20_000));
         assert!(text.len() <= BYTES_MAX);
-        assert!(text.ends_with("ä line\nCut at 64 KiB; the rest is in the report.\n"));
+        assert!(text.ends_with("ä line\nTruncated at 64 KiB; the rest is in the report.\n"));
         let text = limited(format!("```text\n{}", "ä line\n".repeat(20_000)));
-        assert!(text.contains("\n```\n\nCut at 64 KiB"));
+        assert!(text.contains("\n```\n\nTruncated at 64 KiB"));
     }
 }

@@ -1,4 +1,4 @@
-//! A few lines of SVG writing: escaped text, rounded numbers, nothing else.
+//! A minimal SVG writer that escapes text and rounds coordinates.
 
 use std::fmt::Write as _;
 
@@ -30,7 +30,7 @@ impl Svg {
         let _ = write!(self.body, r#"<path class="{class}" d="{data}"/>"#);
     }
 
-    /// A line through points, with a gap where there is none.
+    /// A line through the points. A `None` leaves a gap.
     pub(crate) fn curve(
         &mut self,
         class: &str,
@@ -50,7 +50,8 @@ impl Svg {
         self.body.push_str(&other.body);
     }
 
-    /// `anchor`: what of the text stands at the point: its `start`, `middle` or `end`.
+    /// Draws text. `anchor` is the part of the text placed at the point: `start`, `middle` or
+    /// `end`.
     pub(crate) fn text(&mut self, class: &str, x: f64, y: f64, anchor: &str, text: &str) {
         let text = escape(text);
         let _ = write!(
@@ -59,7 +60,7 @@ impl Svg {
         );
     }
 
-    /// A group with a title, which a pointer or a screen reader shows; focusable where asked.
+    /// A group with a title for tooltips and screen readers.
     pub(crate) fn group(
         &mut self,
         class: &str,
@@ -74,7 +75,7 @@ impl Svg {
     }
 
     pub(crate) fn finish(self, id: &str, size: (f64, f64), title: &str, description: &str) -> Html {
-        // What is inside an image cannot take the focus; a group's parts can.
+        // Elements inside role `img` cannot take the focus, but those inside a `group` can.
         let role = if self.body.contains(" tabindex=") { "group" } else { "img" };
         Html::drawn(format!(
             r#"<svg id="{id}" class="drawing" viewBox="0 0 {:.0} {:.0}" role="{role}" aria-labelledby="{id}-t {id}-d"><title id="{id}-t">{}</title><desc id="{id}-d">{}</desc>{}</svg>"#,

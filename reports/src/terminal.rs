@@ -1,7 +1,7 @@
-//! The verdict for a person at a terminal, and the same with all that is behind it as a file.
+//! Renders the verdict for a terminal, and its longer form, `witness/explain.txt`.
 //!
-//! Plain ASCII where the locale is not UTF-8, no colour where it is not wanted. Texts that come from
-//! the system under test lose their control characters: a value must not move the cursor.
+//! Unicode and colour are optional. Control characters in text from the system under test are
+//! replaced, so that a value cannot move the cursor.
 
 use std::fmt::Write as _;
 
@@ -15,36 +15,36 @@ use crate::TerminalStyle;
 use crate::load::Run;
 use crate::palette::of_verdict;
 use crate::picture::characters;
-use crate::story::{Story, checks_in_words, families_untested_in_words, lasted, scenario};
+use crate::story::{Story, as_executed, checks_in_words, families_untested_in_words, lasted};
 use crate::words::{Clock, clean, counted, duration, plain, shortened, thousands, wrapped};
 
-/// Lines of a server's last words shown at most; the report has them all.
+/// The maximum number of server log lines shown. The report has all of them.
 const EVIDENCE_MAX: usize = 4;
-/// Narrower than this nothing fits; a reader's eye does not follow longer lines.
+/// Narrower output does not fit, and wider lines are hard to read.
 const WIDTH_MIN: usize = 32;
 const WIDTH_MAX: usize = 110;
 const FILE_WIDTH: usize = 100;
 
-/// The verdict of a run for a person at a terminal.
+/// Renders the verdict of a run for a terminal.
 pub fn terminal(record: &RunRecord, statistics: &Statistics, style: TerminalStyle) -> String {
     let style = TerminalStyle { width: style.width.clamp(WIDTH_MIN, WIDTH_MAX), ..style };
     let story = Story::told(record, statistics);
     let mut lines = head(record, statistics, &story.tagline, style);
-    let mut told = record.objectives.lines();
+    let mut notes = record.objectives.lines();
     if record.verdict == Verdict::Pass && !record.analysis.checks.is_empty() {
-        told.push(checks_in_words(&record.analysis));
-        told.extend(families_untested_in_words(record, statistics));
+        notes.push(checks_in_words(&record.analysis));
+        notes.extend(families_untested_in_words(record, statistics));
     }
-    let told = told.iter().flat_map(|text| wrapped(&plain(text, style.unicode), style.width - 2));
-    lines.extend(told.map(|line| format!("  {line}")));
+    let notes = notes.iter().flat_map(|text| wrapped(&plain(text, style.unicode), style.width - 2));
+    lines.extend(notes.map(|line| format!("  {line}")));
     if record.verdict != Verdict::Pass {
-        lines.extend(wrong(record, statistics, &story, style));
+        lines.extend(details(record, statistics, &story, style));
     }
     lines.into_iter().map(|line| line + "\n").collect()
 }
 
-/// `PASS  register · kill   98,732 ok operations, 6/7 faults had effect, failover p50 1.38 s  [57.0 s]`,
-/// in more lines where one is too narrow.
+/// The summary line, such as `PASS  register · kill   98,732 ok operations, 6/7 faults had an
+/// effect, failover p50 1.38 s  [57.0 s]`. It is wrapped if the terminal is too narrow.
 fn head(
     record: &RunRecord,
     statistics: &Statistics,
@@ -52,22 +52,23 @@ fn head(
     style: TerminalStyle,
 ) -> Vec<String> {
     let word = of_verdict(record.verdict).word;
-    let what = plain(&scenario(record), style.unicode);
+    let scenario = plain(&as_executed(record, statistics), style.unicode);
     let took = plain(&lasted(record), style.unicode);
-    let came = match record.verdict {
+    let result = match record.verdict {
         Verdict::Pass => passed(statistics),
         _ => tagline.to_owned(),
     };
-    let came = plain(&came, style.unicode);
-    let length = [word, &what, &came, &took].iter().map(|text| text.chars().count()).sum::<usize>();
+    let result = plain(&result, style.unicode);
+    let length =
+        [word, &scenario, &result, &took].iter().map(|text| text.chars().count()).sum::<usize>();
     let painted_word = painted(word, ink(record.verdict), style);
-    // Blanks and brackets between the parts take nine columns.
+    // The spaces and brackets between the parts take nine columns.
     if length + 9 <= style.width {
-        return vec![format!("{painted_word}  {what}   {came}  [{took}]")];
+        return vec![format!("{painted_word}  {scenario}   {result}  [{took}]")];
     }
-    let mut lines = wrapped(&format!("{what} [{took}]"), style.width - word.len() - 2);
+    let mut lines = wrapped(&format!("{scenario} [{took}]"), style.width - word.len() - 2);
     lines[0] = format!("{painted_word}  {}", lines[0]);
-    let more = wrapped(&came, style.width - 2);
+    let more = wrapped(&result, style.width - 2);
     let indented = lines.drain(1..).chain(more).map(|line| format!("  {line}")).collect::<Vec<_>>();
     lines.extend(indented);
     lines
@@ -78,14 +79,14 @@ fn passed(statistics: &Statistics) -> String {
     let failover = statistics.median_failover_ns();
     let failover = failover.map(|median| format!(", failover p50 {}", duration(median)));
     format!(
-        "{} ok operations, {effective}/{faults} faults had effect{}",
+        "{} ok operations, {effective}/{faults} faults had an effect{}",
         thousands(statistics.operations.ok),
         failover.unwrap_or_default()
     )
 }
 
-/// What is wrong, in blocks with an empty line before each.
-fn wrong(
+/// The details of a run that did not pass, as blocks separated by empty lines.
+fn details(
     record: &RunRecord,
     statistics: &Statistics,
     story: &Story<'_>,
@@ -104,23 +105,24 @@ fn wrong(
     let picture = story.witnessed().map(|finding| {
         characters::draw(finding, statistics, Clock(record.origin_ns), width, style.unicode)
     });
-    // Raw records are for the report; what a server said at its end is for people.
-    let said = story.finding.iter().flat_map(|finding| &finding.evidence);
-    let said = said.filter(|line| !line.contains(".jsonl:")).take(EVIDENCE_MAX).map(|line| {
-        // The ellipsis of a line that is cut takes three columns of ASCII.
-        let line = shortened(&plain(line, style.unicode), width - 4);
-        format!("| {}", plain(&line, style.unicode))
-    });
+    // Show server log lines, but leave raw JSON records to the report.
+    let log_lines = story.finding.iter().flat_map(|finding| &finding.evidence);
+    let log_lines =
+        log_lines.filter(|line| !line.contains(".jsonl:")).take(EVIDENCE_MAX).map(|line| {
+            // In ASCII, the ellipsis of a truncated line takes three columns.
+            let line = shortened(&plain(line, style.unicode), width - 4);
+            format!("| {}", plain(&line, style.unicode))
+        });
     let clues = Some(story.correlation.sentences.join(" ")).filter(|clues| !clues.is_empty());
     let clues = clues.map(|clues| paragraph(&format!("Where to look (not proof): {clues}")));
     let again = Some(&record.settings.command).filter(|line| !line.is_empty());
     let again = again.map(|line| command(&plain(line, style.unicode), width));
     let more = more(story, story.others_total(&record.analysis));
-    let blocks = [Some(head), clients, picture, Some(said.collect()), clues, again, more];
+    let blocks = [Some(head), clients, picture, Some(log_lines.collect()), clues, again, more];
     indented(blocks.into_iter().flatten().filter(|block| !block.is_empty())).collect()
 }
 
-/// Blocks of lines, an empty line before each.
+/// Indents blocks of lines and puts an empty line before each block.
 pub(crate) fn indented(
     blocks: impl IntoIterator<Item = Vec<String>>,
 ) -> impl Iterator<Item = String> {
@@ -128,23 +130,23 @@ pub(crate) fn indented(
     lines.map(|line| if line.is_empty() { line } else { format!("  {line}") })
 }
 
-/// How many findings there are beside those that are told. A rule that is broken all the time is told a few times in the
-/// report, and counted.
+/// The line that counts the findings not shown here. The report lists only the first few findings
+/// of each check.
 fn more(story: &Story<'_>, more: u64) -> Option<Vec<String>> {
     let place = match story.others.len() as u64 {
         listed if listed == more => " in the report".to_owned(),
-        listed => format!(", {listed} of them told in the report"),
+        listed => format!(", {listed} of them listed in the report"),
     };
     (more > 0).then(|| vec![format!("{}{place}.", counted(more, "more finding"))])
 }
 
-/// The command that repeats the run. Broken so that it can still be pasted into a shell as it stands.
+/// The command that repeats the run, wrapped so that it can still be pasted into a shell.
 fn command(line: &str, width: usize) -> Vec<String> {
     const NAME: &str = "again   ";
     if NAME.len() + line.chars().count() <= width {
         return vec![format!("{NAME}{line}")];
     }
-    // A blank within quotes must not become the end of a line.
+    // Do not wrap a command with quotes, because the break might fall inside them.
     if line.contains(['\'', '"']) {
         return vec!["again".to_owned(), line.to_owned()];
     }
@@ -172,8 +174,8 @@ pub(crate) fn painted(text: &str, style: Style, terminal: TerminalStyle) -> Stri
     if terminal.color { format!("{style}{text}{style:#}") } else { text.to_owned() }
 }
 
-/// witness/explain.txt, the finding for a ticket or a mail: what a terminal is told, and every operation, order and line
-/// behind it; `None` where nothing was found.
+/// Renders witness/explain.txt for use in a bug report: the terminal verdict plus all operations,
+/// the longest valid order and the evidence. `None` if there is no finding.
 pub(crate) fn explanation(run: &Run, story: &Story<'_>) -> Option<String> {
     let leading = story.finding?;
     let finding = story.witnessed().unwrap_or(leading);
@@ -185,17 +187,17 @@ pub(crate) fn explanation(run: &Run, story: &Story<'_>) -> Option<String> {
         order(&mut text, witness);
     }
     if !leading.evidence.is_empty() {
-        text.push_str("\nThe lines that contradict each other\n");
+        text.push_str("\nEvidence\n");
         for line in &leading.evidence {
             let _ = writeln!(text, "  {}", clean(line));
         }
     }
-    // Every line once more: what was recorded may sit in any of them.
+    // Sanitize every line, because any of them may contain recorded text.
     Some(text.lines().map(|line| clean(line) + "\n").collect())
 }
 
 fn operations(text: &mut String, clock: Clock, witness: &Witness) {
-    text.push_str("\nThe operations, in seconds of the run\n");
+    text.push_str("\nOperations (times in seconds since the start of the run)\n");
     for operation in &witness.operations {
         let end = operation.completed_at_ns.map_or("never answered".to_owned(), |end| {
             let took = duration(end.saturating_sub(operation.invoked_at_ns));
@@ -220,12 +222,16 @@ fn order(text: &mut String, witness: &Witness) {
     for step in &witness.order {
         let _ = write!(text, "  {} → {}", step.label, clean(&step.state));
     }
-    let _ = writeln!(text, "\n\nWhy {blocked} fits nowhere");
+    let _ = writeln!(text, "\n\nWhy {blocked} cannot be linearized");
     for slot in &witness.slots {
         let (state, reason) = (clean(&slot.state), clean(&slot.reason));
         let _ = writeln!(text, "  {:<18} state {state:<8} {reason}", slot.place);
     }
     if let Some(weaker) = &witness.weaker {
-        let _ = writeln!(text, "\nWhat still holds: {}.", weaker.trim_end_matches('.'));
+        let _ = writeln!(
+            text,
+            "\nWeaker guarantee that still holds: {}.",
+            weaker.trim_end_matches('.')
+        );
     }
 }

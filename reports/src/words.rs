@@ -1,22 +1,25 @@
-//! Times, numbers, lists and recorded text in words. Every time shown is seconds since the run's origin, on the one clock
-//! that the runner, the nodes and the clients share. Nothing in a text steers a terminal, and its lines have a width.
+//! Formats times, numbers, lists and recorded text for display.
+//!
+//! Times are shown in seconds since the start of the run, on the clock that the runner, nodes and
+//! clients share. The text functions remove control characters and fit text to a width.
 
-/// Converts CLOCK_MONOTONIC nanoseconds into what a reader sees, by those of the run's origin.
+/// Formats CLOCK_MONOTONIC times relative to the run's origin, which it holds in nanoseconds.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock(pub(crate) u64);
 
 impl Clock {
-    /// Seconds since the origin; negative before it.
+    /// Seconds since the origin, negative for earlier times.
     pub(crate) fn seconds(self, time_ns: u64) -> f64 {
         (i128::from(time_ns) - i128::from(self.0)) as f64 / 1e9
     }
 
-    /// The moment that is so many seconds after the origin.
+    /// The inverse of [`Clock::seconds`].
     pub(crate) fn time_ns(self, seconds: f64) -> u64 {
         (self.0 as f64 + seconds * 1e9).round() as u64
     }
 
-    /// `71.842 s`; `0.000042 s` right behind the origin, where some histories happen as a whole.
+    /// Formats a time as `71.842 s`. Times very close to the origin get more digits (`0.000042 s`),
+    /// because some histories last only microseconds.
     pub(crate) fn moment(self, time_ns: u64) -> String {
         match self.seconds(time_ns) {
             near if near != 0.0 && near.abs() < 0.001 => format!("{near:.6} s"),
@@ -24,13 +27,14 @@ impl Clock {
         }
     }
 
-    /// `71.842`, for table columns whose head names the unit.
+    /// Formats a time without the unit, as `71.842`, for table columns.
     pub(crate) fn bare(self, time_ns: u64) -> String {
         format!("{:.3}", self.seconds(time_ns))
     }
 }
 
-/// A length of time with three significant digits: `208 ms`, `1.40 s`, `37.1 s`, `3 min 20 s`.
+/// Formats a duration with about three significant digits: `208 ms`, `1.40 s`, `37.1 s`, `3 min 20
+/// s`.
 pub(crate) fn duration(ns: u64) -> String {
     let ms = ns as f64 / 1e6;
     match ms {
@@ -47,30 +51,30 @@ pub(crate) fn duration(ns: u64) -> String {
     }
 }
 
-/// `103610` as `103,610`.
+/// Formats `103610` as `103,610`.
 pub(crate) use whitewater_checker::grouped as thousands;
 
-/// `1 fault`, `2 faults`: a count with its noun.
+/// A count with its noun: `1 fault`, `2 faults`.
 pub fn counted(number: u64, noun: &str) -> String {
     let plural = if number == 1 { "" } else { "s" };
     format!("{} {noun}{plural}", thousands(number))
 }
 
-/// ` · 3 more are left out`, where a list has more than are shown.
+/// A suffix such as ` · 3 more not shown` if `all` exceeds `most`.
 pub(crate) fn beyond(all: usize, most: usize) -> String {
     match all.saturating_sub(most) {
         0 => String::new(),
-        more => format!(" · {more} more are left out"),
+        more => format!(" · {more} more not shown"),
     }
 }
 
-/// The parts that there are, with ` · ` between them.
+/// Joins the non-empty parts with ` · `.
 pub(crate) fn dotted<const N: usize>(parts: [Option<String>; N]) -> String {
     let parts = parts.into_iter().flatten().filter(|part| !part.is_empty());
     parts.collect::<Vec<_>>().join(" · ")
 }
 
-/// What has the same key stands together, where the first of it came.
+/// Groups items by key, keeping the keys in order of first appearance.
 pub fn together<K: PartialEq, T>(items: impl IntoIterator<Item = (K, T)>) -> Vec<(K, Vec<T>)> {
     let mut groups: Vec<(K, Vec<T>)> = Vec::new();
     for (key, item) in items {
@@ -82,7 +86,7 @@ pub fn together<K: PartialEq, T>(items: impl IntoIterator<Item = (K, T)>) -> Vec
     groups
 }
 
-/// `n1, n2 and n5`.
+/// Joins items as in `n1, n2 and n5`.
 pub(crate) fn listed<T: AsRef<str>>(items: &[T]) -> String {
     match items {
         [] => String::new(),
@@ -94,12 +98,12 @@ pub(crate) fn listed<T: AsRef<str>>(items: &[T]) -> String {
     }
 }
 
-/// Text with control characters replaced, so that nothing recorded can steer the terminal.
+/// Replaces control characters, so that recorded text cannot control the terminal.
 pub(crate) fn clean(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { '\u{fffd}' } else { c }).collect()
 }
 
-/// Cuts a text to a number of characters, with an ellipsis where something was cut.
+/// Truncates text to `limit` characters, ending in an ellipsis if it was cut.
 pub(crate) fn shortened(text: &str, limit: usize) -> String {
     if text.chars().count() <= limit {
         return text.to_owned();
@@ -108,24 +112,24 @@ pub(crate) fn shortened(text: &str, limit: usize) -> String {
     format!("{}…", kept.trim_end())
 }
 
-/// The text in characters that a terminal has, none of which steers it. Before it is given a place: some take more room in
-/// ASCII.
+/// Sanitizes text for a terminal, and converts it to ASCII unless `unicode` is set. Call this
+/// before layout, because some symbols are wider in ASCII.
 pub(crate) fn plain(text: &str, unicode: bool) -> String {
     let text = clean(text);
     if unicode { text } else { ascii(&text) }
 }
 
-/// Cuts such a text to a number of columns.
+/// Truncates sanitized text to a number of columns.
 pub(crate) fn cut(text: &str, columns: usize, unicode: bool) -> String {
-    // An ellipsis takes three characters of ASCII.
+    // In ASCII, an ellipsis takes three characters.
     match unicode || text.chars().count() <= columns {
         true => shortened(text, columns),
         false => ascii(&shortened(text, columns.saturating_sub(2))),
     }
 }
 
-/// Breaks a text into lines of at most `width` characters: at spaces, and within a word only where it
-/// is longer than a line.
+/// Wraps text into lines of at most `width` characters. Words are only split if they are longer
+/// than a line.
 pub(crate) fn wrapped(text: &str, width: usize) -> Vec<String> {
     let width = width.max(1);
     let mut lines: Vec<String> = Vec::new();
@@ -146,8 +150,8 @@ pub(crate) fn wrapped(text: &str, width: usize) -> Vec<String> {
     lines
 }
 
-/// The text with our own ornaments in ASCII, which are told by where they stand, for a terminal whose locale is not UTF-8.
-/// What else is there users wrote: their keys and values stay what they are, and so do colour codes.
+/// Replaces whitewater's own symbols with ASCII, for terminals without a UTF-8 locale. The symbols
+/// are recognized by their context, so that users' keys and values and colour codes stay unchanged.
 pub fn ascii(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
     let mut before = ' ';

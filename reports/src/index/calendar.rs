@@ -1,5 +1,5 @@
-//! The nights of a folder of runs, oldest first, each with what it ran and what it was to run; and what a run, or several,
-//! come to as one mark.
+//! The data behind the index grid: the nightly campaigns with their planned and finished runs, and
+//! the marks that summarize them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -11,43 +11,43 @@ use whitewater_checker::run_folder::night::{Known, Night, NightRun, NightRunEnd}
 use super::entries::{Entry, readable};
 use crate::palette::{Shown, of_verdict};
 
-/// Nights at most: six weeks.
+/// The maximum number of campaigns shown: six weeks.
 const NIGHTS_MAX: usize = 42;
 
 #[derive(Debug, Default)]
 pub(super) struct Column<'a> {
     pub(super) name: String,
-    /// Of which kind it was, by the name in whitewater.toml; `None` where only its runs are left.
+    /// The campaign's profile in whitewater.toml. `None` if its record is gone.
     pub(super) profile: Option<&'a str>,
     pub(super) began: String,
-    /// What of it is not there, a sentence for each shard.
+    /// One sentence for each missing or unfinished shard.
     pub(super) gaps: Vec<String>,
-    /// How many shards it was divided into; 0 where only its runs are left.
+    /// The number of shards. 0 if the record is gone.
     pub(super) shards: usize,
     pub(super) runs: Vec<Ran<'a>>,
 }
 
-/// A run of a night, or one that it was to have.
+/// A planned or finished run of a campaign.
 #[derive(Clone, Debug)]
 pub(super) struct Ran<'a> {
     pub(super) scenario: &'a str,
     pub(super) is_control: bool,
     pub(super) mark: Mark,
-    /// Its folder or its line; `None`: it has neither.
+    /// The run's index entry, if it has a folder or a line in index.jsonl.
     pub(super) entry: Option<&'a Entry>,
-    /// What the night's record says of it.
+    /// The run's result in the campaign's record.
     pub(super) end: Option<&'a NightRunEnd>,
 }
 
 impl<'a> Ran<'a> {
-    /// A run that somebody made for its own sake.
+    /// A run that was started manually.
     pub(super) fn by_hand(entry: &'a Entry) -> Ran<'a> {
         let is_control = entry.is_canary();
         let (scenario, mark) = (&*entry.line.scenario, Mark::of_run(entry, is_control));
         Ran { scenario, is_control, mark, entry: Some(entry), end: None }
     }
 
-    /// What came out, or why nothing did.
+    /// The run's headline, or the reason why it could not be executed.
     pub(super) fn headline(&self) -> &str {
         let failed = self.end.and_then(|end| end.failed.as_deref());
         let headline = self.entry.map(|entry| entry.line.figures.headline.as_str());
@@ -60,10 +60,10 @@ impl<'a> Ran<'a> {
     }
 }
 
-/// The failures that somebody knows of, by their signatures, as the newest night has them, and whether each has expired.
+/// The newest campaign's known failures by signature, each with whether it has expired.
 pub(super) type KnownFailures<'a> = BTreeMap<&'a str, (&'a Known, bool)>;
 
-/// What is to be said of a signature that somebody knows.
+/// The state to show for a signature, if it is a known failure.
 pub(super) fn state_of_known(known: &KnownFailures<'_>, signature: Option<&str>) -> Option<State> {
     let (known, is_expired) = *known.get(signature?)?;
     let state = match is_expired {
@@ -74,7 +74,8 @@ pub(super) fn state_of_known(known: &KnownFailures<'_>, signature: Option<&str>)
     Some(State { detail, link: address(known), ..state })
 }
 
-/// Reads the nights that are shown; there may be many before them. `entries` are sorted oldest first.
+/// Reads the records of the campaigns recent enough to be shown. `entries` must be sorted oldest
+/// first.
 pub(super) fn read(runs_dir: &Path, entries: &[Entry]) -> Vec<Night> {
     let (mut seen, mut begun) = (BTreeSet::new(), Vec::new());
     begun.extend(entries.iter().filter_map(|it| Some(it.night()?.0)).filter(|it| seen.insert(*it)));
@@ -83,7 +84,8 @@ pub(super) fn read(runs_dir: &Path, entries: &[Entry]) -> Vec<Night> {
     names.filter_map(|name| Night::read(runs_dir, &name)).collect()
 }
 
-/// The newest nights, oldest first, and the failures that the newest one knows of.
+/// The columns of the most recent campaigns, oldest first, and the known failures of the newest
+/// one.
 pub(super) fn of<'a>(
     entries: &'a [Entry],
     nights: &'a [Night],
@@ -97,10 +99,10 @@ pub(super) fn of<'a>(
     for failure in newest.into_iter().flat_map(Night::known) {
         known.entry(&failure.signature).or_insert((failure, *failure.expires < *day));
     }
-    let mut told = BTreeSet::new();
+    let mut listed = BTreeSet::new();
     for night in nights {
         let runs: Vec<Ran<'a>> = planned(night, &by_id, &known);
-        told.extend(runs.iter().filter_map(|run| Some(run.entry?.line.id.as_str())));
+        listed.extend(runs.iter().filter_map(|run| Some(run.entry?.line.id.as_str())));
         let column = Column {
             name: night.name.clone(),
             profile: night.records().next().map(|record| record.profile.as_str()),
@@ -111,10 +113,10 @@ pub(super) fn of<'a>(
         };
         columns.insert(&night.name, column);
     }
-    for entry in entries.iter().filter(|entry| !told.contains(entry.line.id.as_str())) {
+    for entry in entries.iter().filter(|entry| !listed.contains(entry.line.id.as_str())) {
         let Some((night, is_control)) = entry.night() else { continue };
-        // A night that was killed makes the run anew that it had begun. What that one left is no run of its own, unless it
-        // proves something.
+        // A resumed campaign repeats the run that was interrupted. Ignore the interrupted attempt
+        // unless it found a violation.
         let mut runs = nights.iter().filter(|it| it.name == night).flat_map(Night::runs);
         let is_same = |run: &NightRun| {
             run.scenario == entry.line.scenario && Some(run.seed) == entry.line.seed
@@ -157,7 +159,8 @@ fn planned<'a>(
     runs
 }
 
-/// What a run of a night came to: by its folder, which may have been judged anew since, and by what was asked of it.
+/// The mark of a campaign run. The run's own entry takes precedence over the campaign's record,
+/// because the run may have been checked again since.
 fn mark(
     run: &NightRun,
     end: &NightRunEnd,
@@ -173,10 +176,10 @@ fn mark(
         None => Mark::of(end.verdict, is_control),
     };
     match (mark, end.exit) {
-        // A violation was found, and not the one that was asked for.
+        // The control found a violation, but not the expected one.
         (Mark::Held, 1..) if is_control => Mark::Undecided,
         (Mark::Held, 5) => Mark::Objective,
-        // A known failure excuses nothing that was found beside it.
+        // A known failure does not excuse other violations in the same run.
         (Mark::Broken, _) if !end.beside.is_empty() => mark,
         _ => allowed(mark, entry.and_then(Entry::signature).or(end.signature.as_deref()), known),
     }
@@ -195,17 +198,18 @@ pub(super) fn names<'a>(columns: &[Column<'a>], is_control: bool) -> Vec<&'a str
     own.collect::<BTreeSet<&str>>().into_iter().collect()
 }
 
-/// A scenario or a control over time.
+/// The history of one scenario or control.
 pub(super) struct Row<'a> {
     pub(super) name: &'a str,
     pub(super) is_control: bool,
-    /// What a point is: `night`, or `run` where they were made by hand.
+    /// The unit of a point: `night`, or `run` for manual runs.
     pub(super) unit: &'static str,
-    /// What each point is called, and its runs.
+    /// The name and the runs of each point.
     pub(super) points: Vec<(&'a str, Vec<&'a Ran<'a>>)>,
 }
 
-/// The scenarios, or the controls, of these columns. Nights tell of what did not run; runs by hand do not.
+/// The rows of all scenarios, or of all controls. A campaign always has a point, even if the
+/// scenario did not run in it. Manual runs have no empty points.
 pub(super) fn rows<'a>(
     columns: &'a [Column<'a>],
     unit: &'static str,
@@ -223,7 +227,7 @@ pub(super) fn worst(runs: &[&Ran<'_>]) -> Mark {
     runs.iter().map(|run| run.mark).max().unwrap_or_default()
 }
 
-/// The run that a cell speaks of: of the worst ones the first that can be looked at.
+/// The run that a cell represents: the first of the worst runs, preferably one with a report.
 pub(super) fn leading<'a>(runs: &[&'a Ran<'a>]) -> Option<&'a Ran<'a>> {
     let worst = worst(runs);
     let mut own = runs.iter().filter(|run| run.mark == worst);
@@ -231,30 +235,31 @@ pub(super) fn leading<'a>(runs: &[&'a Ran<'a>]) -> Option<&'a Ran<'a>> {
     own.clone().find(has_report).or_else(|| own.next()).copied()
 }
 
-/// Where a known failure is written down, if that is a page: anything else would be a link that does what it likes.
+/// The link of a known failure, if it is an HTTP URL. Other schemes, such as `javascript:`, are
+/// unsafe.
 pub(super) fn address(known: &Known) -> String {
     let is_page = ["https://", "http://"].iter().any(|scheme| known.link.starts_with(scheme));
     if is_page { known.link.clone() } else { String::new() }
 }
 
-/// What a run came to, from what says least to the worst.
+/// The outcome of a run in the index, ordered by increasing severity.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Mark {
-    /// It was planned, or usual, and was not made.
+    /// The run was planned or expected, but did not take place.
     #[default]
     NotMade,
-    /// Everything held; of a control: its bug was found.
+    /// The run passed. For a control, its bug was found.
     Held,
-    /// Everything held, and an objective was missed or could not be measured.
+    /// The run passed, but an objective was missed or not measured.
     Objective,
-    /// It goes on, or was killed.
+    /// The run is in progress or was killed.
     Open,
     Undecided,
-    /// It could not be carried out.
+    /// The run could not be executed.
     Failed,
-    /// A violation that somebody knows of. No pass.
+    /// A known violation. This is not a pass.
     Known,
-    /// A violation; of a control: its bug was missed.
+    /// A violation. For a control, its bug was missed.
     Broken,
 }
 
@@ -276,7 +281,7 @@ impl Mark {
         }
     }
 
-    /// How it is shown; a control has words of its own.
+    /// The appearance of this mark. Controls use different words.
     pub(super) fn shown(self, is_control: bool) -> Shown {
         let of = |word, sign, class, tone| Shown { word, sign, class, tone };
         match (self, is_control) {
@@ -293,7 +298,7 @@ impl Mark {
         }
     }
 
-    /// Sign and word of the verdict with their tone; objectives leave that alone.
+    /// The verdict text and its colour class. A missed objective is still shown as a pass.
     pub(super) fn verdict(self, is_control: bool) -> (String, &'static str) {
         let shown = if self == Mark::Objective { Mark::Held } else { self }.shown(is_control);
         (format!("{} {}", shown.sign, shown.word), shown.tone)
@@ -303,7 +308,7 @@ impl Mark {
         matches!(self, Mark::Known | Mark::Broken)
     }
 
-    /// Whether it says anything of what was tested.
+    /// Whether the run took place and finished.
     pub(super) fn is_decided(self) -> bool {
         !matches!(self, Mark::NotMade | Mark::Open)
     }
@@ -313,9 +318,9 @@ impl Mark {
 pub(super) struct State {
     pub(super) class: &'static str,
     pub(super) text: String,
-    /// What stands below it in small.
+    /// Small print below the text.
     pub(super) detail: String,
-    /// Where that is written down; empty where nowhere.
+    /// The URL for the detail. Empty if there is none.
     pub(super) link: String,
 }
 
@@ -330,8 +335,8 @@ pub(super) fn interval(rate: Rate) -> String {
     format!("95 % CI {:.0}–{:.0} %", low * 100.0, high * 100.0)
 }
 
-/// New, flaky, steady: how the newest of a row's marks compares with the ones before. `unit` is what each is of:
-/// `night`, `run`.
+/// Classifies a row as new, flaky or persistently failing, by comparing its newest mark with the
+/// earlier ones. `unit` is `night` or `run`.
 pub(super) fn state(marks: &[Mark], unit: &str, is_control: bool) -> State {
     let decided: Vec<Mark> = marks.iter().copied().filter(|mark| mark.is_decided()).collect();
     let rate = Rate {
@@ -339,8 +344,8 @@ pub(super) fn state(marks: &[Mark], unit: &str, is_control: bool) -> State {
         runs: decided.len() as u64,
     };
     let interval = interval(rate);
-    // Of a control, the bad news is that it went unseen.
-    let what = if is_control { "missed " } else { "" };
+    // For a control, a failure means that its bug was missed.
+    let prefix = if is_control { "missed " } else { "" };
     let Rate { hits, runs } = rate;
     let often = |class, text: String| State { detail: interval, ..State::of(class, text) };
     let is_bad = decided.last().is_some_and(|mark| mark.is_violation());
@@ -351,11 +356,11 @@ pub(super) fn state(marks: &[Mark], unit: &str, is_control: bool) -> State {
             Some(Mark::Objective) => State::of("warn", "↓ objective missed"),
             _ => State::default(),
         },
-        (1, true) if runs == 1 => State::of("bad", format!("✕ {what}in its only {unit}")),
+        (1, true) if runs == 1 => State::of("bad", format!("✕ {prefix}in its only {unit}")),
         (1, true) if is_control => State::of("bad", "✕ missed"),
         (1, true) => State::of("bad", "✕ new"),
-        (_, true) if hits == runs => State::of("bad", format!("✕ {what}in all {runs} {unit}s")),
-        (_, true) => often("bad", format!("✕ {what}{hits} of {runs} {unit}s")),
+        (_, true) if hits == runs => State::of("bad", format!("✕ {prefix}in all {runs} {unit}s")),
+        (_, true) => often("bad", format!("✕ {prefix}{hits} of {runs} {unit}s")),
         (_, false) => {
             let flaky = if is_control { "missed" } else { "flaky" };
             often("warn", format!("! {flaky} {hits} of {runs} {unit}s"))
@@ -380,22 +385,22 @@ mod tests {
     }
 
     #[test]
-    fn a_row_says_how_often_it_went_wrong() {
-        let told = |marks: &[Mark], is_control| {
+    fn a_row_shows_its_failure_rate() {
+        let label = |marks: &[Mark], is_control| {
             let State { text, detail, .. } = state(marks, "night", is_control);
             [text, detail].join("|")
         };
         use Mark::{Broken, Held, Known, NotMade, Objective, Open, Undecided};
-        assert_eq!(told(&[Held, Held], false), "|");
-        assert_eq!(told(&[Held, Broken], false), "✕ new|");
-        assert_eq!(told(&[Broken], false), "✕ in its only night|");
-        assert_eq!(told(&[Broken, Known], false), "✕ in all 2 nights|");
+        assert_eq!(label(&[Held, Held], false), "|");
+        assert_eq!(label(&[Held, Broken], false), "✕ new|");
+        assert_eq!(label(&[Broken], false), "✕ in its only night|");
+        assert_eq!(label(&[Broken, Known], false), "✕ in all 2 nights|");
         let marks = [&[Broken, Broken][..], &[Held; 40]].concat();
-        assert_eq!(told(&marks, false), "! flaky 2 of 42 nights|95 % CI 1–16 %");
-        assert_eq!(told(&[Broken, Held], true), "! missed 1 of 2 nights|95 % CI 9–91 %");
-        // What was not made, or goes on, is no night that held, and hides no failure.
-        assert_eq!(told(&[NotMade, NotMade, Broken, Open], false), "✕ in its only night|");
-        assert_eq!(told(&[Held, Undecided], false), "? undecided|");
-        assert_eq!(told(&[Held, Objective], false), "↓ objective missed|");
+        assert_eq!(label(&marks, false), "! flaky 2 of 42 nights|95 % CI 1–16 %");
+        assert_eq!(label(&[Broken, Held], true), "! missed 1 of 2 nights|95 % CI 9–91 %");
+        // Runs that are missing or unfinished neither count as passes nor hide a failure.
+        assert_eq!(label(&[NotMade, NotMade, Broken, Open], false), "✕ in its only night|");
+        assert_eq!(label(&[Held, Undecided], false), "? undecided|");
+        assert_eq!(label(&[Held, Objective], false), "↓ objective missed|");
     }
 }

@@ -1,8 +1,9 @@
-//! The runs of a folder: those that have a folder, and those of which only their line in index.jsonl is left.
+//! Lists the runs in a runs directory, including those whose folder was deleted and that only have
+//! a line in index.jsonl.
 //!
-//! A folder is read once. Its line says when what it was made of had changed last; where that is still so, the line is
-//! all that is looked at. Two runs that end together may each write the file without the other's line: the next one
-//! to write it finds the folder, and puts the line back.
+//! index.jsonl is also a cache. Each line stores the modification time of its run, and the folder
+//! is only read again if that changes. Two runs that end together may overwrite each other's line.
+//! The next writer finds the folder and restores the line.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -19,35 +20,35 @@ use crate::ReportError;
 use crate::load::{settings_of, time_of_name};
 use crate::story::{self, quoted, scenario, tagline};
 
-/// The folder of runs where nobody names another.
+/// The default runs directory.
 const RUNS: &str = "runs";
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Entry {
     pub(super) line: RunLine,
-    /// When it began, as it is shown and sorted.
+    /// The start time, formatted for display and sorting.
     pub(super) began: String,
-    /// Without run.json, and not judged since: still running, or killed.
+    /// Whether the run has neither run.json nor a later report. It is still running or was killed.
     pub(super) is_incomplete: bool,
     pub(super) has_folder: bool,
-    /// Relative to the index; empty where there is no report.
+    /// The URL of the report, relative to the index. Empty if there is none.
     pub(super) link: String,
-    /// The name of the folder of runs: commands are typed beside it.
+    /// The name of the runs directory. Commands are written to be run from its parent.
     pub(super) place: String,
 }
 
 impl Entry {
-    /// Whether a mutant ran: then a violation is what was hoped for.
+    /// Whether the run used a mutant, so that a violation is expected.
     pub(super) fn is_canary(&self) -> bool {
         self.line.mutant.is_some()
     }
 
-    /// Whether somebody made it for its own sake.
+    /// Whether the run was started manually, and not as part of a series.
     pub(super) fn is_by_hand(&self) -> bool {
         self.line.part.is_none()
     }
 
-    /// The night that it is of, and whether it had to find a violation there.
+    /// The campaign that the run belongs to, and whether it was a control there.
     pub(super) fn night(&self) -> Option<(&str, bool)> {
         match &self.line.part {
             Some(Part::Night { night, control, .. }) => Some((night, *control)),
@@ -59,8 +60,8 @@ impl Entry {
         self.line.figures.signature.as_deref()
     }
 
-    /// The command to go on with: a failure is tried again, by the smallest plan that there is; anything else is shown.
-    /// Empty where the folder is gone.
+    /// The suggested next command. A violation is replayed, using its shrunk plan if there is one.
+    /// Any other run is shown. Empty if the folder is gone.
     pub(super) fn command(&self) -> String {
         if let Some(shrunk) = self.line.shrunk.as_ref().filter(|_| self.has_folder) {
             return moved(&shrunk.command, &self.line.id, &self.place);
@@ -80,7 +81,7 @@ impl Entry {
     }
 }
 
-/// A command with the plan in a run's folder, once that lies in another folder of runs than it was made in.
+/// Fixes the path of the shrunk plan in a command if the run has moved to another runs directory.
 fn moved(command: &str, id: &str, place: &str) -> String {
     let plan = format!("{id}/{SHRUNK_PLAN}");
     let Some(at) = command.find(&plan).filter(|_| !place.is_empty()) else {
@@ -92,7 +93,7 @@ fn moved(command: &str, id: &str, place: &str) -> String {
         true => folder.join(&plan).exists(),
         false => folder.ends_with(place),
     };
-    // A path in quotes has characters that a shell reads, and nobody can say where it begins.
+    // The start of a quoted path cannot be found without parsing the shell syntax.
     if is_there || command[..at].contains('\'') {
         return command.to_owned();
     }
@@ -103,13 +104,13 @@ fn moved(command: &str, id: &str, place: &str) -> String {
 #[derive(Debug, Default)]
 pub(super) struct Runs {
     pub(super) entries: Vec<Entry>,
-    /// The lines that index.jsonl is to have; `None`: it has them.
+    /// The new contents of index.jsonl. `None` if it is up to date.
     lines: Option<Vec<RunLine>>,
     pub(super) remarks: Vec<String>,
 }
 
 impl Runs {
-    /// Reads what is new, and takes the rest from index.jsonl.
+    /// Reads new and changed run folders, and takes the other runs from index.jsonl.
     pub(super) fn read(runs_dir: &Path) -> Result<Runs, ReportError> {
         let mut remarks = Vec::new();
         let kept = RunLine::read_all(runs_dir, &mut remarks)?;
@@ -117,7 +118,7 @@ impl Runs {
         let mut lines: BTreeMap<String, RunLine> =
             kept.into_iter().map(|line| (line.id.clone(), line)).collect();
         let mut is_changed = !remarks.is_empty() || lines.len() < count;
-        // Runs that did not end, or whose record cannot be read.
+        // Runs that are unfinished or have an unreadable record.
         let mut others = Vec::new();
         let mut has_folder = BTreeSet::new();
         for name in folders(runs_dir)? {
@@ -131,7 +132,7 @@ impl Runs {
             match RunLine::of_folder(&folder, scenario, tagline) {
                 Ok(Some(mut line)) => {
                     is_changed = true;
-                    // Most runs pass, and say no more than their figures do.
+                    // Save space: the headline of an ordinary pass can be rebuilt from the figures.
                     if line.figures.headline == of_pass(&line) {
                         line.figures.headline.clear();
                     }
@@ -159,7 +160,7 @@ impl Runs {
         Ok(Runs { entries, lines: is_changed.then(|| lines.into_values().collect()), remarks })
     }
 
-    /// Writes index.jsonl where it is not as it should be.
+    /// Writes index.jsonl if it is out of date.
     pub(super) fn keep(&self, runs_dir: &Path) -> Result<(), ReportError> {
         let Some(lines) = &self.lines else { return Ok(()) };
         let path = RUN_LINES.path(runs_dir);
@@ -167,7 +168,7 @@ impl Runs {
     }
 }
 
-/// The names of the folders in a folder of runs, without those that lie where links belong.
+/// The names of the subfolders of a runs directory, except those reserved for links.
 fn folders(runs_dir: &Path) -> Result<Vec<String>, ReportError> {
     let list = fs::read_dir(runs_dir).map_err(crate::failed("read", runs_dir))?;
     let folders = list.flatten().filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
@@ -184,7 +185,7 @@ fn gone(line: &RunLine) -> Entry {
 }
 
 fn of_pass(line: &RunLine) -> String {
-    story::of_pass("Nothing wrong", line.figures.ok, line.figures.faults_effective)
+    story::of_pass("No violation found", line.figures.ok, line.figures.faults_effective)
 }
 
 fn incomplete(folder: &Path, name: &str, error: Option<CheckError>) -> Entry {
@@ -201,7 +202,7 @@ fn incomplete(folder: &Path, name: &str, error: Option<CheckError>) -> Entry {
     figures.verdict = Some(drawn.unwrap_or(Verdict::Undecided));
     Entry {
         began: of_name(name),
-        // A report that was drawn of what a killed run left has judged that.
+        // If a killed run has a report, it has been checked and has a verdict.
         is_incomplete: drawn.is_none(),
         has_folder: true,
         link: link(folder, name),
@@ -215,7 +216,7 @@ fn incomplete(folder: &Path, name: &str, error: Option<CheckError>) -> Entry {
     }
 }
 
-/// The address of a run's report; empty where there is none.
+/// The relative URL of a run's report. Empty if there is none.
 fn link(folder: &Path, name: &str) -> String {
     match folder.join(REPORT).exists() {
         true => format!("{}/{REPORT}", encoded(name)),
@@ -223,7 +224,7 @@ fn link(folder: &Path, name: &str) -> String {
     }
 }
 
-/// The scenario of a run that has no record, where it has a plan.
+/// The scenario of a run without a record, taken from its plan.
 fn scenario_of_plan(folder: &Path) -> String {
     let settings = settings_of(PlanOutline::read(folder).ok().flatten().unwrap_or_default());
     match settings.workload.is_empty() {
@@ -232,14 +233,14 @@ fn scenario_of_plan(folder: &Path) -> String {
     }
 }
 
-/// `2026-11-24T06:40:00Z` as `2026-11-24 06:40:00`: still sorts, and reads.
+/// Formats `2026-11-24T06:40:00Z` as `2026-11-24 06:40:00`, which still sorts correctly.
 pub(super) fn readable(time: &str) -> String {
     let text = time.trim_end_matches('Z').replacen('T', " ", 1);
     text.split('.').next().unwrap_or_default().to_owned()
 }
 
-/// When a run began by its folder's name, in the form of every other run's time: another form would sort elsewhere. A name that
-/// tells no time stands as it is.
+/// A run's start time from its folder name, formatted like the other times so that it sorts with
+/// them. A name without a time is returned unchanged.
 fn of_name(name: &str) -> String {
     match time_of_name(name).as_str() {
         "" => name.to_owned(),
@@ -297,7 +298,7 @@ mod tests {
         assert_eq!(of("all", Some(&absolute)), "whitewater run --plan=all/r-1/shrunk/plan.json");
         fs::create_dir_all(plan.parent().unwrap()).unwrap();
         fs::write(&plan, "{}").unwrap();
-        assert_eq!(of("all", Some(&absolute)), absolute, "nobody moved it");
+        assert_eq!(of("all", Some(&absolute)), absolute, "the plan is still there");
         let odd = "whitewater run --plan '/a b/r-1/shrunk/plan.json'";
         assert_eq!(of("all", Some(odd)), odd);
     }
@@ -308,7 +309,7 @@ mod tests {
         assert_eq!(encoded("a b/#\"ü"), "a%20b%2F%23%22%C3%BC");
     }
 
-    /// A run's folder with a verdict.
+    /// Creates a run folder with the given verdict.
     fn run(root: &Path, id: &str, verdict: Verdict) {
         let folder = root.join(id);
         fs::create_dir_all(&folder).unwrap();
@@ -320,8 +321,9 @@ mod tests {
     fn verdicts(root: &Path) -> Vec<(String, Verdict, bool)> {
         let runs = Runs::read(root).unwrap();
         runs.keep(root).unwrap();
-        let told = |entry: &Entry| (entry.line.id.clone(), entry.line.verdict(), entry.has_folder);
-        runs.entries.iter().map(told).collect()
+        let summary =
+            |entry: &Entry| (entry.line.id.clone(), entry.line.verdict(), entry.has_folder);
+        runs.entries.iter().map(summary).collect()
     }
 
     #[test]
@@ -334,12 +336,12 @@ mod tests {
             (|verdict, is| ("a".to_owned(), verdict, is), |is| ("b".to_owned(), Verdict::Pass, is));
         assert_eq!(verdicts(root), [a(Verdict::Pass, true), b(true)]);
         assert!(Runs::read(root).unwrap().lines.is_none(), "nothing is new");
-        // What did not change is not read: the record of b could be anything.
+        // An unchanged run is not read again, so corrupting b's record has no effect.
         let record = root.join("b").join(RUN);
         let time = fs::metadata(&record).unwrap().modified().unwrap();
         fs::write(&record, "{").unwrap();
         fs::File::options().write(true).open(&record).unwrap().set_modified(time).unwrap();
-        // What was judged anew is.
+        // A run that was checked again is read again.
         run(root, "a", Verdict::Violation);
         let later = time + std::time::Duration::from_secs(7);
         let a_record = root.join("a").join(RUN);
@@ -357,7 +359,7 @@ mod tests {
         let earlier = Runs::read(root).unwrap();
         run(root, "b", Verdict::Pass);
         assert_eq!(verdicts(root).len(), 2);
-        // A writer that had read the folder before b ended, and writes after.
+        // Simulate a writer that read the directory before b ended and writes afterwards.
         earlier.keep(root).unwrap();
         assert_eq!(RunLine::read_all(root, &mut Vec::new()).unwrap().len(), 1);
         assert_eq!(verdicts(root).len(), 2);

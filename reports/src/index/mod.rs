@@ -1,9 +1,10 @@
-//! runs/index.html: what changed since last time, over all runs of a folder.
+//! Renders runs/index.html, an overview of all runs in a runs directory.
 //!
-//! The newest night first, with what is new in it; then a grid of scenarios by night, failures grouped by signature, so
-//! that ten red runs with one cause read as one problem, trends, and the runs themselves. Runs that were made by hand
-//! have a place of their own; replays, steps of a shrink and the runs of a comparison are made because of others, and
-//! are only counted. A control must fail, and one that passes is the bad news.
+//! The page starts with the changes in the newest nightly campaign. It continues with a grid of
+//! scenarios by night, failures grouped by signature, trends, and the runs themselves. Manual runs
+//! have their own section. Replays, shrink steps and comparison runs derive from other runs, so
+//! they are only counted. A control is expected to find a violation, so one that passes is reported
+//! as a problem.
 
 mod calendar;
 mod entries;
@@ -31,51 +32,52 @@ use calendar::{
 use entries::{Entry, Runs};
 use news::{Item, News};
 
-/// Rows of each table of runs at most; older runs stay on disk.
+/// The maximum number of rows in a table of runs. Older runs remain on disk.
 const RUNS_MAX: usize = 400;
-/// Rows of a grid at most; a folder has seldom more scenarios.
+/// The maximum number of rows in a grid.
 const SCENARIOS_MAX: usize = 100;
 const CELLS_MAX: usize = 42;
-const POINTS: &str = "a point is the middle run of a night; only runs of one length are compared";
+const POINTS: &str =
+    "each point is the median of a night's runs; only runs of the same length are compared";
 const SIGNATURES_MAX: usize = 60;
 
-/// What the index says first, for other places that say it too.
+/// The summary at the top of the index, for reuse in other outputs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Headlines {
-    /// Of what, and how much of it there was: `night of 2026-12-17 · 7 scenarios · 40 runs`.
+    /// The scope of the summary, such as `night of 2026-12-17 · 7 scenarios · 40 runs`.
     pub size: String,
-    /// What to know, the gravest first, each with its sign: `✕ kills fails for the first time in 42 nights`.
+    /// The news, most serious first, such as `✕ kills fails for the first time in 42 nights`.
     pub news: Vec<String>,
-    /// What could not be read.
+    /// Warnings about unreadable data.
     pub remarks: Vec<String>,
 }
 
-/// Writes `index.jsonl` and `index.html` of a folder of runs, and returns what stands at the top of the page.
+/// Writes `index.jsonl` and `index.html` in a runs directory, and returns the page's summary.
 pub fn write_index(runs_dir: &Path) -> Result<Headlines, ReportError> {
     let runs = Runs::read(runs_dir)?;
     runs.keep(runs_dir)?;
     let nights = calendar::read(runs_dir, &runs.entries);
     let (news, size, page) = page(&runs.entries, &nights, &runs.remarks);
     crate::write(&runs_dir.join(INDEX), &page)?;
-    let told = |item: &Item| format!("{} {}", item.mark.shown(false).sign, item.headline);
-    let news = [&news.first].into_iter().chain(&news.also).map(told).collect();
+    let shown = |item: &Item| format!("{} {}", item.mark.shown(false).sign, item.headline);
+    let news = [&news.first].into_iter().chain(&news.also).map(shown).collect();
     Ok(Headlines { size, news, remarks: runs.remarks })
 }
 
-/// The lines of all runs of a folder, also of those whose folders are gone.
+/// The index lines of all runs in a runs directory, including runs whose folder was deleted.
 pub fn run_lines(runs_dir: &Path) -> Result<Vec<RunLine>, ReportError> {
     Ok(Runs::read(runs_dir)?.entries.into_iter().map(|entry| entry.line).collect())
 }
 
-/// How a run's failure compares with earlier runs of the same scenario beside it: how many there are,
-/// and how many failed with the same signature. `None` where the run stands alone.
+/// The number of earlier runs of the same scenario, and the number of those that failed with the
+/// same signature. `None` if there are none.
 pub(crate) fn earlier(
     folder: &Path,
     (scenario, part): (&str, Option<&Part>),
     signature: &str,
 ) -> Option<(usize, usize)> {
     let own = folder.file_name()?.to_str()?;
-    // Runs that were made because something failed are compared with nothing.
+    // Replays, shrink steps and comparison runs are not compared with other runs.
     let is_of_night = |part: Option<&Part>| match part {
         None => Some(false),
         Some(Part::Night { .. }) => Some(true),
@@ -97,11 +99,11 @@ pub(crate) fn earlier(
     (!before.is_empty()).then_some((before.len(), same))
 }
 
-/// The page of runs that are sorted oldest first, with what stands at its top.
+/// Renders the page from entries sorted oldest first. Returns the news, their scope and the HTML.
 fn page(entries: &[Entry], nights: &[Night], remarks: &[String]) -> (News, String, String) {
     let (columns, known) = calendar::of(entries, nights);
     let tonight = columns.last();
-    // A run that was cut short does not say what it was part of; the night's record may.
+    // An interrupted run does not record its campaign, but the campaign's record may list it.
     let of_nights = columns.iter().flat_map(|column| &column.runs).filter_map(|run| run.entry);
     let of_nights: BTreeSet<&str> = of_nights.map(|entry| entry.line.id.as_str()).collect();
     let is_by_hand =
@@ -140,21 +142,21 @@ fn page(entries: &[Entry], nights: &[Night], remarks: &[String]) -> (News, Strin
         place: text("all runs"),
         style: include_str!("../../templates/index.css"),
         main: main.into(),
-        footer: "One file, no network requests. Links lead into the run folders beside it; a run whose folder is gone \
-                 has none.",
+        footer: "One file, no network requests. Links point to the run folders next to it; deleted \
+             runs have no link.",
         ..Page::default()
     };
     (news, size, page.render())
 }
 
-/// What is to be known first; whatever else is news stands below it.
+/// The card at the top: the most serious news item, followed by the others.
 fn top(news: &News, size: &str) -> Html {
     let explained = |item: &Item| {
         let report = (!item.link.is_empty()).then(|| link(&item.link, item.link_text));
         let report = report.map(|link| Html::from([text(" "), link, text(".")]));
         let commits: Html = item.commits.iter().map(|commit| tag("li", code(commit))).collect();
         let count = counted(item.commits.len() as u64, "commit");
-        let since = format!(" {count} of the server since its last pass:");
+        let since = format!(" {count} to the server since its last pass:");
         let since = (!commits.is_empty()).then(|| [text(since), tag("ul.commits", commits)]);
         Html::from([text(&item.explanation), report.into(), since.into()])
     };
@@ -194,12 +196,12 @@ fn size_of_runs(runs: &[Column<'_>]) -> String {
 fn amount(runs: &[&Entry]) -> String {
     let sum = |value: fn(&Entry) -> u64| runs.iter().map(|entry| value(entry)).sum::<u64>();
     let ok = thousands(sum(|entry| entry.line.figures.ok));
-    let faults = counted(sum(|entry| entry.line.figures.faults_effective), "fault");
+    let faults = counted(sum(|entry| entry.line.figures.faults_effective), "effective fault");
     let time = duration(sum(|entry| entry.line.duration_ms) * 1_000_000);
-    format!("{ok} ok operations · {faults} with an effect · {time} of runs")
+    format!("{ok} ok operations · {faults} · {time} of run time")
 }
 
-/// How many runs are part of something else than a night: `3 replays`.
+/// Counts the replays, shrink steps and comparison runs, as in `3 replays`.
 fn parts<'a>(entries: impl Iterator<Item = &'a Entry>) -> Vec<String> {
     let nouns = entries.filter_map(|entry| match entry.line.part {
         Some(Part::Replay { .. }) => Some(("replay", entry)),
@@ -210,15 +212,15 @@ fn parts<'a>(entries: impl Iterator<Item = &'a Entry>) -> Vec<String> {
     together(nouns).into_iter().map(|(noun, own)| counted(own.len() as u64, noun)).collect()
 }
 
-/// A scenario or a control over time: what came of it at each point, as a cell that links to the worst run.
+/// The grid row of a scenario or control, with one cell per point that links to its worst run.
 fn row(row: &Row<'_>, known: &KnownFailures<'_>) -> Html {
     let Row { name, points, .. } = row;
     let marks: Vec<Mark> = points.iter().map(|(_, runs)| worst(runs)).collect();
     let newest = points.iter().rev().find_map(|(_, runs)| leading(runs));
     let state = state(&marks, row.unit, row.is_control);
-    let state = told_of_tonight(state, points.last().and_then(|it| leading(&it.1)), known);
+    let state = with_newest_point(state, points.last().and_then(|it| leading(&it.1)), known);
     let mut entries = points.iter().rev().flat_map(|(_, runs)| runs.iter().rev());
-    // How far into a run the newest violation became certain, where that is recorded.
+    // The time into the run at which the newest violation became certain, if recorded.
     let found = entries.find_map(|run| run.entry?.line.figures.certain_after_ns).map(duration);
     let shown = &points[points.len().saturating_sub(CELLS_MAX)..];
     tr([
@@ -230,7 +232,7 @@ fn row(row: &Row<'_>, known: &KnownFailures<'_>) -> Html {
     ])
 }
 
-/// A state with what is known of it, and where that is written down.
+/// The table cell of a state, with its detail and link.
 fn of_state(state: &State) -> Html {
     let mark = tag(&format!("b.mark.{}", state.class), &state.text);
     tag("td.nowrap", [mark, some("small", link(&state.link, &state.detail))])
@@ -243,8 +245,8 @@ fn again(entry: Option<&Entry>) -> Html {
     })
 }
 
-/// What only the newest night says: that a failure is known, that nothing ran.
-fn told_of_tonight(state: State, run: Option<&Ran<'_>>, known: &KnownFailures<'_>) -> State {
+/// Overrides a row's state if its newest point is a known failure or did not run.
+fn with_newest_point(state: State, run: Option<&Ran<'_>>, known: &KnownFailures<'_>) -> State {
     match run.map_or(Mark::NotMade, |run| run.mark) {
         Mark::Known | Mark::Broken => {
             state_of_known(known, run.and_then(Ran::signature)).unwrap_or(state)
@@ -260,14 +262,14 @@ fn cell(when: &str, runs: &[&Ran<'_>]) -> Html {
     let count = |mark| runs.iter().filter(|run| run.mark == mark).count();
     let waiting = count(Mark::NotMade);
     let entry = run.and_then(|run| run.entry);
-    let came = match (runs.len(), entry.and_then(|entry| entry.line.seed)) {
+    let result = match (runs.len(), entry.and_then(|entry| entry.line.seed)) {
         (0, _) => "not run".to_owned(),
         (1, Some(seed)) => format!("{} · seed {seed}", shown.word),
         (all, _) => format!("{} {} of {}", shown.word, count(mark), counted(all as u64, "run")),
     };
     let title = dotted([
         Some(when.to_owned()),
-        Some(came),
+        Some(result),
         (waiting > 0 && waiting < runs.len()).then(|| format!("{waiting} not run")),
         run.map(|run| run.headline().to_owned()),
         entry.map(|entry| entry.line.objectives.join(" · ")),
@@ -278,7 +280,7 @@ fn cell(when: &str, runs: &[&Ran<'_>]) -> Html {
     cell.with("href", address).with("title", &title)
 }
 
-/// Scenarios and controls over time, with what their signs mean.
+/// The grids of scenarios and controls, with their legend.
 fn over_time(columns: &[Column<'_>], unit: &'static str, known: &KnownFailures<'_>) -> Html {
     let grid = |(caption, is_control): (&str, bool)| {
         let rows: Vec<Html> = rows(columns, unit, is_control).map(|it| row(&it, known)).collect();
@@ -304,7 +306,7 @@ fn over_time(columns: &[Column<'_>], unit: &'static str, known: &KnownFailures<'
 fn grid_of_nights(columns: &[Column<'_>], known: &KnownFailures<'_>) -> Html {
     let ends = [columns.first(), columns.last()].map(|it| it.map_or("", |night| &night.name));
     let note = format!(
-        "{} → {} · a cell is the worst of its runs, and opens that one's report",
+        "{} → {} · each cell shows its worst run and links to that report",
         ends[0], ends[1]
     );
     let title = counted(columns.len() as u64, "night");
@@ -313,7 +315,7 @@ fn grid_of_nights(columns: &[Column<'_>], known: &KnownFailures<'_>) -> Html {
 
 fn runs_of_night(night: &Column<'_>) -> Html {
     let mut runs: Vec<_> = night.runs.iter().filter_map(|run| Some((run, run.entry?))).collect();
-    // What is to be looked at first; then the newest.
+    // Sort by severity, then newest first.
     runs.sort_by(|(one, first), (other, second)| {
         (other.mark, &second.began, &second.line.id).cmp(&(one.mark, &first.began, &first.line.id))
     });
@@ -321,7 +323,7 @@ fn runs_of_night(night: &Column<'_>) -> Html {
     section("tonight", "Runs of this night", note, runs_table(runs.into_iter().map(|run| run.0)))
 }
 
-/// Runs that are of no night.
+/// The section of runs that belong to no campaign.
 fn made_by_hand(columns: &[Column<'_>]) -> Html {
     let inside = [
         over_time(columns, "run", &KnownFailures::default()),
@@ -329,12 +331,11 @@ fn made_by_hand(columns: &[Column<'_>]) -> Html {
         runs_table(columns.iter().rev().flat_map(|column| &column.runs)),
     ];
     let note = format!("newest first{}", beyond(columns.len(), RUNS_MAX));
-    section("runs", "Runs made by hand", note, inside.into())
+    section("runs", "Manual runs", note, inside.into())
 }
 
 fn runs_table<'a>(runs: impl Iterator<Item = &'a Ran<'a>>) -> Html {
-    const HEADS: &str =
-        "began|verdict|scenario|what came out|>seed|>ok|>faults|>failover|>lasted|command";
+    const HEADS: &str = "began|verdict|scenario|result|>seed|>ok|>faults|>failover|>lasted|command";
     match table("table", HEADS, runs.take(RUNS_MAX).filter_map(run_row)) {
         none if none.is_empty() => tag("div.card", tag("p.muted", "No run in this folder yet.")),
         rows => tag("div.card.scroll", rows),
@@ -344,7 +345,7 @@ fn runs_table<'a>(runs: impl Iterator<Item = &'a Ran<'a>>) -> Html {
 fn run_row(run: &Ran<'_>) -> Option<Html> {
     let entry = run.entry?;
     let (line, figures) = (&entry.line, &entry.line.figures);
-    // What has no figures says so, and does not say 0.
+    // Show a dash instead of 0 for a run without figures.
     let has_figures = figures.ok + figures.fail + figures.info + figures.faults > 0;
     let or_dash =
         |is_known: bool, text: String| num(if is_known { text } else { "–".to_owned() });
@@ -368,13 +369,13 @@ fn run_row(run: &Ran<'_>) -> Option<Html> {
     ]))
 }
 
-/// Failures grouped by signature, so that ten red runs with one cause read as one problem: the one seen last first. `newest`
-/// are the runs that are news.
+/// The table of failures grouped by signature, most recently seen first. `newest` holds the IDs of
+/// the latest runs.
 fn signatures(entries: &[Entry], known: &KnownFailures<'_>, newest: &BTreeSet<&str>) -> Html {
     const HEADS: &str = "signature|scenario|seen in|first seen|last seen|reproduces|state|command";
     let mut groups: BTreeMap<&str, Vec<&Entry>> = BTreeMap::new();
     for entry in entries {
-        // What a control was to find is no problem of anybody's.
+        // A control's violation is expected, so it is not listed.
         let is_control = entry.night().is_some_and(|(_, is_control)| is_control);
         let failed = entry.line.verdict() == Verdict::Violation && !is_control;
         if let Some(name) = entry.signature().filter(|_| failed) {
@@ -385,7 +386,7 @@ fn signatures(entries: &[Entry], known: &KnownFailures<'_>, newest: &BTreeSet<&s
     groups.sort_by(|one, other| last(&other.1).cmp(last(&one.1)));
     let left_out = beyond(groups.len(), SIGNATURES_MAX);
     groups.truncate(SIGNATURES_MAX);
-    // How many runs each scenario had, of either kind.
+    // The number of runs per scenario, separately for manual and campaign runs.
     let mut runs: BTreeMap<(&str, bool), u64> = BTreeMap::new();
     for entry in entries.iter().filter(|entry| is_counted(entry) && !entry.is_incomplete) {
         *runs.entry(scenario(entry)).or_default() += 1;
@@ -395,14 +396,13 @@ fn signatures(entries: &[Entry], known: &KnownFailures<'_>, newest: &BTreeSet<&s
         .map(|(name, own)| {
             let counted: Vec<&Entry> = own.iter().copied().filter(|one| is_counted(one)).collect();
             let state = state_of_signature(name, own, &counted, known, newest);
-            // What is to be looked at, before what somebody looks after, before what was planted.
+            // New failures come first, then known or old ones, then mutants.
             let rank = ["bad", "warn", "good"].iter().position(|it| *it == state.class);
             (rank, signature(name, own, &counted, &runs, of_state(&state)))
         })
         .collect();
     rows.sort_by_key(|(rank, _)| *rank);
-    let note =
-        format!("same cause grouped, so that ten failing runs read as one problem{left_out}");
+    let note = format!("runs that fail in the same way are grouped{left_out}");
     let rows = table("table", HEADS, rows.into_iter().map(|(_, row)| row));
     section("signatures", "Failure signatures", note, some("div.card.scroll", rows))
 }
@@ -411,7 +411,8 @@ fn last<'a>(own: &[&'a Entry]) -> &'a str {
     own.last().map_or("", |entry| entry.began.as_str())
 }
 
-/// Whether a run was made whatever came of others: replays and the like are made because something failed.
+/// Whether a run counts towards failure rates. Replays and similar runs exist because of a failure,
+/// so they would bias the rate.
 fn is_counted(entry: &Entry) -> bool {
     entry.is_by_hand() || entry.night().is_some_and(|(_, is_control)| !is_control)
 }
@@ -437,7 +438,8 @@ fn state_of_signature(
     }
 }
 
-/// A signature as a row, with the runs that failed so, and those of them that count; `runs` is how many each scenario had.
+/// The table row of a signature. `own` are all its runs, `counted_ones` those that count towards
+/// its rate, and `runs` the number of runs per scenario.
 fn signature(
     name: &str,
     own: &[&Entry],
@@ -446,8 +448,8 @@ fn signature(
     state: Html,
 ) -> Html {
     let scenarios: BTreeSet<(&str, bool)> = counted_ones.iter().map(|it| scenario(it)).collect();
-    let told = if counted_ones.is_empty() { own } else { counted_ones };
-    let names: BTreeSet<&str> = told.iter().map(|entry| &*entry.line.scenario).collect();
+    let shown = if counted_ones.is_empty() { own } else { counted_ones };
+    let names: BTreeSet<&str> = shown.iter().map(|entry| &*entry.line.scenario).collect();
     let all = scenarios.iter().filter_map(|scenario| runs.get(scenario)).sum();
     let seen = Rate { hits: counted_ones.len() as u64, runs: all };
     let rate = |rate: Rate, noun: &str| -> Html {
@@ -455,7 +457,7 @@ fn signature(
         [text(words), some("small", interval(rate))].into()
     };
     let seen = if seen.hits > 0 { rate(seen, "run") } else { Html::default() };
-    // Runs with it that are part of something else than a night.
+    // Replays, shrink steps and comparison runs with this signature.
     let elsewhere = match parts(own.iter().copied()).as_slice() {
         [] => Html::default(),
         parts => tag("small", format!("and {}", parts.join(", "))),
@@ -465,7 +467,7 @@ fn signature(
     let shrunk = own.iter().rev().find(|entry| entry.line.shrunk.is_some() && entry.has_folder);
     let smallest = shrunk.and_then(|entry| entry.line.shrunk.as_ref());
     let smallest = smallest.map(|it| some("small", format!("smallest plan: {}", it.size)));
-    let newest = told.last();
+    let newest = shown.last();
     let address = newest.map(|entry| entry.link.as_str()).unwrap_or_default();
     tr([
         td(code(name)),

@@ -1,5 +1,5 @@
-//! What the index says first: what the newest night brought, seen against the nights before; where there was no night,
-//! what the newest run did.
+//! The news at the top of the index: how the newest nightly campaign differs from earlier ones. If
+//! there are no campaigns, the news is about the newest run.
 
 use super::calendar::{
     Column, KnownFailures, Mark, Ran, Row, address, leading, names, rows, worst,
@@ -7,22 +7,22 @@ use super::calendar::{
 use super::entries::Entry;
 use crate::words::counted;
 
-/// Something that a person should know in the morning, the gravest kind first.
+/// The kinds of news, most serious first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
-    /// It never failed before, or never in this way.
+    /// The scenario has never failed before, or never with this signature.
     NewFailure,
     Failure,
-    /// A control passed, or is not there: other passes may mean nothing.
+    /// A control missed its bug or did not run, so other passes may be meaningless.
     Control,
-    /// A shard did not come to its end.
+    /// A shard is missing or unfinished.
     Gap,
     NotCarriedOut,
     Objective,
     Undecided,
     NotRun,
     Known,
-    /// Good news, and no reason to lead.
+    /// Good news, which never comes first.
     #[default]
     Recovered,
 }
@@ -31,7 +31,7 @@ enum Kind {
 pub(super) struct Item {
     kind: Kind,
     pub(super) mark: Mark,
-    /// A sentence without its full stop.
+    /// A sentence without the final period.
     pub(super) headline: String,
     pub(super) explanation: String,
     pub(super) link: String,
@@ -49,10 +49,10 @@ pub(super) struct News {
     pub(super) also: Vec<Item>,
 }
 
-/// What the newest of the nights brought; `None` where there was none.
+/// The news of the newest campaign. `None` if there is no campaign.
 pub(super) fn of_night(columns: &[Column<'_>], known: &KnownFailures<'_>) -> Option<News> {
     let (tonight, before) = columns.split_last()?;
-    // Another kind of night may leave a scenario out.
+    // Compare with the last campaign of the same profile, since others may omit a scenario.
     let is_like = |column: &Column<'_>| {
         column.profile.zip(tonight.profile).is_none_or(|(then, now)| then == now)
     };
@@ -62,7 +62,7 @@ pub(super) fn of_night(columns: &[Column<'_>], known: &KnownFailures<'_>) -> Opt
         let is_usual = like.is_some_and(|at| worst(&row.points[at].1).is_decided());
         items.extend(of_row(&row, is_usual, known));
     }
-    // What the night counted as a violation is one here, too, known or not.
+    // A known failure that failed the campaign is shown as a violation here too.
     let is_counted =
         |run: &Ran<'_>| run.mark == Mark::Known && run.end.is_some_and(|end| end.exit == 1);
     let is_known_counted = tonight.runs.iter().any(is_counted);
@@ -80,8 +80,8 @@ pub(super) fn of_night(columns: &[Column<'_>], known: &KnownFailures<'_>) -> Opt
         Kind::Failure => counted(count, "failure"),
         Kind::Known => counted(count, "known failure"),
         Kind::Control => "control".to_owned(),
-        Kind::Gap => "not whole".to_owned(),
-        Kind::NotCarriedOut => "not carried out".to_owned(),
+        Kind::Gap => "incomplete".to_owned(),
+        Kind::NotCarriedOut => "could not be run".to_owned(),
         Kind::Objective => "objective missed".to_owned(),
         Kind::Undecided => "undecided".to_owned(),
         Kind::NotRun => "not run".to_owned(),
@@ -95,7 +95,7 @@ pub(super) fn of_night(columns: &[Column<'_>], known: &KnownFailures<'_>) -> Opt
     Some(News { class, badge, first, also: items })
 }
 
-/// The class of the card at the top: what is no pass is never green.
+/// The CSS class of the card at the top. Only a pass is green.
 fn card_class(mark: Mark) -> &'static str {
     match mark.shown(false).class {
         decided @ ("pass" | "violation" | "error") => decided,
@@ -106,14 +106,14 @@ fn card_class(mark: Mark) -> &'static str {
 fn all_held(tonight: &Column<'_>) -> Item {
     let of = |is_control| names(std::slice::from_ref(tonight), is_control).len() as u64;
     let controls = match of(true) {
-        0 => "No control ran: nothing shows that a bug would have been found.".to_owned(),
+        0 => "No control ran, so nothing shows that the checks can still find a bug.".to_owned(),
         1 => "The control found its bug.".to_owned(),
         count => format!("All {count} controls found their bugs."),
     };
     let headline = match of(false) {
         0 => "No scenario ran".to_owned(),
-        1 => "The scenario held".to_owned(),
-        count => format!("All {count} scenarios held"),
+        1 => "The scenario passed".to_owned(),
+        count => format!("All {count} scenarios passed"),
     };
     let (kind, mark) = match of(false) {
         0 => (Kind::NotRun, Mark::NotMade),
@@ -125,12 +125,13 @@ fn all_held(tonight: &Column<'_>) -> Item {
 fn of_gap(gap: &str) -> Item {
     let mut letters = gap.chars();
     let headline = letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect();
-    let explanation = "What it had to do is no pass.".to_owned();
+    let explanation = "Its missing runs do not count as passes.".to_owned();
     Item { kind: Kind::Gap, mark: Mark::Undecided, headline, explanation, ..Item::default() }
 }
 
-/// What the newest point of a row says, the worst first. A failure that everybody knows must not hide that other runs of the
-/// scenario could not be carried out. `is_usual`: it ran the last time, too.
+/// The news for a row's newest point, worst first. Lesser problems are included, so that a known
+/// failure does not hide runs that could not be executed. `is_usual` says whether the row also ran
+/// in the previous campaign.
 fn of_row(row: &Row<'_>, is_usual: bool, known: &KnownFailures<'_>) -> Vec<Item> {
     let tonight = row.points.last().map_or(&[][..], |(_, runs)| runs);
     let worst = worst(tonight);
@@ -143,7 +144,7 @@ fn of_row(row: &Row<'_>, is_usual: bool, known: &KnownFailures<'_>) -> Vec<Item>
     marks.filter_map(|mark| of_mark(row, mark, known)).collect()
 }
 
-/// What a mark among the newest runs of a row says, if anything.
+/// The news item, if any, for a row's newest runs with the given mark.
 fn of_mark(row: &Row<'_>, mark: Mark, known: &KnownFailures<'_>) -> Option<Item> {
     let (name, ((_, tonight), before)) = (row.name, row.points.split_last()?);
     let own: Vec<&Ran<'_>> = tonight.iter().copied().filter(|run| run.mark == mark).collect();
@@ -154,16 +155,18 @@ fn of_mark(row: &Row<'_>, mark: Mark, known: &KnownFailures<'_>) -> Option<Item>
     let failed_before = before.last().is_some_and(|(_, runs)| worst(runs).is_violation());
     let (kind, headline) = match (mark, row.is_control) {
         (Mark::Broken, false) => of_failure(row, &own),
-        (Mark::Broken, true) => (Kind::Control, format!("The control {name} was missed")),
-        (Mark::Undecided, true) => (Kind::Control, format!("The control {name} was not found")),
+        (Mark::Broken, true) => (Kind::Control, format!("The control {name} missed its bug")),
+        (Mark::Undecided, true) => {
+            (Kind::Control, format!("The control {name} did not find the expected violation"))
+        }
         (Mark::NotMade, true) => (Kind::Control, format!("The control {name} is missing")),
         (Mark::NotMade, false) => (Kind::NotRun, format!("{name} did not run")),
         (Mark::Failed, _) => (Kind::NotCarriedOut, format!("{some} could not be run")),
         (Mark::Objective, _) => (Kind::Objective, format!("{some} missed an objective")),
-        (Mark::Undecided, false) => (Kind::Undecided, format!("{some} came to no verdict")),
-        (Mark::Known, _) => (Kind::Known, format!("{name} fails, as is known")),
-        (Mark::Held, false) if failed_before => (Kind::Recovered, format!("{name} holds again")),
-        // What goes on is told with its shard.
+        (Mark::Undecided, false) => (Kind::Undecided, format!("{some} ended undecided")),
+        (Mark::Known, _) => (Kind::Known, format!("{name} has a known failure")),
+        (Mark::Held, false) if failed_before => (Kind::Recovered, format!("{name} passes again")),
+        // Unfinished runs are reported with their shard.
         (Mark::Held | Mark::Open, _) => return None,
     };
     let run = leading(&own);
@@ -175,17 +178,17 @@ fn of_mark(row: &Row<'_>, mark: Mark, known: &KnownFailures<'_>) -> Option<Item>
     let entry = run.and_then(Ran::signature).and_then(|signature| known.get(signature));
     if let (Mark::Known | Mark::Broken, Some((known, is_expired))) = (mark, entry) {
         let until = if *is_expired { "was allowed until" } else { "is allowed until" };
-        let told = format!(" {} looks after it; it {until} {}.", known.owner, known.expires);
-        item.explanation.push_str(&told);
+        let text = format!(" Its owner is {}; it {until} {}.", known.owner, known.expires);
+        item.explanation.push_str(&text);
         if !address(known).is_empty() && mark == Mark::Known {
-            (item.link, item.link_text) = (address(known), "Where it is written down");
+            (item.link, item.link_text) = (address(known), "Open the issue");
         }
     }
     Some(item)
 }
 
 impl Item {
-    /// An item that leads to a run.
+    /// An item that links to a run.
     fn of(run: Option<&Ran<'_>>, kind: Kind, mark: Mark, headline: String) -> Item {
         let entry = run.and_then(|run| run.entry);
         Item {
@@ -200,7 +203,7 @@ impl Item {
     }
 }
 
-/// How a failure of the newest runs compares with the points before.
+/// Classifies a failure as new or recurring, and returns its headline.
 fn of_failure(row: &Row<'_>, own: &[&Ran<'_>]) -> (Kind, String) {
     let (name, unit, before) = (row.name, row.unit, &row.points[..row.points.len() - 1]);
     let decided: Vec<Mark> =
@@ -226,12 +229,12 @@ fn of_failure(row: &Row<'_>, own: &[&Ran<'_>]) -> (Kind, String) {
     }
 }
 
-/// What came out of these runs, and in how many of all.
+/// Explains the outcome of the runs in `own`, including how many of the point's runs they are.
 fn explanation(row: &Row<'_>, mark: Mark, own: &[&Ran<'_>]) -> String {
     let tonight = row.points.last().map_or(0, |(_, runs)| runs.len());
     let not_made = match tonight {
-        0 => "It ran in the last night of this kind.",
-        _ => "It was to run, and there was no time left that was long enough.",
+        0 => "It ran in the previous campaign of this profile.",
+        _ => "It was planned, but the campaign ran out of time.",
     };
     let run = match (mark, leading(own)) {
         (Mark::NotMade, _) | (_, None) => {
@@ -241,10 +244,10 @@ fn explanation(row: &Row<'_>, mark: Mark, own: &[&Ran<'_>]) -> String {
         (Mark::Held, _) => return String::new(),
         (_, Some(run)) => run,
     };
-    let told = match (mark, row.is_control) {
+    let text = match (mark, row.is_control) {
         (Mark::Broken, true) => {
-            "Its server is broken on purpose and no check said so; what passed may have passed for the same \
-             reason"
+            "Its server has a deliberate bug, but no check detected it, so other passes may also \
+             be wrong"
         }
         _ => run.headline(),
     };
@@ -253,14 +256,14 @@ fn explanation(row: &Row<'_>, mark: Mark, own: &[&Ran<'_>]) -> String {
         false => String::new(),
     };
     let again = run.entry.filter(|_| mark.is_violation() && !row.is_control).map(again);
-    format!("{}{seen}{}", with_objectives(told, run), again.unwrap_or_default())
+    format!("{}{seen}{}", with_objectives(text, run), again.unwrap_or_default())
 }
 
-fn with_objectives(told: &str, run: &Ran<'_>) -> String {
+fn with_objectives(text: &str, run: &Ran<'_>) -> String {
     let objectives = run.entry.iter().flat_map(|entry| &entry.line.objectives);
-    let told = std::iter::once(told.trim_end_matches('.')).chain(objectives.map(String::as_str));
-    let told = told.filter(|told| !told.is_empty()).map(|told| format!("{told}."));
-    told.collect::<Vec<_>>().join(" ")
+    let text = std::iter::once(text.trim_end_matches('.')).chain(objectives.map(String::as_str));
+    let text = text.filter(|text| !text.is_empty()).map(|text| format!("{text}."));
+    text.collect::<Vec<_>>().join(" ")
 }
 
 fn again(entry: &Entry) -> String {
@@ -270,9 +273,9 @@ fn again(entry: &Entry) -> String {
     [rate, plan].into_iter().flatten().collect()
 }
 
-/// What the newest of the runs made by hand brought, seen against the earlier ones of its scenario.
+/// The news for the newest manual run, compared with earlier runs of its scenario.
 pub(super) fn of_runs(columns: &[Column<'_>]) -> News {
-    // A run that is going on, or was killed, says nothing; it must not hide one that did.
+    // Skip unfinished runs, so that they do not hide the last result.
     let is_over = |column: &Column<'_>| column.runs.iter().all(|run| run.mark != Mark::Open);
     let columns = &columns[..columns.iter().rposition(is_over).map_or(columns.len(), |at| at + 1)];
     let newest = columns.last().and_then(|column| column.runs.first());
@@ -282,12 +285,12 @@ pub(super) fn of_runs(columns: &[Column<'_>]) -> News {
     let (Some(newest), Some(row)) = (newest, row) else {
         let first = Item {
             headline: "No run yet".to_owned(),
-            explanation: "whitewater run makes the first one.".to_owned(),
+            explanation: "Start one with `whitewater run`.".to_owned(),
             ..Item::default()
         };
         return News { class: "undecided", badge: "? no runs".to_owned(), first, also: Vec::new() };
     };
-    // The verdict is a pass, whatever the objectives say beside it.
+    // A missed objective does not change a pass.
     let is_held = matches!(newest.mark, Mark::Held | Mark::Objective);
     let first = match of_mark(&row, newest.mark, &KnownFailures::default()) {
         Some(item) if !is_held => item,
@@ -300,7 +303,7 @@ pub(super) fn of_runs(columns: &[Column<'_>]) -> News {
     News { class, badge: newest.mark.verdict(newest.is_control).0, first, also: Vec::new() }
 }
 
-/// How a success of the newest run compares with the runs before.
+/// The headline for a successful run, compared with earlier runs.
 fn of_success(row: &Row<'_>) -> String {
     let marks = row.points.iter().map(|(_, runs)| worst(runs));
     let marks: Vec<Mark> = marks
@@ -309,10 +312,10 @@ fn of_success(row: &Row<'_>) -> String {
     let failed = marks.iter().filter(|mark| mark.is_violation()).count();
     match (row.name, marks.len(), failed) {
         (name, ..) if row.is_control => format!("The mutant was found: {name}"),
-        (name, ..=1, _) => format!("{name} holds"),
-        (name, all, 0) => format!("{name} holds in all {all} runs"),
+        (name, ..=1, _) => format!("{name} passes"),
+        (name, all, 0) => format!("{name} passes in all {all} runs"),
         (name, all, _) => {
-            format!("{name} holds this time; {failed} of {} earlier runs failed", all - 1)
+            format!("{name} passes this time; {failed} of {} earlier runs failed", all - 1)
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What the page says of invented nights and runs.
+//! Tests of the index page on synthetic campaigns and runs.
 
 use whitewater_checker::Verdict;
 use whitewater_checker::rate::Rate;
@@ -9,7 +9,7 @@ use super::*;
 
 const STALE: &str = "linearizability/stale-read";
 
-/// A run by hand.
+/// A manual run.
 fn run(id: &str, verdict: Verdict, mutant: Option<&str>) -> Entry {
     Entry {
         began: format!("2026-11-24 {id}"),
@@ -28,7 +28,7 @@ fn run(id: &str, verdict: Verdict, mutant: Option<&str>) -> Entry {
     }
 }
 
-/// A run of a night in December, by its line alone.
+/// A run of the campaign on the given day in December, as an index entry.
 fn of_night(day: u32, scenario: &str, verdict: Verdict) -> Entry {
     let id = format!("2026-12-{day:02}T03-40-00Z-{scenario}");
     let mut entry = run(&id, verdict, None);
@@ -44,7 +44,9 @@ fn of_night(day: u32, scenario: &str, verdict: Verdict) -> Entry {
 
 /// The record of a shard that ran these entries.
 fn shard(index: u32, of: u32, entries: &[Entry]) -> NightRecord {
-    let Some(Part::Night { night, .. }) = &entries[0].line.part else { panic!("of no night") };
+    let Some(Part::Night { night, .. }) = &entries[0].line.part else {
+        panic!("not a campaign run")
+    };
     let run = |entry: &Entry| NightRun {
         scenario: entry.line.scenario.clone(),
         expect: entry.night().unwrap().1.then(|| "violation".to_owned()),
@@ -73,14 +75,14 @@ fn night(records: impl IntoIterator<Item = NightRecord>) -> Night {
     Night::of("2026-12-17", files).unwrap()
 }
 
-struct Shown {
+struct RenderedIndex {
     news: News,
     size: String,
     html: String,
 }
 
-impl Shown {
-    /// The text of a section, with a line for each row, and for each cell of one.
+impl RenderedIndex {
+    /// The text of a section, with one line per table cell.
     fn section(&self, id: &str) -> String {
         let from = self.html.find(&format!("<section id=\"{id}\">")).unwrap_or(self.html.len());
         let section = self.html[from..].split("</section>").next().unwrap();
@@ -90,9 +92,9 @@ impl Shown {
     }
 }
 
-fn shown(entries: &[Entry], nights: &[Night]) -> Shown {
+fn shown(entries: &[Entry], nights: &[Night]) -> RenderedIndex {
     let (news, size, html) = page(entries, nights, &[]);
-    Shown { news, size, html }
+    RenderedIndex { news, size, html }
 }
 
 fn headline(entries: &[Entry]) -> String {
@@ -102,7 +104,7 @@ fn headline(entries: &[Entry]) -> String {
 #[test]
 fn the_headline_says_what_changed() {
     let mut runs = vec![run("1", Verdict::Pass, None), run("2", Verdict::Pass, None)];
-    assert_eq!(headline(&runs), "register · kill holds in all 2 runs");
+    assert_eq!(headline(&runs), "register · kill passes in all 2 runs");
     runs.push(run("3", Verdict::Violation, None));
     assert_eq!(headline(&runs), "register · kill fails for the first time in 3 runs");
     runs.push(run("4", Verdict::Violation, None));
@@ -124,19 +126,19 @@ fn a_killed_run_stands_at_its_own_time_and_hides_no_later_failure() {
 }
 
 #[test]
-fn a_missed_objective_is_told_and_leaves_the_verdict() {
+fn a_missed_objective_is_shown_and_keeps_the_verdict() {
     let mut run = run("1", Verdict::Pass, None);
-    run.line.objectives = vec!["objective missed: served>=99%, seen 97.1%".to_owned()];
+    run.line.objectives = vec!["objective missed: served>=99%, measured 97.1%".to_owned()];
     let shown = shown(std::slice::from_ref(&run), &[]);
     assert_eq!(shown.news.class, "pass");
     assert!(shown.section("runs").contains("✓ PASS"));
     assert!(shown.news.first.explanation.contains("served>=99%"));
-    let told = "objective missed: served&gt;=99%, seen 97.1%";
-    assert!(shown.section("runs").contains(told), "as a row");
-    assert!(shown.html.contains(&format!("{told}\">")), "as a cell's title");
+    let expected = "objective missed: served&gt;=99%, measured 97.1%";
+    assert!(shown.section("runs").contains(expected), "as a row");
+    assert!(shown.html.contains(&format!("{expected}\">")), "as a cell's title");
 }
 
-/// Twelve nights in which everything held, and then what a test says.
+/// Twelve earlier campaigns in which everything passed.
 fn nights_before() -> Vec<Entry> {
     let night = |day| {
         ["kills", "pauses"]
@@ -148,7 +150,7 @@ fn nights_before() -> Vec<Entry> {
 }
 
 #[test]
-fn a_night_begins_with_what_is_new() {
+fn a_campaign_leads_with_its_new_failures() {
     let mut runs = nights_before();
     let tonight = [
         of_night(17, "kills", Verdict::Violation),
@@ -168,15 +170,15 @@ fn a_night_begins_with_what_is_new() {
     let signatures = page.section("signatures");
     assert!(signatures.contains(STALE) && signatures.contains("✕ new"), "{signatures}");
     assert!(signatures.contains("1 of 13 runs"), "a control's violations are not counted");
-    // The same without the night's records: its runs' lines are enough.
+    // The index lines give the same result without the campaign's record.
     assert_eq!(shown(&runs, &[]).news.first.headline, page.news.first.headline);
-    // A second night with the same failure is no news of that kind.
+    // The same failure in a second campaign is not new.
     runs.push(of_night(18, "kills", Verdict::Violation));
     let page = shown(&runs, &[]);
     assert_eq!(page.news.first.headline, "kills fails again: 2 of 14 nights");
     let also: Vec<&str> = page.news.also.iter().map(|item| &*item.headline).collect();
     assert_eq!(also, ["The control mutant is missing", "pauses did not run"]);
-    // Another one of the same scenario is.
+    // A different signature in the same scenario is new.
     runs.last_mut().unwrap().line.figures.signature = Some("final-state/lost-write".into());
     let headline = shown(&runs, &[]).news.first.headline;
     assert_eq!(headline, "kills fails in a way not seen before: final-state/lost-write");
@@ -187,25 +189,25 @@ fn a_control_that_passes_leads_before_everything_but_a_violation() {
     let mut runs = nights_before();
     runs.extend(["kills", "mutant"].map(|name| of_night(17, name, Verdict::Pass)));
     let page = shown(&runs, &[]);
-    assert_eq!(page.news.first.headline, "The control mutant was missed");
+    assert_eq!(page.news.first.headline, "The control mutant missed its bug");
     assert_eq!(page.news.class, "violation");
     assert!(page.section("nights").contains("✕ missed"));
-    // Found, and by another check than the one that was asked for.
+    // The control finds a violation, but not with the expected check.
     let tonight =
         [of_night(17, "kills", Verdict::Pass), of_night(17, "mutant", Verdict::Violation)];
     let mut record = shard(1, 1, &tonight);
     record.runs[1].ended.as_mut().unwrap().exit = 3;
     let page = shown(&[nights_before(), tonight.to_vec()].concat(), &[night([record])]);
-    assert_eq!(page.news.first.headline, "The control mutant was not found");
+    assert_eq!(page.news.first.headline, "The control mutant did not find the expected violation");
     assert_eq!(page.news.class, "undecided");
 }
 
 #[test]
-fn a_night_that_is_not_whole_is_no_pass() {
+fn an_incomplete_campaign_is_not_a_pass() {
     let tonight =
         [of_night(17, "kills", Verdict::Pass), of_night(17, "mutant", Verdict::Violation)];
     let whole = shown(&tonight, &[night([shard(1, 1, &tonight)])]);
-    assert_eq!((whole.news.class, &*whole.news.first.headline), ("pass", "The scenario held"));
+    assert_eq!((whole.news.class, &*whole.news.first.headline), ("pass", "The scenario passed"));
     let page = shown(&tonight, &[night([shard(1, 2, &tonight)])]);
     assert_eq!(page.news.class, "undecided");
     assert!(page.news.first.headline.starts_with("Shard 2/2 is missing"));
@@ -235,7 +237,7 @@ fn a_known_failure_is_named_as_one_until_it_expires() {
         shown(&[nights_before(), tonight.to_vec()].concat(), &[night([record])])
     };
     let page = with("2026-12-17", "https://tracker/7");
-    assert_eq!(page.news.first.headline, "kills fails, as is known");
+    assert_eq!(page.news.first.headline, "kills has a known failure");
     assert_eq!(page.news.class, "undecided", "never a pass");
     assert!(page.section("nights").contains("✕ known"));
     let known = "<small><a href=\"https://tracker/7\">ada, until 2026-12-17</a></small>";
@@ -259,25 +261,25 @@ fn replays_are_counted_among_signatures_and_nowhere_else() {
     }
     let page = shown(&runs, &[]);
     let signatures = page.section("signatures");
-    for told in ["1 of 13 runs", "and 8 replays", "8 of 10 replays95 % CI 49–94 %"] {
-        assert!(signatures.contains(told), "{told} in {signatures}");
+    for expected in ["1 of 13 runs", "and 8 replays", "8 of 10 replays95 % CI 49–94 %"] {
+        assert!(signatures.contains(expected), "{expected} in {signatures}");
     }
     assert_eq!(page.section("runs"), "");
     assert!(page.html.contains("Not in grids and trends: 8 replays."));
 }
 
 #[test]
-fn what_is_beyond_a_limit_is_counted() {
+fn runs_beyond_the_limit_are_counted() {
     let runs: Vec<Entry> =
         (0..1000).map(|number| run(&format!("{number:04}"), Verdict::Pass, None)).collect();
     let page = shown(&runs, &[]);
-    assert!(page.section("runs").contains("600 more are left out"));
+    assert!(page.section("runs").contains("600 more not shown"));
     assert_eq!(page.html.matches("mark good\">✓ PASS").count(), 400);
     assert_eq!(page.html.matches("class=\"cell pass\"").count(), 42);
 }
 
 #[test]
-fn what_a_killed_night_left_of_a_run_that_it_made_again_is_no_run_of_its_own() {
+fn an_interrupted_attempt_that_was_repeated_is_not_listed() {
     let whole = of_night(19, "mutant", Verdict::Violation);
     let record = shard(1, 1, std::slice::from_ref(&whole));
     let nights = [Night::of("2026-12-19", [(record.shard, Ok(record))].into()).unwrap()];
@@ -288,8 +290,8 @@ fn what_a_killed_night_left_of_a_run_that_it_made_again_is_no_run_of_its_own() {
         let entries = [remnant, whole.clone()];
         calendar::of(&entries, &nights).0[0].runs.len()
     };
-    // The record's runs have the seed 0.
+    // The runs in the record have seed 0.
     assert_eq!(left(Verdict::Undecided, 0), 1);
     assert_eq!(left(Verdict::Undecided, 1), 2, "another seed is another run");
-    assert_eq!(left(Verdict::Violation, 0), 2, "a violation is one, whoever was killed after it");
+    assert_eq!(left(Verdict::Violation, 0), 2, "a violation always counts");
 }

@@ -1,5 +1,5 @@
-//! Small line charts of each scenario: failover, latency, what was served, and whether as much was tested as before; and how
-//! thorough the runs of a folder were together.
+//! The trend charts of each scenario (failover time, latency, availability and operation count),
+//! and the combined state coverage of all runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,10 +20,10 @@ const RIGHT: f64 = 262.0;
 const TOP: f64 = 12.0;
 const BOTTOM: f64 = 56.0;
 const POINTS_MAX: usize = 60;
-/// Scenarios with charts at most, those that ran last.
+/// The maximum number of scenarios with charts. The most recent ones are shown.
 const SCENARIOS_MAX: usize = 30;
 
-/// What a chart shows, how a run comes by it, and how it is said.
+/// A chart's title, a function that extracts its value, and one that formats the value.
 type Chart = (&'static str, fn(&Figures) -> Option<f64>, fn(f64) -> String);
 
 const CHARTS: [Chart; 4] = [
@@ -33,24 +33,21 @@ const CHARTS: [Chart; 4] = [
         |ns| duration(ns as u64),
     ),
     (
-        "p99 latency, no fault in force",
+        "p99 latency without faults",
         |figures| Some(figures.latency_p99_without_fault_ns as f64).filter(|ns| *ns > 0.0),
         |ns| duration(ns as u64),
     ),
-    (
-        "served share of the time",
-        |figures| figures.availability,
-        |it| format!("{:.1} %", it * 100.0),
-    ),
-    ("ok operations (was as much tested?)", |figures| Some(figures.ok as f64), in_thousands),
+    ("availability", |figures| figures.availability, |it| format!("{:.1} %", it * 100.0)),
+    ("ok operations (amount tested)", |figures| Some(figures.ok as f64), in_thousands),
 ];
 
 fn in_thousands(count: f64) -> String {
     thousands(count as u64)
 }
 
-/// A row of charts for each scenario, with a point for each column. A longer run has other figures by its nature: those of the
-/// newest run's length count. A control proves nothing of the server under test.
+/// A row of charts for each scenario, with one point per column. Only runs of the same length as
+/// the newest are comparable. Controls are excluded, because they do not measure the server under
+/// test.
 pub(super) fn of(columns: &[Column<'_>], unit: &str) -> Html {
     let runs = columns.iter().enumerate().flat_map(|(at, column)| {
         let own = column.runs.iter().filter(|run| !run.is_control);
@@ -89,14 +86,15 @@ pub(super) fn of(columns: &[Column<'_>], unit: &str) -> Html {
     if trends.is_empty() { Html::default() } else { each("div.card.trend-list", trends) }
 }
 
-/// The middle value of a point's runs; of an even number the lower one, which was measured.
+/// The median of a point's runs. For an even count it is the lower middle value, so it is always a
+/// measured one.
 fn median(point: &[&Figures], value: fn(&Figures) -> Option<f64>) -> Option<f64> {
     let mut values: Vec<f64> = point.iter().filter_map(|figures| value(figures)).collect();
     values.sort_by(f64::total_cmp);
     values.get(values.len().saturating_sub(1) / 2).copied()
 }
 
-/// Draws a line; `None` where one point is all there is.
+/// Draws a line chart. `None` if there are fewer than two points.
 fn draw(
     (title, words): (&str, fn(f64) -> String),
     id: &str,
@@ -106,7 +104,7 @@ fn draw(
     let newest = words(*values.last().filter(|_| values.len() >= 2)?);
     let low = values.iter().copied().fold(f64::INFINITY, f64::min);
     let high = values.iter().copied().fold(0.0, f64::max);
-    // A flat line belongs in the middle, and small noise must not fill the chart.
+    // Add a margin, so that a flat line is centred and noise does not fill the chart.
     let margin = ((high - low) * 0.15).max(high * 0.1).max(1e-6);
     let (bottom, top) = ((low - margin).max(0.0), high + margin);
     let x = |index: usize| LEFT + (RIGHT - LEFT) * index as f64 / (values.len() - 1) as f64;
@@ -127,10 +125,11 @@ fn draw(
     Some(tag("figure", [tag("figcaption", title), drawing]))
 }
 
-/// So many runs say whether the curve has flattened.
+/// The number of recent runs used to show whether coverage is still growing.
 const RECENT: usize = 10;
 
-/// Of runs that are sorted oldest first; `newest` are those that are news.
+/// The coverage section. `entries` must be sorted oldest first, and `newest` holds the IDs of the
+/// latest runs.
 pub(super) fn thoroughness(entries: &[Entry], newest: &BTreeSet<&str>) -> Html {
     let runs: Vec<&Figures> = entries.iter().map(|entry| &entry.line.figures).collect();
     let mut met: BTreeSet<&String> = BTreeSet::new();
@@ -142,9 +141,9 @@ pub(super) fn thoroughness(entries: &[Entry], newest: &BTreeSet<&str>) -> Html {
     let Some(all) = totals.last() else { return Html::default() };
     let recent = RECENT.min(totals.len() - 1).max(1);
     let before = totals.iter().rev().nth(recent).copied().unwrap_or_default();
-    let mut told = vec![format!(
+    let mut lines = vec![format!(
         "{} in {}; the newest {recent} added {}.",
-        counted(*all as u64, "different situation"),
+        counted(*all as u64, "distinct cluster state"),
         counted(totals.len() as u64, "run"),
         thousands((all - before) as u64)
     )];
@@ -153,28 +152,28 @@ pub(super) fn thoroughness(entries: &[Entry], newest: &BTreeSet<&str>) -> Html {
     let never = NAMED_SITUATIONS.iter().map(|(name, _)| *name).filter(|name| !named.contains(name));
     let never: Vec<&str> = never.collect();
     if !never.is_empty() {
-        told.push(format!("Never came up: {}.", never.join(", ")));
+        lines.push(format!("Never reached: {}.", never.join(", ")));
     }
     let untested = untested(entries, newest);
     if !untested.is_empty() {
-        told.push(format!("Faults that none of the newest runs had: {}.", untested.join("; ")));
+        lines.push(format!("Faults that none of the newest runs tested: {}.", untested.join("; ")));
     }
     let values: Vec<f64> = totals.iter().map(|total| *total as f64).collect();
     let values = &values[values.len().saturating_sub(POINTS_MAX)..];
-    let title = "different situations so far";
+    let title = "distinct cluster states so far";
     let chart = draw((title, in_thousands), "situations", "run", values);
     let chart = chart.map(|chart| tag("div.trend-of", [tag("h3", "all runs"), chart]));
-    let told = told.into_iter().map(|line| tag("p", line));
-    let inside = each("div.card", told.chain(chart));
+    let lines = lines.into_iter().map(|line| tag("p", line));
+    let inside = each("div.card", lines.chain(chart));
     section(
         "thoroughness",
-        "How thorough",
-        "what all nodes were at one moment, whoever was which",
+        "State coverage",
+        "a cluster state combines the states of all nodes at one time, ignoring node identity",
         inside,
     )
 }
 
-/// The fault families that each of the newest runs did without, with the reason of the first.
+/// The fault families that none of the newest runs tested, with the first run's reason.
 fn untested(entries: &[Entry], newest: &BTreeSet<&str>) -> Vec<String> {
     let newest = entries.iter().filter(|entry| newest.contains(entry.line.id.as_str()));
     let mut runs = newest.map(|entry| &entry.line.figures.families_untested);
@@ -218,12 +217,12 @@ mod tests {
         assert_eq!(trends.matches("<h3>").count(), 1, "one run of a scenario is no trend");
         assert!(trends.contains("<h3>register"), "{trends}");
         assert!(trends.contains("From 1,000 to 1,200"), "{trends}");
-        // The newest decides of which length.
+        // The newest run determines which length is compared.
         assert_eq!(drawn(&[&own[..], &others[..2]].concat()), "<div></div>");
     }
 
     #[test]
-    fn a_night_is_the_middle_of_its_runs() {
+    fn a_point_is_the_median_of_its_runs() {
         let of = |counts: &[u64]| {
             let figures: Vec<Figures> =
                 counts.iter().map(|ok| Figures { ok: *ok, ..Figures::default() }).collect();

@@ -1,9 +1,13 @@
-//! The lines around a violation: node logs, traces, clients and the fault injector, merged on the one clock they share.
+//! The log section: node logs, traces, client operations and faults around a violation, merged by
+//! time.
 //!
-//! The time at the head of a log line is understood as seconds of CLOCK_MONOTONIC (`5036.704000`), RFC 3339
-//! (`2026-11-24T06:40:36.704Z`) and a time of day (`06:40:36.704`), the last two in UTC, with or without brackets around
-//! them; before a time of day also a date (`2026/11/24`, `Nov 24`); and in a line that is a JSON object as `ts`, `time` or
-//! `timestamp`.
+//! These timestamps are recognized at the start of a log line, with or without brackets:
+//!
+//! - CLOCK_MONOTONIC seconds (`5036.704000`)
+//! - RFC 3339 (`2026-11-24T06:40:36.704Z`)
+//! - a UTC time of day (`06:40:36.704`), optionally after a date (`2026/11/24`, `Nov 24`)
+//!
+//! In a JSON log line, the timestamp is read from `ts`, `time`, `timestamp` or `@timestamp`.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};
@@ -23,17 +27,17 @@ use crate::load::{Run, event_words, read_events};
 use crate::picture::{is_blocked, operations};
 use crate::words::{Clock, dotted, shortened, thousands};
 
-/// Rows shown at most: what a person reads. Rows of nodes far from the moment go first.
+/// The maximum number of rows. Those furthest from the violation are dropped first.
 const ROWS_MAX: usize = 240;
-/// Before the first operation of the witness, or before the moment where there is none.
+/// The minimum time shown before the violation.
 const BEFORE_NS: u64 = 1_000_000_000;
 const AFTER_NS: u64 = 300_000_000;
-/// A fault that began within this time before the moment is shown from its beginning.
+/// A fault that started at most this long before the violation is shown from its start.
 const FAULT_NS: u64 = 5_000_000_000;
-/// A line's text is cut here; the whole line stands in the log file.
+/// Longer lines are truncated. The log file has the full text.
 const TEXT_MAX: usize = 400;
 
-/// The section; none where there is nothing to look for.
+/// Renders the section. `None` if the run passed or there are no rows.
 pub(super) fn section(run: &Run, finding: Option<&Finding>) -> Option<Html> {
     let (from_ns, to_ns) = window(run, finding)?;
     let clock = Clock(run.record.origin_ns);
@@ -50,15 +54,14 @@ pub(super) fn section(run: &Run, finding: Option<&Finding>) -> Option<Html> {
     let nodes = timeless.join(", ");
     let note = dotted([
         Some(format!("nodes, clients and fault injector on one clock · {from} to {to}")),
-        (dropped > 0).then(|| format!("{} lines further off left out", thousands(dropped as u64))),
+        (dropped > 0).then(|| format!("{} more distant lines omitted", thousands(dropped as u64))),
         has_logs.then(|| format!("full logs in {LOGS}/")),
-        (!nodes.is_empty()).then(|| {
-            format!("not here, for no time can be read in them: the logs of {nodes} in {LOGS}/")
-        }),
+        (!nodes.is_empty())
+            .then(|| format!("the logs of {nodes} have no readable timestamps; see {LOGS}/")),
     ]);
     let title = match finding.map(|finding| finding.at_ns.is_some()) {
         Some(_) if run.record.verdict == Verdict::Violation => "Logs around the violation",
-        Some(true) => "Logs around that moment",
+        Some(true) => "Logs around the finding",
         _ => "The last lines of the run",
     };
     (!rows.is_empty()).then(|| section_of("logs", title, note, drawn(&rows, clock)))
@@ -80,13 +83,13 @@ fn drawn(rows: &[Row], clock: Clock) -> Html {
         let line = tag(&format!("tr.{}", row.kind.1), cells);
         line.with("data-group", row.group()).with("data-from", &time)
     };
-    let lines = table("table.log", "time|who|kind|what", rows.iter().map(row));
+    let lines = table("table.log", "time|source|kind|message", rows.iter().map(row));
     let lines = tag("div.scroll.log-box", lines).with("tabindex", "0").with("role", "region");
-    let buttons = buttons.with("role", "group").with("aria-label", "Show lines of");
+    let buttons = buttons.with("role", "group").with("aria-label", "Filter lines by source");
     tag("div.card", [buttons, lines.with("aria-label", "Merged log")])
 }
 
-/// What a line is of, and the class that it is drawn with.
+/// The label of a row and its CSS class.
 type Kind = (&'static str, &'static str);
 const FAULT: Kind = ("FAULT", "fault");
 const OPERATION: Kind = ("OP", "operation");
@@ -95,7 +98,7 @@ const TURN: Kind = ("TRACE", "turn");
 
 struct Row {
     time_ns: u64,
-    /// Who tells: `n1`, `client 6`, `nemesis`.
+    /// The source of the row: `n1`, `client 6`, `nemesis`.
     who: String,
     kind: Kind,
     text: String,
@@ -103,7 +106,7 @@ struct Row {
 }
 
 impl Row {
-    /// What the filter buttons know it by.
+    /// The name of the filter button that selects this row.
     fn group(&self) -> &str {
         match self.kind.0 {
             "OP" => "clients",
@@ -113,8 +116,8 @@ impl Row {
     }
 }
 
-/// From shortly before the first operation, and from the beginning of a fault close by, to shortly
-/// after the moment.
+/// The interval to show. It starts shortly before the first witness operation or a recent fault,
+/// and ends shortly after the violation.
 fn window(run: &Run, finding: Option<&Finding>) -> Option<(u64, u64)> {
     if run.record.verdict == Verdict::Pass {
         return None;
@@ -122,18 +125,18 @@ fn window(run: &Run, finding: Option<&Finding>) -> Option<(u64, u64)> {
     let at_ns = finding.and_then(|finding| finding.at_ns).unwrap_or(run.recording.last_ns);
     let operations = finding.map_or(&[][..], operations);
     let first = operations.iter().map(|operation| operation.invoked_at_ns).min().unwrap_or(at_ns);
-    // A witness may span the whole run; its operations are kept, the lines between are not wanted.
+    // A witness may span the whole run, so limit how far back the window reaches.
     let first = first.max(at_ns.saturating_sub(2 * FAULT_NS));
     let faults = run.recording.faults.iter().filter_map(|fault| fault.started_at_ns);
     let near = faults.filter(|start| *start <= at_ns && at_ns - start <= FAULT_NS).min();
     let from_ns = near.unwrap_or(first).min(first).saturating_sub(BEFORE_NS / 10);
-    // Of an outage, how it began is wanted most, and then how it went on.
+    // For an outage, show its start and the first few seconds.
     let until_ns = finding.and_then(|finding| finding.until_ns).unwrap_or(at_ns);
     let last_ns = until_ns.min(at_ns + FAULT_NS) + AFTER_NS;
     Some((from_ns.min(at_ns.saturating_sub(BEFORE_NS)), last_ns))
 }
 
-/// Leaves out the rows furthest from the centre; returns how many.
+/// Drops the rows furthest from the centre and returns their number.
 fn thin(rows: &mut Vec<Row>, centre_ns: u64) -> usize {
     let dropped = rows.len().saturating_sub(ROWS_MAX);
     if dropped > 0 {
@@ -144,12 +147,12 @@ fn thin(rows: &mut Vec<Row>, centre_ns: u64) -> usize {
     dropped
 }
 
-/// `kept`: it stays, however many lines there are.
+/// Builds a row. A `kept` row has priority when rows are dropped.
 fn row(time_ns: u64, who: &str, kind: Kind, text: &str, kept: bool) -> Row {
     Row { time_ns, who: who.to_owned(), kind, text: shortened(text, TEXT_MAX), kept }
 }
 
-/// Client operations on the violating key, and everything the nemesis did.
+/// Adds the client operations on the violating key and all nemesis events.
 fn history_rows(run: &Run, finding: Option<&Finding>, window: (u64, u64), rows: &mut Vec<Row>) {
     let key = finding.and_then(|finding| finding.key.as_ref());
     read_events(&run.folder, window, |event, _| match (event.process, finding) {
@@ -165,7 +168,7 @@ fn history_rows(run: &Run, finding: Option<&Finding>, window: (u64, u64), rows: 
             let is_stuck =
                 own.is_some_and(|one| is_blocked(one, finding)) && event.kind != EventType::Invoke;
             let (kind, stuck) =
-                if is_stuck { (STUCK, "  ✕ fits nowhere") } else { (OPERATION, "") };
+                if is_stuck { (STUCK, "  ✕ cannot be linearized") } else { (OPERATION, "") };
             let text = format!("{label}{}{node}{stuck}", event_words(&event));
             rows.push(row(event.time_ns, &format!("client {process}"), kind, &text, own.is_some()));
         }
@@ -179,7 +182,7 @@ fn nemesis_words(run: &Run, event: &Event) -> String {
     let fault = fault.map(|it| (it.id, format!("{} · {}", it.name, it.nodes.join(" "))));
     match (event.f.as_str(), fault) {
         ("start", Some((id, fault))) => format!("fault {id}: {fault}"),
-        ("heal", Some((id, fault))) => format!("fault {id} lifted: {fault}"),
+        ("heal", Some((id, fault))) => format!("fault {id} healed: {fault}"),
         ("phase", _) => format!("phase {}", event.value["name"].as_str().unwrap_or_default()),
         (f, _) => format!("{f} {}", event.value),
     }
@@ -197,7 +200,7 @@ fn turn_rows(recording: &Recording, (from_ns, to_ns): (u64, u64), rows: &mut Vec
             Traced::Term { old } => format!("term {old} → {term}"),
             Traced::Vote { candidate, .. } => format!("votes for n{candidate} in term {term}"),
             Traced::Campaign { pre_vote: true, .. } => {
-                format!("asks whether term {} could be won", term + 1)
+                format!("starts a pre-vote for term {}", term + 1)
             }
             Traced::Campaign { .. } => format!("campaigns for term {term}"),
             Traced::Leader { votes, .. } => {
@@ -211,7 +214,7 @@ fn turn_rows(recording: &Recording, (from_ns, to_ns): (u64, u64), rows: &mut Vec
     }
 }
 
-/// The nodes' own lines. Returns the nodes whose logs have lines, and no time that could be read.
+/// Adds the nodes' log lines. Returns the nodes whose logs have no readable timestamps.
 fn log_rows(run: &Run, (from_ns, to_ns): (u64, u64), rows: &mut Vec<Row>) -> Vec<String> {
     let mut timeless = Vec::new();
     for node in run.statistics.nodes.iter().filter(|node| is_plain(&node.node)) {
@@ -222,12 +225,12 @@ fn log_rows(run: &Run, (from_ns, to_ns): (u64, u64), rows: &mut Vec<Row>) -> Vec
         for text in lines(&path) {
             has_lines = true;
             let (time, rest) = clock.split(&text);
-            // A line without a time (a backtrace, say) belongs to the one before it.
+            // A line without a timestamp, such as a backtrace, belongs to the previous line.
             time_ns = time.or(time_ns);
             let Some(time_ns) = time_ns.filter(|time| (from_ns..=to_ns).contains(time)) else {
                 continue;
             };
-            // The columns of a log are aligned with spaces, which mean nothing here.
+            // Remove the node name and the padding that aligns the log's columns.
             let rest = rest.strip_prefix(node).unwrap_or(rest);
             let rest = rest.split_whitespace().collect::<Vec<_>>().join(" ");
             let lower = rest.to_ascii_lowercase();
@@ -241,12 +244,13 @@ fn log_rows(run: &Run, (from_ns, to_ns): (u64, u64), rows: &mut Vec<Row>) -> Vec
     timeless
 }
 
-/// A name read from a record must not lead out of the folder.
+/// Whether a recorded name is safe to use in a path inside the run folder.
 pub(super) fn is_plain(name: &str) -> bool {
     name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_')
 }
 
-/// The clock of a node's log, set by the first boot that both log and trace tell of.
+/// The clock of a node's log, calibrated by matching its first timestamp with the first boot in the
+/// trace.
 fn clock(run: &Run, node: &str, path: &Path) -> LogClock {
     let clock = LogClock::new(&run.record);
     let mut boots = run.recording.turns.iter().filter(|it| matches!(it.event, Traced::Boot { .. }));
@@ -258,17 +262,18 @@ fn clock(run: &Run, node: &str, path: &Path) -> LogClock {
     }
 }
 
-/// The lines of a log; one that cannot be read has none.
+/// The lines of a log, or none if it is unreadable.
 fn lines(path: &Path) -> impl Iterator<Item = String> {
     let lines = File::open(path).into_iter().flat_map(|file| BufReader::new(file).split(b'\n'));
     let lines = lines.map_while(Result::ok);
     lines.map(|line| String::from_utf8_lossy(&line).trim_end().to_owned())
 }
 
-/// Converts log times; knows what the wall clock showed at the run's origin.
+/// Converts log timestamps to CLOCK_MONOTONIC.
 struct LogClock {
     origin_ns: u64,
-    /// Nanoseconds since the epoch at the origin; `None`: wall-clock times cannot be placed.
+    /// The wall-clock time of the origin, in nanoseconds since the epoch. If `None`, wall-clock
+    /// timestamps cannot be converted.
     origin_wall_ns: Option<i128>,
 }
 
@@ -280,26 +285,27 @@ impl LogClock {
         LogClock { origin_ns: record.origin_ns, origin_wall_ns: wall.map(Timestamp::as_nanosecond) }
     }
 
-    /// Moves the wall clock's place so that the time that was shown falls on a known moment.
+    /// Calibrates the clock so that the converted time `shown_ns` becomes `moment_ns`.
     ///
-    /// Where the runner was killed, the run's start is known to the second, and a wall clock may be stepped. Only a small
-    /// correction is believed: a large one means that the two do not belong together.
+    /// The start of a killed run is only known to the second, and the wall clock may have been
+    /// stepped. Large corrections are ignored, because they suggest that the two times belong to
+    /// different events.
     fn set(mut self, shown_ns: u64, moment_ns: u64) -> LogClock {
-        const BELIEVED_NS: u64 = 5_000_000_000;
-        if shown_ns.abs_diff(moment_ns) <= BELIEVED_NS {
+        const CORRECTION_MAX_NS: u64 = 5_000_000_000;
+        if shown_ns.abs_diff(moment_ns) <= CORRECTION_MAX_NS {
             let error = i128::from(moment_ns) - i128::from(shown_ns);
             self.origin_wall_ns = self.origin_wall_ns.map(|origin| origin - error);
         }
         self
     }
 
-    /// The time of a line on CLOCK_MONOTONIC, and what follows it.
+    /// Splits a line into its CLOCK_MONOTONIC time and the remaining text.
     fn split<'a>(&self, line: &'a str) -> (Option<u64>, &'a str) {
         if line.trim_start().starts_with('{') {
             return (self.of_object(line), line);
         }
         let mut rest = line.trim_start_matches([' ', '[']);
-        // A date may stand before a time of day. Which day it is, is known.
+        // Skip a date before the time of day, since the day is already known.
         for place in 0..3 {
             let (word, after) = rest.split_once([' ', ']']).unwrap_or((rest, ""));
             let is_time = place == 0 || word.contains(':');
@@ -311,12 +317,12 @@ impl LogClock {
         (None, line)
     }
 
-    /// The time of a line of JSON: a text, or seconds since the epoch.
+    /// The time of a JSON log line, given as text or as seconds since the epoch.
     fn of_object(&self, line: &str) -> Option<u64> {
         let object: serde_json::Map<String, serde_json::Value> = serde_json::from_str(line).ok()?;
-        let told =
+        let value =
             ["ts", "time", "timestamp", "@timestamp"].iter().find_map(|key| object.get(*key))?;
-        match (told.as_str(), told.as_f64()) {
+        match (value.as_str(), value.as_f64()) {
             (Some(text), _) => self.time(text),
             (_, Some(seconds)) => {
                 self.on_clock((seconds * 1e6) as i128 * 1_000 - self.origin_wall_ns?)
@@ -331,11 +337,11 @@ impl LogClock {
             return self.on_clock(wall - self.origin_wall_ns?);
         }
         if text.contains(':') {
-            // It lies on the day of the origin, or on the next when it is earlier than that.
+            // A time of day earlier than the origin's belongs to the next day.
             let time = text.parse::<Time>().ok()?;
             let of_day = time.duration_since(Time::midnight()).as_nanos();
             let after = (of_day - self.origin_wall_ns?).rem_euclid(DAY_NS);
-            // A node's clock may be read a little before the runner's own start time.
+            // But a node may log slightly before the runner's recorded start time.
             return self.on_clock(if after > DAY_NS / 2 { after - DAY_NS } else { after });
         }
         let is_number = |c: char| c.is_ascii_digit() || c == '.';

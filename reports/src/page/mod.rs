@@ -1,7 +1,8 @@
-//! report.html: one self-contained file. The story is HTML and SVG made here and readable without JavaScript; the script
-//! only adds exploration of the whole run.
+//! Renders report.html as one self-contained file.
 //!
-//! A section of the page is a function that returns nothing where a run has none of it; [`sections`] is their order.
+//! The content is static HTML and SVG, so it is readable without JavaScript. The script only adds
+//! interactive charts of the whole run. Each section is a function that returns nothing if it does
+//! not apply, and [`sections`] puts them in order.
 
 mod logs;
 mod run;
@@ -28,11 +29,12 @@ use crate::palette::{fault_look, of_state, of_verdict};
 use crate::picture::drawing::draw;
 use crate::picture::{Claim, is_blocked, operations, with_claims};
 use crate::story::{
-    Story, checks_in_words, lasted, scenario, short_title, sorted, told_first, untested, words,
+    Story, as_executed, checks_in_words, lasted, scenario, short_title, sorted, told_first,
+    untested, words,
 };
 use crate::words::{Clock, counted, dotted, duration, listed, thousands, together};
 
-/// Draws the page. `of_history` is what only the page of a history without a run has.
+/// Renders the page. `of_history` holds the extra sections of a standalone history.
 pub(crate) fn render(run: &Run, story: &Story<'_>, of_history: Html, has_folder: bool) -> String {
     let (columns, count, note) = run::encode(run, story.finding);
     let (whole_run, record) = (run::section(run, story, &note), &run.record);
@@ -62,7 +64,8 @@ pub(crate) fn render(run: &Run, story: &Story<'_>, of_history: Html, has_folder:
     page.render()
 }
 
-/// The sections in their order: what is wrong and its proof lead; where nothing is, the picture of the whole run does.
+/// All sections in order. The violation and its proof come first. For a pass, the chart of the
+/// whole run does.
 fn sections(
     run: &Run,
     story: &Story<'_>,
@@ -73,13 +76,13 @@ fn sections(
     let is_pass = run.record.verdict == Verdict::Pass && !run.is_history();
     let (first, later) =
         if is_pass { (whole_run, None) } else { (Html::default(), Some(whole_run)) };
-    // The proof stands below the picture that has its operations.
+    // Put the proof directly below the picture that shows its operations.
     let (why, picture) = (story.witnessed().and_then(why), picture(run, story));
-    let told = if story.seen.is_some() { [why, picture] } else { [picture, why] };
+    let shown = if story.seen.is_some() { [why, picture] } else { [picture, why] };
     let parts = [
         Some(first),
         clients(run, story),
-        told.into_iter().flatten().collect::<Html>().into(),
+        shown.into_iter().flatten().collect::<Html>().into(),
         evidence(story),
         others(run, story),
         Some(of_history),
@@ -93,13 +96,14 @@ fn sections(
     parts.into_iter().flatten().collect()
 }
 
-/// A folder of runs has a link to the newest one from its first run on, and the page once the first report is drawn.
+/// Whether the runs directory has, or will have, an index page. The `latest` link exists from the
+/// first run on, but the page only after the first report.
 fn has_index(run: &Run) -> bool {
     let runs = run.folder.parent().filter(|_| !run.is_history());
     runs.is_some_and(|runs| [INDEX, LATEST].iter().any(|name| runs.join(name).exists()))
 }
 
-/// The first screen: what came out, in words, and the facts a reader asks for first.
+/// The first screen: the verdict, its explanation and the key facts.
 fn banner(run: &Run, story: &Story<'_>) -> Html {
     let look = of_verdict(run.record.verdict);
     let clue = (!story.correlation.sentences.is_empty()).then(|| {
@@ -110,18 +114,18 @@ fn banner(run: &Run, story: &Story<'_>) -> Html {
         let sentences = format!(" {} ", story.correlation.sentences.join(" "));
         tag("p.clue", [tag("strong", "Where to look:"), text(sentences), tag("span.muted", label)])
     });
-    let told = [
+    let shown = [
         some("p.lead", emphasised(story)),
         clue.into(),
         story.repeat().map(command).into(),
         each("ul.chips", chips(run, story)).with("aria-label", "Checks"),
     ];
-    let aside = tag("aside", facts("dl", in_short(run, story))).with("aria-label", "In short");
+    let aside = tag("aside", facts("dl", in_short(run, story))).with("aria-label", "Key facts");
     let badge = format!("{} {}", look.sign, look.word);
-    verdict(look.class, (&badge, &story.tagline), &story.headline, told, aside)
+    verdict(look.class, (&badge, &story.tagline), &story.headline, shown, aside)
 }
 
-/// The explanation with the length of the gap that decides printed strong, so that the eye finds it: `208 ms later`.
+/// The explanation, with the decisive time gap (such as `208 ms later`) in bold.
 fn emphasised(story: &Story<'_>) -> Html {
     let has_gap = |finding: &Finding| finding.witness.as_ref().is_some_and(|it| it.gap.is_some());
     let text_of = &story.explanation;
@@ -133,13 +137,14 @@ fn emphasised(story: &Story<'_>) -> Html {
     [text(&text_of[..from]), tag("b", strong), text(after)].into()
 }
 
-/// What is wrong by name, then what is weak; what held and what was not looked at as one chip each.
+/// One chip for each failed check and each weakness, then one each for all checks that held and all
+/// that were not exercised.
 fn chips(run: &Run, story: &Story<'_>) -> Vec<Html> {
     let chip = |class: &str, sign: &str, words: &str, title: &str| {
         tag(&format!("li.{class}"), format!("{sign} {words}")).with("title", title)
     };
     let sorted = sorted(&run.record.analysis);
-    let told = sorted.iter().filter(|check| check.state > CheckState::NotExercised).map(|check| {
+    let shown = sorted.iter().filter(|check| check.state > CheckState::NotExercised).map(|check| {
         let (look, title) = (of_state(check.state), format!("{}: {}", check.title, check.summary));
         chip(look.tone, look.sign, &short_title(check), &title)
     });
@@ -151,7 +156,7 @@ fn chips(run: &Run, story: &Story<'_>) -> Vec<Html> {
         let (look, words) = (of_state(state), format!("{} {word}", own.len()));
         (!own.is_empty()).then(|| chip(look.tone, look.sign, &words, &own.join("; ")))
     });
-    told.chain(weak).chain(counted).collect()
+    shown.chain(weak).chain(counted).collect()
 }
 
 fn in_short(run: &Run, story: &Story<'_>) -> [(&'static str, Html); 12] {
@@ -168,9 +173,9 @@ fn in_short(run: &Run, story: &Story<'_>) -> [(&'static str, Html); 12] {
         let words = format!("{} · {} · {}", fault.id, fault.name, fault.nodes.join(" "));
         Html::from([swatch(fault), text(words)])
     });
-    let what = (&*scenario(record), settings.part.as_ref());
-    let seen = story.signature.as_ref().and_then(|it| index::earlier(&run.folder, what, it));
-    // Whether this cause of failure was seen before in the same scenario.
+    let subject = (&*scenario(record), settings.part.as_ref());
+    let seen = story.signature.as_ref().and_then(|it| index::earlier(&run.folder, subject, it));
+    // Whether this signature has occurred before in the same scenario.
     let novelty = seen.map(|(runs, same)| match (same, counted(runs as u64, "earlier run")) {
         (0, runs) => format!("first time: not in {runs}"),
         (same, runs) => format!("seen in {same} of {runs}"),
@@ -203,18 +208,21 @@ fn swatch(fault: &FaultRecord) -> Html {
     tag(&format!("span.swatch.s-{}", fault_look(fault.scope()).0), "").with("aria-hidden", "true")
 }
 
-/// A drawing that may be wider than the screen.
+/// Wraps a drawing in a scrollable region.
 fn scrolled(selector: &str, name: &str, drawing: Html) -> Html {
     tag(selector, drawing).with("tabindex", "0").with("role", "region").with("aria-label", name)
 }
 
-/// What clients saw, where the servers' own account leads: a sentence, a picture and the operations in it.
+/// The section on the client-visible violation, if the leading finding is server-side.
 fn clients(run: &Run, story: &Story<'_>) -> Option<Html> {
     let seen = story.seen.as_ref()?;
     let (finding, clock) = (seen.finding, Clock(run.record.origin_ns));
     let witness = finding.witness.as_ref();
     let note = dotted([
-        Some(if seen.is_linked { "what came of it" } else { "in the same run" }.to_owned()),
+        Some(
+            if seen.is_linked { "linked to the server-side violation" } else { "in the same run" }
+                .to_owned(),
+        ),
         Some(words(&finding.anomaly)),
         finding.key.as_ref().map(|key| format!("key {key}")),
     ]);
@@ -250,7 +258,7 @@ fn clients(run: &Run, story: &Story<'_>) -> Option<Html> {
         some("div.scroll", table("table", heads, operations(finding).iter().map(row))),
         alone.into(),
     ];
-    Some(section("clients", "What clients saw", note, tag("div.card", parts)))
+    Some(section("clients", "Effect on clients", note, tag("div.card", parts)))
 }
 
 fn picture(run: &Run, story: &Story<'_>) -> Option<Html> {
@@ -258,14 +266,14 @@ fn picture(run: &Run, story: &Story<'_>) -> Option<Html> {
     let drawing = draw("witness-picture", run, finding)?;
     let title = match run.record.verdict {
         Verdict::Violation => "The violation",
-        _ => "The moment",
+        _ => "The finding",
     };
     let drawing = scrolled("div.card.scroll", "Timeline of the violation", drawing);
     Some(section("witness", title, note(run, finding), drawing))
 }
 
 fn note(run: &Run, finding: &Finding) -> String {
-    let Some(witness) = &finding.witness else { return "the nodes around the moment".to_owned() };
+    let Some(witness) = &finding.witness else { return "node roles around that time".to_owned() };
     let context = witness.operations.iter().filter(|operation| !operation.essential).count();
     let essential = counted((witness.operations.len() - context) as u64, "operation");
     let context = if context > 0 { format!(" + {context} for context") } else { String::new() };
@@ -276,7 +284,7 @@ fn note(run: &Run, finding: &Finding) -> String {
 fn why(finding: &Finding) -> Option<Html> {
     let witness = finding.witness.as_ref()?;
     let blocked = witness.blocked.as_ref()?;
-    let told = |label: &str| {
+    let shown = |label: &str| {
         let found = witness.operations.iter().find(|operation| operation.label == label);
         text(format!(" {}", found.map(|operation| operation.text.as_str()).unwrap_or_default()))
     };
@@ -288,20 +296,20 @@ fn why(finding: &Finding) -> Option<Html> {
     let mut order = vec![tag("li.state", [key, tag("code", &witness.initial)])];
     let mut state = &witness.initial;
     for step in &witness.order {
-        order.push(tag("li.step", [tag("b", &step.label), told(&step.label)]));
+        order.push(tag("li.step", [tag("b", &step.label), shown(&step.label)]));
         if step.state != *state {
             order.push(tag("li.state", tag("code", &step.state)));
         }
         state = &step.state;
     }
-    order.push(tag("li.step.stuck", [tag("b", blocked), told(blocked), text(" ✕")]));
+    order.push(tag("li.step.stuck", [tag("b", blocked), shown(blocked), text(" ✕")]));
     let slots = witness
         .slots
         .iter()
         .map(|slot| tr([td(&slot.place), td(tag("code", &slot.state)), td(&slot.reason)]));
-    let heads = format!("If {blocked} went…|state there|ruled out because");
+    let heads = format!("Position of {blocked}|state there|ruled out because");
     let parts = [
-        heading(&format!("Why {blocked} cannot be placed"), ""),
+        heading(&format!("Why {blocked} cannot be linearized"), ""),
         tag("p", order_head),
         each("ol.order", order).with("aria-label", "The longest valid order"),
         some("div.scroll", table("table", &heads, slots)),
@@ -315,12 +323,12 @@ fn notes(witness: &Witness) -> Vec<String> {
         let own = witness.operations.iter().filter(|one| is_it(one));
         own.map(|operation| operation.label.as_str()).collect()
     };
-    // Only what the second checker has confirmed.
+    // Claim minimality only where the second checker has confirmed it.
     let needed = match labels(|one| one.is_needed).as_slice() {
         [] => None,
-        [alone] => Some(format!("Leave out {alone} and the rest has a valid order.")),
+        [alone] => Some(format!("Without {alone}, the remaining operations have a valid order.")),
         several => Some(format!(
-            "Leave out any one of {} and the rest has a valid order.",
+            "Without any one of {}, the remaining operations have a valid order.",
             listed(several)
         )),
     };
@@ -328,25 +336,26 @@ fn notes(witness: &Witness) -> Vec<String> {
     let context =
         (!context.is_empty()).then(|| format!("Shown for context: {}.", listed(&context)));
     let weaker = witness.weaker.as_ref();
-    let weaker = weaker.map(|it| format!("What still holds: {}.", it.trim_end_matches('.')));
+    let weaker = weaker
+        .map(|it| format!("Weaker guarantee that still holds: {}.", it.trim_end_matches('.')));
     [needed, context, weaker].into_iter().flatten().collect()
 }
 
 fn evidence(story: &Story<'_>) -> Option<Html> {
     let lines = &story.finding.filter(|finding| !finding.evidence.is_empty())?.evidence;
     let inside = tag("div.card.scroll", recorded(lines));
-    Some(section("evidence", "Evidence", "the recorded lines that say so", inside))
+    Some(section("evidence", "Evidence", "the recorded lines that support the finding", inside))
 }
 
 fn recorded(lines: &[String]) -> Html {
     each("ol.evidence", lines.iter().map(|line| tag("li", tag("code", line))))
 }
 
-/// What was found beside what the page tells above; those of one kind together: forty of one kind are one problem.
+/// The section with the remaining findings, grouped by check and anomaly class.
 fn others(run: &Run, story: &Story<'_>) -> Option<Html> {
-    /// More kinds than this are counted by the checks table and shown no further.
+    /// The maximum number of groups shown. The table of checks still covers the rest.
     const KINDS_MAX: usize = 20;
-    // Those that are not listed included.
+    // The total includes unlisted findings.
     let total = story.others_total(&run.record.analysis);
     let clock = Clock(run.record.origin_ns);
     let kinds = story.others.iter().map(|it| ((&it.0.name, &it.1.anomaly), *it));
@@ -356,9 +365,9 @@ fn others(run: &Run, story: &Story<'_>) -> Option<Html> {
 }
 
 fn alike(index: usize, kind: &[(&CheckResult, &Finding)], clock: Clock) -> Html {
-    /// Findings that are told in full.
-    const TOLD_MAX: usize = 3;
-    /// Kinds beyond this start folded.
+    /// The maximum number of explanations per group.
+    const EXPLAINED_MAX: usize = 3;
+    /// Groups after this many start collapsed.
     const OPEN_MAX: usize = 3;
     let ((check, first), look) = (kind[0], of_state(kind[0].0.state));
     let mut keys: Vec<&str> = kind.iter().filter_map(|one| one.1.key.as_deref()).collect();
@@ -382,7 +391,7 @@ fn alike(index: usize, kind: &[(&CheckResult, &Finding)], clock: Clock) -> Html 
         tag("span.muted", about),
         at.into(),
     ];
-    let explained = kind.iter().take(TOLD_MAX).map(|one| tag("p", &one.1.explanation));
+    let explained = kind.iter().take(EXPLAINED_MAX).map(|one| tag("p", &one.1.explanation));
     let lines = (!first.evidence.is_empty()).then(|| recorded(&first.evidence));
     tag("details", [tag("summary", summary), explained.collect(), lines.into()])
         .with("open", if index < OPEN_MAX { "open" } else { "" })
@@ -391,30 +400,30 @@ fn alike(index: usize, kind: &[(&CheckResult, &Finding)], clock: Clock) -> Html 
 fn tested(run: &Run, story: &Story<'_>) -> Html {
     let tested = [
         heading("What was tested", ""),
-        tag("p", "A verdict covers the recorded run only. Context to judge it by:"),
+        tag("p", "The verdict covers only this recorded run:"),
         facts("dl", amounts(run)),
     ];
-    let untested = untested(run, story).into_iter().map(|((why, how), what)| {
+    let untested = untested(run, story).into_iter().map(|((why, how), subject)| {
         let how = match how.as_str() {
             "" => Html::default(),
             how => tag("span.muted", format!(" · would be tested by {how}")),
         };
-        let told = |what: &str| Html::from([tag("b", what), text(format!(": {why}")), how]);
-        let told = match what.as_slice() {
-            [only] => told(only),
+        let shown = |subject: &str| Html::from([tag("b", subject), text(format!(": {why}")), how]);
+        let shown = match subject.as_slice() {
+            [only] => shown(only),
             all => {
-                let summary = tag("summary", told(&format!("{} checks", all.len())));
+                let summary = tag("summary", shown(&format!("{} checks", all.len())));
                 tag("details", [summary, text(all.join("; "))])
             }
         };
-        tag("li", told)
+        tag("li", shown)
     });
     let untested: Vec<Html> = untested.collect();
     let untested = match untested.is_empty() {
         true => tag(
             "p.muted",
-            "Every check had something to look at, and nothing weakens what it saw. What no check of this tool \
-             watches stays untested all the same.",
+            "Every check was exercised, and the run has no known weakness. Properties that \
+             whitewater has no check for remain untested.",
         ),
         false => each("ul.untested", untested),
     };
@@ -435,9 +444,9 @@ fn checks(run: &Run) -> Html {
         tr([td(sign), promise, tag("td.muted", &check.summary)])
     };
     let analysis = &run.record.analysis;
-    let rows = table("table.checks", "|promise|looked at", sorted(analysis).into_iter().map(row));
+    let rows = table("table.checks", "|check|details", sorted(analysis).into_iter().map(row));
     if rows.is_empty() {
-        return tag("p.muted", "No check has been made of this run.");
+        return tag("p.muted", "No checks were run.");
     }
     let rows = tag("div.scroll", rows);
     match run.record.verdict {
@@ -461,7 +470,7 @@ fn amounts(run: &Run) -> Vec<(&'static str, Html)> {
         format!("{count} {} (p99 {})", it.function, duration(it.latency.p99_ns))
     });
     let load = format!(
-        "{} client processes, {}, {} ok operations a second",
+        "{} client processes, {}, {} ok operations per second",
         thousands(statistics.processes),
         counted(statistics.keys, "key"),
         thousands(statistics.rate_per_s.round() as u64)
@@ -484,13 +493,13 @@ fn amounts(run: &Run) -> Vec<(&'static str, Html)> {
         "{} won, {} failed; highest term {}",
         elections.won, elections.failed, elections.highest_term
     );
-    let stale =
-        stale_answers(run).map(|count| format!("{count} ok, while another node led a higher term"));
+    let stale = stale_answers(run)
+        .map(|count| format!("{count} ok operations, while another node led a higher term"));
     facts.extend([
         ("faults", faults.into()),
         ("elections", elections.into()),
         ("by a stale leader", stale.into()),
-        ("situations", situations(&statistics.situations).into()),
+        ("state coverage", situations(&statistics.situations).into()),
     ]);
     let outcomes = &run.record.objectives;
     let met = outcomes.objectives_met.iter().map(|it| format!("objective met: {it}"));
@@ -498,21 +507,26 @@ fn amounts(run: &Run) -> Vec<(&'static str, Html)> {
     facts
 }
 
-/// In how many situations the cluster was, and which known troublemakers it never met.
+/// The state coverage: the number of distinct cluster states, and the bug-prone states that were
+/// never reached.
 fn situations(situations: &Situations) -> String {
     let never = NAMED_SITUATIONS.iter().map(|(name, _)| *name);
     let never: Vec<&str> = never.filter(|name| !situations.named.contains(*name)).collect();
     match (situations.met.len() as u64, never.as_slice()) {
         (0, _) => String::new(),
-        (met, []) => format!("{} different ones", thousands(met)),
+        (met, []) => format!("{} distinct cluster states", thousands(met)),
         (met, never) => {
-            format!("{} different ones; never came up: {}", thousands(met), never.join(", "))
+            format!(
+                "{} distinct cluster states; never reached: {}",
+                thousands(met),
+                never.join(", ")
+            )
         }
     }
 }
 
-/// Ok operations that began on a node while it led and another one led a higher term already: where
-/// stale answers come from. `None` where no trace tells.
+/// The number of successful operations sent to a leader while another node already led a higher
+/// term. These are the candidates for stale responses. `None` if there are no traces.
 fn stale_answers(run: &Run) -> Option<usize> {
     let nodes = run.statistics.nodes.as_slice();
     let stale = nodes.iter().flat_map(|roles| {
@@ -530,7 +544,8 @@ fn stale_answers(run: &Run) -> Option<usize> {
     is_known.then(|| run.recording.operations.iter().filter(is_stale).count())
 }
 
-/// The key figures, a box each. Times of a foreign history may be anything, and served time means nothing without a run.
+/// The boxes with key figures. They are omitted for a standalone history, whose time unit may be
+/// arbitrary and which has no defined availability.
 fn figures(run: &Run) -> Html {
     if run.is_history() {
         return Html::default();
@@ -539,18 +554,18 @@ fn figures(run: &Run) -> Html {
     let served = statistics.availability.map(|availability| {
         let limit = duration(AVAILABILITY_GAP_NS);
         let share = format!("{:.2} %", availability * 100.0);
-        (share, format!("of the time served: without gaps > {limit} between ok replies"))
+        (share, format!("availability: time without gaps > {limit} between ok replies"))
     });
     let outage = statistics.longest_outage.as_ref().map(|outage| {
         let cause = match outage.faults.as_slice() {
-            [] => "no fault in force".to_owned(),
+            [] => "no fault active".to_owned(),
             ids => format!("fault {}", listed(&ids.iter().map(u32::to_string).collect::<Vec<_>>())),
         };
-        // What is short enough to count as served is no outage.
+        // A gap below the availability threshold is not called an outage.
         let length = outage.end_ns - outage.start_ns;
         let is_outage = length > AVAILABILITY_GAP_NS;
-        let what = if is_outage { "longest outage" } else { "longest gap between ok replies" };
-        (duration(length), format!("{what}, at {} ({cause})", clock.moment(outage.start_ns)))
+        let subject = if is_outage { "longest outage" } else { "longest gap between ok replies" };
+        (duration(length), format!("{subject}, at {} ({cause})", clock.moment(outage.start_ns)))
     });
     let failover = statistics.median_failover_ns().map(|median| {
         let losses = statistics.failovers_ns.len();
@@ -571,10 +586,10 @@ fn figures(run: &Run) -> Html {
     tag("section", each("div.figures", figures)).with("aria-label", "Key figures")
 }
 
-/// The plan's faults beside what was observed; none for a history alone, which does not tell of any.
+/// The table of planned faults and their observed effects. `None` for a standalone history.
 fn faults(run: &Run, story: &Story<'_>) -> Option<Html> {
-    const HEADS: &str = "\
-        >#|kind|what|target|struck|>start s|>lasted s|>longest gap|>first ok after heal|observed effect";
+    const HEADS: &str = ">#|kind|fault|target|nodes|>start s|>lasted s|>longest gap|>first ok after \
+         heal|observed effect";
     let clock = Clock(run.record.origin_ns);
     let rows = run.statistics.faults.iter().map(|fault| {
         let is_near = story.signature.is_some() && story.correlation.fault == Some(fault.record.id);
@@ -584,7 +599,7 @@ fn faults(run: &Run, story: &Story<'_>) -> Option<Html> {
         true => tag("p.muted", "No fault was injected."),
         false => table("table", HEADS, rows),
     };
-    let note = "as planned, with what was observed";
+    let note = "the plan and the observed effects";
     (!run.is_history()).then(|| section("faults", "Faults", note, tag("div.card.scroll", inside)))
 }
 
@@ -600,18 +615,18 @@ fn fault_row(figures: &FaultStatistics, clock: Clock, is_near: bool) -> Html {
     }
     let weakness = match &fault.status {
         FaultStatus::Skipped { reason } => format!("! skipped: {reason}"),
-        FaultStatus::Indeterminate { reason } => format!("! unclear: {reason}"),
+        FaultStatus::Indeterminate { reason } => format!("! outcome unknown: {reason}"),
         FaultStatus::Installed if !fault.effective => "! no effect observed".to_owned(),
         FaultStatus::Installed => String::new(),
     };
     let near = if is_near { "✕ nearest to the violation" } else { "" };
-    let struck = if fault.detail.is_empty() { fault.nodes.join(" ") } else { fault.detail.clone() };
+    let nodes = if fault.detail.is_empty() { fault.nodes.join(" ") } else { fault.detail.clone() };
     let cells = [
         num(fault.id.to_string()),
         tag("td.nowrap", [swatch(fault), text(&fault.kind)]),
         td(&fault.name),
         td(&fault.target),
-        td(tag("code", struck)),
+        td(tag("code", nodes)),
         or_dash(bare(from_ns)),
         or_dash(lasted),
         or_dash(figures.longest_gap_ns.map(duration)),
@@ -623,7 +638,7 @@ fn fault_row(figures: &FaultStatistics, clock: Clock, is_near: bool) -> Html {
             text(format!(" {}", effects.join("; "))),
         ]),
     ];
-    // For jumping to the chart.
+    // The script uses these attributes to jump to the chart.
     tag(if is_near { "tr.near" } else { "tr" }, cells)
         .with("data-from", &bare(from_ns).unwrap_or_default())
         .with("data-to", &bare(to_ns).unwrap_or_default())
@@ -651,14 +666,14 @@ fn reproduce(run: &Run, story: &Story<'_>, has_folder: bool) -> Html {
     tag("section#reproduce.two", parts)
 }
 
-/// What a repetition is worth; empty for a history alone.
+/// A note on how reproducible the run is. Empty for a standalone history.
 fn repetition(run: &Run) -> &'static str {
     match run.record.settings.is_simulated() {
         _ if run.is_history() => "",
-        true => "A simulated run is the same, bit for bit, as long as the build is.",
+        true => "A simulated run is exactly reproducible with the same build.",
         false => {
-            "A seed fixes the workload and the schedule of faults, not the timing of processes and threads: a second \
-             run is a second chance, not a copy."
+            "The seed fixes the workload and the fault schedule, but not the timing of processes \
+             and threads, so another run may give a different result."
         }
     }
 }
@@ -680,15 +695,15 @@ fn environment(run: &Run) -> [(&'static str, Html); 13] {
     let (first, last) = environment.load_average;
     let load = format!("{first:.2} at the start, {last:.2} at the end");
     let tool = format!("{} {}", environment.tool_version, environment.tool_commit);
-    // What was put together of a run's leftovers does not tell where it ran.
+    // A reconstructed record has no host information.
     let has_host = !environment.host.is_empty();
     [
         ("server", text(&environment.server_version)),
-        ("its digest", text(&environment.server_digest)),
+        ("server digest", text(&environment.server_digest)),
         ("executable", settings.server.as_ref().into()),
         ("whitewater", text(tool.trim())),
         ("target", text(&settings.target)),
-        ("scenario", text(scenario(&run.record))),
+        ("scenario", text(as_executed(&run.record, &run.statistics))),
         ("cluster", (settings.nodes > 0).then_some(cluster).into()),
         ("fault tier", text(&environment.fault_tier)),
         ("host", text(&environment.host)),
@@ -699,7 +714,8 @@ fn environment(run: &Run) -> [(&'static str, Html); 13] {
     ]
 }
 
-/// What the nodes held in the end, once where they agree: `3f0d55e1c2a9b871 at index 58,377 on n1, n2 and n3`.
+/// The final state hashes, with identical ones merged: `3f0d55e1c2a9b871 at index 58,377 on n1, n2
+/// and n3`.
 fn state_hashes(run: &Run) -> String {
     let nodes = run.record.final_status.iter().filter(|(_, it)| !it.state_hash.is_empty());
     let states = together(nodes.map(|(name, it)| ((&it.state_hash, it.applied), name)));
@@ -709,7 +725,7 @@ fn state_hashes(run: &Run) -> String {
     states.collect::<Vec<_>>().join("; ")
 }
 
-/// Files of the run folder that a reader may want to open, the logs first, by the names that they are kept under.
+/// The files of the run folder to link to, logs first, under their final names.
 fn files(run: &Run) -> Vec<String> {
     let nodes = run.statistics.nodes.iter().map(|node| node.node.as_str());
     let nodes: Vec<&str> = nodes.filter(|name| logs::is_plain(name)).collect();
@@ -723,7 +739,8 @@ fn files(run: &Run) -> Vec<String> {
     files
 }
 
-/// What a stream is called once the run was judged and is at rest; as long as that is not so, what it is called now.
+/// The name to link to for a stream. It is the stored (compressed) name if the run has finished,
+/// and the current name otherwise.
 fn kept<T>(stream: &Stream<T>, folder: &Path) -> Option<String> {
     let name = if folder.join(RUN).is_file() { stream.kept_name() } else { stream.to_string() };
     stream.path(folder).is_file().then_some(name)

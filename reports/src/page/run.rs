@@ -1,5 +1,6 @@
-//! The whole run: a static picture of faults, roles with terms, latency and rate, which is seen where there is no script
-//! (in mail, in print, in a locked-down viewer), and what the script needs to draw every operation.
+//! The "Whole run" section. It has a static picture of faults, roles, latency and throughput for
+//! viewers without JavaScript (mail, print), and the data from which the script draws every
+//! operation.
 
 use std::io::Write as _;
 
@@ -23,29 +24,30 @@ use crate::picture::{Claim, faults_shown, kind, operations, with_claims};
 use crate::story::{Story, words};
 use crate::words::{Clock, counted, duration, shortened, thousands};
 
-/// The picture, the place where the script draws a livelier one, and what its signs mean.
+/// The static picture, the container for the interactive charts, and the legend.
 pub(super) fn section(run: &Run, story: &Story<'_>, note: &str) -> Html {
     let is_violation = run.record.verdict == Verdict::Violation;
     let moment = if is_violation { "violation" } else { "moment" };
     let help = " · drag to zoom, double-click for the whole run, Ctrl + wheel";
     let signs = include_str!("../../templates/legend.html").replace("{moment}", moment);
-    // A history alone knows of outcomes and a moment, which lead, and of no roles.
+    // A standalone history has no roles, so it only needs the first four legend entries.
     let signs = signs.lines().take(if run.is_history() { 4 } else { usize::MAX });
     let signs = signs.map(|sign| Html::drawn(sign.to_owned()));
     let inside = [
         tag("div#static-run.scroll", draw(run, story.finding)),
         Html::drawn(include_str!("../../templates/explorer.html").to_owned()),
-        each("ul.legend", signs).with("aria-label", "Signs"),
+        each("ul.legend", signs).with("aria-label", "Legend"),
     ];
     let note = Html::from([text(note), tag("span.script", help)]);
     section_of("run", "Whole run", note, tag("div.card", inside))
 }
 
-/// What the script reads: the operations, and their names, faults, roles and marks as JSON.
+/// The embedded data for the script: the encoded operations, and JSON with names, faults, roles and
+/// marks.
 pub(super) fn data(run: &Run, story: &Story<'_>, columns: &str, count: usize) -> Html {
     let recording = &run.recording;
     let clock = Clock(run.record.origin_ns);
-    // To the microsecond: more would be bytes without meaning.
+    // Round to microseconds to keep the page small.
     let seconds = |time_ns: u64| (clock.seconds(time_ns) * 1e6).round() / 1e6;
     let faults = run.statistics.in_force().map(|(fault, (from, to))| {
         json!({
@@ -87,10 +89,10 @@ pub(super) fn data(run: &Run, story: &Story<'_>, columns: &str, count: usize) ->
         "lanes": lanes,
         "mark": marks,
         "witness": witness,
-        "told": told_near(run, story.witnessed().or(story.finding), seconds),
+        "tooltips": tooltips(run, story.witnessed().or(story.finding), seconds),
     });
-    // Inside a script element `<` could end it or open a comment; in JSON text `<` occurs in
-    // strings only, where the escape means the same.
+    // Inside a script element, `<` could end the element or open a comment. In JSON it occurs only
+    // in strings, where the escape is equivalent.
     let meta = meta.to_string().replace('<', "\\u003c");
     Html::drawn(format!(
         "<script type=\"application/json\" id=\"meta\">{meta}</script>\n\
@@ -113,37 +115,40 @@ fn spans(roles: &NodeRoles, all: &[NodeRoles], seconds: impl Fn(u64) -> f64) -> 
         .collect()
 }
 
-/// What was answered on the violating key around the moment, each as `[process, end, words]`, for pointing at it: the figures
-/// keep no values.
-fn told_near(run: &Run, finding: Option<&Finding>, seconds: impl Fn(u64) -> f64) -> Vec<Value> {
-    /// The nearest ones at most, so that a page of one hot key stays small.
-    const TOLD_MAX: usize = 3_000;
+/// The completions on the violating key near the violation, as `[process, end, text]`, for
+/// tooltips. The encoded operations carry no values.
+fn tooltips(run: &Run, finding: Option<&Finding>, seconds: impl Fn(u64) -> f64) -> Vec<Value> {
+    /// Keep only this many, so that a hot key does not inflate the page.
+    const TOOLTIPS_MAX: usize = 3_000;
     const WORDS_MAX: usize = 120;
     let finding = finding.filter(|finding| finding.key.is_some());
     let Some((finding, at_ns)) = finding.and_then(|it| Some((it, it.at_ns?))) else {
         return Vec::new();
     };
     let window = (at_ns.saturating_sub(VIOLATION_REACH_NS), at_ns + VIOLATION_REACH_NS);
-    let mut told = Vec::new();
+    let mut entries = Vec::new();
     read_events(&run.folder, window, |event, _| match event.process {
         Process::Client(process) if event.kind != EventType::Invoke && event.key == finding.key => {
-            told.push((event.time_ns, process, shortened(&event_words(&event), WORDS_MAX)));
+            entries.push((event.time_ns, process, shortened(&event_words(&event), WORDS_MAX)));
         }
         _ => {}
     });
-    told.sort_by_key(|(end_ns, ..)| end_ns.abs_diff(at_ns));
-    told.truncate(TOLD_MAX);
-    told.iter().map(|(end_ns, process, words)| json!([process, seconds(*end_ns), words])).collect()
+    entries.sort_by_key(|(end_ns, ..)| end_ns.abs_diff(at_ns));
+    entries.truncate(TOOLTIPS_MAX);
+    entries
+        .iter()
+        .map(|(end_ns, process, words)| json!([process, seconds(*end_ns), words]))
+        .collect()
 }
 
-/// A lane for each factor of ten from 0.1 ms to 10 s; what lies outside is drawn at the edge.
+/// The decades of the latency axis, from 0.1 ms to 10 s. Values outside are clamped.
 const DECADES_NS: [u64; 5] = [100_000, 1_000_000, 10_000_000, 100_000_000, 1_000_000_000];
 const DECADE_HEIGHT: f64 = 24.0;
 const RATE_HEIGHT: f64 = 84.0;
-/// Time bins: each 4 px wide, so that a bar is seen and a second is told from the next.
+/// The number of time bins. Each is 4 px wide, so that single bars are visible.
 const BINS: usize = 246;
 const BIN: f64 = (RIGHT - LEFT) / BINS as f64;
-/// More faults than this are no picture.
+/// The maximum number of faults drawn.
 const FAULTS_MAX: usize = 200;
 
 fn draw(run: &Run, finding: Option<&Finding>) -> Html {
@@ -158,8 +163,8 @@ fn draw(run: &Run, finding: Option<&Finding>) -> Html {
     let is_violation = run.record.verdict == Verdict::Violation;
     let at_ns = finding.and_then(|finding| finding.at_ns);
     drawing.moment(at_ns, if is_violation { " · violation" } else { "" });
-    let description = "Faults, role and term of each node, latency and operations a second over the run. \
-                       The tables on this page hold the same facts.";
+    let description = "Faults, the role and term of each node, latency and operations per second over the run. \
+         The tables on this page contain the same data.";
     drawing.finish("run-picture", "The whole run", description)
 }
 
@@ -170,7 +175,7 @@ fn bin(operation: &Operation, (from_ns, to_ns): (u64, u64)) -> usize {
     ((share * BINS as f64) as usize).min(BINS - 1)
 }
 
-/// The median and the 99th percentile of what ended ok in each bin, as two lines on a logarithmic axis.
+/// Draws the p50 and p99 latency of successful operations per bin, on a logarithmic axis.
 fn latency(drawing: &mut Drawing<'_>, run: &Run, window: (u64, u64)) {
     let mut bins = vec![Vec::new(); BINS];
     for operation in run.recording.operations.iter().filter(|one| one.outcome == Outcome::Ok) {
@@ -195,7 +200,7 @@ fn latency(drawing: &mut Drawing<'_>, run: &Run, window: (u64, u64)) {
     drawing.y += 10.0;
 }
 
-/// Operations a second by outcome, from below: ok, rejected, unknown.
+/// Draws operations per second, stacked from the bottom: ok, rejected, unknown.
 fn rate(drawing: &mut Drawing<'_>, run: &Run, (from_ns, to_ns): (u64, u64)) {
     let mut bins = vec![[0u32; 3]; BINS];
     for operation in &run.recording.operations {
@@ -217,26 +222,25 @@ fn rate(drawing: &mut Drawing<'_>, run: &Run, (from_ns, to_ns): (u64, u64)) {
     }
 }
 
-/// Operations written one by one, at most: 300,000 take about 2.3 MB, within the 5 MB a report may
-/// take, and draw in a blink.
+/// The maximum number of embedded operations. 300,000 take about 2.3 MB, which keeps a report below
+/// 5 MB and draws quickly.
 const OPERATIONS_MAX: usize = 300_000;
-/// Around a violation every operation is kept, this far to both sides.
+/// All operations within this time of a violation are embedded.
 const VIOLATION_REACH_NS: u64 = 5_000_000_000;
 
-/// All operations of a run in a few bytes each: columns of varints, deflated, in base64.
+/// Encodes the operations as deflated columns of varints, in base64. Returns the data, the number
+/// of operations in it, and a caption.
 ///
-/// One column after the other compresses far better than one record after the other, and the script
-/// reads them straight into typed arrays. In this order, each `count` long:
+/// Columns compress much better than records, and the script reads them directly into typed arrays.
+/// The columns are:
 ///
-/// 1. invocation, microseconds after the one before (varint)
-/// 2. latency, microseconds (varint); 0 where it never ended
+/// 1. invocation time, in microseconds after the previous one (varint)
+/// 2. latency in microseconds, or 0 if it never completed (varint)
 /// 3. client process (varint)
-/// 4. function × 4 + outcome (byte): 0 ok, 1 fail, 2 info, 3 info that never ended
-/// 5. key + 1, 0 for none (varint)
-/// 6. node + 1, 0 for none (byte)
-/// 7. for how many operations it stands (varint)
-///
-/// Returned with their length, and with what is in them in words.
+/// 4. function × 4 + outcome (byte): 0 ok, 1 fail, 2 info, 3 info that never completed
+/// 5. key + 1, or 0 for none (varint)
+/// 6. node + 1, or 0 for none (byte)
+/// 7. the number of operations that this one represents (varint)
 pub(super) fn encode(run: &Run, finding: Option<&Finding>) -> (String, usize, String) {
     let operations = &run.recording.operations;
     let (shown, stands_for) = select(operations, finding.and_then(|finding| finding.at_ns));
@@ -244,7 +248,7 @@ pub(super) fn encode(run: &Run, finding: Option<&Finding>) -> (String, usize, St
     let note = match stands_for {
         1 => format!("all {} on one time axis", counted(all, "operation")),
         _ => format!(
-            "{} of {} operations: all unknown outcomes, and of the others one in {stands_for}",
+            "{} of {} operations: all unknown outcomes, and 1 in {stands_for} of the others",
             thousands(count as u64),
             thousands(all)
         ),
@@ -253,8 +257,8 @@ pub(super) fn encode(run: &Run, finding: Option<&Finding>) -> (String, usize, St
     (STANDARD.encode(deflated(&bytes)), count, note)
 }
 
-/// Chooses what is worth its bytes, each with the number of operations that it stands for: every unknown outcome and what lies
-/// near the violation for itself; of the others one in so many, which is the second value, for those around it.
+/// Samples the operations, giving each a weight. Those with an unknown outcome or near the
+/// violation are always kept. Of the rest, one in `n` is kept, and `n` is the second return value.
 fn select(operations: &[Operation], at_ns: Option<u64>) -> (Vec<(&Operation, u64)>, u64) {
     let is_own = |one: &Operation, reach_ns: u64| {
         let is_near = |at_ns: u64| one.invoked_at_ns.abs_diff(at_ns) <= reach_ns;
@@ -316,7 +320,7 @@ fn varint(bytes: &mut Vec<u8>, mut value: u64) {
 
 fn deflated(bytes: &[u8]) -> Vec<u8> {
     let mut encoder = DeflateEncoder::new(Vec::new(), Compression::new(7));
-    // Writing into a vector has no way to fail.
+    // Writing to a vector cannot fail.
     encoder.write_all(bytes).and_then(|()| encoder.finish()).unwrap_or_default()
 }
 
@@ -339,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_stand_one_after_the_other() {
+    fn columns_are_stored_consecutively() {
         let (one, two) = (operation(1_000_000, Outcome::Ok), operation(1_130_000, Outcome::Fail));
         let bytes = columns(&[(&one, 1), (&two, 3)], 1_000_000);
         let expected = [
@@ -349,7 +353,7 @@ mod tests {
             &[4, 5],                   // function 1: ok, fail
             &[1, 1],                   // key 0
             &[0, 0],                   // no node
-            &[1, 3],                   // itself, and two others
+            &[1, 3],                   // weights 1 and 3
         ];
         assert_eq!(bytes, expected.concat());
     }
@@ -368,7 +372,7 @@ mod tests {
         };
         let own = shown.iter().filter(|(_, stands_for)| *stands_for == 1);
         assert_eq!(own.count(), operations.iter().filter(|one| must(one)).count());
-        // The others stand for all, wherever they lie.
+        // The weights add up to the total, in the whole run and in any part of it.
         let sum = |shown: &[(&Operation, u64)]| shown.iter().map(|it| it.1).sum::<u64>();
         assert!(count - sum(&shown) < step, "{}", sum(&shown));
         let late = shown.partition_point(|(one, _)| one.invoked_at_ns < 30_000_000_000);
@@ -409,7 +413,7 @@ mod tests {
         let finding = Finding { at_ns: Some(30_000_000_000), ..Finding::default() };
         let (columns, count, _) = encode(&run, Some(&finding));
         assert!((OPERATIONS_MAX / 2..=OPERATIONS_MAX).contains(&count));
-        // What else is on a page takes 0.3 MB.
+        // The rest of a page takes 0.3 MB.
         assert!(columns.len() < 4_700_000, "{} bytes", columns.len());
     }
 }

@@ -1,4 +1,4 @@
-//! The picture of a finding in characters: for the terminal, the step summary and explain.txt.
+//! Draws the timeline of a finding as text, for the terminal, the step summary and explain.txt.
 
 use whitewater_checker::analysis::{Finding, WitnessOperation};
 use whitewater_checker::fault::Scope;
@@ -9,19 +9,19 @@ use super::{Claim, Client, Lane, Picture, in_order, kind, operations, with_claim
 use crate::correlation::leads;
 use crate::words::{Clock, cut, duration, plain, wrapped};
 
-/// Columns for the names of the rows, at most.
+/// The maximum width of the row names.
 const NAMES_MAX: usize = 12;
-/// Faults and nodes shown at most; a terminal is not a plotter.
+/// The maximum numbers of faults and nodes shown.
 const MOST: (usize, usize) = (3, 5);
-/// Narrower than this nothing fits; wider than this lines wrap in logs.
+/// A narrower picture does not fit, and a wider one wraps in logs.
 const WIDTH_MIN: usize = 32;
 const WIDTH_MAX: usize = 110;
 
-/// What the signs mean, for readers who see the lines alone.
+/// The legend of the symbols, for explain.txt.
 pub(crate) const LEGEND: &str = "[ ] an operation from its request to its reply · ━ leader  · follower  ‖ paused  \
                                  ░ silent  ✝ down  ? candidate · seconds since the beginning of the run";
 
-/// What the picture is drawn with, where there is ASCII alone.
+/// The ASCII replacement for a drawing symbol.
 fn in_ascii(ink: char) -> char {
     match ink {
         '─' => '-',
@@ -31,13 +31,13 @@ fn in_ascii(ink: char) -> char {
         '░' => '_',
         '✝' | '×' => 'x',
         '✕' => 'X',
-        // The end of a bar that nobody saw the end of.
+        // The end of an operation that never completed.
         '…' => '>',
         other => other,
     }
 }
 
-/// Draws a finding with a witness as lines of at most `width` characters; empty without one.
+/// Draws a finding's witness as lines of at most `width` characters. Empty if it has no witness.
 pub(crate) fn draw(
     finding: &Finding,
     statistics: &Statistics,
@@ -52,7 +52,7 @@ pub(crate) fn draw(
     let last = operations.iter().map(end_of).max().unwrap_or(first);
     let pad = ((last - first) / 10).max(1_000_000);
     let longest = operations.iter().map(|one| client(one.process, one.node.as_deref()).len());
-    // `fault 5` stands there, too.
+    // Leave room for a row name such as `fault 5`.
     let names = (longest.max().unwrap_or(0).max(7) + 2).min(NAMES_MAX);
     let window = (first.saturating_sub(pad), last + pad);
     let Some(ruler) = Ruler::of_operations(operations, window, width - names) else {
@@ -68,17 +68,17 @@ pub(crate) fn draw(
         page.gap(end_of(before), after.invoked_at_ns, &duration(gap_ns))
     }));
     lines.extend(picture.nodes.iter().map(|roles| page.node(roles, &statistics.nodes)));
-    // What had to be cut in the picture is told below it.
+    // Print truncated labels in full below the picture.
     let placed = picture.clients.iter().flat_map(|client| &client.operations);
     let is_cut: Vec<&String> =
         placed.filter(|(_, placed)| placed.is_cut).map(|(one, _)| &one.label).collect();
-    let told = operations.iter().filter(|one| is_cut.contains(&&one.label));
-    let told = told.map(|one| plain(&format!("{} = {}", one.label, one.text), unicode));
-    lines.extend(told.flat_map(|text| wrapped(&text, width)));
+    let in_full = operations.iter().filter(|one| is_cut.contains(&&one.label));
+    let in_full = in_full.map(|one| plain(&format!("{} = {}", one.label, one.text), unicode));
+    lines.extend(in_full.flat_map(|text| wrapped(&text, width)));
     lines
 }
 
-/// An operation in a line, where there are too many for bars in so few columns.
+/// One operation as a line of text. This is the fallback if there are too few columns for bars.
 fn listed(one: &WitnessOperation, clock: Clock, unicode: bool) -> String {
     let end = one.completed_at_ns.map(|end| format!("to {} s", clock.bare(end)));
     let end = end.unwrap_or_else(|| "never answered".to_owned());
@@ -90,7 +90,7 @@ fn end_of(operation: &WitnessOperation) -> u64 {
     operation.completed_at_ns.unwrap_or(operation.invoked_at_ns)
 }
 
-/// Who asked whom: `c56 > n3`.
+/// The row name for a client and the node that it used: `c56 > n3`.
 fn client(process: u64, node: Option<&str>) -> String {
     let node = node.map(|node| format!(" > {node}")).unwrap_or_default();
     format!("c{process}{node}")
@@ -98,7 +98,7 @@ fn client(process: u64, node: Option<&str>) -> String {
 
 struct Page<'a> {
     ruler: &'a Ruler,
-    /// Columns for names, before those of the ruler.
+    /// The width of the row names, to the left of the ruler.
     names: usize,
     unicode: bool,
 }
@@ -147,8 +147,8 @@ impl Page<'_> {
         self.line(&format!("fault {}", fault.id), &lane)
     }
 
-    /// Writes a text into the middle of a stretch with a blank on both sides, or beside it; cut to the widest place where
-    /// none has room for it.
+    /// Writes a caption in the middle of a bar, or next to it. If it fits in neither place, it is
+    /// truncated to the widest one.
     fn caption(&self, lane: &mut Lane, (left, right): (usize, usize), text: &str) {
         let inside = (right - left + 1).saturating_sub(6);
         let (before, after) = (left, self.ruler.last_column() - right);

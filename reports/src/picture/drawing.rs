@@ -1,8 +1,8 @@
-//! A picture over time as SVG, lane by lane from the top. A node's role is a bar: height, hatch and words tell roles apart,
-//! not colour alone.
+//! Draws timelines as SVG, one lane at a time from the top. Node roles differ in bar height,
+//! hatching and label, so that they do not depend on colour.
 //!
-//! A finding with a witness shows its operations. One without (two leaders, a panic) shows the roles of all nodes around the
-//! moment.
+//! A finding with a witness shows its operations. A finding without one, such as two leaders or a
+//! panic, shows the roles of all nodes around that time.
 
 use whitewater_checker::analysis::{Finding, WitnessOperation};
 use whitewater_checker::statistics::{InForce, NodeRoles, Operation, Outcome, Span, State};
@@ -21,30 +21,32 @@ use crate::words::{Clock, duration, shortened};
 const WIDTH: f64 = 1120.0;
 pub(crate) const LEFT: f64 = 118.0;
 pub(crate) const RIGHT: f64 = LEFT + COLUMN * (COLUMNS - 1) as f64;
-/// A column of the ruler is as wide as a character of a label, on average, at 13 px and bold.
+/// The width of a ruler column: the average width of a label character at 13 px bold.
 const COLUMN: f64 = 7.4;
 pub(crate) const COLUMNS: usize = 134;
-/// Where the names of the faults begin, below the axis, and the height of one.
+/// The top of the fault labels, below the axis. `FAULT` is the height of one label row.
 const TOP: f64 = 24.0;
 const FAULT: f64 = 19.0;
-/// Rows of faults that are named; what is in others is told when it is pointed at.
+/// The maximum number of label rows for faults. Further labels appear only as tooltips.
 const FAULT_ROWS_MAX: usize = 4;
-/// Height of one row of operations, and of the bar in it.
+/// The height of a row of operations. `BAR` is the height of the bar in it.
 const ROW: f64 = 50.0;
 const BAR: f64 = 26.0;
 const NODE: f64 = 26.0;
-/// Faults and nodes at most: more hide what they are behind, and make the picture higher than a screen.
+/// The maximum numbers of faults and nodes. More would clutter the picture and make it taller than
+/// a screen.
 const MOST: (usize, usize) = (12, 7);
-/// Below this a bar could not be seen or pointed at.
+/// The minimum width at which a bar can be seen and hovered.
 const BAR_WIDTH_MIN: f64 = 7.0;
-/// Around a moment without operations: long enough to see an election.
+/// The time shown on each side of a finding without operations. It is long enough to include an
+/// election.
 const MOMENT_NS: u64 = 1_500_000_000;
 
-/// Draws a finding; `None` where it has no place in time. `id` tells it from other pictures of the page.
+/// Draws a finding. `None` if the finding has no time. `id` must be unique within the page.
 pub(crate) fn draw(id: &str, run: &Run, finding: &Finding) -> Option<Html> {
     let operations = operations(finding);
     let (from_ns, to_ns) = window(operations, finding, run.recording.last_ns)?;
-    // Nothing was before the beginning.
+    // Do not show time before the start of the run.
     let window = (from_ns.max(run.record.origin_ns.min(to_ns.saturating_sub(1))), to_ns);
     let ruler = Ruler::of_operations(operations, window, COLUMNS);
     let ruler = ruler.unwrap_or_else(|| Ruler::plain(window, COLUMNS));
@@ -55,7 +57,7 @@ pub(crate) fn draw(id: &str, run: &Run, finding: &Finding) -> Option<Html> {
     drawing.nodes(picture.nodes.iter().copied(), &run.statistics.nodes);
     if operations.is_empty() {
         let is_outage = finding.until_ns.is_some();
-        drawing.moment(finding.at_ns, if is_outage { " · service ended" } else { "" });
+        drawing.moment(finding.at_ns, if is_outage { " · outage begins" } else { "" });
         let until_ns = finding.until_ns;
         drawing.moment(until_ns, until_ns.map_or("", |until_ns| served_again(run, until_ns)));
     }
@@ -69,7 +71,7 @@ pub(crate) fn draw(id: &str, run: &Run, finding: &Finding) -> Option<Html> {
 fn window(operations: &[WitnessOperation], finding: &Finding, last_ns: u64) -> Option<(u64, u64)> {
     let Some(first) = operations.iter().map(|operation| operation.invoked_at_ns).min() else {
         let at_ns = finding.at_ns?;
-        // An outage is shown whole, with what was before it and what came of it.
+        // Show the whole outage, with a margin on both sides.
         let until_ns = finding.until_ns.unwrap_or(at_ns);
         let around_ns = match until_ns.saturating_sub(at_ns) / 8 {
             0 => MOMENT_NS,
@@ -80,18 +82,18 @@ fn window(operations: &[WitnessOperation], finding: &Finding, last_ns: u64) -> O
     let ends = operations.iter().map(|one| one.completed_at_ns.unwrap_or(one.invoked_at_ns));
     let last = ends.max().unwrap_or(first);
     let range = (last - first).max(2_000_000);
-    // Room on the right for what came of it: a stale leader usually learns its state soon after.
+    // Leave room on the right, because a stale leader usually steps down soon afterwards.
     let right = (range / 4).min(last_ns.saturating_sub(last).max(range / 20));
     Some((first.saturating_sub(range / 12), last + right))
 }
 
-/// Whether an outage's end is a success, or only the end of what clients asked.
+/// The label for the end of an outage: either a success, or the point at which the clients stopped.
 fn served_again(run: &Run, until_ns: u64) -> &'static str {
     let is_success =
         |one: &Operation| one.completed_at_ns == Some(until_ns) && one.outcome != Outcome::Info;
     match run.recording.operations.iter().any(is_success) {
-        true => " · served again",
-        false => " · not served until here",
+        true => " · service resumes",
+        false => " · still unavailable",
     }
 }
 
@@ -99,9 +101,9 @@ pub(crate) struct Drawing<'a> {
     pub(crate) svg: Svg,
     ruler: &'a Ruler,
     clock: Clock,
-    /// The faults with the places of their names.
+    /// The faults and the positions of their labels.
     faults: Vec<(InForce<'a>, Placed)>,
-    /// Where the next lane begins.
+    /// The top of the next lane.
     pub(crate) y: f64,
 }
 
@@ -131,7 +133,7 @@ impl<'a> Drawing<'a> {
         LEFT + COLUMN * self.ruler.at(time_ns)
     }
 
-    /// What a lane is called, and in small what is to be known of it.
+    /// Writes a lane's name, with a note in small print.
     pub(crate) fn name(&mut self, name: &str, minor: &str) {
         self.svg.text("name", LEFT - 14.0, self.y + 17.0, "end", name);
         self.svg.text("minor", LEFT - 14.0, self.y + 32.0, "end", minor);
@@ -158,7 +160,7 @@ impl<'a> Drawing<'a> {
         }
     }
 
-    /// Draws the operations of a client, and returns where each is: left, right, top.
+    /// Draws a client's operations and returns the left, right and top of each.
     fn client<'b>(
         &mut self,
         client: &'b Client<'_>,
@@ -202,7 +204,7 @@ impl<'a> Drawing<'a> {
         format!("{label} · client {process}{node}{term} · {} · {time}{context}", operation.text)
     }
 
-    /// The real-time order that decides, as an arrow between the rows, where no words are, with its length.
+    /// Draws the decisive real-time ordering as a labelled arrow in the space between the rows.
     fn gap(&mut self, before: (f64, f64, f64), after: (f64, f64, f64), text: &str) {
         let ((_, x1, from), (x2, _, to)) = (before, after);
         let (y1, way, words) = match to < from {
@@ -216,7 +218,7 @@ impl<'a> Drawing<'a> {
         self.svg.text("order-name", x, words, "start", text);
     }
 
-    /// A lane for each node: what it was, and what speaks against that.
+    /// Draws a lane of roles for each node, marking disputed leadership.
     pub(crate) fn nodes<'b>(
         &mut self,
         nodes: impl Iterator<Item = &'b NodeRoles>,
@@ -247,7 +249,7 @@ impl<'a> Drawing<'a> {
         self.svg.group(&format!("role r-{kind}{disputed}"), &title, false, |svg| {
             svg.rect("bar", left, top, width, height);
             svg.rect("hatch", left, top, width, height);
-            // What comes last is left out first where there is no room; of a leader the term stays.
+            // Use the longest label that fits. For a leader, the shortest is just the term.
             let head = words.split(" · ").next().unwrap_or_default();
             let term = if leads(span) { format!("t{}", span.term) } else { String::new() };
             let fits = |text: &&str| COLUMN * text.chars().count() as f64 + 6.0 < width;
@@ -261,24 +263,24 @@ impl<'a> Drawing<'a> {
         });
     }
 
-    /// The moment at which something became certain, across all lanes.
+    /// Draws a labelled vertical marker across all lanes.
     pub(crate) fn moment(&mut self, at_ns: Option<u64>, meaning: &str) {
         let Some(at_ns) = at_ns.filter(|time| self.ruler.contains(*time)) else { return };
         let (x, text) = (self.x(at_ns), format!("◆ {}{meaning}", self.clock.moment(at_ns)));
         self.svg.line("moment", (x, TOP), (x, self.y));
-        // What would leave the picture on the right stands on the left of its line.
+        // Put the label to the left of the line if it would overflow on the right.
         let is_late = x + COLUMN * text.chars().count() as f64 > RIGHT;
         let (x, anchor) = if is_late { (x - 6.0, "end") } else { (x + 6.0, "start") };
         self.svg.text("moment-name", x, self.y + 8.0, anchor, &text);
     }
 
-    /// Puts axis and faults behind the lanes.
+    /// Draws the axis and faults behind the lanes and returns the SVG.
     pub(crate) fn finish(self, id: &str, title: &str, description: &str) -> Html {
         let (mut svg, bottom) = (Svg::default(), self.y);
         for (time_ns, text) in self.ruler.ticks(self.clock, 10) {
             let x = self.x(time_ns);
             svg.line("tick", (x, TOP), (x, bottom));
-            // Centred, unless it would run over the right edge there.
+            // Centre the label unless it would overflow the right edge.
             let anchor = if x > RIGHT - 20.0 { "end" } else { "middle" };
             svg.text("axis", x, TOP - 8.0, anchor, &text);
         }
@@ -304,7 +306,7 @@ impl<'a> Drawing<'a> {
     }
 }
 
-/// Writes words where there was a place for them: inside a bar, or beside it.
+/// Writes a label at its computed position, inside a bar or next to it.
 fn caption(svg: &mut Svg, class: &str, bar: (f64, f64), y: f64, placed: &Placed) {
     let (x, anchor, inside) = match placed.side {
         Side::Inside => (bar.0 + 7.0, "start", " inside"),
@@ -314,11 +316,11 @@ fn caption(svg: &mut Svg, class: &str, bar: (f64, f64), y: f64, placed: &Placed)
     svg.text(&format!("{class}{inside}"), x, y, anchor, &placed.words);
 }
 
-/// What the key holds after an operation in the order that was found.
+/// The tooltip text for the key's state after an operation in the longest valid order.
 fn state_after(operation: &WitnessOperation, finding: &Finding) -> String {
     let mut steps = finding.witness.iter().flat_map(|witness| &witness.order);
     let own = steps.find(|step| step.label == operation.label);
-    own.map(|step| format!(" · the state after it: {}", step.state)).unwrap_or_default()
+    own.map(|step| format!(" · state afterwards: {}", step.state)).unwrap_or_default()
 }
 
 pub(super) fn words(span: &Span, claim: Claim) -> String {
@@ -331,7 +333,7 @@ pub(super) fn words(span: &Span, claim: Claim) -> String {
     match span.state {
         State::Running => format!("{role}{term}"),
         State::Paused => format!("‖ paused · {role}{term}"),
-        State::Stopped => "‖ stopped · not by the run".to_owned(),
+        State::Stopped => "‖ stopped · from outside the run".to_owned(),
         State::Silent => "silent · no answer to status requests".to_owned(),
         State::Down => "✝ down".to_owned(),
     }
@@ -344,7 +346,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_label_inside_the_blocked_bar_is_told_apart_from_one_beside_it() {
+    fn a_label_inside_the_blocked_bar_has_its_own_class() {
         let drawn = |end_ns: u64| {
             let one = |label: &str, from_ns: u64, to_ns: u64| WitnessOperation {
                 label: label.to_owned(),
@@ -359,7 +361,7 @@ mod tests {
             let finding = Finding { witness: Some(witness), ..Finding::default() };
             draw("x", &Run::default(), &finding).unwrap().into_string()
         };
-        // Inside, the text stands on the bar's own colour and needs the opposite one.
+        // A label inside the bar needs a colour that contrasts with the bar.
         let inside = r#"class="caption inside" x="#;
         assert!(drawn(60_000_000).contains(" blocked") && drawn(60_000_000).contains(inside));
         assert!(drawn(11_000_000).contains(" blocked") && !drawn(11_000_000).contains(inside));

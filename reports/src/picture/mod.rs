@@ -1,6 +1,7 @@
-//! A finding as a picture over time: what clients did, whom it concerns, who led meanwhile and what was broken. What is shown
-//! of that, and where the words of an operation stand, is decided here; [`drawing`] makes SVG of it, [`characters`] text.
-//! Nothing here decides what is wrong; it places what was found.
+//! Lays out the timeline of a finding: client operations, the nodes involved, leaders and faults.
+//!
+//! This module selects the elements and positions their labels. [`drawing`] renders the layout as
+//! SVG, and [`characters`] renders it as text.
 
 pub(crate) mod characters;
 pub(crate) mod drawing;
@@ -18,12 +19,12 @@ struct Picture<'a> {
     ruler: Ruler,
     faults: Vec<InForce<'a>>,
     clients: Vec<Client<'a>>,
-    /// The operations between which the order was decided by real time, and how long that took.
+    /// The two operations whose real-time order is decisive, and the time between them.
     gap: Option<(&'a WitnessOperation, &'a WitnessOperation, u64)>,
     nodes: Vec<&'a NodeRoles>,
 }
 
-/// What a client asked of one node, each operation with the place of its words.
+/// The operations that one client sent to one node, with their label positions.
 struct Client<'a> {
     process: u64,
     node: Option<&'a str>,
@@ -32,7 +33,7 @@ struct Client<'a> {
 }
 
 impl<'a> Picture<'a> {
-    /// `most`: faults and nodes shown at most.
+    /// `most` is the maximum number of faults and of nodes.
     fn of(
         finding: &'a Finding,
         statistics: &'a Statistics,
@@ -54,7 +55,7 @@ impl<'a> Picture<'a> {
     }
 }
 
-/// The operations of a finding; none where it is not about any.
+/// The operations of a finding's witness. Empty if it has none.
 pub(crate) fn operations(finding: &Finding) -> &[WitnessOperation] {
     finding.witness.as_ref().map_or(&[], |witness| &witness.operations)
 }
@@ -93,8 +94,8 @@ pub(crate) fn is_blocked(operation: &WitnessOperation, finding: &Finding) -> boo
     blocked == Some(&operation.label)
 }
 
-/// The nodes worth a lane: those that answered, those named by the finding, and whoever led meanwhile; all of them around a
-/// moment without operations.
+/// The nodes to show: those that served an operation, that the finding lists, or that led in the
+/// window. If the finding has no operations, all nodes are shown.
 fn nodes_shown<'a>(
     statistics: &'a Statistics,
     finding: &Finding,
@@ -114,7 +115,7 @@ fn nodes_shown<'a>(
     statistics.nodes.iter().filter(is_shown).take(most).collect()
 }
 
-/// The faults in force within the window, the latest where there are too many.
+/// The faults active within the window. If there are more than `most`, the latest ones.
 pub(crate) fn faults_shown<'a>(
     statistics: &'a Statistics,
     ruler: &Ruler,
@@ -125,18 +126,18 @@ pub(crate) fn faults_shown<'a>(
     shown[shown.len().saturating_sub(most)..].to_vec()
 }
 
-/// Whether another node's leadership speaks against a node's own.
+/// Whether another leader conflicts with a node's leadership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Claim {
-    /// Nothing speaks against it.
+    /// There is no conflict.
     Undisputed,
-    /// Another node leads a higher term: answers may be old.
+    /// Another node leads a higher term, so this node's responses may be stale.
     Stale,
-    /// Another node leads the same term, which must never be.
+    /// Another node leads the same term, which violates election safety.
     Rival,
 }
 
-/// A node's spans, each cut where another node's leadership begins to speak against it.
+/// A node's role spans, split where another leader starts to conflict with them.
 pub(crate) fn with_claims(roles: &NodeRoles, all: &[NodeRoles]) -> Vec<(Span, Claim)> {
     let cut = |span: &Span| {
         let disputed = disputed_from(span, &roles.node, all);
@@ -155,7 +156,7 @@ fn disputed_from(span: &Span, node: &str, all: &[NodeRoles]) -> Option<(u64, Cla
     all.iter()
         .filter(|other| other.node != node)
         .flat_map(|other| &other.spans)
-        // Without terms nobody can say which of two leads.
+        // Without terms, there is no way to know which leader is stale.
         .filter(|there| leads(there) && there.term >= span.term && there.term > 0)
         .filter(|there| there.start_ns < span.end_ns && there.end_ns > span.start_ns)
         .map(|there| {
@@ -165,7 +166,7 @@ fn disputed_from(span: &Span, node: &str, all: &[NodeRoles]) -> Option<(u64, Cla
         .min_by_key(|(from_ns, _)| *from_ns)
 }
 
-/// What a span is drawn as: what was seen from outside counts for more than the role that a node had last.
+/// The style of a span. The process state takes precedence over the node's last known role.
 pub(crate) fn kind(span: &Span) -> &'static str {
     match (span.state, span.role) {
         (State::Down, _) => "down",
@@ -177,7 +178,7 @@ pub(crate) fn kind(span: &Span) -> &'static str {
     }
 }
 
-/// One row of columns.
+/// One row of character cells.
 #[derive(Clone, Debug)]
 struct Lane {
     cells: Vec<char>,
@@ -202,14 +203,14 @@ impl Lane {
         self.cells.iter().collect()
     }
 
-    /// Blank columns before and after a bar.
+    /// The numbers of blank columns before and after a bar.
     fn room(&self, bar: &Bar) -> (usize, usize) {
         let after = self.cells[bar.right + 1..].iter().take_while(|cell| **cell == ' ').count();
         let before = self.cells[..bar.left].iter().rev().take_while(|cell| **cell == ' ').count();
         (before, after)
     }
 
-    /// Draws a bar; `None` where another one is, or touches it, so that the two would read as one.
+    /// Draws a bar. `None` if it would overlap or touch another bar.
     fn draw(&mut self, bar: &Bar) -> Option<()> {
         let around = bar.left.saturating_sub(1)..self.cells.len().min(bar.right + 2);
         self.cells[around].iter().all(|cell| *cell == ' ').then(|| {
@@ -223,13 +224,13 @@ impl Lane {
         })
     }
 
-    /// Writes a bar's words in full, inside it or beside it; `None` where neither has room.
+    /// Writes a bar's full label inside it or next to it. `None` if there is no room.
     fn write_beside(&mut self, bar: &Bar) -> Option<Side> {
         let (text, (before, after)) = (bar.text(), self.room(bar));
         let length = text.chars().count();
         let end = bar.right + 1 + after;
         if length < bar.right - bar.left {
-            // `[B write 41 ──]`: a blank before the rest of the bar, where there is a rest.
+            // Separate the label from the rest of the bar, as in `[B write 41 ──]`.
             let blank = if length + 2 < bar.right - bar.left { " " } else { "" };
             self.write(bar.left + 1, &format!("{text}{blank}"));
             Some(Side::Inside)
@@ -245,16 +246,16 @@ impl Lane {
     }
 }
 
-/// It is as long as what it stands for took: nothing stretches it, words neither.
+/// A bar whose length shows a duration. It is never stretched to fit its label.
 #[derive(Clone, Debug)]
 struct Bar {
     left: usize,
     right: usize,
     /// The character the bar ends with.
     close: char,
-    /// Label and text, which may be cut.
+    /// The label, which may be truncated.
     words: String,
-    /// What follows the words and is never cut.
+    /// Symbols after the label, which are never truncated.
     signs: String,
 }
 
@@ -275,13 +276,14 @@ enum Side {
 struct Placed {
     row: usize,
     side: Side,
-    /// The words, or as much of them as there was room for.
+    /// The label, truncated if necessary.
     words: String,
     is_cut: bool,
 }
 
-/// Gives every bar a row and its words a place: inside a bar that has room, else beside it where no other bar is, else in a
-/// row of their own with it. Returns the rows, and the place of each bar.
+/// Assigns each bar a row and a label position. The label goes inside the bar if it fits, and
+/// otherwise next to it. If neither works, the bar moves to another row. Returns the rows and the
+/// placement of each bar.
 fn place(
     bars: &[Bar],
     columns: usize,
@@ -290,13 +292,13 @@ fn place(
     let whole = |row: usize, side: Side, bar: &Bar| {
         Some(Placed { row, side, words: bar.text(), is_cut: false })
     };
-    // A later bar must stay free of an earlier one's words, so bars that share a row are drawn first.
+    // Draw all bars of the shared row first, so that no label covers a later bar.
     let mut shared = Lane::new(columns);
     let is_sharing: Vec<bool> = bars.iter().map(|bar| shared.draw(bar).is_some()).collect();
     let share = |(bar, is_sharing): (&Bar, bool)| {
         let side = is_sharing.then(|| shared.write_beside(bar))?;
         if side.is_none() {
-            // Bar and words move to a row of their own.
+            // Erase the bar, because it moves to another row with its label.
             shared.fill(bar.left, bar.right, ' ');
         }
         whole(0, side?, bar)
@@ -318,7 +320,7 @@ fn place(
         lane.draw(bar);
         let side = lane.write_beside(bar);
         *place = side.and_then(|side| whole(rows.len(), side, bar)).or_else(|| {
-            // As much of the words as the widest place of the row takes.
+            // Truncate the label to the widest free space in the row.
             let (before, after) = lane.room(bar);
             let widest = (bar.right - bar.left).max(before).max(after).saturating_sub(1);
             let words = cut(&bar.words, widest.saturating_sub(bar.signs.chars().count()));
@@ -341,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_silent_or_stopped_does_not_lead() {
+    fn a_silent_or_stopped_node_is_not_drawn_as_leader() {
         let state = |state| Span { state, ..leader("n1", 7, 0, 50).spans[0].clone() };
         for (silent, drawn) in
             [(State::Silent, "silent"), (State::Stopped, "paused"), (State::Down, "down")]
@@ -380,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn words_stand_inside_beside_or_with_their_bar_in_a_row_of_their_own() {
+    fn labels_go_inside_next_to_the_bar_or_in_a_new_row() {
         let drawn = |bars: &[Bar]| placed(bars).0;
         assert_eq!(drawn(&[bar(0, 10, "A r 1")]), ["[A r 1 ───]"]);
         assert_eq!(drawn(&[bar(2, 4, "A r 1")]), ["  [─] A r 1"]);

@@ -1,10 +1,9 @@
-//! Time as columns, for characters and drawings alike.
+//! Maps time to columns, for both text and SVG timelines.
 //!
-//! Columns are few and moments close together, so a plain scale would put an operation's end and the
-//! next one's beginning into one column, and the picture would deny the order that the text tells. The
-//! scale is therefore stretched where it must be: two moments of the witness that differ never share
-//! a column as long as there are enough columns, and a beginning always stands right of every end
-//! that came before it.
+//! On a linear scale, the end of one operation and the start of the next often fall into the same
+//! column, which would hide their order. The scale is therefore stretched where necessary. Distinct
+//! times of the witness get distinct columns if there are enough, and an invocation is always to
+//! the right of every earlier completion.
 
 use whitewater_checker::analysis::WitnessOperation;
 
@@ -12,7 +11,8 @@ use crate::words::Clock;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Ruler {
-    /// Moments with their columns, the beginning and the end of the window among them; both rise.
+    /// The points of the piecewise linear scale as (time, column), in increasing order. They
+    /// include both ends of the window.
     knots: Vec<(u64, usize)>,
 }
 
@@ -27,7 +27,8 @@ impl Ruler {
         Ruler { knots: vec![(from_ns, 0), (to_ns.max(from_ns + 1), columns.max(2) - 1)] }
     }
 
-    /// A ruler over a window that holds all operations; `None` where so few columns cannot keep their order.
+    /// A ruler for a window that contains all the operations. `None` if there are too few columns
+    /// to preserve their order.
     pub(super) fn of_operations(
         operations: &[WitnessOperation],
         window: (u64, u64),
@@ -60,7 +61,7 @@ impl Ruler {
         Some(if knots.len() < 2 { plain } else { Ruler { knots } })
     }
 
-    /// Where a moment lies, in columns; one outside lies at the edge.
+    /// The position of a time in columns, clamped to the window.
     pub(crate) fn at(&self, time_ns: u64) -> f64 {
         let next = self.knots.partition_point(|knot| knot.0 < time_ns);
         let next = next.clamp(1, self.knots.len() - 1);
@@ -77,7 +78,7 @@ impl Ruler {
         self.column(u64::MAX)
     }
 
-    /// The part of a stretch of time that lies inside, in columns; `None` where nothing does.
+    /// The columns of the part of an interval that lies within the window. `None` if it is outside.
     pub(crate) fn stretch(&self, from_ns: u64, to_ns: u64) -> Option<(f64, f64)> {
         let (first_ns, last_ns) = self.window();
         (from_ns < last_ns && to_ns > first_ns).then(|| (self.at(from_ns), self.at(to_ns)))
@@ -92,7 +93,7 @@ impl Ruler {
         (self.knots[0].0, self.knots[self.knots.len() - 1].0)
     }
 
-    /// Round seconds of the clock, at most about `count`, with their times.
+    /// About `count` axis ticks at round values, as times with labels.
     pub(super) fn ticks(&self, clock: Clock, count: u32) -> Vec<(u64, String)> {
         let (from_ns, to_ns) = self.window();
         let range = (to_ns - from_ns) as f64 / 1e9;
@@ -113,8 +114,9 @@ impl Ruler {
     }
 }
 
-/// How many columns must lie between two neighbouring moments for a beginning to stand right of every
-/// earlier end: one where the second has a beginning and an end came since the last such step.
+/// The minimum distance in columns between each pair of adjacent times, so that every invocation is
+/// to the right of all earlier completions. It is 1 before the first invocation that follows a
+/// completion, and 0 otherwise.
 fn steps(times: &[u64], edges: &[Edge]) -> Vec<usize> {
     let any = |time_ns: u64, is_end: bool| edges.contains(&Edge { time_ns, is_end });
     let mut ended = false;
@@ -127,7 +129,7 @@ fn steps(times: &[u64], edges: &[Edge]) -> Vec<usize> {
     times.windows(2).map(step).collect()
 }
 
-/// The places nearest to those wanted that keep the steps between neighbours and end at `last`.
+/// Moves the `wanted` columns as little as necessary to keep the minimum `steps` and end by `last`.
 fn spread(wanted: &[usize], steps: &[usize], last: usize) -> Option<Vec<usize>> {
     if steps.iter().sum::<usize>() > last {
         return None;
@@ -154,7 +156,7 @@ mod tests {
         Ruler::of_edges(edges.collect(), window, columns)
     }
 
-    /// Every set of three operations over seven moments: what ended before stands before.
+    /// Checks every set of three operations over seven points in time.
     #[test]
     fn order_is_kept_whatever_the_times_and_however_few_the_columns() {
         let spans: Vec<(u64, u64)> =
@@ -164,7 +166,8 @@ mod tests {
             for one in &spans {
                 for two in &spans {
                     for three in &spans {
-                        // All close together at the end of a long window: the hardest place.
+                        // The hardest case: all times are close together at the end of a long
+                        // window.
                         let set = [*one, *two, *three].map(|(a, b)| (9_990 + a, 9_990 + b));
                         let Some(ruler) = ruler((0, 10_000), &set, columns) else {
                             assert!(columns < 3, "three operations need three columns");

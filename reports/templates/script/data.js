@@ -1,4 +1,4 @@
-// Decodes the columns that reports/src/page/run.rs writes; the order is described there.
+// Decodes the operation columns. reports/src/page/run.rs writes them and documents their order.
 
 const meta = JSON.parse(one("#meta").textContent);
 
@@ -32,7 +32,7 @@ async function decode() {
     f: new Uint8Array(n),
     key: new Uint32Array(n),
     node: new Uint8Array(n),
-    like: new Uint32Array(n), // for how many operations it stands
+    like: new Uint32Array(n), // the number of operations that this one represents
   };
   let time = 0;
   for (let i = 0; i < n; i++) data.begin[i] = meta.first + (time += number()) / 1e6;
@@ -43,7 +43,7 @@ async function decode() {
     data.f[i] = byte >> 2;
     data.outcome[i] = Math.min(byte & 3, 2);
     data.open[i] = (byte & 3) === 3 ? 1 : 0;
-    // An operation without an end lasts as long as the run: drawn at the top, where it belongs.
+    // An operation that never completed lasts until the end of the run, so it is drawn at the top.
     if (data.open[i]) data.latency[i] = (meta.to - data.begin[i]) * 1e3;
   }
   for (let i = 0; i < n; i++) data.key[i] = number();

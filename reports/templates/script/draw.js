@@ -1,14 +1,14 @@
 // Draws the lanes of the whole run on canvases that share one time axis.
 
 const view = { from: meta.from, to: meta.to, shown: [true, true, true], cursor: null, drag: null };
-// More ok points, or rejected marks, than this are drawn as a density; fewer one by one.
+// Above this many ok or rejected operations, draw a density plot instead of single marks.
 const MANY = 15000, MANY_MARKS = 3000;
 const SLOWEST_MS = 30000, FASTEST_MS = 0.05;
 const HATCH = { partition: 1, kill: -1, pause: 0, disk: 2, network: 2, clock: 1, cluster: 1 };
 let colours = {};
 
 function readColours() {
-  // What a name comes to in this theme, only an element that has the colour tells.
+  // Resolve the theme's colours through an element, because a canvas cannot read CSS variables.
   const probe = one("#tip"), get = (name) => {
     probe.style.borderTopColor = `var(--${name})`;
     return getComputedStyle(probe).borderTopColor;
@@ -57,7 +57,7 @@ function label(g, text, x, y, width) {
   return left + room + 6;
 }
 
-// Fault bands, the violation and the cursor, behind or across a lane.
+// Draws the fault bands, the violation marker and the cursor on a lane.
 function background({ g, width, height, x }) {
   for (const fault of meta.faults) {
     const left = x(fault.from), right = Math.max(x(fault.to), left + 1);
@@ -198,7 +198,7 @@ function drawLatency(data) {
     g.stroke();
   }
   const first = firstFrom(data, view.from - 0.0005), last = firstFrom(data, view.to);
-  // Rejected below, ok above, unknown on top of both: what is rare must not be covered.
+  // Draw rejected first, then ok, then unknown, so that the rare outcomes stay visible.
   const counts = [0, 0, 0];
   for (let i = first; i < last; i++) counts[data.outcome[i]]++;
   if (view.shown[1] && counts[1] > MANY_MARKS) drawDensity(data, lane, first, last, 1, 0.35);
@@ -227,7 +227,7 @@ function drawDensity(data, { g, width, height, x }, first, last, outcome, streng
     const column = x(data.begin[i]) >> 1, row = latencyY(height, data.latency[i]) >> 1;
     if (column >= 0 && column < columns && row >= 0 && row < rows) cells[row * columns + column] += data.like[i];
   }
-  // Full strength at half the peak: a dense run must not turn into one flat block.
+  // Saturate at half the peak, so that a dense run does not become one flat block.
   const full = Math.max(6, cells.reduce((most, count) => Math.max(most, count), 0) / 2);
   g.fillStyle = outcome ? colours.fail : colours.ok;
   for (let cell = 0; cell < cells.length; cell++)
@@ -238,7 +238,7 @@ function drawDensity(data, { g, width, height, x }, first, last, outcome, streng
   g.globalAlpha = 1;
 }
 
-// One by one, told apart by shape: × rejected, △ unknown. No unknown operation is ever left out.
+// Draws single marks: × for rejected, △ for unknown. Unknown outcomes are never omitted.
 function drawMarks(data, { g, height, x }, first, last, outcome) {
   g.strokeStyle = outcome === 1 ? colours.fail : colours.info;
   g.lineWidth = outcome === 1 ? 1 : 1.4;
@@ -258,7 +258,7 @@ function drawMarks(data, { g, height, x }, first, last, outcome) {
 
 function drawMark({ g, width, height, x }) {
   if (!meta.mark || meta.mark.at < view.from || meta.mark.at > view.to) return;
-  // At the operation that fits nowhere, or at the top where there is none.
+  // Mark the operation that cannot be linearized, or the top of the lane if there is none.
   const px = x(meta.mark.from ?? meta.mark.at);
   const py = meta.mark.latency === null ? 26 : latencyY(height, meta.mark.latency);
   g.fillStyle = colours.violation;
@@ -274,7 +274,7 @@ function drawMark({ g, width, height, x }) {
   g.fillText(text, left + 4, py + 4);
 }
 
-// Counts by outcome in equal bins of time, of completions.
+// Counts completions by outcome in equal time bins.
 function rates(data, from, to, bins) {
   const sums = [0, 1, 2].map(() => new Float64Array(bins)), step = (to - from) / bins;
   const slowest = 12; // seconds an operation may have begun before the window and still end in it
@@ -321,12 +321,12 @@ function drawRate(data) {
   }
 }
 
-// Seconds, as fine as the part in view asks for.
+// Formats seconds with a precision that suits the zoom level.
 function moment(seconds) {
   return seconds.toFixed(view.to - view.from < 0.01 ? 6 : 3);
 }
 
-// The whole run in small, with the part in view.
+// Draws an overview of the whole run and highlights the visible part.
 function drawWindow(data) {
   const lane = canvas("#lane-window"), { g, width, height } = lane;
   const whole = (time) => ((time - meta.from) / (meta.to - meta.from)) * width;

@@ -1,6 +1,6 @@
-// Zooming, panning, pointing: one window of time shared by all lanes.
+// Zooming, panning and tooltips. All lanes share one time window.
 
-// Never less than a thousandth of the whole: some histories last for microseconds.
+// The smallest window is relative to the whole, because some histories last only microseconds.
 const SHORTEST = Math.min(0.001, (meta.to - meta.from) / 1000);
 
 function start(data) {
@@ -26,7 +26,7 @@ function start(data) {
     drawWindow(data);
     const count = firstFrom(data, view.to) - firstFrom(data, view.from);
     one("#range").textContent =
-      `${moment(view.from)} – ${moment(view.to)} s · ${count.toLocaleString("en")} operations one by one`;
+      `${moment(view.from)} – ${moment(view.to)} s · ${count.toLocaleString("en")} operations`;
   }
   const redraw = () => {
     if (!queued) requestAnimationFrame(draw);
@@ -38,7 +38,7 @@ function start(data) {
     view.to = view.from + span;
     redraw();
   }
-  // A violation in view stays in view, at its place.
+  // If the violation is visible, zoom around it so that it stays in place.
   const centre = () =>
     meta.mark && view.from <= meta.mark.at && meta.mark.at <= view.to ? meta.mark.at : (view.from + view.to) / 2;
   const zoom = (factor, at = centre()) =>
@@ -70,7 +70,7 @@ function start(data) {
     };
   });
 
-  // Rows of faults, findings and logs lead to their moment in the charts.
+  // Clicking a fault, finding or log row jumps to its time in the charts.
   for (const row of all("[data-from]")) {
     const from = +row.dataset.from, to = +(row.dataset.to ?? from);
     const jump = (event) => {
@@ -96,7 +96,7 @@ function start(data) {
     };
     lane.onpointerup = (event) => {
       const to = timeAt(lane, event);
-      // A click is not a zoom: the hand moves a little.
+      // Ignore tiny drags, because the pointer moves a little during a click.
       if (from !== null && Math.abs(to - from) > (view.to - view.from) * 0.01)
         show(Math.min(from, to), Math.max(from, to));
       from = view.drag = null;
@@ -144,7 +144,7 @@ function start(data) {
   };
   addEventListener("keydown", (event) => {
     if (event.metaKey || event.ctrlKey || event.altKey) return;
-    // Arrows belong to whatever scrolls, unless the charts have the focus or nothing has.
+    // Leave the arrow keys to a focused scrollable element, unless it is the charts.
     const busy = event.target.closest?.(".scroll, input, textarea, select");
     if (busy && event.key.startsWith("Arrow")) return;
     keys[event.key]?.();
@@ -158,7 +158,7 @@ function start(data) {
   draw();
 }
 
-// What lies under the pointer: the time, the nearest operation, the fault, the roles.
+// The tooltip: the time, the nearest operation, the fault and the node roles under the pointer.
 function describe(data, time, lane, y) {
   const lines = [moment(time) + " s"];
   if (lane.id === "lane-latency") {
@@ -196,9 +196,9 @@ function operationWords(data, i) {
   const words = [`client ${data.process[i]}${node}`, `${meta.functions[data.f[i]]}${key}: ${outcome}, ${took}`];
   const same = ([process, at]) => process === data.process[i] && Math.abs(at - data.begin[i]) < 2e-6;
   const end = data.begin[i] + data.latency[i] / 1e3;
-  const told = meta.told.find(([process, at]) => process === data.process[i] && Math.abs(at - end) < 5e-6);
+  const tooltip = meta.tooltips.find(([process, at]) => process === data.process[i] && Math.abs(at - end) < 5e-6);
   const own = meta.witness.find(same);
-  if (told) words.push(told[2]);
+  if (tooltip) words.push(tooltip[2]);
   if (own) words.push(`◆ ${own[2]}: ${own[3]}`);
   return words;
 }
@@ -208,7 +208,7 @@ decode().then((data) => {
   root.dataset.ops = data.n;
   root.dataset.ready = Math.round(performance.now());
 }).catch((error) => {
-  // Without the charts the static picture must come back.
+  // If the charts fail, show the static picture again.
   root.classList.remove("live");
   root.dataset.failed = String(error);
   console.error(error);

@@ -1,4 +1,4 @@
-// The run in progress: asks for what was recorded so far, and draws it. Text from the run only becomes text.
+// Polls the run in progress and draws it. Text from the run is only ever inserted as text.
 
 const SVG = "http://www.w3.org/2000/svg";
 const thousands = (number) => number.toLocaleString("en-US");
@@ -27,7 +27,7 @@ function draw(live) {
   const end = Math.max(live.now_ms, 1000), x = (ms) => LEFT + ((width - LEFT - 2) * Math.min(ms, end)) / end;
   const parts = [];
   const add = (name, attributes, text) => parts.push(element(name, attributes, text));
-  // Faults first: everything else stands on their bands.
+  // Draw faults first, because their bands are the background.
   const bottom = STRIP + nodes * LANE + 14 + RATE;
   for (const fault of live.faults) {
     const from = x(fault.from_ms), to = x(fault.to_ms ?? end);
@@ -47,7 +47,7 @@ function draw(live) {
       if (role === "leader" && long > 8 * label.length + 6) add("text", { class: "term", x: from + 4, y: middle + 4 }, label);
     });
   });
-  // Operations a second, from below: ok, rejected, unknown. The second that goes on is not told yet.
+  // Operations per second, stacked: ok, rejected, unknown. The current second is incomplete and omitted.
   const full = live.seconds.slice(0, Math.max(0, Math.floor(end / 1000)));
   const most = Math.max(1, ...full.map((counts) => counts[0] + counts[1] + counts[2]));
   full.forEach((counts, second) => {
@@ -55,7 +55,7 @@ function draw(live) {
     const from = x(second * 1000), long = Math.max(x(second * 1000 + 1000) - from - 1, 0.5);
     ["ok", "fail", "info"].forEach((outcome, at) => {
       const tall = (counts[at] / most) * (RATE - 12);
-      // What nobody knows of is rare, and must be seen.
+      // Unknown outcomes are rare, so make sure that they stay visible.
       const shown = counts[at] > 0 ? Math.max(tall, at === 2 ? 3 : 0) : 0;
       if (shown > 0) add("rect", { class: outcome, x: from, y: (y -= shown), width: long, height: shown });
     });
@@ -74,15 +74,15 @@ function figures(live) {
   const leaders = live.nodes.map((node) => [node.name, ...(node.turns.at(-1) ?? [])]).filter((node) => node[2] === "leader");
   const leader = leaders.sort((one, other) => other[3] - one[3])[0];
   const whole = Math.floor(live.now_ms / 1000) - 1, rate = live.seconds[whole]?.[0] ?? 0;
-  const told = [
-    [seconds(live.now_ms), live.is_running ? "since it began" : "of recording"],
+  const items = [
+    [seconds(live.now_ms), live.is_running ? "since the start" : "of recording"],
     [thousands(live.operations[0]), "operations ok"],
     [thousands(rate), "ok in the last second"],
     [thousands(live.operations[1]), "rejected"],
     [thousands(live.operations[2]), "unknown"],
     [leader ? `${leader[0]} · term ${leader[3]}` : "none", "leader"],
   ];
-  one("#figures").replaceChildren(...told.map(([value, name]) => {
+  one("#figures").replaceChildren(...items.map(([value, name]) => {
     const made = cell("div", "", "figure");
     made.append(cell("b", value), cell("span", name));
     return made;
@@ -90,16 +90,16 @@ function figures(live) {
 }
 
 function rows(live) {
-  const told = [...live.faults].reverse().map((fault) => {
+  const items = [...live.faults].reverse().map((fault) => {
     const row = cell("tr", "", fault.to_ms === null ? "in-force" : "");
-    const lasts = fault.to_ms === null ? "in force" : seconds(fault.to_ms - fault.from_ms);
+    const lasts = fault.to_ms === null ? "active" : seconds(fault.to_ms - fault.from_ms);
     row.append(cell("td", fault.id, "num"), cell("td", `${fault.sign} ${fault.name}`), cell("td", fault.nodes.join(" ")),
       cell("td", seconds(fault.from_ms), "num"), cell("td", lasts, "num"));
     return row;
   });
-  one("#rows").replaceChildren(...told);
-  one("#none").hidden = told.length > 0;
-  one("#faults table").hidden = told.length === 0;
+  one("#rows").replaceChildren(...items);
+  one("#none").hidden = items.length > 0;
+  one("#faults table").hidden = items.length === 0;
 }
 
 let last = null;
@@ -132,7 +132,7 @@ async function ask() {
     if (live?.run) show(live);
     root.dataset.ready = "true";
   } catch {
-    one("#note").textContent = "whoever serves this page does not answer";
+    one("#note").textContent = "the server of this page is not responding";
   }
   setTimeout(ask, 1000);
 }

@@ -1,6 +1,6 @@
 "use strict";
-// The page without its charts: theme, copying, filters. Everything here is an addition; the page
-// can be read without it.
+// Theme switching, copy buttons and log filters. These are optional enhancements: the page is
+// readable without them.
 
 const root = document.documentElement;
 const one = (selector) => document.querySelector(selector);
@@ -27,7 +27,7 @@ function copy(button) {
     setTimeout(() => (button.innerHTML = label), 1500);
   };
   const select = () => getSelection().selectAllChildren(code);
-  // A page opened from a file may not be allowed to write the clipboard: then select the text.
+  // A page opened from a file may not have clipboard access. Select the text instead.
   if (navigator.clipboard) navigator.clipboard.writeText(code.textContent).then(done, select);
   else select();
 }
@@ -42,11 +42,11 @@ filters.forEach((button) => {
   };
 });
 
-// The line that matters is rarely the first one.
+// Scroll the log to the most relevant line.
 const box = one(".log-box");
 const stuck = one(".log .stuck");
 if (box && stuck) box.scrollTop = stuck.offsetTop - box.clientHeight * 0.7;
-// A picture wider than its box begins where the operation is that fits nowhere.
+// Scroll a wide picture to the operation that cannot be linearized.
 for (const mark of document.querySelectorAll(".scroll .blocked")) {
   const around = mark.closest(".scroll"), place = mark.getBoundingClientRect(), room = around.getBoundingClientRect();
   around.scrollLeft += place.left + place.width / 2 - room.left - room.width * 0.6;

@@ -1,4 +1,5 @@
-//! The page in a real browser, where one is found: the script must be ready, without an error.
+//! Loads the pages in a real browser, if one is installed, and checks that their scripts run
+//! without errors.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -10,7 +11,7 @@ use crate::sample::Shape;
 use crate::{OPERATIONS, Reported};
 
 const NAMES: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "chrome"];
-/// A loaded machine may take long to start a browser; a page that hangs must still end the test.
+/// Generous, because a browser starts slowly on a loaded machine. It only guards against a hang.
 const DEADLINE: Duration = Duration::from_secs(120);
 
 fn browser() -> Option<PathBuf> {
@@ -24,7 +25,7 @@ fn browser() -> Option<PathBuf> {
     found
 }
 
-/// The page's DOM after its script ran, and what the browser's console said.
+/// The page's DOM after its script has run, and the browser's console output.
 fn open(browser: &Path, page: &Path, fragment: &str) -> (String, String) {
     let profile = tempfile::tempdir().unwrap();
     let log = profile.path().join("console.txt");
@@ -81,10 +82,10 @@ fn the_explorer_is_ready_with_every_operation() {
 }
 
 #[test]
-fn pointing_at_an_operation_on_the_violating_key_tells_its_value() {
+fn the_tooltip_of_an_operation_on_the_violating_key_shows_its_value() {
     let Some(browser) = browser() else { return };
     let reported = Reported::new(Shape::StaleRead, OPERATIONS);
-    // As if a pointer had gone over all of them.
+    // Append the tooltip of every operation to the page.
     let script = "<script>decode().then((data) => { for (let i = 0; i < data.n; i++) \
                   one('h1').append(operationWords(data, i).join(' | ')) })</script>";
     let page = reported.folder.join("pointed.html");

@@ -1,4 +1,4 @@
-//! The page of two builds side by side, and the same at a terminal.
+//! Tests of the comparison page and its terminal output.
 
 use whitewater_checker::Verdict;
 use whitewater_checker::comparison::judge;
@@ -11,7 +11,7 @@ use whitewater_reports::{TerminalStyle, comparison_line, comparison_text, write_
 use crate::page::assert_balanced;
 use crate::read;
 
-/// Eight pairs; B's latency is A's times the factor.
+/// Eight pairs of runs in which B's latency is A's times `factor`.
 fn record(factor: f64) -> ComparisonRecord {
     let run = |pair: u32, side| {
         let factor = if side == Side::B { factor } else { 1.0 };
@@ -68,14 +68,14 @@ fn the_first_line_says_what_is_worse_and_by_how_much() {
     let html = drawn(&record);
     assert!(html.contains("<h1>B is worse in p50 latency by +25 % (+25 to +25 %)</h1>"), "{html}");
     assert!(html.contains("✕ B IS WORSE") && html.contains("✕ worse"));
-    assert!(html.contains("&lt;b&gt;new") && !html.contains("<b>new</b>"), "names are text");
-    // The fastest, a quarter and half of them.
+    assert!(html.contains("&lt;b&gt;new") && !html.contains("<b>new</b>"), "names are escaped");
+    // The minimum, the first quartile and the median.
     let failovers = r#"<td class="num">300 ms</td>"#.repeat(3);
     let failovers = format!(r#"<th scope="row">A</th><td class="num">16</td>{failovers}"#);
-    assert!(html.contains(&failovers), "how long failovers took is told: {html}");
+    assert!(html.contains(&failovers), "failover times are listed: {html}");
     let text = text(&record);
     assert!(text.starts_with("B IS WORSE  A old · B <b>new</b>\n"), "{text}");
-    assert!(text.contains("Not compared: throughput, p99 latency and time served"), "{text}");
+    assert!(text.contains("Not compared: throughput, p99 latency and availability"), "{text}");
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn a_build_that_breaks_leads_with_that_and_links_to_its_report() {
     record.runs[5].signature = Some("linearizability/stale-read".into());
     record.judgement = judge(&record);
     let html = drawn(&record);
-    assert!(html.contains("<h1>B breaks a promise in 1 of 8 runs, A in none of 8</h1>"), "{html}");
+    assert!(html.contains("<h1>B has a violation in 1 of 8 runs, A in none of 8</h1>"), "{html}");
     assert!(html.contains("href=\"../../2026-12-18T00-00-03Z-B/report.html\""));
     assert!(html.contains("<code>linearizability/stale-read</code>"));
 }
@@ -99,7 +99,7 @@ fn a_run_whose_name_leads_elsewhere_is_no_link() {
 }
 
 #[test]
-fn a_line_is_told_when_both_runs_of_a_pair_have_ended() {
+fn a_progress_line_needs_both_runs_of_a_pair() {
     let mut record = record(1.0);
     assert!(
         comparison_line(&record).unwrap().starts_with("pair 8 of 8  A PASS 4.1 ms · B PASS 4.1 ms")

@@ -1,4 +1,4 @@
-//! The page of a history without a run around it: nothing on it may be invented.
+//! Tests that the report of a standalone history shows only facts from that history.
 
 use whitewater_checker::{Options, check_source, history};
 use whitewater_reports::{Outputs, write_checked, write_history};
@@ -13,7 +13,8 @@ fn line(process: u64, kind: &str, f: &str, key: &str, value: &str, time_ns: u64)
     )
 }
 
-/// Two keys; the second is read wrongly where asked.
+/// The HTML and JUnit reports of a history with two keys, in which the read of `y` returns the
+/// given value.
 fn pages(read_of_y: &str) -> (String, String) {
     let text = [
         line(1, "invoke", "write", "x", "1", 1_000_000),
@@ -53,10 +54,10 @@ fn a_history_alone_gets_a_page_without_invented_facts() {
             ">faults<",
             "election",
             "CLOCK_MONOTONIC",
-            "did not live",
+            "the runner stopped",
             "traces",
-            "not asked for",
-            "of the time served",
+            "not requested",
+            "availability",
             "leader",
         ] {
             let found = text.find(invented).map(|at| &text[at.saturating_sub(80)..at + 20]);
@@ -70,7 +71,7 @@ fn a_history_alone_gets_a_page_without_invented_facts() {
 }
 
 #[test]
-fn the_page_of_a_run_that_was_judged_again_leaves_the_folder_alone() {
+fn rechecking_a_run_leaves_its_folder_unchanged() {
     let reported = Reported::new(Shape::StaleRead, OPERATIONS);
     let (before, page) = (reported.read("report.html"), reported.root.path().join("again.html"));
     let outputs = Outputs { page: Some(&page), junit: None };

@@ -1,4 +1,5 @@
-//! Values, keys, errors, log lines and names come from a system under test: none may act.
+//! Tests that values, keys, errors, log lines and names from the system under test are always
+//! escaped.
 
 use std::fs;
 
@@ -14,7 +15,7 @@ use crate::{OPERATIONS, Reported, read};
 const HOSTILE: &str =
     "</script><script>alert(1)</script>\"'><img onerror=alert(2)>&amp;`|*_\u{1b}[2J\u{0}\r]]>-->";
 
-/// Puts the hostile text wherever the recorded text had a place for it.
+/// Appends the hostile text to every free-form string in a JSON value.
 fn poison(value: &mut Value) {
     match value {
         Value::String(text) if !text.is_empty() => text.push_str(HOSTILE),
@@ -81,7 +82,7 @@ fn hostile_text_stays_text_on_the_page() {
     assert_balanced(&html);
 }
 
-/// Markdown without its code: in fenced blocks and code spans markup means nothing.
+/// Removes fenced blocks and code spans from Markdown, since markup has no effect in them.
 fn outside_of_code(markdown: &str) -> String {
     let (mut fence, mut text) = (None, String::new());
     for line in markdown.lines() {

@@ -1,4 +1,4 @@
-//! The index page over all runs of a folder.
+//! Tests of the index page on real run folders.
 
 use std::fs;
 
@@ -32,15 +32,15 @@ fn the_first_failure_after_passes_is_the_headline() {
     assert!(html.contains("href=\"2026-11-22T03-40-00Z-002a/report.html\""));
     assert!(html.contains("<code>linearizability/stale-read</code>"));
     assert!(html.contains("✕ new"));
-    // Four of the scenario, and the situations of all.
+    // Four charts for the scenario, and one for state coverage.
     assert_eq!(html.matches("class=\"trend\"").count(), 5);
     let rows: Vec<_> = html.match_indices("2026-11-2").map(|(at, _)| &html[at..at + 10]).collect();
-    let table = html.split("what came out").nth(1).unwrap();
+    let table = html.split(">result<").nth(1).unwrap();
     assert!(table.find("2026-11-22").unwrap() < table.find("2026-11-20").unwrap(), "{rows:?}");
 }
 
 #[test]
-fn how_thorough_all_runs_were_together_is_told_with_what_none_had() {
+fn the_combined_coverage_and_its_gaps_are_shown() {
     let set = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
     let line = |id: u32, met: &[&str], untested: &[&str]| RunLine {
         id: format!("2026-11-{id}T03-40-00Z-aaaa"),
@@ -64,12 +64,12 @@ fn how_thorough_all_runs_were_together_is_told_with_what_none_had() {
     RUN_LINES.write(root.path(), &lines).unwrap();
     whitewater_reports::write_index(root.path()).unwrap();
     let html = read(&root.path().join("index.html"));
-    for told in [
-        "2 different situations in 11 runs; the newest 10 added 1.",
-        "Never came up: an election while a node was down",
-        "had: link (the plan has none); swap (the plan has none).",
+    for text in [
+        "2 distinct cluster states in 11 runs; the newest 10 added 1.",
+        "Never reached: an election while a node was down",
+        "tested: link (the plan has none); swap (the plan has none).",
     ] {
-        assert!(html.contains(told), "{told}: {html}");
+        assert!(html.contains(text), "{text}: {html}");
     }
     assert!(!html.contains("no majority"), "{html}");
 }
@@ -105,14 +105,14 @@ fn an_unfinished_run_and_a_broken_record_are_rows_of_their_own() {
 fn ten_thousand_runs_are_a_page_of_a_few_hundred_kilobytes() {
     let root = tempfile::tempdir().unwrap();
     RUN_LINES.write(root.path(), &sample::nights(10_000)).unwrap();
-    let told = whitewater_reports::write_index(root.path()).unwrap();
-    assert!(told.size.starts_with("night of 1970-09-07 · 8 scenarios · 40 runs"), "{}", told.size);
+    let text = whitewater_reports::write_index(root.path()).unwrap();
+    assert!(text.size.starts_with("night of 1970-09-07 · 8 scenarios · 40 runs"), "{}", text.size);
     let size = |path: std::path::PathBuf| fs::metadata(path).unwrap().len();
     assert!(size(root.path().join("index.html")) < 1_000_000);
     assert!(size(RUN_LINES.path(root.path())) < 5_000_000);
     let html = read(&root.path().join("index.html"));
     assert_balanced(&html);
-    assert!(!html.contains("href=\"1970"), "what has no folder has no link");
+    assert!(!html.contains("href=\"1970"), "a deleted run has no link");
 }
 
 #[test]

@@ -1,14 +1,17 @@
-//! junit.xml by the rules that two schemas share: Ant's JUnit.xsd (<https://github.com/windyroad/JUnit-Schema>) and the
-//! Jenkins xunit plugin's junit-10.xsd (<https://github.com/jenkinsci/xunit-plugin>, below
-//! `src/main/resources/org/jenkinsci/plugins/xunit/types/model/xsd`). Elements, their order, their attributes, what must be
-//! there, and the types of values. To hold a file against the schemas themselves: `xmllint --schema JUnit.xsd junit.xml`.
+//! Validates junit.xml against the rules shared by two schemas: Ant's JUnit.xsd
+//! (<https://github.com/windyroad/JUnit-Schema>) and the Jenkins xunit plugin's junit-10.xsd
+//! (<https://github.com/jenkinsci/xunit-plugin>, in
+//! `src/main/resources/org/jenkinsci/plugins/xunit/types/model/xsd`).
+//!
+//! The rules cover elements, their order, required attributes and value types. To validate against
+//! a schema itself, run `xmllint --schema JUnit.xsd junit.xml`.
 
 use whitewater_checker::objectives::{NotMeasured, Outcomes, Seen};
 
 use crate::sample::{SHAPES, Shape};
 use crate::{OPERATIONS, Reported};
 
-/// An element: which children it may have, in this order, and its attributes, all of them required.
+/// An element with its allowed children, in order, and its required attributes.
 struct Rule {
     name: &'static str,
     children: Vec<&'static str>,
@@ -36,15 +39,17 @@ fn rules() -> Vec<Rule> {
     RULES.lines().map(rule).collect()
 }
 
-/// Checks a document; the error says what is wrong.
+/// Validates a document and describes the first problem.
 pub(crate) fn validate(xml: &str) -> Result<(), String> {
-    let text = xml.strip_prefix("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n").ok_or("no head")?;
+    let text = xml
+        .strip_prefix("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n")
+        .ok_or("no XML declaration")?;
     let rules = rules();
     let mut open: Vec<(&Rule, usize, usize)> = Vec::new();
     for piece in text.split('<').skip(1) {
         let (tag, _) = piece.split_once('>').ok_or("a tag without an end")?;
         if let Some(name) = tag.strip_prefix('/') {
-            let (rule, ..) = open.pop().ok_or("an end too many")?;
+            let (rule, ..) = open.pop().ok_or("an unmatched end tag")?;
             if rule.name != name {
                 return Err(format!("</{name}> closes <{}>", rule.name));
             }
@@ -52,7 +57,7 @@ pub(crate) fn validate(xml: &str) -> Result<(), String> {
         }
         let name = tag.split([' ', '/']).next().unwrap_or_default();
         let rule = rules.iter().find(|rule| rule.name == name);
-        let rule = rule.ok_or(format!("<{name}> is no element"))?;
+        let rule = rule.ok_or(format!("unknown element <{name}>"))?;
         if let Some((parent, place, count)) = open.last_mut() {
             let at = parent.children.iter().position(|child| *child == name);
             let at = at.ok_or(format!("<{name}> in <{}>", parent.name))?;
@@ -61,7 +66,7 @@ pub(crate) fn validate(xml: &str) -> Result<(), String> {
             }
             (*place, *count) = (at, *count + 1);
             if parent.name == "testcase" && *count > 1 {
-                return Err("a case with two ends".to_owned());
+                return Err("a case with two results".to_owned());
             }
         }
         let found: Vec<&str> =
@@ -78,7 +83,7 @@ pub(crate) fn validate(xml: &str) -> Result<(), String> {
     if open.is_empty() { Ok(()) } else { Err("never closed".to_owned()) }
 }
 
-/// The types of attributes: whole and decimal numbers, a time without a zone, names that are not empty.
+/// Checks attribute types: integers, decimals, timestamps without a zone, and non-empty names.
 fn values(element: &str, tag: &str) -> Result<(), String> {
     for name in
         ["id", "tests", "failures", "errors", "skipped", "time", "timestamp", "hostname", "name"]
@@ -94,7 +99,7 @@ fn values(element: &str, tag: &str) -> Result<(), String> {
                     value.chars().map(|c| if c.is_ascii_digit() { '0' } else { c }).collect();
                 shape == "0000-00-00T00:00:00"
             }
-            // A token loses the spaces around it; then something must be left.
+            // An XML token must not be empty after trimming.
             "hostname" | "name" => !value.trim().is_empty(),
             _ => digits(value),
         };
@@ -130,7 +135,7 @@ fn every_shape_passes_both_schemas() {
 }
 
 #[test]
-fn what_a_schema_forbids_is_seen() {
+fn schema_violations_are_rejected() {
     let xml = Reported::new(Shape::StaleRead, OPERATIONS).read("junit.xml");
     let broken = [
         ("<testsuites>", "<testsuites name=\"x\">"),
@@ -147,7 +152,7 @@ fn what_a_schema_forbids_is_seen() {
     ];
     for (from, to) in broken {
         assert!(xml.contains(from), "{from} in {xml}");
-        assert!(validate(&xml.replacen(from, to, 1)).is_err(), "{to} was not seen");
+        assert!(validate(&xml.replacen(from, to, 1)).is_err(), "{to} was not rejected");
     }
 }
 
@@ -184,7 +189,7 @@ fn an_objective_is_a_case_of_its_own_and_fails_where_it_is_missed() {
     let first = xml.split("<testcase ").nth(1).unwrap();
     assert!(first.starts_with("name=\"objective served&gt;=99%\""), "{first}");
     assert!(first.contains("<failure type=\"objective-missed\""), "{first}");
-    assert!(first.contains("seen 97.1%"), "{first}");
+    assert!(first.contains("measured 97.1%"), "{first}");
     assert_eq!(attribute(&xml, "failures"), 1);
     let case = |name: &str| xml.split("<testcase ").find(|it| it.contains(name)).unwrap();
     assert!(case("failover_p95").contains("<skipped"), "{xml}");

@@ -1,4 +1,4 @@
-//! Run folders with parts missing: a report is wanted most when a run went wrong.
+//! Tests of reports on run folders with missing or truncated files.
 
 use std::fs;
 
@@ -61,7 +61,7 @@ fn an_empty_folder_is_undecided() {
     whitewater_reports::write_all(root.path()).unwrap();
     let html = crate::read(&root.path().join("report.html"));
     assert_balanced(&html);
-    assert!(html.contains("? UNDECIDED") && html.contains("cut short"));
+    assert!(html.contains("? UNDECIDED") && html.contains("interrupted"));
     assert!(crate::read(&root.path().join("junit.xml")).contains("<skipped"));
 }
 
@@ -72,7 +72,7 @@ fn a_killed_runner_leaves_enough_for_a_report() {
     let plan = r#"{"seed":77,"nodes":5,"workload":{"name":"append","clients":13,"keys":21,"rate":0},"families":["kill"],
         "target":{"name":"etcd","promises":{},"tells_leader":true,"tells_term":true,"logs_term":false}}"#;
     fs::write(reported.folder.join("plan.json"), plan).unwrap();
-    // The faults in force at the end stand in the history alone.
+    // Faults that were still active when the runner died appear only in the history.
     fs::write(reported.folder.join("faults.jsonl"), "").unwrap();
     reported.report();
     let html = reported.read("report.html");
@@ -86,9 +86,9 @@ fn a_killed_runner_leaves_enough_for_a_report() {
     );
     assert_eq!(settings.faults, ["kill"]);
     assert!(html.contains("--target etcd"), "the command that repeats it is for the same server");
-    assert!(html.contains("unclear: the run ended before it was over"));
-    assert!(html.contains("2026-11-24T06:40:00Z"), "the folder's name tells when it began");
-    assert!(!html.contains("✓ PASS"), "a run without a verdict of its own has not passed");
+    assert!(html.contains("outcome unknown: the run ended while the fault was active"));
+    assert!(html.contains("2026-11-24T06:40:00Z"), "the start time comes from the folder name");
+    assert!(!html.contains("✓ PASS"), "an unfinished run has not passed");
 }
 
 #[test]

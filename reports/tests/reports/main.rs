@@ -1,4 +1,4 @@
-//! Every output of whole invented runs, in every shape a report must draw.
+//! Tests of all report outputs on synthetic runs with every kind of outcome.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use sample::Shape;
 use whitewater_checker::run_folder::RunRecord;
 
-/// Operations of a run for most tests: enough to draw, few enough to be quick.
+/// The number of operations in most test runs: enough to draw, but quick to generate.
 const OPERATIONS: usize = 3_000;
 
 /// A run folder with its reports.

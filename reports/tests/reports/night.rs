@@ -1,4 +1,4 @@
-//! A night as people and CI are told of it.
+//! Tests of the reports on a nightly campaign.
 
 use std::path::Path;
 
@@ -65,8 +65,9 @@ fn ten_red_runs_are_one_problem_and_controls_stand_apart() {
     let night = Night { record: &record, runs_dir: folder.path(), missing: &missing };
     let text = night.terminal();
     for says in [
-        "VIOLATION  night 2026-12-17, part 1/2 · nightly",
-        "1 passed, 2 broke a promise, 1 missed an objective, 1 undecided, 1 could not be carried out",
+        "VIOLATION  night 2026-12-17, shard 1/2 · nightly",
+        "1 passed, 2 found a violation, 1 missed an objective, 1 undecided, 1 could not be \
+         executed",
         "controls  canary found, mutant missed",
         "missing   a run of `pauses` was not made",
         "linearizability/stale-read · 2 runs of cuts, kills",
@@ -81,7 +82,7 @@ fn ten_red_runs_are_one_problem_and_controls_stand_apart() {
     assert!(summary.contains("### A client read &lt;an older&gt; value."), "{summary}");
     let marks = night.marks();
     assert_eq!(marks.len(), 3);
-    assert!(marks[0].0 && marks[0].2.contains("`mutant` had to find a violation"), "{marks:?}");
+    assert!(marks[0].0 && marks[0].2.contains("`mutant` must find a violation"), "{marks:?}");
     assert!(marks[1].2.contains("2 runs of cuts, kills"), "{marks:?}");
 }
 
@@ -96,10 +97,12 @@ fn a_known_failure_is_a_failure_and_says_whose() {
     });
     let night = Night { record: &record, runs_dir: Path::new("runs"), missing: &[] };
     assert!(
-        night.terminal().contains("known to storage, until 2027-01-31: https://example.com/17")
+        night
+            .terminal()
+            .contains("known failure, owner storage, expires 2027-01-31: https://example.com/17")
     );
     assert!(night.junit().contains("<failure type=\"known\""), "{}", night.junit());
-    assert!(night.line(3).contains("known to storage"), "{}", night.line(3));
+    assert!(night.line(3).contains("known failure, owner storage"), "{}", night.line(3));
 }
 
 #[test]
@@ -111,7 +114,7 @@ fn a_run_is_one_line_and_one_that_failed_names_its_report() {
     assert!(lines[0].starts_with("FOUND      canary         control"), "{lines:?}");
     assert!(lines[1].starts_with("MISSED     mutant"), "{lines:?}");
     assert!(lines[3].ends_with("value.\n           runs/kills-2/report.html"), "{lines:?}");
-    assert!(lines[7].contains("value."), "why says more than the exit code: {lines:?}");
+    assert!(lines[7].contains("value."), "the headline is preferred to the exit code: {lines:?}");
     assert!(lines[4].is_empty() && lines[8].starts_with("OBJECTIVE  cuts"), "{lines:?}");
 }
 
@@ -124,7 +127,7 @@ fn the_night_is_one_junit_file_by_both_schemas() {
     assert_eq!(suites.len(), 4);
     let has = |suite: usize, text: &str| assert!(suites[suite].contains(text), "{}", suites[suite]);
     has(0, "tests=\"1\" failures=\"0\" errors=\"0\" skipped=\"0\"");
-    has(1, "<error type=\"control\" message=\"a control: violation was wanted");
+    has(1, "<error type=\"control\" message=\"control run: expected violation");
     has(2, "name=\"kills\"");
     has(2, "tests=\"3\" failures=\"1\" errors=\"0\" skipped=\"1\" time=\"43.000\"");
     has(2, "<failure type=\"linearizability/stale-read\"");

@@ -1,4 +1,4 @@
-//! The structure of report.html: what must be on the page, and what must never be.
+//! Tests of the structure and content of report.html.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -30,7 +30,7 @@ pub(crate) fn markup(html: &str) -> String {
     text + rest
 }
 
-/// Every start tag has its end tag, in order. Panics with the place where that fails.
+/// Panics unless all start and end tags match.
 pub(crate) fn assert_balanced(html: &str) {
     let markup = markup(html);
     let mut open: Vec<String> = Vec::new();
@@ -72,7 +72,7 @@ fn every_shape_is_a_well_formed_page_of_its_own() {
         };
         assert!(html.contains(&format!("<span class=\"badge\">{verdict}</span>")), "{name}");
         assert!(html.contains("<h2>What was not tested</h2>"), "{name}");
-        let untested = "<b>faults: link, membership, transfer</b>: not asked for";
+        let untested = "<b>faults: link, membership, transfer</b>: not requested";
         assert_eq!((html.matches(untested).count(), html.matches("<b>faults: ").count()), (1, 1));
         assert!(html.contains("default-src 'none'"), "{name}");
         for outside in ["http://", "https://", " src=", "@import", "url(data", "//cdn"] {
@@ -92,7 +92,7 @@ fn every_shape_is_a_well_formed_page_of_its_own() {
 }
 
 #[test]
-fn a_witness_is_told_drawn_and_proven() {
+fn a_witness_is_explained_drawn_and_proven() {
     let html = Reported::new(Shape::StaleRead, OPERATIONS).read("report.html");
     let witness = findings::witness();
     for operation in &witness.operations {
@@ -107,14 +107,19 @@ fn a_witness_is_told_drawn_and_proven() {
         assert!(html.contains(&row), "no row for {}", slot.place);
     }
     assert!(html.contains("B ended 208 ms before D began"));
-    assert!(html.contains("<b>208 ms later</b>"), "the gap is not printed strong");
+    assert!(html.contains("<b>208 ms later</b>"), "the gap is not in bold");
     assert!(
-        html.contains("which still took itself for the leader of term 7, while n1 had led term 8")
+        html.contains(
+            "which still considered itself the leader of term 7, while n1 had led term 8"
+        )
     );
     assert!(html.contains("not part of the proof"));
     assert!(html.contains("stale leader · term 7"));
     assert!(html.contains("<dt>by a stale leader</dt>"));
-    assert!(html.contains("✕ fits nowhere"), "the blocked operation is not marked in the logs");
+    assert!(
+        html.contains("✕ cannot be linearized"),
+        "the blocked operation is not marked in the logs"
+    );
     assert!(html.contains("read of k17 answered locally"), "the node&#39;s own log is missing");
 }
 
@@ -157,8 +162,8 @@ fn a_finding_without_operations_shows_its_evidence_and_the_nodes() {
     let html = Reported::new(Shape::TwoLeaders, OPERATIONS).read("report.html");
     assert!(html.contains("trace/n5.jsonl:398"));
     assert!(html.contains("second leader · term 8"));
-    assert!(html.contains("At that moment n1 led term 8 and n5 led term 8."));
-    assert!(!html.contains("id=\"why\""), "nothing to place, so nothing to explain");
+    assert!(html.contains("At that time n1 led term 8 and n5 led term 8."));
+    assert!(!html.contains("id=\"why\""), "there is no witness to explain");
     let html = Reported::new(Shape::Panic, OPERATIONS).read("report.html");
     assert!(html.contains("truncate below the commit index: 57 &lt; 61"));
 }
@@ -174,13 +179,13 @@ fn figures_on_the_page_are_those_of_the_statistics() {
         html.contains(&format!("<b>{}</b><span>△ unknown outcomes", statistics.operations.info))
     );
     let warm_up = statistics.phases[1].counts.ok;
-    for told in [
+    for expected in [
         format!("<dt>ok by phase</dt><dd>warm-up {warm_up}, faults ").as_str(),
         "<dd>3f0d55e1c2a9b871 at index 58,377 on n1, n2, n3, n4 and n5</dd>",
         "<dd>register · kill, pause, partition</dd>",
         r#"<path class="median" d="M"#,
     ] {
-        assert!(html.contains(told), "{told}");
+        assert!(html.contains(expected), "{expected}");
     }
     let outage = statistics.longest_outage.unwrap();
     assert!((3.0..5.0).contains(&((outage.end_ns - outage.start_ns) as f64 / 1e9)), "{outage:?}");
@@ -206,7 +211,7 @@ fn a_fault_without_effect_is_called_that() {
 }
 
 #[test]
-fn chips_are_sorted_and_what_held_is_one() {
+fn chips_are_sorted_and_passing_checks_share_one() {
     let html = Reported::new(Shape::Panic, OPERATIONS).read("report.html");
     let chips = html.split("class=\"chips\"").nth(1).unwrap().split("</ul>").next().unwrap();
     let texts: Vec<&str> =
@@ -216,7 +221,7 @@ fn chips_are_sorted_and_what_held_is_one() {
 }
 
 #[test]
-fn a_check_that_looked_at_nothing_is_said_not_to_be_tested() {
+fn a_check_that_was_not_exercised_is_listed_as_untested() {
     let reported = Reported::new(Shape::Pass, OPERATIONS);
     let mut record = reported.record.clone();
     let idle = CheckResult::not_exercised("x", "snapshots fit", "none was written", "a longer run");

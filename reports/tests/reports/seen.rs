@@ -1,4 +1,5 @@
-//! Where the servers' own account leads, what clients saw is told beside it: in every output, with its operations.
+//! Tests that every output shows the client-visible violation and its operations after a leading
+//! server-side finding.
 
 use whitewater_checker::Verdict;
 use whitewater_checker::analysis::{Analysis, CheckResult, CheckState, Finding, OperationId};
@@ -12,7 +13,7 @@ use crate::{OPERATIONS, Reported};
 const RULE: &str = "A node voted for a candidate that may lack committed entries";
 const JSON: &str = r#"trace/n1.jsonl:7 {"node":1,"event":"vote"}"#;
 
-/// The stale read's run, in which a rule of Raft was broken before.
+/// The stale-read run with an earlier violation of a Raft invariant.
 fn with_a_rule(operations: Vec<OperationId>) -> (Reported, RunRecord) {
     let reported = Reported::new(Shape::StaleRead, OPERATIONS);
     let rule = CheckResult {
@@ -43,7 +44,7 @@ fn seen() -> Finding {
     analysis.checks.into_iter().flat_map(|check| check.findings).next().unwrap()
 }
 
-fn told(reported: &Reported, record: &RunRecord) -> String {
+fn terminal_text(reported: &Reported, record: &RunRecord) -> String {
     let statistics = Statistics::of_run(&reported.folder).unwrap();
     terminal(record, &statistics, TerminalStyle { color: false, unicode: true, width: 100 })
 }
@@ -52,12 +53,12 @@ fn in_order(text: &str, parts: &[&str]) {
     let mut from = 0;
     for part in parts {
         let at = text[from..].find(part);
-        from += at.unwrap_or_else(|| panic!("{part:?} does not come then in {text}"));
+        from += at.unwrap_or_else(|| panic!("{part:?} is missing or out of order in {text}"));
     }
 }
 
 #[test]
-fn the_page_has_the_cause_in_the_banner_and_below_it_what_clients_saw_with_its_picture() {
+fn the_page_shows_the_cause_first_and_then_the_effect_on_clients() {
     let (reported, _) = with_a_rule(Vec::new());
     let html = reported.read("report.html");
     let seen = seen();
@@ -66,9 +67,9 @@ fn the_page_has_the_cause_in_the_banner_and_below_it_what_clients_saw_with_its_p
         &html,
         &[
             &format!("<h1>{RULE}</h1>"),
-            "What clients saw <small>in the same run",
+            "Effect on clients <small>in the same run",
             &format!("<strong>{headline}.</strong>"),
-            "Nothing recorded shows whether it came of the broken rule.",
+            "The recording does not show whether the server-side violation caused this.",
             r#"<svg id="clients-picture""#,
             "<td><b>A</b></td>",
             "<td><b>D</b></td>",
@@ -80,7 +81,7 @@ fn the_page_has_the_cause_in_the_banner_and_below_it_what_clients_saw_with_its_p
         let title = format!("<title>{} · client {}", operation.label, operation.process);
         assert_eq!(html.matches(&title).count(), 1, "{title}");
     }
-    // Its sentence stands there and not once more under the other findings.
+    // The headline is not repeated among the other findings.
     assert_eq!(html.matches(&format!("<strong>{headline}.</strong>")).count(), 1);
     assert!(!html.contains(r#"<section id="others">"#));
 }
@@ -92,28 +93,29 @@ fn the_witness_is_kept_whoever_leads() {
     let name = "witness/history.jsonl";
     assert_eq!(reported.read(name), alone.read(name));
     let explain = reported.read("witness/explain.txt");
-    in_order(&explain, &[RULE, "Clients, in the same run:", "Why D fits nowhere", JSON]);
+    in_order(&explain, &[RULE, "Clients, in the same run:", "Why D cannot be linearized", JSON]);
 }
 
 #[test]
-fn a_terminal_tells_cause_and_consequence_in_a_sentence_each_and_no_raw_line() {
+fn the_terminal_shows_cause_and_effect_without_raw_records() {
     let (reported, record) = with_a_rule(Vec::new());
-    let text = told(&reported, &record);
+    let text = terminal_text(&reported, &record);
     in_order(&text, &[RULE, "n1 voted for n2.", "Clients, in the same run: ", "D read"]);
     assert!(!text.contains('{'), "{text}");
-    assert!(!text.contains("more finding"), "both are told: {text}");
+    assert!(!text.contains("more finding"), "both findings are shown: {text}");
     let summary = reported.read("summary.md");
     in_order(&summary, &[RULE, "Clients, in the same run: **"]);
 }
 
 #[test]
-fn one_is_called_the_others_consequence_where_the_record_has_the_same_operation_in_both() {
+fn findings_with_a_shared_operation_are_linked() {
     let blocked = findings::witness().operations[1].clone();
     let id =
         OperationId { process: blocked.process, invoked_at_ns: blocked.invoked_at_ns, part: None };
     let (reported, record) = with_a_rule(vec![id]);
-    let sentence = format!("{} is the operation that the broken rule is told of.", blocked.label);
-    let terminal = told(&reported, &record);
+    let sentence =
+        format!("{} is the operation involved in the server-side violation.", blocked.label);
+    let terminal = terminal_text(&reported, &record);
     for text in [reported.read("report.html"), reported.read("summary.md"), terminal] {
         assert!(text.contains(&sentence), "{text}");
         assert!(!text.contains("in the same run"), "{text}");
@@ -128,18 +130,18 @@ fn a_simulated_run_says_so_and_that_its_time_is_virtual() {
     record.settings.simulated = true;
     write_with(&reported.folder, &record).unwrap();
     let words = "simulated cluster, 14.2 s of virtual time";
-    let terminal = told(&reported, &record);
+    let terminal = terminal_text(&reported, &record);
     for text in [reported.read("report.html"), reported.read("summary.md"), terminal] {
         let text: Vec<&str> = text.split_whitespace().collect();
         assert!(text.join(" ").contains(words), "{text:?}");
     }
-    // A real run has no such words.
+    // A real run does not mention virtual time.
     assert!(!Reported::new(Shape::Pass, OPERATIONS).read("report.html").contains("virtual time"));
 }
 
-/// Every output counts findings alike, those that are not listed included.
+/// All outputs give the same total, which includes unlisted findings.
 #[test]
-fn findings_that_are_counted_only_are_in_every_number() {
+fn unlisted_findings_count_in_every_total() {
     let (reported, mut record) = with_a_rule(Vec::new());
     for check in &mut record.analysis.checks {
         if check.state == CheckState::Broken {
@@ -151,9 +153,9 @@ fn findings_that_are_counted_only_are_in_every_number() {
     let broken = record.analysis.broken().len() as u64;
     assert!(all >= 20 * broken + broken, "{all}");
     let rest = all - 2;
-    let terminal = told(&reported, &record);
+    let terminal = terminal_text(&reported, &record);
     let listed: usize = record.analysis.checks.iter().map(|check| check.findings.len()).sum();
-    let words = format!("{rest} more findings, {} of them told in the report.", listed - 2);
+    let words = format!("{rest} more findings, {} of them listed in the report.", listed - 2);
     assert!(terminal.contains(&words), "{terminal}");
     let html = reported.read("report.html");
     assert!(html.contains(&format!("Also found <small>{rest} findings")), "{rest}");

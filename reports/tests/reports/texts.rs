@@ -1,9 +1,10 @@
-//! Golden texts: summary.md, junit.xml, explain.txt and the terminal verdict of every shape.
+//! Snapshot tests of summary.md, junit.xml, explain.txt and the terminal verdict for every kind of
+//! run.
 //!
-//! `INSTA_UPDATE=always cargo test -p whitewater-reports` writes them anew; review the difference as
-//! code.
+//! Update the snapshots with `INSTA_UPDATE=always cargo test -p whitewater-reports`, and review the
+//! diff.
 
-use whitewater_checker::fault::FaultRecord;
+use whitewater_checker::fault::{FaultRecord, FaultStatus};
 use whitewater_checker::statistics::{FaultStatistics, Statistics};
 use whitewater_reports::{TerminalStyle, terminal};
 
@@ -17,7 +18,7 @@ fn terminal_text(reported: &Reported, style: TerminalStyle) -> String {
     terminal(&reported.record, &statistics, style)
 }
 
-/// The temporary folder's name differs each time.
+/// Replaces the random name of the temporary folder.
 fn steady(reported: &Reported, text: &str) -> String {
     text.replace(&reported.root.path().display().to_string(), "runs")
 }
@@ -37,7 +38,7 @@ fn texts_of_every_shape() {
 }
 
 #[test]
-fn a_pass_names_the_fault_families_that_it_says_nothing_of() {
+fn a_pass_lists_the_untested_fault_families() {
     let mut record = Reported::new(Shape::Pass, OPERATIONS).record;
     record.settings.families = ["kill", "link", "membership", "transfer"].map(Into::into).to_vec();
     record.settings.families_left_out = [
@@ -51,18 +52,37 @@ fn a_pass_names_the_fault_families_that_it_says_nothing_of() {
         let record = FaultRecord { kind: kind.into(), effective, ..FaultRecord::default() };
         FaultStatistics { record, ..FaultStatistics::default() }
     };
-    let told = |faults| {
+    let untested = |faults| {
         let statistics = Statistics { faults, ..Statistics::default() };
         let text = terminal(&record, &statistics, TerminalStyle { width: 110, ..PLAIN });
         let lines: Vec<&str> = text.lines().skip_while(|it| !it.contains("not tested")).collect();
         lines.join("").replace("  ", " ")
     };
     assert_eq!(
-        told(vec![fault("kill", true), fault("link", false), fault("link", false)]),
-        " faults not tested: link (none of its faults had an effect); membership (the plan has none); transfer (the run \
-         ended before its turn); loss, swap (`etcd` speaks over TCP)"
+        untested(vec![fault("kill", true), fault("link", false), fault("link", false)]),
+        " faults not tested: link (none of its faults had an effect); membership (the plan has \
+         none); transfer (the run ended before one was scheduled); loss, swap (`etcd` speaks over \
+         TCP)"
     );
-    assert!(!told(vec![fault("link", true)]).contains("link"));
+    assert!(!untested(vec![fault("link", true)]).contains("link"));
+}
+
+#[test]
+fn the_summary_line_lists_the_fault_families_that_were_injected() {
+    let record = Reported::new(Shape::Pass, OPERATIONS).record;
+    assert_eq!(record.settings.faults, ["kill", "pause", "partition"]);
+    let fault = |kind: &str| {
+        let status = match kind {
+            "pause" | "membership" => FaultStatus::Skipped { reason: "no leader".into() },
+            _ => FaultStatus::Installed,
+        };
+        let record = FaultRecord { kind: kind.into(), status, ..FaultRecord::default() };
+        FaultStatistics { record, ..FaultStatistics::default() }
+    };
+    let kinds = ["link", "partition", "membership", "disk", "kill", "pause", "link"];
+    let statistics = Statistics { faults: kinds.map(fault).into(), ..Statistics::default() };
+    let text = terminal(&record, &statistics, PLAIN);
+    assert!(text.starts_with("PASS  register · kill, partition, link, disk "), "{text}");
 }
 
 #[test]
@@ -101,7 +121,7 @@ fn a_pass_leaves_no_explanation() {
     assert!(!reported.folder.join("witness/explain.txt").exists());
 }
 
-/// The columns of each bar in the picture's rows of clients.
+/// The start and end columns of each bar in the picture's client rows.
 fn bars(text: &str) -> Vec<(usize, usize)> {
     let mut found = Vec::new();
     for line in text.lines() {
@@ -123,11 +143,11 @@ fn bars(text: &str) -> Vec<(usize, usize)> {
 }
 
 #[test]
-fn what_ended_before_another_began_stands_before_it() {
+fn sequential_operations_are_drawn_in_order() {
     let reported = Reported::new(Shape::StaleRead, OPERATIONS);
     for width in [40, 60, 80, 100, 200] {
         let text = terminal_text(&reported, TerminalStyle { width, ..PLAIN });
-        // All four operations come one after the other, the last two within 14 ms and 4 ms.
+        // The four operations are sequential, and the last two take only 14 ms and 4 ms.
         let bars = bars(&text);
         assert_eq!(bars.len(), 4, "{text}");
         assert!(bars.windows(2).all(|pair| pair[0].1 < pair[1].0), "{text}");

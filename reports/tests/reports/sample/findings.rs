@@ -1,4 +1,4 @@
-//! What the checks of the invented runs came to.
+//! The check results of the synthetic runs.
 
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -50,12 +50,12 @@ pub(crate) fn analysis(shape: Shape) -> Analysis {
 const WITNESS_TIMES: [(f64, f64); 4] =
     [(36.812, 36.841), (36.898, 37.030), (37.055, 37.069), (37.238, 37.242)];
 
-/// As a record has it.
+/// Deserializes a value the way a stored record is read.
 fn read<T: DeserializeOwned>(value: Value) -> T {
     serde_json::from_value(value).unwrap()
 }
 
-/// Operations of clients of their own: the generated ones keep one operation open at a time.
+/// A witness with its own client processes, so that it does not overlap the generated clients.
 pub(crate) fn witness() -> Witness {
     let rows = [
         ("A", 59, "read → 37", "n1", 8),
@@ -88,10 +88,10 @@ pub(crate) fn witness() -> Witness {
     }))
 }
 
-/// Label, process, words, node, term.
+/// Label, process, text, node, term.
 type Row = (&'static str, u64, &'static str, &'static str, u64);
 
-/// The witness's operations as they stand in the history.
+/// The witness's operations as history events.
 pub(crate) fn witness_events() -> Vec<Event> {
     let rows: [(u64, &str, Value, Value, &str); 4] = [
         (59, "read", Value::Null, json!(37), "n1"),
@@ -114,9 +114,9 @@ pub(crate) fn witness_events() -> Vec<Event> {
         .collect()
 }
 
-/// Of a key, with its witness.
-fn shown(words: [&str; 3], key: &str, at_s: f64, witness: Witness) -> Finding {
-    let finding = told(words, Some(at_s), &["n3"], &[]);
+/// A finding on one key, with its witness.
+fn with_witness(words: [&str; 3], key: &str, at_s: f64, witness: Witness) -> Finding {
+    let finding = finding_of(words, Some(at_s), &["n3"], &[]);
     Finding { key: Some(key.to_owned()), witness: Some(witness), ..finding }
 }
 
@@ -127,11 +127,11 @@ fn stale_read() -> Finding {
         "Client 52's write of 41 was acknowledged at 37.030 s. 208 ms later client 56 began a read of the same key and got \
          37, the value before that write. No order of these operations that respects real time explains the 37.",
     ];
-    shown(words, "k17", WITNESS_TIMES[3].1, witness())
+    with_witness(words, "k17", WITNESS_TIMES[3].1, witness())
 }
 
-/// A witness that is hard to draw: long in time, with labels that collide, operations of every
-/// outcome, one that never ended, and values that fit nowhere.
+/// A witness that is hard to draw. It spans a long time and has colliding labels, every outcome, an
+/// operation that never completes and an overlong value.
 fn lost_write() -> Finding {
     const LONG: &str = "cas 14 → 15-and-much-more-than-fits-anywhere-on-a-line rejected, saw 12";
     let rows = [
@@ -167,11 +167,11 @@ fn lost_write() -> Finding {
         "Client 4's write of 14 was acknowledged at 30.400 s. 22.800 s later client 4 read 12, the value before it, and \
          nothing wrote 12 again.",
     ];
-    shown(words, "k44", 53.21, read(witness))
+    with_witness(words, "k44", 53.21, read(witness))
 }
 
-/// A finding in words alone: its anomaly, headline and explanation, when it was, and whom it is about.
-fn told(words: [&str; 3], at_s: Option<f64>, nodes: &[&str], evidence: &[&str]) -> Finding {
+/// A finding without a witness. `words` holds its anomaly class, headline and explanation.
+fn finding_of(words: [&str; 3], at_s: Option<f64>, nodes: &[&str], evidence: &[&str]) -> Finding {
     let [anomaly, headline, explanation] = words.map(str::to_owned);
     let [nodes, evidence] =
         [nodes, evidence].map(|texts| texts.iter().map(|text| (*text).to_owned()).collect());
@@ -190,38 +190,39 @@ fn two_leaders() -> Finding {
         r#"trace/n1.jsonl:412 {"node":1,"boot":1,"seq":412,"time_ns":5036000000000,"term":8,"role":"leader","event":"leader","votes":[1,2,3]}"#,
         r#"trace/n5.jsonl:398 {"node":5,"boot":1,"seq":398,"time_ns":5036080000000,"term":8,"role":"leader","event":"leader","votes":[5,4,2]}"#,
     ];
-    told(words, Some(36.08), &["n1", "n5"], &evidence)
+    finding_of(words, Some(36.08), &["n1", "n5"], &evidence)
 }
 
 fn panic() -> Finding {
     let words = [
         "panic",
-        "A node ended on its own",
-        "n2 ended with signal 6 at 39.412 s while no fault was to end it. Its last words are a panic.",
+        "A server exited unexpectedly",
+        "n2 ended with signal 6 at 39.412 s, although the run had not stopped it. Its log ends \
+         with a panic.",
     ];
     let evidence = [
         "thread 'node' panicked at server/src/storage/wal.rs:214:9:",
         "truncate below the commit index: 57 < 61",
     ];
-    told(words, Some(39.412), &["n2"], &evidence)
+    finding_of(words, Some(39.412), &["n2"], &evidence)
 }
 
 fn no_recovery() -> Finding {
     let words = [
         "no-recovery",
         "The cluster did not serve clients again after the last fault",
-        "Every fault was lifted at 50.000 s. Within the deadline of 10 s no operation completed ok.",
+        "All faults were healed at 50.000 s. No operation succeeded within the deadline of 10 s.",
     ];
-    told(words, Some(50.0), &[], &[])
+    finding_of(words, Some(50.0), &[], &[])
 }
 
 fn too_weak() -> Finding {
     let words = [
         "too-weak",
-        "Too little happened to earn a pass",
+        "The run did too little for a meaningful pass",
         "No pause fault had an observed effect, and only 212 of 500 ok operations fell into the fault phase.",
     ];
-    told(words, None, &[], &[])
+    finding_of(words, None, &[], &[])
 }
 
 fn environment() -> Finding {
@@ -230,14 +231,14 @@ fn environment() -> Finding {
         "The cluster was never healthy",
         "n2 could not bind 127.44.1.2:7101: address in use. Nothing was tested.",
     ];
-    told(words, None, &["n2"], &[])
+    finding_of(words, None, &["n2"], &[])
 }
 
 fn interrupted() -> Finding {
     let words = [
         "interrupted",
-        "The run was cut short",
-        "SIGINT arrived at 31.2 s. What was recorded until then holds no violation.",
+        "The run was interrupted",
+        "SIGINT arrived at 31.2 s. The data recorded until then contains no violation.",
     ];
-    told(words, None, &[], &[])
+    finding_of(words, None, &[], &[])
 }

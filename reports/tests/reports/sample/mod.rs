@@ -1,7 +1,7 @@
-//! Invented runs for tests: whole run folders in every shape a report must draw.
+//! Generates synthetic run folders with every kind of outcome.
 //!
-//! Written with the same types the runner writes with, from a fixed seed, so that every test sees
-//! the same bytes. Values do not obey any model: these folders are for drawing, not for checking.
+//! They use the runner's own types and a fixed seed, so every test sees the same bytes. The values
+//! follow no consistency model, so the folders are suitable for rendering but not for checking.
 
 pub(crate) mod findings;
 pub(crate) mod story;
@@ -19,12 +19,12 @@ use whitewater_checker::run_folder::{
 
 pub(crate) const BASE_NS: u64 = 5_000_000_000_000;
 
-/// Seconds of the run as CLOCK_MONOTONIC nanoseconds.
+/// Converts seconds into the run to CLOCK_MONOTONIC nanoseconds.
 pub(crate) fn at(seconds: f64) -> u64 {
     BASE_NS + (seconds * 1e9) as u64
 }
 
-/// The shapes of a run.
+/// The kinds of synthetic run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shape {
     Pass,
@@ -50,7 +50,7 @@ pub(crate) const SHAPES: [(Shape, &str); 9] = [
     (Shape::Interrupted, "interrupted"),
 ];
 
-/// A generator with a fixed sequence: xorshift, good enough to look like noise.
+/// A deterministic xorshift generator.
 pub(crate) struct Noise(u64);
 
 impl Noise {
@@ -71,7 +71,7 @@ impl Noise {
     }
 }
 
-/// Writes a run folder of a shape with about `operations` client operations; returns its record.
+/// Writes a run folder with about `operations` client operations and returns its record.
 pub(crate) fn write_run(folder: &Path, shape: Shape, operations: usize) -> RunRecord {
     let record = record(folder, shape);
     fs::create_dir_all(folder.join("trace")).unwrap();
@@ -191,7 +191,7 @@ fn nemesis_events(shape: Shape) -> Vec<Event> {
     events
 }
 
-/// Closed-loop clients over the whole run, stalled where nobody leads.
+/// The events of closed-loop clients, which stall while there is no leader.
 fn history(shape: Shape, operations: usize) -> Vec<Event> {
     let mut events = nemesis_events(shape);
     let clients = 10u64.max(operations as u64 / 8_000);
@@ -242,7 +242,7 @@ fn history(shape: Shape, operations: usize) -> Vec<Event> {
     events
 }
 
-/// Runs whose folders are gone: nights of 40 runs, of which one fails now and then.
+/// Index lines of deleted runs, in campaigns of 40 runs with occasional failures.
 pub(crate) fn nights(count: u32) -> Vec<RunLine> {
     let line = |number: u32| {
         let (day, seed) = (number / 40, number % 40);

@@ -1,4 +1,4 @@
-//! What happened in the invented run: faults, leaders, processes, polls, traces, logs.
+//! The events of the synthetic run: faults, leaders, processes, polls, traces and logs.
 
 use std::fmt::Write as _;
 
@@ -29,11 +29,11 @@ const LEADERS: [(u64, u64, f64, f64, f64); 6] = [
     (3, 9, 48.9, 49.2, 57.0),
 ];
 
-/// When clients were served: from an election to the loss of that leader.
+/// The intervals in which clients were served, from each election to the loss of that leader.
 const SERVED: [(f64, f64); 6] =
     [(1.0, 8.0), (9.1, 16.0), (17.2, 22.0), (24.0, 34.6), (36.0, 45.0), (49.2, 60.0)];
 
-/// How long an operation that begins at a time takes, seconds.
+/// The latency in seconds of an operation invoked at `time`.
 pub(crate) fn latency(time: f64, noise: &mut Noise) -> f64 {
     let spread = noise.next() + noise.next() + noise.next() - 1.5;
     let base = 0.0042 * (spread * 1.6).exp();
@@ -165,7 +165,7 @@ pub(crate) fn polls() -> Vec<StatusPoll> {
     polls
 }
 
-/// Whether a partition keeps a node from hearing of an election.
+/// Whether a node is partitioned at `time`, so that it misses an election.
 fn cut_off(node: u64, time: f64) -> bool {
     (node == 1 && (8.0..12.0).contains(&time))
         || ([2, 5].contains(&node) && (22.0..25.0).contains(&time))
@@ -233,12 +233,12 @@ pub(crate) fn trace(node: u64, shape: Shape) -> Vec<Record> {
         .collect()
 }
 
-/// A node's log: a line a second, and the lines around the violation.
+/// A node's log, with one line per second plus the lines around the violation.
 pub(crate) fn log(node: u64) -> String {
     let mut lines: Vec<(f64, String)> = (1..57)
         .map(|second| (f64::from(second), "follower t8 heartbeat answered".to_owned()))
         .collect();
-    let told: &[(f64, &str)] = match node {
+    let special: &[(f64, &str)] = match node {
         1 => &[
             (35.7, "candidate t8 election timeout after 1098 ms, asking for votes"),
             (36.0, "leader t8 won election with votes of n1 n2 n4"),
@@ -253,11 +253,11 @@ pub(crate) fn log(node: u64) -> String {
         ],
         _ => &[],
     };
-    lines.extend(told.iter().map(|(time, text)| (*time, (*text).to_owned())));
+    lines.extend(special.iter().map(|(time, text)| (*time, (*text).to_owned())));
     lines.sort_by(|a, b| a.0.total_cmp(&b.0));
     let mut text = String::new();
     for (time, line) in lines {
-        // The form of the bundled server: time of day, node, role, term, message.
+        // The bundled server's format: time of day, node, role, term, message.
         let (head, message) = line.split_at(line.match_indices(' ').nth(1).map_or(0, |at| at.0));
         let (role, term) = head.split_once(' ').unwrap_or((head, ""));
         let (minute, second) = (40 + (time / 60.0) as u64, time % 60.0);
