@@ -1,8 +1,9 @@
-//! The wire protocol: `kv` (clients), `raft` (peers) and `admin` (operators and the test runner),
-//! and the part of etcd's public API that the runner needs to drive etcd as a target (`etcd`).
+//! The wire protocol: `kv` for clients, `raft` for peers, and `admin` for operators and the test
+//! runner. `etcd` is the part of etcd's API that the runner needs to test etcd.
 //!
-//! `generated/` is made of `*.proto`, and `tests/generated.rs` holds it to them; there is no logic here. Nothing but
-//! `whitewater-server`'s `rpc` module and the runner's `target` module may use these types.
+//! The code in `generated/` is generated from the `.proto` files, and `tests/generated.rs` checks
+//! that it is up to date. Only the server's `rpc` module and the runner's client crate should use
+//! these types.
 
 /// The client API: get, put, delete, cas, append, sessions.
 pub mod kv {
@@ -14,12 +15,12 @@ pub mod raft {
     include!("generated/whitewater.raft.v1.rs");
 }
 
-/// What an operator, or the test runner, asks of one node.
+/// The admin API: status, leadership transfer, membership changes and compaction.
 pub mod admin {
     include!("generated/whitewater.admin.v1.rs");
 }
 
-/// The part of etcd's v3 API that a target and a benchmark need.
+/// The subset of etcd's v3 API used by the etcd target and the benchmark.
 pub mod etcd {
     include!("generated/etcdserverpb.rs");
 }

@@ -1,5 +1,6 @@
-//! `proto/generated` is what `proto/*.proto` says. It is committed so that no first build waits for the compilers it
-//! takes. `WHITEWATER_GENERATE=1 cargo test -p whitewater-proto` writes it anew.
+//! Checks that `proto/generated` matches `proto/*.proto`. The generated code is committed so that a
+//! normal build needs no protobuf compiler. Regenerate it with `WHITEWATER_GENERATE=1 cargo test -p
+//! whitewater-proto`.
 
 use std::fs;
 use std::path::Path;
@@ -8,7 +9,7 @@ use std::path::Path;
 fn generated_code_is_that_of_the_definitions() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let fresh = tempfile::tempdir().expect("a folder for the code");
-    // Values travel as `bytes::Bytes`: an entry is shared by every peer's queue, never copied.
+    // Use `bytes::Bytes` for values, so that all peers' queues share an entry without copying.
     let compile = |files: &[&str], has_server| {
         let descriptors = protox::compile(files, [root.join("proto")]).expect("definitions");
         let builder = tonic_prost_build::configure().bytes(".").build_server(has_server);
@@ -27,7 +28,7 @@ fn generated_code_is_that_of_the_definitions() {
             let is_same = fs::read_to_string(&path).is_ok_and(|text| text == code);
             assert!(
                 is_same,
-                "{name:?} is not what proto/*.proto says: run this with WHITEWATER_GENERATE=1"
+                "{name:?} does not match proto/*.proto: run this test with WHITEWATER_GENERATE=1"
             );
         }
     }

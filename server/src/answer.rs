@@ -1,46 +1,46 @@
-//! What a client is told: an answer of the state machine, or a failure that says whether the command
-//! may still take effect.
+//! Responses to clients: a result from the state machine, or a failure that says whether the
+//! command may still take effect.
 //!
-//! The one rule: a command that entered the log and whose fate is unknown is *indefinite*. Everything
-//! before the log is definite.
+//! A failure is *indefinite* if the command entered the log and its outcome is unknown. Every
+//! failure before the log is definite.
 
 use bytes::Bytes;
 use whitewater_raft::{Index, NodeId, Term};
 
 use crate::machine::Reply;
 
-/// What was asked for.
+/// The result of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     Reply(Reply),
-    /// A key's value; `None`: absent.
+    /// The value of a key, or `None` if it is absent.
     Value(Option<Bytes>),
-    /// A change of leader or membership is done.
+    /// A leadership or membership change was accepted.
     Changed,
-    /// It was not done, or nobody knows.
+    /// The request failed, or its outcome is unknown.
     Failure(Failure),
 }
 
-/// An outcome, and where and when it was made. The latter is for people, never for correctness.
+/// An outcome with the term and index at which it was produced. These are only for diagnostics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
     pub outcome: Outcome,
     pub term: Term,
-    /// Where in the log it was decided or read; 0: nowhere.
+    /// The log index at which the request was decided or read, or 0 if there is none.
     pub index: Index,
 }
 
-/// Why a request was not answered.
+/// The reason why a request failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     pub kind: FailureKind,
-    /// The command may have taken effect, or may still.
+    /// Whether the command may have taken effect, or may still do so.
     pub is_indefinite: bool,
     pub message: String,
     pub leader: Option<NodeId>,
 }
 
-/// The kinds of failure, by the numbers of kv.proto, which says what each means.
+/// The kinds of failure. kv.proto defines their numbers and meanings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailureKind {
     NotLeader = 1,
@@ -60,7 +60,7 @@ impl Failure {
         Failure { kind, is_indefinite: false, message: message.into(), leader: None }
     }
 
-    /// A failure after which nobody knows.
+    /// A failure after which the request may or may not take effect.
     pub fn indefinite(kind: FailureKind, message: impl Into<String>) -> Failure {
         Failure { kind, is_indefinite: true, message: message.into(), leader: None }
     }

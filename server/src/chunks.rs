@@ -1,9 +1,9 @@
-//! Snapshots in chunks (paper section 7): cut apart for a peer, and put together from one.
+//! Sends and receives snapshots in chunks (Raft paper, section 7), for both gRPC and the simulator.
 //!
-//! A sender has one chunk on its way at a time. Chunks are kept in memory until the last one; a chunk that does not
-//! follow is answered with the offset that is wanted, so a sender can go on after a lost reply. What was put
-//! together is decoded once before the core hears of it: nothing damaged can replace a state. The same code
-//! sends and receives for gRPC and for the simulator.
+//! A sender has one chunk in flight at a time. The receiver buffers chunks in memory until the last
+//! one. It answers an out-of-order chunk with the offset that it expects, so the sender can resume
+//! after a lost reply. The assembled snapshot is decoded once before the core sees it, so corrupt
+//! data cannot replace the state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,39 +14,39 @@ use whitewater_raft::{NodeId, Paper, Rules, SnapshotMeta, Term};
 use crate::command::DecodeError;
 use crate::machine::Machine;
 
-/// Most chunks sent again before giving up; the leader's core then asks anew.
+/// The maximum number of retries per transfer. After that, the leader's core starts a new one.
 const RETRIES_MAX: u32 = 1;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Chunk {
-    /// Where it belongs, in bytes.
+    /// The byte offset within the snapshot.
     pub offset: u64,
     pub data: Bytes,
-    /// CRC-32 of its bytes.
+    /// The CRC-32 of `data`.
     pub crc: u32,
     pub is_last: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
 pub enum ChunkError {
-    #[error("the chunk at {0} is damaged")]
+    #[error("the snapshot chunk at offset {0} has a wrong checksum")]
     Damaged(u64),
-    /// The chunks were put together, and are no snapshot.
+    /// The assembled chunks are not a valid snapshot.
     #[error(transparent)]
     Unreadable(#[from] DecodeError),
 }
 
-/// What a chunk led to.
+/// The result of receiving a chunk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Received {
-    /// False: the chunk was not the one that is wanted.
+    /// Whether the chunk had the expected offset.
     pub is_in_order: bool,
     pub next_offset: u64,
     /// The whole snapshot, after its last chunk.
     pub complete: Option<Bytes>,
 }
 
-/// Snapshots on their way to this node: at most one from each peer.
+/// The snapshots that this node is receiving, at most one from each peer.
 #[derive(Debug)]
 pub struct Incoming {
     partial: BTreeMap<NodeId, Partial>,
@@ -67,13 +67,13 @@ impl Default for Incoming {
 }
 
 impl Incoming {
-    /// Nothing is on its way.
+    /// Creates a receiver with no transfers in progress.
     pub fn new(rules: Arc<dyn Rules>) -> Self {
         Self { partial: BTreeMap::new(), rules }
     }
 
-    /// Takes a chunk that `from` sent as the leader of `term`. What came of another snapshot, or in another term, is
-    /// dropped.
+    /// Accepts a chunk that `from` sent as the leader of `term`. Discards any partial data from a
+    /// different snapshot or term.
     pub fn receive(
         &mut self,
         from: NodeId,
@@ -84,7 +84,7 @@ impl Incoming {
         if crc32fast::hash(&chunk.data) != chunk.crc {
             return Err(ChunkError::Damaged(chunk.offset));
         }
-        // A leader that was deposed half-way sends no more of it.
+        // A deposed leader will not finish its transfer.
         self.partial.retain(|_, partial| partial.term >= term);
         let partial = self.partial.entry(from).or_insert_with(|| Partial::new(meta, term));
         if partial.meta != *meta || partial.term != term {
@@ -114,7 +114,7 @@ impl Partial {
     }
 }
 
-/// A snapshot on its way to a peer.
+/// A snapshot being sent to a peer.
 #[derive(Clone, Debug)]
 pub struct Outgoing {
     data: Bytes,
@@ -124,12 +124,12 @@ pub struct Outgoing {
 }
 
 impl Outgoing {
-    /// A snapshot of which nothing has been sent.
+    /// Starts a transfer at offset 0.
     pub fn new(data: Bytes, chunk_bytes: usize) -> Outgoing {
         Outgoing { data, chunk_bytes, offset: 0, retries: 0 }
     }
 
-    /// What to send next.
+    /// The next chunk to send.
     pub fn chunk(&self) -> Chunk {
         let end = self.data.len().min(self.offset + self.chunk_bytes);
         let data = self.data.slice(self.offset..end);
@@ -137,21 +137,22 @@ impl Outgoing {
         Chunk { offset: self.offset as u64, data, crc, is_last: end == self.data.len() }
     }
 
-    /// The receiver has told whether it took the chunk, and where it wants to go on. False: it is given up.
+    /// Handles the receiver's reply and continues at `next_offset`. Returns false if the transfer
+    /// should be abandoned.
     #[must_use]
     pub fn answered(&mut self, is_in_order: bool, next_offset: u64) -> bool {
         self.offset = usize::try_from(next_offset).unwrap_or(0).min(self.data.len());
         if is_in_order { true } else { self.failed() }
     }
 
-    /// No answer came to the chunk. False: the snapshot is given up.
+    /// Handles a missing reply. Returns false if the transfer should be abandoned.
     #[must_use]
     pub fn failed(&mut self) -> bool {
         self.retries += 1;
         self.retries <= RETRIES_MAX
     }
 
-    /// How many bytes the receiver has, as far as it told.
+    /// The number of bytes that the receiver has confirmed.
     pub fn offset(&self) -> usize {
         self.offset
     }
@@ -195,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn another_snapshot_another_term_and_another_sender_begin_anew_and_damage_is_refused() {
+    fn a_new_snapshot_term_or_sender_restarts_and_corruption_is_rejected() {
         let data = Machine::default().save();
         let mut incoming = Incoming::default();
         incoming.receive(1, 1, &meta(5), &chunk(&data, 0..2)).unwrap();
@@ -203,7 +204,7 @@ mod tests {
         let nothing_yet = Received { is_in_order: false, ..in_order(0) };
         assert_eq!(incoming.receive(2, 1, &meta(5), &later_part).unwrap(), nothing_yet);
         assert_eq!(incoming.receive(1, 2, &meta(5), &later_part).unwrap(), nothing_yet);
-        assert_eq!(incoming.partial.len(), 1, "what a deposed leader had sent is dropped");
+        assert_eq!(incoming.partial.len(), 1, "a deposed leader's partial snapshot is dropped");
         assert_eq!(incoming.receive(1, 2, &meta(6), &later_part).unwrap(), nothing_yet);
         assert_eq!(incoming.receive(1, 2, &meta(6), &chunk(&data, 0..1)).unwrap(), in_order(1));
         let mut damaged = chunk(&data, 1..2);
@@ -212,7 +213,7 @@ mod tests {
         assert!(incoming.receive(3, 2, &meta(6), &chunk(b"\x09", 0..1)).is_err());
     }
 
-    /// What a network may do to a chunk and its answer.
+    /// The ways in which a network can treat a chunk and its reply.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     enum Fate {
         Arrives,
@@ -222,9 +223,10 @@ mod tests {
         ReceiverRestarts,
     }
 
-    /// Every fate of every chunk: what arrives whole is the snapshot, and nothing else ever arrives.
+    /// Tries every combination of fates. A completed transfer must always yield the original
+    /// snapshot.
     #[test]
-    fn whatever_happens_on_the_way_a_snapshot_arrives_whole_or_is_given_up() {
+    fn a_snapshot_arrives_intact_or_is_abandoned() {
         use Fate::{AnswerIsLost, Arrives, ArrivesTwice, IsLost, ReceiverRestarts};
         const FATES: [Fate; 5] = [Arrives, ArrivesTwice, IsLost, AnswerIsLost, ReceiverRestarts];
         let data = Machine::default().save();

@@ -1,8 +1,9 @@
-//! The one place where clocks are read.
+//! All clock reads go through this module.
 //!
-//! Traces, histories and status replies carry CLOCK_MONOTONIC: all processes of one machine share it,
-//! so their records can be ordered. The wall clock is read for log time (session expiry) and for
-//! people. A fault may have this process told other times: what it records is the host's all the same.
+//! Traces, histories and status replies use CLOCK_MONOTONIC. All processes on a machine share it,
+//! so their records can be ordered. The wall clock is only used for log time (session expiry) and
+//! for display. A clock fault may skew the time that this process sees, but recorded times still
+//! come from the host's clock.
 
 use std::sync::LazyLock;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -22,11 +23,11 @@ fn nanos(time: TimeSpec) -> u64 {
     seconds * 1_000_000_000 + nanos
 }
 
-/// A time that does not come, seconds: centuries after the machine's start.
+/// A timer deadline that is never reached: centuries after boot, in seconds.
 const NEVER_S: i64 = 1 << 33;
 
-/// The host's CLOCK_MONOTONIC in nanoseconds, whatever this process is told: the kernel itself says how far a timer is
-/// from its end.
+/// The host's CLOCK_MONOTONIC in nanoseconds, even under injected clock skew. It is derived from
+/// the remaining time of a kernel timer, which the fault does not intercept.
 pub fn host_ns() -> u64 {
     static TIMER: LazyLock<Option<TimerFd>> = LazyLock::new(|| {
         let timer =
@@ -41,7 +42,7 @@ pub fn host_ns() -> u64 {
     }
 }
 
-/// Milliseconds since 1970. May jump; a clock before 1970 counts as 1970.
+/// Milliseconds since the Unix epoch, or 0 before it. This clock may jump.
 pub fn wall_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)

@@ -1,8 +1,8 @@
-//! What a log entry asks of the state machine, and its bytes.
+//! State machine commands and their encoding in log entries.
 //!
-//! An entry's payload is one version byte and then the [`Command`] in postcard's encoding. The
-//! version byte is checked first, so a newer server's entry is refused by name and never misread.
-//! Nothing here applies a command: see [`crate::machine`].
+//! An entry's payload is a version byte followed by the [`Command`] in postcard encoding. The
+//! version is checked first, so an entry from a newer server gets a clear error and is never
+//! misread. [`crate::machine`] applies the commands.
 
 use std::sync::Arc;
 
@@ -12,31 +12,32 @@ use serde::{Deserialize, Serialize};
 /// The encoding this build writes and reads.
 const VERSION: u8 = 1;
 
-/// A client session's name: the index of the entry that opened it (thesis 6.3). 0: no session.
+/// The ID of a client session: the index of the entry that opened it (Raft thesis, section 6.3). 0
+/// means no session.
 pub type SessionId = u64;
 
-/// What an entry asks for.
+/// A command for the state machine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
     /// Opens a client session; its id is this entry's index.
     OpenSession {
-        /// The proposing leader's clock.
+        /// The wall-clock time of the proposing leader.
         time_ms: u64,
-        /// How long the session may lie idle, in log time. Inside the entry, so that nodes with
-        /// different settings still expire the same sessions.
+        /// The idle timeout in log time. It is stored in the entry so that nodes with different
+        /// settings expire the same sessions.
         expiry_ms: u64,
     },
     Write {
-        /// The proposing leader's clock.
+        /// The wall-clock time of the proposing leader.
         time_ms: u64,
         /// The session, or 0.
         session: SessionId,
-        /// The session's command number, from 1.
+        /// The command's sequence number in the session, starting at 1.
         sequence: u64,
         key: String,
         operation: Operation,
     },
-    /// Tells every node where a member is reached.
+    /// Announces a member's address to all nodes.
     Address {
         node: u64,
         /// `host:port`.
@@ -48,17 +49,17 @@ pub enum Command {
 pub enum Operation {
     Put(Bytes),
     Delete,
-    /// Sets the value where it is `expected`; `None` means absent.
+    /// Sets the value to `new` if it equals `expected`. `None` means absent.
     Cas {
         expected: Option<Bytes>,
         new: Option<Bytes>,
     },
-    /// Adds bytes at the end; an absent key counts as empty.
+    /// Appends bytes to the value. An absent key counts as empty.
     Append(Bytes),
 }
 
 impl Operation {
-    /// How long its values are.
+    /// The total length of the operation's values.
     pub(crate) fn value_bytes(&self) -> usize {
         let bytes = |value: &Option<Bytes>| value.as_ref().map_or(0, Bytes::len);
         match self {
@@ -69,10 +70,10 @@ impl Operation {
     }
 }
 
-/// Why bytes are not what this build writes.
+/// The reason why a command or snapshot cannot be decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {
-    #[error("decode a {what} of version {found}: this build knows version {known} only")]
+    #[error("decode a {what} of version {found}: this build only supports version {known}")]
     Version { what: &'static str, found: u8, known: u8 },
     #[error("decode a {0}: {1}")]
     Malformed(&'static str, #[source] postcard::Error),
@@ -80,18 +81,18 @@ pub enum DecodeError {
     Empty(&'static str),
 }
 
-/// Reads what stands behind a byte for the version of its encoding.
+/// Decodes a value that is prefixed with a version byte.
 pub(crate) fn decode<'a, T: Deserialize<'a>>(
-    what: &'static str,
+    kind: &'static str,
     known: u8,
     bytes: &'a [u8],
 ) -> Result<T, DecodeError> {
     match bytes.split_first() {
-        None => Err(DecodeError::Empty(what)),
+        None => Err(DecodeError::Empty(kind)),
         Some((found, rest)) if *found == known => {
-            postcard::from_bytes(rest).map_err(|error| DecodeError::Malformed(what, error))
+            postcard::from_bytes(rest).map_err(|error| DecodeError::Malformed(kind, error))
         }
-        Some((found, _)) => Err(DecodeError::Version { what, found: *found, known }),
+        Some((found, _)) => Err(DecodeError::Version { what: kind, found: *found, known }),
     }
 }
 
@@ -99,11 +100,11 @@ impl Command {
     pub fn encode(&self) -> Arc<[u8]> {
         let mut start = Vec::with_capacity(self.bytes_at_most());
         start.push(VERSION);
-        let bytes = postcard::to_extend(self, start).expect("a vector takes any command");
+        let bytes = postcard::to_extend(self, start).expect("encoding into a vector cannot fail");
         bytes.into()
     }
 
-    /// Room for the encoding: commands are encoded by the thousand, and growing costs copies.
+    /// An upper bound on the encoded size, to avoid reallocation on this hot path.
     fn bytes_at_most(&self) -> usize {
         /// The version, the variants, and five integers of at most ten bytes.
         const FIXED: usize = 64;
@@ -137,7 +138,7 @@ mod tests {
         let mut bytes = Command::Address { node: 1, address: "h:1".into() }.encode().to_vec();
         bytes[0] = 9;
         let error = Command::decode(&bytes).unwrap_err().to_string();
-        assert_eq!(error, "decode a command of version 9: this build knows version 1 only");
+        assert_eq!(error, "decode a command of version 9: this build only supports version 1");
         assert!(matches!(Command::decode(&[]), Err(DecodeError::Empty(_))));
         assert!(matches!(Command::decode(&[VERSION]), Err(DecodeError::Malformed(..))));
     }

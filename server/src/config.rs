@@ -1,4 +1,4 @@
-//! What a server is told at its start, and whether it makes sense.
+//! The server's configuration and its validation.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -15,24 +15,24 @@ use crate::slowness::Slowness;
 
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// This node, from 1.
+    /// This node's ID, starting at 1.
     pub node_id: NodeId,
-    /// The cluster's name. Nodes of another cluster are refused.
+    /// The cluster's name. Messages from other clusters are rejected.
     pub cluster_id: String,
-    /// Where clients and peers reach this node.
+    /// The address on which this node serves clients and peers.
     pub listen: SocketAddr,
-    /// Where this node reaches its peers: `host:port`. What came into the log with a member, when it was
-    /// added, counts before it.
+    /// The `host:port` of each peer. An address that was written to the log when a member was added
+    /// takes precedence.
     pub peers: BTreeMap<NodeId, String>,
-    /// Where clients reach the nodes, for redirects. A node that is not in it is named by its address in the
-    /// log, or else its entry in `peers`, and this node by `listen`.
+    /// The addresses given to clients in redirects. For a node that is not listed, the address from
+    /// the log is used, then its entry in `peers`, and for this node `listen`.
     pub client_addresses: BTreeMap<NodeId, String>,
-    /// Where everything durable lies.
+    /// The directory for all durable state.
     pub data_dir: PathBuf,
     pub trace: Option<PathBuf>,
-    /// Where the core's journal goes, if it is wanted; each boot's file has the boot's number in its name.
+    /// The path of the core's journal, if enabled. The boot number is added to the file name.
     pub journal: Option<PathBuf>,
-    /// The unit in which the core counts time.
+    /// The core's unit of time.
     pub tick: Duration,
     pub election_timeout_min: Duration,
     pub election_timeout_max: Duration,
@@ -42,52 +42,52 @@ pub struct Config {
     /// See [`whitewater_raft::Config::check_quorum`].
     pub check_quorum: bool,
     pub read_mode: ReadMode,
-    /// The mutant to run as. Never set but to test a checker.
+    /// The mutant to run as. Only for testing a checker.
     pub mutant: Option<Mutant>,
-    /// How much slower to be than need be. Never set but to test a comparison.
+    /// An artificial slowdown. Only for testing a comparison of builds.
     pub slow: Option<Slowness>,
     pub snapshots: SnapshotPolicy,
     pub snapshot_chunk_bytes: usize,
     pub segment_bytes: usize,
-    /// Most appends on their way to one follower. More hide the way's latency; fewer make larger
-    /// batches, which cost less.
+    /// The maximum number of appends in flight to one follower. A higher value hides network
+    /// latency, and a lower one gives larger, cheaper batches.
     pub appends_in_flight: usize,
-    /// Fewest entries of an append that leaves while another one is unanswered. More make larger batches,
-    /// which cost less; 1 lets every entry leave at once, which counts where the way is long.
+    /// The minimum size of an append that is sent while another is in flight. A higher value gives
+    /// larger, cheaper batches. 1 sends every entry immediately, which helps on high-latency links.
     pub append_entries_min: usize,
-    /// Most commands, and most reads, that may wait at once: far more than one node can serve in a deadline.
-    /// It counts heads: at a few hundred bytes each, some megabytes at the default.
+    /// The maximum number of pending commands, and separately of pending reads. The default is far
+    /// more than a node can serve within a deadline, and takes a few megabytes.
     pub waiting_max: usize,
-    /// Most bytes of commands in a leader's log that are not applied yet. What waits before the log, in
-    /// connections and for the loop, is not counted: some thousands of requests of a key and a value each.
+    /// The maximum total size of unapplied commands in a leader's log. This excludes requests still
+    /// in connections or in the event loop's queue, which holds a few thousand.
     pub uncommitted_bytes_max: u64,
-    /// How long a request may take that names no deadline itself.
+    /// The deadline for requests that do not specify one.
     pub request_deadline: Duration,
-    /// How long a client session may lie idle.
+    /// The idle timeout of client sessions.
     pub session_expiry: Duration,
-    /// Certificates, where TLS is wanted; clients and peers then have to show one as well.
+    /// The certificates, if TLS is enabled. Clients and peers must then present one too.
     pub tls: Option<TlsFiles>,
-    /// Where metrics are served in Prometheus' text form, if they are wanted.
+    /// The address on which to serve Prometheus metrics, if enabled.
     pub metrics: Option<SocketAddr>,
-    /// Start as no member, to be added to a running cluster. `peers` are its members.
+    /// Start as a non-member that will be added to a running cluster, whose members are `peers`.
     pub join: bool,
     pub color: ColorChoice,
     pub verbosity: u8,
-    /// Feeds the election jitter; `None`: a different one at every start.
+    /// The seed for election timeouts. `None` uses a different one at every start.
     pub seed: Option<u64>,
-    /// Sync what has to be durable. False is for measurements only.
+    /// Whether to fsync durable state. Disable this only for benchmarks.
     pub fsync: bool,
 }
 
 impl Config {
-    /// What is wrong with the server on purpose, for its status; empty: nothing.
+    /// The deliberate defects of this server, for its status reply. Empty if there are none.
     pub(crate) fn planted(&self) -> String {
         let mutant = self.mutant.map(|mutant| mutant.to_string());
         let slow = self.slow.map(|slowness| format!("slow={slowness}"));
         mutant.into_iter().chain(slow).collect::<Vec<_>>().join(", ")
     }
 
-    /// A server of its own: the defaults, and no peers.
+    /// The default configuration for a single node without peers.
     pub fn new(node_id: NodeId, cluster_id: &str, listen: SocketAddr, data_dir: PathBuf) -> Config {
         Config {
             node_id,
@@ -126,25 +126,27 @@ impl Config {
         }
     }
 
-    /// Fails where the settings contradict each other.
+    /// Returns an error if the settings are invalid or inconsistent.
     pub fn check(&self) -> Result<(), ServeError> {
         let wrong = |text: String| Err(ServeError::Config(text));
         if self.node_id == 0 || self.peers.contains_key(&0) {
             return wrong("node numbers begin at 1".into());
         }
         if self.peers.contains_key(&self.node_id) {
-            return wrong(format!("node {} is named as its own peer", self.node_id));
+            return wrong(format!("node {} is listed as its own peer", self.node_id));
         }
         if self.cluster_id.is_empty() {
             return wrong("the cluster id is empty".into());
         }
         if self.tick.is_zero() || self.heartbeat < self.tick {
-            return wrong("the heartbeat must be at least one tick, and a tick more than 0".into());
+            return wrong(
+                "the tick must be longer than 0, and the heartbeat at least one tick".into(),
+            );
         }
         if self.election_timeout_min < self.heartbeat * 2 {
             return wrong(format!(
-                "the election timeout ({:?}) must be at least two heartbeats ({:?}), or followers \
-                 campaign against a leader that is well",
+                "the election timeout ({:?}) must be at least two heartbeats ({:?}); otherwise \
+                 followers campaign against a healthy leader",
                 self.election_timeout_min,
                 self.heartbeat * 2
             ));
@@ -153,32 +155,30 @@ impl Config {
             return wrong("the longest election timeout is below the shortest".into());
         }
         if self.appends_in_flight == 0 {
-            return wrong("at least one append must be allowed on its way".into());
+            return wrong("at least one append must be allowed in flight".into());
         }
         if self.segment_bytes < 4_096 || self.snapshot_chunk_bytes == 0 {
             return wrong(
-                "a segment has at least 4096 bytes, and a snapshot chunk at least 1".into(),
+                "a segment must have at least 4096 bytes, and a snapshot chunk at least 1".into(),
             );
         }
         Ok(())
     }
 
-    /// A duration in ticks, at least one.
+    /// Converts a duration to ticks, rounding up to at least one.
     pub(crate) fn ticks(&self, duration: Duration) -> u32 {
         let ticks = duration.as_nanos().div_ceil(self.tick.as_nanos().max(1));
         u32::try_from(ticks).unwrap_or(u32::MAX).max(1)
     }
 }
 
-// Where the certificates of a node lie: part of its settings, read when it serves.
-
-/// Where the certificates lie, all in PEM form.
+/// The paths of a node's TLS files, all in PEM format.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsFiles {
-    /// The own certificate, with the chain behind it.
+    /// This node's certificate, followed by its chain.
     pub cert: PathBuf,
     pub key: PathBuf,
-    /// The certificate of the CA that signed everyone's.
+    /// The certificate of the CA that signed all nodes' and clients' certificates.
     pub ca: PathBuf,
 }
 
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn contradictions_are_refused_in_words() {
+    fn invalid_settings_are_rejected_with_a_reason() {
         type Spoil = fn(&mut Config);
         let cases: [(Spoil, &str); 5] = [
             (|config| config.node_id = 0, "begin at 1"),

@@ -1,4 +1,4 @@
-//! What the loop that owns a node is asked and told: by clients, by operators, by peers.
+//! The messages that clients, operators and peers send to the event loop.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use whitewater_raft::{Chain, MembershipChange, Message, NodeId, Status};
 use crate::answer::Answer;
 use crate::command::Command;
 
-/// Longest wait for the node's own view.
+/// The timeout for a status request.
 const VIEW_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -19,7 +19,7 @@ pub(crate) struct Client {
     pub(crate) deadline: Instant,
 }
 
-/// What clients and operators ask of the loop.
+/// A request from a client or an operator.
 #[derive(Debug)]
 pub(crate) enum ClientRequest {
     Write { command: Command, client: Client },
@@ -30,18 +30,18 @@ pub(crate) enum ClientRequest {
     Status(oneshot::Sender<NodeView>),
 }
 
-/// What peers, and the links to them, tell the loop.
+/// An input from a peer or from the link to it.
 #[derive(Debug)]
 pub(crate) enum PeerInput {
-    /// A peer asks, and waits.
+    /// A peer's request, with the channel for the reply.
     Request { message: Message, snapshot: Option<Bytes>, reply: oneshot::Sender<Message> },
-    /// A peer answered.
+    /// A peer's reply to one of this node's requests.
     Reply(Message),
-    /// A snapshot was delivered, or not.
+    /// The result of a snapshot transfer.
     SnapshotSent { peer: NodeId, delivered: bool },
 }
 
-/// What `status` tells.
+/// The node's state, for status replies and metrics.
 #[derive(Debug)]
 pub(crate) struct NodeView {
     pub(crate) status: Status,
@@ -52,7 +52,7 @@ pub(crate) struct NodeView {
 }
 
 impl NodeView {
-    /// Asks the loop; `None`: it does not answer, or has ended.
+    /// Requests the state from the event loop. `None` if the loop does not respond or has ended.
     pub(crate) async fn ask(clients: &mpsc::Sender<ClientRequest>) -> Option<NodeView> {
         let (reply, view) = oneshot::channel();
         let asked = async {

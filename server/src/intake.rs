@@ -1,27 +1,29 @@
-//! What a leader does with a command before the log has decided it: nothing.
+//! A hook for handling a command before it enters the log.
 //!
-//! A seam for one class of bugs, deciding a command before its turn. The correct server uses [`Direct`].
+//! It exists for mutants that decide a command too early. The correct server uses [`Direct`], which
+//! does nothing.
 
 use std::fmt::Debug;
 
 use crate::command::Command;
 use crate::machine::{Machine, Reply};
 
-/// What stands between a client's command and the log.
+/// A hook between a client's command and the log.
 pub trait Intake: Debug + Send {
-    /// The command to propose, or an answer instead. It is decided when it is applied, in log order.
+    /// Returns the command to propose, or a reply to send instead. A correct server always
+    /// proposes, because commands must be decided in log order.
     fn admit(&self, command: Command, _machine: &Machine) -> Result<Command, Reply> {
         Ok(command)
     }
 
-    /// Whether the commands in a deposed leader's log are lost to it. The next leader may have them, and commit them
-    /// (section 8).
+    /// Whether a deposed leader reports its pending commands as lost. That is wrong, because the
+    /// next leader may still commit them (Raft paper, section 8).
     fn gives_up(&self) -> bool {
         false
     }
 }
 
-/// Proposes every command as it is.
+/// Proposes every command unchanged.
 #[derive(Clone, Copy, Debug)]
 pub struct Direct;
 

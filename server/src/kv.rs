@@ -1,8 +1,8 @@
-//! The keys and values: a deterministic map that knows a hash of itself.
+//! A deterministic key-value map with an incremental hash of its contents.
 //!
-//! The same operations in the same order give the same map, the same answers and the same hash on
-//! every node. The hash is a sum over the pairs, so a write changes it in time that depends on that
-//! pair alone. Exactly-once is not decided here but in [`crate::session`].
+//! The same sequence of operations gives the same map, results and hash on every node. The hash is
+//! a sum over the pairs, so a write only rehashes one pair. Deduplication of retries is in
+//! [`crate::session`].
 
 use std::collections::BTreeMap;
 
@@ -12,27 +12,27 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::command::Operation;
 
-/// Longest value, also as the result of an append: what a key holds must fit into a reply. Every node of a
-/// cluster has to draw this line at the same place, so it is no setting.
+/// The maximum size of a value, including after an append, so that it fits into a reply. All nodes
+/// must use the same limit, so it is not configurable.
 pub const VALUE_BYTES_MAX: usize = 4 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Effect {
-    /// Done, without a look at what was there (put).
+    /// A put succeeded. It does not return the previous value.
     Done,
-    /// Done. The value before, which the operation had to look at anyway (delete, cas, append).
+    /// A delete, cas or append succeeded.
     Written {
-        /// `None`: the key was absent.
+        /// The previous value, or `None` if the key was absent.
         previous: Option<Bytes>,
     },
-    /// The cas found another value and changed nothing.
+    /// The cas found a different value and changed nothing.
     Mismatch {
-        /// What the key held; `None`: it was absent.
+        /// The value found, or `None` if the key was absent.
         seen: Option<Bytes>,
     },
     /// The append would have made the value longer than [`VALUE_BYTES_MAX`], and changed nothing.
     TooLong {
-        /// How long it would have been.
+        /// The length that the value would have had.
         bytes: u64,
     },
 }
@@ -63,7 +63,7 @@ impl Kv {
         self.hash
     }
 
-    /// What `operation` would do now, without doing it.
+    /// The effect that `operation` would have now, without applying it.
     pub fn preview(&self, key: &str, operation: &Operation) -> Effect {
         self.decide(key, operation).0
     }
@@ -76,7 +76,7 @@ impl Kv {
         effect
     }
 
-    /// The effect, and the key's new state where it changes.
+    /// The effect of an operation, and the key's new state if it changes.
     fn decide(&self, key: &str, operation: &Operation) -> (Effect, Option<Option<Bytes>>) {
         let current = self.pairs.get(key).cloned();
         match operation {
@@ -110,8 +110,8 @@ impl Kv {
     }
 }
 
-/// The key's hash seeds the value's, so `("a", "b")` and `("b", "a")` differ. XXH3 is the same in
-/// every build, unlike the standard library's hasher: old and new builds share clusters.
+/// The key's hash seeds the value's, so `("a", "b")` and `("b", "a")` differ. XXH3 is used because,
+/// unlike the standard hasher, it is stable across builds, and a cluster can mix builds.
 fn pair_hash(key: &str, value: &[u8]) -> u64 {
     xxh3_64_with_seed(value, xxh3_64_with_seed(key.as_bytes(), 1))
 }
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_cas_returns_what_it_saw_and_changes_nothing() {
+    fn a_failed_cas_returns_the_value_found_and_changes_nothing() {
         let mut kv = Kv::default();
         kv.apply("k", &Operation::Put(bytes("1")));
         let before = kv.clone();
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn the_hash_follows_the_content_and_not_the_way_to_it() {
+    fn the_hash_depends_only_on_the_contents() {
         let mut kv = Kv::default();
         kv.apply("a", &Operation::Append(bytes("x")));
         kv.apply("b", &Operation::Put(bytes("2")));

@@ -1,20 +1,20 @@
-//! The bundled server: a key-value store on Raft, made to be tested against.
+//! The bundled server: a Raft key-value store built as a test target.
 //!
-//! A request's way through the crate, from the outside in:
+//! A request passes through these modules:
 //!
-//! - `rpc` takes gRPC apart, for clients (`kv`), peers (`raft`) and operators (`admin`), all on one
-//!   port. Generated types appear nowhere else.
-//! - `event_loop` owns everything: it takes inputs in batches, ticks, and gives a node its sockets, disk and trace.
-//! - [`node`] is that node without I/O: the protocol core ([`whitewater_raft`]), the state machine
-//!   ([`machine`], on [`kv`] and [`session`]), and who waits for what.
-//! - [`journal`] notes what the core is told and answers, and replays it.
-//! - [`storage`] keeps term, vote, log and snapshots, on a thread of its own.
-//! - [`mutants`] breaks one rule at a time.
+//! - `rpc` serves gRPC for clients (`kv`), peers (`raft`) and operators (`admin`) on one port. It
+//!   is the only module that uses generated types.
+//! - `event_loop` batches inputs, generates ticks, and connects a node to sockets, disk and trace.
+//! - [`node`] is the node without I/O: the Raft core ([`whitewater_raft`]), the state machine
+//!   ([`machine`], built on [`kv`] and [`session`]) and the pending requests.
+//! - [`journal`] records and replays the core's inputs and outputs.
+//! - [`storage`] persists the term, vote, log and snapshots on a separate thread.
+//! - [`mutants`] contains deliberate bugs, each of which breaks one rule.
 //!
-//! What is not here: the protocol itself (`whitewater-raft`), starting and killing processes (the
-//! runner), and judging what happened (`whitewater-checker`).
+//! The protocol itself is in `whitewater-raft`. The runner starts and kills the processes, and
+//! `whitewater-checker` checks the results.
 
-#![expect(missing_docs, reason = "what a name says needs no words")]
+#![expect(missing_docs, reason = "self-explanatory items are not documented")]
 
 pub mod answer;
 pub mod chunks;
@@ -46,23 +46,23 @@ pub use mutants::Mutant;
 pub use rpc::Tls;
 pub use slowness::Slowness;
 
-/// Why a server could not start, or had to end.
+/// An error that prevents a server from starting or continuing.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
     #[error("{0}")]
     Config(String),
-    /// The disk cannot be used, or can no longer be trusted.
+    /// The disk is unusable, or its contents can no longer be trusted.
     #[error(transparent)]
     Storage(#[from] storage::StorageError),
-    /// What the disk holds is not readable.
+    /// The stored snapshot cannot be decoded.
     #[error(transparent)]
     SnapshotData(#[from] command::DecodeError),
     #[error("listen on {address}: {source}")]
     Listen { address: SocketAddr, source: std::io::Error },
-    /// The trace cannot be written, so the node must not act any more.
+    /// The trace cannot be written. The node must stop, because it must not act untraced.
     #[error("write trace {}: {source}", path.display())]
     Trace { path: PathBuf, source: std::io::Error },
-    /// The journal cannot be written, and it was asked for.
+    /// A journal was requested but cannot be written.
     #[error("write journal {}: {source}", path.display())]
     Journal { path: PathBuf, source: std::io::Error },
     #[error("run the server: {0}")]
@@ -70,7 +70,7 @@ pub enum ServeError {
 }
 
 impl ServeError {
-    /// The process's exit code: 2 settings, 4 environment, 70 otherwise.
+    /// The process exit code: 2 for invalid settings, 4 for the environment, and 70 otherwise.
     pub fn exit_code(&self) -> u8 {
         match self {
             ServeError::Config(_) => 2,
@@ -83,7 +83,7 @@ impl ServeError {
     }
 }
 
-/// Runs a server until `stop` is ready. A leader hands its leadership over first.
+/// Runs a server until `stop` completes. A leader transfers its leadership before it stops.
 pub async fn serve(config: Config, stop: impl Future<Output = ()>) -> Result<(), ServeError> {
     let address = config.listen;
     let listener =

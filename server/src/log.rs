@@ -1,8 +1,8 @@
-//! What a person reads: one line per event with time, node, role and term.
+//! The human-readable log: one line per event with the time, node, role and term.
 //!
-//! Each node has a colour of its own, so that the merged logs of a cluster can be told apart. NO_COLOR
-//! and `--color` are respected. Level 0 tells what an operator wants to know, 1 (`-v`) adds votes and
-//! trials, 2 (`-vv`) adds commits and the rest of the trace.
+//! Each node has its own colour, which helps in the merged logs of a cluster. NO_COLOR and
+//! `--color` are respected. Level 0 logs events of interest to an operator, level 1 (`-v`) adds
+//! votes and pre-votes, and level 2 (`-vv`) adds commits and all other trace events.
 
 use std::fmt::Display;
 use std::io::Write;
@@ -13,7 +13,7 @@ use anstyle::{AnsiColor, Style};
 use whitewater_raft::event::{Event, Record, Role, Traced};
 use whitewater_raft::{NodeId, Term};
 
-/// One colour per node, readable on dark and light; red is kept for trouble.
+/// Node colours that are readable on dark and light backgrounds. Red is reserved for warnings.
 const COLORS: [AnsiColor; 6] = [
     AnsiColor::Cyan,
     AnsiColor::Green,
@@ -23,13 +23,13 @@ const COLORS: [AnsiColor; 6] = [
     AnsiColor::BrightBlack,
 ];
 
-/// A node's own colour.
+/// The colour of a node.
 pub fn node_style(node: NodeId) -> Style {
     let place = usize::try_from(node.saturating_sub(1)).unwrap_or(0) % COLORS.len();
     COLORS[place].on_default()
 }
 
-/// The log of one node. Clones write to the same place.
+/// The log of one node. Clones share the same output.
 #[derive(Clone, Debug)]
 pub struct Log {
     inner: Arc<Inner>,
@@ -40,7 +40,8 @@ struct Inner {
     node: NodeId,
     verbosity: u8,
     out: Mutex<AutoStream<std::io::Stderr>>,
-    /// As last told. Apart from `out`, which a reader can hold up.
+    /// The role and term of the last event. This has its own lock, because a slow reader can block
+    /// `out`.
     now: Mutex<(Role, Term)>,
 }
 
@@ -50,17 +51,17 @@ impl Log {
         Log { inner: Arc::new(Inner { node, verbosity, out, now: Mutex::default() }) }
     }
 
-    /// Something an operator wants to know.
+    /// Logs an informational message.
     pub fn info(&self, message: impl Display) {
         self.line(Style::new(), message);
     }
 
-    /// Something an operator has to know.
+    /// Logs a warning.
     pub fn warn(&self, message: impl Display) {
         self.line(AnsiColor::Red.on_default(), message);
     }
 
-    /// An event of the trace, in words, if the level asks for it.
+    /// Logs a trace event if the verbosity is high enough.
     pub fn event(&self, traced: &Traced) {
         *lock(&self.inner.now) = (traced.role, traced.term);
         let (level, style) = level_and_style(&traced.event);
@@ -76,7 +77,7 @@ impl Log {
         let node = node_style(inner.node);
         let dim = Style::new().dimmed();
         let (role, mut out) = (role.name(), lock(&inner.out));
-        // A log that cannot be written must not stop a node.
+        // A failure to write the log must not stop the node.
         let _ = writeln!(
             out,
             "{dim}{time}{dim:#} {node}n{}{node:#} {role:<13} t{term:<4} {style}{message}{style:#}",
@@ -106,7 +107,7 @@ fn level_and_style(event: &Event) -> (u8, Style) {
     }
 }
 
-/// The line of a log for an event that the log at this level tells; `None`: it does not.
+/// Formats a trace record as a log line. `None` if the event is not logged at this verbosity.
 pub fn line(record: &Record, verbosity: u8) -> Option<String> {
     let Record { node, time_ns, term, role, event, .. } = record;
     (level_and_style(event).0 <= verbosity).then(|| {
@@ -127,8 +128,8 @@ fn describe(event: &Event) -> String {
         }
         Event::Term { old } => format!("left term {old}"),
         Event::Vote { candidate, .. } => format!("votes for n{candidate}"),
-        Event::Campaign { pre_vote: true, .. } => "asks whether it could win an election".into(),
-        Event::Campaign { transfer: true, .. } => "campaigns because the leader asks it to".into(),
+        Event::Campaign { pre_vote: true, .. } => "starts a pre-vote".into(),
+        Event::Campaign { transfer: true, .. } => "campaigns for a leadership transfer".into(),
         Event::Campaign { .. } => "campaigns".into(),
         Event::Leader { votes, last, .. } => {
             let votes: Vec<_> = votes.iter().map(|vote| format!("n{vote}")).collect();
@@ -151,20 +152,20 @@ fn describe(event: &Event) -> String {
         Event::SnapshotSent { to, last } => format!("sends n{to} its snapshot at {}", last.index),
         Event::SnapshotWritten { last, .. } => format!("snapshot at {} is durable", last.index),
         Event::SnapshotInstalled { last, applied_before, .. } => {
-            format!("takes over the leader's snapshot at {} (was at {applied_before})", last.index)
+            format!("installs the leader's snapshot at {} (was at {applied_before})", last.index)
         }
         other => describe_detail(other),
     }
 }
 
-/// The events that only the most talkative log tells.
+/// Describes the events that are only logged at the highest verbosity.
 fn describe_detail(event: &Event) -> String {
     match event {
         Event::Append { first, last, .. } => {
             format!("has entries {} to {} of term {}", first.index, last.index, last.term)
         }
         Event::Durable { last, .. } => format!("log is durable up to {}", last.index),
-        Event::Ack { to, matched } => format!("tells n{to} that logs match up to {matched}"),
+        Event::Ack { to, matched } => format!("acknowledges entries up to {matched} to n{to}"),
         Event::Commit { to, .. } => format!("committed up to {} of term {}", to.index, to.term),
         Event::Apply { from, to, .. } => format!("applied {from} to {}", to.index),
         Event::Purge { to } => format!("dropped entries up to {to}, which a snapshot covers"),
@@ -173,14 +174,14 @@ fn describe_detail(event: &Event) -> String {
         }
         Event::Read { round, index, .. } => format!("answers reads at {index}, round {round}"),
         Event::Command { index, session, sequence, fresh, refused } => {
-            let what = match (fresh, refused) {
-                (false, _) => "a repetition",
+            let outcome = match (fresh, refused) {
+                (false, _) => "is a duplicate",
                 (true, true) => "changes nothing",
                 (true, false) => "takes effect",
             };
-            format!("command {sequence} of session {session} at {index} {what}")
+            format!("command {sequence} of session {session} at {index} {outcome}")
         }
-        // The others have words of their own.
+        // `describe` handles all other events.
         _ => String::new(),
     }
 }

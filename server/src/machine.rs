@@ -1,7 +1,8 @@
-//! The replicated state machine: keys, sessions and log time, driven by entries alone.
+//! The replicated state machine: keys, sessions and log time.
 //!
-//! Everything here is deterministic and does no I/O. The same machine runs in the server and in the
-//! simulator. It does not know terms or roles; [`crate::node`] feeds it committed entries in order.
+//! It is deterministic, does no I/O, and changes only by applying entries, so the server and the
+//! simulator share it. It knows nothing of terms or roles. [`crate::node`] feeds it committed
+//! entries in order.
 
 use std::collections::BTreeMap;
 
@@ -16,25 +17,26 @@ use crate::session::{Faithful, Seen, Session, SessionTable, Sessions};
 /// The snapshot encoding this build writes and reads.
 const SNAPSHOT_VERSION: u8 = 1;
 
-/// The state machine's answer to a command.
+/// The state machine's reply to a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
     Opened(SessionId),
     Effect(Effect),
     Noted,
-    /// The session is unknown, or expired; nothing was done.
+    /// The session is unknown or has expired. Nothing was changed.
     UnknownSession,
-    /// The session has gone past this number; nothing was done.
+    /// The session has already used a higher sequence number. Nothing was changed.
     StaleSequence,
-    /// The entry is no command of this build; nothing was done.
+    /// This build cannot decode the entry. Nothing was changed.
     Unreadable(String),
 }
 
-/// An applied command: its answer, and who sent it.
+/// The result of applying a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied {
     pub reply: Reply,
-    /// For a session's command: session, number, and whether it was applied now for the first time.
+    /// For a command in a session: the session, the sequence number, and whether this was its first
+    /// application.
     pub command: Option<(SessionId, u64, bool)>,
 }
 
@@ -44,12 +46,13 @@ pub struct Machine {
     table: SessionTable,
     sessions: Box<dyn Sessions>,
     addresses: BTreeMap<NodeId, String>,
-    /// The highest time any entry carried; never goes back, whatever leaders' clocks do.
+    /// The log time: the highest timestamp in any applied entry. It never decreases, even if
+    /// leaders' clocks do.
     time_ms: u64,
     applied: Index,
 }
 
-/// What a snapshot holds.
+/// The contents of a snapshot.
 #[derive(Serialize, Deserialize)]
 struct Image {
     applied: Index,
@@ -66,7 +69,7 @@ impl Default for Machine {
 }
 
 impl Machine {
-    /// An empty machine that makes this of its session table.
+    /// Creates an empty machine that accesses its session table through `sessions`.
     pub fn new(sessions: Box<dyn Sessions>) -> Machine {
         let (kv, table, addresses) = (Kv::default(), SessionTable::default(), BTreeMap::new());
         Machine { kv, table, sessions, addresses, time_ms: 0, applied: 0 }
@@ -80,7 +83,7 @@ impl Machine {
         self.kv.get(key)
     }
 
-    /// Where members are reached, as the log tells.
+    /// The member addresses announced in the log.
     pub fn addresses(&self) -> &BTreeMap<NodeId, String> {
         &self.addresses
     }
@@ -90,7 +93,7 @@ impl Machine {
         Chain(self.kv.hash().wrapping_add(self.table.hash()))
     }
 
-    /// Applies the command at `index`. Entries without a command go to [`Machine::skip`].
+    /// Applies the command at `index`. Use [`Machine::skip`] for entries without a command.
     pub fn apply(&mut self, index: Index, payload: &[u8]) -> Applied {
         self.skip(index);
         let command = match Command::decode(payload) {
@@ -132,13 +135,14 @@ impl Machine {
         }
     }
 
-    /// Counts an entry that carries no command.
+    /// Advances the applied index past an entry without a command.
     pub fn skip(&mut self, index: Index) {
         assert_eq!(index, self.applied + 1, "entries are applied in order and once");
         self.applied = index;
     }
 
-    /// What `command` would be answered if it were applied now. Only a mutant answers with this.
+    /// The reply that `command` would get if it were applied now. Only mutants send this to a
+    /// client.
     pub fn preview(&self, command: &Command, index: Index) -> Reply {
         match command {
             Command::OpenSession { .. } => Reply::Opened(index),
@@ -156,7 +160,7 @@ impl Machine {
         }
     }
 
-    /// The whole state as bytes.
+    /// Serializes the whole state.
     pub fn save(&self) -> Bytes {
         let image = Image {
             applied: self.applied,
@@ -166,10 +170,10 @@ impl Machine {
             addresses: self.addresses.clone(),
         };
         let bytes = postcard::to_extend(&image, vec![SNAPSHOT_VERSION]);
-        bytes.expect("a vector takes any image").into()
+        bytes.expect("encoding into a vector cannot fail").into()
     }
 
-    /// Replaces the whole state by [`Machine::save`]'s bytes.
+    /// Replaces the whole state with the output of [`Machine::save`].
     pub fn load(&mut self, bytes: &[u8]) -> Result<(), DecodeError> {
         let image: Image = decode("snapshot", SNAPSHOT_VERSION, bytes)?;
         self.kv = Kv::from_pairs(image.pairs);
@@ -256,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_command_change_nothing() {
+    fn an_undecodable_command_changes_nothing() {
         let mut machine = Machine::default();
         let hash = machine.state_hash();
         assert!(matches!(machine.apply(1, &[200]).reply, Reply::Unreadable(_)));

@@ -1,8 +1,7 @@
-//! Metrics in Prometheus' text form, on a port of their own.
+//! Prometheus metrics, served on a separate port.
 //!
-//! Counters are kept where things happen, as atomics; what the node knows of itself (term, indexes,
-//! peers) is asked of it when somebody scrapes. The port is for machines that watch: there is nothing on
-//! it that changes a node, and no TLS.
+//! Counters are atomics that are updated as events occur. Gauges such as the term and indexes are
+//! read from the node on each scrape. The endpoint is read-only and has no TLS.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -29,11 +28,11 @@ use crate::answer::{FailureKind, Outcome};
 use crate::inbox::{ClientRequest, NodeView};
 use crate::storage::{Disk, StorageError};
 
-/// Seconds: from a write to a fast device's cache up to a disk in trouble.
+/// Histogram buckets in seconds, from a write to a fast device's cache up to a failing disk.
 const FLUSH_BUCKETS: [f64; 10] =
     [0.0001, 0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.05, 0.2, 1.0];
 
-/// The counters of one node. Clones count together.
+/// The counters of one node. Clones share them.
 #[derive(Clone, Debug)]
 pub(crate) struct Metrics {
     answers: Family<AnswerLabels, Counter>,
@@ -79,7 +78,7 @@ impl Metrics {
 
     fn registry(&self, view: &NodeView) -> Registry {
         let mut registry = Registry::with_prefix("whitewater");
-        registry.register("answers", "Answers to clients by outcome", self.answers.clone());
+        registry.register("answers", "Responses to clients by outcome", self.answers.clone());
         registry.register_with_unit(
             "flush",
             "Time to make a batch of the log durable",
@@ -110,7 +109,7 @@ fn gauges(view: &NodeView) -> [(&'static str, &'static str, u64); 10] {
         ("snapshot_index", "The last entry that a snapshot covers", status.snapshot.index),
         ("voters", "Voting members", status.membership.voters.len() as u64),
         ("boot", "Starts of this node", view.boot),
-        ("waiting_requests", "Requests that wait to be answered", view.waiting as u64),
+        ("waiting_requests", "Requests waiting for a response", view.waiting as u64),
     ]
 }
 
@@ -136,7 +135,7 @@ struct Scraped {
     clients: mpsc::Sender<ClientRequest>,
 }
 
-/// Serves the metrics until what is returned is dropped.
+/// Serves the metrics until the returned set is dropped.
 pub(crate) async fn serve(
     address: SocketAddr,
     metrics: Metrics,
@@ -148,7 +147,7 @@ pub(crate) async fn serve(
     let router = Router::new().route("/metrics", get(scrape)).with_state(scraped);
     let mut server = JoinSet::new();
     server.spawn(async move {
-        // axum's server goes on over errors of single connections, and ends with its task.
+        // axum survives errors on single connections, so this only ends when the task is aborted.
         let _ = axum::serve(listener, router).await;
     });
     Ok(server)
@@ -156,7 +155,7 @@ pub(crate) async fn serve(
 
 async fn scrape(State(scraped): State<Arc<Scraped>>) -> Response {
     let Some(view) = NodeView::ask(&scraped.clients).await else {
-        return (StatusCode::SERVICE_UNAVAILABLE, "the node does not answer\n").into_response();
+        return (StatusCode::SERVICE_UNAVAILABLE, "the node is not responding\n").into_response();
     };
     let mut text = String::new();
     match encode(&mut text, &scraped.metrics.registry(&view)) {

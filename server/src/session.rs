@@ -1,8 +1,9 @@
-//! Exactly once: what each client session's last command was answered (thesis 6.3).
+//! Client sessions for exactly-once commands. Each session stores the result of its last command
+//! (Raft thesis, section 6.3).
 //!
-//! The table is part of the replicated state: it changes only while an entry is applied, goes into
-//! every snapshot, and counts in the state hash. Sessions expire by log time, which leaders write
-//! into their entries; no node's own clock is asked.
+//! The table is part of the replicated state. It changes only when an entry is applied, and it is
+//! included in snapshots and the state hash. Sessions expire by the timestamps that leaders write
+//! into entries, never by a node's own clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -13,53 +14,54 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use crate::command::SessionId;
 use crate::kv::Effect;
 
-/// Most sessions kept; the longest idle one makes way. A session takes some 200 bytes, 20 MB for all of
-/// them, and its last answer with it. After a cas, delete or append that answer holds the value before, up to
-/// [`crate::kv::VALUE_BYTES_MAX`], in memory and in snapshots: this bounds the number, and the bytes
-/// only where values are small.
+/// The maximum number of sessions. Beyond it, the one that expires first is evicted.
+///
+/// A session takes about 200 bytes (20 MB in total) plus its last result. After a cas, delete or
+/// append, that result contains the previous value, up to [`crate::kv::VALUE_BYTES_MAX`]. This
+/// limit therefore only bounds memory and snapshot size if values are small.
 pub const SESSIONS_MAX: usize = 100_000;
 
-/// What the table knows of a command.
+/// The status of a command in the session table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Seen {
-    /// Never applied: apply it.
+    /// The command is new and must be applied.
     Fresh,
-    /// Applied before: give the same answer again.
+    /// The command was already applied, with this result.
     Repeated(Effect),
-    /// Older than the session's last command: its answer is gone.
+    /// The command is older than the session's last one, so its result is gone.
     Stale,
-    /// No such session, or expired.
+    /// The session does not exist or has expired.
     Unknown,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Session {
-    /// How long it may lie idle, in log time.
+    /// The idle timeout, in log time.
     pub expiry_ms: u64,
-    /// Log time of its last command.
+    /// The log time of the last command.
     pub used_ms: u64,
-    /// The number of its last command; 0: none yet.
+    /// The sequence number of the last command, or 0 if there was none.
     pub sequence: u64,
     pub effect: Option<Effect>,
 }
 
-/// What a state machine makes of its table: all that is in it. A mutant forgets something.
+/// The state machine's access to its session table. Mutants override a method to forget sessions.
 pub trait Sessions: Debug + Send {
-    /// What is known of a command.
+    /// Looks up a command.
     fn seen(&self, table: &SessionTable, id: SessionId, sequence: u64) -> Seen {
         table.seen(id, sequence)
     }
-    /// What goes into a snapshot.
+    /// The sessions to include in a snapshot.
     fn save(&self, table: &SessionTable) -> BTreeMap<SessionId, Session> {
         table.save()
     }
-    /// Takes over what a snapshot held.
+    /// Restores the sessions from a snapshot.
     fn load(&self, table: &mut SessionTable, sessions: BTreeMap<SessionId, Session>) {
         table.load(sessions);
     }
 }
 
-/// Forgets nothing.
+/// The correct implementation.
 #[derive(Clone, Copy, Debug)]
 pub struct Faithful;
 
@@ -75,7 +77,7 @@ pub struct SessionTable {
 }
 
 impl SessionTable {
-    /// Opens a session. Where there are too many, the longest idle one makes way.
+    /// Opens a session. If the table is full, evicts the one that expires first.
     pub fn open(&mut self, id: SessionId, session: Session) {
         if self.sessions.len() >= SESSIONS_MAX
             && let Some(&(_, oldest)) = self.by_expiry.first()
@@ -85,7 +87,7 @@ impl SessionTable {
         self.insert(id, session);
     }
 
-    /// What is known of a command.
+    /// Looks up a command.
     pub fn seen(&self, id: SessionId, sequence: u64) -> Seen {
         match self.sessions.get(&id) {
             None => Seen::Unknown,
@@ -98,7 +100,7 @@ impl SessionTable {
         }
     }
 
-    /// Remembers a command's answer.
+    /// Stores a command's result.
     pub fn record(&mut self, id: SessionId, sequence: u64, effect: &Effect, time_ms: u64) {
         if let Some(mut session) = self.remove(id) {
             session.sequence = sequence;
@@ -108,7 +110,7 @@ impl SessionTable {
         }
     }
 
-    /// Drops the sessions that lay idle too long at this log time.
+    /// Removes the sessions that have expired at this log time.
     pub fn expire(&mut self, time_ms: u64) {
         while let Some(&(due, id)) = self.by_expiry.first()
             && due < time_ms
@@ -148,7 +150,7 @@ impl SessionTable {
 }
 
 fn session_hash(id: SessionId, session: &Session) -> u64 {
-    let bytes = postcard::to_stdvec(session).expect("a vector takes any session");
+    let bytes = postcard::to_stdvec(session).expect("encoding into a vector cannot fail");
     xxh3_64_with_seed(&bytes, id)
 }
 

@@ -1,18 +1,19 @@
-//! A server that is slower on purpose: a regression of known size, to test whoever compares two builds.
+//! An artificial slowdown. It creates a regression of known size, to test comparisons of builds.
 //!
-//! It works for a while, then does nothing for a share of that while. Pauses are long enough for everybody else's
-//! queues to run dry (shorter ones would be made up for on a busy machine), and much shorter than an election timeout.
+//! The server alternates between working and pausing for a percentage of that time. Pauses are long
+//! enough for the other processes' queues to drain, because a busy machine would absorb shorter
+//! ones. They are much shorter than an election timeout.
 
 use std::fmt;
 use std::str::FromStr;
 use std::time::{Duration, Instant};
 
-/// How long it works between two pauses.
+/// The working time between two pauses.
 const STRETCH: Duration = Duration::from_millis(200);
-/// Beyond this a pause comes near an election timeout.
+/// A higher percentage would bring a pause close to an election timeout.
 const PERCENT_MAX: u32 = 50;
 
-/// How much longer the same work takes: `20%`.
+/// The percentage by which the same work takes longer, such as `20%`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Slowness {
     percent: u32,
@@ -25,7 +26,7 @@ impl FromStr for Slowness {
         let percent = text.strip_suffix('%').and_then(|number| number.parse().ok());
         match percent.filter(|percent| (1..=PERCENT_MAX).contains(percent)) {
             Some(percent) => Ok(Self { percent }),
-            None => Err(format!("expected a share from 1% to {PERCENT_MAX}%, such as 20%")),
+            None => Err(format!("expected a percentage from 1% to {PERCENT_MAX}%, such as 20%")),
         }
     }
 }
@@ -36,7 +37,7 @@ impl fmt::Display for Slowness {
     }
 }
 
-/// Says when a slow server pauses, and for how long.
+/// Schedules the pauses of a slowed server.
 #[derive(Debug)]
 pub(crate) struct Pauses {
     slowness: Option<Slowness>,
@@ -48,14 +49,14 @@ impl Pauses {
         Self { slowness, works_since: now }
     }
 
-    /// How long to do nothing from now on; `None`: the work goes on.
+    /// The length of the pause that is due now, if any.
     pub(crate) fn next(&mut self, now: Instant) -> Option<Duration> {
         let percent = self.slowness?.percent;
         let worked = now.duration_since(self.works_since);
         if worked < STRETCH {
             return None;
         }
-        // After a long stop of the whole process it need not stop for long once more.
+        // Cap the pause, so that a long suspension of the process does not cause another one.
         let pause = worked.min(2 * STRETCH) * percent / 100;
         self.works_since = now + pause;
         Some(pause)

@@ -1,8 +1,9 @@
-//! The trace file: one JSON line per event, out before the effect it tells of.
+//! The trace file, with one JSON line per event. Each line is written before the effect that it
+//! describes.
 //!
-//! Lines go out with one `write(2)` to a file opened for appending, so that a killed process leaves no
-//! half line behind another process's back, and the page cache keeps what was written. There is no
-//! sync: only a power loss of the whole machine could lose lines, and then the test's own files too.
+//! Lines are appended with a single `write(2)`, so a killed process leaves no partial line, and the
+//! page cache preserves the data. The file is not synced. Only a real power loss could lose lines,
+//! and that would lose the test's other files too.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -17,7 +18,7 @@ pub struct TraceFile {
 }
 
 impl TraceFile {
-    /// Opens the file, which later boots of the same node go on with.
+    /// Opens the file for appending. Later boots of the same node continue it.
     pub fn open(path: &Path) -> io::Result<TraceFile> {
         let mut file = OpenOptions::new().create(true).read(true).append(true).open(path)?;
         end_last_line(&mut file)?;
@@ -34,7 +35,7 @@ impl TraceFile {
     }
 }
 
-/// A full disk may have cut the last line short: end it, so that the next one stands alone.
+/// Terminates a last line that a full disk may have truncated, so that the next line is valid.
 fn end_last_line(file: &mut File) -> io::Result<()> {
     use std::os::unix::fs::FileExt;
     let length = file.metadata()?.len();

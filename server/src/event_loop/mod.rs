@@ -1,10 +1,14 @@
-//! The loop that owns a node: it takes inputs in batches, ticks, and carries effects into the world.
+//! The event loop that drives a node: it batches inputs, generates ticks and performs the node's
+//! I/O.
 //!
-//! One task owns everything, so nothing here locks. Each turn takes what is queued (bounded), gives it
-//! to the [`Node`], and carries out what the node decided once. All queues have a bound: clients beyond
-//! it are told `overloaded`, peers wait. While too much is on its way to the disk, neither is taken.
-//! A leader whose disk does not answer at all stands still: heartbeats need no disk, and with them it would lead on and
-//! serve nobody. Where reads rely on a lease it leads on.
+//! One task owns all state, so there are no locks. Each iteration passes a bounded batch of queued
+//! inputs to the [`Node`], then executes the resulting effects once. When the queues are full,
+//! clients get `overloaded` and peers wait. While too many disk writes are pending, no requests are
+//! accepted.
+//!
+//! A leader whose disk hangs suspends itself. Heartbeats do not need the disk, so it would
+//! otherwise keep its leadership without serving anyone. With lease reads it does not suspend,
+//! because its lease would never expire.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::TcpListener;
@@ -36,22 +40,23 @@ use crate::storage::{
 use crate::trace::TraceFile;
 use crate::{ServeError, clock};
 
-/// Most requests that wait for the loop. It takes all of them within a few milliseconds.
+/// The capacity of the client queue. The loop drains it within a few milliseconds.
 const CLIENT_QUEUE_MAX: usize = 4_096;
-/// Most messages of peers that wait for the loop.
+/// The capacity of the peer message queue.
 const PEER_QUEUE_MAX: usize = 1_024;
-/// Most inputs of a kind taken in one turn, so that a tick is never late by much.
+/// The maximum number of inputs of one kind per iteration, so that ticks are not delayed much.
 const BATCH_MAX: usize = 512;
-/// Most persists on their way to the disk before the loop stops taking input.
+/// The loop stops accepting input while this many persists are pending.
 const PERSISTS_MAX: u64 = 1_024;
-/// After so many election timeouts without an answer the disk hangs. A large snapshot that is written takes a while.
+/// The disk counts as hung after this many election timeouts without a completion. This leaves time
+/// to write a large snapshot.
 const DISK_TIMEOUTS_MAX: u32 = 10;
-/// How long the last replies may take at the end.
-const GOODBYE: Duration = Duration::from_millis(200);
-/// A gap between two ticks that is worth a line in the log.
-const PAUSE_TOLD: Duration = Duration::from_millis(250);
+/// The time allowed at shutdown to send the last replies.
+const SHUTDOWN_GRACE: Duration = Duration::from_millis(200);
+/// A gap between two ticks of at least this length is logged.
+const PAUSE_LOGGED: Duration = Duration::from_millis(250);
 
-/// Starts everything, and runs until `stop` is ready or something fails.
+/// Starts the server and runs it until `stop` completes or an error occurs.
 pub(crate) async fn serve(
     config: Config,
     listener: TcpListener,
@@ -76,17 +81,17 @@ pub(crate) async fn serve(
             Some(metrics::serve(address, metrics.clone(), doors.clients.clone()).await?)
         }
     };
-    let world = World::new(doors.clone(), writer, tls.clone(), metrics, log.clone())?;
+    let effects = RealEffects::new(doors.clone(), writer, tls.clone(), metrics, log.clone())?;
     let journal = open_journal(&config, directory.boot)?;
-    let node = Node::new(setup(&config, &directory, journal), recovered, world)?;
+    let node = Node::new(setup(&config, &directory, journal), recovered, effects)?;
     if let Some(mutant) = config.mutant {
-        log.warn(format_args!("runs as the mutant {mutant}: {}", mutant.card().broken));
+        log.warn(format_args!("running as the mutant {mutant}: {}", mutant.card().broken));
     }
     if let Some(slowness) = config.slow {
-        log.warn(format_args!("is slow on purpose: the same work takes {slowness} longer"));
+        log.warn(format_args!("deliberately slowed down: the same work takes {slowness} longer"));
     }
     log.info(format_args!(
-        "serves cluster {:?} on {}, boot {}",
+        "serving cluster {:?} on {}, boot {}",
         config.cluster_id, config.listen, directory.boot
     ));
     let (close, closed) = oneshot::channel::<()>();
@@ -104,19 +109,19 @@ pub(crate) async fn serve(
         log,
         ticked: StdInstant::now(),
         disk: DiskWatch::default(),
-        stands_still: false,
+        is_suspended: false,
     };
     let result = tokio::select! {
         result = turns.run(stop) => result,
-        // The server ends by itself only when it cannot go on.
+        // The gRPC server only ends by itself on an error.
         ended = &mut server => return ended.unwrap_or_else(|error| {
             Err(ServeError::Internal(error.to_string()))
         }),
     };
     drop(turns);
     drop(close);
-    // The replies of the last moment have a chance to get out; clients may hold their connections.
-    let _ = tokio::time::timeout(GOODBYE, &mut server).await;
+    // Give the last replies time to be sent, but do not wait for clients to disconnect.
+    let _ = tokio::time::timeout(SHUTDOWN_GRACE, &mut server).await;
     server.abort();
     result
 }
@@ -130,10 +135,9 @@ fn open_disk(
     let directory = DataDirectory::open(&config.data_dir, &identity, &voters)?;
     if directory.bootstrap != voters {
         log.info(format_args!(
-            "the voters named at the first start count, {:?}, and what the log changed since; those named now, {:?}, \
-             only give addresses",
-            directory.bootstrap,
-            voters
+            "using the initial voters {:?} and later changes from the log; the configured voters \
+             {:?} only supply addresses",
+            directory.bootstrap, voters
         ));
     }
     let options = WalOptions::new(config.node_id, config.segment_bytes, config.fsync);
@@ -141,7 +145,7 @@ fn open_disk(
     let recovered = disk.recover()?;
     if let Some(torn) = &recovered.torn {
         log.warn(format_args!(
-            "cut a torn tail of {} bytes off {} at byte {}: it was never acknowledged",
+            "truncated a torn tail of {} bytes from {} at byte {}; it was never acknowledged",
             torn.bytes,
             torn.segment.display(),
             torn.offset
@@ -156,7 +160,7 @@ fn open_journal(config: &Config, boot: u64) -> Result<Option<Recorder>, ServeErr
     Recorder::create(&path).map(Some).map_err(|source| ServeError::Journal { path, source })
 }
 
-/// The voters that this start names.
+/// The voters according to the current configuration.
 fn voters_named(config: &Config) -> BTreeSet<u64> {
     match config.join {
         true => BTreeSet::new(),
@@ -197,7 +201,7 @@ fn setup(config: &Config, directory: &DataDirectory, journal: Option<Recorder>) 
 }
 
 struct Loop {
-    node: Node<World>,
+    node: Node<RealEffects>,
     config: Arc<Config>,
     boot: u64,
     clients: mpsc::Receiver<ClientRequest>,
@@ -206,37 +210,37 @@ struct Loop {
     log: Log,
     ticked: StdInstant,
     disk: DiskWatch,
-    /// It leads, and its disk hangs.
-    stands_still: bool,
+    /// Whether the node has suspended itself because it leads and its disk hangs.
+    is_suspended: bool,
     pauses: Pauses,
 }
 
 impl Loop {
     async fn run(&mut self, stop: impl Future<Output = ()>) -> Result<(), ServeError> {
         let mut ticker: Interval = interval(self.config.tick);
-        // A resumed process must not make up for the ticks it slept through: it would take its own
-        // pause for the leader's silence.
+        // A resumed process must not catch up on missed ticks. It would mistake its own pause for
+        // the leader's silence.
         ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
         tokio::pin!(stop);
         let mut leaves_at: Option<Instant> = None;
         loop {
             self.watch_disk();
-            let takes = self.takes();
+            let accepts_input = self.accepts_input();
             tokio::select! {
                 () = &mut stop, if leaves_at.is_none() => {
                     leaves_at = Some(self.begin_stop());
                 }
                 Some(report) = self.reports.recv() => self.report(report)?,
                 _ = ticker.tick() => self.tick(),
-                Some(input) = self.peers.recv(), if takes => self.peer(input),
-                Some(request) = self.clients.recv(), if takes => self.client(request),
+                Some(input) = self.peers.recv(), if accepts_input => self.peer(input),
+                Some(request) = self.clients.recv(), if accepts_input => self.client(request),
             }
-            self.take_what_is_queued()?;
+            self.drain_queues()?;
             self.node.advance();
             self.node.effects().check()?;
             self.check_journal()?;
             if let Some(pause) = self.pauses.next(StdInstant::now()) {
-                // The whole node stands still, as it would if it had more to do.
+                // Block the whole node, as extra work would.
                 std::thread::sleep(pause);
             }
             if leaves_at.is_some_and(|at| self.may_leave(at)) {
@@ -246,26 +250,27 @@ impl Loop {
         }
     }
 
-    /// Whether the node takes requests.
-    fn takes(&self) -> bool {
-        self.node.persists_outstanding() < PERSISTS_MAX && !self.stands_still
+    /// Whether the node accepts requests.
+    fn accepts_input(&self) -> bool {
+        self.node.persists_outstanding() < PERSISTS_MAX && !self.is_suspended
     }
 
     fn watch_disk(&mut self) {
         let limit = self.config.election_timeout_max * DISK_TIMEOUTS_MAX;
-        // A lease is counted in ticks: without them it would last for ever.
+        // A lease is measured in ticks, so it would never expire on a suspended node.
         let has_lease =
             Mutant::read_mode(self.config.mutant, self.config.read_mode) == ReadMode::Lease;
         let hangs = self.disk.hangs(self.config.ticks(limit)) && !has_lease;
-        let stands_still = hangs && (self.stands_still || self.node.status().role == Role::Leader);
-        if stands_still && !self.stands_still {
+        let is_suspended = hangs && (self.is_suspended || self.node.status().role == Role::Leader);
+        if is_suspended && !self.is_suspended {
             let ms = limit.as_millis();
-            self.log.warn(format_args!("stands still: its disk has not answered for {ms} ms"));
+            self.log.warn(format_args!("suspended: the disk has not responded for {ms} ms"));
         }
-        self.stands_still = stands_still;
+        self.is_suspended = is_suspended;
     }
 
-    /// A journal with a hole would not replay: the node ends rather than go on without.
+    /// Fails if the journal cannot be written. A journal with a gap cannot be replayed, so the node
+    /// exits.
     fn check_journal(&mut self) -> Result<(), ServeError> {
         self.node.check_journal().map_err(|source| {
             let path = self.config.journal.clone().unwrap_or_default();
@@ -273,12 +278,12 @@ impl Loop {
         })
     }
 
-    /// Takes a batch of everything, so that it shares one `Ready` and one disk write.
-    fn take_what_is_queued(&mut self) -> Result<(), ServeError> {
+    /// Takes a batch from every queue, so that the inputs share one `Ready` and one disk write.
+    fn drain_queues(&mut self) -> Result<(), ServeError> {
         while let Ok(report) = self.reports.try_recv() {
             self.report(report)?;
         }
-        if !self.takes() {
+        if !self.accepts_input() {
             return Ok(());
         }
         for _ in 0..BATCH_MAX {
@@ -295,11 +300,11 @@ impl Loop {
     fn tick(&mut self) {
         let gap = self.ticked.elapsed();
         self.ticked = StdInstant::now();
-        if gap >= PAUSE_TOLD {
+        if gap >= PAUSE_LOGGED {
             self.log.warn(format_args!("was paused for {} ms", gap.as_millis()));
         }
         self.disk.tick(self.node.persists_outstanding());
-        if !self.stands_still {
+        if !self.is_suspended {
             self.node.tick();
         }
     }
@@ -312,7 +317,7 @@ impl Loop {
             }
             Report::Snapshotted(meta) => self.node.snapshot_saved(meta),
             Report::Failed(error) => {
-                self.log.warn(format_args!("ends because the disk failed: {error}"));
+                self.log.warn(format_args!("exiting because the disk failed: {error}"));
                 return Err(error.into());
             }
         }
@@ -362,15 +367,16 @@ impl Loop {
                     boot: self.boot,
                     waiting: self.node.waiting(),
                 };
-                // Whoever asked may have given up.
+                // The caller may have given up.
                 let _ = reply.send(view);
             }
         }
     }
 
-    /// A leader asks a peer to take over, so that the cluster need not wait for an election timeout.
+    /// Begins the shutdown and returns its deadline. A leader first transfers leadership, so that
+    /// the cluster does not have to wait for an election timeout.
     fn begin_stop(&mut self) -> Instant {
-        self.log.info("stops");
+        self.log.info("stopping");
         if self.node.hand_over() {
             return Instant::now() + self.config.election_timeout_max;
         }
@@ -384,12 +390,13 @@ impl Loop {
 
 impl Client {
     pub(crate) fn answer(self, outcome: Outcome) {
-        // Whoever asked may have given up.
+        // The caller may have given up.
         let _ = self.reply.send(Answer { outcome, term: 0, index: 0 });
     }
 }
 
-/// The client, unless its time is over: it is then told so, and nothing of it enters the log.
+/// Returns the client if its deadline has not passed. Otherwise fails the request before it enters
+/// the log.
 fn in_time(client: Client) -> Option<Client> {
     if Instant::now() < client.deadline {
         return Some(client);
@@ -399,37 +406,34 @@ fn in_time(client: Client) -> Option<Client> {
     None
 }
 
-// Whether the disk still answers.
-
-/// For how long something is on its way to the disk and nothing has come back.
+/// Detects a hung disk: writes are pending, but none completes.
 #[derive(Debug, Default)]
 struct DiskWatch {
-    /// Ticks of this node: while it was stopped itself, it could not hear the disk.
+    /// Measured in this node's ticks, so that a pause of the process does not count against the
+    /// disk.
     silent_ticks: u32,
 }
 
 impl DiskWatch {
-    /// Something has reached the disk.
+    /// Records a completed write.
     fn answered(&mut self) {
         self.silent_ticks = 0;
     }
 
-    /// Time passes, with so much on its way.
+    /// Records a tick during which `outstanding` writes are pending.
     fn tick(&mut self, outstanding: u64) {
         self.silent_ticks = if outstanding == 0 { 0 } else { self.silent_ticks.saturating_add(1) };
     }
 
-    /// Whether nothing has come back for so long.
+    /// Whether no write has completed for `limit_ticks`.
     fn hangs(&self, limit_ticks: u32) -> bool {
         self.silent_ticks >= limit_ticks
     }
 }
 
-// A node's effects on the real world: trace file, log, links to peers, disk thread, waiting clients.
-
-/// The real world.
+/// The node's real I/O: the trace file, the log, peer links, the disk thread and waiting clients.
 #[derive(Debug)]
-struct World {
+struct RealEffects {
     doors: Doors,
     trace: Option<(PathBuf, TraceFile)>,
     log: Log,
@@ -437,20 +441,20 @@ struct World {
     writer: Writer,
     tls: Option<Arc<Tls>>,
     metrics: Metrics,
-    /// RPC handlers that wait for the core's reply to their request.
+    /// The RPC handlers that are waiting for the core's reply, by request number.
     waiting: HashMap<u64, oneshot::Sender<Message>>,
-    /// Why nothing more may leave.
+    /// A fatal error. Once it is set, no more messages or responses are sent.
     failure: Option<ServeError>,
 }
 
-impl World {
+impl RealEffects {
     fn new(
         doors: Doors,
         writer: Writer,
         tls: Option<Arc<Tls>>,
         metrics: Metrics,
         log: Log,
-    ) -> Result<World, ServeError> {
+    ) -> Result<RealEffects, ServeError> {
         let config = Arc::clone(&doors.config);
         let open = |path: &PathBuf| match TraceFile::open(path) {
             Ok(file) => Ok((path.clone(), file)),
@@ -458,11 +462,12 @@ impl World {
         };
         let trace = config.trace.as_ref().map(open).transpose()?;
         let (links, waiting, failure) = (BTreeMap::new(), HashMap::new(), None);
-        let mut world = World { doors, trace, log, links, writer, tls, metrics, waiting, failure };
+        let mut effects =
+            RealEffects { doors, trace, log, links, writer, tls, metrics, waiting, failure };
         for (peer, address) in &config.peers {
-            world.connect(*peer, address)?;
+            effects.connect(*peer, address)?;
         }
-        Ok(world)
+        Ok(effects)
     }
 
     fn connect(&mut self, peer: NodeId, address: &str) -> Result<(), ServeError> {
@@ -470,15 +475,15 @@ impl World {
         let settings = LinkSettings { config, peer, address: address.to_owned(), tls };
         let link = Link::start(settings, self.doors.peers.clone(), self.log.clone());
         let link = link.map_err(|error| {
-            ServeError::Config(format!("the address {address:?} of node {peer}: {error}"))
+            ServeError::Config(format!("invalid address {address:?} for node {peer}: {error}"))
         })?;
         self.links.insert(peer, link);
         Ok(())
     }
 
-    /// Tells the core that a snapshot is not on its way to a peer any more. It waits for that word before it
-    /// sends the peer anything else, so a full queue must not swallow it; and the loop, which empties
-    /// the queue, cannot wait for room in it.
+    /// Reports a failed snapshot transfer to the core. The core sends that peer nothing else until
+    /// it gets this report, so the report must not be dropped if the queue is full. The loop cannot
+    /// wait for space in its own queue, so a separate task sends it.
     fn lose_snapshot(&self, peer: NodeId) {
         let inputs = self.doors.peers.clone();
         tokio::spawn(async move {
@@ -487,13 +492,13 @@ impl World {
         });
     }
 
-    /// Fails if something went wrong that ends the node.
+    /// Returns the fatal error, if one has occurred.
     fn check(&mut self) -> Result<(), ServeError> {
         self.failure.take().map_or(Ok(()), Err)
     }
 }
 
-impl Effects for World {
+impl Effects for RealEffects {
     type Client = Client;
 
     fn now_ns(&self) -> u64 {
@@ -548,7 +553,7 @@ impl Effects for World {
     fn send_snapshot(&mut self, message: Message, data: Bytes) {
         match self.links.get(&message.to) {
             Some(link) => link.send(message, Some(data)),
-            // A member whose address nobody has told. The core tries again while it hears of the peer.
+            // The member's address is unknown. The core retries as long as it hears from the peer.
             None => self.lose_snapshot(message.to),
         }
     }
@@ -563,8 +568,9 @@ impl Effects for World {
             let is_replaced = known.is_some();
             match self.connect(*peer, address) {
                 Ok(()) if is_replaced => {
-                    self.log.info(format_args!("looks for n{peer} at {address} from now on"));
-                    // The link before it may have carried one, and says nothing any more.
+                    self.log.info(format_args!("n{peer} has a new address: {address}"));
+                    // The old link may have been sending a snapshot, and will never report the
+                    // result.
                     self.lose_snapshot(*peer);
                 }
                 Ok(()) => {}
@@ -598,7 +604,7 @@ mod tests {
     use crate::storage::{FileDisk, WalOptions};
 
     #[test]
-    fn a_disk_hangs_that_answers_nothing_and_not_one_that_has_much_to_do() {
+    fn a_silent_disk_hangs_but_a_busy_one_does_not() {
         let mut watch = DiskWatch::default();
         let pass = |watch: &mut DiskWatch, outstanding, ticks| {
             (0..ticks).for_each(|_| watch.tick(outstanding));
@@ -608,12 +614,12 @@ mod tests {
         watch.answered();
         assert!(!pass(&mut watch, 900, 299));
         assert!(pass(&mut watch, 900, 1));
-        assert!(!pass(&mut watch, 0, 1), "nothing is wanted of it");
+        assert!(!pass(&mut watch, 0, 1), "an idle disk does not hang");
         assert!(!pass(&mut watch, 1, 299));
     }
 
-    /// A world without peers, what it tells the loop, and the folder that it lies in.
-    fn world() -> (World, mpsc::Receiver<PeerInput>, TempDir) {
+    /// Effects without peers, the queue of their inputs to the loop, and the data directory.
+    fn effects() -> (RealEffects, mpsc::Receiver<PeerInput>, TempDir) {
         let folder = tempfile::tempdir().unwrap();
         let listen = "127.0.0.1:0".parse().unwrap();
         let config = Arc::new(Config::new(1, "test", listen, folder.path().to_owned()));
@@ -626,7 +632,7 @@ mod tests {
         let log = Log::new(1, 0, config.color);
         let addresses = Addresses::new(Arc::clone(&config));
         let doors = Doors { config, addresses, clients, peers };
-        (World::new(doors, writer, None, Metrics::new(), log).unwrap(), inputs, folder)
+        (RealEffects::new(doors, writer, None, Metrics::new(), log).unwrap(), inputs, folder)
     }
 
     fn snapshot_to(to: NodeId) -> Message {
@@ -635,20 +641,20 @@ mod tests {
         Message { from: 1, to, term: 1, request: 1, body: Body::Snapshot { meta, round: 1 } }
     }
 
-    /// To whom a snapshot did not get, by the next input of the loop.
+    /// Waits for the next failed snapshot transfer and returns its peer.
     async fn next_lost(inputs: &mut mpsc::Receiver<PeerInput>) -> NodeId {
         match timeout(Duration::from_secs(10), inputs.recv()).await {
             Ok(Some(PeerInput::SnapshotSent { peer, delivered: false })) => peer,
-            other => panic!("no word of the snapshot: {other:?}"),
+            other => panic!("expected a failed snapshot transfer: {other:?}"),
         }
     }
 
     #[tokio::test]
-    async fn a_snapshot_for_a_peer_that_nobody_knows_the_way_to_is_told_to_be_lost() {
-        let (mut world, mut inputs, _folder) = world();
-        // More of them than the queue holds: none may go missing.
+    async fn a_snapshot_for_a_peer_without_an_address_is_reported_as_failed() {
+        let (mut effects, mut inputs, _folder) = effects();
+        // Send more than the queue holds, to check that no report is lost.
         for peer in [2, 3, 4] {
-            world.send_snapshot(snapshot_to(peer), Bytes::new());
+            effects.send_snapshot(snapshot_to(peer), Bytes::new());
         }
         let mut lost = Vec::new();
         for _ in 0..3 {
@@ -659,19 +665,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_peer_with_another_address_is_looked_for_there_and_gets_its_snapshot_anew() {
-        let (mut world, mut inputs, _folder) = world();
-        // It takes connections and says nothing, so the snapshot is on its way until the link goes.
+    async fn a_peer_with_a_new_address_gets_a_new_link_and_a_new_snapshot() {
+        let (mut effects, mut inputs, _folder) = effects();
+        // This peer accepts connections but never responds, so the transfer stays in flight.
         let mute = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let first = mute.local_addr().unwrap().to_string();
-        world.learn_addresses(&[(2, first.clone())].into());
-        assert_eq!(world.links[&2].address(), first);
-        world.send_snapshot(snapshot_to(2), Bytes::new());
-        world.learn_addresses(&[(2, "127.0.0.1:2".to_owned())].into());
-        assert_eq!(world.links[&2].address(), "127.0.0.1:2");
+        effects.learn_addresses(&[(2, first.clone())].into());
+        assert_eq!(effects.links[&2].address(), first);
+        effects.send_snapshot(snapshot_to(2), Bytes::new());
+        effects.learn_addresses(&[(2, "127.0.0.1:2".to_owned())].into());
+        assert_eq!(effects.links[&2].address(), "127.0.0.1:2");
         assert_eq!(next_lost(&mut inputs).await, 2);
-        // What is no address changes nothing.
-        world.learn_addresses(&[(2, "not an address".to_owned())].into());
-        assert_eq!(world.links[&2].address(), "127.0.0.1:2");
+        // An invalid address is ignored.
+        effects.learn_addresses(&[(2, "not an address".to_owned())].into());
+        assert_eq!(effects.links[&2].address(), "127.0.0.1:2");
     }
 }

@@ -1,7 +1,7 @@
-//! Steps in words, for the person who reads where two cores part.
+//! Describes journal steps in words, to explain a divergence.
 //!
-//! An output is described as lines, one for each thing that it asks for, so that two outputs can be compared line by
-//! line. What matters to others comes first: messages, then the disk, then the trace.
+//! An output becomes one line per action, so that two outputs can be compared line by line.
+//! Externally visible actions come first: messages, then disk writes, then trace events.
 
 use whitewater_raft::event::Traced;
 use whitewater_raft::{Body, Input, MembershipChange, Message, Position, Refused};
@@ -9,7 +9,7 @@ use whitewater_raft::{Body, Input, MembershipChange, Message, Position, Refused}
 use super::Divergence;
 use super::step::{Entries, Kept, Outline, Output, Sent};
 
-/// Two outputs of the same step that differ.
+/// Describes the difference between two outputs of the same step.
 pub(super) fn differs(
     step: u64,
     inputs: Vec<String>,
@@ -19,15 +19,15 @@ pub(super) fn differs(
     let (mut one, mut other) = (lines(recorded), lines(replayed));
     let total = one.len();
     one.retain(|line| match other.iter().position(|same| same == line) {
-        Some(place) => {
-            other.remove(place);
+        Some(at) => {
+            other.remove(at);
             false
         }
         None => true,
     });
     let alike = total - one.len();
     if one.is_empty() && other.is_empty() {
-        // The same things in another order, or a detail that the lines leave out.
+        // The outputs differ only in order, or in a detail that the lines omit.
         (one, other) = (vec![format!("{recorded:?}")], vec![format!("{replayed:?}")]);
     }
     let headline = match (one.first(), other.first()) {
@@ -41,11 +41,11 @@ pub(super) fn differs(
     Divergence { step, headline, inputs, recorded: one, replayed: other, alike }
 }
 
-/// A step that the replayed core did not survive.
+/// Describes a step in which the replayed core panicked.
 pub(super) fn panicked(step: u64, inputs: Vec<String>, panic: &str) -> Divergence {
     Divergence {
         step,
-        headline: format!("the recorded node went on; the replayed core panics: {panic}"),
+        headline: format!("the recorded node continued; the replayed core panics: {panic}"),
         inputs,
         recorded: Vec::new(),
         replayed: vec![format!("panics: {panic}")],
@@ -62,49 +62,61 @@ pub(super) fn input(input: &Input) -> String {
                 _ => None,
             };
             let entries = entries.map(|(first, last)| {
-                format!("{} to {}", place(first.position()), place(last.position()))
+                format!("{} to {}", index_at_term(first.position()), index_at_term(last.position()))
             });
-            format!("n{} in term {}: {}", message.from, message.term, said(message, entries))
+            format!(
+                "n{} in term {}: {}",
+                message.from,
+                message.term,
+                message_text(message, entries)
+            )
         }
         Input::Propose(command) => format!("a proposal of {} bytes", command.len()),
         Input::Acknowledges(index) => format!("may index {index} be acknowledged?"),
         Input::Read(context) => format!("read {context}"),
         Input::Persisted(number) => format!("persist {number} is durable"),
         Input::Applied(index) => format!("applied up to {index}"),
-        Input::Compacted(meta) => format!("a snapshot up to {} is durable", place(meta.last)),
-        Input::LogTail(entries) => format!("keep {entries} entries behind a snapshot"),
-        Input::Transfer(Some(target)) => format!("hand leadership over to n{target}"),
-        Input::Transfer(None) => "hand leadership over".into(),
+        Input::Compacted(meta) => {
+            format!("a snapshot up to {} is durable", index_at_term(meta.last))
+        }
+        Input::LogTail(entries) => format!("keep {entries} entries before a snapshot"),
+        Input::Transfer(Some(target)) => format!("transfer leadership to n{target}"),
+        Input::Transfer(None) => "transfer leadership".into(),
         Input::ChangeMembership(change) => match change {
             MembershipChange::AddLearner(node) => format!("add n{node} as a learner"),
             MembershipChange::Promote(node) => format!("make n{node} a voter"),
             MembershipChange::Remove(node) => format!("remove n{node}"),
         },
         Input::SnapshotMessage { peer, meta } => {
-            format!("what goes to n{peer} with the snapshot up to {}?", place(meta.last))
+            format!(
+                "build the message to n{peer} for the snapshot up to {}",
+                index_at_term(meta.last)
+            )
         }
-        Input::SnapshotSent { peer, delivered: true } => format!("the snapshot is at n{peer}"),
+        Input::SnapshotSent { peer, delivered: true } => format!("the snapshot reached n{peer}"),
         Input::SnapshotSent { peer, delivered: false } => {
-            format!("the snapshot did not get to n{peer}")
+            format!("the snapshot did not reach n{peer}")
         }
-        Input::Ready => "what is to be done?".into(),
+        Input::Ready => "collect the pending actions".into(),
     }
 }
 
-/// One line for each thing an output says; each goes on from "the node …".
+/// One line per action in an output. Each line completes the sentence "the node …".
 fn lines(output: &Output) -> Vec<String> {
     match output {
-        Output::Nothing => vec!["does nothing at once".into()],
-        Output::Proposed(Ok(position)) => vec![format!("proposes it at {}", place(*position))],
+        Output::Nothing => vec!["takes no immediate action".into()],
+        Output::Proposed(Ok(position)) => {
+            vec![format!("proposes it at {}", index_at_term(*position))]
+        }
         Output::ChangesMembership(Ok(position)) => {
-            vec![format!("changes members at {}", place(*position))]
+            vec![format!("changes members at {}", index_at_term(*position))]
         }
         Output::Proposed(Err(refused))
         | Output::ChangesMembership(Err(refused))
         | Output::Transferring(Err(refused)) => vec![refusal(*refused)],
         Output::Acknowledges(true) => vec!["acknowledges it".into()],
         Output::Acknowledges(false) => vec!["does not acknowledge it yet".into()],
-        Output::Transferring(Ok(target)) => vec![format!("hands over to n{target}")],
+        Output::Transferring(Ok(target)) => vec![format!("transfers leadership to n{target}")],
         Output::SnapshotMessage(None) => vec!["sends no snapshot".into()],
         Output::SnapshotMessage(Some(message)) => {
             let sent = Sent { message: message.clone(), entries: None };
@@ -121,14 +133,14 @@ fn of_outline(outline: &Outline) -> Vec<String> {
     lines.extend(outline.messages_after_persist.iter().map(|message| sends(message, LATER)));
     lines.extend(outline.persist.as_ref().map(writes));
     if let Some(entries) = &outline.committed {
-        lines.push(format!("hands out as committed {}", run(entries)));
+        lines.push(format!("commits {}", run(entries)));
     }
     lines.extend(outline.reads.iter().map(|read| match read.index {
-        Some(index) => format!("lets read {} be answered at index {index}", read.context),
+        Some(index) => format!("allows read {} at index {index}", read.context),
         None => format!("fails read {}", read.context),
     }));
     lines.extend(
-        outline.snapshots_wanted.iter().map(|peer| format!("wants a snapshot for n{peer}")),
+        outline.snapshots_wanted.iter().map(|peer| format!("requests a snapshot for n{peer}")),
     );
     lines.extend(outline.events.iter().map(|event| traces(event, "")));
     lines.extend(outline.events_after_persist.iter().map(|event| traces(event, LATER)));
@@ -137,9 +149,9 @@ fn of_outline(outline: &Outline) -> Vec<String> {
 
 fn sends(sent: &Sent, when: &str) -> String {
     let Sent { message, entries } = sent;
-    let said = said(message, entries.as_ref().map(run));
+    let summary = message_text(message, entries.as_ref().map(run));
     format!(
-        "{when}tells n{} in term {} (request {}): {said}",
+        "{when}sends n{} in term {} (request {}): {summary}",
         message.to, message.term, message.request
     )
 }
@@ -151,7 +163,7 @@ fn writes(kept: &Kept) -> String {
         parts.push(format!("term {} and {vote}", state.term));
     }
     if let Some(meta) = &kept.persist.snapshot {
-        parts.push(format!("the snapshot up to {}", place(meta.last)));
+        parts.push(format!("the snapshot up to {}", index_at_term(meta.last)));
     }
     if let Some(entries) = &kept.entries {
         parts.push(run(entries));
@@ -164,22 +176,22 @@ fn traces(traced: &Traced, when: &str) -> String {
     format!("{when}traces as {} of term {}: {event}", traced.role.name(), traced.term)
 }
 
-fn said(message: &Message, entries: Option<String>) -> String {
+fn message_text(message: &Message, entries: Option<String>) -> String {
     match &message.body {
         Body::Vote { last, pre_vote: true, .. } => {
-            format!("would you vote for me, with last entry {}?", place(*last))
+            format!("pre-vote request, last entry {}", index_at_term(*last))
         }
         Body::Vote { last, transfer, .. } => {
-            let why = if *transfer { ", as the leader asked" } else { "" };
-            format!("vote for me, with last entry {}{why}", place(*last))
+            let why = if *transfer { ", for a leadership transfer" } else { "" };
+            format!("vote request, last entry {}{why}", index_at_term(*last))
         }
-        Body::VoteReply { granted: true, pre_vote: true } => "I would vote for you".into(),
-        Body::VoteReply { granted: false, pre_vote: true } => "I would not vote for you".into(),
+        Body::VoteReply { granted: true, pre_vote: true } => "pre-vote granted".into(),
+        Body::VoteReply { granted: false, pre_vote: true } => "pre-vote refused".into(),
         Body::VoteReply { granted: true, .. } => "vote granted".into(),
         Body::VoteReply { granted: false, .. } => "vote refused".into(),
         Body::Append { prev, commit, round, .. } => {
-            let what = entries.map_or("heartbeat".into(), |entries| format!("entries {entries}"));
-            format!("{what} behind {}, commit {commit}, round {round}", place(*prev))
+            let kind = entries.map_or("heartbeat".into(), |entries| format!("entries {entries}"));
+            format!("{kind} after {}, commit {commit}, round {round}", index_at_term(*prev))
         }
         Body::AppendReply { result: Ok(index), round } => {
             format!("matches up to {index}, round {round}")
@@ -191,14 +203,14 @@ fn said(message: &Message, entries: Option<String>) -> String {
             format!("does not match, try {index} ({term}), round {round}")
         }
         Body::Snapshot { meta, round } => {
-            format!("snapshot up to {}, round {round}", place(meta.last))
+            format!("snapshot up to {}, round {round}", index_at_term(meta.last))
         }
         Body::SnapshotReply { matched, round } => {
-            format!("snapshot taken, matches up to {matched}, round {round}")
+            format!("snapshot installed, matches up to {matched}, round {round}")
         }
-        Body::TimeoutNow => "campaign now".into(),
-        Body::TimeoutNowReply => "yes, I campaign".into(),
-        Body::ReadIndex { context } => format!("which index for read {context}?"),
+        Body::TimeoutNow => "TimeoutNow".into(),
+        Body::TimeoutNowReply => "TimeoutNow reply".into(),
+        Body::ReadIndex { context } => format!("ReadIndex request for read {context}"),
         Body::ReadIndexReply { context, index: Some(index) } => {
             format!("index {index} for read {context}")
         }
@@ -210,17 +222,22 @@ fn refusal(refused: Refused) -> String {
     match refused {
         Refused::NotLeader(Some(leader)) => format!("refuses it: n{leader} leads"),
         Refused::NotLeader(None) => "refuses it: no leader is known".into(),
-        Refused::Transferring => "refuses it: leadership is being handed over".into(),
-        Refused::Behind => "refuses it: the learner is behind, or silent".into(),
-        Refused::Membership => "refuses it: not a change that can begin now".into(),
+        Refused::Transferring => "refuses it: a leadership transfer is in progress".into(),
+        Refused::Behind => "refuses it: the learner is behind or not responding".into(),
+        Refused::Membership => "refuses it: this membership change cannot start now".into(),
     }
 }
 
 fn run(entries: &Entries) -> String {
     let Entries { first, last, count, hash } = entries;
-    format!("{} to {} ({count}, hash {:016x})", place(*first), place(*last), hash >> 64)
+    format!(
+        "{} to {} ({count}, hash {:016x})",
+        index_at_term(*first),
+        index_at_term(*last),
+        hash >> 64
+    )
 }
 
-fn place(position: Position) -> String {
+fn index_at_term(position: Position) -> String {
     format!("{}@{}", position.index, position.term)
 }

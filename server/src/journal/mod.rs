@@ -1,33 +1,33 @@
-//! A node's journal: every input of the protocol core, and what the core answered, in one file per boot.
+//! The journal: a record of every input and output of a node's Raft core, in one file per boot.
 //!
-//! The core is a value ([`whitewater_raft::Raft`]): the same inputs give the same outputs. So a journal that
-//! was written during a real run can be put through the core again, later and elsewhere, and must give the
-//! same outputs byte for byte ([`replay`]). Where it does not, the first differing step says what the
-//! recorded node did that this core, or these rules, would not have done.
+//! The core ([`whitewater_raft::Raft`]) is deterministic. A journal from a real run can therefore
+//! be fed to the core again and must produce the same outputs, byte for byte ([`replay`]). If it
+//! does not, the first differing step shows how the recorded node deviated from this core or these
+//! rules.
 //!
-//! - `seam` wraps the core for the node and, where a journal is wanted, notes each input in a [`Recorder`]. Without
-//!   one nothing is done but a test of an option.
-//! - `step` has what a step consists of.
-//! - [`Recorder`] writes the file, `Reader` reads it, and `replay` runs it; `describe` puts it in words.
+//! - `seam` wraps the core and passes each step to a [`Recorder`], if journalling is enabled.
+//! - `step` defines the stored form of a step.
+//! - [`Recorder`] writes the file, `Reader` reads it, `replay` runs it, and `describe` explains a
+//!   divergence.
 //!
 //! ```text
 //! file    magic "WWJOURNL" | schema version u32 | block block block …
 //! block   length u32 | payload crc u32 | crc of these eight bytes u32 | payload
-//! payload the first block: a `Header`; the others: number of the first step, then step step step …
+//! payload the first block: a `Header`; later blocks: number of the first step, then step step step …
 //! step    input | output
 //! ```
 //!
-//! Integers of the frame are little-endian and checksums CRC-32; payloads are postcard: the names of JSON
-//! lines would be most of a file, and commands are bytes that JSON cannot hold as they are. Inputs are kept whole, since they are what is
-//! replayed. Of the outputs everything is kept but the entries in them, which are in the inputs already:
-//! each run of entries is kept as its first and last position, its length and a 128-bit hash of its bytes.
+//! Framing integers are little-endian and checksums are CRC-32. Payloads use postcard, because JSON
+//! field names would take up most of the file and commands are binary. Inputs are stored in full.
+//! Entries in outputs already appear in the inputs, so each sequence of them is stored as its first
+//! and last position, its length and a 128-bit hash.
 //!
-//! A block is written when 64 KiB have gathered, with every tick, and at the end. So a killed node's journal
-//! lacks the steps since its last tick, and may end within a block (a torn tail): both are told, and neither is an
-//! error. Damage anywhere else is refused, with its place.
+//! A block is written after 64 KiB, on every tick, and at shutdown. A killed node's journal
+//! therefore lacks the steps since its last tick, and may end inside a block (a torn tail). That is
+//! reported but is not an error. Any other damage is an error that gives the offset.
 //!
-//! Not here: what the state machine, the sessions and the disk do. A bug outside the core leaves a journal that
-//! replays alike.
+//! The journal does not cover the state machine, sessions or disk, so a bug outside the core does
+//! not show up as a divergence.
 
 use std::fmt;
 use std::fs::File;
@@ -48,22 +48,23 @@ pub(crate) use seam::Core;
 
 /// The first bytes of every journal.
 const MAGIC: &[u8; 8] = b"WWJOURNL";
-/// The format's version. A reader refuses any other: inputs cannot be replayed by halves.
+/// The format version. Readers reject any other, because a replay must understand every input.
 pub const SCHEMA_VERSION: u32 = 1;
 pub const EXTENSION: &str = "journal";
-/// Bytes before the first block.
+/// The size of the file header.
 const FILE_HEADER_BYTES: usize = 12;
-/// Bytes before a block's payload.
+/// The size of a block header.
 const BLOCK_HEADER_BYTES: usize = 12;
 
-/// What a node was started with: all that its core was ever told beside its inputs.
+/// The initial configuration and state of the core. Together with the inputs, it determines every
+/// output.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Header {
     pub build: String,
-    /// Counts the node's starts, from 1.
+    /// The node's boot number, starting at 1.
     pub boot: u64,
     pub mutant: Option<String>,
-    /// The core's settings, without its rules: [`Header::mutant`] names them.
+    /// The core's settings without its rules, which [`Header::mutant`] identifies.
     pub settings: Config,
     pub restored: Restored,
 }
@@ -73,16 +74,16 @@ pub struct Header {
 pub enum JournalError {
     #[error("read {}: {source}", path.display())]
     Io { path: PathBuf, source: std::io::Error },
-    #[error("{} is no journal: it does not begin with \"WWJOURNL\"", .0.display())]
+    #[error("{} is not a journal: it does not begin with \"WWJOURNL\"", .0.display())]
     NotAJournal(PathBuf),
-    #[error("{} ends within its header, at byte {offset}: its node was killed as it started", path.display())]
+    #[error("{} ends within its header, at byte {offset}: the node was killed during startup", path.display())]
     NoHeader { path: PathBuf, offset: u64 },
     #[error("{} has schema version {found}; this build reads version {SCHEMA_VERSION}", path.display())]
     Version { path: PathBuf, found: u32 },
     #[error("{} is damaged at byte {offset}: {why}", path.display())]
     Damaged {
         path: PathBuf,
-        /// Where the bad block begins.
+        /// The offset of the damaged block.
         offset: u64,
         why: String,
     },
@@ -91,7 +92,7 @@ pub enum JournalError {
 }
 
 impl JournalError {
-    /// Whether the file itself is at fault, and not the machine: the wrong one was named.
+    /// Whether this is a usage error, meaning that the user named the wrong file.
     pub fn is_usage(&self) -> bool {
         match self {
             JournalError::Io { source, .. } => source.kind() == std::io::ErrorKind::NotFound,
@@ -103,17 +104,15 @@ impl JournalError {
     }
 }
 
-// Writes a journal.
-
-/// Bytes that are gathered before they are written. A tick writes them sooner.
+/// The buffer size at which a block is written. A tick also flushes the block.
 const BLOCK_BYTES: usize = 64 << 10;
 
-/// The journal of one boot of one node.
+/// Writes the journal of one boot of one node.
 pub struct Recorder {
     sink: Box<dyn Write + Send>,
-    /// The block that is being gathered, behind room for its header; empty where nothing has gathered.
+    /// The current block, starting with space for its header. Empty if no step is buffered.
     block: Vec<u8>,
-    /// The last step noted.
+    /// The number of the last recorded step.
     step: u64,
     is_tick: bool,
     failure: Option<io::Error>,
@@ -125,8 +124,7 @@ impl fmt::Debug for Recorder {
     }
 }
 
-/// The journal of a boot, `path` being what a person calls the node's journals: `n1.journal` becomes
-/// `n1-boot3.journal`, and so does `n1`.
+/// The journal path for one boot. For boot 3, both `n1.journal` and `n1` become `n1-boot3.journal`.
 pub fn path_of_boot(path: &Path, boot: u64) -> PathBuf {
     let stem = path.file_stem().unwrap_or_default().to_string_lossy();
     let extension =
@@ -135,20 +133,20 @@ pub fn path_of_boot(path: &Path, boot: u64) -> PathBuf {
 }
 
 impl Recorder {
-    /// A journal in a new file.
+    /// Creates a journal file.
     ///
     /// # Errors
-    /// Where the file cannot be made, or is there already: an earlier journal is never overwritten.
+    /// If the file cannot be created or already exists. An earlier journal is never overwritten.
     pub fn create(path: &Path) -> io::Result<Recorder> {
         Ok(Recorder::to(Box::new(File::create_new(path)?)))
     }
 
-    /// A journal that goes anywhere.
+    /// Creates a journal that writes to any sink.
     pub fn to(sink: Box<dyn Write + Send>) -> Recorder {
         Recorder { sink, block: Vec::new(), step: 0, is_tick: false, failure: None }
     }
 
-    /// Writes what the core begins with, at once.
+    /// Writes the file header and the [`Header`] block immediately.
     fn begin(&mut self, header: &Header) {
         let mut opening = MAGIC.to_vec();
         opening.extend_from_slice(&SCHEMA_VERSION.to_le_bytes());
@@ -160,7 +158,7 @@ impl Recorder {
         self.flush();
     }
 
-    /// Notes a call of the core. [`Recorder::output`] follows.
+    /// Records an input. [`Recorder::output`] must be called next.
     fn input(&mut self, input: &Input) {
         self.step += 1;
         if self.block.is_empty() {
@@ -171,7 +169,7 @@ impl Recorder {
         self.put(input);
     }
 
-    /// Notes what came of it.
+    /// Records the output of the last input.
     fn output(&mut self, output: &Output) {
         self.put(output);
         if self.is_tick || self.block.len() >= BLOCK_BYTES {
@@ -179,7 +177,7 @@ impl Recorder {
         }
     }
 
-    /// Why the journal is not complete, once.
+    /// Returns and clears the first write error.
     fn check(&mut self) -> io::Result<()> {
         self.failure.take().map_or(Ok(()), Err)
     }
@@ -190,10 +188,10 @@ impl Recorder {
 
     fn put(&mut self, value: &impl Serialize) {
         let block = std::mem::take(&mut self.block);
-        self.block = postcard::to_extend(value, block).expect("a vector takes any value");
+        self.block = postcard::to_extend(value, block).expect("encoding into a vector cannot fail");
     }
 
-    /// Writes what has gathered.
+    /// Writes the buffered block.
     fn flush(&mut self) {
         let Some((header, payload)) = self.block.split_first_chunk_mut::<BLOCK_HEADER_BYTES>()
         else {
@@ -213,35 +211,33 @@ impl Recorder {
 
 impl Drop for Recorder {
     fn drop(&mut self) {
-        // Whoever could be told of a failure is gone: the journal then ends like a killed node's.
+        // An error cannot be reported here. The journal then ends like that of a killed node.
         self.flush();
     }
 }
 
-// Reads a journal's blocks, and tells a torn tail from damage.
-//
-// A file that is only appended to can end anywhere when its writer is killed, and nothing before that end changes.
-// So what is cut short is torn, and what is complete and wrong is damaged. The checksum over a block's
-// length keeps a damaged length from passing for a torn block.
-
-/// The end of a journal that its killed writer left half-written.
+/// An incomplete block at the end of a journal whose writer was killed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Torn {
-    /// Where the last complete block ends.
+    /// The end of the last complete block.
     pub offset: u64,
     pub bytes: u64,
 }
 
-/// A journal that is being read.
+/// Reads a journal's blocks, distinguishing a torn tail from corruption.
+///
+/// An append-only file can end anywhere if its writer is killed, but earlier bytes do not change.
+/// So an incomplete block is torn, and a complete block with a wrong checksum is corrupt. The
+/// header checksum prevents a corrupt length from looking like a torn block.
 struct Reader<R> {
     source: R,
     path: PathBuf,
-    /// Where the next block begins.
+    /// The offset of the next block.
     offset: u64,
-    /// Where the block read last begins.
+    /// The offset of the last block read.
     block_offset: u64,
     length: u64,
-    /// Set once the end is reached.
+    /// Set if the file ends in a torn tail.
     torn: Option<Torn>,
 }
 
@@ -258,7 +254,7 @@ impl Reader<BufReader<File>> {
 }
 
 impl<R: Read> Reader<R> {
-    /// Reads the header. `length` is the file's.
+    /// Reads the header. `length` is the size of the file.
     fn new(source: R, length: u64, path: &Path) -> Result<(Self, Header), JournalError> {
         let path = path.to_owned();
         let mut reader = Reader { source, path, offset: 0, block_offset: 0, length, torn: None };
@@ -285,7 +281,8 @@ impl<R: Read> Reader<R> {
         }
     }
 
-    /// The next block's payload; `None`: there is no complete one any more, and `torn` says what is left.
+    /// The next block's payload. `None` at the end of the file, where `torn` describes any
+    /// incomplete block.
     fn block(&mut self) -> Result<Option<Vec<u8>>, JournalError> {
         self.block_offset = self.offset;
         let left = self.length - self.offset;
@@ -319,7 +316,7 @@ impl<R: Read> Reader<R> {
         None
     }
 
-    /// The block read last is not what was written.
+    /// An error for corruption in the last block read.
     fn damaged(&self, why: impl Into<String>) -> JournalError {
         let (path, offset) = (self.path.clone(), self.block_offset);
         JournalError::Damaged { path, offset, why: why.into() }
@@ -333,22 +330,19 @@ impl<R: Read> Reader<R> {
     }
 }
 
-// Where a recorded node and the reference core part.
-
-/// A step that came out differently.
+/// A step whose replayed output differs from the recorded one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Divergence {
-    /// Its number, from 1; 0: the core could not even begin.
+    /// The step number, starting at 1. It is 0 if the core could not be initialized.
     pub step: u64,
     pub headline: String,
-    /// The inputs that led to it, in order, the last one being the step's own; those before it are the ones
-    /// since the last output that went out.
+    /// The inputs since the last `Ready`, ending with this step's input.
     pub inputs: Vec<String>,
-    /// What only the recorded node did.
+    /// The actions of only the recorded node.
     pub recorded: Vec<String>,
-    /// What only the replayed core did.
+    /// The actions of only the replayed core.
     pub replayed: Vec<String>,
-    /// What both did, as a number of lines.
+    /// The number of actions that both had in common.
     pub alike: usize,
 }
 

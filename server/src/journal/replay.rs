@@ -1,7 +1,7 @@
-//! Puts a journal through the core again, and finds the first step that comes out differently.
+//! Feeds a journal to the core again and finds the first step with a different output.
 //!
-//! Outputs are compared as bytes. Everything after the first difference would follow from it, and the recorded inputs
-//! answer what the replayed core never said, so a replay ends there.
+//! Outputs are compared as bytes. The replay stops at the first difference, because later recorded
+//! inputs respond to outputs that the replayed core never produced.
 
 use std::collections::VecDeque;
 use std::io::Read;
@@ -17,15 +17,16 @@ use super::{Header, JournalError};
 use super::{Reader, Torn};
 use crate::mutants::Mutant;
 
-/// Inputs that are shown with a difference: those since the `Ready` before it, at most so many.
+/// The maximum number of inputs shown with a divergence.
 const INPUTS_SHOWN_MAX: usize = 8;
 
-/// By whose rules a journal is replayed.
+/// The rules under which a journal is replayed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UnderRules {
-    /// Those it was recorded under: the core must do the same again.
+    /// The rules of the recording. This checks that the core is deterministic.
     Recorded,
-    /// The paper's, or a mutant's: where would this one have acted differently?
+    /// The correct rules (`None`) or a mutant's. This finds where they would have behaved
+    /// differently.
     Of(Option<Mutant>),
 }
 
@@ -33,9 +34,9 @@ pub enum UnderRules {
 pub struct Replayed {
     pub header: Header,
     pub mutant: Option<Mutant>,
-    /// Steps replayed, a differing one included.
+    /// The number of steps replayed, including a diverging one.
     pub steps: u64,
-    /// Entries that the core handed out as committed.
+    /// The number of entries that the core reported as committed.
     pub entries: u64,
     pub bytes: u64,
     pub torn: Option<Torn>,
@@ -45,16 +46,16 @@ pub struct Replayed {
 /// Replays a journal.
 ///
 /// # Errors
-/// Where it cannot be read. A torn tail is none.
+/// If it cannot be read. A torn tail is not an error.
 pub fn replay(path: &Path, rules: UnderRules) -> Result<Replayed, JournalError> {
     let (reader, header) = Reader::open(path)?;
     run(reader, header, rules)
 }
 
-/// Replays a journal that lies in memory; `name` is for the errors.
+/// Replays a journal from memory. `name` is used in error messages.
 ///
 /// # Errors
-/// As [`replay`].
+/// See [`replay`].
 pub fn replay_bytes(
     name: &Path,
     bytes: &[u8],
@@ -104,7 +105,8 @@ struct Replayer {
 }
 
 impl Replayer {
-    /// Replays a block's steps, up to a difference. Its checksum was right, so an error means another format.
+    /// Replays a block's steps until the first divergence. The checksum was valid, so a decoding
+    /// error means an incompatible format.
     fn block(&mut self, block: &[u8], replayed: &mut Replayed) -> Result<(), String> {
         let wrong = |error| format!("a step cannot be read: {error}");
         let (first, mut rest) = postcard::take_from_bytes::<u64>(block).map_err(wrong)?;
@@ -127,8 +129,9 @@ impl Replayer {
             replayed.entries += committed(&actual);
             self.actual.clear();
             let bytes = std::mem::take(&mut self.actual);
-            self.actual = postcard::to_extend(&actual, bytes).expect("a vector takes any value");
-            // No output's bytes are the beginning of another one's.
+            self.actual =
+                postcard::to_extend(&actual, bytes).expect("encoding into a vector cannot fail");
+            // The encoding is prefix-free, so a matching prefix means an equal output.
             let Some(after) = output.strip_prefix(self.actual.as_slice()) else {
                 let (recorded, _) = postcard::take_from_bytes::<Output>(output).map_err(wrong)?;
                 let inputs = self.inputs();
@@ -163,11 +166,11 @@ fn committed(output: &Output) -> u64 {
     }
 }
 
-/// Runs something that a broken core may panic in: that is a way to differ, and not the end of the replay.
+/// Catches a panic of the core, so that it can be reported as a divergence.
 fn unwound<T>(act: impl FnOnce() -> T) -> Result<T, String> {
     catch_unwind(AssertUnwindSafe(act)).map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-        text.unwrap_or("a panic without words").to_owned()
+        text.unwrap_or("a panic without a message").to_owned()
     })
 }

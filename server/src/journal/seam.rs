@@ -1,4 +1,4 @@
-//! The core as a node sees it: each input is noted in a journal where one is wanted.
+//! Wraps the Raft core so that every input and output can be recorded in a journal.
 
 use std::io;
 use std::ops::Deref;
@@ -12,18 +12,18 @@ use whitewater_raft::{
 use super::step::Outline;
 use super::{Header, Recorder};
 
-/// What the core says to an input that it answers in one way only.
-macro_rules! said {
+/// Sends an input to the core and unwraps the only output variant that it can produce.
+macro_rules! expect_output {
     ($core:ident, $input:expr, $variant:path) => {
         match $core.take($input) {
-            $variant(said) => said,
-            other => unreachable!("the core answers {other:?}"),
+            $variant(output) => output,
+            other => unreachable!("unexpected output from the core: {other:?}"),
         }
     };
 }
 
-/// A [`Raft`] and, where one is wanted, the journal of its calls. What only looks at the core goes to the
-/// core itself; whatever decides or changes something goes through [`Core::take`].
+/// A [`Raft`] with an optional journal. Plain queries go directly to the core. Every call that
+/// decides or changes something goes through [`Core::take`].
 #[derive(Debug)]
 pub(crate) struct Core {
     raft: Raft,
@@ -39,7 +39,7 @@ impl Deref for Core {
 }
 
 impl Core {
-    /// A core that begins with what its disk knew; so does the journal.
+    /// Creates the core from its recovered state and writes the journal's header.
     pub(crate) fn new(
         config: Config,
         restored: Restored,
@@ -56,43 +56,44 @@ impl Core {
         Core { raft: Raft::new(config, restored), recorder }
     }
 
-    /// Fails, once, if the journal is not complete.
+    /// Returns and clears the journal's first write error.
     pub(crate) fn check_journal(&mut self) -> io::Result<()> {
         self.recorder.as_mut().map_or(Ok(()), |recorder| recorder.check())
     }
 
     pub(crate) fn propose(&mut self, command: Arc<[u8]>) -> Result<Position, Refused> {
-        said!(self, Input::Propose(command), Output::Proposed)
+        expect_output!(self, Input::Propose(command), Output::Proposed)
     }
 
-    /// Changes nothing, but decides what a client is told.
+    /// This changes no state, but is journalled because it decides the response to a client.
     pub(crate) fn acknowledges(&mut self, index: Index) -> bool {
-        said!(self, Input::Acknowledges(index), Output::Acknowledges)
+        expect_output!(self, Input::Acknowledges(index), Output::Acknowledges)
     }
 
     pub(crate) fn transfer_leadership(
         &mut self,
         target: Option<NodeId>,
     ) -> Result<NodeId, Refused> {
-        said!(self, Input::Transfer(target), Output::Transferring)
+        expect_output!(self, Input::Transfer(target), Output::Transferring)
     }
 
     pub(crate) fn change_membership(
         &mut self,
         change: MembershipChange,
     ) -> Result<Position, Refused> {
-        said!(self, Input::ChangeMembership(change), Output::ChangesMembership)
+        expect_output!(self, Input::ChangeMembership(change), Output::ChangesMembership)
     }
 
     pub(crate) fn snapshot_message(&mut self, peer: NodeId, meta: SnapshotMeta) -> Option<Message> {
-        said!(self, Input::SnapshotMessage { peer, meta }, Output::SnapshotMessage)
+        expect_output!(self, Input::SnapshotMessage { peer, meta }, Output::SnapshotMessage)
     }
 
     pub(crate) fn ready(&mut self) -> Ready {
-        said!(self, Input::Ready, Output::Ready)
+        expect_output!(self, Input::Ready, Output::Ready)
     }
 
-    /// The one way into the core. What is answered by more than [`Output::Nothing`] has a method.
+    /// Passes an input to the core and journals it. Inputs that produce more than
+    /// [`Output::Nothing`] have their own methods.
     pub(crate) fn take(&mut self, input: Input) -> Output {
         let Some(recorder) = &mut self.recorder else { return self.raft.take(input) };
         recorder.input(&input);

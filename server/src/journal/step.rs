@@ -1,6 +1,7 @@
-//! What came of a call of the core, as a journal tells it: entries by their hash.
+//! The stored form of the core's outputs, in which log entries are replaced by their hash.
 //!
-//! The order of the fields is the format; so is that of [`whitewater_raft::Input`] and [`whitewater_raft::Output`].
+//! The order of the fields here and in [`whitewater_raft::Input`] and [`whitewater_raft::Output`]
+//! is part of the file format.
 
 use serde::{Deserialize, Serialize};
 use whitewater_raft::event::Traced;
@@ -9,10 +10,10 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::storage::encode_entry;
 
-/// What came of a call, as it is written.
+/// An output as stored in the journal.
 pub(super) type Output = whitewater_raft::Output<Outline>;
 
-/// A `Ready`, its entries apart.
+/// A `Ready` whose entries are replaced by summaries.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Outline {
     pub(super) events: Vec<Traced>,
@@ -25,35 +26,35 @@ pub(super) struct Outline {
     pub(super) snapshots_wanted: Vec<NodeId>,
 }
 
-/// A message, its entries apart.
+/// A message whose entries are replaced by a summary.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Sent {
-    /// Without its entries.
+    /// The message with its entries removed.
     pub(super) message: Message,
     pub(super) entries: Option<Entries>,
 }
 
-/// A persist, its entries apart.
+/// A persist whose entries are replaced by a summary.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Kept {
-    /// Without its entries.
+    /// The persist with its entries removed.
     pub(super) persist: Persist,
     pub(super) entries: Option<Entries>,
 }
 
-/// Entries that follow each other.
+/// A summary of consecutive entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Entries {
     pub(super) first: Position,
     pub(super) last: Position,
     pub(super) count: u64,
-    /// XXH3-128 over all of them as the log would write them.
+    /// The XXH3-128 hash of the entries in their log encoding.
     pub(super) hash: u128,
 }
 
 impl Outline {
     pub(super) fn of(ready: &Ready) -> Outline {
-        // The same few entries are often written, sent and committed in one `Ready`.
+        // Reuse one buffer, since a `Ready` often writes, sends and commits the same entries.
         let mut bytes = Vec::new();
         let mut sent = |messages: &[Message]| -> Vec<Sent> {
             messages.iter().map(|message| Sent::of(message, &mut bytes)).collect()

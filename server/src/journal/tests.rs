@@ -1,4 +1,4 @@
-//! What a journal promises, on the small journals of three cores that talk to each other here.
+//! Tests of recording and replay, using the journals of a small in-memory cluster.
 
 use std::io::{self, Write};
 use std::sync::{Arc, Mutex};
@@ -25,7 +25,7 @@ impl Write for Sink {
     }
 }
 
-/// Three cores with disks that take no time, and a network that loses what `cut` is told of.
+/// Three cores with instant disks. The network drops all messages to and from the node `cut`.
 struct Trio {
     cores: Vec<Core>,
     sinks: Vec<Sink>,
@@ -91,10 +91,10 @@ impl Trio {
             }
             self.tick();
         }
-        panic!("nobody was elected in 1000 ticks");
+        panic!("no leader was elected in 1000 ticks");
     }
 
-    /// A life with elections, proposals, reads, a snapshot and a hand-over.
+    /// Runs elections, proposals, reads, a snapshot and a leadership transfer.
     fn live(&mut self) {
         let leader = self.leader();
         for number in 0..6_u8 {
@@ -119,7 +119,7 @@ impl Trio {
         }
     }
 
-    /// The three journals, complete.
+    /// Closes the three journals and returns their bytes.
     fn end(self) -> Vec<Vec<u8>> {
         drop(self.cores);
         self.sinks.iter().map(|sink| sink.0.lock().unwrap().clone()).collect()
@@ -154,7 +154,7 @@ fn replayed(bytes: &[u8], rules: UnderRules) -> Result<Replayed, JournalError> {
     replay_bytes(std::path::Path::new("n1-boot1.journal"), bytes, rules)
 }
 
-/// A journal's header block and its steps.
+/// Parses a journal into its header and steps.
 fn taken_apart(bytes: &[u8]) -> (Header, Vec<(Input, Output)>) {
     let path = std::path::Path::new("n1-boot1.journal");
     let (mut reader, header) = Reader::new(bytes, bytes.len() as u64, path).unwrap();
@@ -170,7 +170,7 @@ fn taken_apart(bytes: &[u8]) -> (Header, Vec<(Input, Output)>) {
     (header, steps)
 }
 
-/// A journal with these steps, well formed whatever they say.
+/// Builds a well-formed journal from arbitrary steps.
 fn put_together(header: &Header, steps: &[(Input, Output)]) -> Vec<u8> {
     let sink = Sink::default();
     let mut recorder = Recorder::to(Box::new(sink.clone()));
@@ -184,7 +184,7 @@ fn put_together(header: &Header, steps: &[(Input, Output)]) -> Vec<u8> {
 }
 
 #[test]
-fn a_journal_replays_alike_and_every_time_the_same() {
+fn a_journal_replays_deterministically() {
     for bytes in journals(None) {
         let one = replayed(&bytes, UnderRules::Recorded).unwrap();
         assert_eq!(one.divergence, None);
@@ -197,11 +197,11 @@ fn a_journal_replays_alike_and_every_time_the_same() {
             (other.steps, other.entries, other.divergence)
         );
     }
-    assert_eq!(journals(None), journals(None), "the same life is the same bytes");
+    assert_eq!(journals(None), journals(None), "the same run produces the same bytes");
 }
 
 #[test]
-fn taken_apart_and_put_together_it_is_the_same_file() {
+fn a_journal_round_trips() {
     let bytes = journals(None).remove(0);
     let (header, steps) = taken_apart(&bytes);
     assert_eq!(put_together(&header, &steps), bytes);
@@ -210,7 +210,7 @@ fn taken_apart_and_put_together_it_is_the_same_file() {
 }
 
 #[test]
-fn a_changed_output_is_told_at_its_step() {
+fn a_changed_output_is_reported_at_its_step() {
     let bytes = journals(None).remove(0);
     let (header, steps) = taken_apart(&bytes);
     let mut changed = 0;
@@ -237,7 +237,7 @@ fn a_changed_output_is_told_at_its_step() {
 }
 
 #[test]
-fn a_changed_entry_is_told_where_it_is_first_handed_on() {
+fn a_changed_entry_is_reported_at_its_first_use() {
     let bytes = journals(None).remove(0);
     let (header, mut steps) = taken_apart(&bytes);
     let place = steps.iter().position(|(input, _)| {
@@ -263,7 +263,7 @@ fn a_changed_entry_is_told_where_it_is_first_handed_on() {
 }
 
 #[test]
-fn the_rules_of_a_mutant_part_from_the_papers() {
+fn a_mutant_diverges_from_the_correct_rules() {
     for mutant in [Mutant::AckOnAppend, Mutant::LeaderLocalRead, Mutant::CommitOldTerm] {
         let found: Vec<_> = journals(Some(mutant))
             .iter()
@@ -273,7 +273,7 @@ fn the_rules_of_a_mutant_part_from_the_papers() {
                 replayed(bytes, UnderRules::Of(None)).unwrap().divergence
             })
             .collect();
-        assert!(!found.is_empty(), "{mutant} acts like the paper");
+        assert!(!found.is_empty(), "{mutant} behaves like the correct core");
     }
     let clean = journals(None);
     let under =
@@ -318,7 +318,7 @@ fn a_flipped_bit_anywhere_is_refused_with_its_place() {
             (0..8, Err(JournalError::NotAJournal(_)))
             | (8..12, Err(JournalError::Version { .. })) => {}
             (12.., Err(JournalError::Damaged { offset, .. })) => {
-                assert!(offset <= place as u64, "damage at {place} is told at {offset}");
+                assert!(offset <= place as u64, "damage at {place} is reported at {offset}");
             }
             (_, other) => panic!("bit flipped in byte {place}: {other:?}"),
         }
@@ -342,7 +342,10 @@ fn a_missing_block_and_a_strange_mutant_are_refused() {
     let strange = put_together(&header, &steps);
     let error = replayed(&strange, UnderRules::Recorded).unwrap_err();
     assert!(error.to_string().contains("no-such-bug") && error.is_usage(), "{error}");
-    assert!(replayed(&strange, UnderRules::Of(None)).is_ok(), "rules that are named are known");
+    assert!(
+        replayed(&strange, UnderRules::Of(None)).is_ok(),
+        "explicit rules override the unknown mutant"
+    );
 }
 
 #[test]
@@ -365,7 +368,7 @@ fn an_earlier_journal_is_never_overwritten() {
     assert_eq!(error.kind(), io::ErrorKind::AlreadyExists);
 }
 
-/// Takes what it is given, up to a limit.
+/// A sink that fails after a given number of bytes.
 struct Full(usize);
 
 impl Write for Full {
@@ -379,7 +382,7 @@ impl Write for Full {
 }
 
 #[test]
-fn a_disk_that_is_full_is_told_once() {
+fn a_full_disk_is_reported() {
     let recorder = Some(Recorder::to(Box::new(Full(300))));
     let mut core = Core::new(config(1, Arc::new(Paper)), Restored::default(), 1, None, recorder);
     assert!(core.check_journal().is_ok());

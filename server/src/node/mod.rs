@@ -1,9 +1,9 @@
-//! A node without its I/O: the protocol core, the state machine, and who waits for what.
+//! A node without I/O: the Raft core, the state machine and the pending requests.
 //!
-//! A [`Node`] takes inputs (ticks, messages, commands, reads, finished writes) and carries out each
-//! [`Ready`] in the order its documentation demands, through [`Effects`]. The server's loop
-//! (`event_loop`) gives it sockets and a disk; the simulator gives it virtual ones. It reads no clock
-//! and knows no gRPC.
+//! A [`Node`] takes ticks, messages, commands, reads and write completions as inputs. It executes
+//! each [`Ready`] in the documented order through [`Effects`]. The server's `event_loop` implements
+//! the effects with sockets and a disk, and the simulator with virtual ones. The node itself reads
+//! no clock and does not know about gRPC.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -24,8 +24,9 @@ use crate::kv::{self, Effect, VALUE_BYTES_MAX};
 use crate::machine::{Machine, Reply};
 use crate::storage::Recovered;
 
-/// The term and vote that a node starts with. A leader's snapshot is written before that leader's term, and a crash may come
-/// between them: in its old term the node would tell a deposed leader that their logs match.
+/// The term and vote to start with. A leader's snapshot is persisted before that leader's term, so
+/// a crash can leave a snapshot from a higher term. If the node stayed in its old term, it would
+/// wrongly confirm a log match to a deposed leader.
 fn starting_state(recovered: &Recovered) -> HardState {
     match recovered.snapshot.as_ref().map(|(meta, _)| meta.last.term) {
         Some(term) if term > recovered.hard_state.term => HardState { term, vote: None },
@@ -33,40 +34,41 @@ fn starting_state(recovered: &Recovered) -> HardState {
     }
 }
 
-/// What a node is made of.
+/// The parts and settings of a node.
 #[derive(Debug)]
 pub struct Setup {
     pub raft: Config,
-    /// Counts the starts, for the trace.
+    /// The boot number, for the trace.
     pub boot: u64,
     /// The mutant's name, for the trace.
     pub mutant: Option<String>,
-    /// The membership of a cluster that is just being made.
+    /// The initial membership of a new cluster.
     pub bootstrap: Membership,
-    /// An empty machine, on the session table in force.
+    /// An empty state machine.
     pub machine: Machine,
-    /// What happens to commands before the log.
+    /// The hook that handles commands before they enter the log.
     pub intake: Box<dyn Intake>,
     pub snapshots: SnapshotPolicy,
-    /// Most commands, and most reads, that wait at once; beyond it clients are told `overloaded`.
+    /// The maximum number of pending commands, and separately of pending reads. Further requests
+    /// get `overloaded`.
     pub waiting_max: usize,
-    /// Most bytes of commands in a leader's log that are not applied yet; beyond it clients are told
+    /// The maximum total size of unapplied commands in a leader's log. Further commands get
     /// `overloaded`.
     pub uncommitted_bytes_max: u64,
-    /// Where the core's inputs and outputs are noted, if they are wanted.
+    /// The recorder of the core's inputs and outputs, if enabled.
     pub journal: Option<Recorder>,
 }
 
-/// When a node takes a snapshot and drops its log.
+/// When a node takes a snapshot and compacts its log.
 #[derive(Clone, Copy, Debug)]
 pub struct SnapshotPolicy {
-    /// After this many entries; 0: never.
+    /// After this many entries. 0 disables this trigger.
     pub entries: u64,
-    /// After this many payload bytes; 0: never.
+    /// After this many payload bytes. 0 disables this trigger.
     pub bytes: u64,
 }
 
-/// A command that waits to be applied at its index.
+/// A proposed command whose client is waiting for it to be applied.
 #[derive(Debug)]
 struct Pending<C> {
     term: Term,
@@ -79,7 +81,7 @@ struct PendingRead<C> {
     client: C,
 }
 
-/// What has to wait for the disk.
+/// Actions deferred until a persist is durable.
 #[derive(Debug)]
 struct AfterPersist {
     number: u64,
@@ -88,32 +90,32 @@ struct AfterPersist {
     installs: Option<SnapshotMeta>,
 }
 
-/// One node. See the module's documentation.
+/// A Raft node with its state machine. See the module documentation.
 #[derive(Debug)]
 pub struct Node<E: Effects> {
     id: NodeId,
     raft: Core,
-    /// Term and role as last told: what waits for the disk is not true yet, so the node's own events
-    /// must not speak of it either.
+    /// The term and role of the last traced event. The core's values may not be durable yet, so the
+    /// node's own events use these instead.
     term: Term,
     role: Role,
     machine: Machine,
-    /// The membership in force at the last entry applied.
+    /// The membership as of the last applied entry.
     membership: Membership,
     intake: Box<dyn Intake>,
     rules: Arc<dyn Rules>,
-    /// The latest that its wall clock ever said.
+    /// The highest wall-clock time seen so far.
     wall_ms_max: u64,
     effects: E,
     boot: u64,
     seq: u64,
-    /// Commands in the log, by index.
+    /// The proposed commands, by log index.
     pending: BTreeMap<Index, Pending<E::Client>>,
     reads: BTreeMap<u64, PendingRead<E::Client>>,
     next_read: u64,
-    /// In the order of their numbers.
+    /// Ordered by persist number.
     after_persist: VecDeque<AfterPersist>,
-    /// The last persist begun, and the last one finished.
+    /// The number of the last persist started. `persist_done` is the last one completed.
     persist_begun: u64,
     persist_done: u64,
     snapshots: SnapshotPolicy,
@@ -121,18 +123,18 @@ pub struct Node<E: Effects> {
     uncommitted: Uncommitted,
     /// Payload bytes applied since the last snapshot.
     bytes_since_snapshot: u64,
-    /// The own snapshot that is being written, and the state hash in it.
+    /// The data and state hash of the local snapshot that is being written.
     saving: Option<(Bytes, Chain)>,
     /// The latest durable snapshot.
     snapshot: Option<(SnapshotMeta, Bytes)>,
-    /// Snapshots of a leader that arrived and are not installed yet, by last index.
+    /// Snapshots received from a leader but not installed yet, by last index.
     received: BTreeMap<Index, Bytes>,
-    /// Addresses that were found in the log and are not applied yet, by index.
+    /// Addresses from log entries that are not applied yet, by index.
     hints: BTreeMap<Index, Hint>,
 }
 
 impl<E: Effects> Node<E> {
-    /// A node that knows what its disk knew. Writes the trace's boot line.
+    /// Creates a node from its recovered state and traces the boot.
     pub fn new(setup: Setup, recovered: Recovered, effects: E) -> Result<Node<E>, DecodeError> {
         let mut machine = setup.machine;
         if let Some((_, data)) = &recovered.snapshot {
@@ -154,7 +156,8 @@ impl<E: Effects> Node<E> {
         let (id, rules) = (setup.raft.id, setup.raft.rules.clone());
         let mutant = setup.mutant.clone();
         let mut raft = Core::new(setup.raft, restored, setup.boot, mutant, setup.journal);
-        // A follower that is a little late gets entries instead of the whole state.
+        // Keep some entries after compaction, so that a slightly lagging follower needs no
+        // snapshot.
         raft.take(Input::LogTail(setup.snapshots.entries / 10));
         let role = raft.role();
         let mut node = Node {
@@ -186,11 +189,11 @@ impl<E: Effects> Node<E> {
             hints,
         };
         node.learn_addresses();
-        node.tell_boot(setup.mutant);
+        node.trace_boot(setup.mutant);
         Ok(node)
     }
 
-    fn tell_boot(&mut self, mutant: Option<String>) {
+    fn trace_boot(&mut self, mutant: Option<String>) {
         let status = self.raft.status();
         let event = Event::Boot {
             hard_state: status.hard_state,
@@ -202,15 +205,15 @@ impl<E: Effects> Node<E> {
             mutant,
             membership: status.membership,
         };
-        self.tell(vec![event]);
+        self.trace(vec![event]);
     }
 
     pub fn effects(&mut self) -> &mut E {
         &mut self.effects
     }
 
-    /// The core's view. A term that is still on its way to the disk is told to nobody, as the node could forget it: until
-    /// then it follows nobody in the one before.
+    /// The core's status. A term that is not durable yet is hidden, because a crash could lose it.
+    /// Until then the node reports the previous term and no leader.
     pub fn status(&self) -> Status {
         let status = self.raft.status();
         if status.hard_state.term == self.term {
@@ -235,12 +238,12 @@ impl<E: Effects> Node<E> {
         self.raft.check_journal()
     }
 
-    /// How many persists are on their way to the disk.
+    /// The number of persists that are not durable yet.
     pub fn persists_outstanding(&self) -> u64 {
         self.persist_begun - self.persist_done
     }
 
-    /// A unit of time passed.
+    /// Advances time by one tick.
     pub fn tick(&mut self) {
         let wall_ms = self.effects.wall_ms();
         if self.rules.counts_tick(self.wall_ms_max, wall_ms) {
@@ -257,23 +260,23 @@ impl<E: Effects> Node<E> {
         }
     }
 
-    /// A message arrived; a snapshot comes with its data.
+    /// Handles a message from a peer. A snapshot message must come with its data.
     pub fn step(&mut self, message: Message, snapshot: Option<Bytes>) {
         if let Body::Snapshot { meta, .. } = &message.body {
-            let data = snapshot.expect("whoever receives a snapshot has its data");
+            let data = snapshot.expect("a snapshot message comes with its data");
             self.received.insert(meta.last.index, data);
         }
         self.raft.take(Input::Step(message));
     }
 
-    /// Persists up to this number are durable.
+    /// Handles the completion of all persists up to `number`.
     pub fn persisted(&mut self, number: u64) {
         self.persist_done = number;
         while let Some(after) = self.after_persist.pop_front_if(|after| after.number <= number) {
             if let Some(meta) = after.installs {
                 self.install(meta);
             }
-            self.tell_core(&after.events);
+            self.trace_core(&after.events);
             for message in after.messages {
                 self.effects.send(message);
             }
@@ -281,13 +284,13 @@ impl<E: Effects> Node<E> {
         self.raft.take(Input::Persisted(number));
     }
 
-    /// Carries out what the core decided, until it has nothing more to say.
+    /// Executes all pending actions of the core.
     pub fn advance(&mut self) {
         while self.raft.has_ready() {
             let ready = self.raft.ready();
-            self.carry_out(ready);
+            self.execute(ready);
         }
-        // A snapshot that the core had no use for.
+        // Drop received snapshots that the core did not accept.
         let after = &self.after_persist;
         self.received.retain(|index, _| {
             let is_last = |meta: &SnapshotMeta| meta.last.index == *index;
@@ -295,8 +298,8 @@ impl<E: Effects> Node<E> {
         });
     }
 
-    fn carry_out(&mut self, ready: Ready) {
-        self.tell_core(&ready.events);
+    fn execute(&mut self, ready: Ready) {
+        self.trace_core(&ready.events);
         for message in ready.messages {
             self.effects.send(message);
         }
@@ -304,7 +307,7 @@ impl<E: Effects> Node<E> {
         if let Some(persist) = ready.persist {
             self.persist_begun = persist.number;
             installs.clone_from(&persist.snapshot);
-            // Without its data a snapshot would replace the log by nothing.
+            // The data must be saved with it, or the log would be replaced by nothing.
             let data = installs.as_ref().map(|meta| self.received[&meta.last.index].clone());
             self.effects.persist(persist, data);
         }
@@ -317,7 +320,7 @@ impl<E: Effects> Node<E> {
             self.after_persist.push_back(AfterPersist { number, events, messages, installs });
             return;
         }
-        self.tell_core(&events);
+        self.trace_core(&events);
         for message in messages {
             self.effects.send(message);
         }
@@ -336,13 +339,13 @@ impl<E: Effects> Node<E> {
         self.raft.take(Input::Applied(last.index));
         self.uncommitted.applied(last.index);
         if !self.hints.is_empty() {
-            // Some of them may have come true, and others been taken back.
+            // Some hinted addresses may now be applied, and others overwritten.
             self.learn_addresses();
         }
         let chain = self.raft.chain_at(last.index).unwrap_or_default();
         let state_hash = Some(self.machine.state_hash());
         events.push(Event::Apply { from: first.index, to: last.position(), chain, state_hash });
-        self.tell(events);
+        self.trace(events);
         for (pending, position, reply) in replies {
             if pending.term == position.term {
                 self.reply(pending.client, reply, position.index);
@@ -379,7 +382,7 @@ impl<E: Effects> Node<E> {
         Outcome::Reply(applied.reply)
     }
 
-    fn tell_core(&mut self, events: &[Traced]) {
+    fn trace_core(&mut self, events: &[Traced]) {
         if events.is_empty() {
             return;
         }
@@ -392,10 +395,10 @@ impl<E: Effects> Node<E> {
         self.effects.trace(&records);
     }
 
-    fn tell(&mut self, events: Vec<Event>) {
+    fn trace(&mut self, events: Vec<Event>) {
         let (term, role) = (self.term, self.role);
         let traced: Vec<_> = events.into_iter().map(|event| Traced { term, role, event }).collect();
-        self.tell_core(&traced);
+        self.trace_core(&traced);
     }
 
     fn record(&mut self, traced: Traced) -> Record {
@@ -406,10 +409,10 @@ impl<E: Effects> Node<E> {
     }
 }
 
-// Those who wait for a node: commands in the log, reads without an index, and what they are told.
+// Client requests and their responses.
 
 impl<E: Effects> Node<E> {
-    /// How many commands and reads wait.
+    /// The number of pending commands and reads.
     pub fn waiting(&self) -> usize {
         self.pending.len() + self.reads.len()
     }
@@ -434,8 +437,8 @@ impl<E: Effects> Node<E> {
         };
         self.uncommitted.proposed(position, bytes);
         if self.raft.acknowledges(position.index) {
-            // Only a success is acknowledged early. Any other answer depends on what is applied before
-            // it, and would turn one mutant into several.
+            // Only a mutant gets here. Acknowledge only a success early: any other reply depends on
+            // earlier entries, and would add further bugs to the mutant.
             let preview = self.machine.preview(&command, position.index);
             if matches!(preview, Reply::Effect(Effect::Written { .. })) {
                 return self.reply(client, Outcome::Reply(preview), position.index);
@@ -457,9 +460,9 @@ impl<E: Effects> Node<E> {
         self.raft.take(Input::Read(self.next_read));
     }
 
-    /// An operator wants other members. The new one's address goes through the log before it, so that
-    /// every later leader knows how to reach it. That of a change that is refused does not: it could be
-    /// of a member that is well, and wrong.
+    /// Starts a membership change. A new member's address is written to the log first, so that
+    /// every later leader can reach it. The change is validated before that, because a rejected
+    /// request could otherwise overwrite a healthy member's address.
     pub fn change_membership(
         &mut self,
         change: MembershipChange,
@@ -481,7 +484,7 @@ impl<E: Effects> Node<E> {
         }
     }
 
-    /// An operator wants another leader. The answer says that the hand-over has begun.
+    /// Starts a leadership transfer. The response only confirms that it has begun.
     pub fn transfer_leadership(&mut self, target: Option<NodeId>, client: E::Client) {
         match self.raft.transfer_leadership(target) {
             Ok(_) => self.reply(client, Outcome::Changed, 0),
@@ -489,19 +492,23 @@ impl<E: Effects> Node<E> {
         }
     }
 
-    /// Asks a peer to take over. False: there is nothing to hand over, or nobody to take it.
+    /// Transfers leadership to any peer. Returns false if this node is not the leader or no peer
+    /// can take over.
     pub fn hand_over(&mut self) -> bool {
         self.raft.transfer_leadership(None).is_ok()
     }
 
-    /// The node stops: everyone who waits is told what is known.
+    /// Fails all pending requests because the node is stopping.
     pub fn stop(&mut self) {
         for (_, pending) in std::mem::take(&mut self.pending) {
-            let text = "the node stops: the command is in its log and may still commit";
+            let text = "the node is stopping: the command is in its log and may still commit";
             self.fail(pending.client, Failure::indefinite(FailureKind::Stopping, text));
         }
         for (_, read) in std::mem::take(&mut self.reads) {
-            self.fail(read.client, Failure::definite(FailureKind::Stopping, "the node stops"));
+            self.fail(
+                read.client,
+                Failure::definite(FailureKind::Stopping, "the node is stopping"),
+            );
         }
     }
 
@@ -526,11 +533,12 @@ impl<E: Effects> Node<E> {
         let displaced =
             self.pending.insert(position.index, Pending { term: position.term, client });
         if let Some(displaced) = displaced {
-            // A leader that lost an entry here and leads again. Other nodes may still hold the old entry,
-            // and one of them may win and commit it (Figure 8). Only an entry that is committed here
-            // says that the old one never will be: `apply` knows that, and this does not.
+            // This node lost its entry at this index and now leads again. Another node may still
+            // have the old entry, win an election and commit it (Figure 8), so the failure is
+            // indefinite. It only becomes definite when a different entry is committed here, which
+            // `apply` handles.
             let text =
-                "this command's place in the log was given to another one: it may still commit";
+                "another command replaced this one in this node's log, but it may still commit";
             self.fail(displaced.client, Failure::indefinite(FailureKind::TimedOut, text));
         }
     }
@@ -538,18 +546,18 @@ impl<E: Effects> Node<E> {
     fn reply(&mut self, client: E::Client, outcome: Outcome, index: Index) {
         let outcome = match outcome {
             Outcome::Reply(Reply::UnknownSession) => {
-                let text = "no such session here, or it has expired: open a new one";
+                let text = "the session is unknown or has expired: open a new one";
                 Outcome::Failure(Failure::definite(FailureKind::UnknownSession, text))
             }
             Outcome::Reply(Reply::StaleSequence) => {
-                let text = "the session has gone past this sequence number";
+                let text = "the session has already used a higher sequence number";
                 Outcome::Failure(Failure::definite(FailureKind::StaleSequence, text))
             }
             Outcome::Reply(Reply::Effect(Effect::TooLong { bytes })) => {
                 let text = format!(
-                    "the append would make the value {bytes} bytes long, and the longest is \
-                     {VALUE_BYTES_MAX} (4 MiB): nothing was changed; put a shorter value first, or \
-                     append to another key"
+                    "the append would make the value {bytes} bytes long, but the limit is \
+                     {VALUE_BYTES_MAX} (4 MiB): nothing was changed; put a shorter value first, \
+                     or append to another key"
                 );
                 Outcome::Failure(Failure::definite(FailureKind::Invalid, text))
             }
@@ -564,10 +572,9 @@ impl<E: Effects> Node<E> {
 
     fn refuse(&mut self, client: E::Client, refused: Refused) {
         let failure = match refused {
-            Refused::NotLeader(Some(leader)) if leader == self.id => Failure::definite(
-                FailureKind::NoLeader,
-                "leadership is being won or lost: try again",
-            ),
+            Refused::NotLeader(Some(leader)) if leader == self.id => {
+                Failure::definite(FailureKind::NoLeader, "leadership is changing: try again")
+            }
             Refused::NotLeader(Some(leader)) => {
                 let text = format!("node {leader} leads");
                 let failure = Failure::definite(FailureKind::NotLeader, text);
@@ -578,15 +585,15 @@ impl<E: Effects> Node<E> {
             }
             Refused::Transferring => Failure::definite(
                 FailureKind::NoLeader,
-                "leadership is being handed over: try again",
+                "a leadership transfer is in progress: try again",
             ),
             Refused::Behind => Failure::definite(
                 FailureKind::NoLeader,
-                "that learner is behind, or does not answer: try again",
+                "the learner is behind or not responding: try again",
             ),
             Refused::Membership => Failure::definite(
                 FailureKind::Invalid,
-                "another membership change is under way, or this one changes nothing",
+                "another membership change is in progress, or this one would change nothing",
             ),
         };
         self.fail(client, failure);
@@ -598,12 +605,13 @@ impl<E: Effects> Node<E> {
 }
 
 fn lost_leadership() -> Failure {
-    let text = "another leader's entry took this command's place in the log";
+    let text = "another leader's entry was committed in place of this command";
     Failure::definite(FailureKind::LostLeadership, text)
 }
 
 fn uncommitted() -> Failure {
-    let text = "too many bytes of commands wait in this leader's log for a quorum: try again later";
+    let text = "too many bytes of commands are waiting for a quorum in this leader's log: try again \
+         later";
     Failure::definite(FailureKind::Overloaded, text)
 }
 
@@ -611,7 +619,7 @@ fn overloaded() -> Failure {
     Failure::definite(FailureKind::Overloaded, "too many requests are waiting on this node")
 }
 
-// A node's snapshots: taking them, taking over a leader's, and sending them to peers.
+// Taking, installing and sending snapshots.
 
 impl<E: Effects> Node<E> {
     fn snapshot_if_due(&mut self) {
@@ -625,7 +633,7 @@ impl<E: Effects> Node<E> {
         }
     }
 
-    /// Begins a snapshot of the state as it is, unless one is being written.
+    /// Starts a snapshot of the current state, unless one is already being written.
     pub fn take_snapshot(&mut self) {
         let index = self.machine.applied();
         let (Some(term), Some(chain)) = (self.raft.term_at(index), self.raft.chain_at(index))
@@ -643,37 +651,38 @@ impl<E: Effects> Node<E> {
         self.effects.save_snapshot(meta, data);
     }
 
-    /// A snapshot of the own state is durable.
+    /// Handles the completion of a local snapshot.
     pub fn snapshot_saved(&mut self, meta: SnapshotMeta) {
         let Some((data, state_hash)) = self.saving.take() else { return };
         if self.snapshot.as_ref().is_some_and(|(newer, _)| newer.last.index > meta.last.index) {
             return;
         }
         let written = Event::SnapshotWritten { last: meta.last, chain: meta.chain, state_hash };
-        self.tell(vec![written]);
+        self.trace(vec![written]);
         self.snapshot = Some((meta.clone(), data));
         self.effects.compact(meta.last.index);
         self.raft.take(Input::Compacted(meta));
     }
 
-    /// A leader's snapshot is durable: the state becomes what it says.
+    /// Replaces the state with a leader's snapshot, once that is durable.
     fn install(&mut self, meta: SnapshotMeta) {
         let data = self.received.remove(&meta.last.index).unwrap_or_default();
         let applied_before = self.machine.applied();
-        self.machine.load(&data).expect("a snapshot is decoded once before it is stepped");
+        self.machine.load(&data).expect("a snapshot is validated before it is stepped");
         self.learn_addresses();
         self.raft.take(Input::Applied(meta.last.index));
         self.uncommitted.applied(meta.last.index);
         let (last, chain) = (meta.last, meta.chain);
         let state_hash = self.machine.state_hash();
-        self.tell(vec![Event::SnapshotInstalled { last, chain, state_hash, applied_before }]);
+        self.trace(vec![Event::SnapshotInstalled { last, chain, state_hash, applied_before }]);
         self.received.retain(|index, _| *index > last.index);
         self.membership.clone_from(&meta.membership);
         self.snapshot = Some((meta, data));
         self.bytes_since_snapshot = 0;
         let passed = self.pending.extract_if(..=last.index, |_, _| true).collect::<Vec<_>>();
         for (_, pending) in passed {
-            let text = "the leader's snapshot passed over this command: it may have been applied";
+            let text =
+                "the leader's snapshot covers this command's index: it may have been applied";
             self.fail(pending.client, Failure::indefinite(FailureKind::TimedOut, text));
         }
         self.effects.compact(last.index);
@@ -687,25 +696,23 @@ impl<E: Effects> Node<E> {
             };
             let last = meta.last;
             if let Some(message) = self.raft.snapshot_message(*peer, meta) {
-                self.tell(vec![Event::SnapshotSent { to: *peer, last }]);
+                self.trace(vec![Event::SnapshotSent { to: *peer, last }]);
                 self.effects.send_snapshot(message, data);
             }
         }
     }
 
-    /// A snapshot arrived at a peer, or did not.
+    /// Handles the result of a snapshot transfer.
     pub fn snapshot_sent(&mut self, peer: NodeId, delivered: bool) {
         self.raft.take(Input::SnapshotSent { peer, delivered });
     }
 }
 
-// Where members are reached, as far as a node knows: what was applied, and what its log hints at.
-//
-// A restarted node does not know what of its log is committed, and may need a member to find out that
-// only its log knows the address of. So an address counts as soon as it is in the log; should its entry be
-// taken back, what was applied counts again.
-
-/// An address in an entry that is not applied yet.
+/// A member's address from an entry that is not applied yet.
+///
+/// A restarted node does not know which entries are committed. To find out, it may need to contact
+/// a member whose address is only in its log. An address is therefore used as soon as it is in the
+/// log. If its entry is overwritten, the applied address is used again.
 #[derive(Debug)]
 struct Hint {
     term: Term,
@@ -713,7 +720,7 @@ struct Hint {
     address: String,
 }
 
-/// The addresses that these entries tell of.
+/// The addresses announced in these entries.
 fn hints_in(entries: &[Entry]) -> BTreeMap<Index, Hint> {
     let hint = |entry: &Entry| {
         let Payload::Command(payload) = &entry.payload else { return None };
@@ -728,7 +735,7 @@ fn hints_in(entries: &[Entry]) -> BTreeMap<Index, Hint> {
 }
 
 impl<E: Effects> Node<E> {
-    /// Tells the world all that is known now.
+    /// Publishes the applied and hinted addresses through [`Effects`].
     fn learn_addresses(&mut self) {
         let (raft, applied) = (&self.raft, self.machine.applied());
         self.hints
@@ -739,45 +746,44 @@ impl<E: Effects> Node<E> {
     }
 }
 
-// What a node does to the world, as a seam: the server's world has sockets and a disk, the simulator's
-// has virtual ones.
-
-/// What a node does to the world.
+/// The I/O of a node. The server implements it with sockets and a disk, and the simulator with
+/// virtual ones.
 pub trait Effects {
-    /// The way back to one waiting client.
+    /// A handle for responding to one waiting client.
     type Client;
 
     /// CLOCK_MONOTONIC, or the simulator's clock.
     fn now_ns(&self) -> u64;
-    /// The wall clock, milliseconds since 1970 or the simulator's beginning. May jump.
+    /// The wall clock in milliseconds since the Unix epoch or the start of the simulation. It may
+    /// jump.
     fn wall_ms(&self) -> u64;
-    /// Writes trace lines. They are out before anything that comes after.
+    /// Writes trace records. They must be written before any later effect.
     fn trace(&mut self, records: &[Record]);
-    /// Tells a person of an event.
+    /// Writes an event to the human-readable log.
     fn log(&mut self, event: &Traced);
     /// Sends a request or reply to a peer. May be lost.
     fn send(&mut self, message: Message);
-    /// Begins to make this durable; the snapshot's data comes with it. [`Node::persisted`] tells the end.
+    /// Starts a persist, with the data of its snapshot if it has one. Call [`Node::persisted`] when
+    /// it is durable.
     fn persist(&mut self, persist: Persist, snapshot: Option<Bytes>);
-    /// Begins to make a snapshot of the own state durable. [`Node::snapshot_saved`] tells the end.
+    /// Starts writing a local snapshot. Call [`Node::snapshot_saved`] when it is durable.
     fn save_snapshot(&mut self, meta: SnapshotMeta, data: Bytes);
-    /// The log may be dropped up to here.
+    /// Allows the log to be dropped up to `index`.
     fn compact(&mut self, index: Index);
-    /// Begins to send a peer a snapshot: the message that says so, and its data.
-    /// [`Node::snapshot_sent`] tells the end.
+    /// Starts sending a snapshot message and its data to a peer. Call [`Node::snapshot_sent`] with
+    /// the result.
     fn send_snapshot(&mut self, message: Message, data: Bytes);
-    /// Where members are reached has changed.
+    /// Updates the members' addresses.
     fn learn_addresses(&mut self, addresses: &BTreeMap<NodeId, String>);
     fn answer(&mut self, client: Self::Client, answer: Answer);
     fn waits(&self, client: &Self::Client) -> bool;
 }
 
-// How many bytes of clients' commands are in a leader's log and not applied yet.
-//
-// While a quorum is slow or away commands gather there, in memory, whether their clients still wait or
-// not. A number of clients does not bound that: one command can hold megabytes.
-
-/// See the module. `bytes` is the sum over `commands`, which are in the order of the log.
+/// Limits the total size of the unapplied client commands in a leader's log.
+///
+/// While a quorum is slow or unavailable, commands pile up in memory even if their clients have
+/// given up. Limiting the number of clients is not enough, because one command can be megabytes.
+/// `bytes` is the sum over `commands`, which are in log order.
 #[derive(Debug)]
 struct Uncommitted {
     commands: VecDeque<(Position, u64)>,
@@ -790,12 +796,13 @@ impl Uncommitted {
         Uncommitted { commands: VecDeque::new(), bytes: 0, bytes_max }
     }
 
-    /// Whether a command of so many bytes may follow. One always may: it would never fit otherwise.
-    /// `term_at` looks into the log: what a later leader has removed from it no longer counts.
+    /// Whether a command of this size fits. One command is always admitted, so that a large one is
+    /// not rejected forever. `term_at` looks up the log, to discount entries that a later leader
+    /// has removed.
     fn admits(&mut self, bytes: u64, term_at: impl Fn(Index) -> Option<Term>) -> bool {
         let is_gone =
             |(position, _): &mut (Position, u64)| term_at(position.index) != Some(position.term);
-        // Logs lose entries at their end only.
+        // A log only loses entries at its end.
         while let Some((_, bytes)) = self.commands.pop_back_if(is_gone) {
             self.bytes -= bytes;
         }
@@ -807,7 +814,7 @@ impl Uncommitted {
         self.bytes += bytes;
     }
 
-    /// Everything up to here is applied.
+    /// Releases the commands up to `index`.
     fn applied(&mut self, index: Index) {
         while let Some((_, bytes)) =
             self.commands.pop_front_if(|(position, _)| position.index <= index)

@@ -1,4 +1,4 @@
-//! A node over a world that only notes what it is told, with a disk that takes no time.
+//! Tests of a node whose effects are only recorded and whose disk is instant.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,17 +11,17 @@ use crate::command::{Command, Operation};
 use crate::intake::Direct;
 use crate::journal::tests::config;
 
-/// What the node wanted done. A client is its number.
+/// The recorded effects. A client is identified by a number.
 #[derive(Debug, Default)]
-struct Notes {
+struct RecordedEffects {
     messages: Vec<Message>,
-    /// The last persist that was begun.
+    /// The number of the last persist started.
     persist: u64,
     answers: Vec<(u32, Answer)>,
     addresses: BTreeMap<NodeId, String>,
 }
 
-impl Effects for Notes {
+impl Effects for RecordedEffects {
     type Client = u32;
 
     fn now_ns(&self) -> u64 {
@@ -52,13 +52,13 @@ impl Effects for Notes {
     }
 }
 
-/// Node 1 of three, with this on its disk.
-fn node(recovered: Recovered) -> Node<Notes> {
+/// Node 1 of three, started from the given disk state.
+fn node(recovered: Recovered) -> Node<RecordedEffects> {
     node_among([1, 2, 3].into(), recovered)
 }
 
-/// Node 1, which leads a cluster of its own.
-fn alone() -> Node<Notes> {
+/// Node 1 as the leader of a single-node cluster.
+fn alone() -> Node<RecordedEffects> {
     let mut node = node_among([1].into(), Recovered::default());
     for _ in 0..20 {
         node.tick();
@@ -68,7 +68,7 @@ fn alone() -> Node<Notes> {
     node
 }
 
-fn node_among(voters: BTreeSet<NodeId>, recovered: Recovered) -> Node<Notes> {
+fn node_among(voters: BTreeSet<NodeId>, recovered: Recovered) -> Node<RecordedEffects> {
     let setup = Setup {
         raft: Config {
             pre_vote: false,
@@ -87,11 +87,11 @@ fn node_among(voters: BTreeSet<NodeId>, recovered: Recovered) -> Node<Notes> {
         uncommitted_bytes_max: 1 << 20,
         journal: None,
     };
-    Node::new(setup, recovered, Notes::default()).unwrap()
+    Node::new(setup, recovered, RecordedEffects::default()).unwrap()
 }
 
-/// Carries out what the node wants, until it wants nothing.
-fn settle(node: &mut Node<Notes>) {
+/// Executes the node's actions and completes its persists until it is idle.
+fn settle(node: &mut Node<RecordedEffects>) {
     loop {
         node.advance();
         let begun = node.effects().persist;
@@ -102,8 +102,8 @@ fn settle(node: &mut Node<Notes>) {
     }
 }
 
-/// Lets the node campaign, and node 2 vote for it.
-fn win(node: &mut Node<Notes>, term: Term) {
+/// Makes the node campaign and win with node 2's vote.
+fn win(node: &mut Node<RecordedEffects>, term: Term) {
     node.effects().messages.clear();
     for _ in 0..20 {
         node.tick();
@@ -130,7 +130,7 @@ fn command(session: u64, sequence: u64, operation: Operation) -> Command {
     Command::Write { time_ms: 0, session, sequence, key: "k".into(), operation }
 }
 
-fn write(node: &mut Node<Notes>, client: u32) {
+fn write(node: &mut Node<RecordedEffects>, client: u32) {
     node.write(command(0, 0, Operation::Delete), client);
     settle(node);
 }
@@ -139,29 +139,29 @@ fn entry(index: Index, term: Term, payload: Payload) -> Entry {
     Entry { index, term, payload }
 }
 
-/// A disk with a term and that many no-ops of it.
+/// A disk state with the given term and `last` no-op entries from that term.
 fn recovered(term: Term, last: Index) -> Recovered {
     let entries = (1..=last).map(|index| entry(index, term, Payload::Noop)).collect();
     Recovered { hard_state: HardState { term, vote: None }, entries, ..Recovered::default() }
 }
 
-/// What a client was told, if it was: never twice.
-fn told(node: &mut Node<Notes>, client: u32) -> Option<Outcome> {
+/// The response to a client, if any. Panics if there are several.
+fn response(node: &mut Node<RecordedEffects>, client: u32) -> Option<Outcome> {
     let mut answers = node.effects().answers.iter().filter(|(of, _)| *of == client);
     let answer = answers.next()?;
     assert_eq!(answers.next(), None, "client {client} has two answers");
     Some(answer.1.outcome.clone())
 }
 
-fn failure_of(node: &mut Node<Notes>, client: u32) -> Option<Failure> {
-    match told(node, client)? {
+fn failure_of(node: &mut Node<RecordedEffects>, client: u32) -> Option<Failure> {
+    match response(node, client)? {
         Outcome::Failure(failure) => Some(failure),
-        other => panic!("client {client} was told {other:?}"),
+        other => panic!("client {client} got {other:?}"),
     }
 }
 
-/// Why a client was refused: nothing came or will come of its request.
-fn refusal(node: &mut Node<Notes>, client: u32) -> (FailureKind, String) {
+/// The kind and message of a client's definite failure.
+fn refusal(node: &mut Node<RecordedEffects>, client: u32) -> (FailureKind, String) {
     let failure = failure_of(node, client).expect("the client was answered");
     assert!(!failure.is_indefinite, "{failure:?}");
     (failure.kind, failure.message)
@@ -169,7 +169,7 @@ fn refusal(node: &mut Node<Notes>, client: u32) -> (FailureKind, String) {
 
 /// Node 3 may still hold the old entry at 7, win a later term with it and commit it (Figure 8).
 #[test]
-fn a_client_whose_place_was_given_away_is_not_told_that_its_command_is_lost() {
+fn an_overwritten_command_fails_indefinitely() {
     let mut node = node(recovered(2, 4));
     win(&mut node, 3);
     write(&mut node, 6);
@@ -178,19 +178,23 @@ fn a_client_whose_place_was_given_away_is_not_told_that_its_command_is_lost() {
     let prev = Position { index: 4, term: 2 };
     node.step(append(4, prev, vec![entry(5, 4, Payload::Noop)], 4), None);
     settle(&mut node);
-    assert_eq!(node.status().last, Position { index: 5, term: 4 }, "the rest is cut off");
+    assert_eq!(node.status().last, Position { index: 5, term: 4 }, "the rest is truncated");
     win(&mut node, 5);
     write(&mut node, 8);
     assert_eq!(node.status().last, Position { index: 7, term: 5 });
-    let failure = failure_of(&mut node, 7).expect("its place is given away");
+    let failure = failure_of(&mut node, 7).expect("its index was reused");
     assert!(failure.is_indefinite, "{failure:?}");
     assert_eq!(failure.kind, FailureKind::TimedOut);
-    assert_eq!((failure_of(&mut node, 6), failure_of(&mut node, 8)), (None, None), "these wait");
+    assert_eq!(
+        (failure_of(&mut node, 6), failure_of(&mut node, 8)),
+        (None, None),
+        "these are still pending"
+    );
 }
 
-/// The other side of it: once another entry is committed there, the command is surely lost.
+/// In contrast, once another entry is committed at its index, the command is definitely lost.
 #[test]
-fn a_client_whose_place_another_entry_was_committed_in_is_told_so() {
+fn a_command_fails_definitely_once_another_entry_commits_at_its_index() {
     let mut node = node(recovered(2, 4));
     win(&mut node, 3);
     write(&mut node, 6);
@@ -206,17 +210,17 @@ fn address(index: Index, term: Term, node: NodeId, address: &str) -> Entry {
     entry(index, term, Payload::Command(command.encode()))
 }
 
-fn addresses(node: &mut Node<Notes>) -> Vec<(NodeId, String)> {
+fn addresses(node: &mut Node<RecordedEffects>) -> Vec<(NodeId, String)> {
     node.effects().addresses.clone().into_iter().collect()
 }
 
-/// The member may be the one without which nothing commits, and so nothing would ever be applied.
+/// That member may be needed for a quorum, in which case the entry could never be applied.
 #[test]
 fn a_restarted_node_reaches_a_member_whose_address_only_its_log_knows() {
     let mut found = recovered(2, 3);
     found.entries.push(address(4, 2, 4, "h:4"));
     let mut node = node(found);
-    assert_eq!(node.machine().applied(), 0, "what is committed is not known yet");
+    assert_eq!(node.machine().applied(), 0, "the commit index is not known yet");
     assert_eq!(addresses(&mut node), [(4, "h:4".into())]);
 }
 
@@ -237,9 +241,9 @@ fn an_address_whose_entry_is_taken_back_counts_no_more() {
     assert_eq!(addresses(&mut node), [(4, "right:4".into())]);
 }
 
-/// A node that is killed before its disk has the new term comes back in the old one.
+/// A node that is killed before the new term is durable restarts in the old one.
 #[test]
-fn a_term_is_told_once_the_disk_has_it() {
+fn a_term_is_reported_only_once_it_is_durable() {
     let mut node = node(recovered(2, 4));
     let prev = Position { index: 4, term: 2 };
     node.step(append(5, prev, Vec::new(), 4), None);
@@ -257,10 +261,10 @@ fn a_change_that_is_refused_leaves_the_addresses_alone() {
     let add = MembershipChange::AddLearner;
     node.change_membership(add(2), Some("h:2".into()), 1);
     settle(&mut node);
-    assert_eq!(told(&mut node, 1), Some(Outcome::Changed));
+    assert_eq!(response(&mut node, 1), Some(Outcome::Changed));
     let (known, last) = (addresses(&mut node), node.status().last);
     assert_eq!(known, [(2, "h:2".into())]);
-    // A learner and a voter that are members already, and addresses with a slip in them.
+    // Add an existing learner and an existing voter again, with a mistyped address.
     for (client, member) in [(2, 2), (3, 1)] {
         node.change_membership(add(member), Some("hh:9".into()), client);
         settle(&mut node);
@@ -274,7 +278,7 @@ fn an_append_that_would_be_too_long_is_refused_for_good() {
     let mut node = alone();
     node.write(Command::OpenSession { time_ms: 0, expiry_ms: 1_000 }, 1);
     settle(&mut node);
-    assert_eq!(told(&mut node, 1), Some(Outcome::Reply(Reply::Opened(2))));
+    assert_eq!(response(&mut node, 1), Some(Outcome::Reply(Reply::Opened(2))));
     node.write(command(2, 1, Operation::Put(vec![0; VALUE_BYTES_MAX].into())), 2);
     settle(&mut node);
     node.write(command(2, 2, Operation::Append("x".into())), 3);
@@ -283,7 +287,7 @@ fn an_append_that_would_be_too_long_is_refused_for_good() {
     assert_eq!(kind, FailureKind::Invalid);
     assert!(text.contains("4194305") && text.contains("4 MiB"), "{text}");
     assert_eq!(node.machine().get("k").unwrap().len(), VALUE_BYTES_MAX);
-    // Not even a retry after there is room again: the client was told that it never takes effect.
+    // A retry fails even after the value has shrunk, because the failure was definite.
     write(&mut node, 4);
     node.write(command(2, 2, Operation::Append("x".into())), 5);
     settle(&mut node);
@@ -295,7 +299,7 @@ fn an_append_that_would_be_too_long_is_refused_for_good() {
 fn commands_that_wait_for_a_quorum_are_bounded_in_bytes() {
     let mut node = alone();
     let put = |bytes: usize| command(0, 0, Operation::Put(vec![0; bytes].into()));
-    // One goes however large it is; then none, until the disk is done.
+    // The first command is admitted whatever its size, but no other until it is applied.
     node.write(put(2 << 20), 1);
     node.write(put(1), 2);
     let (kind, text) = refusal(&mut node, 2);
@@ -303,13 +307,13 @@ fn commands_that_wait_for_a_quorum_are_bounded_in_bytes() {
     assert!(text.contains("bytes"), "{text}");
     settle(&mut node);
     let done = Some(Outcome::Reply(Reply::Effect(Effect::Done)));
-    assert_eq!(told(&mut node, 1), done);
+    assert_eq!(response(&mut node, 1), done);
     for client in 3..13 {
         node.write(put(200_000), client);
     }
     settle(&mut node);
-    let taken = (3..13).filter(|client| told(&mut node, *client) == done).count();
-    assert_eq!(taken, 5, "of ten commands of a little over 200 kB, 1 MiB being the most");
+    let taken = (3..13).filter(|client| response(&mut node, *client) == done).count();
+    assert_eq!(taken, 5, "five commands of just over 200 kB fit into 1 MiB");
 }
 
 fn at(index: Index, term: Term) -> Position {
@@ -317,9 +321,9 @@ fn at(index: Index, term: Term) -> Position {
 }
 
 #[test]
-fn what_is_applied_makes_room() {
+fn applied_commands_free_their_bytes() {
     let mut uncommitted = Uncommitted::new(100);
-    assert!(uncommitted.admits(1_000, |_| Some(1)), "one always goes");
+    assert!(uncommitted.admits(1_000, |_| Some(1)), "one command is always admitted");
     uncommitted.proposed(at(5, 1), 60);
     assert!(uncommitted.admits(40, |_| Some(1)));
     uncommitted.proposed(at(7, 1), 40);
@@ -331,13 +335,13 @@ fn what_is_applied_makes_room() {
 }
 
 #[test]
-fn what_another_leader_removed_makes_room() {
+fn overwritten_commands_free_their_bytes() {
     let mut uncommitted = Uncommitted::new(100);
     uncommitted.proposed(at(5, 1), 50);
     uncommitted.proposed(at(6, 1), 50);
-    // Entry 6 is another leader's now.
+    // Another leader has overwritten entry 6.
     assert!(uncommitted.admits(50, |index| Some(if index == 6 { 2 } else { 1 })));
-    // The log ends before both.
+    // Both entries have been truncated.
     assert!(uncommitted.admits(100, |_| None));
     assert_eq!(uncommitted.bytes, 0);
 }

@@ -1,4 +1,5 @@
-//! What operators and the test runner ask: status, and changes of leader, members and log.
+//! The admin service for operators and the test runner: status, leadership transfer, membership
+//! changes and compaction.
 
 use tonic::{Request, Response, Status};
 use whitewater_proto::admin as wire;
@@ -33,7 +34,7 @@ impl wire::admin_server::Admin for AdminService {
         _request: Request<wire::StatusRequest>,
     ) -> Result<Response<wire::StatusReply>, Status> {
         let view = NodeView::ask(&self.0.clients).await;
-        let view = view.ok_or_else(|| Status::unavailable("the node does not answer"))?;
+        let view = view.ok_or_else(|| Status::unavailable("the node is not responding"))?;
         Ok(Response::new(self.status_reply(view)))
     }
 
@@ -53,7 +54,7 @@ impl wire::admin_server::Admin for AdminService {
         use wire::change_membership_request::Change;
         let wire::ChangeMembershipRequest { change, node_id, address } = request.into_inner();
         let kind = Change::try_from(change)
-            .map_err(|_| Status::invalid_argument(format!("there is no change {change}")))?;
+            .map_err(|_| Status::invalid_argument(format!("unknown membership change {change}")))?;
         if node_id == 0 {
             return Err(Status::invalid_argument("node numbers begin at 1"));
         }

@@ -1,7 +1,7 @@
-//! What clients ask: checked, queued for the loop, and answered within a deadline.
+//! The key-value service. It validates client requests, queues them for the event loop and enforces
+//! their deadlines.
 //!
-//! A request that the loop has taken and that is not answered in time is indefinite if it is a write;
-//! everything that fails before is definite.
+//! A write that times out after it was queued is indefinite. Every failure before that is definite.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::inbox::{Client, ClientRequest};
 use crate::kv::{Effect, VALUE_BYTES_MAX};
 use crate::machine::Reply;
 
-/// Longest deadline a request may ask for.
+/// The longest deadline that a request may specify.
 const DEADLINE_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
@@ -118,7 +118,7 @@ impl wire::kv_server::Kv for KvService {
         let origin = self.origin(&answer);
         let outcome = match answer.outcome {
             Outcome::Reply(Reply::Effect(effect)) => match effect {
-                // The node has made a failure of it.
+                // The node has already converted this effect into a failure.
                 Effect::TooLong { .. } => return Err(odd(&Outcome::Reply(Reply::Effect(effect)))),
                 Effect::Done => Wire::Written(wire::Written { previous: None }),
                 Effect::Written { previous } => {
@@ -136,10 +136,10 @@ impl wire::kv_server::Kv for KvService {
 }
 
 fn odd(outcome: &Outcome) -> Status {
-    Status::internal(format!("the node answered with something else: {outcome:?}"))
+    Status::internal(format!("unexpected outcome from the node: {outcome:?}"))
 }
 
-/// The command a request asks for, or why it asks for none.
+/// Validates a write request and converts it to a command.
 fn command(request: wire::WriteRequest) -> Result<Command, &'static str> {
     use wire::write_request::Operation as Wire;
     let wire::WriteRequest { key, session_id: session, sequence, operation, .. } = request;
@@ -147,7 +147,7 @@ fn command(request: wire::WriteRequest) -> Result<Command, &'static str> {
     if session != 0 && sequence == 0 {
         return Err("a session's sequence numbers begin at 1");
     }
-    let operation = match operation.ok_or("the request names no operation")? {
+    let operation = match operation.ok_or("the request has no operation")? {
         Wire::Put(put) => Operation::Put(put.value),
         Wire::Delete(wire::Delete {}) => Operation::Delete,
         Wire::Cas(wire::Cas { expected, new }) => Operation::Cas { expected, new },

@@ -1,4 +1,4 @@
-//! Between the core's messages and the wire's. No decisions here.
+//! Conversions between the core's messages and their protobuf form.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use whitewater_raft::{
 
 use crate::config::Config;
 
-/// Of a message that does not say what it must.
+/// The error for a malformed peer message.
 fn malformed(why: impl Display) -> Status {
     Status::invalid_argument(format!("read a peer's message: {why}"))
 }
@@ -22,7 +22,7 @@ pub(super) fn header(cluster_id: &str, message: &Message) -> Option<wire::Header
     Some(wire::Header { cluster_id, from: message.from, to: message.to, term: message.term })
 }
 
-/// A message from its header and body; `request` ties a reply to its request.
+/// Builds a message from its header and body. `request` matches a reply to its request.
 pub(super) fn message(
     header: Option<wire::Header>,
     request: u64,
@@ -103,14 +103,15 @@ pub(super) fn meta_from_wire(request: &wire::SnapshotRequest) -> Result<Snapshot
 }
 
 pub(super) fn membership_to_wire(membership: &Membership) -> Bytes {
-    postcard::to_stdvec(membership).expect("a vector takes any membership").into()
+    postcard::to_stdvec(membership).expect("encoding into a vector cannot fail").into()
 }
 
 fn membership_from_wire(bytes: &[u8]) -> Result<Membership, Status> {
-    postcard::from_bytes(bytes).map_err(|error| malformed(format_args!("a membership: {error}")))
+    postcard::from_bytes(bytes)
+        .map_err(|error| malformed(format_args!("invalid membership: {error}")))
 }
 
-/// The sender named in a request, if the request is meant for this node of this cluster.
+/// Checks that a message is addressed to this node of this cluster, and returns its sender.
 pub(super) fn check_header(
     header: Option<&wire::Header>,
     config: &Config,
@@ -119,13 +120,13 @@ pub(super) fn check_header(
     let header = header.ok_or_else(|| Status::invalid_argument("the header is missing"))?;
     if header.cluster_id != *cluster_id {
         return Err(Status::permission_denied(format!(
-            "this is cluster {cluster_id:?}, and the message is of cluster {:?}",
+            "this is cluster {cluster_id:?}, but the message is for cluster {:?}",
             header.cluster_id
         )));
     }
     if header.to != *own {
         return Err(Status::permission_denied(format!(
-            "this is node {own}, and the message is for node {}",
+            "this is node {own}, but the message is for node {}",
             header.to
         )));
     }

@@ -1,9 +1,9 @@
-//! The way to one peer: a bounded queue, one connection, several requests on their way at once.
+//! The outgoing link to one peer: a bounded queue and one connection with concurrent requests.
 //!
-//! Raft tolerates loss and must not wait: when the queue is full its oldest message goes. Every request
-//! has a deadline, and one that stalls holds up no other. After a few failures in a row the connection
-//! is given up and a new one begun, so that TCP's own retransmission back-off does not delay a peer
-//! that has come back.
+//! Raft tolerates message loss but must not block, so a full queue drops its oldest message. Every
+//! request has its own deadline, and a stalled one does not block others. After a few consecutive
+//! failures the link reconnects, so that TCP's retransmission backoff does not delay a peer that
+//! has come back.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -25,15 +25,15 @@ use crate::config::Config;
 use crate::inbox::PeerInput;
 use crate::log::Log;
 
-/// Most messages that wait for a peer. The core keeps far fewer appends on their way; what fills the
-/// queue is a peer that does not answer, and its old messages are worth nothing.
+/// The capacity of the queue. The core has far fewer appends in flight, so the queue only fills up
+/// if the peer is unresponsive. The oldest messages are useless by then.
 const QUEUE_MAX: usize = 256;
-/// Most requests on their way to a peer at once.
+/// The maximum number of concurrent requests to a peer.
 const IN_FLIGHT_MAX: usize = 64;
-/// So many failures in a row, and the connection is given up.
+/// The link reconnects after this many consecutive failures.
 const FAILURES_MAX: u32 = 3;
 
-/// What a link is told once.
+/// The fixed settings of a link.
 #[derive(Debug)]
 pub(crate) struct LinkSettings {
     pub(crate) config: Arc<Config>,
@@ -43,7 +43,7 @@ pub(crate) struct LinkSettings {
     pub(crate) tls: Option<Arc<Tls>>,
 }
 
-/// The sending end. Its task ends when this is dropped.
+/// The handle of a link. Dropping it aborts the link's task.
 #[derive(Debug)]
 pub(crate) struct Link {
     settings: Arc<LinkSettings>,
@@ -51,7 +51,7 @@ pub(crate) struct Link {
     task: tokio::task::JoinHandle<()>,
 }
 
-/// A request; one that installs a snapshot comes with its data.
+/// A request, with the snapshot data if it installs a snapshot.
 type Outgoing = (Message, Option<Bytes>);
 
 #[derive(Debug, Default)]
@@ -63,7 +63,7 @@ struct Queue {
 #[derive(Debug, Default)]
 struct Waiting {
     messages: VecDeque<Message>,
-    /// Never dropped, because the core waits to hear of its fate before it asks for another one.
+    /// Never dropped, because the core waits for the result before it requests another snapshot.
     snapshot: Option<(Message, Bytes)>,
 }
 
@@ -92,7 +92,7 @@ impl Queue {
 }
 
 impl Link {
-    /// A link whose replies go to `inputs`. Connects when there is something to say.
+    /// Starts a link that delivers replies to `inputs`. It connects on first use.
     pub(crate) fn start(
         settings: LinkSettings,
         inputs: mpsc::Sender<PeerInput>,
@@ -118,13 +118,13 @@ impl Link {
         Ok(Link { settings, queue, task })
     }
 
-    /// Where the peer is looked for.
+    /// The peer's address.
     pub(crate) fn address(&self) -> &str {
         &self.settings.address
     }
 
-    /// Sends a request, some time, perhaps. The fate of a snapshot arrives as an input in any case, unless the link is
-    /// dropped before.
+    /// Queues a request for best-effort delivery. The result of a snapshot transfer is always
+    /// reported as an input, unless the link is dropped first.
     pub(crate) fn send(&self, message: Message, snapshot: Option<Bytes>) {
         self.queue.push((message, snapshot));
     }
@@ -137,7 +137,7 @@ impl Drop for Link {
 }
 
 impl LinkSettings {
-    /// Longest time for a request; also for connecting.
+    /// The timeout for a request, and an upper limit for connecting.
     fn deadline(&self) -> Duration {
         self.config.election_timeout_max
     }
@@ -150,9 +150,9 @@ struct LinkState {
     inputs: mpsc::Sender<PeerInput>,
     log: Log,
     failures: u32,
-    /// Counts connections, so that a late failure on an old one does not count against the new one.
+    /// Counts connections, so that a late failure on an old one is ignored.
     generation: u64,
-    /// The index before the entries of a large request on its way, and one more; 0: there is none.
+    /// The first index of the large append in flight, or 0 if there is none.
     large_after: Arc<AtomicU64>,
 }
 
@@ -189,31 +189,33 @@ impl LinkState {
             });
             return;
         }
-        let carrying = carrying(&message);
-        let after = large_after(&message).filter(|_| carrying >= LARGE);
-        let on_its_way = Arc::clone(&self.large_after);
-        // What is not answered soon is sent again, and here a copy would only hold the first one up.
-        if after.is_some_and(|after| on_its_way.swap(after, Ordering::Relaxed) == after) {
+        let transfer_time = transfer_time(&message);
+        let after = large_after(&message).filter(|_| transfer_time >= LARGE);
+        let large_in_flight = Arc::clone(&self.large_after);
+        // The core resends unanswered appends quickly. Drop such a duplicate of a large append,
+        // because it would only slow down the original.
+        if after.is_some_and(|after| large_in_flight.swap(after, Ordering::Relaxed) == after) {
             return;
         }
         in_flight.spawn(async move {
-            let deadline = settings.deadline() + carrying;
+            let deadline = settings.deadline() + transfer_time;
             let asked = tokio::time::timeout(deadline, ask(channel, &settings, message)).await;
             let reply =
                 asked.unwrap_or_else(|_| Err(Status::deadline_exceeded("no reply in time")));
             if let Some(after) = after {
                 let (done, none) = (Ordering::Relaxed, Ordering::Relaxed);
-                let _ = on_its_way.compare_exchange(after, 0, done, none);
+                let _ = large_in_flight.compare_exchange(after, 0, done, none);
             }
             (generation, deliver(&inputs, reply).await)
         });
     }
 
-    /// Keeps account of failures, and tells a person when the peer goes or comes back.
+    /// Counts consecutive failures, reconnects if necessary, and logs when the peer becomes
+    /// unreachable or returns.
     fn count(&mut self, generation: u64, result: Result<(), Status>) {
         let Err(status) = result else {
             if self.failures >= FAILURES_MAX {
-                self.log.info(format_args!("reaches n{} again", self.settings.peer));
+                self.log.info(format_args!("n{} is reachable again", self.settings.peer));
             }
             self.failures = 0;
             return;
@@ -224,7 +226,8 @@ impl LinkState {
         self.failures = self.failures.saturating_add(1);
         let (peer, address) = (self.settings.peer, &self.settings.address);
         if status.code() == Code::PermissionDenied && self.failures == 1 {
-            self.log.warn(format_args!("n{peer} at {address} refuses: {}", status.message()));
+            self.log
+                .warn(format_args!("n{peer} at {address} rejects this node: {}", status.message()));
         }
         if self.failures == FAILURES_MAX {
             self.log
@@ -247,10 +250,10 @@ async fn deliver(
     Ok(())
 }
 
-/// A request that may take so much longer than a small one is large.
+/// A request counts as large if it gets at least this much extra time.
 const LARGE: Duration = Duration::from_millis(500);
 
-/// Where the entries of a request begin: the index before them, and one more.
+/// The index of an append's first entry.
 fn large_after(message: &Message) -> Option<u64> {
     match &message.body {
         Body::Append { prev, .. } => Some(prev.index + 1),
@@ -258,9 +261,9 @@ fn large_after(message: &Message) -> Option<u64> {
     }
 }
 
-/// What a request may take beyond a small one: a second for each 128 KiB of entries. An answer that comes later than the
-/// deadline is lost, and the same bytes would be sent without end.
-fn carrying(message: &Message) -> Duration {
+/// The extra time allowed for a large request: about one second per 128 KiB of entries. Without it,
+/// the reply could always miss the deadline and the same entries would be resent forever.
+fn transfer_time(message: &Message) -> Duration {
     const BYTES_PER_MS: usize = 128;
     let Body::Append { entries, .. } = &message.body else { return Duration::ZERO };
     let bytes = |entry: &Entry| match &entry.payload {
@@ -306,13 +309,13 @@ async fn ask(
             let index = reply.success.then_some(reply.read_index);
             (reply.header, Body::ReadIndexReply { context: reply.context, index })
         }
-        other => return Err(Status::internal(format!("this is no request: {other:?}"))),
+        other => return Err(Status::internal(format!("not a request: {other:?}"))),
     };
     convert::check_header(header.as_ref(), &settings.config)?;
     convert::message(header, request, body)
 }
 
-/// Sends a snapshot, and tells the core in any case how it went.
+/// Sends a snapshot and always reports the result to the core.
 async fn install(
     channel: Channel,
     settings: &LinkSettings,
@@ -326,7 +329,7 @@ async fn install(
             peer::send(channel, header, meta, *round, data, settings.config.snapshot_chunk_bytes)
                 .await
         }
-        other => Err(Status::internal(format!("this is no snapshot: {other:?}"))),
+        other => Err(Status::internal(format!("not a snapshot: {other:?}"))),
     };
     let delivered = sent.is_ok();
     let result = match sent {

@@ -1,8 +1,8 @@
-//! gRPC: the only place with generated types.
+//! The gRPC layer, which is the only module that uses generated types.
 //!
-//! One port serves clients ([`client`]), peers ([`peer`]) and operators ([`admin`]). [`link`] is the other
-//! direction, a connection to each peer. All of them only turn requests into inputs of the loop in
-//! [`crate::event_loop`] and its answers into replies. Clients of this protocol are a crate of their own.
+//! One port serves clients ([`client`]), peers ([`peer`]) and operators ([`admin`]). [`link`] holds
+//! the outgoing connection to each peer. These modules only translate between gRPC and the inputs
+//! and responses of [`crate::event_loop`]. The client library is a separate crate.
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
@@ -34,12 +34,12 @@ mod peer;
 
 pub(crate) use link::{Link, LinkSettings};
 
-/// Largest request or reply. An append to a peer holds at most its byte limit or one entry, and a value has
-/// at most [`crate::kv::VALUE_BYTES_MAX`]; the rest is room for headers.
+/// The maximum size of a request or reply. It leaves ample room for an append at its byte limit or
+/// a single value of [`crate::kv::VALUE_BYTES_MAX`], plus headers.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 16 << 20;
 pub(crate) const KEY_BYTES_MAX: usize = 4 << 10;
 
-/// What every service needs.
+/// The state shared by all services, including the queues to the event loop.
 #[derive(Clone, Debug)]
 pub(crate) struct Doors {
     pub(crate) config: Arc<Config>,
@@ -49,7 +49,7 @@ pub(crate) struct Doors {
 }
 
 impl Doors {
-    /// Gives a request to the loop and waits for its answer.
+    /// Queues a request for the event loop and waits up to `time` for the response.
     async fn ask(
         &self,
         time: Duration,
@@ -60,7 +60,7 @@ impl Doors {
         let (reply, answer) = oneshot::channel();
         let failure = match self.clients.try_send(request(Client { reply, deadline })) {
             Ok(()) => {
-                // Without an answer the request is somewhere inside.
+                // The request was queued, so without a response a write's outcome is unknown.
                 let (kind, text) = match timeout_at(deadline, answer).await {
                     Ok(Ok(answer)) => return answer,
                     Ok(Err(_)) => (FailureKind::Stopping, "the node stopped".to_owned()),
@@ -68,19 +68,20 @@ impl Doors {
                 };
                 Failure { is_indefinite: is_write, ..Failure::definite(kind, text) }
             }
-            Err(TrySendError::Full(_)) => {
-                Failure::definite(FailureKind::Overloaded, "too many requests wait on this node")
-            }
+            Err(TrySendError::Full(_)) => Failure::definite(
+                FailureKind::Overloaded,
+                "too many requests are waiting on this node",
+            ),
             Err(TrySendError::Closed(_)) => {
-                Failure::definite(FailureKind::Stopping, "the node stops")
+                Failure::definite(FailureKind::Stopping, "the node is stopping")
             }
         };
         Answer { outcome: Outcome::Failure(failure), term: 0, index: 0 }
     }
 }
 
-/// Where clients reach the nodes: what this node was told for clients, then what the log tells, then where
-/// this node was told to look for its peers.
+/// The node addresses given to clients. The configured client address takes precedence, then the
+/// address from the log, then the configured peer address.
 #[derive(Clone, Debug)]
 pub(crate) struct Addresses {
     config: Arc<Config>,
@@ -100,13 +101,13 @@ impl Addresses {
     pub(crate) fn of(&self, node: NodeId) -> String {
         let learned = self.learned.read().unwrap_or_else(std::sync::PoisonError::into_inner);
         let Config { client_addresses, peers, node_id, listen, .. } = &*self.config;
-        let told = client_addresses.get(&node).or_else(|| learned.get(&node));
+        let known = client_addresses.get(&node).or_else(|| learned.get(&node));
         let own = || if node == *node_id { listen.to_string() } else { String::new() };
-        told.or_else(|| peers.get(&node)).cloned().unwrap_or_else(own)
+        known.or_else(|| peers.get(&node)).cloned().unwrap_or_else(own)
     }
 }
 
-/// Serves all three services until `stop` is ready, and then for as long as a second.
+/// Serves all three services until `stop` completes, then shuts down gracefully.
 pub(crate) async fn serve(
     doors: Doors,
     tls: Option<Arc<Tls>>,
@@ -140,17 +141,17 @@ pub(crate) async fn serve(
         .map_err(|error| internal(error.to_string()))
 }
 
-/// What lies behind an error of the transport, which itself says only that there was one.
+/// The innermost cause of an error. Transport errors themselves only say "transport error".
 fn root_cause(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(Some(error), |error| error.source());
     causes.last().map_or_else(|| error.to_string(), ToString::to_string)
 }
 
-// TLS between nodes, and between clients and nodes: both sides show a certificate of the same CA.
-//
-// One certificate a node serves for both directions, so it needs the host names or addresses that
-// others dial. Without TLS nothing is encrypted and anyone may connect; a mixture does not exist.
-
+/// Mutual TLS for peers and clients: both sides present a certificate from the same CA.
+///
+/// A node uses one certificate in both directions, so it must contain the host names or addresses
+/// that others connect to. Without TLS, nothing is encrypted and anyone may connect. The two modes
+/// cannot be mixed.
 #[derive(Clone, Debug)]
 pub struct Tls {
     identity: Identity,
@@ -158,10 +159,10 @@ pub struct Tls {
 }
 
 impl Tls {
-    /// Reads them.
+    /// Loads the certificates and the key.
     ///
     /// # Errors
-    /// Where a file cannot be read, or is not what it should be.
+    /// If a file cannot be read or lacks the expected PEM block.
     pub fn load(files: &TlsFiles) -> Result<Tls, ServeError> {
         let identity =
             Identity::from_pem(read(&files.cert, "CERTIFICATE")?, read(&files.key, "PRIVATE KEY")?);
@@ -173,10 +174,10 @@ impl Tls {
         ServerTlsConfig::new().identity(self.identity.clone()).client_ca_root(self.ca.clone())
     }
 
-    /// An endpoint at `host:port`.
+    /// A TLS endpoint at `host:port`.
     ///
     /// # Errors
-    /// Where that is no address, or a certificate is of no use.
+    /// If the address or a certificate is invalid.
     pub fn endpoint(&self, address: &str) -> Result<Endpoint, TransportError> {
         let own = ClientTlsConfig::new().identity(self.identity.clone());
         let tls = own.ca_certificate(self.ca.clone());
@@ -184,7 +185,7 @@ impl Tls {
     }
 }
 
-/// An endpoint at `host:port`, with TLS where there is one.
+/// An endpoint at `host:port`, with TLS if it is configured.
 fn endpoint(address: &str, tls: Option<&Tls>) -> Result<Endpoint, TransportError> {
     match tls {
         None => Endpoint::from_shared(format!("http://{address}")),
@@ -192,13 +193,18 @@ fn endpoint(address: &str, tls: Option<&Tls>) -> Result<Endpoint, TransportError
     }
 }
 
-/// The file, if it holds what it should; rustls would only say that something is missing.
+/// Reads a PEM file and checks that it has the expected block, because rustls gives a vague error
+/// otherwise.
 fn read(path: &Path, expected: &str) -> Result<String, ServeError> {
     let wrong = |why: String| ServeError::Config(format!("read {}: {why}", path.display()));
     let text = std::fs::read_to_string(path).map_err(|error| wrong(error.to_string()))?;
     let has_block =
         text.lines().any(|line| line.starts_with("-----BEGIN") && line.contains(expected));
-    if has_block { Ok(text) } else { Err(wrong(format!("it holds no {expected} in PEM form"))) }
+    if has_block {
+        Ok(text)
+    } else {
+        Err(wrong(format!("it contains no {expected} in PEM format")))
+    }
 }
 
 #[cfg(test)]
@@ -206,7 +212,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_that_came_back_elsewhere_is_named_there() {
+    fn a_member_that_moved_is_listed_with_its_new_address() {
         let mut config = Config::new(1, "c", "127.0.0.1:7101".parse().unwrap(), "data".into());
         config.peers = [(2, "h:2".to_owned()), (3, "h:3".to_owned())].into();
         config.client_addresses = [(3, "public:3".to_owned())].into();

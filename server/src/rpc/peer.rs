@@ -1,4 +1,5 @@
-//! What peers ask of this node: each request becomes one message to the core, and waits for its reply.
+//! The Raft service for peers. Each request becomes one message to the core and waits for its
+//! reply.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -16,13 +17,13 @@ use crate::chunks::{Chunk, Incoming, Outgoing};
 use crate::inbox::PeerInput;
 use crate::mutants::Mutant;
 
-/// The service, and the snapshots that are on their way to this node.
+/// The service, with the snapshots that this node is receiving.
 #[derive(Debug)]
 pub(super) struct RaftService {
     doors: Doors,
     incoming: Mutex<Incoming>,
-    /// Numbers the requests that wait here. The wire ties a reply to its request by itself, so the
-    /// number a sender gave need not travel.
+    /// Numbers incoming requests locally. gRPC already matches replies to requests, so the sender's
+    /// number is not transmitted.
     requests: AtomicU64,
 }
 
@@ -43,14 +44,14 @@ impl RaftService {
         let request = self.requests.fetch_add(1, Ordering::Relaxed) + 1;
         let message = convert::message(header, request, body)?;
         if message.is_garbled() {
-            // The core would not answer, and the peer would wait here for ever.
+            // The core ignores such a message, so the handler would wait forever.
             return Err(Status::invalid_argument(
-                "the message names a term or index beyond any log",
+                "the message has an impossibly large term or index",
             ));
         }
         let (reply, replied) = oneshot::channel();
         let input = PeerInput::Request { message, snapshot, reply };
-        let gone = || Status::unavailable("the node stops");
+        let gone = || Status::unavailable("the node is stopping");
         self.doors.peers.send(input).await.map_err(|_| gone())?;
         replied.await.map_err(|_| gone())
     }
@@ -61,7 +62,7 @@ impl RaftService {
 }
 
 fn odd(reply: &Message) -> Status {
-    Status::internal(format!("the core answered with something else: {:?}", reply.body))
+    Status::internal(format!("unexpected reply from the core: {:?}", reply.body))
 }
 
 #[tonic::async_trait]
@@ -141,10 +142,10 @@ impl wire::raft_server::Raft for RaftService {
     }
 }
 
-/// Longest time for one chunk, its fsync at the end included.
+/// The timeout for one chunk, including the fsync after the last one.
 const CHUNK_DEADLINE: Duration = Duration::from_secs(2);
 
-/// Sends a snapshot, and returns the receiver's last reply. `header` says who speaks to whom.
+/// Sends a snapshot in chunks and returns the receiver's final reply.
 pub(super) async fn send(
     channel: Channel,
     header: Option<wire::Header>,
@@ -184,7 +185,10 @@ pub(super) async fn send(
             Ok(Err(_)) | Err(_) => outgoing.failed(),
         };
         if !goes_on {
-            return Err(Status::unavailable(format!("gave up at byte {}", outgoing.offset())));
+            return Err(Status::unavailable(format!(
+                "abandoned the snapshot transfer at byte {}",
+                outgoing.offset()
+            )));
         }
     }
 }

@@ -1,8 +1,9 @@
-//! What survives a crash: the write-ahead log, snapshots, and who this directory belongs to.
+//! Durable storage: the write-ahead log, snapshots, and the identity of the data directory.
 //!
-//! Two seams. [`Disk`] is what a node writes to: the one there is is [`FileDisk`], and mutants wrap it.
-//! [`Volume`] is what that one lies on: a [`Directory`], or the simulator's memory. [`Writer`] is the thread that owns a
-//! disk. Nothing here knows roles or elections.
+//! There are two layers of abstraction. A node writes to a [`Disk`], which is a [`FileDisk`] that
+//! mutants may wrap. A `FileDisk` stores its files on a [`Volume`], which is a real [`Directory`]
+//! or the simulator's memory. [`Writer`] is the thread that owns the disk. This module knows
+//! nothing of roles or elections.
 
 pub(crate) mod snapshot;
 mod volume;
@@ -23,16 +24,16 @@ pub use wal::WalOptions;
 pub(crate) use wal::encode_entry;
 pub use writer::{Job, Report, Writer, carry_out};
 
-/// Why the disk cannot be used.
+/// A storage failure.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
     #[error("{action} {}: {source}", path.display())]
     Io { action: &'static str, path: PathBuf, source: io::Error },
-    /// Bytes that were acknowledged once are not there any more.
+    /// Data that was already acknowledged is missing or corrupt.
     #[error(
         "{} is damaged at byte {offset}: {why}. This node will not start, because it may have \
-         promised what it can no longer keep. Remove the data directory and let the node rejoin \
-         as a new member, or restore the file", path.display()
+         lost data that it acknowledged. Remove the data directory and let the node rejoin as a \
+         new member, or restore the file", path.display()
     )]
     Corrupt { path: PathBuf, offset: u64, why: String },
     #[error("data directory {} is in use by another process", .0.display())]
@@ -51,36 +52,37 @@ impl StorageError {
     }
 }
 
-/// The end of the log that a crash left half-written. It was never acknowledged.
+/// A partly written frame at the end of the log, left by a crash. It was never acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TornTail {
     pub segment: PathBuf,
-    /// Where the valid part ends.
+    /// The end of the valid data.
     pub offset: u64,
     pub bytes: u64,
 }
 
-/// What was on disk.
+/// The state read from disk at startup.
 #[derive(Debug, Default)]
 pub struct Recovered {
     pub hard_state: HardState,
     pub snapshot: Option<(SnapshotMeta, Bytes)>,
-    /// The log behind the snapshot, without gaps.
+    /// The consecutive log entries after the snapshot.
     pub entries: Vec<Entry>,
-    /// Where a snapshot replaced the log last, if the log still tells.
+    /// The position at which a snapshot last replaced the log, if the log still records it.
     pub reset: Option<Position>,
     pub torn: Option<TornTail>,
 }
 
-/// A place that keeps what a node must not forget.
+/// A node's durable storage.
 pub trait Disk: Send {
-    /// Who does what is not written here: of a wrapper the disk within, of a disk itself, which has to do all.
+    /// The disk to which the default methods delegate. A wrapper returns the inner disk. A base
+    /// implementation returns itself and must override every method.
     fn below(&mut self) -> &mut dyn Disk;
-    /// Reads everything. Called once, before anything else.
+    /// Reads the stored state. It must be called once, before any other method.
     fn recover(&mut self) -> Result<Recovered, StorageError> {
         self.below().recover()
     }
-    /// Takes term, vote and entries. They may be lost until the next [`Disk::flush`] returns.
+    /// Buffers the term, vote and entries. They may be lost until the next [`Disk::flush`] returns.
     fn append(&mut self, persist: &Persist) -> Result<(), StorageError> {
         self.below().append(persist)
     }
@@ -92,13 +94,13 @@ pub trait Disk: Send {
     fn save_snapshot(&mut self, meta: &SnapshotMeta, data: &[u8]) -> Result<(), StorageError> {
         self.below().save_snapshot(meta, data)
     }
-    /// May drop the log up to here; a durable snapshot covers it.
+    /// Allows the log to be dropped up to `index`, which a durable snapshot covers.
     fn compact(&mut self, index: Index) -> Result<(), StorageError> {
         self.below().compact(index)
     }
 }
 
-/// The disk: segments and snapshots in one directory.
+/// A disk that keeps log segments and snapshots in one directory.
 #[derive(Debug)]
 pub struct FileDisk {
     pub(crate) volume: Arc<dyn Volume>,
@@ -116,14 +118,14 @@ impl FileDisk {
         FileDisk { volume, options, wal: None }
     }
 
-    /// Refuses files that say that others are lost. Nothing is written before this: a log that was begun
-    /// here would be there at the next start, which would then see nothing wrong.
+    /// Fails if the existing files imply that others are missing. This must run before a new log is
+    /// created, because that log would hide the problem at the next start.
     fn check_complete(&self, is_snapshot_there: bool) -> Result<(), StorageError> {
         let why = match wal::first_segment(&*self.volume)? {
             None if is_snapshot_there => {
-                "there is a snapshot and no log: term and vote are lost".to_owned()
+                "there is a snapshot but no log, so the term and vote are lost".to_owned()
             }
-            // Segments go only once a snapshot covers what is in them.
+            // Segments are only removed once a snapshot covers them.
             Some(first) if first > 1 && !is_snapshot_there => {
                 format!("the log begins with segment {first} and the snapshot before it is missing")
             }
@@ -158,14 +160,14 @@ impl Disk for FileDisk {
             );
             return Err(StorageError::corrupt(&self.volume.path(""), 0, why));
         }
-        // The log ends with an earlier snapshot's word: the next entry would leave a gap behind that.
+        // The log ends with the reset of an older snapshot, so the next entry would leave a gap.
         let ends_before =
             |last: Index| entries.is_empty() && reset.is_some_and(|reset| reset.index < last);
         if let Some((meta, _)) = &snapshot
             && (ends_before(meta.last.index) || !wal::keep_after_snapshot(entries, meta.last))
         {
-            // A crash came between the snapshot and the log's word that it was replaced. Said now, or
-            // the entries that follow would leave a gap behind the old ones.
+            // The node crashed between saving the snapshot and logging the reset. Log it now, or
+            // new entries would leave a gap after the old ones.
             self.wal().reset(meta.last);
         }
         Ok(Recovered { snapshot, ..recovered })

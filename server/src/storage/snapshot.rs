@@ -1,12 +1,13 @@
-//! Snapshot files: the whole state machine at one index.
+//! Snapshot files, each of which holds the whole state machine at one index.
 //!
 //! ```text
 //! snapshot-INDEX-TERM.snap   magic "WWSNAP01" | meta length u32 | data length u64 | crc u32 | meta | data
 //! ```
 //!
-//! The checksum covers everything but itself. A file gets its name by rename once its bytes are
-//! durable, and the directory is synced before anyone is told, so a file with a snapshot's name is
-//! complete: a damaged one is corruption, and is refused. Names with `.tmp` are leftovers of a crash.
+//! The checksum covers all other bytes. A file is renamed to its final name once its contents are
+//! durable, and the directory is synced before the save completes. A `.snap` file is therefore
+//! always complete, and any damage in it is rejected as corruption. `.tmp` files are left over from
+//! a crash.
 
 use bytes::Bytes;
 use whitewater_raft::{Index, SnapshotMeta};
@@ -38,11 +39,12 @@ pub(crate) fn save(
     remove_older(volume, meta.last.index)
 }
 
-/// The newest snapshot, if there is one. Removes what a crash left half-written.
+/// Loads the newest snapshot, if there is one, and removes partly written files.
 ///
-/// It is written once more at every start, as the end of the log is: its name may be in the page cache alone, because
-/// the process before was killed before it had synced the directory, or because that sync failed. In
-/// the second case no later sync speaks of the name, and what this node does next rests on it.
+/// The snapshot is rewritten at every start, like the end of the log, because its directory entry
+/// may exist only in the page cache. The previous process may have been killed before it synced the
+/// directory, or that sync may have failed. After a failed sync, no later sync is guaranteed to
+/// persist the entry.
 pub(crate) fn load(
     volume: &dyn Volume,
     options: WalOptions,
@@ -68,13 +70,13 @@ fn stem_of(meta: &SnapshotMeta) -> String {
     format!("snapshot-{:016}-{}", meta.last.index, meta.last.term)
 }
 
-/// Everything in front of the data.
+/// The bytes that precede the data: the fixed header and the metadata.
 pub(crate) fn header(meta: &SnapshotMeta, data: &[u8]) -> Vec<u8> {
-    let meta = postcard::to_stdvec(meta).expect("a vector takes any description");
+    let meta = postcard::to_stdvec(meta).expect("encoding into a vector cannot fail");
     let mut bytes = Vec::with_capacity(HEADER_BYTES + meta.len());
     bytes.extend_from_slice(MAGIC);
     bytes.extend_from_slice(
-        &u32::try_from(meta.len()).expect("a description is small").to_le_bytes(),
+        &u32::try_from(meta.len()).expect("the metadata is small").to_le_bytes(),
     );
     bytes.extend_from_slice(&(data.len() as u64).to_le_bytes());
     let crc = checksum(&bytes, &meta, data);
@@ -91,18 +93,19 @@ fn checksum(lengths: &[u8], meta: &[u8], data: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// The description, and where the data begins; or the offset at which it went wrong.
+/// Parses a snapshot file into its metadata and the offset of its data. An error has the offset of
+/// the problem.
 fn decode(bytes: &[u8]) -> Result<(SnapshotMeta, usize), (usize, String)> {
-    let header = bytes.get(..HEADER_BYTES).ok_or((bytes.len(), "the file is cut short".into()))?;
+    let header = bytes.get(..HEADER_BYTES).ok_or((bytes.len(), "the file is truncated".into()))?;
     if header[..8] != *MAGIC {
-        return Err((0, "this is no snapshot of this build's format".into()));
+        return Err((0, "this is not a snapshot in this build's format".into()));
     }
     let meta_length = u32::from_le_bytes(header[8..12].try_into().expect("four bytes")) as usize;
     let data_length = u64::from_le_bytes(header[12..20].try_into().expect("eight bytes"));
     let data_offset = HEADER_BYTES + meta_length;
     let whole = (data_offset as u64).checked_add(data_length);
     if whole != Some(bytes.len() as u64) {
-        let text = format!("the file has {} bytes, and not those its header says", bytes.len());
+        let text = format!("the file has {} bytes, which does not match its header", bytes.len());
         return Err((8, text));
     }
     let (meta, data) = (&bytes[HEADER_BYTES..data_offset], &bytes[data_offset..]);

@@ -1,7 +1,8 @@
-//! The file system as the log and the snapshots see it: one flat directory.
+//! The file system interface of the log and snapshots, which is one flat directory, and the
+//! server's data directory.
 //!
-//! The server's is [`Directory`]. The simulator has one in memory that forgets what was not synced, so
-//! that the very code that writes and recovers a log is what its crashes strike.
+//! The server uses [`Directory`]. The simulator has an in-memory volume that loses unsynced data,
+//! so its crashes exercise the real write and recovery code.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -19,49 +20,49 @@ use serde::{Deserialize, Serialize};
 use super::{StorageError, sync_names};
 use crate::clock::monotonic_ns;
 
-/// How a sync is made that is given as a call.
+/// A sync policy. It is given the sync operation and decides whether to call it.
 pub type Syncing = fn(&mut dyn FnMut() -> io::Result<()>) -> io::Result<()>;
 
-/// Once, and what it says counts.
+/// Syncs once and returns the result.
 pub(crate) fn synced(sync: &mut dyn FnMut() -> io::Result<()>) -> io::Result<()> {
     sync()
 }
 
-/// Not at all.
+/// Skips the sync.
 pub(crate) fn skipped(_: &mut dyn FnMut() -> io::Result<()>) -> io::Result<()> {
     Ok(())
 }
 
-/// A directory without folders in it, and the time as whoever writes to it sees it.
+/// A flat directory, with a clock for mutants.
 pub trait Volume: Debug + Send + Sync {
-    /// Where a file lies, for people.
+    /// The path of a file, for messages.
     fn path(&self, name: &str) -> PathBuf;
-    /// The names in it, in no order.
+    /// The file names, in any order.
     fn names(&self) -> io::Result<Vec<String>>;
     fn read(&self, name: &str) -> io::Result<Vec<u8>>;
-    /// A new, empty file; an old one of that name is emptied.
+    /// Creates a file, or truncates an existing one.
     fn create(&self, name: &str) -> io::Result<Box<dyn VolumeFile>>;
-    /// An existing file, for writing.
+    /// Opens an existing file for writing.
     fn open(&self, name: &str) -> io::Result<Box<dyn VolumeFile>>;
-    /// Gives a file another name, in one step; a file of that name is replaced.
+    /// Renames a file atomically, replacing any file with the new name.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
     fn remove(&self, name: &str) -> io::Result<()>;
-    /// Makes names durable: what was created, renamed or removed.
+    /// Makes all creations, renames and removals durable.
     fn sync(&self) -> io::Result<()>;
-    /// Time since some moment. Only mutants ask.
+    /// The time since an arbitrary origin. Only mutants use this.
     fn elapsed(&self) -> Duration;
-    /// Lets time pass between two operations. Only mutants do.
+    /// Sleeps. Only mutants use this.
     fn wait(&self, time: Duration);
 }
 
 pub trait VolumeFile: Debug + Send {
-    /// Writes all bytes at this place.
+    /// Writes all bytes at `offset`.
     fn write_at(&mut self, bytes: &[u8], offset: u64) -> io::Result<()>;
-    /// Makes the file at least this long, with zeros that take real blocks.
+    /// Extends the file to at least this length with allocated, zeroed blocks.
     fn allocate(&mut self, bytes: u64) -> io::Result<()>;
-    /// Makes content and length durable.
+    /// Makes the contents and length durable, like fsync.
     fn sync(&mut self) -> io::Result<()>;
-    /// Makes content durable; the length too where content could not be read back without it.
+    /// Makes the contents durable, and the length if that is needed to read them, like fdatasync.
     fn sync_data(&mut self) -> io::Result<()> {
         self.sync()
     }
@@ -72,7 +73,7 @@ pub trait VolumeFile: Debug + Send {
 pub struct Directory(PathBuf);
 
 impl Directory {
-    /// This directory, which exists.
+    /// Wraps an existing directory.
     pub fn new(path: &Path) -> Directory {
         Directory(path.to_owned())
     }
@@ -85,7 +86,7 @@ impl Volume for Directory {
 
     fn names(&self) -> io::Result<Vec<String>> {
         let names = fs::read_dir(&self.0)?.map(|file| Ok(file?.file_name().into_string()));
-        // What is not text is no file of ours.
+        // Ignore names that are not UTF-8, since the server never creates any.
         Ok(names.collect::<io::Result<Vec<_>>>()?.into_iter().flatten().collect())
     }
 
@@ -143,17 +144,10 @@ impl VolumeFile for File {
     }
 }
 
-// Who a data directory belongs to, how often its node started, and that only one process uses it.
-//
-// `node.json` names cluster, node and format; a server refuses a directory that is another's, because
-// two nodes that mix up their logs vote twice. It also keeps the voters that the node first started with: later
-// changes are in the log, and if each start could name others, two nodes could rule by different majorities.
-// `lock` is locked while a server runs.
-
-/// The layout of the whole directory. Raise it with an incompatible change of any file in it.
+/// The format version of the whole directory. Increase it for any incompatible change to a file.
 const FORMAT: u32 = 1;
 
-/// Who a directory belongs to.
+/// The owner of a data directory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
     pub cluster_id: String,
@@ -166,15 +160,20 @@ struct NodeFile {
     #[serde(flatten)]
     identity: Identity,
     boots: u64,
-    /// The voters of the first start; older files do not tell.
+    /// The voters at the first start. Older files do not have this field.
     #[serde(default)]
     bootstrap: Option<BTreeSet<u64>>,
 }
 
-/// A directory that this process has for itself until this value is dropped.
+/// A data directory that this process has locked until the value is dropped.
+///
+/// `node.json` records the cluster, node and format. A server rejects another node's directory,
+/// because nodes that swap logs can vote twice. The file also keeps the voters from the first
+/// start, while later changes are in the log. If each start could configure different voters, two
+/// nodes could use different majorities. The file `lock` keeps other processes out.
 #[derive(Debug)]
 pub struct DataDirectory {
-    /// Counts the node's starts, from 1.
+    /// The boot number, starting at 1.
     pub boot: u64,
     /// The voters that the node first started with.
     pub bootstrap: BTreeSet<u64>,
@@ -182,15 +181,15 @@ pub struct DataDirectory {
 }
 
 impl DataDirectory {
-    /// Opens or makes the directory, checks whose it is, and counts this start. `bootstrap` are the voters where
-    /// this is the first one.
+    /// Opens or creates the directory, verifies its owner, and increments the boot number.
+    /// `bootstrap` is only used at the first start.
     pub fn open(
         path: &Path,
         identity: &Identity,
         bootstrap: &BTreeSet<u64>,
     ) -> Result<DataDirectory, StorageError> {
         fs::create_dir_all(path)
-            .map_err(|source| StorageError::io("make data directory", path, source))?;
+            .map_err(|source| StorageError::io("create data directory", path, source))?;
         let lock = lock(path)?;
         let file = path.join("node.json");
         let before = match fs::read(&file) {
@@ -280,7 +279,7 @@ mod tests {
         let grown = DataDirectory::open(path, &identity, &[1, 2, 3, 4, 5].into()).unwrap();
         assert_eq!(grown.bootstrap, [1, 2, 3].into());
         drop(grown);
-        // A node that joins has none, and keeps to it.
+        // A joining node has no initial voters, even after a restart.
         let joining = tempfile::tempdir().unwrap();
         drop(DataDirectory::open(joining.path(), &identity, &[].into()).unwrap());
         assert!(open(joining.path(), &identity).unwrap().bootstrap.is_empty());

@@ -1,10 +1,9 @@
-//! The write-ahead log: term, vote and entries, in preallocated segment files.
+//! The write-ahead log, which stores the term, vote and entries in preallocated segment files.
 //!
-//! [`Wal::append`] only adds to memory; [`Wal::flush`] writes everything added since as one frame and
-//! makes it durable. Bytes that are not flushed are therefore lost by a plain kill -9, just as a power
-//! loss would lose them. [`Wal::open`] replays what is there, and makes it durable before anyone may build
-//! on it. A new segment begins with the term
-//! and vote, so the segments before it can be removed once a snapshot covers their entries.
+//! [`Wal::append`] only buffers in memory. [`Wal::flush`] writes the buffer as one frame and makes
+//! it durable, so a plain `kill -9` loses unflushed data just as a power loss would. [`Wal::open`]
+//! replays the log and makes it durable before the node relies on it. Each segment begins with the
+//! term and vote, so earlier segments can be removed once a snapshot covers their entries.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,20 +14,21 @@ use super::{
     Recovered, StorageError, Syncing, TornTail, Volume, VolumeFile, skipped, sync_names, synced,
 };
 
-/// How the log is written, and the snapshots beside it.
+/// Options for writing the log and snapshots.
 #[derive(Clone, Copy, Debug)]
 pub struct WalOptions {
     node: u64,
     pub(crate) segment_bytes: usize,
     pub(crate) sync_names: Syncing,
     pub(crate) sync_files: Syncing,
-    /// False: what is read is not held against its checksum. For a mutant only.
+    /// Whether to verify payload checksums. Only a mutant disables this.
     pub(crate) verify: bool,
 }
 
 impl WalOptions {
-    /// The log of a node, in segments of so many bytes. They are preallocated, so that a flush changes no file size:
-    /// that saves a quarter of the time of an fsync. Without `fsync`, for measurements only, nothing is synced.
+    /// Options for a node's log. Segments are preallocated to `segment_bytes`, so that a flush does
+    /// not change the file size, which saves a quarter of the fsync time. Disable `fsync` only for
+    /// benchmarks.
     pub const fn new(node: u64, segment_bytes: usize, fsync: bool) -> WalOptions {
         let syncing: Syncing = if fsync { synced } else { skipped };
         let (sync_names, sync_files) = (syncing, syncing);
@@ -44,7 +44,7 @@ pub(crate) struct Wal {
     segments: Vec<Segment>,
     tail: Tail,
     hard_state: HardState,
-    /// Records that no flush has written yet, and the highest index among them.
+    /// The unflushed records. `pending_index` is the highest entry index among them.
     pending: Vec<u8>,
     pending_index: Index,
 }
@@ -53,7 +53,7 @@ pub(crate) struct Wal {
 struct Segment {
     number: u64,
     name: String,
-    /// The highest index of any entry in it: it can go once a snapshot covers that.
+    /// The highest entry index in the segment. It can be removed once a snapshot covers this.
     last_index: Index,
 }
 
@@ -61,27 +61,27 @@ struct Segment {
 #[derive(Debug)]
 struct Tail {
     file: Box<dyn VolumeFile>,
-    /// Where the next frame goes in the file, and in the chain.
+    /// The file offset of the next frame. `place` is its position in the chain of frames.
     end: usize,
-    place: Place,
+    place: ChainPosition,
     capacity: usize,
 }
 
 impl Wal {
-    /// Opens the log on `volume`, or begins one.
+    /// Opens the log on `volume`, or creates one.
     pub(super) fn open(
         volume: &Arc<dyn Volume>,
         options: WalOptions,
     ) -> Result<(Wal, Recovered), StorageError> {
         let all = segment_names(&**volume)?;
         if all.is_empty() {
-            let (at, mut payload) = (Place { sequence: 1, previous: 0 }, Vec::new());
+            let (at, mut payload) = (ChainPosition { sequence: 1, previous: 0 }, Vec::new());
             encode_hard_state(&mut payload, HardState::default());
             let (segment, tail) = start_segment(&**volume, options, 1, at, &payload)?;
             let recovered = Recovered::default();
             return Ok((Wal::of(volume, options, vec![segment], tail, &recovered), recovered));
         }
-        let (returned, names) = all.split_at(end_of_returned(&all));
+        let (reappeared, names) = all.split_at(reappeared_count(&all));
         let mut recovered = Recovered::default();
         let mut segments = Vec::new();
         let (mut place, mut capacity, mut valid) = (None, 0, Vec::new());
@@ -110,7 +110,7 @@ impl Wal {
         }
         let name = &names[names.len() - 1];
         let file = write_segment(&**volume, options, name, &valid, capacity)?;
-        for name in returned {
+        for name in reappeared {
             remove(&**volume, name)?;
         }
         let place = place.expect("there is at least one segment");
@@ -129,7 +129,7 @@ impl Wal {
         Wal { volume, options, segments, tail, hard_state, pending: Vec::new(), pending_index: 0 }
     }
 
-    /// Adds what `persist` says of term, vote and entries, in memory.
+    /// Buffers the term, vote and entries of `persist` in memory.
     pub(crate) fn append(&mut self, persist: &Persist) {
         if let Some(meta) = &persist.snapshot {
             encode_reset(&mut self.pending, meta.last);
@@ -145,19 +145,20 @@ impl Wal {
         self.pending_index = self.pending_index.max(highest);
     }
 
-    /// Leaves so many bytes alone, and goes on behind them. Only a mutant does.
+    /// Leaves a gap of this many bytes before the next frame. Only a mutant does this.
     pub(crate) fn skip(&mut self, bytes: u64) {
         let bytes = usize::try_from(bytes).expect("a segment fits into memory");
         self.tail.end += bytes.next_multiple_of(8);
     }
 
-    /// Says that a snapshot up to here replaced the log.
+    /// Records that a snapshot ending at `last` replaced the log.
     pub(super) fn reset(&mut self, last: Position) {
         encode_reset(&mut self.pending, last);
     }
 
-    /// Writes what was added and makes it durable. After an error nothing may be written any more:
-    /// the kernel may have dropped the pages (Rebello et al., ATC 2020).
+    /// Writes the buffered records and makes them durable. After an error the log must not be
+    /// written again, because the kernel may have dropped the dirty pages (Rebello et al., ATC
+    /// 2020).
     pub(crate) fn flush(&mut self) -> Result<(), StorageError> {
         if self.pending.is_empty() {
             return Ok(());
@@ -199,8 +200,8 @@ impl Wal {
         Ok(())
     }
 
-    /// Goes on in a new segment. Its first frame holds what is pending as well: term and vote alone
-    /// would be durable before the entries that belong to them.
+    /// Starts a new segment. Its first frame includes the pending records, so that the term and
+    /// vote do not become durable before their entries.
     fn roll(&mut self) -> Result<(), StorageError> {
         let number = self.segments.last().map_or(0, |last| last.number) + 1;
         let mut payload = Vec::new();
@@ -214,7 +215,7 @@ impl Wal {
     }
 }
 
-/// Adds an entry and removes everything from its index on.
+/// Adds an entry, replacing all entries at or after its index.
 fn push(entries: &mut Vec<Entry>, reset: Option<Position>, entry: Entry) -> Result<(), String> {
     let last = entries.last().map(|last| last.index).or(reset.map(|reset| reset.index));
     if let Some(last) = last
@@ -229,9 +230,9 @@ fn push(entries: &mut Vec<Entry>, reset: Option<Position>, entry: Entry) -> Resu
     Ok(())
 }
 
-/// What is left of a log behind a snapshot (section 7): the entries after it where the log holds the
-/// snapshot's last entry, and otherwise nothing. False where entries had to go that the log does not
-/// know to be replaced.
+/// Trims the log to follow a snapshot (Raft paper, section 7). If the log contains the snapshot's
+/// last entry, the later entries are kept. Otherwise all entries are discarded, and the function
+/// returns false so that the caller can record a reset.
 pub(super) fn keep_after_snapshot(entries: &mut Vec<Entry>, last: Position) -> bool {
     let Some(first) = entries.first() else { return true };
     if first.index == last.index + 1 {
@@ -252,14 +253,14 @@ fn check_header(
     bytes: &[u8],
     node: u64,
     before: Option<&Segment>,
-    place: Option<Place>,
+    place: Option<ChainPosition>,
 ) -> Result<SegmentHeader, StorageError> {
     let corrupt = |why: String| StorageError::corrupt(path, 0, why);
     let header =
         SegmentHeader::decode(bytes).ok_or_else(|| corrupt("its header is damaged".into()))?;
     if header.node != node {
         return Err(corrupt(format!(
-            "it belongs to node {}, and this is node {node}",
+            "it belongs to node {}, but this is node {node}",
             header.node
         )));
     }
@@ -271,12 +272,12 @@ fn check_header(
     Ok(header)
 }
 
-/// Makes a segment with a first frame. It gets its name once that is durable.
+/// Creates a segment with its first frame. The file gets its final name once that is durable.
 fn start_segment(
     volume: &dyn Volume,
     options: WalOptions,
     number: u64,
-    at: Place,
+    at: ChainPosition,
     payload: &[u8],
 ) -> Result<(Segment, Tail), StorageError> {
     let name = format!("{number:016}.wal");
@@ -289,17 +290,16 @@ fn start_segment(
     Ok((Segment { number, name, last_index: 0 }, tail))
 }
 
-/// Writes the last segment, new or once more, and makes it durable. It gets its name after that.
+/// Writes or rewrites the last segment to a temporary file, syncs it and renames it.
 ///
-/// Once more at every start: what can be read there need not be on the disk. A process that was killed
-/// between a write and its sync leaves it in the page cache; and after a sync that failed the kernel may take
-/// pages for written that are not, and no later sync writes them (Rebello et al., ATC 2020). A node that
-/// acknowledged such an entry, or kept such a vote, would break its word with the next power loss. Bytes in
-/// a new file are all unwritten, so its sync speaks of all of them.
+/// The last segment is rewritten at every start, because readable data is not necessarily on disk.
+/// A process killed between a write and its sync leaves the data in the page cache. After a failed
+/// sync, the kernel may even mark unwritten pages as clean, so that no later sync writes them
+/// (Rebello et al., ATC 2020). A node that acknowledged such an entry or vote would lose it in a
+/// power failure. All pages of a new file are dirty, so its sync covers them all.
 ///
-/// The segments before it need none of this. A segment is begun by a process that goes on behind it: what
-/// that one found there went through here first, and what it wrote itself was synced by every flush, or the
-/// flush failed and the process ended.
+/// Earlier segments need no rewrite. The process that started the next segment had rewritten the
+/// data that it found, and had synced its own writes or else exited.
 fn write_segment(
     volume: &dyn Volume,
     options: WalOptions,
@@ -317,25 +317,25 @@ fn write_segment(
         Ok(file)
     };
     let file = write().map_err(|e| StorageError::io("write wal segment", &volume.path(name), e))?;
-    // The snapshot beside it was perhaps renamed in vain as well: this speaks of its name too.
+    // This sync also covers the snapshot's rename, in case that was not durable either.
     sync_names(volume, options.sync_names)?;
     Ok(file)
 }
 
-/// The number of the oldest segment of the log; `None`: there is no log.
+/// The number of the oldest segment, or `None` if there is no log.
 pub(super) fn first_segment(volume: &dyn Volume) -> Result<Option<u64>, StorageError> {
     let names = segment_names(volume)?;
-    Ok(names.get(end_of_returned(&names)).and_then(|name| number_of(name)))
+    Ok(names.get(reappeared_count(&names)).and_then(|name| number_of(name)))
 }
 
 fn number_of(name: &str) -> Option<u64> {
     name.split('.').next()?.parse().ok()
 }
 
-/// How many of these are no part of the log: those before the last gap in the numbers. Segments are removed oldest
-/// first, so one behind a gap was removed and came back: no sync of the directory spoke of that, or the one
-/// that was to do so failed. What follows the gap is judged as if they were not there.
-fn end_of_returned(names: &[String]) -> usize {
+/// The number of leading segments that are not part of the log, namely those before the last gap in
+/// the numbering. Segments are removed oldest first, so such a file was removed but reappeared,
+/// because the directory sync was missing or failed.
+fn reappeared_count(names: &[String]) -> usize {
     let follows = |pair: &[String]| number_of(&pair[0]).map(|it| it + 1) == number_of(&pair[1]);
     names.windows(2).rposition(|pair| !follows(pair)).map_or(0, |at| at + 1)
 }
@@ -344,7 +344,7 @@ fn remove(volume: &dyn Volume, name: &str) -> Result<(), StorageError> {
     volume.remove(name).map_err(|e| StorageError::io("remove wal segment", &volume.path(name), e))
 }
 
-/// The segments in order. Removes what a crash left half-made.
+/// The segment names in order. Removes temporary files left by a crash.
 fn segment_names(volume: &dyn Volume) -> Result<Vec<String>, StorageError> {
     let list = || {
         let mut names = Vec::new();
@@ -363,7 +363,7 @@ fn segment_names(volume: &dyn Volume) -> Result<Vec<String>, StorageError> {
     list().map_err(|source| StorageError::io("list", &volume.path(""), source))
 }
 
-// One file of the write-ahead log: its header, its frames, and how a damaged one is read.
+// The format of a segment file, and recovery from a damaged one.
 //
 // ```text
 // segment  magic "WWWAL001" | node u64 | number u64 | sequence u64 | previous u32 | crc u32
@@ -372,15 +372,16 @@ fn segment_names(volume: &dyn Volume) -> Result<Vec<String>, StorageError> {
 //          payload, padded with zeros to a multiple of 8
 // ```
 //
-// Integers are little-endian, checksums CRC-32. `sequence` counts frames over all segments, and
-// `previous` repeats the header checksum of the frame before (rolling: a frame is only valid behind
-// the one it was written behind). One flush writes one frame, so a frame is the unit that a crash
-// can tear. What follows from that, in [`scan`]:
+// Integers are little-endian and checksums are CRC-32. `sequence` numbers the frames across all
+// segments. `previous` repeats the header checksum of the preceding frame, so a frame is only valid
+// at its original position. One flush writes one frame, so a crash can tear at most one frame.
+// [`scan`] therefore applies these rules:
 //
-// - a bad frame with nothing valid behind it was never acknowledged: a torn tail, to be cut;
-// - a bad frame with a valid frame behind it was acknowledged once: corruption, to be refused.
+// - A bad frame with no valid frame after it was never acknowledged. It is a torn tail and is
+//   truncated.
+// - A bad frame followed by a valid one was acknowledged. It is corruption and is rejected.
 //
-// Nothing here knows what a payload means.
+// This layer does not interpret payloads.
 
 /// The first bytes of every segment; the digits are the format's version.
 const MAGIC: &[u8; 8] = b"WWWAL001";
@@ -389,21 +390,21 @@ const MARK: u32 = 0x4d41_5246;
 pub(super) const SEGMENT_HEADER_BYTES: usize = 40;
 pub(super) const FRAME_HEADER_BYTES: usize = 32;
 
-/// What a segment says of itself.
+/// The header of a segment file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SegmentHeader {
     pub(super) node: u64,
-    /// Counts segments, from 1.
+    /// The segment number, starting at 1.
     pub(super) number: u64,
-    /// The place of its first frame.
-    pub(super) at: Place,
+    /// The chain position of its first frame.
+    pub(super) at: ChainPosition,
 }
 
-/// Where the next frame goes in the chain of frames.
+/// A position in the chain of frames.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct ChainPosition {
     pub(super) sequence: u64,
-    /// The header checksum of the frame before it.
+    /// The header checksum of the preceding frame.
     pub(super) previous: u32,
 }
 
@@ -420,20 +421,20 @@ impl SegmentHeader {
         bytes
     }
 
-    /// Reads a header; `None`: these bytes are none.
+    /// Parses a header. `None` if it is invalid.
     pub(super) fn decode(bytes: &[u8]) -> Option<SegmentHeader> {
         let header = bytes.get(..SEGMENT_HEADER_BYTES)?;
         let valid = header[..8] == *MAGIC && u32_at(header, 36) == crc32fast::hash(&header[..36]);
         valid.then(|| SegmentHeader {
             node: u64_at(header, 8),
             number: u64_at(header, 16),
-            at: Place { sequence: u64_at(header, 24), previous: u32_at(header, 32) },
+            at: ChainPosition { sequence: u64_at(header, 24), previous: u32_at(header, 32) },
         })
     }
 }
 
-/// Appends a frame to `out` and returns the place behind it.
-pub(super) fn encode_frame(out: &mut Vec<u8>, at: Place, payload: &[u8]) -> Place {
+/// Appends a frame to `out` and returns the position of the next one.
+pub(super) fn encode_frame(out: &mut Vec<u8>, at: ChainPosition, payload: &[u8]) -> ChainPosition {
     let start = out.len();
     out.extend_from_slice(&MARK.to_le_bytes());
     out.extend_from_slice(&at.previous.to_le_bytes());
@@ -444,35 +445,36 @@ pub(super) fn encode_frame(out: &mut Vec<u8>, at: Place, payload: &[u8]) -> Plac
     out.extend_from_slice(&crc.to_le_bytes());
     out.extend_from_slice(payload);
     out.resize(start + frame_bytes(payload.len()), 0);
-    Place { sequence: at.sequence + 1, previous: crc }
+    ChainPosition { sequence: at.sequence + 1, previous: crc }
 }
 
-/// How much room a payload of this length takes.
+/// The size of a frame with a payload of this length.
 pub(super) fn frame_bytes(payload: usize) -> usize {
     (FRAME_HEADER_BYTES + payload).next_multiple_of(8)
 }
 
-/// A segment read to its end.
+/// The result of scanning a segment.
 #[derive(Debug)]
 pub(super) struct Scan<'a> {
     /// Offset and payload of every valid frame.
     pub(super) frames: Vec<(usize, &'a [u8])>,
-    /// The place behind the last valid frame.
-    pub(super) next: Place,
-    /// Where the next frame goes.
+    /// The chain position of the next frame.
+    pub(super) next: ChainPosition,
+    /// The file offset of the next frame.
     pub(super) end: usize,
-    /// Bytes of a torn tail behind `end`; 0: the segment ends cleanly.
+    /// The size of the torn tail after `end`, or 0 if there is none.
     pub(super) torn_bytes: usize,
 }
 
-/// Reads a segment whose first frame belongs at `at`.
+/// Scans a segment whose first frame has the chain position `at`.
 ///
-/// Fails where a damaged frame cannot be a torn tail: where a valid frame follows it, where it is the
-/// first (that one is durable before the file gets its name), or where `is_last` is false.
+/// Fails if a damaged frame cannot be a torn tail. That is the case if a valid frame follows it, if
+/// it is the first frame (which is durable before the file is renamed), or if this is not the last
+/// segment.
 pub(super) fn scan<'a>(
     path: &Path,
     bytes: &'a [u8],
-    at: Place,
+    at: ChainPosition,
     (is_last, verify): (bool, bool),
 ) -> Result<Scan<'a>, StorageError> {
     let mut frames = Vec::new();
@@ -502,8 +504,8 @@ pub(super) fn scan<'a>(
     Ok(Scan { frames, next, end, torn_bytes })
 }
 
-/// Where zeros begin that last to the end. Most of a segment is zeros, so they are passed over in blocks:
-/// byte by byte that was half of the time of a restart.
+/// The length without trailing zeros. Most of a segment is zeros, so they are skipped in blocks.
+/// Scanning byte by byte would double the restart time.
 fn written_bytes(bytes: &[u8]) -> usize {
     const ZEROS: [u8; 4_096] = [0; 4_096];
     let mut end = bytes.len();
@@ -518,8 +520,14 @@ fn written_bytes(bytes: &[u8]) -> usize {
     0
 }
 
-/// The payload of the frame at `offset`, if a valid one stands there in its place of the chain.
-fn frame_at(bytes: &[u8], offset: usize, at: Place, verify: bool) -> Option<(&[u8], Place)> {
+/// The payload of the frame at `offset` and the next position, if the frame is valid and has the
+/// position `at`.
+fn frame_at(
+    bytes: &[u8],
+    offset: usize,
+    at: ChainPosition,
+    verify: bool,
+) -> Option<(&[u8], ChainPosition)> {
     let header = valid_header(bytes, offset)?;
     if u32_at(header, 4) != at.previous || u64_at(header, 16) != at.sequence {
         return None;
@@ -528,12 +536,14 @@ fn frame_at(bytes: &[u8], offset: usize, at: Place, verify: bool) -> Option<(&[u
     let start = offset + FRAME_HEADER_BYTES;
     let payload = bytes.get(start..start.checked_add(length)?)?;
     let valid = !verify || u32_at(header, 24) == crc32fast::hash(payload);
-    valid.then(|| (payload, Place { sequence: at.sequence + 1, previous: u32_at(header, 28) }))
+    valid.then(|| {
+        (payload, ChainPosition { sequence: at.sequence + 1, previous: u32_at(header, 28) })
+    })
 }
 
-/// A frame header with a right checksum behind the damaged frame at `offset`: proof that the damaged
-/// one was complete once. Where the damaged frame's own header is right, its payload is passed over:
-/// a client's value may look like anything.
+/// Finds a valid frame header after the damaged frame at `offset`, which proves that the damaged
+/// frame was once complete. If the damaged frame's own header is valid, its payload is skipped,
+/// because a client's value could look like a frame.
 fn later_frame(bytes: &[u8], offset: usize) -> Option<usize> {
     let own_length = valid_header(bytes, offset).map_or(0, |header| u64_at(header, 8));
     let start = match usize::try_from(own_length) {
@@ -557,7 +567,7 @@ fn u64_at(bytes: &[u8], offset: usize) -> u64 {
     u64::from_le_bytes(bytes[offset..offset + 8].try_into().expect("eight bytes"))
 }
 
-// What the payload of a log frame says: records of one flush, one behind the other.
+// The payload of a frame: the records of one flush, in order.
 //
 // ```text
 // hard state  1 | term u64 | vote u64 (0: none)
@@ -565,9 +575,9 @@ fn u64_at(bytes: &[u8], offset: usize) -> u64 {
 // reset       3 | index u64 | term u64
 // ```
 //
-// An entry at index `i` removes everything from `i` on before it is added, so truncation and append
-// can never be torn apart. A reset stands where a leader's snapshot replaced the log. Term and vote
-// are one record for the same reason: no crash can keep one and lose the other.
+// An entry at index `i` implicitly removes all entries from `i` on, so a truncation and its append
+// are atomic. A reset records that a leader's snapshot replaced the log. The term and vote share
+// one record, so that a crash cannot keep one and lose the other.
 
 const HARD_STATE: u8 = 1;
 const ENTRY: u8 = 2;
@@ -597,7 +607,8 @@ pub(crate) fn encode_entry(out: &mut Vec<u8>, entry: &Entry) {
         Payload::Noop => encode_payload(out, NOOP, &[]),
         Payload::Command(bytes) => encode_payload(out, COMMAND, bytes),
         Payload::Membership(membership) => {
-            let bytes = postcard::to_stdvec(membership).expect("a vector takes any membership");
+            let bytes =
+                postcard::to_stdvec(membership).expect("encoding into a vector cannot fail");
             encode_payload(out, MEMBERSHIP, &bytes);
         }
     }
@@ -610,8 +621,8 @@ fn encode_payload(out: &mut Vec<u8>, kind: u8, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// Takes the records of a payload over, or says why they cannot follow what is there. Its checksum was right, so what cannot
-/// be read is another format.
+/// Applies the records of a payload to the recovered state. The checksum was valid, so a decoding
+/// error means an incompatible format.
 fn replay(
     recovered: &mut Recovered,
     segment: &mut Segment,
@@ -634,7 +645,7 @@ fn replay(
                 let (index, term) = (take_u64(bytes)?, take_u64(bytes)?);
                 let kind = take::<1>(bytes)?[0];
                 let length = u32::from_le_bytes(take(bytes)?) as usize;
-                let (own, rest) = bytes.split_at_checked(length).ok_or("an entry is cut short")?;
+                let (own, rest) = bytes.split_at_checked(length).ok_or("an entry is truncated")?;
                 *bytes = rest;
                 segment.last_index = segment.last_index.max(index);
                 let entry = Entry { index, term, payload: decode_payload(kind, own)? };
@@ -662,7 +673,7 @@ fn decode_payload(kind: u8, bytes: &[u8]) -> Result<Payload, String> {
 }
 
 fn take<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], String> {
-    let (head, rest) = bytes.split_first_chunk::<N>().ok_or("a record is cut short")?;
+    let (head, rest) = bytes.split_first_chunk::<N>().ok_or("a record is truncated")?;
     *bytes = rest;
     Ok(*head)
 }
@@ -701,7 +712,7 @@ mod tests {
         let (recovered, last_index) = read(&bytes).unwrap();
         assert_eq!((recovered.hard_state, recovered.reset), (state, Some(position)));
         assert_eq!((recovered.entries, last_index), (entries, 12));
-        assert!(read(&bytes[..bytes.len() - 1]).unwrap_err().contains("cut short"));
+        assert!(read(&bytes[..bytes.len() - 1]).unwrap_err().contains("truncated"));
         assert!(read(&[9]).unwrap_err().contains("unknown type 9"));
     }
 }

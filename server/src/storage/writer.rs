@@ -1,8 +1,7 @@
-//! The thread that owns the disk: it takes everything queued, writes it, and syncs once.
+//! The disk thread. It takes all queued jobs, writes them in order and syncs once.
 //!
-//! Group commit falls out of that: what arrives during a sync goes into the next one. Jobs are done in
-//! the order they came. The queue needs no bound of its own, because the node stops taking input
-//! while too much is on its way to the disk.
+//! This gives group commit, because jobs that arrive during one sync share the next. The queue is
+//! unbounded, since the node stops accepting input while too many writes are pending.
 
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
@@ -13,48 +12,48 @@ use whitewater_raft::{Index, Persist, SnapshotMeta};
 
 use super::{Disk, StorageError};
 
-/// Something for the disk to do.
+/// A job for the disk thread.
 #[derive(Debug)]
 pub enum Job {
-    /// Make this durable. A snapshot in it comes with its data.
+    /// Make a persist durable, with the data of its snapshot if it has one.
     Persist(Persist, Option<Bytes>),
-    /// Make a snapshot of the own state durable.
+    /// Make a local snapshot durable.
     Snapshot(SnapshotMeta, Bytes),
-    /// The log may be dropped up to here.
+    /// Allow the log to be dropped up to this index.
     Compact(Index),
 }
 
-/// Something the disk has done.
+/// A result from the disk thread.
 #[derive(Debug)]
 pub enum Report {
     /// All persists up to this number are durable.
     Persisted(u64),
-    /// The own snapshot is durable.
+    /// The local snapshot is durable.
     Snapshotted(SnapshotMeta),
-    /// The disk failed. Nothing more is written, and the process has to end.
+    /// The disk failed. Nothing more is written, and the process must exit.
     Failed(StorageError),
 }
 
-/// The way to the thread. It ends when this is dropped.
+/// The handle of the disk thread. Dropping it ends the thread.
 #[derive(Debug)]
 pub struct Writer {
     jobs: Sender<Job>,
 }
 
 impl Writer {
-    /// Starts the thread. Reports arrive at `reports`.
+    /// Starts the thread, which sends its results to `reports`.
     pub fn start(disk: Box<dyn Disk>, reports: UnboundedSender<Report>) -> std::io::Result<Writer> {
         let (jobs, queue) = channel();
         thread::Builder::new().name("disk".into()).spawn(move || {
             if let Err(error) = run(disk, &queue, &reports) {
-                // Nobody listens only when the node is already gone.
+                // Sending only fails if the node is already gone.
                 let _ = reports.send(Report::Failed(error));
             }
         })?;
         Ok(Writer { jobs })
     }
 
-    /// Queues a job. After a failure jobs go nowhere: the failure has been reported.
+    /// Queues a job. After a disk failure, which has already been reported, jobs are dropped.
     pub fn submit(&self, job: Job) {
         let _ = self.jobs.send(job);
     }
@@ -67,13 +66,14 @@ fn run(
 ) -> Result<(), StorageError> {
     while let Ok(first) = queue.recv() {
         let batch = std::iter::once(first).chain(queue.try_iter());
-        // Nobody listens only when the node is already gone.
+        // Sending only fails if the node is already gone.
         carry_out(&mut *disk, batch, |report| drop(reports.send(report)))?;
     }
     Ok(())
 }
 
-/// Does what is queued, with one flush at the end. What the thread does, and the simulator.
+/// Executes a batch of jobs with a single flush at the end. The disk thread and the simulator both
+/// use this.
 pub fn carry_out(
     disk: &mut dyn Disk,
     batch: impl IntoIterator<Item = Job>,
@@ -84,8 +84,8 @@ pub fn carry_out(
         match job {
             Job::Persist(persist, data) => {
                 if let (Some(meta), Some(data)) = (&persist.snapshot, data) {
-                    // The file comes first: the log must never say that a snapshot replaced it
-                    // while there is none.
+                    // Save the snapshot first, so that the log never refers to one that does not
+                    // exist.
                     disk.save_snapshot(meta, &data)?;
                 }
                 disk.append(&persist)?;
@@ -112,7 +112,7 @@ mod tests {
     use super::super::Recovered;
     use super::*;
 
-    /// Counts what it is asked, and fails its syncs from a given one on.
+    /// A disk that records its calls and fails after a given number of flushes.
     struct Counting {
         calls: Arc<Mutex<Vec<&'static str>>>,
         flushes_left: u32,
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_queued_shares_one_flush() {
+    fn queued_jobs_share_one_flush() {
         let calls = Arc::default();
         let disk = Counting { calls: Arc::clone(&calls), flushes_left: 9 };
         let (jobs, queue) = channel();

@@ -1,4 +1,5 @@
-//! What clients see of a cluster, over real gRPC: elections, writes, reads, redirects, exactly once.
+//! Client-visible behaviour over real gRPC: elections, writes, reads, redirects and exactly-once
+//! commands.
 
 use std::time::Duration;
 
@@ -62,7 +63,7 @@ async fn a_follower_names_the_leader_and_its_address() {
 }
 
 #[tokio::test]
-async fn a_failed_cas_says_what_it_saw() {
+async fn a_failed_cas_returns_the_value_found() {
     let cluster = Cluster::start(1, |_| {});
     let leader = cluster.leader().await;
     let done = cluster.write(leader, write("k", cas(None, Some("1")))).await.unwrap();
@@ -115,7 +116,7 @@ async fn a_write_without_quorum_times_out_and_is_indefinite() {
     })
     .await;
     assert!(failure.indefinite);
-    // Without a quorum the leader steps down, and then refuses: definitely.
+    // Without a quorum the leader steps down, and then fails requests definitely.
     let failure = wait_for("the leader to step down", async || {
         Some(failed(&cluster, leader).await).filter(|failure| failure.kind() == Kind::NoLeader)
     })
@@ -124,7 +125,7 @@ async fn a_write_without_quorum_times_out_and_is_indefinite() {
 }
 
 #[tokio::test]
-async fn a_wrong_request_is_refused_in_words() {
+async fn an_invalid_request_is_rejected_with_a_reason() {
     let cluster = Cluster::start(1, |_| {});
     let leader = cluster.leader().await;
     let error = cluster.write(leader, write("", put("1"))).await.unwrap_err();
@@ -184,7 +185,7 @@ async fn a_stopping_leader_hands_over_at_once() {
         Some(cluster.leader().await).filter(|next| *next != leader)
     })
     .await;
-    // It was asked to, and did not wait for the old one's silence.
+    // The new leader was elected by a transfer, not after an election timeout.
     let trace = std::fs::read_to_string(cluster.trace(next)).unwrap();
     let campaign = trace.lines().rfind(|line| line.contains(r#""event":"campaign""#));
     assert!(campaign.is_some_and(|line| line.contains(r#""transfer":true"#)), "{campaign:?}");

@@ -1,7 +1,7 @@
-//! A cluster of servers in one process, each in a runtime of its own, over real gRPC on real ports.
+//! A test cluster in one process. Each server has its own runtime and uses real gRPC on real ports.
 //!
-//! `kill` drops a node's runtime with everything in it; what its disk thread was given is still
-//! written, so this is a crash of the software and not of the disk (`tests/disk` has those).
+//! `kill` drops a node's runtime. Jobs already queued for its disk thread are still written, so
+//! this simulates a software crash. `tests/disk` covers disk failures.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -16,7 +16,7 @@ use tonic::transport::Channel;
 use whitewater_proto::{admin, kv};
 use whitewater_server::{Config, ServeError, serve, serve_on};
 
-/// Longest wait for anything. Far more than it takes, so that a loaded machine does not fail a test.
+/// The timeout for every wait. It is very generous, so that a loaded machine does not fail a test.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 pub(crate) struct Cluster {
@@ -33,7 +33,7 @@ struct Running {
 }
 
 impl Cluster {
-    /// Starts `count` nodes whose settings `adjust` has changed.
+    /// Starts `count` nodes. `adjust` can modify each node's configuration.
     pub(crate) fn start(count: u64, adjust: impl Fn(&mut Config) + 'static) -> Cluster {
         let listeners: BTreeMap<u64, TcpListener> =
             (1..=count).map(|id| (id, TcpListener::bind("127.0.0.1:0").unwrap())).collect();
@@ -69,20 +69,20 @@ impl Cluster {
         self.folder.path().join(format!("n{id}.jsonl"))
     }
 
-    /// Ends a node without a word.
+    /// Stops a node abruptly.
     pub(crate) fn kill(&mut self, id: u64) {
         let running = self.nodes.remove(&id).expect("the node runs");
-        // A runtime may not be dropped inside another one.
+        // A runtime cannot be dropped inside another runtime.
         std::thread::spawn(move || running.runtime.shutdown_timeout(PATIENCE)).join().unwrap();
     }
 
-    /// Ends a node as SIGTERM would.
+    /// Stops a node gracefully, as SIGTERM would.
     pub(crate) async fn stop(&mut self, id: u64) -> Result<(), ServeError> {
         let running = self.nodes.remove(&id).expect("the node runs");
         let _ = running.stop.send(());
         let result = tokio::time::timeout(PATIENCE, running.ended).await;
         running.runtime.shutdown_background();
-        result.expect("the node ends").expect("the node tells how")
+        result.expect("the node ends").expect("the node reports its result")
     }
 
     /// Starts a node that was killed or stopped.
@@ -91,7 +91,8 @@ impl Cluster {
         self.launch(id, |stop| async { serve(config, stop).await });
     }
 
-    /// Ends everybody but the leader, which soon steps down: who comes too late for what it says until then calls again.
+    /// Kills all nodes except the leader and returns its ID. The leader soon steps down, so a
+    /// caller that was too slow should call this again.
     pub(crate) async fn leave_alone(&mut self) -> u64 {
         for id in self.addresses.clone().into_keys() {
             if !self.nodes.contains_key(&id) {
@@ -105,7 +106,7 @@ impl Cluster {
         leader
     }
 
-    /// Starts one more node, which is no member yet, and returns its address.
+    /// Starts a node that is not a member yet, and returns its address.
     pub(crate) fn join(&mut self, id: u64) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
@@ -121,12 +122,12 @@ impl Cluster {
     {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let (stop, stopped) = oneshot::channel();
-        let (tell, ended) = oneshot::channel();
+        let (report, ended) = oneshot::channel();
         let serving = serve(Box::pin(async {
             // A dropped sender means that the whole node is being dropped.
             let _ = stopped.await;
         }));
-        runtime.spawn(async move { tell.send(serving.await) });
+        runtime.spawn(async move { report.send(serving.await) });
         self.nodes.insert(id, Running { runtime, stop, ended });
     }
 
@@ -182,7 +183,7 @@ impl Cluster {
         .await
     }
 
-    /// Puts a value, at whatever node leads, until it is done.
+    /// Puts a value through the current leader, retrying until it succeeds.
     pub(crate) async fn put(&self, key: &str, value: &str) {
         wait_for("a put to succeed", async || {
             let leader = self.leader().await;
@@ -191,7 +192,7 @@ impl Cluster {
         .await;
     }
 
-    /// One try of a write.
+    /// Attempts a write once.
     pub(crate) async fn write(
         &self,
         id: u64,
@@ -204,7 +205,7 @@ impl Cluster {
         }
     }
 
-    /// One try of a read; the outer option is the answer.
+    /// Attempts a read once.
     pub(crate) async fn get(&self, id: u64, key: &str) -> Result<Option<String>, kv::Failure> {
         let request = kv::GetRequest { key: key.into(), ..kv::GetRequest::default() };
         let reply = self.kv(id).get(request).await.unwrap().into_inner();
@@ -216,7 +217,7 @@ impl Cluster {
         }
     }
 
-    /// Reads until the node answers.
+    /// Retries a read until it succeeds.
     pub(crate) async fn get_soon(&self, id: u64, key: &str) -> Option<String> {
         wait_for("a get to be answered", async || self.get(id, key).await.ok()).await
     }
@@ -242,17 +243,17 @@ impl Drop for Cluster {
     }
 }
 
-/// What tells a node to stop.
+/// The future that signals a node to stop.
 pub(crate) type Stop = std::pin::Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// Asks again and again until there is an answer.
+/// Polls `ask` until it returns a value.
 pub(crate) async fn wait_for<T>(what: &str, mut ask: impl AsyncFnMut() -> Option<T>) -> T {
     let begun = Instant::now();
     loop {
         if let Some(found) = ask().await {
             return found;
         }
-        assert!(begun.elapsed() < PATIENCE, "waited {PATIENCE:?} in vain for {what}");
+        assert!(begun.elapsed() < PATIENCE, "timed out after {PATIENCE:?} waiting for {what}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }

@@ -1,6 +1,6 @@
-//! Servers as clients and operators see them, over real gRPC.
+//! Tests of servers from the view of clients and operators, over real gRPC.
 
-#![expect(clippy::unwrap_used, reason = "what fails here fails a test")]
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod clients;
 mod harness;

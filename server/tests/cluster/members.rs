@@ -1,4 +1,4 @@
-//! Snapshots and changes of the cluster itself, over real gRPC.
+//! Snapshots and membership changes over real gRPC.
 
 use whitewater_proto::admin::change_membership_request::Change;
 use whitewater_proto::{admin, kv};
@@ -12,7 +12,7 @@ fn small_snapshots(config: &mut whitewater_server::Config) {
     config.segment_bytes = 4_096;
 }
 
-/// Appends to ten keys in turn, once each time, whoever leads meanwhile.
+/// Appends to ten keys in turn, exactly once each time, even across leader changes.
 async fn put_many(cluster: &Cluster, prefix: &str, count: u64) {
     let session_id = cluster.open_session().await;
     let mut client = cluster.kv(cluster.leader().await);
@@ -76,7 +76,8 @@ async fn a_node_restarts_from_its_own_snapshot_and_keeps_sessions() {
     assert!(segments.filter(|file| wal(file.as_ref().unwrap())).count() <= 3);
 }
 
-/// Asks for other members: whoever leads, or this node where another member may not know yet that it is one.
+/// Requests a membership change until it succeeds. Pass `leader` if a new member may not know yet
+/// that it has joined, so that no majority agrees on the leader.
 async fn change(
     cluster: &Cluster,
     leader: Option<u64>,
@@ -97,7 +98,7 @@ async fn change(
     .await;
 }
 
-/// A cluster of node 1, which is told of nobody: whoever else there is it learns from its log.
+/// A single-node cluster. Node 1 has no configured peers and learns all addresses from its log.
 fn alone() -> Cluster {
     Cluster::start(1, |config| match config.node_id {
         1 => config.peers.clear(),
@@ -127,7 +128,7 @@ async fn a_node_is_added_promoted_and_removed() {
     })
     .await;
     put_many(&cluster, "c", 20).await;
-    // The newcomer knows how to reach the others, and a redirect knows how to reach it.
+    // The new member can reach the others, and redirects contain its address.
     assert_eq!(cluster.get_soon(4, "c3").await.unwrap(), "01234567890123456789");
     transfer(&cluster, 4).await;
     let other = cluster.ids().into_iter().find(|id| *id != 4).unwrap();
@@ -181,8 +182,8 @@ async fn a_change_that_makes_no_sense_is_refused() {
     assert!(!reply.done && !reply.indefinite && !reply.message.is_empty(), "{reply:?}");
 }
 
-/// Node 1 alone has the longest log, and knows node 2 by its log alone. Node 2 cannot win; without
-/// node 2 nothing commits, and so nothing is applied.
+/// Node 1 has the longer log and knows node 2's address only from that log. Node 2 cannot win an
+/// election, and without node 2 nothing is committed or applied.
 #[tokio::test]
 async fn two_nodes_that_only_the_log_brought_together_find_each_other_after_a_restart() {
     let mut cluster = alone();
@@ -196,7 +197,7 @@ async fn two_nodes_that_only_the_log_brought_together_find_each_other_after_a_re
     let before = cluster.status(1).await.unwrap();
     let mut client = cluster.kv(1);
     let lonely = tokio::spawn(async move { client.write(write("k", append("x"))).await });
-    wait_for("an entry that node 2 has not", async || {
+    wait_for("an entry that node 2 lacks", async || {
         cluster.status(1).await.filter(|status| status.last_index > before.last_index)
     })
     .await;

@@ -1,4 +1,4 @@
-//! What an operator sees: TLS, metrics, overload, session expiry, and the refusals at start.
+//! Operational behaviour: TLS, metrics, overload, session expiry and startup errors.
 
 use std::net::TcpListener;
 use std::path::Path;
@@ -13,7 +13,7 @@ use whitewater_server::{Config, ServeError, Tls, TlsFiles, serve};
 
 use crate::harness::{Cluster, PATIENCE, append, put, wait_for, write};
 
-/// A CA in a folder, and certificates that it signs.
+/// A test CA that writes its certificates to a temporary folder.
 struct Authority {
     folder: tempfile::TempDir,
     issuer: Issuer<'static, KeyPair>,
@@ -42,7 +42,7 @@ impl Authority {
 }
 
 #[tokio::test]
-async fn a_cluster_speaks_tls_and_refuses_who_has_no_certificate_of_its_ca() {
+async fn a_tls_cluster_rejects_clients_without_a_certificate_from_its_ca() {
     let (authority, stranger) = (Rc::new(Authority::new()), Authority::new());
     let own = authority.clone();
     let cluster = Cluster::start(3, move |config| {
@@ -64,20 +64,21 @@ async fn a_cluster_speaks_tls_and_refuses_who_has_no_certificate_of_its_ca() {
     let mut foreign = TlsFiles { ca: authority.files("x").ca, ..stranger.files("client") };
     let mut wrong = over(&foreign, patience);
     assert!(matches!(wrong.get("k").await, Err(CallError::Unreachable { .. })));
-    // The client refuses a server of another CA as well, where the machine lets it get so far in time.
+    // The client also rejects a server from another CA. A slow machine may need a longer timeout to
+    // get that far.
     foreign = TlsFiles { ca: stranger.files("x").ca, ..authority.files("client") };
-    let mut told = String::new();
+    let mut error = String::new();
     for patience in [patience, patience * 10, patience * 100] {
-        told = over(&foreign, patience).get("k").await.unwrap_err().to_string();
-        if told.contains("certificate") {
+        error = over(&foreign, patience).get("k").await.unwrap_err().to_string();
+        if error.contains("certificate") {
             return;
         }
     }
-    panic!("{told}");
+    panic!("{error}");
 }
 
 #[tokio::test]
-async fn certificates_that_are_none_are_named_at_the_start() {
+async fn missing_certificates_are_named_at_startup() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("cert.pem");
     let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
@@ -98,7 +99,7 @@ async fn scrape(address: &str) -> Option<String> {
 }
 
 #[tokio::test]
-async fn metrics_tell_what_the_node_does() {
+async fn metrics_reflect_the_node() {
     let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let cluster = Cluster::start(1, move |config| config.metrics = Some(free));
     cluster.put("k", "1").await;
@@ -119,7 +120,7 @@ async fn an_idle_session_expires_and_says_so() {
     let cluster = Cluster::start(1, |config| config.session_expiry = Duration::from_millis(1));
     let idle = cluster.open_session().await;
     let error = wait_for("the session to expire", async || {
-        // Log time moves with commands.
+        // Log time only advances with commands.
         cluster.put("other", "1").await;
         let request = kv::WriteRequest { session_id: idle, sequence: 1, ..write("k", append("x")) };
         cluster.write(1, request).await.err()
@@ -131,7 +132,7 @@ async fn an_idle_session_expires_and_says_so() {
 #[tokio::test]
 async fn more_than_the_node_can_hold_is_refused_and_not_kept() {
     let mut cluster = Cluster::start(3, |config| config.waiting_max = 100);
-    // Without a quorum commands pile up until the bound, for as long as the leader does not step down.
+    // Without a quorum, commands pile up to the limit until the leader steps down.
     wait_for("a refusal", async || {
         let leader = cluster.leave_alone().await;
         let client = cluster.kv(leader);

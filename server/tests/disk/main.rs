@@ -1,6 +1,6 @@
-//! What a node's disk keeps, on a volume in memory.
+//! Tests of a node's storage on an in-memory volume.
 
-#![expect(clippy::unwrap_used, reason = "what fails here fails a test")]
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod formats;
 mod memory;

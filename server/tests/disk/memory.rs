@@ -1,5 +1,5 @@
-//! A volume in memory that can be looked at, damaged and put back: recovery tests need tens of thousands. What a power
-//! loss leaves of one is simulated in `runner/src/sim/`, and tested there.
+//! An in-memory volume that tests can inspect, corrupt and copy cheaply. Recovery tests need tens
+//! of thousands of them. Power loss is simulated and tested in `runner/src/sim/`.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,11 +12,11 @@ use whitewater_server::storage::{Volume, VolumeFile};
 /// The files' contents by name.
 pub(crate) type Files = BTreeMap<String, Vec<u8>>;
 
-/// Clones are the same volume.
+/// Clones share the same volume.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Memory(Arc<Mutex<BTreeMap<String, File>>>);
 
-/// A file keeps its content when it is renamed, as an open one would.
+/// Shared, so that an open file stays valid when it is renamed.
 #[derive(Clone, Debug, Default)]
 struct File(Arc<Mutex<Vec<u8>>>);
 
@@ -32,7 +32,7 @@ impl Memory {
         Memory(Arc::new(Mutex::new(files.into_iter().map(file).collect())))
     }
 
-    /// What is in it now.
+    /// A copy of the current files.
     pub(crate) fn files(&self) -> Files {
         let copy = |(name, file): (&String, &File)| (name.clone(), file.content().clone());
         self.table().iter().map(copy).collect()

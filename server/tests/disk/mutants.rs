@@ -1,4 +1,5 @@
-//! Mutants of the disk that few simulated runs find, each seen to break what it says: what comes back after a crash is wrong.
+//! Direct tests of the storage mutants that simulated runs rarely find. Each must recover the wrong
+//! state after a crash.
 
 use std::sync::Arc;
 
@@ -32,7 +33,7 @@ fn write(mutant: Option<Mutant>, volume: &Memory) {
     disk.flush().unwrap();
 }
 
-/// A volume with an entry and a vote on it, and damage near the end of what is written.
+/// A volume with an entry and a vote, damaged near the end of the written data.
 fn written_and_damaged(damage: impl FnOnce(&mut Vec<u8>, usize)) -> Memory {
     let volume = Memory::default();
     write(None, &volume);
@@ -44,7 +45,7 @@ fn written_and_damaged(damage: impl FnOnce(&mut Vec<u8>, usize)) -> Memory {
 }
 
 #[test]
-fn torn_tail_fatal_refuses_what_a_crash_leaves() {
+fn torn_tail_fatal_rejects_a_torn_tail() {
     let volume = written_and_damaged(|content, end| content.truncate(end - 20));
     for _ in 0..2 {
         assert!(open(Some(Mutant::TornTailFatal), &volume).is_err());
@@ -53,7 +54,7 @@ fn torn_tail_fatal_refuses_what_a_crash_leaves() {
 }
 
 #[test]
-fn torn_tail_kept_writes_where_nobody_reads() {
+fn torn_tail_kept_writes_after_the_damage() {
     let volume = written_and_damaged(|content, end| content[end - 20..].fill(0));
     write(Some(Mutant::TornTailKept), &volume);
     let error = open(None, &volume).err().unwrap().to_string();
@@ -66,7 +67,7 @@ fn checksum_ignored_takes_another_value_for_the_one_that_was_written() {
         let volume = written_and_damaged(|content, end| content[end - 1] = 2);
         open(mutant, &volume).unwrap().1.entries
     };
-    assert_eq!(found(None), [], "nothing is behind it: it may be a torn tail");
+    assert_eq!(found(None), [], "no frame follows, so it may be a torn tail");
     let taken = found(Some(Mutant::ChecksumIgnored));
     assert!(taken.len() == 1 && taken != [entry(1)], "{taken:?}");
 }

@@ -1,8 +1,8 @@
-//! What a disk gives back after a crash or damage: a correct state, or a refusal that says where.
+//! Recovery after a crash or corruption must give either a correct state or an error that locates
+//! the damage.
 //!
-//! "Correct" is judged against a list of the states that were made durable, one per flush. Damage to the
-//! last flush may look like a crash in the middle of it, so the state before it is correct as well;
-//! anything else must be refused.
+//! The tests record the durable state after each flush. Damage to the last flush can look like a
+//! crash during it, so the previous state is also correct. Any other damage must be rejected.
 
 use std::sync::Arc;
 
@@ -14,7 +14,8 @@ use whitewater_server::storage::{Disk, FileDisk, Recovered, StorageError, Volume
 
 use crate::memory::{Files, Memory};
 
-/// Small segments, so that a few flushes fill several; no syncs, because nothing here loses power.
+/// Small segments, so that a few flushes fill several. No syncs, because these tests have no power
+/// loss.
 const OPTIONS: WalOptions = WalOptions::new(1, 1_024, false);
 const SYNCED: WalOptions = WalOptions::new(1, 1_024, true);
 
@@ -38,7 +39,7 @@ fn open(volume: &Memory) -> Result<(FileDisk, State), StorageError> {
     Ok((disk, recovered.into()))
 }
 
-/// What a start would find now, while the disk is still in use.
+/// The state that a restart would recover now, without disturbing the open disk.
 fn peek(volume: &Memory) -> State {
     open(&Memory::of(volume.files())).unwrap().1
 }
@@ -82,32 +83,32 @@ fn written() -> (Memory, Vec<State>) {
         state.entries.extend(persist.entries);
         states.push(state);
     }
-    assert_eq!(volume.with_extension("wal").len(), 2, "the tests want two segments");
+    assert_eq!(volume.with_extension("wal").len(), 2, "the tests need two segments");
     (volume, states)
 }
 
-/// The files with one of them changed.
+/// A copy of the files in which one is modified by `damage`.
 pub(crate) fn damaged(files: &Files, name: &str, damage: impl FnOnce(&mut Vec<u8>)) -> Memory {
     let mut files = files.clone();
     damage(files.get_mut(name).unwrap());
     Memory::of(files)
 }
 
-/// Where the written part of a preallocated file ends.
+/// The end of the written part of a preallocated file.
 pub(crate) fn written_bytes(content: &[u8]) -> usize {
     content.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
 }
 
-/// The place among `allowed` of the state that the disk gives back, or `None` where it refuses and says
-/// where the damage is.
-fn judge(volume: &Memory, what: &str, allowed: &[State]) -> Option<usize> {
+/// Recovers a volume and returns the index of its state in `allowed`. `None` if recovery fails with
+/// an error that locates the damage.
+fn recover_one_of(volume: &Memory, case: &str, allowed: &[State]) -> Option<usize> {
     match open(volume) {
         Ok((_, state)) => {
             let place = allowed.iter().position(|allowed| *allowed == state);
             let last = state.entries.last().map(Entry::position);
             assert!(
                 place.is_some(),
-                "{what}: a state that was never durable, with {:?} and last entry {last:?}",
+                "{case}: a state that was never durable, with {:?} and last entry {last:?}",
                 state.hard_state
             );
             place
@@ -115,20 +116,20 @@ fn judge(volume: &Memory, what: &str, allowed: &[State]) -> Option<usize> {
         Err(error) => {
             let text = error.to_string();
             let is_named = text.contains(".wal") || text.contains(".snap");
-            assert!(is_named && text.contains("at byte"), "{what}: {text}");
+            assert!(is_named && text.contains("at byte"), "{case}: {text}");
             None
         }
     }
 }
 
 #[test]
-fn what_was_flushed_comes_back() {
+fn flushed_data_is_recovered() {
     let (volume, states) = written();
     assert_eq!(&open(&volume).unwrap().1, states.last().unwrap());
 }
 
 #[test]
-fn what_was_not_flushed_does_not() {
+fn unflushed_data_is_lost() {
     let volume = Memory::default();
     let (mut disk, _) = open(&volume).unwrap();
     disk.append(&persist(None, vec![entry(1, 1, 10)])).unwrap();
@@ -136,9 +137,9 @@ fn what_was_not_flushed_does_not() {
     assert_eq!(open(&volume).unwrap().1, State::default());
 }
 
-/// A crash may come before the segment that is written once more has its name.
+/// A crash can happen before the rewritten segment is renamed.
 #[test]
-fn half_of_a_segment_written_once_more_is_passed_over() {
+fn a_partly_rewritten_segment_is_ignored() {
     let (volume, states) = written();
     let mut files = volume.files();
     let (name, content) = files.last_key_value().unwrap();
@@ -158,9 +159,11 @@ fn every_truncation_of_the_last_segment_gives_a_flushed_state_or_a_refusal() {
     let mut found = [0; 8];
     for length in 0..content.len() {
         let cut = damaged(&files, name, |content| content.truncate(length));
-        let Some(place) = judge(&cut, &format!("cut at {length}"), &states) else { continue };
+        let Some(place) = recover_one_of(&cut, &format!("cut at {length}"), &states) else {
+            continue;
+        };
         found[place] += 1;
-        // The log goes on behind the cut.
+        // The log must accept new entries after the truncation.
         let (mut disk, state) = open(&cut).unwrap();
         let next = state.entries.last().map_or(1, |last| last.index + 1);
         disk.append(&persist(None, vec![entry(next, 9, 20)])).unwrap();
@@ -178,7 +181,11 @@ fn every_truncation_of_an_earlier_segment_is_refused() {
     let (name, content) = files.first_key_value().unwrap();
     for length in 0..written_bytes(content) {
         let cut = damaged(&files, name, |content| content.truncate(length));
-        assert_eq!(judge(&cut, &format!("cut at {length}"), &states), None, "cut at {length}");
+        assert_eq!(
+            recover_one_of(&cut, &format!("cut at {length}"), &states),
+            None,
+            "cut at {length}"
+        );
     }
 }
 
@@ -190,12 +197,12 @@ fn every_bit_flip_of_the_log_gives_a_flushed_state_or_a_refusal() {
     let (mut refused, mut cut) = (0, 0);
     for (name, content) in &files {
         for offset in 0..content.len() {
-            // The unwritten rest is all alike: one bit in each byte will do.
+            // The unwritten rest is all zeros, so one bit per byte is enough.
             let bits = if offset < written_bytes(content) { 0..8 } else { 0..1 };
             for bit in bits {
                 let flipped = damaged(&files, name, |content| content[offset] ^= 1 << bit);
-                let what = format!("bit {bit} of byte {offset} of {name}");
-                match judge(&flipped, &what, allowed) {
+                let case = format!("bit {bit} of byte {offset} of {name}");
+                match recover_one_of(&flipped, &case, allowed) {
                     None => refused += 1,
                     Some(0) => cut += 1,
                     Some(_) => {}
@@ -203,7 +210,10 @@ fn every_bit_flip_of_the_log_gives_a_flushed_state_or_a_refusal() {
             }
         }
     }
-    assert!(refused > 5_000 && cut > 1_000, "refused {refused}, cut {cut}: the flips did not bite");
+    assert!(
+        refused > 5_000 && cut > 1_000,
+        "refused {refused}, cut {cut}: too few flips had an effect"
+    );
 }
 
 #[test]
@@ -221,14 +231,18 @@ fn every_damage_of_a_snapshot_is_refused() {
     for at in 0..length {
         let cut = damaged(&files, &name, |content| content.truncate(at));
         assert_eq!(
-            judge(&cut, &format!("cut at {at}"), std::slice::from_ref(&state)),
+            recover_one_of(&cut, &format!("cut at {at}"), std::slice::from_ref(&state)),
             None,
             "cut at {at}"
         );
         for bit in 0..8 {
             let flipped = damaged(&files, &name, |content| content[at] ^= 1 << bit);
-            let what = format!("bit {bit} of byte {at}");
-            assert_eq!(judge(&flipped, &what, std::slice::from_ref(&state)), None, "{what}");
+            let case = format!("bit {bit} of byte {at}");
+            assert_eq!(
+                recover_one_of(&flipped, &case, std::slice::from_ref(&state)),
+                None,
+                "{case}"
+            );
         }
     }
 }
@@ -267,7 +281,7 @@ fn a_crash_between_the_steps_of_a_received_snapshot_recovers() {
     disk.save_snapshot(&meta(20, 4), b"state at 20").unwrap();
     let snapshot = Some((meta(20, 4), Bytes::from_static(b"state at 20")));
     let expected = State { snapshot, entries: Vec::new(), ..before.clone() };
-    assert_eq!(peek(&volume), expected, "the log does not know of it yet");
+    assert_eq!(peek(&volume), expected, "the log has no reset record yet");
     let hard_state = HardState { term: 5, vote: None };
     let received = Persist {
         number: 0,
@@ -283,7 +297,7 @@ fn a_crash_between_the_steps_of_a_received_snapshot_recovers() {
     assert_eq!(peek(&volume), expected);
 }
 
-/// Found by the simulator, seeds 375, 1360 and 1940, and 5259 where the log held nothing but an earlier snapshot's reset.
+/// Covers a log with entries, and one that contains only an earlier snapshot's reset.
 #[test]
 fn a_crash_between_a_leaders_snapshot_and_the_logs_reset_does_not_leave_a_gap() {
     let entries = persist(None, (1..=5).map(|index| entry(index, 1, 1)).collect());
@@ -311,7 +325,7 @@ fn a_log_of_another_node_is_refused() {
     assert!(disk.recover().unwrap_err().to_string().contains("belongs to node 1"));
 }
 
-/// At every start: a refusal that leaves a new log behind is believed once.
+/// The first failed start must not create a new log, or the second one would succeed.
 #[test]
 fn a_snapshot_without_a_log_is_refused_however_often() {
     let volume = Memory::default();
@@ -332,7 +346,7 @@ fn a_log_without_its_first_segment_is_refused() {
     let (mut disk, _) = open(&volume).unwrap();
     disk.append(&persist(None, vec![entry(1, 1, 800)])).unwrap();
     disk.flush().unwrap();
-    // What is in the second segment alone looks like the log of a node that was never written to.
+    // On its own, the second segment looks like a complete log that starts at index 1.
     disk.append(&persist(Some(HardState { term: 2, vote: None }), vec![entry(1, 2, 200)])).unwrap();
     disk.flush().unwrap();
     let names = volume.with_extension("wal");
@@ -396,7 +410,8 @@ fn random_histories_come_back() {
     }
 }
 
-/// Entries that overwrite a random part of the log's end, or a vote; applied to the model as well.
+/// A random persist that overwrites the end of the log or changes the vote. It is also applied to
+/// the model.
 fn random_persist(random: &mut Random, state: &mut State, term: u64) -> Persist {
     let base = state.snapshot.as_ref().map_or(0, |(meta, _)| meta.last.index);
     let count = random.below(4);
