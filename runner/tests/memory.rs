@@ -1,4 +1,4 @@
-//! `check --memory` holds for the whole command, as the operating system counts it.
+//! `whitewater check` stays within `--memory` and within the process's rlimit.
 
 #![expect(clippy::unwrap_used, reason = "what is missing here fails the test")]
 
@@ -9,8 +9,8 @@ use std::process::{Command, Stdio};
 use nix::sys::resource::{UsageWho, getrusage};
 use whitewater_checker::generate::Random;
 
-/// One register, 40 clients, four values, some writes whose outcome nobody knows, and a stale read at the end: more than
-/// any search can hold.
+/// A history that is too hard for any search: one register, 40 clients, four values, some writes
+/// with an unknown outcome, and a stale read at the end.
 fn hard() -> String {
     let mut random = Random::new(7);
     let mut text = String::new();
@@ -24,7 +24,7 @@ fn hard() -> String {
         )
         .unwrap();
     };
-    /// An open operation: what it writes, and what it has seen once it took effect.
+    /// An open operation: the value it writes, and the state it saw once it took effect.
     struct Open {
         written: Option<u64>,
         seen: Option<Option<u64>>,
@@ -79,7 +79,7 @@ fn hard() -> String {
     text
 }
 
-/// Runs a check; the largest peak of all so far, bytes.
+/// Runs a check and returns the largest peak memory of all child processes so far, in bytes.
 fn peak(file: &Path, memory: &str) -> u64 {
     let status = Command::new(env!("CARGO_BIN_EXE_whitewater"))
         .args(["check", &file.display().to_string()])
@@ -92,16 +92,26 @@ fn peak(file: &Path, memory: &str) -> u64 {
 }
 
 #[test]
-fn what_a_check_takes_stays_within_its_limit() {
+fn a_search_stays_within_the_memory_option_and_the_rlimit() {
     const LIMIT_BYTES: u64 = 16 << 20;
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("hard.jsonl");
     let text = hard();
     std::fs::write(&file, &text).unwrap();
-    // What it takes without a search: the program itself, and the history.
+    // The baseline without a search: the program and the history.
     let without = peak(&file, "64KiB");
     let with = peak(&file, "16MiB") - without;
     let allowed = LIMIT_BYTES + LIMIT_BYTES / 10 + 3 * text.len() as u64;
     assert!(with <= allowed, "{with} bytes, allowed are {allowed}");
     assert!(with > LIMIT_BYTES / 8, "{with} bytes: the limit was not tried");
+
+    // This is not a test of its own, because its peak would count in the measurements above.
+    let output = Command::new("sh")
+        .args(["-c", r#"ulimit -d 150000 && exec "$0" check "$1" --budget 10m --threads 1"#])
+        .arg(env!("CARGO_BIN_EXE_whitewater"))
+        .arg(&file)
+        .output()
+        .unwrap();
+    assert_eq!(output.status.code(), Some(3), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stdout).contains("ulimit"), "{output:?}");
 }

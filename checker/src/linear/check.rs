@@ -1,4 +1,8 @@
-//! All keys of a history: in parallel, easy ones first, within one budget.
+//! Checks all keys of a history in parallel, within one time and memory budget.
+//!
+//! A quick pass gives every key the direct algorithms and a short search. Keys that are still
+//! undecided then share the remaining time. Finally, some of the violations are shrunk and
+//! explained.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,8 +10,9 @@ use std::time::{Duration, Instant};
 
 use rayon::prelude::*;
 
-use super::search::Budget;
+use super::search::{Budget, Halt};
 use super::setting::{Decision, Known, Setting, Traces, verdict};
+use super::undecided::undecided;
 use super::witness::{Asked, Confirmed, file};
 use crate::analysis::{Finding, KeyReport};
 use crate::history::{History, Ties};
@@ -15,41 +20,44 @@ use crate::object::{Models, card};
 use crate::options::{Options, Progress};
 use crate::verdict::Verdict;
 
-/// Steps of each search in the first look at every key. Nearly all keys need fewer, and the hard ones
-/// shall not keep the others waiting.
-const FIRST_LOOK_STEPS: u64 = 100_000;
+/// The step limit of each search in the quick pass. Almost all keys need fewer steps, and hard keys
+/// must not delay the others.
+const QUICK_PASS_STEPS: u64 = 100_000;
 
-/// Violations that are shrunk and explained. One is enough to act on; a few show whether they are
-/// of one kind.
+/// How many violations are shrunk and explained. One is enough to act on, and a few show whether
+/// they are all of the same kind.
 const EXPLAINED_MAX: usize = 5;
 
-/// The class of violations that nobody had time to explain.
+/// The anomaly name for violations that there was no time to explain.
 pub(crate) const UNEXPLAINED: &str = "unexplained";
 
-/// How long the others are looked at for violations of another kind: one that is known must not hide it.
+/// How long the remaining violations are examined for a different anomaly, so that a known bug does
+/// not hide a new one.
 const KINDS_TIME: Duration = Duration::from_secs(2);
 
-/// How long all explanations may take beyond the verdict. A witness of the zones needs microseconds; a
-/// search's needs some hundred judgements.
+/// The time limit for all explanations together, once the verdict is known. A witness from a direct
+/// algorithm takes microseconds, but shrinking one from a search takes hundreds of checks.
 const EXPLAIN_TIME: Duration = Duration::from_secs(8);
 
-/// What the whole may take, explanations included, as a part of the budget.
+/// The time limit for the whole check, including explanations, as a multiple of the budget.
 const BEYOND_BUDGET: f64 = 1.06;
 
-/// What each explanation gets at least.
+/// The minimum time for each explanation.
 const EXPLAIN_TIME_MIN: Duration = Duration::from_secs(1);
 
-/// What the program itself takes, out of the memory that is asked for: its code, its threads, the allocator.
+/// The part of the memory limit that is set aside for the program's code, threads and allocator.
 const PROGRAM_BYTES: u64 = 16 << 20;
 
-/// What is left for the searches of some memory. A quarter is the most that the program is given, and of the rest a
-/// quarter is the allocator's: what a table left behind when it grew, or a search that gave up, stays with it for some
-/// tenths of a second.
-fn of_searches(memory_bytes: u64) -> u64 {
+/// Returns how much of a memory limit the searches may use.
+///
+/// The program takes at most a quarter. A quarter of the rest is left for the allocator, which
+/// keeps freed tables for a few tenths of a second.
+fn search_memory(memory_bytes: u64) -> u64 {
     (memory_bytes - PROGRAM_BYTES.min(memory_bytes / 4)) / 4 * 3
 }
 
-const KEYS_PER_TELL: u64 = 64;
+/// Progress is reported once for this many keys in the quick pass.
+const KEYS_PER_REPORT: u64 = 64;
 
 const SLOWEST_MAX: usize = 20;
 
@@ -57,13 +65,14 @@ const SLOWEST_MAX: usize = 20;
 pub(crate) struct Linearizability {
     pub(crate) verdict: Verdict,
     pub(crate) findings: Vec<Finding>,
-    /// Keys that violate, explained or not.
+    /// The number of keys that are not linearizable, whether or not they were explained.
     pub(crate) violations: u64,
     pub(crate) undecided: u64,
     pub(crate) keys_by_method: BTreeMap<String, u64>,
     pub(crate) configurations: u64,
     pub(crate) slowest: Vec<KeyReport>,
-    /// With the lines of one time in their order there may be none.
+    /// The pass depends on treating events with equal timestamps as concurrent. In line order there
+    /// may be a violation.
     pub(crate) rests_on_ties: bool,
 }
 
@@ -80,15 +89,15 @@ pub(crate) fn check(
     options: &Options,
 ) -> Linearizability {
     if !history.has_ties {
-        return check_placed(history, history, models, traces, options);
+        return check_ordered(history, history, models, traces, options);
     }
     let end = Instant::now() + options.budget;
     let (strict, from) = history.tied(Ties::Strict);
     let traced = traces.map(|traces| |operation: u32| traces(from[operation as usize]));
     let traces = traced.as_ref().map(|traced| traced as &Traces<'_>);
-    let check = |decided: &History, told: &History| {
+    let check = |decided: &History, reported: &History| {
         let budget = end.saturating_duration_since(Instant::now());
-        check_placed(decided, told, models, traces, &Options { budget, ..options.clone() })
+        check_ordered(decided, reported, models, traces, &Options { budget, ..options.clone() })
     };
     if !strict.has_open_ties {
         return check(&strict, &strict);
@@ -98,71 +107,82 @@ pub(crate) fn check(
     if found.verdict != Verdict::Pass {
         return found;
     }
-    let of_strict = check(&strict, &loose);
-    match of_strict.verdict {
-        Verdict::Violation => of_strict,
+    let in_line_order = check(&strict, &loose);
+    match in_line_order.verdict {
+        Verdict::Violation => in_line_order,
         verdict => Linearizability { rests_on_ties: verdict != Verdict::Pass, ..found },
     }
 }
 
-/// Checks every key, as its events are placed in one history, and tells violations that are those of the other one too.
-fn check_placed(
+/// Decides every key using the event order of `history`. Violations are confirmed and explained
+/// using `reported`, which may order tied events more loosely.
+fn check_ordered(
     history: &History,
-    told: &History,
+    reported: &History,
     models: &Models,
     traces: Option<&Traces<'_>>,
     options: &Options,
 ) -> Linearizability {
-    let known = &Known::new(told, traces);
+    let known = &Known::new(reported, traces);
     let begun = Instant::now();
-    let budget = Budget::new(begun + options.budget, of_searches(options.memory_bytes));
+    let budget = Budget::new(begun + options.budget, search_memory(options.memory_bytes));
     let setting = Setting { history, model: models.kinds[0], known, budget: &budget };
-    let mut decided = first_look(&setting, models, options);
+    let mut decided = quick_pass(&setting, models, options);
     let has_violation = decided.iter().any(|decided| decided.decision.linearizable == Some(false));
-    // One violation decides the history; then the hard keys are not worth the time.
+    // One violation decides the verdict, so the hard keys are not worth more time.
     if !has_violation {
-        long_look(&setting, models, &mut decided);
+        full_search(&setting, models, &mut decided, options);
     }
     let end = Instant::now() + EXPLAIN_TIME;
     let end = end.min(begun + options.budget.mul_f64(BEYOND_BUDGET));
-    let budget = &Budget::new(end, of_searches(options.memory_bytes));
-    summarize(&Setting { history: told, budget, ..setting }, models, decided)
+    let budget = &Budget::new(end, search_memory(options.memory_bytes));
+    summarize(&Setting { history: reported, budget, ..setting }, models, decided)
 }
 
-/// Every key with all linear methods and a short search.
-fn first_look(setting: &Setting<'_>, models: &Models, options: &Options) -> Vec<Decided> {
+/// Runs the direct algorithms and a short search on every key.
+fn quick_pass(setting: &Setting<'_>, models: &Models, options: &Options) -> Vec<Decided> {
     let keys_total = setting.history.keys() as u64;
+    report_progress(options, 0, keys_total);
     let done = AtomicU64::new(0);
     let mut order: Vec<u32> = (0..keys_total as u32).collect();
-    // Longest first, so that no long one is left for the end, when the other workers are idle.
+    // Start the longest keys first, so that none of them runs alone at the end while the other
+    // workers are idle.
     order.sort_by_key(|&key| std::cmp::Reverse(setting.operations(key).len()));
-    let setting = Setting { budget: &setting.budget.at_most(FIRST_LOOK_STEPS), ..*setting };
+    let setting = Setting { budget: &setting.budget.at_most(QUICK_PASS_STEPS), ..*setting };
     let decide = |&key: &u32| {
         let begun = Instant::now();
         let setting = Setting { model: models.of(key), ..setting };
         let decision = setting.decide(setting.operations(key));
-        let keys = done.fetch_add(1, Ordering::Relaxed) + 1;
-        if let Some(progress) = &options.progress
-            && (keys.is_multiple_of(KEYS_PER_TELL) || keys == keys_total)
-        {
-            progress.tell(Progress::Checking { keys, keys_total });
+        if decision.linearizable.is_some() {
+            let keys = done.fetch_add(1, Ordering::Relaxed) + 1;
+            if keys.is_multiple_of(KEYS_PER_REPORT) || keys == keys_total {
+                report_progress(options, keys, keys_total);
+            }
         }
         Decided { key, decision, time: begun.elapsed() }
     };
     order.par_iter().map(decide).collect()
 }
 
-/// The keys that the first look left open, each with its share of the time that is left.
-fn long_look(setting: &Setting<'_>, models: &Models, decided: &mut [Decided]) {
+/// Searches the keys that the quick pass left undecided, giving each a share of the remaining time.
+fn full_search(setting: &Setting<'_>, models: &Models, decided: &mut [Decided], options: &Options) {
+    let keys_total = decided.len() as u64;
     let mut open: Vec<&mut Decided> =
         decided.iter_mut().filter(|decided| decided.decision.linearizable.is_none()).collect();
     let threads = rayon::current_num_threads();
     open.sort_by_key(|decided| setting.operations(decided.key).len());
     let left = AtomicU64::new(open.len() as u64);
+    let done = AtomicU64::new(keys_total - open.len() as u64);
+    report_progress(options, done.load(Ordering::Relaxed), keys_total);
     open.into_par_iter().for_each(|decided| {
         let begun = Instant::now();
         let waiting = left.fetch_sub(1, Ordering::Relaxed).max(1);
         let rest = setting.budget.deadline.saturating_duration_since(begun);
+        if rest.is_zero() {
+            // Starting again would overrun the deadline and discard how far the quick pass got.
+            decided.decision.halt = Some(Halt::Time);
+            return;
+        }
         let share = rest.mul_f64((threads as f64 / waiting as f64).min(1.0));
         let (model, budget) = (models.of(decided.key), &setting.budget.until(begun + share));
         let own = Setting { model, budget, ..*setting };
@@ -170,12 +190,19 @@ fn long_look(setting: &Setting<'_>, models: &Models, decided: &mut [Decided]) {
         decided.decision = own.decide(own.operations(decided.key));
         decided.decision.configurations += before;
         decided.time += begun.elapsed();
+        report_progress(options, done.fetch_add(1, Ordering::Relaxed) + 1, keys_total);
     });
+}
+
+fn report_progress(options: &Options, keys: u64, keys_total: u64) {
+    if let Some(progress) = &options.progress {
+        progress.tell(Progress::Checking { keys, keys_total });
+    }
 }
 
 fn summarize(setting: &Setting<'_>, models: &Models, mut decided: Vec<Decided>) -> Linearizability {
     let mut result = Linearizability::default();
-    // In the order of the keys, so that a check says the same each time.
+    // Sort by key so that the output is deterministic.
     decided.sort_unstable_by_key(|decided| decided.key);
     explain_violations(setting, models, &mut decided, &mut result);
     let explained = result.findings.len();
@@ -202,7 +229,8 @@ fn summarize(setting: &Setting<'_>, models: &Models, mut decided: Vec<Decided>) 
     result
 }
 
-/// Explains the first violations, and of the others the first of each kind that is not among those, as far as the time goes.
+/// Explains the first few violations. If time remains, also explains the first violation of each
+/// other anomaly.
 fn explain_violations(
     setting: &Setting<'_>,
     models: &Models,
@@ -249,34 +277,11 @@ fn explain_violations(
     }
     if unexplained > 0 {
         let explanation = format!(
-            "There was no time to explain {unexplained} of them, so they may show something else than the others do."
+            "There was no time to explain {unexplained} of them, so they may show a different \
+             anomaly. Raise --budget to see them."
         );
-        let headline = "More keys are not linearizable, and nobody knows in which way.";
+        let headline = "More keys are not linearizable, but their violations were not analysed.";
         result.findings.push(Finding::new(UNEXPLAINED, headline, explanation));
-    }
-}
-
-fn undecided(
-    setting: &Setting<'_>,
-    key: u32,
-    decision: &Decision,
-    others_violate: bool,
-) -> Finding {
-    let name = setting.history.key(key);
-    let progress = decision.progress.as_deref().unwrap_or("not begun");
-    let explanation = format!(
-        "Key {name:?} has {} operations; got this far: {progress}. More time or memory may decide it; \
-             a workload that writes every value once and rotates keys would be decided at once.",
-        setting.operations(key).len(),
-    );
-    let headline = if others_violate {
-        "The search of a key was cut short, because another key decides the verdict."
-    } else {
-        "The search ran out of its budget before it found an answer."
-    };
-    Finding {
-        key: (!name.is_empty()).then(|| name.to_owned()),
-        ..Finding::new("budget", headline, explanation)
     }
 }
 
@@ -306,8 +311,8 @@ impl Setting<'_> {
         (card(self.model).decide)(self, own)
     }
 
-    /// Confirms and explains a violation, and finds a file of it that says the same. It is made smaller until then, and told in
-    /// what is left of the budget.
+    /// Confirms and explains a violation, and selects the operations for its witness file.
+    /// Shrinking stops at `until`; the other steps use the rest of the budget.
     pub(crate) fn explain(&self, own: &[u32], decision: &Decision, until: Instant) -> Confirmed {
         let mut confirmed = self.confirm(own, decision, until);
         if let Confirmed::Finding(finding) = &mut confirmed {

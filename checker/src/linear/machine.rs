@@ -1,7 +1,7 @@
-//! What a search needs to know of a sequential object, in numbers.
+//! The compact form of a sequential model that the searches work on.
 //!
-//! States and operations are small integers here, whatever the object is: the searches store millions of
-//! them. [`Interned`] adapts any [`crate::model::Model`] by numbering its states as they appear and remembering every
+//! States and operations are small integers, because a search stores millions of them. [`Interned`]
+//! adapts any [`crate::model::Model`] by numbering states as they appear and caching every
 //! transition.
 
 use std::hash::Hash;
@@ -11,31 +11,33 @@ use hashbrown::HashMap;
 use super::search::budget::{table_bytes, vector_bytes};
 use crate::model::Model;
 
-/// A sequential object in numbers. Operations include their answers.
+/// A sequential model with numbered states and operations. An operation includes its result.
 pub(crate) trait Machine: Clone + Send + Sync {
     fn initial(&mut self) -> u32;
 
-    /// The state after an operation, or `None` if it could not have this answer here.
+    /// Returns the state after the operation, or `None` if its result is impossible in `state`.
     fn step(&mut self, state: u32, operation: u32) -> Option<u32>;
 
-    /// Whether the operation never changes the state.
+    /// Whether the operation is read-only.
     fn observes(&self, operation: u32) -> bool;
 
-    /// Whether the operation is possible everywhere and the state after it is always the same.
+    /// Whether the operation is a blind write: it is possible in every state and always leads to
+    /// the same state.
     fn overwrites(&self, operation: u32) -> bool;
 
-    /// Whether an overwritten state leaves no trace, and every operation observes, overwrites, or needs
-    /// exactly one state. Then [`Machine::needs`] and [`Machine::leaves`] tell all there is.
+    /// Whether the model behaves like a register: every operation is a read, a blind write, or
+    /// requires exactly one state. If so, [`Machine::needs`] and [`Machine::leaves`] describe its
+    /// operations completely.
     fn is_cell(&self) -> bool {
         false
     }
 
-    /// In a cell: what an operation asks of the state.
+    /// For a register-like model, the operation's precondition.
     fn needs(&self, _operation: u32) -> Need {
         Need::Nothing
     }
 
-    /// In a cell: the state after the operation, if it changes it.
+    /// For a register-like model, the state after the operation, or `None` if it is read-only.
     fn leaves(&self, _operation: u32) -> Option<u32> {
         None
     }
@@ -43,7 +45,7 @@ pub(crate) trait Machine: Clone + Send + Sync {
     fn bytes(&self) -> usize;
 }
 
-/// What an operation of a cell asks of the state.
+/// The precondition of an operation on a register-like model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Need {
     Nothing,
@@ -52,25 +54,27 @@ pub(crate) enum Need {
     Never,
 }
 
-/// A call of the searches: positions, and the number of an operation. Equal operations with equal answers have one number.
+/// One call in a search: its position in the history and its operation number. Calls with equal
+/// arguments and results share an operation number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Step {
     pub(crate) invoked: u32,
-    /// Position of the completion; [`crate::history::NEVER`] if it may never take effect.
+    /// The position of the completion, or [`crate::history::NEVER`] if the outcome is unknown.
     pub(crate) returned: u32,
     pub(crate) operation: u32,
 }
 
-/// What is to be decided.
+/// The input of a search: a model and the calls to put in order.
 pub(crate) struct Problem<M> {
     pub(crate) machine: M,
     pub(crate) steps: Vec<Step>,
-    /// Index of the operation of each step.
+    /// For each step, the index of its operation in the history.
     pub(crate) operations: Vec<u32>,
 }
 
 impl<M> Problem<M> {
-    /// Numbers the operations for a machine. Each call has its index, invocation and return.
+    /// Numbers the distinct operations and builds the machine from them. Each call comes with its
+    /// history index, invocation position and return position.
     pub(crate) fn new<O: Clone + Eq + Hash>(
         calls: impl IntoIterator<Item = ((u32, u32, u32), O)>,
         machine: impl FnOnce(Vec<O>) -> M,
@@ -90,7 +94,8 @@ impl<M> Problem<M> {
 }
 
 impl<M: Machine> Problem<M> {
-    /// Some of its operations, whose answers mean what they mean in the whole.
+    /// Returns the problem restricted to `operations`, which must be sorted. Operation numbers keep
+    /// their meaning.
     pub(crate) fn only(&self, operations: &[u32]) -> Problem<M> {
         let is_there = |place: &usize| operations.binary_search(&self.operations[*place]).is_ok();
         let places: Vec<usize> = (0..self.steps.len()).filter(is_there).collect();
@@ -104,7 +109,7 @@ impl<M: Machine> Problem<M> {
 
 const IMPOSSIBLE: u32 = u32::MAX;
 
-/// Any model, its states numbered as they appear.
+/// Adapts a [`Model`] to [`Machine`] by numbering its states as they appear.
 #[derive(Clone, Debug)]
 pub(crate) struct Interned<M: Model> {
     model: M,
@@ -112,7 +117,7 @@ pub(crate) struct Interned<M: Model> {
     states: Vec<M::State>,
     numbers: HashMap<M::State, u32>,
     transitions: HashMap<u64, u32>,
-    /// What states hold on the heap, as the model tells it.
+    /// The heap memory of all states, as reported by the model.
     state_bytes: usize,
 }
 
@@ -137,7 +142,8 @@ impl<M: Model> Interned<M> {
             return number;
         }
         let number = self.states.len() as u32;
-        // Twice: in the list and as a key; each piece of the heap has some bytes around it.
+        // Each state is stored twice, in the list and as a map key. Each allocation has some
+        // overhead.
         let heap = self.model.heap_bytes(&state);
         self.state_bytes += 2 * (heap + if heap > 0 { 16 } else { 0 });
         self.states.push(state.clone());

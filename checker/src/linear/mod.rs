@@ -1,21 +1,13 @@
-//! Linearizability: is there one order of all operations, respecting real time, that gives every client the
-//! answer it got?
+//! The linearizability checker. A history is linearizable if its operations can be put in one order
+//! that respects real time and gives every client the result it received.
 //!
-//! Keys are independent objects, so each is decided by itself (Herlihy and Wing's locality), in parallel.
-//! Per key, the first method that applies decides:
+//! Keys are independent objects (Herlihy and Wing's locality property), so they are checked
+//! separately and in parallel. Each model in [`crate::object`] first tries its direct algorithms,
+//! which take O(n log n) time. If none applies, the key goes to `search`, which is exponential in
+//! the worst case and limited by a budget.
 //!
-//! | objects | method | cost |
-//! |---|---|---|
-//! | registers, observed values written once | `object::register::zones` | O(n log n) |
-//! | append lists, elements appended once | `object::append`, then zones | linear in the reads |
-//! | sets | `object::set`: element by element | O(n log n) |
-//! | queues, distinct elements | `object::queue` | O(n log n) |
-//! | queues without an order | the same | O(n log n) |
-//! | registers whose calls hardly overlap | `object::register::greedy`: a first guess, which may only say yes | linear |
-//! | everything else | `search`: three searches in turns | exponential in the worst case, bounded |
-//!
-//! A violation is reported only with a witness that a second, tiny checker has confirmed (`witness`).
-//! Whatever is not settled within the budget is undecided, never guessed.
+//! A violation is reported only with a witness that a second, independent checker has confirmed
+//! (see `witness`). A key that is not settled within the budget is reported as undecided.
 
 mod check;
 pub(crate) mod machine;
@@ -23,6 +15,7 @@ pub(crate) mod search;
 pub(crate) mod setting;
 #[cfg(test)]
 mod tests;
+mod undecided;
 pub(crate) mod witness;
 
 use std::time::Instant;
@@ -37,29 +30,32 @@ use search::{Budget, search};
 pub(crate) use setting::{Effect, Traces};
 pub use witness::words::operation as operation_words;
 
-/// An operation with the time it took, in any unit that orders events: a counter, nanoseconds.
+/// An operation and the time span in which it ran. Any time unit that orders events will do, such
+/// as a counter or nanoseconds.
 #[derive(Clone, Debug)]
 pub struct Interval<O> {
-    /// When it was invoked.
+    /// When the operation was invoked.
     pub invoked: u64,
-    /// When it returned; `None` if it may have taken effect at any later time, or not at all.
+    /// When the operation returned. `None` means that the outcome is unknown: it may take effect at
+    /// any later time, or never.
     pub returned: Option<u64>,
-    /// What it did, answer included.
+    /// The operation, including its result.
     pub operation: O,
 }
 
-/// What a check came to.
+/// The result of [`check_calls`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Judgement {
     /// `Pass`, `Violation` or `Undecided`.
     pub verdict: Verdict,
-    /// On a violation: the index of the call at whose return it was certain, where known.
+    /// For a violation, the index of the call whose return made it certain, if known.
     pub failed: Option<usize>,
-    /// Configurations visited.
+    /// How many configurations the search visited.
     pub configurations: u64,
 }
 
-/// Checks one object's calls against a model. An interval that ends when another begins overlaps it.
+/// Checks the calls on one object against a model. An interval that ends at the same time as
+/// another begins counts as concurrent with it.
 ///
 /// ```
 /// use whitewater_checker::linear::{Interval, check_calls};
@@ -76,7 +72,7 @@ pub fn check_calls<M: Model>(
     calls: &[Interval<M::Operation>],
     options: &Options,
 ) -> Judgement {
-    // Positions: invocations before returns at equal times, because intervals are closed.
+    // Intervals are closed, so at equal times invocations sort before returns.
     let mut points: Vec<(u64, bool, usize)> = Vec::with_capacity(2 * calls.len());
     for (number, call) in calls.iter().enumerate() {
         points.push((call.invoked, false, number));

@@ -1,15 +1,15 @@
-//! What is the same for all keys of a history, and what a key comes to.
+//! The context in which a key is checked, and the decision that results.
 
 use std::collections::HashMap;
 
 use super::machine::{Machine, Problem};
-use super::search::{Budget, Kind, search};
+use super::search::{Budget, Halt, Kind, search};
 use crate::analysis::{NOTE, OperationId, WitnessEffect, WitnessNote};
 use crate::history::{History, Operation};
 use crate::object::kind::ModelKind;
 use crate::verdict::Verdict;
 
-/// What it comes to whether there is a valid order.
+/// Converts "is there a valid order?" into a verdict.
 pub(crate) fn verdict(linearizable: Option<bool>) -> Verdict {
     match linearizable {
         Some(true) => Verdict::Pass,
@@ -20,16 +20,18 @@ pub(crate) fn verdict(linearizable: Option<bool>) -> Verdict {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Decision {
-    /// Whether there is a valid order; `None`: undecided.
+    /// Whether a valid order exists, or `None` if undecided.
     pub(crate) linearizable: Option<bool>,
     pub(crate) method: &'static str,
     pub(crate) configurations: u64,
-    /// Operations that contradict each other, where the method names them.
+    /// A set of operations that contradict each other, if the algorithm found one.
     pub(crate) core: Option<Vec<u32>>,
-    /// The operation at whose return the violation was certain, where known.
+    /// The operation whose return made the violation certain, if known.
     pub(crate) failed: Option<u32>,
-    /// Undecided: how far it got.
+    /// If undecided, a sentence fragment that says how far the check got.
     pub(crate) progress: Option<String>,
+    /// If a search left the key undecided, the limit that stopped it.
+    pub(crate) halt: Option<Halt>,
 }
 
 impl Decision {
@@ -42,7 +44,7 @@ impl Decision {
         Decision { linearizable: Some(false), method, core, ..Decision::default() }
     }
 
-    /// `None`: the method does not settle it.
+    /// Converts the result of a direct algorithm. Returns `None` if the algorithm did not apply.
     pub(crate) fn settled(method: &'static str, settled: Settled) -> Option<Decision> {
         match settled {
             Ok(true) => Some(Decision::order(method)),
@@ -52,11 +54,11 @@ impl Decision {
     }
 }
 
-/// What a method that does not search tells of a key: whether it found that there is a valid order, or operations that
-/// contradict each other. If neither, it does not apply.
+/// The result of a direct algorithm: `Ok(true)` if it found a valid order, `Err` with operations
+/// that contradict each other, or `Ok(false)` if it cannot decide this key.
 pub(crate) type Settled = Result<bool, Vec<u32>>;
 
-/// What is the same for all keys, what one of them is, and what it may take.
+/// Everything needed to check one key: the history, the key's model, extra evidence and the budget.
 #[derive(Clone, Copy)]
 pub(crate) struct Setting<'a> {
     pub(crate) history: &'a History,
@@ -66,7 +68,7 @@ pub(crate) struct Setting<'a> {
 }
 
 impl<'a> Setting<'a> {
-    /// A key's operations.
+    /// Returns the indices of a key's operations, in invocation order.
     pub(crate) fn operations(&self, key: u32) -> &'a [u32] {
         self.history.by_key().operations(key)
     }
@@ -75,7 +77,7 @@ impl<'a> Setting<'a> {
         let found = search(problem, self.budget);
         let (reached, all) = found.reached;
         let progress = found.linearizable.is_none().then(|| {
-            format!("{reached} of {all} operations placed, {} configurations", found.steps)
+            format!("the search ordered at most {reached} of the {all} completed operations, in {} steps", found.steps)
         });
         Decision {
             linearizable: found.linearizable,
@@ -83,16 +85,18 @@ impl<'a> Setting<'a> {
             configurations: found.steps,
             core: None,
             failed: found.failed.map(|call| problem.operations[call as usize]),
+            halt: progress.is_some().then_some(found.halt),
             progress,
         }
     }
 }
 
-/// The node that applied an acknowledged command, and at which index; `None`: whoever acknowledged it writes a trace, and no
-/// trace has it take effect.
+/// The node that applied an acknowledged command and the log index at which it did. `None` means
+/// that the acknowledging node writes a trace, but no trace shows the command being applied.
 pub(crate) type Effect = Option<(String, u64)>;
 
-/// What traces tell of the command of an operation; `None`: nothing.
+/// Looks up an operation's command in the traces. Returns `None` if the traces have no information
+/// about it.
 pub(crate) type Traces<'a> = dyn Fn(u32) -> Option<Effect> + Sync + 'a;
 
 fn note(history: &History) -> Option<WitnessNote> {
@@ -104,18 +108,18 @@ pub(crate) fn noted_model(history: &History) -> Option<String> {
     note(history)?.model
 }
 
-/// What is known beside the operations: by traces, or by the note of a witness's file.
+/// Evidence from outside the operations: node traces, or the note in a witness file.
 #[derive(Default)]
 pub(crate) struct Known<'a> {
     traces: Option<&'a Traces<'a>>,
-    /// The operations that the file calls its proof, ascending.
+    /// The operations that a witness file lists as its proof, in ascending order.
     pub(crate) proof: Vec<u32>,
     effects: HashMap<u32, Effect>,
     pub(crate) is_start_open: bool,
 }
 
 impl<'a> Known<'a> {
-    /// What a history's own note says, and traces where there are any.
+    /// Collects the evidence from the history's own note and from the traces, if any.
     pub(crate) fn new(history: &History, traces: Option<&'a Traces<'a>>) -> Known<'a> {
         let noted = note(history).map_or_else(Known::default, |note| Known::noted(history, &note));
         Known { traces, ..noted }

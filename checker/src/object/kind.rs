@@ -1,9 +1,9 @@
-//! Which datatype the objects of a history are, by its name.
+//! The name of a model.
 
 use std::fmt;
 
-/// The type of the objects in a history. Names are Knossos's and Jepsen's where they have them; each type has its own in its
-/// module, as [`crate::object::register::KIND`].
+/// Identifies a built-in model. The names follow Knossos and Jepsen if they have the same model.
+/// Each model's module has a constant for it, such as [`crate::object::register::KIND`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ModelKind {
     word: &'static str,
@@ -15,23 +15,23 @@ impl ModelKind {
         ModelKind { word, count }
     }
 
-    /// What it is called; how many permits a semaphore has is not part of it.
+    /// The model's name, without a count.
     pub fn word(self) -> &'static str {
         self.word
     }
 
-    /// How many there are of what its name counts: a semaphore's permits.
+    /// The count in the model's name, such as a semaphore's permits.
     pub fn count(self) -> Option<u32> {
         self.count
     }
 
-    /// `a` or `an`, as goes before its word.
+    /// The indefinite article for the model's name: `a` or `an`.
     pub fn article(self) -> &'static str {
         if self.word.starts_with(['a', 'o', 'u']) { "an" } else { "a" }
     }
 }
 
-/// As it is written on a command line: `register`, `semaphore=2`.
+/// Formats the model as on the command line: `register`, `semaphore=2`.
 impl fmt::Display for ModelKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.count {

@@ -1,9 +1,10 @@
-//! The datatypes that a history can be about, a module each.
+//! The built-in models, one module each.
 //!
-//! A module holds all that is its datatype's: the sequential object (a [`Model`](crate::model)), how recorded operations are
-//! decided fast, which of them make sense without the others (`close`), how a violation is told (`explain`), and a
-//! card with what others ask of it. The cards are listed here; detection, `--model`, the documentation and the check of a
-//! key go by that list. What fits no fast method is searched, so a datatype needs none.
+//! A model's module contains its sequential specification (a [`Model`](crate::model)), its direct
+//! algorithms, the dependencies between its operations (`close`), its explanations (`explain`), and
+//! a spec that describes it to the rest of the checker. This module lists the specs, and model
+//! detection and `--model` use that list. Direct algorithms are optional, because any key that they
+//! do not decide is searched.
 
 pub mod append;
 pub mod counter;
@@ -27,20 +28,23 @@ use crate::model::Model;
 pub use kind::ModelKind;
 
 pub(crate) struct Card {
-    /// What it is called in flags and files.
+    /// The model's name in flags and files.
     pub(crate) word: &'static str,
-    /// Several of its objects: `append lists`.
+    /// The plural for messages, such as `append lists`.
     pub(crate) plural: &'static str,
-    /// One of what there are as many of as its name says, as in `semaphore=2`.
+    /// If the name takes a count, as in `semaphore=2`, the singular noun for the thing counted.
     pub(crate) counted: Option<&'static str>,
     pub(crate) functions: &'static [Function],
-    /// Whether a history that does not say what it is about is about such objects, if about none that are listed behind it.
+    /// Whether a history without a declared model looks like this one. If several models match, the
+    /// last in the list wins.
     pub(crate) tells: fn(&History) -> bool,
-    /// Whether a key can begin as a value that is not null; an error says as what it has to begin.
+    /// Validates a non-null initial value. The error describes the expected kind of value.
     pub(crate) begins: fn(&Json) -> Result<(), &'static str>,
-    /// What is wrong with the value of an operation that would be read as something else; `None`: it takes every value.
+    /// Returns an error message if the model would misread an operation's value. `None` means that
+    /// the model accepts every value.
     pub(crate) trouble: Option<fn(&History, &Operation) -> Option<String>>,
-    /// Another one with the same operations, by its word, which may be meant where a history breaks the promises of this one.
+    /// The name of another model with the same operations. It is suggested if a history violates
+    /// this one.
     pub(crate) other: Option<&'static str>,
     pub(crate) decide: fn(&Setting<'_>, &[u32]) -> Decision,
     pub(crate) confirm: fn(&Asked<'_>) -> Confirmed,
@@ -56,13 +60,14 @@ fn begins_as_list(json: &Json) -> Result<(), &'static str> {
     if json.is_array() { Ok(()) } else { Err("a list of its elements") }
 }
 
-/// What is wrong with an operation on an element that does not say which; `null` is what null means instead.
+/// Returns an error message if an operation has no element. `null` says what a null value means in
+/// this model.
 fn unnamed(operation: &Operation, null: &str) -> Option<String> {
     let is_nothing = operation.value == Value::NIL && operation.outcome != Outcome::Fail;
     is_nothing.then(|| format!("{} needs an element; null {null}", operation.function.word()))
 }
 
-/// The calls of a model, each with the index of its operation.
+/// Builds a search problem from a model's calls, each given with its history index.
 fn interned<M: Model>(
     model: M,
     history: &History,
@@ -71,7 +76,7 @@ fn interned<M: Model>(
     Problem::new(placed(history, calls), |operations| Interned::new(model, operations))
 }
 
-/// Calls with the invocation and the return of their operations.
+/// Adds the invocation and return positions to each call.
 fn placed<O>(
     history: &History,
     calls: impl Iterator<Item = (u32, O)>,
@@ -82,19 +87,19 @@ fn placed<O>(
     })
 }
 
-/// Operations by invocation, each once.
+/// Sorts operation indices into invocation order and removes duplicates.
 fn by_invocation(mut operations: Vec<u32>) -> Vec<u32> {
     operations.sort_unstable();
     operations.dedup();
     operations
 }
 
-/// The operations that change each element, or leave each value, by its code.
+/// Maps the code of each element or value to the operations that write it.
 #[derive(Default)]
 struct ByElement(HashMap<u32, Vec<u32>>);
 
 impl ByElement {
-    /// Operations are given behind their elements.
+    /// Builds the map from (element, operation index) pairs.
     fn new(operations: impl Iterator<Item = (u32, u32)>) -> ByElement {
         let mut elements = ByElement::default();
         operations.for_each(|(element, index)| elements.0.entry(element).or_default().push(index));
@@ -105,13 +110,13 @@ impl ByElement {
         self.0.get(&element).map_or(&[], Vec::as_slice)
     }
 
-    /// Whether an element is in view of some operations: all of its own are among them.
+    /// Whether the sorted `operations` include every operation on this element.
     fn is_in_view(&self, element: u32, operations: &[u32]) -> bool {
         self.of(element).iter().all(|index| operations.binary_search(index).is_ok())
     }
 }
 
-/// Elements in words, as people sort them where they have no order: numbers first.
+/// Formats elements as a list. Unordered elements are sorted, numbers first.
 fn listed(history: &History, has_order: bool, elements: impl Iterator<Item = u32>) -> String {
     let words = |value: &Value| history.values.words(*value);
     let mut elements: Vec<Value> = elements.map(Value::of_code).collect();
@@ -122,7 +127,7 @@ fn listed(history: &History, has_order: bool, elements: impl Iterator<Item = u32
     list_words(has_order, &elements.iter().map(words).collect::<Vec<String>>())
 }
 
-/// A list in words, shortened in the middle where it is long.
+/// Formats a list, cutting out the middle if it is long.
 fn list_words(has_order: bool, members: &[String]) -> String {
     const SHOWN: usize = 8;
     let inner = if members.len() <= SHOWN {
@@ -134,7 +139,7 @@ fn list_words(has_order: bool, members: &[String]) -> String {
     if has_order { format!("[{inner}]") } else { format!("{{{inner}}}") }
 }
 
-/// The recorded operations that may have taken effect.
+/// Filters out the operations that certainly had no effect.
 fn effective<'a>(
     history: &'a History,
     indices: &'a [u32],
@@ -145,7 +150,7 @@ fn effective<'a>(
         .filter(|(_, operation)| !matches!(operation.outcome, Outcome::Fail | Outcome::Rejected))
 }
 
-/// The code of a JSON value that the history holds; [`Value::UNTOLD`] if it holds it nowhere.
+/// Looks up the code of a JSON value. Returns [`Value::UNTOLD`] if the history does not contain it.
 fn find(history: &History, json: &Json) -> Value {
     match json.as_u64().and_then(Value::direct) {
         Some(value) => value,
@@ -154,7 +159,7 @@ fn find(history: &History, json: &Json) -> Value {
     }
 }
 
-/// The datatypes, in the order of the documentation. The first is what a history is about if nothing tells another one.
+/// All models, in the order of the documentation. The first is the default.
 pub(crate) static CARDS: &[&Card] = &[
     &register::CARD,
     &append::CARD,
@@ -170,27 +175,28 @@ pub(crate) static CARDS: &[&Card] = &[
 
 pub(crate) fn card(kind: ModelKind) -> &'static Card {
     let mut cards = CARDS.iter().copied();
-    cards.find(|card| card.word == kind.word()).expect("every kind is of a card that is listed")
+    cards.find(|card| card.word == kind.word()).expect("every model kind has a spec in the list")
 }
 
 impl ModelKind {
-    /// Every model, in the order of the documentation. Of those that count something, the one with two.
+    /// Returns every model, in the order of the documentation. Models that take a count are given a
+    /// count of 2.
     pub fn all() -> impl Iterator<Item = ModelKind> + Clone {
         CARDS.iter().map(|card| ModelKind::new(card.word, card.counted.map(|_| 2)))
     }
 
-    /// All of them for a person: `register, append or semaphore=N (of N permits)`.
+    /// Lists the model names for a message, as in `register, append or semaphore=N (of N permits)`.
     pub fn listed() -> String {
         let name = |card: &&Card| match card.counted {
             Some(counted) => format!("{}=N (of N {counted}s)", card.word),
             None => card.word.to_owned(),
         };
         let names: Vec<String> = CARDS.iter().map(name).collect();
-        let (last, others) = names.split_last().expect("the list has cards");
+        let (last, others) = names.split_last().expect("the list is not empty");
         format!("{} or {last}", others.join(", "))
     }
 
-    /// What several of its objects are called: `registers`, `append lists`.
+    /// The plural for messages, such as `registers` or `append lists`.
     pub fn plural(self) -> String {
         let card = card(self);
         match (card.counted, self.count()) {
@@ -218,7 +224,10 @@ impl FromStr for ModelKind {
                 (Some(counted), Some(rest)) => {
                     let count = rest.strip_prefix('=').and_then(|number| number.parse().ok());
                     let count = count.filter(|&count| count > 0).ok_or_else(|| {
-                        format!("{text:?} does not say how many {counted}s there are: {word}=N, with N from 1")
+                        format!(
+                            "{text:?} needs the number of {counted}s: write {word}=N, where N is \
+                             at least 1"
+                        )
                     })?;
                     return Ok(ModelKind::new(word, Some(count)));
                 }
@@ -228,16 +237,16 @@ impl FromStr for ModelKind {
         let count = |card: &Card| card.counted.map_or("", |_| "=N");
         let known = CARDS.iter().map(|card| format!("{}{}", card.word, count(card)));
         let known: Vec<String> = known.collect();
-        Err(format!("known are {}", known.join(", ")))
+        Err(format!("the known models are {}", known.join(", ")))
     }
 }
 
-/// What the keys of a history are: mostly all the same.
+/// The model of each key in a history. Usually all keys have the same one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Models {
-    /// Each of them once.
+    /// The distinct models.
     pub(crate) kinds: Vec<ModelKind>,
-    /// Empty where there is one kind.
+    /// The model of each key, or empty if there is only one model.
     by_key: Vec<ModelKind>,
 }
 
@@ -248,7 +257,8 @@ impl From<ModelKind> for Models {
 }
 
 impl Models {
-    /// Those of a run with several workloads, all of whose keys say what they are: `register-k1`, `append-k2`.
+    /// Reads the models from key names such as `register-k1` and `append-k2`, which a run with
+    /// several workloads uses. Returns `None` unless every key has such a name.
     fn named(history: &History) -> Option<Self> {
         let named = |key: u32| {
             let (model, number) = history.key(key).rsplit_once("-k")?;
@@ -265,7 +275,8 @@ impl Models {
     }
 }
 
-/// The models of a history; an error names the first operation that does not fit.
+/// Determines the models of a history. Fails at the first operation that its model does not
+/// support.
 pub(crate) fn models(
     file: &str,
     history: &History,
@@ -274,12 +285,13 @@ pub(crate) fn models(
     let told = || CARDS.iter().rfind(|card| (card.tells)(history)).map(|card| card.kind());
     let noted = || noted_model(history)?.parse().ok();
     let said = asked.or_else(noted).map(Models::from).or_else(|| Models::named(history));
-    let models = said.unwrap_or_else(|| told().expect("the first card takes every history").into());
+    let models =
+        said.unwrap_or_else(|| told().expect("the default model matches every history").into());
     models.kinds.iter().try_for_each(|model| fits(file, history, &models, *model, asked))?;
     initial_fits(file, history, &models).map(|()| models)
 }
 
-/// Refuses the first operation on a key of this model that is none of its own.
+/// Fails at the first operation that `model` does not support, among the keys of that model.
 fn fits(
     file: &str,
     history: &History,
@@ -301,15 +313,16 @@ fn fits(
     {
         let words: Vec<&str> = card.functions.iter().map(|function| function.word()).collect();
         let message = format!(
-            "{} is no operation of {} {}, which has {}{}",
+            "{} is not an operation of {} {}, which supports {}{}",
             stray.function.word(),
             model.article(),
             model.word(),
             words.join(", "),
             match (asked, models.kinds.len()) {
                 (Some(_), _) => "",
-                (None, 1) => " (the model was told by the other operations)",
-                (None, _) => " (the model was told by the key's name)",
+                (None, 1) =>
+                    " (the model was inferred from the other operations; choose one with --model)",
+                (None, _) => " (the model was inferred from the key's name)",
             },
         );
         return Err(refused(stray.invoked, message));
@@ -322,7 +335,7 @@ fn fits(
     Ok(())
 }
 
-/// The first operation with a value that the model would read as something else.
+/// Finds the first operation whose value the model would misread.
 fn misfit<'a>(
     history: &History,
     card: &Card,
@@ -334,7 +347,7 @@ fn misfit<'a>(
     operations.find_map(|operation| {
         let message = match operation.is_untold_write() {
             true => Some(format!(
-                "a{} {} needs a value; it may be null, but has to be said",
+                "a{} {} needs a value; write null explicitly if that is the value",
                 if operation.function == Function::Append { "n" } else { "" },
                 operation.function.word()
             )),
@@ -355,7 +368,7 @@ fn initial_fits(file: &str, history: &History, models: &Models) -> Result<(), Ch
             file: file.to_owned(),
             key: history.key(key).to_owned(),
             message: format!(
-                "{} {} begins as {wanted}, not as {json}",
+                "the initial value of {} {} must be {wanted}, not {json}",
                 model.article(),
                 model.word()
             ),
@@ -369,7 +382,7 @@ mod tests {
     use super::*;
     use crate::history::Function;
 
-    /// How the row of a card in the documentation begins: its word, and what its operations are called.
+    /// The expected start of a model's row in the documentation: its name and its operations.
     fn row(card: &Card) -> String {
         let function = |function: &Function| {
             let words = Function::WORDS[*function as usize].1;

@@ -1,32 +1,47 @@
-//! Limits on time and memory, checked in the innermost loops.
+//! Time and memory limits for the searches, checked in their innermost loops.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 
-/// Steps between two looks at the clock: a look costs as much as a step, so once in 256 it costs nothing
-/// and the limit is kept within a millisecond.
+use super::headroom;
+
+/// The most steps between two clock reads. Reading the clock costs about one cheap step, so at this
+/// interval it is free.
 const STEPS_PER_LOOK: u32 = 256;
 
-/// What searches may use. Clones share the memory.
+/// If more time than this passes between two clock reads, steps are expensive, as with large states,
+/// and the clock is read after every step until they become cheap again.
+const SLOW_INTERVAL: Duration = Duration::from_millis(5);
+
+/// Searches may hold this much before the operating system's limits are looked up. Almost all
+/// searches stay below it and never pay for the look-up.
+const UNCHECKED_BYTES: u64 = 1 << 20;
+
+/// The time, memory and steps that searches may use. Clones share one memory account.
 #[derive(Clone, Debug)]
 pub(crate) struct Budget {
     pub(crate) deadline: Instant,
     memory_bytes: u64,
-    /// Most steps of each search; a first look at many keys is cut short by this.
+    /// The step limit of each search. The quick pass over all keys uses it.
     pub(super) steps_max: u64,
     used_bytes: Arc<AtomicU64>,
-    /// A clock that counts how often it is looked at, and tells that number.
+    /// How much the operating system lets the searches use. It is looked up on first need.
+    system_bytes: Arc<OnceLock<u64>>,
+    /// A fake clock for tests, which counts how often it is read.
     #[cfg(test)]
     looks: Option<Arc<Looks>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Halt {
-    /// The round's steps are used up; it can go on.
+    /// The search has used the steps of this round and can be resumed.
     Round,
     Time,
+    /// The configured memory limit is reached.
     Memory,
+    /// The process is close to its rlimit, its cgroup's limit or the machine's free memory.
+    SystemMemory,
 }
 
 impl Budget {
@@ -36,12 +51,14 @@ impl Budget {
             memory_bytes,
             steps_max: u64::MAX,
             used_bytes: Arc::default(),
+            system_bytes: Arc::default(),
             #[cfg(test)]
             looks: None,
         }
     }
 
-    /// A budget that ends with the look of this number, and the clock that counts them.
+    /// Returns a budget that expires at the `end`th clock read, and the fake clock that counts the
+    /// reads.
     #[cfg(test)]
     pub(crate) fn counted(end: u64) -> (Budget, Arc<Looks>) {
         let looks = Arc::new(Looks::new(end));
@@ -50,12 +67,12 @@ impl Budget {
         (budget, looks)
     }
 
-    /// The same, with an earlier end.
+    /// Returns this budget with a deadline no later than `deadline`.
     pub(crate) fn until(&self, deadline: Instant) -> Budget {
         Budget { deadline: deadline.min(self.deadline), ..self.clone() }
     }
 
-    /// The same, with at most so many steps for each search.
+    /// Returns this budget with a step limit for each search.
     pub(crate) fn at_most(&self, steps_max: u64) -> Budget {
         Budget { steps_max, ..self.clone() }
     }
@@ -69,15 +86,15 @@ impl Budget {
     }
 }
 
-/// A search that can be continued.
+/// A resumable search.
 pub(super) trait Search {
-    /// Goes on until there is an answer or the meter stops it.
+    /// Runs until it has an answer or the meter stops it.
     fn run(&mut self, meter: &mut Meter<'_>) -> Result<bool, Halt>;
 
-    /// Without a valid order: the call at whose return that was certain, where known.
+    /// If no valid order exists, the call whose return made that certain, if known.
     fn failed(&self) -> Option<u32>;
 
-    /// How many returning calls had a place at best.
+    /// The largest number of completed calls that the search has linearized.
     fn reached(&self) -> usize;
 }
 
@@ -86,13 +103,23 @@ pub(crate) struct Meter<'a> {
     budget: &'a Budget,
     accounted_bytes: u64,
     until_look: u32,
+    look_interval: u32,
+    looked_at: Instant,
     round_left: u64,
     pub(crate) steps: u64,
 }
 
 impl<'a> Meter<'a> {
     pub(crate) fn new(budget: &'a Budget) -> Meter<'a> {
-        Meter { budget, accounted_bytes: 0, until_look: 0, round_left: 0, steps: 0 }
+        Meter {
+            budget,
+            accounted_bytes: 0,
+            until_look: 0,
+            look_interval: 1,
+            looked_at: Instant::now(),
+            round_left: 0,
+            steps: 0,
+        }
     }
 
     pub(crate) fn begin_round(&mut self, steps: u64) {
@@ -113,8 +140,8 @@ impl<'a> Meter<'a> {
         self.look()
     }
 
-    /// Does as much work as so many steps, which no round counts: a walk over all configurations, a sort. Fails
-    /// only where the search is over.
+    /// Accounts for work outside the round's step count, such as a sort, that costs as much as
+    /// `steps` steps. Fails only if the deadline has passed.
     #[inline]
     pub(crate) fn work(&mut self, steps: usize) -> Result<(), Halt> {
         let steps = u32::try_from(steps).unwrap_or(u32::MAX);
@@ -127,11 +154,15 @@ impl<'a> Meter<'a> {
 
     #[cold]
     fn look(&mut self) -> Result<(), Halt> {
-        self.until_look = STEPS_PER_LOOK;
+        let now = Instant::now();
+        let is_slow = now - std::mem::replace(&mut self.looked_at, now) > SLOW_INTERVAL;
+        self.look_interval = if is_slow { 1 } else { STEPS_PER_LOOK.min(4 * self.look_interval) };
+        self.until_look = self.look_interval - 1;
         if self.budget.is_over() { Err(Halt::Time) } else { Ok(()) }
     }
 
-    /// States how much memory the search holds now; fails if all searches together hold too much.
+    /// Reports how much memory this search holds now. Fails if all searches together exceed the
+    /// limit.
     #[inline]
     pub(crate) fn hold(&mut self, bytes: usize) -> Result<(), Halt> {
         let more = (bytes as u64).wrapping_sub(self.accounted_bytes);
@@ -139,9 +170,19 @@ impl<'a> Meter<'a> {
             return Ok(());
         }
         self.accounted_bytes = bytes as u64;
-        // Less wraps around, as atomic numbers do.
+        // A decrease wraps around, and so does the atomic addition.
         let used = self.budget.used_bytes.fetch_add(more, Ordering::Relaxed).wrapping_add(more);
-        if used > self.budget.memory_bytes { Err(Halt::Memory) } else { Ok(()) }
+        // Half is left for the allocator, which keeps the address space of tables that have grown.
+        let system_bytes = || headroom::bytes().map_or(u64::MAX, |bytes| bytes / 2);
+        if used > self.budget.memory_bytes {
+            Err(Halt::Memory)
+        } else if used > UNCHECKED_BYTES
+            && used > *self.budget.system_bytes.get_or_init(system_bytes)
+        {
+            Err(Halt::SystemMemory)
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -151,17 +192,18 @@ impl Drop for Meter<'_> {
     }
 }
 
-// What containers take, their next growth included: a search that must keep a limit has to know before it grows. One that is full
-// makes another one twice its size and moves what it holds, so for a moment both are there.
+// The sizes below include a container's next growth, because a search must know about it in advance
+// to stay within its limit. A full container allocates twice its size and moves its contents, so
+// both allocations briefly exist.
 
-/// So close to being full, a container is counted with its next growth. More than a search puts into one between two
-/// statements of what it holds.
+/// A container with at most this many free slots is counted as about to grow. This is more than a
+/// search inserts between two memory reports.
 const NEAR: usize = 4096;
 
-/// How much more a full container takes while it grows, by its own size.
+/// The extra memory that a container needs while it grows, as a multiple of its size.
 const GROWTH: usize = 2;
 
-/// A table of `allocation` bytes.
+/// The memory to account for a table that currently occupies `allocation` bytes.
 pub(crate) fn table_bytes(allocation: usize, length: usize, capacity: usize) -> usize {
     let grows = capacity > 0 && capacity - length <= NEAR;
     allocation * if grows { 1 + GROWTH } else { 1 }
@@ -171,22 +213,23 @@ pub(crate) fn vector_bytes<T>(vector: &Vec<T>) -> usize {
     table_bytes(vector.capacity() * size_of::<T>(), vector.len(), vector.capacity())
 }
 
-/// Bytes of a table that has room for so many entries of a type: hashbrown keeps one slot in eight free, their number
-/// is a power of two, and each has a byte beside it.
+/// The size of a hashbrown table with room for `entries` entries. It keeps one slot in eight free,
+/// has a power of two of slots, and uses one control byte for each.
 pub(crate) fn table_for<T>(entries: usize) -> usize {
     let slots = (entries.max(4) * 8 / 7 + 1).next_power_of_two();
     slots * (size_of::<T>() + 1)
 }
 
-/// A clock that counts how often it is looked at, and what is done between two looks. Whether limits of time are looked after often enough
-/// cannot be seen by a test that measures time on a machine that does other things too; it can be counted.
+/// A fake clock that counts its reads and the work done between them. This lets a test verify that
+/// the deadline is checked often enough without measuring time, which is unreliable on a busy
+/// machine.
 #[cfg(test)]
 #[derive(Debug)]
 pub(crate) struct Looks {
-    /// So many looks are the time there is.
+    /// The deadline, as a number of reads.
     end: u64,
     looks: AtomicU64,
-    /// Work since the last look, and the most there was between two.
+    /// The work since the last read. `most` is the largest amount between any two reads.
     work: AtomicU64,
     most: AtomicU64,
 }
@@ -198,20 +241,20 @@ impl Looks {
         Looks { end, looks: zero(), work: zero(), most: zero() }
     }
 
-    /// Looks at the clock; whether the time is up.
+    /// Reads the clock and returns whether the deadline has passed.
     pub(super) fn look(&self) -> bool {
         self.most.fetch_max(self.work.swap(0, Ordering::Relaxed), Ordering::Relaxed);
         self.looks.fetch_add(1, Ordering::Relaxed) + 1 >= self.end
     }
 
     pub(crate) fn work(&self, steps: u64) {
-        // Where nobody looks the test would not end.
+        // Without this limit, code that never reads the clock would make the test hang.
         const HOPELESS: u64 = 20_000_000;
         let work = self.work.fetch_add(steps, Ordering::Relaxed) + steps;
-        assert!(work < HOPELESS, "{work} steps without a look at the clock");
+        assert!(work < HOPELESS, "{work} steps without reading the clock");
     }
 
-    /// The most work between two looks, what was done since the last one included.
+    /// The most work between two reads, including the work since the last read.
     pub(crate) fn most(&self) -> u64 {
         self.most.load(Ordering::Relaxed).max(self.work.load(Ordering::Relaxed))
     }

@@ -1,14 +1,14 @@
-//! 128-bit fingerprints of configurations: 16 bytes each, however many operations there are.
+//! 128-bit fingerprints of configurations. Each takes 16 bytes regardless of the history's length.
 //!
-//! Two different configurations with one fingerprint could hide a valid order. With 2^32 configurations,
-//! more than fits into memory, the chance is about 2^-65; and no violation is reported before
-//! a small checker without fingerprints has confirmed its witness.
+//! A collision could hide a valid order. Even with 2^32 configurations, more than fit in memory,
+//! its probability is about 2^-65. In addition, a checker without fingerprints confirms every
+//! witness before it is reported.
 
 use hashbrown::HashSet;
 
 use super::budget::table_for;
 
-/// Spreads 64 bits over 64 bits (the finalizer of SplitMix64).
+/// The SplitMix64 finalizer.
 #[inline]
 pub(super) fn mix(mut x: u64) -> u64 {
     x = (x ^ (x >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
@@ -16,7 +16,7 @@ pub(super) fn mix(mut x: u64) -> u64 {
     x ^ (x >> 31)
 }
 
-/// The random constant of a numbered thing in a family of things.
+/// A pseudo-random constant for item `number`. Different families get unrelated constants.
 #[inline]
 pub(super) fn constant(family: u64, number: u64) -> u128 {
     let low = mix(number.wrapping_add(family.wrapping_mul(0x9E37_79B9_7F4A_7C15)));
@@ -37,7 +37,8 @@ impl Fingerprints {
         self.bytes_with(1)
     }
 
-    /// Bytes while so many more are added. A full table is copied into one twice its size.
+    /// The peak memory while `more` fingerprints are added. A full table is copied into one twice
+    /// its size.
     pub(super) fn bytes_with(&self, more: usize) -> usize {
         let wanted = self.0.len() + more;
         let growth = if wanted > self.0.capacity() { table_for::<u128>(wanted) } else { 0 };

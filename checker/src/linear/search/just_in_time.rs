@@ -1,32 +1,35 @@
-//! Just-in-time linearization: a call is given a place only when some call returns.
+//! Just-in-time linearization: calls are linearized only when some call returns.
 //!
-//! Breadth first, all configurations go from event to event together. The set of them after each return, the frontier, is
-//! complete, so the first empty one is the earliest moment at which the violation is certain. Dropping covered configurations
-//! ([`Config::covers`] and the multisets) keeps it small. This order wins where a history is wrong, and where many indeterminate
-//! calls have values of their own; memory is one frontier, however long the history is.
+//! In breadth-first mode, all configurations advance from event to event together. The set after
+//! each return, the frontier, is complete, so the first empty frontier marks the earliest point at
+//! which a violation is certain. Dropping dominated configurations (see [`Config::covers`]) keeps
+//! it small. This mode is fastest on violations and on histories with many distinct operations of
+//! unknown outcome. It stores only one frontier, however long the history is.
 //!
-//! Depth first, one configuration is followed to the end before the next is tried, with a memory of those that led nowhere. This
-//! order wins where a valid order exists and the frontier is broad: many clients, few values.
+//! In depth-first mode, one configuration is followed to the end before the next is tried, and dead
+//! ends are remembered. This mode is fastest if a valid order exists and the frontier is wide, as
+//! with many clients and few values.
 //!
-//! Source: Lowe, "Testing for linearizability", 2017; the coverings are ours, argued in [`super::walk`].
+//! The algorithm is from Lowe, "Testing for linearizability", 2017. The dominance rules are our own
+//! and are explained in [`super::walk`].
 
 use super::budget::{Halt, Meter, Search};
 use super::fingerprint::{Fingerprints, constant};
 use super::walk::{Config, Event, Walker};
 use crate::linear::machine::Machine;
 
-/// Up to so many configurations of one state are compared pair by pair.
+/// Up to this many configurations with the same state are compared pairwise.
 const PAIRS_MAX: usize = 48;
 
 pub(super) struct JustInTime<'a, M> {
     walker: Walker<M>,
     events: &'a [Event],
     at: usize,
-    /// Those that go on together from `at`: all, or the one that is followed.
+    /// The configurations at event `at`: the whole frontier, or the single one being followed.
     configs: Vec<Config>,
     next: Vec<Config>,
     is_depth_first: bool,
-    /// Depth first: the others behind each return, the best last.
+    /// In depth-first mode, the untried alternatives after each return. The most promising is last.
     stack: Vec<(usize, Vec<Config>)>,
     stacked_bytes: usize,
     visited: Fingerprints,
@@ -51,7 +54,8 @@ impl<'a, M: Machine> JustInTime<'a, M> {
         }
     }
 
-    /// A call returns. What was stopped is begun again.
+    /// Processes the return of a call. If the meter interrupts this, it restarts from the beginning
+    /// on the next round.
     fn close(
         &mut self,
         (slot, is_seen_later): (u8, bool),
@@ -59,7 +63,8 @@ impl<'a, M: Machine> JustInTime<'a, M> {
     ) -> Result<(), Halt> {
         let walker = &mut self.walker;
         if self.configs.iter().all(|config| walker.passes(config, slot, is_seen_later)) {
-            // By far the most frequent case, and only equal configurations can come of it.
+            // This is by far the most common case. It can only produce duplicates, never new
+            // configurations.
             self.configs.iter_mut().for_each(|config| config.close(slot));
             return self.prune(meter);
         }
@@ -70,19 +75,20 @@ impl<'a, M: Machine> JustInTime<'a, M> {
             std::mem::swap(&mut self.configs, &mut self.next);
             return self.prune(meter);
         }
-        // Before anything grows: the fingerprints of all ways, and the list of those that are new.
+        // Account for the new fingerprints and the list of alternatives before allocating them.
         let visited = self.visited.bytes_with(self.next.len());
         let stacked = self.stacked_bytes + 2 * bytes(&self.next);
         meter.hold(visited + stacked + self.walker.bytes())?;
         let (at, visited) = (self.at + 1, &mut self.visited);
-        // Found first: fewest additional calls. Taken from the end, so it goes last. What is found again is tried later: the other
-        // way round took four times as many.
+        // The first successor found linearizes the fewest extra calls, so try it first. Successors
+        // are popped from the end, hence the reversal. A duplicate keeps its later turn; the
+        // opposite choice visited four times as many configurations.
         self.next.reverse();
         self.next.retain(|way| visited.insert(fingerprint(at, way)));
         self.configs.clear();
         self.configs.extend(self.next.pop());
         if !self.next.is_empty() {
-            // Of its own size: many of these lists wait at a time.
+            // Copy into an exactly sized vector, because many of these lists are alive at once.
             let ways = self.next.as_slice().to_vec();
             self.stacked_bytes += bytes(&ways);
             self.stack.push((at, ways));
@@ -90,7 +96,7 @@ impl<'a, M: Machine> JustInTime<'a, M> {
         Ok(())
     }
 
-    /// Follows the last configuration that was left behind; false if there is none.
+    /// Backtracks to the most recent untried configuration. Returns false if there is none.
     fn go_back(&mut self) -> bool {
         let Some((at, ways)) = self.stack.last_mut() else { return false };
         let at = *at;
@@ -106,8 +112,9 @@ impl<'a, M: Machine> JustInTime<'a, M> {
         true
     }
 
-    /// Drops configurations that another one covers. Linear but for sorting: of a state with many, only small groups
-    /// are compared pair by pair. It stops half-way only where the search is over.
+    /// Drops configurations that another one dominates. Apart from sorting this takes linear time,
+    /// because only small groups are compared pairwise. It stops midway only if the deadline has
+    /// passed.
     fn prune(&mut self, meter: &mut Meter<'_>) -> Result<(), Halt> {
         let multisets = &self.walker.multisets;
         let configs = &mut self.configs;
@@ -132,7 +139,8 @@ impl<'a, M: Machine> JustInTime<'a, M> {
             };
             let length = match length {
                 0..=PAIRS_MAX => length,
-                // Too many for all pairs: only those that differ in nothing but the multiset.
+                // Too many to compare all pairs. Compare only those that differ in the multiset
+                // alone.
                 _ => configs[start..].iter().take_while(|c| exact(c)).count(),
             };
             let end = start + length;
@@ -178,7 +186,7 @@ impl<M: Machine> Search for JustInTime<'_, M> {
         Ok(true)
     }
 
-    /// The call whose return was never passed, after the answer "no".
+    /// The first call whose return no configuration got past.
     fn failed(&self) -> Option<u32> {
         match self.events.get(self.farthest)? {
             Event::Return { call, .. } => Some(*call),
@@ -186,7 +194,6 @@ impl<M: Machine> Search for JustInTime<'_, M> {
         }
     }
 
-    /// How many returns were passed at best.
     fn reached(&self) -> usize {
         let passed = &self.events[..self.farthest];
         passed.iter().filter(|event| matches!(event, Event::Return { .. })).count()

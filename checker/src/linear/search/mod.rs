@@ -1,33 +1,34 @@
-//! The search for everything that the linear methods do not decide: three searches in turns.
+//! The general search, for keys that no direct algorithm decides.
 //!
-//! Deciding linearizability is NP-complete in general, and each way of searching loses by orders of
-//! magnitude somewhere. So three take turns on a key, with growing rounds, and the first answer wins: the
-//! cost is a small multiple of the best one's, whichever that is.
+//! Checking linearizability is NP-complete, and every search strategy is slower than another by
+//! orders of magnitude on some histories. Three strategies therefore take turns in growing rounds,
+//! and the first answer wins. The total cost is a small multiple of the best strategy's cost.
 //!
-//! - [`just_in_time`], breadth first over returns; wins on violations, and bounds memory.
-//! - The same, depth first; wins where there is an order and many configurations.
-//! - [`wgl`]: Wing and Gong's order with fingerprints; the only one that takes any number of calls open at a time, as of clients
-//!   that wait for one lock.
+//! - [`just_in_time`], breadth first, is fastest on violations and uses the least memory.
+//! - [`just_in_time`], depth first, is fastest if a valid order exists among many configurations.
+//! - [`wgl`] is Wing and Gong's search. It is the only one that handles more than 64 concurrent
+//!   calls, such as clients waiting for a lock.
 
 pub(super) mod budget;
 mod fingerprint;
+mod headroom;
 mod just_in_time;
 mod walk;
 mod wgl;
 
 use super::machine::{Machine, Problem};
 use crate::history::NEVER;
-pub(crate) use budget::Budget;
 #[cfg(test)]
 pub(crate) use budget::Looks;
-use budget::{Halt, Meter, Search};
+pub(crate) use budget::{Budget, Halt};
+use budget::{Meter, Search};
 use just_in_time::JustInTime;
 use wgl::Wgl;
 
-/// Steps of the first round: enough for most keys of a few hundred operations.
+/// The steps in the first round. This is enough for most keys with a few hundred operations.
 const ROUND_STEPS: u64 = 1024;
 
-/// How much longer each round is than the one before.
+/// Each round has this many times the steps of the previous one.
 const ROUND_GROWTH: u64 = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,11 +39,11 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// In the order of their turns.
+    /// All strategies, in the order in which they take turns.
     pub(crate) const ALL: [Kind; 3] = [Kind::Frontier, Kind::Depth, Kind::Wgl];
 
-    /// Steps that cost about as much as one of the walks over events: those branch a whole configuration,
-    /// Wing and Gong's looks at one call.
+    /// How many steps of this strategy cost about as much as one just-in-time step. A just-in-time
+    /// step expands a whole configuration, while a Wing and Gong step looks at a single call.
     fn steps_per_turn(self) -> u64 {
         match self {
             Kind::Wgl => 24,
@@ -61,14 +62,17 @@ impl Kind {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Found {
-    /// Whether there is a valid order; `None`: the budget ran out.
+    /// Whether a valid order exists, or `None` if the budget ran out.
     pub(crate) linearizable: Option<bool>,
     pub(crate) by: Option<Kind>,
-    /// Without a valid order: the call at whose return that was certain, where known.
+    /// If no valid order exists, the call whose return made that certain, if known.
     pub(crate) failed: Option<u32>,
     pub(crate) steps: u64,
-    /// Undecided: how many of the returning calls had a place at best, and how many there are.
+    /// The largest number of completed calls that were linearized, and the total number of
+    /// completed calls.
     pub(crate) reached: (usize, usize),
+    /// If undecided, the limit that stopped the last search.
+    pub(crate) halt: Halt,
 }
 
 pub(crate) fn search<M: Machine>(problem: &Problem<M>, budget: &Budget) -> Found {
@@ -85,8 +89,14 @@ pub(crate) fn search_by<M: Machine>(
     let runner = |kind: &Kind| Runner { kind: *kind, search: None, meter: Meter::new(budget) };
     let mut runners: Vec<Runner<'_>> = kinds.iter().filter(can_run).map(runner).collect();
     let returning = problem.steps.iter().filter(|step| step.returned != NEVER).count();
-    let mut found =
-        Found { linearizable: None, by: None, failed: None, steps: 0, reached: (0, returning) };
+    let mut found = Found {
+        linearizable: None,
+        by: None,
+        failed: None,
+        steps: 0,
+        reached: (0, returning),
+        halt: Halt::Round,
+    };
     let (mut round, mut total) = (ROUND_STEPS, 0);
     while total < budget.steps_max && !runners.is_empty() {
         let mut next = 0;
@@ -111,20 +121,23 @@ pub(crate) fn search_by<M: Machine>(
                     return Found { linearizable, by: Some(*kind), failed, ..found };
                 }
                 Err(Halt::Round) => next += 1,
-                // What it held is free for the others.
-                Err(Halt::Memory) => drop(runners.remove(next)),
-                Err(Halt::Time) => return found,
+                // Dropping this search frees its memory for the others.
+                Err(halt @ (Halt::Memory | Halt::SystemMemory)) => {
+                    found.halt = halt;
+                    runners.remove(next);
+                }
+                Err(Halt::Time) => return Found { halt: Halt::Time, ..found },
             }
         }
         total += round;
         round = round.saturating_mul(ROUND_GROWTH);
     }
-    found
+    if runners.is_empty() { found } else { Found { halt: Halt::Round, ..found } }
 }
 
 struct Runner<'a> {
     kind: Kind,
-    /// `None`: its turn has not come, as most keys are decided before.
+    /// Created on its first turn, because most keys are decided before that.
     search: Option<Box<dyn Search + 'a>>,
     meter: Meter<'a>,
 }

@@ -1,15 +1,19 @@
-//! One step of the searches that walk events: from the configurations before a return to those after.
+//! The step of the just-in-time searches: from the configurations before a return to those after
+//! it.
 //!
-//! A configuration is what a half-built order has decided, and nothing else. It belongs to a place in the sequence of
-//! events, and holds the state, what became of each open call, and which indeterminate operations were used how often.
-//! Three facts keep them few:
+//! A configuration summarizes a partial order at one position in the event sequence. It holds the
+//! model's state, the status of each open call, and how often each operation of unknown outcome has
+//! been used. Three rules keep the number of configurations small:
 //!
-//! - An observation that holds is taken at once: it excludes nothing.
-//! - A blind write that is open when another blind write happens may stand just before that one, unseen.
-//!   It is *covered*: its return costs nothing, and it may still be used visibly up to then. So a write is
-//!   made visible only when it returns uncovered, or when something open wants what it leaves.
-//! - Indeterminate operations that are equal are interchangeable: only their number counts, and only on
-//!   demand. A configuration that used more of them than an otherwise equal one is dropped.
+//! - A read that matches the current state is linearized immediately, because that rules nothing
+//!   out.
+//! - A blind write that is open during another blind write can be placed just before it, where it
+//!   is invisible. We call it *covered*. It may return without further work, or it may still be
+//!   linearized visibly until then. A write is therefore made visible only if it returns uncovered,
+//!   or if an open call needs its value.
+//! - Equal operations of unknown outcome are interchangeable, so only their count matters, and they
+//!   are used only on demand. A configuration that used more of them than an otherwise equal one is
+//!   dropped.
 
 use hashbrown::{HashMap, HashSet};
 
@@ -17,25 +21,28 @@ use super::budget::{Halt, Meter, table_bytes, table_for, vector_bytes};
 use crate::history::NEVER;
 use crate::linear::machine::{Machine, Need, Step};
 
-/// Most calls open at a time, indeterminate ones not counted: one bit each in a configuration.
+/// The most concurrent calls, not counting those with an unknown outcome. Each takes one bit in a
+/// configuration.
 pub(super) const SLOTS: usize = 64;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Event {
-    /// A call that returns begins, in a slot that is free.
+    /// A call that will complete is invoked and takes a free slot.
     Invoke { operation: u32, slot: u8 },
     Return {
         operation: u32,
         slot: u8,
         call: u32,
-        /// What it leaves may be needed by something that has not returned yet.
+        /// A call that has not returned yet may need the state that this one produces.
         is_seen_later: bool,
     },
-    /// An indeterminate call begins: one more operation of this number may be used from here on.
+    /// A call with an unknown outcome is invoked. From here on, this operation may be used one more
+    /// time.
     Offer { operation: u32 },
 }
 
-/// Invocations and returns in their order: twice the number of a call, and one more where it returns.
+/// Lists invocations and returns in history order. An invocation is encoded as `2 * call` and a
+/// return as `2 * call + 1`.
 pub(super) fn points(steps: &[Step]) -> Vec<u32> {
     let mut points: Vec<(u32, u32)> = Vec::with_capacity(2 * steps.len());
     for (call, step) in steps.iter().enumerate() {
@@ -48,7 +55,8 @@ pub(super) fn points(steps: &[Step]) -> Vec<u32> {
     points.into_iter().map(|(_, point)| point).collect()
 }
 
-/// Until when the states of a cell are needed; `None`: any may be at any time.
+/// For a register-like model, the last position at which each state is needed. Returns `None` if
+/// any state may be needed at any time.
 fn needed_until<M: Machine>(machine: &M, steps: &[Step]) -> Option<HashMap<u32, u32>> {
     let mut until = HashMap::new();
     for step in steps.iter().filter(|_| machine.is_cell()) {
@@ -64,7 +72,7 @@ fn needed_until<M: Machine>(machine: &M, steps: &[Step]) -> Option<HashMap<u32, 
     machine.is_cell().then_some(until)
 }
 
-/// What happens, in its order; `None` if too many calls are open at a time.
+/// Builds the event sequence. Returns `None` if more than [`SLOTS`] calls are open at once.
 pub(super) fn events<M: Machine>(machine: &M, steps: &[Step]) -> Option<Vec<Event>> {
     let needed = needed_until(machine, steps);
     let is_needed = |operation, after| {
@@ -100,12 +108,13 @@ pub(super) fn events<M: Machine>(machine: &M, steps: &[Step]) -> Option<Vec<Even
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Config {
     pub(super) state: u32,
-    /// Number of the multiset of used indeterminate operations.
+    /// The multiset of operations of unknown outcome that have been used, as an id in
+    /// [`Multisets`].
     pub(super) spent: u32,
-    /// Open calls with a place in the order that they cannot leave.
+    /// The open calls that have been linearized at a fixed position.
     pub(super) used: u64,
-    /// Open calls that need no place any more and may still take one: covered writes, and observations
-    /// that were taken (those take none).
+    /// The open calls that may return without further work: covered writes, which may still be
+    /// linearized visibly, and reads that have matched.
     pub(super) covered: u64,
 }
 
@@ -121,10 +130,11 @@ impl Config {
         self.covered &= !(1 << slot);
     }
 
-    /// Whether everything the other can do, this one can too, multisets aside.
+    /// Whether this configuration can do everything that `other` can, ignoring the multisets.
     #[inline]
     pub(super) fn covers(&self, other: &Config) -> bool {
-        // Covered is best; used and open are different things.
+        // A covered call dominates both a used and a pending one. Used and pending are
+        // incomparable.
         self.state == other.state
             && other.covered & !self.covered == 0
             && (self.used ^ other.used) & !self.covered == 0
@@ -132,10 +142,10 @@ impl Config {
     }
 }
 
-/// The multisets of used indeterminate operations, each stored once. Number 0 is the empty one.
+/// Interns the multisets of used operations of unknown outcome. Id 0 is the empty multiset.
 #[derive(Debug, Default)]
 pub(super) struct Multisets {
-    /// (operation, count), ascending.
+    /// Each multiset is a sorted list of (operation, count).
     all: Vec<Box<[(u32, u32)]>>,
     numbers: HashMap<Box<[(u32, u32)]>, u32>,
     with: HashMap<(u32, u32), u32>,
@@ -154,7 +164,8 @@ impl Multisets {
             return number;
         }
         let number = self.all.len() as u32;
-        // Twice: in the list and as a key; each piece of the heap has some bytes around it.
+        // Each multiset is stored twice, in the list and as a map key. Each allocation has some
+        // overhead.
         self.heap_bytes += 2 * (multiset.len() * 8 + 16);
         self.all.push(multiset.clone());
         self.numbers.insert(multiset, number);
@@ -182,7 +193,7 @@ impl Multisets {
         number
     }
 
-    /// Whether each operation is in `less` at most as often as in `more`.
+    /// Whether `less` is a sub-multiset of `more`.
     pub(super) fn is_within(&self, less: u32, more: u32) -> bool {
         if less == more || less == 0 {
             return true;
@@ -207,14 +218,16 @@ impl Multisets {
     }
 }
 
-/// What is open at a place in the sequence of events; the same for all configurations there.
+/// The calls that are open at a position in the event sequence. All configurations at that position
+/// share it.
 #[derive(Debug)]
 pub(super) struct Open {
     operations: [u32; SLOTS],
     slots: u64,
     overwriting: u64,
     observing: u64,
-    /// How many indeterminate calls of each operation have begun; ascending by operation.
+    /// For each operation, how many calls with an unknown outcome have been invoked. Sorted by
+    /// operation.
     offers: Vec<(u32, u32)>,
 }
 
@@ -274,7 +287,7 @@ fn slots(mut mask: u64) -> impl Iterator<Item = u8> {
     })
 }
 
-/// Computes steps; its memory is used again for each.
+/// Computes successor configurations, reusing its buffers between steps.
 #[derive(Debug)]
 pub(super) struct Walker<M> {
     pub(super) machine: M,
@@ -282,7 +295,8 @@ pub(super) struct Walker<M> {
     pub(super) multisets: Multisets,
     seen: HashSet<Config>,
     queue: Vec<Config>,
-    /// In a cell: the states that something open, or indeterminate on its behalf, wants.
+    /// For a register-like model, the states that an open call needs, directly or through a cas
+    /// with an unknown outcome.
     wanted: Vec<u32>,
 }
 
@@ -309,14 +323,14 @@ impl<M: Machine> Walker<M> {
             + self.queue.capacity() * size_of::<Config>()
     }
 
-    /// How much one more branching may add: one for each call and each operation that may be taken next.
+    /// An upper bound on the configurations that one expansion adds.
     #[inline]
     fn more(&self) -> usize {
         self.open.slots.count_ones() as usize + self.open.offers.len() + 1
     }
 
-    /// Makes room for so many more, and states what is held before anything grows: what does is moved into one twice its size.
-    /// `others` is what the search holds beside the walker.
+    /// Reserves room for `more` configurations, and reports the peak memory to the meter before
+    /// anything grows. `others` is the memory that the search holds outside the walker.
     #[inline]
     fn make_room(
         &mut self,
@@ -339,17 +353,18 @@ impl<M: Machine> Walker<M> {
         Ok(())
     }
 
-    /// All bytes of a search, rounded so that the shared account is touched rarely.
+    /// The search's total memory, rounded up so that the shared account rarely changes.
     fn held(&self, results: &Vec<Config>, others: usize) -> usize {
         let held = self.bytes() + results.capacity() * size_of::<Config>() + others;
         held.next_multiple_of(4096)
     }
 
-    /// Moves configurations over an event at which nothing is decided: any but a return.
+    /// Advances the configurations over an event that needs no choice, which is any event but a
+    /// return.
     #[inline]
     pub(super) fn pass(&mut self, configs: &mut [Config], event: Event) {
         self.open.forward(&self.machine, event);
-        // If it is an observation that holds, it is taken.
+        // A read that matches the current state is linearized immediately.
         if let Event::Invoke { operation, slot } = event
             && self.open.observing >> slot & 1 == 1
         {
@@ -360,16 +375,17 @@ impl<M: Machine> Walker<M> {
         }
     }
 
-    /// Whether a configuration has nothing to decide when the call in `slot` returns: it has its place, and a visible one, at this
-    /// last chance, would never be seen.
+    /// Whether the configuration has no choice to make when the call in `slot` returns. That is the
+    /// case if the call is already linearized and nothing could observe it being linearized again.
     #[inline]
     pub(super) fn passes(&self, config: &Config, slot: u8, is_seen_later: bool) -> bool {
         let may_show = is_seen_later && (self.open.overwriting & config.covered) >> slot & 1 == 1;
         config.has_place(slot) && !may_show
     }
 
-    /// All useful ways to go on from `from` when the call in `slot`, which `open` still holds, returns. The
-    /// results have the call closed. `others` is what the search holds beside the walker and the results, bytes.
+    /// Appends to `results` every useful successor of `from` when the call in `slot` returns. The
+    /// call must still be in `open`, and it is closed in the results. `others` is the memory that
+    /// the search holds outside the walker and the results.
     pub(super) fn ways(
         &mut self,
         from: &[Config],
@@ -404,7 +420,8 @@ impl<M: Machine> Walker<M> {
         Ok(())
     }
 
-    /// Queues each useful next step of a configuration, or reports it if the call has a place then.
+    /// Expands a configuration by each useful next call. A successor in which the returning call is
+    /// linearized goes to `results`, and the others are queued.
     fn branch(
         &mut self,
         config: Config,
@@ -416,13 +433,13 @@ impl<M: Machine> Walker<M> {
         for slot in slots(pending) {
             let operation = self.open.operations[usize::from(slot)];
             let overwrites = self.open.overwriting >> slot & 1 == 1;
-            // A covered cas does not exist: only overwriting calls are covered and not used.
+            // Only blind writes can be covered and still be linearized later.
             if !overwrites && config.covered >> slot & 1 == 1 {
                 continue;
             }
             let Some(state) = self.machine.step(config.state, operation) else { continue };
-            // The returning call has to go somewhere unless it is covered, and then this is its last
-            // chance to be seen by what is still to come.
+            // An uncovered returning call must be linearized now. For a covered one, this is the
+            // last chance to become visible to later calls.
             let is_last_chance = slot == target && (is_seen_later || !config.has_place(target));
             if overwrites && !is_last_chance && !self.is_useful(config, state, slot, any) {
                 continue;
@@ -449,7 +466,8 @@ impl<M: Machine> Walker<M> {
                 continue;
             }
             let overwrites = self.machine.overwrites(operation);
-            // What leaves the state as it is still hides the blind writes that are open.
+            // A write that does not change the state is still useful if it covers open blind
+            // writes.
             let hides = overwrites && self.open.overwriting & !config.used & !config.covered != 0;
             if state == config.state && !hides {
                 continue;
@@ -464,7 +482,8 @@ impl<M: Machine> Walker<M> {
         }
     }
 
-    /// In a cell, collects the states that would let something open go on. True: any change might.
+    /// For a register-like model, collects the states that would let an open call proceed. Returns
+    /// true if any state might.
     fn find_wanted(&mut self, config: Config) -> bool {
         self.wanted.clear();
         if !self.machine.is_cell() {
@@ -478,7 +497,8 @@ impl<M: Machine> Walker<M> {
                 Need::Nothing | Need::Never => {}
             }
         }
-        // An indeterminate cas to a wanted state makes the state it needs a wanted one.
+        // If a cas with an unknown outcome produces a wanted state, its expected state is wanted
+        // too.
         let mut next = 0;
         while let Some(&state) = self.wanted.get(next) {
             next += 1;
@@ -494,7 +514,7 @@ impl<M: Machine> Walker<M> {
         false
     }
 
-    /// Whether a blind write that is not the target would be seen by anything before it is overwritten.
+    /// Whether any call could observe this blind write before it is overwritten.
     fn is_useful(&mut self, config: Config, state: u32, slot: u8, any: bool) -> bool {
         if !any {
             return self.wanted.contains(&state);
@@ -518,8 +538,8 @@ impl<M: Machine> Walker<M> {
         false
     }
 
-    /// After a change of state: open blind writes are covered if it was a blind write, and
-    /// observations that hold are taken.
+    /// Updates a configuration after a state change. A blind write covers the other open blind
+    /// writes, and reads that now match are linearized.
     fn settle(&mut self, config: &mut Config, overwrote: bool) {
         if overwrote {
             config.covered |= self.open.overwriting & !config.used;
@@ -544,7 +564,7 @@ impl<M: Machine> Walker<M> {
         let is_covered_write =
             self.open.overwriting >> target & 1 == 1 && config.used >> target & 1 == 0;
         if is_covered_write || !config.has_place(target) {
-            // A covered write may still be visible later on.
+            // A covered write may still become visible later.
             self.queue.push(config);
         }
     }

@@ -1,13 +1,13 @@
-//! The search of Wing and Gong with Lowe's memory: linearize the earliest call that fits, go back when a
-//! call has returned without a place.
+//! Wing and Gong's search with Lowe's memoization. It linearizes the earliest call that is
+//! possible, and backtracks when it reaches the return of a call that is not linearized.
 //!
-//! The memory of visited configurations holds fingerprints: the set of linearized calls as an
-//! exclusive-or of one constant per call, kept up to date by one operation a step, and the state. Among
-//! indeterminate calls that are equal, only the one invoked first is tried: any order that uses a
-//! later one instead can use the first.
+//! Visited configurations are stored as fingerprints of the state and the set of linearized calls.
+//! The set's fingerprint is the XOR of one constant per call, so each step updates it in constant
+//! time. Among equal calls with an unknown outcome, only the first is tried: any order that uses a
+//! later one can use the first instead.
 //!
-//! This order wins where a lucky early choice carries far: many values in common, many indeterminate
-//! calls. It loses where the choice has to be made late; see [`super::just_in_time`].
+//! This search is fastest if a good early choice carries far, as with many repeated values and many
+//! unknown outcomes. It is slow if the choice has to be made late; see [`super::just_in_time`].
 //!
 //! Sources: Wing and Gong, "Testing and verifying concurrent objects", 1993; Lowe, "Testing for
 //! linearizability", 2017.
@@ -20,7 +20,7 @@ use super::walk::points;
 use crate::history::NEVER;
 use crate::linear::machine::{Machine, Step};
 
-/// The list's anchor, before the first event and after the last.
+/// The sentinel node of the circular event list.
 const ANCHOR: u32 = 0;
 
 struct Linearized {
@@ -31,10 +31,12 @@ struct Linearized {
 pub(super) struct Wgl<'a, M> {
     machine: M,
     steps: &'a [Step],
-    /// Events of calls not linearized, as a ring: node 1 + 2·call is the invocation, + 1 the return.
+    /// A circular linked list of the events of calls that are not linearized. Node `1 + 2 * call`
+    /// is the invocation and the next number is the return.
     next: Vec<u32>,
     previous: Vec<u32>,
-    /// For an indeterminate call: the one before it that is equal, or itself.
+    /// For a call with an unknown outcome, the previous equal call. For any other call, the call
+    /// itself.
     twin: Vec<u32>,
     is_linearized: Vec<bool>,
     stack: Vec<Linearized>,
@@ -43,7 +45,7 @@ pub(super) struct Wgl<'a, M> {
     at: u32,
     returns_left: usize,
     visited: Fingerprints,
-    /// Most returning calls that ever had a place at once.
+    /// The largest number of completed calls that were linearized at once.
     best: usize,
     returning: usize,
 }
@@ -104,7 +106,8 @@ impl<'a, M: Machine> Wgl<'a, M> {
         true
     }
 
-    /// Undoes the last choice that had an alternative.
+    /// Backtracks to the most recent choice that has an alternative. Returns false if there is
+    /// none.
     fn go_back(&mut self) -> bool {
         while let Some(Linearized { call, state_before }) = self.stack.pop() {
             self.state = state_before;
@@ -117,7 +120,7 @@ impl<'a, M: Machine> Wgl<'a, M> {
             }
             self.relink(1 + 2 * call);
             self.at = self.next[1 + 2 * call as usize];
-            // Placing an observation where it holds excludes nothing, so it was no choice.
+            // Linearizing a matching read rules nothing out, so it has no alternative worth trying.
             if !self.machine.observes(step.operation) {
                 return true;
             }
@@ -138,7 +141,7 @@ impl<'a, M: Machine> Wgl<'a, M> {
     }
 
     fn bytes(&self) -> usize {
-        // Rounded, so that the shared account is touched rarely.
+        // Rounded so that the shared account rarely changes.
         let fixed = self.steps.len() * 32 + self.stack.len() / 4096 * 4096 * 8;
         fixed + self.visited.bytes() + self.machine.bytes() / 4096 * 4096
     }

@@ -1,4 +1,4 @@
-//! One small history: its truth by brute force, and its text.
+//! A small test history, which can be checked by brute force and written as JSON lines.
 
 use std::fmt::Write as _;
 
@@ -7,14 +7,15 @@ use super::word::{Ending, Word};
 use crate::generate::Random;
 use crate::object::ModelKind;
 
-/// Operations of a case at most: a packed list has room for so many.
+/// The most operations in a case, limited by the size of a packed list.
 const OPERATIONS_MAX: usize = 16;
 
-/// Something that happens to an operation.
+/// An invocation or a completion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Moment {
     Begin(usize),
-    /// It ends, with an answer or a failure. What never ends is indeterminate.
+    /// The operation completes with a result or a failure. An operation without this event has an
+    /// unknown outcome.
     End(usize),
 }
 
@@ -27,7 +28,8 @@ pub(super) struct Case {
 }
 
 impl Case {
-    /// A shape with labels. Which of the events of a run comes first is the seed's choice: it decides nothing.
+    /// Builds a case from a shape and its labels. The seed shuffles adjacent events of the same
+    /// kind, which cannot affect the verdict.
     pub(super) fn of_shape(
         model: ModelKind,
         shape: &[(u8, u8)],
@@ -53,7 +55,8 @@ impl Case {
         Case { model, labels: labels.to_vec(), moments }
     }
 
-    /// Whether the operations of every process are one behind the other, and none comes after one that never ended.
+    /// Whether each process has at most one open operation, and none after an operation with an
+    /// unknown outcome.
     pub(super) fn is_well_formed(&self) -> bool {
         let mut open: Vec<u8> = Vec::new();
         self.moments.iter().all(|&moment| match moment {
@@ -68,19 +71,19 @@ impl Case {
         })
     }
 
-    /// How many elements there can be to take.
+    /// The most elements that could be dequeued.
     pub(super) fn added(&self) -> usize {
         let adds = |label: &&(Word, Ending)| matches!(label, (Word::Add(_), ending) if *ending != Ending::Failed);
         self.labels.iter().filter(adds).count()
     }
 
-    /// Whether some order explains every answer: for every set of operations, all states that an allowed order of
-    /// them can lead to. A drain is several, one behind the other.
+    /// Decides linearizability by brute force: for every subset of operations, it computes all
+    /// states that a valid order can reach. A drain counts as a sequence of dequeues.
     pub(super) fn has_order(&self) -> bool {
         let says = |place: usize| match self.labels[place].1 {
             Ending::Answered => true,
             Ending::Failed => false,
-            // Without its answer, an observation says nothing.
+            // A read without a result constrains nothing.
             Ending::Unknown => !matches!(self.labels[place].0, Word::Read(_)),
         };
         let taken_max = self.added();
@@ -132,7 +135,7 @@ impl Case {
         false
     }
 
-    /// Appends the history as the object `key`, on processes of its own.
+    /// Appends the history to `text` as key number `key`, using separate processes for each key.
     pub(super) fn write(&self, key: usize, text: &mut String) {
         let mut processes = vec![0; self.labels.len()];
         let mut free: Vec<usize> = (0..OPERATIONS_MAX).rev().collect();

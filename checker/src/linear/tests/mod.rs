@@ -1,12 +1,13 @@
-//! Every method against brute force: all small histories, and many random ones, of every model.
+//! Compares every algorithm with brute force, on all small histories and many random ones of every
+//! model.
 //!
-//! [`shape`] makes one history of each class of equals and says why one is enough; [`word`] has the operations and
-//! a meaning of its own; [`case`] finds the truth. Every search of the portfolio, and the method that
-//! [`Setting::decide`] takes, must agree with it, and every violation must be confirmed and explained.
+//! [`shape`] enumerates one history from each equivalence class, [`word`] defines the operations
+//! with an independent specification, and [`case`] computes the true verdict. Every search strategy
+//! and [`Setting::decide`] must agree with it, and every violation must be confirmed and explained.
 //!
-//! By default all histories of up to three operations are tried, and a part of those of four and five ([`SAMPLED`]). The
-//! environment sets more: `WHITEWATER_EXHAUSTIVE=5` the most operations, `WHITEWATER_RANDOM=20000` how many random histories
-//! of each model.
+//! By default this covers all histories of up to three operations and a sample of those with four
+//! and five ([`SAMPLED`]). Set `WHITEWATER_EXHAUSTIVE=5` to cover all of them, or
+//! `WHITEWATER_RANDOM=20000` for more random histories of each model.
 
 mod case;
 mod random;
@@ -38,19 +39,19 @@ use case::Case;
 use shape::{Choice, Labels, NEVER_RETURNS, Shape};
 use word::{Alphabet, Ending, Word};
 
-/// Histories that are read and judged at a time, as keys of one file.
+/// How many histories are parsed and checked together, as the keys of one file.
 const BATCH: usize = 2_000;
 
-/// Beyond so many operations, only one violation in [`EXPLAINED_EVERY`] is explained: explaining takes
-/// most of the time.
+/// For longer histories, only one violation in [`EXPLAINED_EVERY`] is explained, because explaining
+/// takes most of the time.
 const EXPLAIN_ALL_UP_TO: usize = if cfg!(debug_assertions) { 2 } else { 4 };
 const EXPLAINED_EVERY: u64 = 16;
 
-/// By default: operations, and of how many pairs of a shape and a first word one is tried, with all that may follow. Primes, so
-/// that the words of a model do not come in step with them.
+/// The default samples, as (operations, stride). The stride runs over pairs of a shape and a first
+/// operation. It is prime so that it does not line up with a model's list of operations.
 const SAMPLED: [(usize, usize); 2] = [(4, 61), (5, 4_001)];
 
-/// How many histories have no order, and how many have one.
+/// The number of violating histories and the number of linearizable ones.
 type Counts = [u64; 2];
 
 fn sum(counts: impl IntoIterator<Item = Counts>) -> Counts {
@@ -62,7 +63,7 @@ struct Tried<'a> {
     setting: &'a Setting<'a>,
     own: &'a [u32],
     case: &'a Case,
-    /// Whether it has an order.
+    /// Whether the history is linearizable according to brute force.
     truth: bool,
 }
 
@@ -87,7 +88,7 @@ impl Tried<'_> {
         match setting.model {
             register::KIND => {
                 self.object(&RegisterObject::new(history, own));
-                // A guess may fail where there is an order, never the other way round.
+                // The greedy pass may miss a valid order, but must never accept an invalid history.
                 let found = Greedy::default().finds_order(&register_calls(history, own));
                 assert!(self.truth || !found, "greedy on\n{}", self.case.text());
             }
@@ -103,7 +104,7 @@ impl Tried<'_> {
         }
     }
 
-    /// Decides it as a check does, and explains it if it has no order.
+    /// Decides the history as a real check does, and explains it if it is a violation.
     fn decide(&self, key: usize) {
         let decision = self.setting.decide(self.own);
         let (case, method) = (self.case, decision.method);
@@ -121,13 +122,13 @@ impl Tried<'_> {
     }
 }
 
-/// What there is of a history, with a minute for each key.
+/// Calls `run` with a check context that has a budget of one minute.
 fn with_setting<R>(history: &History, model: ModelKind, run: impl FnOnce(&Setting<'_>) -> R) -> R {
     let budget = &Budget::new(Instant::now() + Duration::from_secs(60), 1 << 30);
     run(&Setting { history, model, known: &Known::new(history, None), budget })
 }
 
-/// Reads histories as keys of one file, and judges each.
+/// Parses the cases as the keys of one file and checks each of them.
 fn judge(cases: &[Case]) -> Counts {
     let mut text = String::new();
     for (key, case) in cases.iter().enumerate() {
@@ -151,7 +152,7 @@ fn seed_of(labels: &[(Word, Ending)]) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one(labels)
 }
 
-/// What is tried of a number of operations.
+/// Chooses the set of operations for histories of this length.
 fn alphabet(model: ModelKind, operations: usize) -> Alphabet {
     let values = match (model, operations) {
         (_, 0..=3) | (queue::KIND | queue::UNORDERED, 4..=5) => 3,
@@ -175,7 +176,7 @@ fn choice(model: ModelKind, alphabet: Alphabet) -> Choice {
     Choice { model, returning, never, renamings: word::renamings(model, alphabet.values) }
 }
 
-/// All histories of a shape whose first operation has this label.
+/// Checks all histories of a shape whose first operation has label number `first`.
 fn of_shape(choice: &Choice, shape: &Shape, first: usize) -> Counts {
     let mut labels = vec![choice.at(shape[0])[first]];
     let mut counts = Counts::default();
@@ -255,7 +256,8 @@ fn a_disagreement_is_noticed() {
     });
 }
 
-/// The reductions of [`shape`] leave the verdict as it is: every word in every order of events, counted by class.
+/// Verifies that the symmetry reductions in [`shape`] preserve the verdict, by trying every
+/// labelling with several event orders.
 #[test]
 fn one_history_of_a_class_stands_for_all() {
     let alphabet = Alphabet { values: 2, is_rare: false, is_silent: false };
@@ -282,7 +284,7 @@ fn one_history_of_a_class_stands_for_all() {
     }
 }
 
-/// An indeterminate delete that leaves the state as it is hides an append that is open.
+/// A delete with an unknown outcome can hide an open append even if it does not change the state.
 #[test]
 fn a_delete_may_come_between_two_appends() {
     let labels = [

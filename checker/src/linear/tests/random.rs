@@ -1,4 +1,4 @@
-//! Random histories of a dozen operations: what a random order answers, sometimes with a wrong answer.
+//! Generates random histories of about a dozen operations, some of which have a wrong result.
 
 use super::case::{Case, Moment};
 use super::word::{Alphabet, Ending, Word, observation, words};
@@ -16,15 +16,16 @@ struct Open {
     process: u8,
 }
 
-/// Moments of operations of one history at most, each element of a drain counted: what the truth is found for.
+/// The most steps in a history that brute force can handle. Each element of a drain is a step.
 const PARTS_MAX: usize = 14;
 
-/// How many moments the operations have whose words are settled.
+/// Counts the steps of the operations chosen so far.
 fn parts(case: &Case) -> usize {
     case.labels.iter().map(|label| label.0.parts(case.added()).len()).sum()
 }
 
-/// The words that a process may have: those of a lock that knows its holder have its own number.
+/// Returns the operations that a process may invoke. For owner-aware locks they carry the process's
+/// number.
 fn own(model: ModelKind, words: &[Word], process: u8) -> Vec<Word> {
     let first = words.iter().filter(|word| word.process().is_none_or(|process| process == 1));
     let of_process = |word: &Word| match word.process() {
@@ -34,7 +35,7 @@ fn own(model: ModelKind, words: &[Word], process: u8) -> Vec<Word> {
     first.map(of_process).collect()
 }
 
-/// A history of up to `operations_max` operations on a few processes. Everything follows from the seed.
+/// Generates a history of up to `operations_max` operations from a seed.
 pub(super) fn case(model: ModelKind, operations_max: usize, seed: u64) -> Case {
     let mut random = Random::new(seed);
     let alphabet = Alphabet {
@@ -45,13 +46,13 @@ pub(super) fn case(model: ModelKind, operations_max: usize, seed: u64) -> Case {
     let (answered, unknown) = words(model, alphabet);
     let operations = 3 + random.below(operations_max as u64 - 2) as usize;
     let processes = 2 + random.below(4) as usize;
-    // In percent: outcomes that nobody knows, failures, answers that need not fit.
+    // The percentages of unknown outcomes, failures and possibly wrong results.
     let (lost, failed) = (random.below(3) * 10, random.below(2) * 5);
-    // What a semaphore answers fits nearly always.
+    // A random semaphore result is almost always valid, so semaphores need more of them.
     let wrong = random.below(3) * if model.count().is_some() { 24 } else { 8 };
     let mut case = Case { model, labels: Vec::new(), moments: Vec::new() };
     let mut open: Vec<Open> = Vec::new();
-    // Processes that have no open operation; one whose operation is lost begins no other.
+    // The processes without an open operation. A process never continues after an unknown outcome.
     let mut idle: Vec<u8> = Vec::new();
     let mut processes_all = 0;
     let mut state = 0;

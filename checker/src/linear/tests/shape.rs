@@ -1,40 +1,41 @@
-//! All small histories, one of each kind.
+//! Enumerates all small histories up to symmetry.
 //!
-//! Two histories that differ only in the following have the same verdict, so one of them is enough.
+//! Histories that differ only in the following ways have the same verdict, so we test one from each
+//! class.
 //!
-//! - **Real time.** Whether an order is allowed depends on nothing but which operations returned before which
-//!   others began. Take the history's events in turns, each a run of invocations and then a run of returns.
-//!   Exchanging two events within a run changes no "returned before it began". So an operation is
-//!   told by the turn it begins in and the turn it returns in (or that it never returns), and it returned
-//!   before another began exactly if its last turn is before the other's first. In every turn something begins
-//!   and something returns, else two turns would be one; behind the last return, only what never
-//!   returns can begin. What begins there is left out: nothing returns after it, so no answer depends on it.
-//! - **Processes.** No step but those of a lock that knows its holder has a process in it, and the order of one process is
-//!   part of real time: who did an operation does not matter, only that no more than three are open at a time. A client whose
-//!   operation never returned begins no other. Where processes matter they are values, and histories in which one process
-//!   would have two operations open are passed over.
-//! - **Names of values.** No step but the counter's does more with values than compare them for equality, so a
-//!   permutation of the values in all operations changes no step.
-//! - **Equal intervals.** Operations with the same turns are interchangeable: their words are a multiset.
+//! - **Real time.** Only the relation "returned before the other began" matters. Split the events
+//!   into *turns*, each a run of invocations followed by a run of returns. Swapping events within a
+//!   run does not change the relation, so an operation is described by the turns in which it begins
+//!   and returns. Every turn has at least one invocation and one return, or it would merge with a
+//!   neighbour. Operations that begin after the last return cannot affect any result and are left
+//!   out.
+//! - **Processes.** Process order is implied by real time, so it does not matter which process ran
+//!   an operation, only that at most three are open at once. Owner-aware locks are the exception.
+//!   They treat processes as values, and histories in which a process has two open operations are
+//!   skipped.
+//! - **Values.** All models except the counter only compare values for equality, so permuting the
+//!   values changes nothing.
+//! - **Equal intervals.** Operations with the same turns are interchangeable.
 //!
-//! A [`Shape`] is a sequence of intervals in ascending order. Words are given to it in all ways that are the least of their class.
+//! A [`Shape`] is a sorted list of intervals. It is labelled with operations in every way that is
+//! the smallest of its class.
 
 use super::word::{Ending, Word};
 use crate::object::ModelKind;
 
-/// The turn of an operation that never returns.
+/// The return turn of an operation with an unknown outcome.
 pub(super) const NEVER_RETURNS: u8 = u8::MAX;
 
-/// Operations open at a time.
+/// The most operations that are open at once.
 pub(super) const PROCESSES: usize = 3;
 
-/// The turns in which operations begin and return, ascending.
+/// The turns in which each operation begins and returns, sorted.
 pub(super) type Shape = Vec<(u8, u8)>;
 
-/// An operation of a shape: its word and how it ended.
+/// The operation and outcome for each interval of a shape.
 pub(super) type Labels = Vec<(Word, Ending)>;
 
-/// All shapes of so many operations.
+/// Returns all shapes with this number of operations.
 pub(super) fn shapes(operations: usize) -> Vec<Shape> {
     let mut all = Vec::new();
     for turns in 1..=operations as u8 {
@@ -78,21 +79,21 @@ fn is_canonical(shape: &[(u8, u8)], turns: u8) -> bool {
 
 pub(super) struct Choice {
     pub(super) model: ModelKind,
-    /// Of operations that return.
+    /// The labels for operations that complete.
     pub(super) returning: Labels,
-    /// Of those that never do.
+    /// The labels for operations with an unknown outcome.
     pub(super) never: Labels,
-    /// Ways to rename values.
+    /// The permutations of values.
     pub(super) renamings: Vec<Vec<u8>>,
 }
 
 impl Choice {
-    /// The labels for a place in a shape.
+    /// Returns the possible labels for an interval.
     pub(super) fn at(&self, interval: (u8, u8)) -> &[(Word, Ending)] {
         if interval.1 == NEVER_RETURNS { &self.never } else { &self.returning }
     }
 
-    /// Completes labels in all ways that are the least of their class.
+    /// Calls `see` with every completion of `labels` that is the smallest of its class.
     pub(super) fn each(
         &self,
         shape: &[(u8, u8)],
@@ -107,7 +108,7 @@ impl Choice {
             return;
         }
         for &label in self.at(shape[place]) {
-            // Equal intervals: ascending, because they are a multiset.
+            // Equal intervals are interchangeable, so only try their labels in ascending order.
             if place > 0 && shape[place] == shape[place - 1] && label < labels[place - 1] {
                 continue;
             }
@@ -117,7 +118,7 @@ impl Choice {
         }
     }
 
-    /// The same labels with other values.
+    /// Applies a permutation of values to the labels.
     pub(super) fn renamed(&self, labels: &[(Word, Ending)], values: &[u8]) -> Labels {
         let renamed = |&(word, ending): &(Word, Ending)| (word.renamed(self.model, values), ending);
         labels.iter().map(renamed).collect()

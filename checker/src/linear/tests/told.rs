@@ -1,6 +1,5 @@
-//! What a finding says, tried against the history: its operations are a proof, none of them is there for nothing, the
-//! text, the order and the slots name operations that are shown and say what is so of them, and its file says
-//! the same once more.
+//! Verifies a finding against its history. The witness must be a minimal proof, every statement
+//! about its operations must be true, and its file must give the same finding.
 
 use super::case::Case;
 use super::{Tried, with_setting};
@@ -9,10 +8,12 @@ use crate::history::written::source;
 use crate::linear::witness::{Confirmed, Object, tiny};
 use crate::object::{self, ModelKind, register, set};
 
-/// Operations of which every selection is left out; of more, one at a time.
+/// Up to this many operations, every subset is tried. Above it, operations are removed one at a
+/// time.
 const SELECTED_MAX: usize = 5;
 
-/// Whatever is left out of a history that has an order, what [`Object::close`] keeps has one too.
+/// Verifies that [`Object::close`] turns any subset of a linearizable history into a linearizable
+/// one.
 pub(super) fn parts_have_orders<O: Object>(object: &O, tried: &Tried<'_>) {
     let Tried { setting, own, case, .. } = *tried;
     let left_out: Vec<u64> = match own.len() {
@@ -38,7 +39,8 @@ pub(super) fn holds(finding: &Finding, key: usize, case: &Case) {
     slots(model, witness, &all);
     let essential = witness.operations.iter().filter(|operation| operation.essential);
     let needed = essential.clone().filter(|operation| operation.is_needed).count();
-    // Elsewhere some operations cannot be left out one by one: additions to a counter, dequeues without an answer.
+    // Other models have operations that cannot be removed individually, such as counter additions
+    // and dequeues with an unknown outcome.
     let is_whole = !matches!(model, register::KIND | set::KIND);
     let all_needed = needed == essential.count();
     assert!(all_needed || is_whole, "not minimal: {finding:#?}\n{all}");
@@ -51,7 +53,7 @@ fn operation<'a>(witness: &'a Witness, label: &str, all: &str) -> &'a WitnessOpe
     found.unwrap_or_else(|| panic!("{label} is not in {witness:#?}\n{all}"))
 }
 
-/// Every label that is named stands for an operation that is shown, with its own words.
+/// Verifies that every label in the text refers to a displayed operation and quotes it correctly.
 fn names(finding: &Finding, witness: &Witness, all: &str) {
     for (place, _) in finding.explanation.match_indices("” (") {
         let (before, after) = finding.explanation.split_at(place);
@@ -65,7 +67,7 @@ fn names(finding: &Finding, witness: &Witness, all: &str) {
     assert!(!finding.explanation.contains("these 1 "), "{finding:#?}");
 }
 
-/// Every reason is so: the two operations are as the times say, and the answer does not fit the state.
+/// Verifies the reason given for each slot against the timestamps and the state.
 fn slots(model: ModelKind, witness: &Witness, all: &str) {
     let Some(blocked) = &witness.blocked else { return };
     assert_eq!(witness.slots.len(), witness.order.len() + 1);
@@ -76,7 +78,7 @@ fn slots(model: ModelKind, witness: &Witness, all: &str) {
             let (ended, began) = (words[0], words[words.len() - 2]);
             let end = operation(witness, ended, all).completed_at_ns.expect("it ended");
             assert!(end < operation(witness, began, all).invoked_at_ns, "{slot:?}\n{all}");
-            // The slot has the two the other way round.
+            // The slot must put the two operations in the opposite order.
             let is_wrong = match (ended == blocked, began == blocked) {
                 (true, false) => place_of(began).expect("in the order") < place,
                 (false, true) => place_of(ended).expect("in the order") >= place,
@@ -96,7 +98,7 @@ fn slots(model: ModelKind, witness: &Witness, all: &str) {
     }
 }
 
-/// The value after a register operation in words, if it can have its answer.
+/// Applies a formatted register operation to a value. Returns `None` if its result is impossible.
 fn after(text: &str, value: &str) -> Option<String> {
     let text = text.trim_end_matches(" (outcome unknown)");
     if let Some(read) = text.strip_prefix("read → ") {
@@ -139,7 +141,7 @@ fn wrong_value(witness: &Witness, slot: &Slot, place: usize, all: &str) {
     panic!("nothing is wrong: {slot:?} {witness:#?}\n{all}");
 }
 
-/// The file of the witness has the same finding.
+/// Verifies that checking the witness file gives the same finding.
 fn again(model: ModelKind, finding: &Finding, witness: &Witness, all: &str) {
     let mut text = witness.file.head(finding.key.as_deref());
     let ids = &witness.file.operations;

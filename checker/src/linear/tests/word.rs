@@ -1,63 +1,64 @@
-//! The words of small histories: what an operation asked and what it was told, with a sequential meaning of
-//! its own.
+//! The operations of the small test histories, with their own sequential specification.
 //!
-//! The meaning is written down a second time here, on states packed into a `u64`, and shares nothing with
-//! [`crate::model`] or the machines of the searches.
+//! The specification works on states packed into a `u64`. It deliberately shares no code with
+//! [`crate::model`] or the search machines.
 
 use crate::object::{ModelKind, append, counter, locks, queue, register, set};
 
-/// An operation with its answer. Values are 1, 2, …; 0 is "absent". What a word means depends on the model.
+/// An operation and its result. Values start at 1, and 0 means absent. The meaning depends on the
+/// model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Word {
-    /// The state became this alone; 0 deletes.
+    /// Replaces the state with this value. 0 is a delete.
     Write(u8),
-    /// The state was this.
+    /// Reads the whole state.
     Read(u64),
-    /// Register: the state was the first and became the second.
+    /// A successful cas from the first value to the second.
     Cas(u8, u8),
-    /// Register: a cas was rejected and did not say what it saw.
+    /// A cas that was rejected without reporting the current value.
     Rejected(u8),
-    /// Register: a cas was rejected, and said what it saw.
+    /// A cas that was rejected and reported the current value.
     Saw(u8, u8),
-    /// This is the last element of the list or queue now, is in the set, or was counted.
+    /// Appends to a list, enqueues, adds to a set, or increments a counter.
     Add(u8),
-    /// Set: this is not in.
+    /// Removes an element from a set.
     Remove(u8),
-    /// Set: whether this was in.
+    /// Tests whether a set contains an element.
     Contains(u8, bool),
-    /// Queue: this came out; 0: there was nothing.
+    /// Dequeues this element. 0 means that the queue was empty.
     Take(u8),
-    /// Queue: something came out, if there was anything.
+    /// A dequeue with an unknown result.
     TakeAny,
-    /// Queue: these came out one after the other; packed.
+    /// Dequeues this packed list of elements in order.
     Drain(u64),
-    /// Queue: any number of elements came out.
+    /// A drain with an unknown result.
     DrainAny,
-    /// This process has the lock once more; 0 where the lock does not know its holder.
+    /// This process acquires the lock. The process is 0 if the lock has no owner.
     Acquire(u8),
-    /// This process gave it back once.
+    /// This process releases the lock once.
     Release(u8),
 }
 
 /// How an operation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Ending {
-    /// It has its answer.
+    /// It succeeded and has a result.
     Answered,
-    /// It took no effect.
+    /// It certainly had no effect.
     Failed,
-    /// Nobody knows.
+    /// Its outcome is unknown.
     Unknown,
 }
 
-/// Bits of an element in a packed list: up to 16 elements.
+/// The bits per element in a packed list, which holds up to 16 elements.
 const ELEMENT_BITS: u32 = 4;
 
-/// Times a lock is held are counted in these. Below stands who holds it.
+/// The unit of a lock's hold count. The lower bits hold the owner.
 const HELD_ONCE: u64 = 1 << 8;
 
 impl Word {
-    /// All states that may be after it; none if it cannot have had this answer. All states begin as 0.
+    /// Returns all possible next states, or none if the result is impossible. The initial state is
+    /// always 0.
     pub(super) fn steps(self, model: ModelKind, state: u64) -> Vec<u64> {
         match self {
             Word::TakeAny if state == 0 => vec![0],
@@ -68,7 +69,7 @@ impl Word {
         }
     }
 
-    /// The state after it, if it could have this answer. Of several, one.
+    /// Returns one possible next state, if there is any.
     pub(super) fn step(self, model: ModelKind, state: u64) -> Option<u64> {
         let when = |holds: bool, next: u64| holds.then_some(next);
         let (held, holder) = (state / HELD_ONCE, state % HELD_ONCE);
@@ -102,8 +103,8 @@ impl Word {
         }
     }
 
-    /// What it does one after the other, each at a moment of its own; the unknown part of a drain may take up to
-    /// so many.
+    /// Splits the operation into its atomic steps. A drain with an unknown result takes up to
+    /// `taken_max` elements.
     pub(super) fn parts(self, taken_max: usize) -> Vec<Word> {
         match self {
             Word::Drain(list) => elements(list).into_iter().map(Word::Take).collect(),
@@ -112,7 +113,7 @@ impl Word {
         }
     }
 
-    /// The process whose operation it has to be.
+    /// The process that must run this operation, if it matters.
     pub(super) fn process(self) -> Option<u8> {
         match self {
             Word::Acquire(process) | Word::Release(process) => Some(process).filter(|it| *it > 0),
@@ -120,7 +121,7 @@ impl Word {
         }
     }
 
-    /// The same with other values: `values[v]` instead of v.
+    /// Replaces each value `v` with `values[v]`.
     pub(super) fn renamed(self, model: ModelKind, values: &[u8]) -> Word {
         let to = |value: u8| values[usize::from(value)];
         let all = |list: u64| packed(elements(list).into_iter().map(to));
@@ -141,7 +142,7 @@ impl Word {
         }
     }
 
-    /// Name, value at the invocation and value at the completion, as a history has them.
+    /// Returns the function name and the JSON values of the invocation and the completion.
     pub(super) fn json(self, model: ModelKind) -> (&'static str, String, String) {
         let number = |value: u8| match value {
             0 => "null".to_owned(),
@@ -169,7 +170,7 @@ impl Word {
                 },
             ),
             Word::Cas(from, to) => same("cas", format!("[{},{}]", number(from), number(to))),
-            // What it would have written is a value that nobody else writes.
+            // No other operation writes 9.
             Word::Rejected(value) | Word::Saw(value, _) => {
                 same("cas", format!("[{},9]", number(value)))
             }
@@ -195,19 +196,19 @@ impl Word {
     }
 }
 
-/// A list's elements, packed: the last in the lowest bits. A single value is a list of one.
+/// Packs a list, with the last element in the lowest bits. A single value is a list of one.
 fn packed(elements: impl IntoIterator<Item = u8>) -> u64 {
     elements.into_iter().fold(0, |list, element| list << ELEMENT_BITS | u64::from(element))
 }
 
-/// The elements of a packed list.
+/// Unpacks a list.
 fn elements(list: u64) -> Vec<u8> {
     let places = (0..u64::BITS / ELEMENT_BITS).rev();
     let element = |place| (list >> (place * ELEMENT_BITS)) as u8 & ((1 << ELEMENT_BITS) - 1);
     places.map(element).filter(|element| *element != 0).collect()
 }
 
-/// A list as the model's states have it: ascending, where it has no order.
+/// Sorts a packed list if the model is unordered.
 fn ordered(model: ModelKind, list: u64) -> u64 {
     if !matches!(model, set::KIND | queue::UNORDERED) {
         return list;
@@ -221,7 +222,7 @@ fn has(list: u64, element: u8) -> bool {
     elements(list).contains(&element)
 }
 
-/// A list without an element, if that one can come out: out of a queue with an order only the front.
+/// Removes an element if the model allows it. A FIFO queue only gives up its first element.
 fn take(model: ModelKind, list: u64, element: u8) -> Option<u64> {
     let mut elements = elements(list);
     let place = elements.iter().position(|other| *other == element)?;
@@ -229,14 +230,15 @@ fn take(model: ModelKind, list: u64, element: u8) -> Option<u64> {
     (place == 0 || model != queue::KIND).then(|| packed(elements))
 }
 
-/// A list of letters, as JSON text.
+/// Formats a packed list as a JSON string of letters.
 fn letters(list: u64) -> String {
     let letter = |element: u8| char::from(b'a' + element - 1);
     let letters: String = elements(list).into_iter().map(letter).collect();
     format!("\"{letters}\"")
 }
 
-/// The observation of a whole state, in models that have one; of a queue a drain, where that is short.
+/// Returns an operation that observes the whole state, if the model has one. For a short queue this
+/// is a drain.
 pub(super) fn observation(model: ModelKind, state: u64) -> Option<Word> {
     const TAKEN_MAX: usize = 3;
     match model {
@@ -248,18 +250,19 @@ pub(super) fn observation(model: ModelKind, state: u64) -> Option<Word> {
     }
 }
 
-/// How much of an alphabet is used.
+/// Selects which operations a test uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Alphabet {
-    /// Different values.
+    /// The number of distinct values.
     pub(super) values: u8,
-    /// With words that seldom matter: a cas from absent, a rejection that says what it saw, an element twice.
+    /// Include rare operations, such as a cas from absent, a rejection with the current value, or a
+    /// read with a duplicate element.
     pub(super) is_rare: bool,
-    /// With operations that say nothing: failed ones, and reads without an answer.
+    /// Include operations that constrain nothing: failed ones and reads without a result.
     pub(super) is_silent: bool,
 }
 
-/// The words of a model that return with an answer, and those whose outcome is not known.
+/// Returns a model's operations with a result, and its operations with an unknown outcome.
 pub(super) fn words(model: ModelKind, alphabet: Alphabet) -> (Vec<Word>, Vec<Word>) {
     let Alphabet { values, is_rare, .. } = alphabet;
     let each = |word: fn(u8) -> Word| (1..=values).map(word);
@@ -307,13 +310,13 @@ pub(super) fn words(model: ModelKind, alphabet: Alphabet) -> (Vec<Word>, Vec<Wor
                 unanswered.push(Word::DrainAny);
             }
         }
-        // The values of a lock that knows its holder are processes.
+        // For an owner-aware lock, the values are processes.
         locks::OWNER_AWARE | locks::REENTRANT => {
             changing.extend(each(Word::Acquire).chain(each(Word::Release)));
         }
         _ => changing.extend([Word::Acquire(0), Word::Release(0)]),
     }
-    // Without an answer, what changes nothing is silent.
+    // A read-only operation with an unknown outcome constrains nothing.
     unanswered.extend(changing.iter().filter(|word| !changes_nothing(word)));
     changing.extend(observing);
     (changing, unanswered)
@@ -327,7 +330,7 @@ fn shows_twice(word: &Word) -> bool {
     matches!(word, Word::Read(list) if elements(*list).windows(2).any(|pair| pair[0] == pair[1]))
 }
 
-/// Operations of a model that say nothing.
+/// Returns the operations of a model that constrain nothing.
 pub(super) fn silent(model: ModelKind, unknown: &[Word]) -> Vec<(Word, Ending)> {
     let mut silent: Vec<(Word, Ending)> =
         unknown.iter().map(|&word| (word, Ending::Failed)).collect();
@@ -337,8 +340,8 @@ pub(super) fn silent(model: ModelKind, unknown: &[Word]) -> Vec<(Word, Ending)> 
     silent
 }
 
-/// All ways to rename values, the one that changes nothing left out. A counter's numbers have no other name. The values of a
-/// lock that knows its holder are processes.
+/// Returns all permutations of the values except the identity. Counter amounts cannot be permuted.
+/// For an owner-aware lock, the values are processes.
 pub(super) fn renamings(model: ModelKind, values: u8) -> Vec<Vec<u8>> {
     if matches!(model, counter::KIND | locks::MUTEX) || model.count().is_some() {
         return Vec::new();

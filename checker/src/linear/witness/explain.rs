@@ -1,21 +1,25 @@
-//! How a violation is told, whatever the datatype: an operation makes something, and another one shows what nobody can have made,
-//! or lacks what was made and acknowledged. Each datatype has its own words for that ([`Nouns`]) beside the violations that only it has.
+//! Builds the explanation of a violation from parts that all models share.
 //!
-//! While a text is put together, an operation is named with a mark that becomes its label once all that are shown are known. So
-//! whatever the text names is in the witness, and in its file.
+//! Most violations have one of two forms: a result contains a value that no operation could have
+//! written, or it lacks a value whose write was acknowledged. Each model supplies its own wording
+//! for these ([`Nouns`]) and adds its own anomalies.
+//!
+//! While the text is being built, operations are referred to by markers, which are replaced by
+//! labels at the end. This guarantees that every operation the text mentions is in the witness and
+//! its file.
 
 use super::{Case, words};
 use crate::history::{Function, Operation, Outcome};
 
-/// Encloses the index of an operation that the text names.
+/// Delimits the index of an operation in an unfinished text.
 const MARK: char = '\u{1}';
 
 #[derive(Clone, Debug)]
 pub(crate) struct Told {
     pub(crate) anomaly: &'static str,
-    /// One sentence without values.
+    /// One sentence that contains no values from the history.
     pub(crate) headline: &'static str,
-    /// Sentences with values; operations carry marks.
+    /// The full explanation, with markers for operations.
     pub(crate) explanation: String,
 }
 
@@ -25,22 +29,23 @@ impl Told {
     }
 }
 
-/// A datatype's words. Each pair is a headline and what an operation did, where `#` stands for what was shown.
+/// A model's wording for values that should not exist. Each pair is a headline and a verb phrase in
+/// which `#` stands for the value.
 pub(crate) struct Nouns {
-    /// It showed what nobody ever made.
+    /// The result contains a value that was never written.
     pub(crate) unmade: [&'static str; 2],
-    /// It showed what somebody made who was told that it had failed.
+    /// The result contains a value whose write was reported as failed.
     pub(crate) failed: [&'static str; 2],
-    /// It showed what nobody had begun to make.
+    /// The result contains a value whose write had not been invoked yet.
     pub(crate) early: [&'static str; 2],
 }
 
-/// The operations that a text names, in its order.
+/// Returns the operations that a text mentions, in order.
 pub(crate) fn named(text: &str) -> Vec<u32> {
     text.split(MARK).skip(1).step_by(2).filter_map(|index| index.parse().ok()).collect()
 }
 
-/// The text with each operation's label in place of its mark.
+/// Replaces each marker with the operation's label.
 pub(crate) fn labelled(text: &str, label_of: &dyn Fn(u32) -> String) -> String {
     let mut out = String::with_capacity(text.len());
     for (place, part) in text.split(MARK).enumerate() {
@@ -57,37 +62,37 @@ fn has_failed(operation: &Operation) -> bool {
 }
 
 impl Case<'_> {
-    /// `client 3’s “read → 5” (C)`.
+    /// Describes an operation, as in `client 3’s “read → 5” (C)`.
     pub(crate) fn one(&self, index: u32) -> String {
         format!("{}’s {}", words::client(self.operation(index)), self.quoted(index))
     }
 
-    /// The same at the beginning of a sentence, with the node.
+    /// Describes an operation and its node, capitalized to start a sentence.
     pub(crate) fn capital_one(&self, index: u32) -> String {
         let client = words::capital(&words::client(self.operation(index)));
         format!("{client}’s {}", self.quoted_on(index))
     }
 
-    /// `“read → 5” (C)`.
+    /// Describes an operation without its client, as in `“read → 5” (C)`.
     pub(crate) fn quoted(&self, index: u32) -> String {
         let text = words::operation(self.history, self.operation(index));
         format!("“{text}” {}", self.label(index))
     }
 
-    /// `“read → 5” (C) on n3`.
+    /// Describes an operation and its node, as in `“read → 5” (C) on n3`.
     fn quoted_on(&self, index: u32) -> String {
         let node = self.history.node(self.operation(index));
         let node = node.map_or_else(String::new, |node| format!(" on {node}"));
         format!("{}{node}", self.quoted(index))
     }
 
-    /// `(C)`.
+    /// The marker that becomes a label such as `(C)`.
     pub(crate) fn label(&self, index: u32) -> String {
         format!("({MARK}{index}{MARK})")
     }
 
-    /// `30.0 ms later`: how long after the end of one operation another began. Without times, or where they contradict the order
-    /// of the events, only `later`.
+    /// The time from the end of `before` to the start of `after`, as in `30.0 ms later`. Returns
+    /// just `later` if the history has no usable timestamps.
     pub(crate) fn later(&self, before: u32, after: u32) -> String {
         match words::gap_ns(self.history, self.operation(before), self.operation(after)) {
             Some(gap) => format!("{} later", words::duration(gap)),
@@ -95,12 +100,13 @@ impl Case<'_> {
         }
     }
 
-    /// Operations by name: `client 1’s “write 5” (A) and client 2’s “write 6” (B)`.
+    /// Lists operations, as in `client 1’s “write 5” (A) and client 2’s “write 6” (B)`.
     pub(crate) fn several(&self, indices: &[u32]) -> String {
         words::listed(&indices.iter().map(|&index| self.one(index)).collect::<Vec<_>>())
     }
 
-    /// `30.0 ms later client 3 began “read → 5” (C) on n3`: the blocked operation, after another one.
+    /// Describes the start of the blocked operation relative to `before`, as in `30.0 ms later
+    /// client 3 began “read → 5” (C) on n3`.
     pub(crate) fn began(&self, before: u32) -> String {
         format!(
             "{} {} began {}",
@@ -110,27 +116,29 @@ impl Case<'_> {
         )
     }
 
-    /// The minimal set's operations with their indices.
+    /// The operations of the minimal set, with their indices.
     pub(crate) fn own(&self) -> impl Iterator<Item = (u32, &Operation)> + Clone {
         self.operations.iter().map(|&index| (index, self.operation(index)))
     }
 
-    /// The minimal set without the blocked operation.
+    /// The operations of the minimal set except the blocked one.
     pub(crate) fn others(&self) -> impl Iterator<Item = (u32, &Operation)> + Clone {
         self.own().filter(|&(index, _)| index != self.blocked)
     }
 
-    /// The key's operations with their indices.
+    /// All operations of the key, with their indices.
     pub(crate) fn whole(&self) -> impl Iterator<Item = (u32, &Operation)> + Clone {
         self.all.iter().map(|&index| (index, self.operation(index)))
     }
 
-    /// When nothing else fits.
+    /// The generic explanation, used if no specific anomaly matches.
     pub(crate) fn fallback(&self, why: &str) -> Told {
         let mut explanation = match self.operations {
-            [alone] => format!("{} cannot have its answer in any order.", self.capital_one(*alone)),
+            [alone] => {
+                format!("{} cannot have this result in any order.", self.capital_one(*alone))
+            }
             several => format!(
-                "No order of these {} operations gives every client the answer it got.",
+                "No order of these {} operations gives every client the result it got.",
                 several.len()
             ),
         };
@@ -146,23 +154,24 @@ impl Case<'_> {
         Told::new("not-linearizable", headline, explanation)
     }
 
-    /// A change was reported as failed, and the blocked operation's answer shows it.
+    /// Explains that a write was reported as failed although the blocked operation observed it.
     pub(crate) fn failed(&self, change: u32, shows: &str) -> String {
         let reported = match self.operation(change).outcome {
             Outcome::Rejected => "was rejected",
             _ => "was reported as failed",
         };
-        // Tried again, it met what its first try had left.
+        // The operation was retried and observed its own first attempt.
         let blocked = if change == self.blocked { "it".to_owned() } else { self.one(self.blocked) };
         format!(
-            "{} {reported}, so it must never take effect. But {blocked} {shows}. (What may have taken effect, as \
-             after a time-out, is to be recorded as info.)",
+            "{} {reported}, so it must never take effect. But {blocked} {shows}. (If an \
+             operation may have taken effect, as after a timeout, record it as info.)",
             self.capital_one(change),
         )
     }
 
-    /// The blocked operation shows what nobody can have made by then; `None` where somebody can. `makes` tells whether an operation
-    /// makes it, or would have if it had not failed.
+    /// Explains a value that no operation could have written in time, or returns `None` if one
+    /// could have. `makes` returns whether an operation writes the value, or would have if it had
+    /// not failed.
     pub(crate) fn unmade(
         &self,
         nouns: &Nouns,
@@ -196,33 +205,38 @@ impl Case<'_> {
         };
         let maker = late.or_else(|| first(true, false));
         let did = if maker.is_some() { nouns.early[1] } else { nouns.unmade[1] };
-        let mut told = format!("{} {}.", self.capital_one(self.blocked), did.replace('#', shown));
+        let mut text = format!("{} {}.", self.capital_one(self.blocked), did.replace('#', shown));
         if let Some(maker) = maker {
             let (who, later) = (self.capital_one(maker), self.later(self.blocked, maker));
-            told.push_str(&format!(" {who} was the first, and began {later}."));
+            text.push_str(&format!(" {who} was the first, and began {later}."));
         }
-        Some(Told::new(anomaly, headline, told))
+        Some(Told::new(anomaly, headline, text))
     }
 
-    /// A change was acknowledged, and then the blocked operation began, as `and_then` says.
+    /// Says that a write was acknowledged before the blocked operation began, and appends
+    /// `and_then`.
     pub(crate) fn acknowledged(&self, change: u32, and_then: &str) -> String {
         let (change, began) = (self.capital_one(change), self.began(change));
         format!("{change} was acknowledged. {began}{and_then}.")
     }
 
-    /// The blocked operation lacks what an acknowledged change had made. `told` says so, `name` is what is looked for; `shows` tells
-    /// whether an operation's answer shows it, `replaces` whether an operation may have replaced it. The headlines are for what is there,
-    /// or may have been replaced; for what traces have nowhere; and for what nobody saw again.
+    /// Explains that the blocked operation missed an acknowledged write, and classifies that as a
+    /// stale read or a lost write.
+    ///
+    /// The three headlines are for a write that is seen later or may have been overwritten, a write
+    /// that no trace contains, and a write that is never seen again. The tuple holds the write, its
+    /// value and the opening sentences. `shows` returns whether an operation observed the value,
+    /// and `replaces` whether it may have overwritten it.
     pub(crate) fn lacking(
         &self,
         [is_stale, is_lost, is_unseen]: [&'static str; 3],
-        (change, name, told): (u32, &str, String),
+        (change, name, text): (u32, &str, String),
         shows: impl Fn(u32, &Operation) -> bool,
         replaces: impl Fn(u32, &Operation) -> bool,
     ) -> Told {
-        let stale = |more: String| Told::new("stale-read", is_stale, format!("{told} {more}"));
+        let stale = |more: String| Told::new("stale-read", is_stale, format!("{text} {more}"));
         let lost =
-            |headline, more: String| Told::new("lost-write", headline, format!("{told} {more}"));
+            |headline, more: String| Told::new("lost-write", headline, format!("{text} {more}"));
         let made = self.operation(change);
         let others = self.whole().filter(|&(index, _)| index != self.blocked && index != change);
         let is_after = |operation: &Operation| operation.completed > made.invoked;
@@ -237,12 +251,14 @@ impl Case<'_> {
         match self.known.effect(change) {
             Some(Some((node, index))) => {
                 return stale(format!(
-                    "No later read shows {name}, but the trace of {node} has it take effect, at index {index}."
+                    "No later read shows {name}, but the trace of {node} shows that it was \
+                     applied at index {index}."
                 ));
             }
             Some(None) => {
                 let more = format!(
-                    "No later read shows {name}, and no trace has it take effect: the acknowledged change is lost."
+                    "No later read shows {name}, and no trace shows that it was applied: the \
+                     acknowledged write is lost."
                 );
                 return lost(is_lost, more);
             }
@@ -257,7 +273,8 @@ impl Case<'_> {
             let by = self.one(index);
             return stale(format!("No later read shows {name}; {by} may have replaced it."));
         }
-        // What replaced it before anybody looked again leaves open whether it was lost or the answer was stale.
+        // If the value was overwritten before any other read, we cannot know whether the write was
+        // lost or the read was stale.
         let next = replacing
             .filter(|(_, operation)| {
                 !has_failed(operation) && operation.invoked > blocked.completed
@@ -274,7 +291,8 @@ impl Case<'_> {
         };
         match next.filter(|(_, next)| nobody_looked(next)) {
             Some((index, _)) => stale(format!(
-                "Nobody else looked for {name} before {} may have replaced it.",
+                "No other client read the key between the write of {name} and {}, which may have \
+                 replaced it.",
                 self.one(index)
             )),
             None => lost(is_unseen, format!("No later read in this history shows {name}.")),

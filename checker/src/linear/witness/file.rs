@@ -1,12 +1,14 @@
-//! The file of a witness: the operations that, judged by themselves, are told as the page tells them.
+//! Selects the operations for a witness file, so that checking the file alone gives the same
+//! finding as the report.
 //!
-//! A sentence rests on more than the proof: that nobody else wrote a value, that a later read shows it, that a write which
-//! is left out may have come between. Which operations those are depends on the kind of object, the class and the sentence. So
-//! none of the three is asked: the file is judged before it is written, by what judges it later, and as long as it does not say
-//! what the page says, it gets more of the key's operations, the nearest first. With all of them it says the same, because
-//! then nothing is left out; and of those that were added only what makes the difference is kept.
+//! An explanation depends on more than the proof. For example, it may say that no other client
+//! wrote a value, or that a later read shows it. Which operations that takes depends on the model
+//! and the wording, so we find them by experiment: we check the candidate file, and add the nearest
+//! operations of the key until the finding is the same. This must succeed once all operations are
+//! included. Added operations that make no difference are then removed again.
 //!
-//! What the operations cannot say is in the file's note, and read from there: which of them are the proof, and what traces told.
+//! The file's note carries the facts that operations cannot: which of them are the proof, and
+//! evidence from traces.
 
 use std::collections::HashSet;
 
@@ -20,10 +22,11 @@ use crate::linear::setting::{Known, Setting};
 
 const ADDED_FIRST: usize = 8;
 
-/// Operations that are added at most: a longer file is no witness that anybody reads.
+/// The most operations to add. A longer file would be too long to read.
 const ADDED_MAX: usize = 1 << 12;
 
-/// What a history of one key and what is noted of it are told as; `None`: nothing was confirmed in time.
+/// Explains a single-key history, given its note. Returns `None` if no violation was confirmed in
+/// time.
 pub(crate) type Tell<'a> = dyn Fn(&History, &Known<'_>) -> Option<Finding> + 'a;
 
 fn id(operation: &Operation) -> OperationId {
@@ -34,7 +37,8 @@ fn id(operation: &Operation) -> OperationId {
     }
 }
 
-/// What a file of the witness holds at least: the proof, what the text names, and what both are read with.
+/// The smallest possible witness file: the proof, the operations that the text mentions, and those
+/// needed to parse them the same way.
 pub(super) fn least<O: Object>(object: &O, case: &Case<'_>, context: &[u32]) -> WitnessFile {
     let id = |&index: &u32| id(case.operation(index));
     let mut all = [case.operations, context, &object.read_with(case.operations)].concat();
@@ -61,8 +65,8 @@ pub(super) fn is_start_open<O: Object>(object: &O, case: &Case<'_>) -> bool {
     case.known.is_start_open || !object.is_start_known(case.operations)
 }
 
-/// Makes the file of a finding of a key, whose operations are `all`, say what the finding says. Where the time is up before,
-/// or where that would take too many operations, it stays as it is.
+/// Extends a finding's witness file until checking it gives the same finding. `all` holds the key's
+/// operations. The file is left unchanged if time runs out or too many operations are needed.
 pub(crate) fn settle(
     setting: &Setting<'_>,
     all: &[u32],
@@ -73,7 +77,7 @@ pub(crate) fn settle(
     let (history, file) = (setting.history, &finding.witness.as_ref()?.file);
     let of_id = |id: &OperationId| (id.process, id.invoked_at_ns);
     let named: HashSet<(u64, u64)> = file.operations.iter().map(of_id).collect();
-    // Lines go as a whole: a drain is several operations.
+    // Add whole lines, because one line such as a drain can hold several operations.
     let lines = all.chunk_by(|&one, &next| history[one].invoked == history[next].invoked);
     let (least, others): (Vec<&[u32]>, Vec<&[u32]>) =
         lines.partition(|line| named.contains(&of_id(&id(&history[line[0]]))));
@@ -96,8 +100,9 @@ struct Trial<'a> {
 }
 
 impl Trial<'_> {
-    /// What a file of some operations has to begin with to say the same: what the key began with, or what the first cas found
-    /// whose reason is not in the file; `None`: neither does.
+    /// Finds an initial value with which `operations` give the same finding: either the key's own,
+    /// or the value expected by the first cas whose writer is not included. Returns `None` if
+    /// neither works.
     fn beginning(&self, operations: &[u32]) -> Option<Option<Json>> {
         let own = self.history.initial_of(operations);
         let own = (own != Value::NIL).then_some(own);
@@ -110,7 +115,7 @@ impl Trial<'_> {
         })
     }
 
-    /// What the first cas found that took effect on a value which no operation of a file gives.
+    /// The expected value of the first successful cas whose writer is not among `operations`.
     fn unexplained(&self, operations: &[u32]) -> Option<Value> {
         let operations = || operations.iter().map(|&index| &self.history[index]);
         let gives = |value| operations().any(|operation| operation.gives() == Some(value));
@@ -120,8 +125,8 @@ impl Trial<'_> {
         cas.map(|cas| cas.value).find(|&value| !gives(value))
     }
 
-    /// The least operations with more of the key's, so many that they say the same, and no more than that takes; with what the file
-    /// begins with.
+    /// Extends `least` with just enough of `others` to give the same finding. Returns the
+    /// operations and the file's initial value.
     fn grown(
         &self,
         least: &[u32],
@@ -138,7 +143,7 @@ impl Trial<'_> {
         if grown.is_some() {
             return grown;
         }
-        // First those that were open while the least were, then those that ended or began closer and closer to them.
+        // Add concurrent operations first, then the others by their distance in time.
         let of_least = || least.iter().map(|&index| &self.history[index]);
         let begun = of_least().map(|operation| operation.invoked).min().unwrap_or(0);
         let returned = of_least().map(|operation| operation.completed).filter(|&at| at != NEVER);
@@ -164,7 +169,7 @@ impl Trial<'_> {
     }
 }
 
-/// Whether two findings say the same. Lines and indices are of the file.
+/// Whether two findings are equal, ignoring line numbers and indices, which differ between files.
 fn is_same(page: &Finding, file: &Finding) -> bool {
     let told = |finding: &Finding| {
         let mut witness = finding.witness.clone()?;

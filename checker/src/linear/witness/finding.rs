@@ -1,4 +1,5 @@
-//! The witness as reports draw it: labels, the longest order, the slots, the gap.
+//! Builds the witness that reports draw: labelled operations, the longest valid order, and the
+//! reason why the blocked operation fits at no position in it.
 
 use std::collections::BTreeSet;
 
@@ -10,16 +11,17 @@ use crate::linear::machine::{Machine, Problem};
 use crate::linear::search::search;
 use crate::linear::setting::Setting;
 
-/// What a key held before the first operation, where operations that are left out may have changed it.
+/// Shown as the initial value if operations outside the witness may have changed it.
 const AN_EARLIER_VALUE: &str = "an earlier value";
 
-/// Steps of a search that only asks whether many others have an order.
+/// The step limit of a search for a valid order of a witness that is too large for the small
+/// checker.
 const ORDER_STEPS: u64 = 100_000;
 
-/// The blocked operation: the others have an order.
+/// An operation without which the rest of the witness is linearizable.
 struct Blocked {
     operation: u32,
-    /// That order; `None`: they are too many to be shown in it.
+    /// A valid order of the rest, or `None` if it is too long to show.
     order: Option<Vec<u32>>,
 }
 
@@ -43,7 +45,7 @@ pub(super) fn finding<O: Object>(object: &O, asked: &Asked<'_>, shrunk: &Shrunk)
     let told = object.explain(&case);
     let mut explanation = told.explanation;
     if !shrunk.is_minimal {
-        explanation.push_str(" (The set of operations may not be the smallest: time was up.)");
+        explanation.push_str(" (Shrinking ran out of time, so a smaller witness may exist.)");
     }
     let context = named(&explanation);
     let shown = Shown::new(operations, about, &context);
@@ -67,11 +69,12 @@ pub(super) fn finding<O: Object>(object: &O, asked: &Asked<'_>, shrunk: &Shrunk)
     }
 }
 
-/// The operations of a witness with their labels: the essential ones and those that the text names.
+/// The operations that a witness displays, each with whether it belongs to the proof. The others
+/// are only mentioned in the text.
 struct Shown(Vec<(u32, bool)>);
 
 impl Shown {
-    /// Of many essential ones, those that lead up to the one that the story is about.
+    /// If the proof is too long to display, keeps the part that leads up to the operation `about`.
     fn new(essential: &[u32], about: u32, named: &[u32]) -> Shown {
         let end = essential.partition_point(|&index| index <= about);
         let end = end.max(SHOWN_MAX).min(essential.len());
@@ -93,8 +96,8 @@ impl Shown {
     }
 }
 
-/// The operation that the story is about: one without which the others have an order. Observations tell
-/// it best, late ones better than early ones.
+/// Chooses the operation to blame: one without which the others are linearizable. Reads make the
+/// clearest explanation, and later ones are preferred.
 fn find_blocked<O: Object>(opinion: &Opinion<'_, O>, operations: &[u32]) -> Option<Blocked> {
     let Opinion { object, history, budget } = *opinion;
     let mut candidates: Vec<u32> = operations
@@ -114,7 +117,7 @@ fn find_blocked<O: Object>(opinion: &Opinion<'_, O>, operations: &[u32]) -> Opti
         }
         let rest: Vec<u32> =
             operations.iter().copied().filter(|&index| index != operation).collect();
-        // What makes no sense without the blocked one is left out of the order too.
+        // Also leave out operations that depend on the blocked one.
         let Some(rest) = object.close(&rest) else { continue };
         let rest = problem.only(&rest);
         let Some(decision) = opinion.decide(&rest) else {
@@ -139,7 +142,7 @@ fn last_returned(history: &History, operations: &[u32]) -> u32 {
     returned.max_by_key(|index| completed(index)).or(operations.last()).copied().unwrap_or(0)
 }
 
-/// `A`, `B`, …, `Z`, `A1`, ….
+/// The label of the operation at this position: `A`, `B`, …, `Z`, `A1`, and so on.
 fn label(place: usize) -> String {
     let letter = char::from(b'A' + (place % 26) as u8);
     if place < 26 { letter.to_string() } else { format!("{letter}{}", place / 26) }
@@ -196,13 +199,13 @@ fn weaker<O: Object>(object: &O, case: &Case<'_>) -> Option<String> {
     };
     let decision = tiny::decide(&object.problem(case.operations), &is_before, case.budget)?;
     decision.linearizable.then(|| {
-        "sequential consistency: there is an order that keeps what each client did in its order, only \
-         not one that keeps real time between clients"
+        "sequential consistency: an order exists that preserves each client's own order, but \
+         none that preserves real time between clients"
             .to_owned()
     })
 }
 
-/// Replays the order of the others with the blocked operation in each slot.
+/// Tries the blocked operation at each position of the valid order and records why it does not fit.
 struct Replay<'a, O: Object> {
     blocked: u32,
     order: &'a [u32],
@@ -258,8 +261,8 @@ impl<O: Object> Replay<'_, O> {
         }
     }
 
-    /// The operation that had ended before the other one began, and would come after it, if the blocked one stood before
-    /// `order[place]`.
+    /// Checks whether placing the blocked operation before `order[place]` breaks real-time order.
+    /// If so, returns the operation that ended first and the one that began later.
     fn apart(&self, place: usize) -> Option<(u32, u32)> {
         let (history, own) = (self.case.history, self.blocked);
         let (before, after) = self.order.split_at(place);
@@ -276,8 +279,8 @@ impl<O: Object> Replay<'_, O> {
         format!("real time: {ended} had ended {gap}before {began} began")
     }
 
-    /// The first operation that would not have its answer with the blocked one at this place, where the state is as these words
-    /// say.
+    /// Places the blocked operation at `place`, where the state is described by `words`, and
+    /// describes the first operation whose result becomes impossible.
     fn wrong_value(&mut self, place: usize, mut state: u32, words: &str) -> Option<String> {
         for &operation in [self.blocked].iter().chain(&self.order[place..]) {
             let Some(next) = self.step(state, operation) else {

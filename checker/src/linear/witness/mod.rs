@@ -1,8 +1,8 @@
-//! From a violation to something a person understands: the smallest set of operations, the longest order
-//! they allow, why the blocked one fits nowhere, and a sentence.
+//! Turns a violation into a witness that a person can read: a minimal set of operations, their
+//! longest valid order, the reason why the remaining operation fits nowhere, and an explanation.
 //!
-//! Everything here is proof: it follows from the record. A small checker of its own ([`tiny`]) has to agree
-//! before anything is reported.
+//! Every statement in a witness follows from the history. An independent checker ([`tiny`]) must
+//! confirm the violation before it is reported.
 
 mod explain;
 pub(crate) mod file;
@@ -19,58 +19,61 @@ use crate::analysis::Finding;
 use crate::history::{History, Operation, Value};
 pub(crate) use explain::{Nouns, Told};
 
-/// How long the second opinion may take beyond shrinking.
+/// The extra time for confirming a witness after shrinking has stopped.
 const CONFIRM_TIME: Duration = Duration::from_secs(2);
 
-/// Operations shown at most. A witness is a handful; what cannot be shrunk is not readable anyway.
+/// The most operations to display. A witness usually has a handful, and a much longer one is
+/// unreadable anyway.
 const SHOWN_MAX: usize = 40;
 
 pub(crate) enum Confirmed {
     Finding(Box<Finding>),
-    /// The second opinion disagrees, or took too long: the verdict must not be "violation".
+    /// The second checker disagreed or ran out of time, so the key must be reported as undecided.
     Unconfirmed(&'static str),
 }
 
-/// A type of object, over the operations of one key.
+/// The model-specific part of building a witness for one key.
 pub(crate) trait Object {
     type Machine: Machine;
 
-    /// The machine and calls of some operations, and the operation of each call. Operations that say
-    /// nothing get no call.
+    /// Builds the search problem for some of the key's operations. Operations that constrain
+    /// nothing, such as failed ones, are skipped.
     fn problem(&self, operations: &[u32]) -> Problem<Self::Machine>;
 
-    /// Leaves out operations that make no sense without others that are missing: a read without the
-    /// writers of its value, a dequeue without the enqueue. What remains says no more than the whole did:
-    /// if the whole has a valid order, so has it. `None` if that cannot be had.
+    /// Removes operations that depend on missing ones, such as a read without its writer or a
+    /// dequeue without its enqueue. The result must be linearizable whenever the whole key is.
+    /// Returns `None` if that cannot be guaranteed.
     ///
-    /// Which order the whole has is not known here, so an operation may stay only if in *every* valid order of the whole, with the
-    /// missing ones taken out of it, it still has its answer. An answer rests on what came before it: whatever may have been
-    /// that, in some order, has to stay with it. What cannot have been is only told by what surely took effect; an operation
-    /// that never returned may have done nothing, so it proves nothing, neither that a value was replaced nor that it was there.
+    /// We do not know the valid order of the whole key. An operation may therefore stay only if its
+    /// result is still correct in *every* valid order with the missing operations removed, so
+    /// anything that could have determined its result must stay with it. Only an operation that
+    /// certainly took effect can rule out another. One with an unknown outcome proves neither that
+    /// a value was overwritten nor that it was present.
     fn close(&self, operations: &[u32]) -> Option<Vec<u32>>;
 
-    /// Searches some operations, where there is a better machine for that than the model's.
+    /// Searches for a valid order of some operations. Override this if the model has a faster
+    /// machine for searching.
     fn search(&self, operations: &[u32], budget: &Budget) -> Option<bool> {
         search(&self.problem(operations), budget).linearizable
     }
 
     fn words(&self, machine: &Self::Machine, state: u32) -> String;
 
-    /// Says what is wrong with a minimal set of operations.
+    /// Explains why a minimal set of operations is not linearizable.
     fn explain(&self, case: &Case<'_>) -> Told;
 
-    /// The opposite of `close`: adds the operations without which others would be left out by `close`.
+    /// Adds the operations that `operations` depend on, so that `close` keeps all of them.
     fn complete(&self, operations: &[u32]) -> Vec<u32> {
         operations.to_vec()
     }
 
-    /// Whether the state before some operations is the one that the object began with: nothing that is left out may
-    /// have changed it.
+    /// Whether `operations` start from the key's initial state, meaning that no omitted operation
+    /// could have changed it first.
     fn is_start_known(&self, _operations: &[u32]) -> bool {
         true
     }
 
-    /// Other operations without which a file of some would be read as something else.
+    /// Returns other operations that a witness file needs in order to be parsed the same way.
     fn read_with(&self, _operations: &[u32]) -> Vec<u32> {
         Vec::new()
     }
@@ -80,23 +83,24 @@ pub(crate) struct Case<'a> {
     pub(crate) history: &'a History,
     /// All operations of the key.
     pub(crate) all: &'a [u32],
-    /// The minimal set, by invocation.
+    /// The minimal set, in invocation order.
     pub(crate) operations: &'a [u32],
-    /// The one that fits nowhere.
+    /// The operation that fits at no position.
     pub(crate) blocked: u32,
-    /// Whether that is so: the others have an order without it. Else it is only the last one.
+    /// Whether the others are linearizable without `blocked`. If not, `blocked` is merely the last
+    /// operation.
     pub(crate) is_blocked: bool,
     pub(crate) initial: Value,
     pub(crate) known: &'a Known<'a>,
     pub(crate) budget: &'a Budget,
 }
 
-/// A key that has no valid order, as was decided.
+/// A request to confirm and explain a key that was found not linearizable.
 pub(crate) struct Asked<'a> {
     pub(crate) setting: &'a Setting<'a>,
     pub(crate) all: &'a [u32],
     pub(crate) decision: &'a Decision,
-    /// When shrinking ends.
+    /// The deadline for shrinking.
     pub(crate) until: Instant,
 }
 
@@ -114,12 +118,16 @@ pub(crate) fn confirm<O: Object>(object: &O, asked: &Asked<'_>) -> Confirmed {
     let Setting { history, budget, .. } = *asked.setting;
     let opinion = Opinion { object, history, budget: &budget.until(asked.until) };
     let Some(start) = opinion.start(asked) else {
-        return Confirmed::Unconfirmed("the second check did not confirm the violation");
+        return Confirmed::Unconfirmed(
+            "a violation was suspected, but the second checker did not confirm it",
+        );
     };
     let shrunk = opinion.shrink(start);
     let opinion = Opinion { budget: &budget.until(asked.until + CONFIRM_TIME), ..opinion };
     if opinion.is_confirmed(&shrunk.operations) != Some(true) {
-        return Confirmed::Unconfirmed("the second check did not finish in time");
+        return Confirmed::Unconfirmed(
+            "a violation was suspected, but the second checker ran out of time",
+        );
     }
     Confirmed::Finding(Box::new(finding::finding(object, asked, &shrunk)))
 }
@@ -127,12 +135,12 @@ pub(crate) fn confirm<O: Object>(object: &O, asked: &Asked<'_>) -> Confirmed {
 #[derive(Clone, Debug)]
 struct Shrunk {
     operations: Vec<u32>,
-    /// Every single removal was tried.
+    /// Whether the removal of every single operation was tried.
     is_minimal: bool,
 }
 
-/// The second opinion on operations of a key: by the tiny checker, or, where it is too much for that, by the searches, which share
-/// nothing with the linear methods.
+/// Confirms and shrinks a violation. It uses the small checker, or the searches for larger sets.
+/// Neither shares code with the direct algorithms.
 struct Opinion<'a, O> {
     object: &'a O,
     history: &'a History,
@@ -140,10 +148,10 @@ struct Opinion<'a, O> {
 }
 
 impl<O: Object> Opinion<'_, O> {
-    /// The smallest set known to be a violation to begin shrinking with.
+    /// Returns the smallest known violating set, from which shrinking starts.
     fn start(&self, asked: &Asked<'_>) -> Option<Vec<u32>> {
         let (object, history, all) = (self.object, self.history, asked.all);
-        // A witness file says which of its operations are the proof; as with every other hint, they have to be one.
+        // A witness file lists its proof. Like every other hint, it is verified before it is used.
         let noted = asked.setting.known.proof.iter().copied();
         let noted: Vec<u32> = noted.filter(|index| all.binary_search(index).is_ok()).collect();
         let noted = Some(noted).filter(|noted| !noted.is_empty());
@@ -158,7 +166,7 @@ impl<O: Object> Opinion<'_, O> {
         hints.chain(whole).find(|start| self.is_confirmed(start) == Some(true))
     }
 
-    /// What the tiny checker says.
+    /// Runs the small checker.
     fn decide(&self, problem: &Problem<O::Machine>) -> Option<tiny::Decision> {
         let is_before = |one, other| self.history.ended_before(one, other);
         tiny::decide(problem, &is_before, self.budget)
@@ -178,11 +186,12 @@ impl<O: Object> Opinion<'_, O> {
         }
     }
 
-    /// Shrinks operations that have no valid order to a 1-minimal set: removing any operation, with those that make no sense
-    /// without it, leaves a history that has a valid order.
+    /// Shrinks a violating set until it is 1-minimal: removing any operation, together with those
+    /// that depend on it, makes it linearizable.
     ///
-    /// Two operations may go only together, so it begins again with large pieces until none can be taken out: what is shrunk
-    /// once more stays as it is. [`Object::close`] keeps every remainder honest: it says nothing that the whole did not say.
+    /// Some operations can only be removed together, so this repeats from large chunks until
+    /// nothing changes. Shrinking the result again therefore has no effect. [`Object::close`]
+    /// guarantees that a violation in a subset is a violation in the whole.
     fn shrink(&self, mut operations: Vec<u32>) -> Shrunk {
         loop {
             let before = operations.len();
@@ -190,7 +199,7 @@ impl<O: Object> Opinion<'_, O> {
             operations = without_pieces(operations, self.budget, |rest, size| {
                 let rest = self.object.close(&rest)?;
                 let is_violation = self.is_violation(&rest);
-                // A remainder that could not be decided may be a violation too.
+                // An undecided subset might be a smaller violation.
                 is_minimal &= is_violation.is_some() || size > 1;
                 is_violation?.then_some(rest)
             });
@@ -201,8 +210,8 @@ impl<O: Object> Opinion<'_, O> {
         }
     }
 
-    /// The operations without which the rest has an order, by the tiny checker: those where it finds one. What a rest would
-    /// lose with an operation is left out as well. Where the time is up no more are.
+    /// Returns the operations whose removal, together with their dependents, makes the rest
+    /// linearizable according to the small checker. The list is incomplete if time runs out.
     fn needed(&self, operations: &[u32]) -> Vec<u32> {
         let has_order = |rest: Vec<u32>| {
             self.decide(&self.object.problem(&rest)).is_some_and(|decision| decision.linearizable)
@@ -215,8 +224,8 @@ impl<O: Object> Opinion<'_, O> {
     }
 }
 
-/// Delta debugging: leaves out ever smaller pieces as long as `reduced` makes something of the rest, which it is given with the
-/// size of the piece.
+/// Delta debugging: tries to remove smaller and smaller chunks. `reduced` receives the remainder
+/// and the chunk size, and returns the new set if the removal is acceptable.
 fn without_pieces<T: Clone>(
     mut kept: Vec<T>,
     budget: &Budget,

@@ -1,5 +1,5 @@
-//! The clock is looked at often enough on every path: in each search, in the second checker, while a violation is shrunk,
-//! and while it is told. Counted, not timed: see [`Looks`].
+//! Tests that the searches, the second checker, shrinking and explaining all check the deadline
+//! often enough. They count work instead of measuring time; see [`Looks`].
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,7 +13,8 @@ use crate::linear::setting::{Decision, Known, Setting};
 use crate::object::counter::CounterObject;
 use crate::object::register::{self, RegisterObject};
 
-/// Steps of a machine, and operations looked through, that may lie between two looks: some milliseconds.
+/// The most work allowed between two clock reads, in machine steps or scanned operations. This is a
+/// few milliseconds.
 const WORK_MAX: u64 = 200_000;
 
 /// A machine whose steps are counted.
@@ -91,8 +92,9 @@ impl<O: Object> Object for WatchedObject<O> {
     }
 }
 
-/// One key: `clients` clients, each with an operation open all the time, write and read few values, or add to a
-/// counter and read it. The last read sees what nobody can have left, so there is no order, and that takes long to find.
+/// Builds a single-key history in which every client always has an operation `f` open. A final read
+/// returns an impossible value, so the history is not linearizable, and a search takes long to
+/// prove that.
 fn history(f: &str, operations: u64, clients: u64, values: u64) -> History {
     let mut random = crate::generate::Random::new(11);
     let mut events: Vec<String> = Vec::new();
@@ -132,16 +134,16 @@ fn each_search_looks_at_the_clock_often_and_ends_with_it() {
     }
 }
 
-/// Searches; whether there was an answer before the time was up.
+/// Runs one search and returns whether it finished before the deadline.
 fn ends_with_the_clock<M: Machine>(kind: Kind, problem: Problem<M>, end: u64) -> bool {
     let (budget, looks) = Budget::counted(end);
     let found = search_by(&[kind], &watched(problem, &looks), &budget);
     let decided = found.linearizable.is_some();
     match decided {
         true => assert!(looks.looks() < end, "{kind:?}"),
-        false => assert_eq!(looks.looks(), end, "{kind:?} goes on after the time is up"),
+        false => assert_eq!(looks.looks(), end, "{kind:?} continues after the deadline"),
     }
-    assert!(looks.most() < WORK_MAX, "{kind:?}: {} steps without a look", looks.most());
+    assert!(looks.most() < WORK_MAX, "{kind:?}: {} steps without reading the clock", looks.most());
     decided
 }
 
@@ -160,7 +162,7 @@ fn the_second_checker_looks_at_the_clock_often_and_ends_with_it() {
 
 #[test]
 fn shrinking_and_telling_look_at_the_clock_often_and_end_with_it() {
-    // So many that none of the steps over all operations may be taken for each of them without a look.
+    // With this many operations, a quadratic loop that does not read the clock exceeds the limit.
     let history = history("write", 3_000, 3, 1_000_000);
     let own = history.by_key().operations(0);
     for end in [1, 5, 50, 1_000] {
@@ -172,7 +174,7 @@ fn shrinking_and_telling_look_at_the_clock_often_and_end_with_it() {
         assert!(shrunk.operations.len() == 1 || !shrunk.is_minimal);
         assert!(looks.most() < WORK_MAX, "{} while shrinking, of {end}", looks.most());
 
-        // What could not be made smaller has to be told in the time that is left.
+        // A witness that could not be shrunk must still be explained in the remaining time.
         let (budget, looks) = Budget::counted(end);
         let object = RegisterObject::new(&history, own);
         let object = WatchedObject { object, looks: looks.clone() };
@@ -182,7 +184,7 @@ fn shrinking_and_telling_look_at_the_clock_often_and_end_with_it() {
         let asked = Asked { setting, all: own, decision: &Decision::default(), until };
         let is_told = matches!(confirm(&object, &asked), Confirmed::Finding(_));
         assert!(is_told || end < 1_000);
-        assert!(looks.most() < WORK_MAX, "{} while telling, of {end}", looks.most());
-        assert!(looks.looks() < end + 100, "{} looks of {end}", looks.looks());
+        assert!(looks.most() < WORK_MAX, "{} while explaining, of {end}", looks.most());
+        assert!(looks.looks() < end + 100, "{} clock reads of {end}", looks.looks());
     }
 }

@@ -1,7 +1,8 @@
-//! A second, tiny checker that shares nothing with the others: no violation is reported before it agrees.
+//! A small, independent checker that confirms every violation before it is reported.
 //!
-//! It tries every order of a handful of operations, remembering (set, state) pairs exactly. It also tells
-//! the longest valid order there is, and judges under weaker notions of order.
+//! It tries every order of a few operations and memoizes (set, state) pairs exactly, without
+//! fingerprints. It also returns the longest valid order, and accepts any precedence relation so
+//! that it can check weaker consistency models.
 
 use std::collections::HashSet;
 
@@ -9,25 +10,25 @@ use crate::history::NEVER;
 use crate::linear::machine::{Machine, Problem, Step};
 use crate::linear::search::Budget;
 
-/// Most operations it takes: one bit each.
+/// The most operations it accepts. Each takes one bit.
 pub(crate) const STEPS_MAX: usize = 40;
 
-/// Pairs it may visit. A witness needs a few hundred; what needs more is not decided here.
+/// The most (set, state) pairs it visits before giving up. A typical witness needs a few hundred.
 const VISITED_MAX: usize = 50_000;
 
 pub(crate) type Before<'a> = dyn Fn(u32, u32) -> bool + 'a;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Decision {
-    /// Whether every operation that returned has a place.
+    /// Whether all completed operations can be linearized.
     pub(crate) linearizable: bool,
-    /// The longest valid order, as indices of steps: a complete one if there is one.
+    /// The longest valid order, as step indices. It is complete if the problem is linearizable.
     pub(crate) longest: Vec<usize>,
 }
 
 const VISITED_PER_LOOK: usize = 64;
 
-/// Decides; `None` if it is too much, or if the time is up.
+/// Checks a problem. Returns `None` if it is too large or the deadline passes.
 pub(crate) fn decide<M: Machine>(
     problem: &Problem<M>,
     is_before: &Before<'_>,
@@ -73,7 +74,7 @@ struct Tiny<'a, M> {
 }
 
 impl<M: Machine> Tiny<'_, M> {
-    /// Recursion is as deep as the witness is long, at most [`STEPS_MAX`].
+    /// The recursion depth is at most [`STEPS_MAX`].
     fn explore(&mut self, done: u64, state: u32) -> Option<bool> {
         if self.path.len() > self.longest.len() || done & self.required == self.required {
             self.longest.clone_from(&self.path);

@@ -1,11 +1,13 @@
-//! Operations in words.
+//! Formats operations, values and durations for explanations.
 
 use crate::history::{Function, History, NEVER_NS, Operation, Outcome, Value};
 
-/// Longest value shown whole; longer ones keep their ends, where the difference usually is.
+/// The longest value that is shown in full. Longer values keep both ends, where differences usually
+/// are.
 const VALUE_CHARS: usize = 80;
 
-/// What an operation did: `read → 37`, `write 41`, `cas 3 → 5 rejected, saw 4`.
+/// Formats an operation and its result, as in `read → 37`, `write 41` or `cas 3 → 5 rejected, saw
+/// 4`.
 pub fn operation(history: &History, operation: &Operation) -> String {
     let first = value(history, operation.value);
     let second = value(history, operation.second);
@@ -56,7 +58,7 @@ pub(crate) fn value(history: &History, value: Value) -> String {
     shortened(&history.values.words(value))
 }
 
-/// A value in words, shortened in the middle where it is long.
+/// Shortens a long value by cutting out its middle.
 pub(crate) fn shortened(words: &str) -> String {
     let length = words.chars().count();
     if length <= VALUE_CHARS {
@@ -72,8 +74,9 @@ pub(crate) fn client(operation: &Operation) -> String {
     format!("client {}", operation.process)
 }
 
-/// The time from the end of one operation to the beginning of another, nanoseconds; `None` where the history does not
-/// say, or says less than a microsecond: that may be a clock of milliseconds.
+/// The time from the end of `before` to the start of `after`, in nanoseconds. Returns `None` if the
+/// history has no timestamps, or if the gap is under a microsecond, which may be due to a coarse
+/// clock.
 pub(crate) fn gap_ns(history: &History, before: &Operation, after: &Operation) -> Option<u64> {
     if !history.has_times || before.completed_at_ns == NEVER_NS {
         return None;
@@ -89,7 +92,7 @@ pub(crate) fn capital(text: &str) -> String {
     }
 }
 
-/// `A`, `A and B`, `A, B and C`.
+/// Joins items as `A`, `A and B` or `A, B and C`.
 pub(crate) fn listed(items: &[String]) -> String {
     match items {
         [] => String::new(),
@@ -98,7 +101,7 @@ pub(crate) fn listed(items: &[String]) -> String {
     }
 }
 
-/// A length of time with three significant digits.
+/// Formats a duration with about three significant digits.
 pub(crate) fn duration(nanoseconds: u64) -> String {
     let milliseconds = nanoseconds as f64 / 1e6;
     match milliseconds {

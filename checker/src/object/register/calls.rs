@@ -1,5 +1,5 @@
-//! One key's operations in the form that the register algorithms work on, and the machine for the search, which computes with
-//! the codes of values.
+//! Converts a key's operations into the compact calls that the register algorithms use, and defines
+//! the register machine for the search.
 
 use crate::history::{Function, History, NEVER, Outcome, Value};
 use crate::linear::machine::{Machine, Need, Problem};
@@ -12,17 +12,17 @@ pub(crate) enum Effect {
     Write,
     /// The state was `a` and became `b`.
     Cas,
-    /// The state was not `a`: a cas was rejected and did not say what it saw.
+    /// The state was not `a`: a cas was rejected without reporting the current value.
     NotEqual,
-    /// No state explains the answer: a cas was rejected though it saw what it expected.
+    /// No state explains the result: a cas was rejected although it reported the expected value.
     Impossible,
 }
 
-/// A register operation. Values are codes; equal codes are equal values.
+/// A register operation. Values are codes, which are equal exactly if the values are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Call {
     pub(crate) invoked: u32,
-    /// Position of the completion; [`NEVER`] if it may take effect at any later time, or not at all.
+    /// The position of the completion, or [`NEVER`] if the outcome is unknown.
     pub(crate) returned: u32,
     pub(crate) a: u32,
     pub(crate) b: u32,
@@ -31,7 +31,7 @@ pub(crate) struct Call {
 }
 
 impl Call {
-    /// Whether it may never take effect.
+    /// Whether the outcome is unknown, so that the call may never take effect.
     pub(crate) fn is_optional(&self) -> bool {
         self.returned == NEVER
     }
@@ -49,11 +49,12 @@ impl Call {
     }
 }
 
-/// The code of the initial state: of null, unless the register begins as something else.
+/// The code of the register's initial value, which is null by default.
 pub(crate) const NIL: u32 = 0;
 
-/// Values of a register as its calls have them. The initial value and null change places, so that every algorithm
-/// begins at [`NIL`], whatever the register begins as: which value is called what means nothing to a register.
+/// Translates between history values and register codes. It swaps the codes of the initial value
+/// and null, so that every algorithm can start from [`NIL`]. This is safe because a register only
+/// compares values for equality.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Codes {
     initial: u32,
@@ -83,8 +84,8 @@ impl Codes {
     }
 }
 
-/// Extracts a key's register calls, ordered by invocation. What says nothing is left out: operations
-/// that failed, reads without an answer.
+/// Extracts a key's register calls in invocation order. Failed operations and reads without a
+/// result constrain nothing and are skipped.
 pub(crate) fn register_calls(history: &History, indices: &[u32]) -> Vec<Call> {
     let mut calls = Vec::with_capacity(indices.len());
     let codes = Codes::of(history, indices);
@@ -102,7 +103,8 @@ pub(crate) fn register_calls(history: &History, indices: &[u32]) -> Vec<Call> {
             }
             (Function::Cas, Outcome::Rejected) => (Effect::Read, operation.saw, Value::NIL),
             (Function::Cas, _) if operation.value == operation.second => {
-                // It changes nothing, so it is a read, and nothing at all if nobody knows.
+                // A cas from a value to itself is a read. With an unknown outcome it constrains
+                // nothing.
                 if operation.outcome == Outcome::Info {
                     continue;
                 }
@@ -193,13 +195,14 @@ impl Machine for RegisterMachine {
     }
 }
 
-/// Calls of hand-made histories.
+/// Builds calls for tests.
 #[cfg(test)]
 pub(crate) mod made {
     use super::{Call, Effect, NEVER, NIL};
 
-    /// `w5@1-2 c5>6@3-`: a write of 5 from position 1 to 2, and a cas from 5 to 6 that never returned. `r` reads, `n` is a
-    /// cas that was rejected and did not say what it saw, `x` one that saw what it expected.
+    /// Parses calls such as `w5@1-2 c5>6@3-`: a write of 5 from position 1 to 2, and a cas from 5
+    /// to 6 that never returned. `r` is a read, `n` a cas rejected without the current value, and
+    /// `x` a cas rejected although it saw the expected value.
     pub(crate) fn calls(text: &str) -> Vec<Call> {
         let number = |text: &str| text.parse::<u32>().unwrap_or_else(|_| panic!("{text}"));
         let parsed = |text: &str| {
@@ -235,7 +238,7 @@ pub(crate) mod made {
         call(Effect::Cas, a, b, invoked, returned)
     }
 
-    /// A cas from `a` was rejected and did not say what it saw.
+    /// A cas that expected `a` and was rejected without reporting the current value.
     pub(crate) const fn not(a: u32, invoked: u32, returned: u32) -> Call {
         call(Effect::NotEqual, a, NIL, invoked, returned)
     }

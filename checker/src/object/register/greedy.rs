@@ -1,26 +1,26 @@
-//! A first guess at an order of a register's calls: one walk, no way back.
+//! A greedy attempt to linearize a register's calls in one pass, without backtracking.
 //!
-//! Most keys with few values are easy: their calls hardly overlap, and any sensible choice leads to an order.
-//! For those the searches' preparations cost more than the search. So this walks the calls once, by
-//! invocation, and gives each a place when it returns: observations as soon as they hold, a write at its
-//! return, something open or indeterminate that leaves the value that a returning call waits for. If it
-//! gets to the end it has built a valid order. If not, that says nothing, and the searches begin.
+//! Most keys with repeated values are easy: their calls barely overlap, and setting up a search
+//! would cost more than running it. This pass visits the calls in invocation order. It linearizes a
+//! read as soon as it matches and a write when it returns. If a returning call needs another value,
+//! it uses an open call or one with an unknown outcome that writes that value. Reaching the end
+//! proves that a valid order exists. Failing proves nothing, and the search takes over.
 
 use super::calls::{Call, Effect, NIL};
 
-/// Calls looked at, for each call of the key, before it gives up: it must stay cheap where it is of no use.
+/// The work limit per call of the key. The attempt must stay cheap on histories where it fails.
 const LOOKS_PER_CALL: usize = 16;
 
-/// How many calls ahead it looks for a reader of a write that may stay unseen.
+/// How far to look ahead for a reader of a covered write.
 const AHEAD: usize = 8;
 
-/// A walk; its memory is used again for each key.
+/// The state of the greedy pass.
 #[derive(Debug, Default)]
 pub(crate) struct Greedy {
     state: u32,
-    /// Calls that will return, without a visible place yet.
+    /// Open calls that will complete and have not been linearized visibly.
     open: Vec<Open>,
-    /// Indeterminate calls that were not used.
+    /// Calls with an unknown outcome that have not been used.
     offers: Vec<Call>,
     looks_left: usize,
 }
@@ -29,12 +29,13 @@ pub(crate) struct Greedy {
 #[derive(Clone, Copy, Debug)]
 struct Open {
     call: Call,
-    /// A blind write that another one may hide: it needs no visible place any more, and may still take one.
+    /// Another blind write can hide this one, so it no longer has to be linearized visibly,
+    /// although it still may be.
     is_covered: bool,
 }
 
 impl Greedy {
-    /// Whether the walk found a valid order. `calls` are ordered by invocation.
+    /// Returns whether the pass found a valid order. `calls` must be in invocation order.
     pub(crate) fn finds_order(&mut self, calls: &[Call]) -> bool {
         self.state = NIL;
         self.open.clear();
@@ -53,7 +54,7 @@ impl Greedy {
         self.close_until(u32::MAX, &[])
     }
 
-    /// Gives a place to each call that returned before a position.
+    /// Linearizes every call that returned before `position`.
     fn close_until(&mut self, position: u32, ahead: &[Call]) -> bool {
         while let Some(place) = self.earliest() {
             let returning = self.open[place];
@@ -67,7 +68,7 @@ impl Greedy {
         true
     }
 
-    /// Spends looks; false when there are none left.
+    /// Accounts for some work. Returns false if the limit is exceeded.
     fn look(&mut self, looks: usize) -> bool {
         let is_enough = self.looks_left >= looks;
         self.looks_left = self.looks_left.saturating_sub(looks);
@@ -88,7 +89,7 @@ impl Greedy {
         }
     }
 
-    /// A call returns: it gets its place now, at the latest.
+    /// Linearizes a returning call.
     fn close(&mut self, place: usize, returning: Open, ahead: &[Call]) -> bool {
         let call = returning.call;
         match call.effect {
@@ -107,20 +108,20 @@ impl Greedy {
                 }
                 self.change(call.b)
             }
-            // Bringing it about takes every observation that holds, this one too.
+            // Writing the value also linearizes every matching read, including this one.
             Effect::Read => self.bring(call.a),
             Effect::NotEqual | Effect::Impossible => false,
         }
     }
 
-    /// Whether a write that may stay unseen had better be seen.
+    /// Whether a covered write should become visible because a call needs its value.
     fn is_wanted(&self, value: u32, ahead: &[Call]) -> bool {
         let waits = self.open.iter().any(|open| open.call.needs() == Some(value));
         let next = || ahead.iter().take(AHEAD).find_map(Call::needs);
         value != self.state && (waits || next() == Some(value))
     }
 
-    /// Makes the state a value, by a call that is open or indeterminate.
+    /// Sets the state to `value` using an open call or one with an unknown outcome.
     fn bring(&mut self, value: u32) -> bool {
         if !self.look(self.open.len() + self.offers.len()) {
             return false;
@@ -145,9 +146,9 @@ impl Greedy {
         }
     }
 
-    /// A blind write takes place.
+    /// Linearizes a blind write.
     fn write(&mut self, value: u32) -> bool {
-        // What waits for the state as it is takes its last chance.
+        // This is the last chance for any cas that expects the current state.
         while let Some(place) = self.open.iter().position(|open| {
             open.call.effect == Effect::Cas
                 && open.call.a == self.state
@@ -164,7 +165,7 @@ impl Greedy {
         self.change(value)
     }
 
-    /// The state is another one: observations that hold are taken.
+    /// Changes the state and linearizes the reads that now match.
     fn change(&mut self, value: u32) -> bool {
         self.state = value;
         let is_enough = self.look(self.open.len());
@@ -180,8 +181,8 @@ impl Greedy {
     }
 }
 
-/// What the walk does at each kind of return, and how often it is enough. That it never finds an order where
-/// there is none is for the oracle of all small histories to say.
+/// These tests cover each kind of return and the success rate. The exhaustive tests of small
+/// histories verify that the pass never accepts an invalid history.
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -198,24 +199,26 @@ mod tests {
             ("r0@1-2 w5@3-4 r5@5-6 c5>6@7-8 r6@9-10", true),
             ("w5@1-2 w6@3-4 r5@5-6", false),
             ("w5@1-2 c6>7@3-4", false),
-            // A returning read brings about the write that it saw: of two, the one that returns first.
+            // A returning read linearizes the write that it saw. Of two such writes, it takes the
+            // one that returns first.
             ("w5@1-6 w6@2-7 r6@3-4", true),
             ("w5@1-20 w5@2-6 r5@3-4 w7@8-9 r5@10-11", true),
-            // A returning cas brings about the value that it expected.
+            // A returning cas linearizes the write of its expected value.
             ("w5@1-6 c5>6@2-3 r6@4-5", true),
             ("c0>5@1-8 c5>6@2-3 r6@4-5", true),
-            // A write that another one hid is shown only where the next reader wants it.
+            // A covered write becomes visible only if the next reader needs it.
             ("w5@1-4 w6@2-3 r5@5-6", true),
             ("w5@1-4 w6@2-3 r6@5-6", true),
-            // A cas takes its last chance before a write.
+            // An open cas is linearized before a write overwrites its expected value.
             ("c0>5@1-6 w7@2-3 r7@4-5", true),
-            // Indeterminate calls are used on demand, and once.
+            // Calls with an unknown outcome are used on demand, and only once.
             ("w5@1- r0@2-3", true),
             ("w5@1- r0@2-3 r5@4-5", true),
             ("w5@1- r5@2-3 w6@4-5 r6@6-7 r5@8-9", false),
             ("c0>5@1- r5@2-3", true),
             ("c6>5@1- r5@2-3", false),
-            // A rejected cas that tells nothing holds, or ends the walk.
+            // A cas rejected without the current value must match when it is reached, or the pass
+            // fails.
             ("n5@1-2 w5@3-4", true),
             ("w5@1-2 n5@3-4", false),
             ("x5@1-2", false),
@@ -226,7 +229,7 @@ mod tests {
 
     #[test]
     fn it_gives_up_before_it_is_expensive() {
-        // Each read wants another indeterminate write, from the far end of the list.
+        // Each read needs a different write with an unknown outcome, from the far end of the list.
         let count = 2_000;
         let offers = (0..count).map(|value| write(value + 1, value + 1, NEVER));
         let reads = (0..count).map(|n| read(count - n, 2 * count + 2 * n, 2 * count + 2 * n + 1));
@@ -236,7 +239,7 @@ mod tests {
         assert_eq!(greedy.looks_left, 0);
     }
 
-    /// Keys of a generated history, and for how many of them the walk found an order.
+    /// Generates a history. Returns how many keys the pass decided, and the number of keys.
     fn found(settings: Generate) -> (usize, usize) {
         let history = generated(settings);
         let keys = history.keys();
@@ -253,7 +256,7 @@ mod tests {
         let (all_found, keys) = found(settings);
         assert_eq!(keys, 200);
         assert!(all_found >= 190, "{all_found} of {keys}");
-        // A planted violation: one key fewer.
+        // The key with the planted violation must not be accepted.
         let (rest, _) = found(Generate { plant: Plant::StaleRead, ..settings });
         assert!(rest < keys, "{rest} of {keys}");
     }

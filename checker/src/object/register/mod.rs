@@ -1,6 +1,7 @@
-//! Registers: a cell with one value, the datatype that histories are about if nothing tells another one.
+//! The register model: a single value with read, write, cas and delete. It is the default model.
 //!
-//! They are decided by their zones, by a first guess, else by search. What can be told in register calls is decided so too.
+//! A key is decided by the zones algorithm if possible, then by a greedy pass, and otherwise by the
+//! search. Other models reuse these steps by translating their operations into register calls.
 
 pub(crate) mod calls;
 pub(crate) mod greedy;
@@ -16,7 +17,7 @@ use calls::{Call, RegisterMachine, register_calls};
 use greedy::Greedy;
 pub(crate) use object::RegisterObject;
 
-/// The model's name.
+/// The register model.
 pub const KIND: ModelKind = CARD.kind();
 
 pub(crate) const CARD: Card = Card {
@@ -32,7 +33,8 @@ pub(crate) const CARD: Card = Card {
     confirm: |asked| confirm(&RegisterObject::new(asked.setting.history, asked.all), asked),
 };
 
-/// A read of several keys at once shows a map, and no client gave the register one that is as large.
+/// Rejects multi-key reads. A read is taken for one if it returns a map that is larger than any
+/// value written to the key.
 fn trouble(history: &History, operation: &Operation) -> Option<String> {
     let shown = history.values.fields(operation.value)?;
     if (operation.function, operation.outcome) != (Function::Read, Outcome::Ok) {
@@ -47,29 +49,30 @@ fn trouble(history: &History, operation: &Operation) -> Option<String> {
     };
     (shown > 1 && !given.any(may_have)).then(|| {
         format!(
-            "read → {} shows several keys at once, which is not checked: an operation is about one key",
+            "read → {} returns several keys at once, which is not supported: record one \
+             operation for each key",
             words::value(history, operation.value)
         )
     })
 }
 
-/// A register of integers; `None` is absent.
+/// A register that holds an integer, or `None` if the key is absent.
 #[derive(Clone, Debug, Default)]
 pub struct Register {
-    /// What it begins as.
+    /// The initial value.
     pub initial: Option<i64>,
 }
 
-/// What a register can do.
+/// An operation on a [`Register`], including its result.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum RegisterOperation {
-    /// It held this.
+    /// A read returned this value.
     Read(Option<i64>),
-    /// It holds this now. A delete writes `None`.
+    /// This value was written. A delete writes `None`.
     Write(Option<i64>),
-    /// It held the first and holds the second now.
+    /// A compare-and-set replaced the first value with the second.
     Cas(Option<i64>, Option<i64>),
-    /// A cas was rejected: it did not hold this.
+    /// A compare-and-set was rejected because the register did not hold this value.
     NotEqual(Option<i64>),
 }
 
@@ -103,7 +106,7 @@ fn decide(setting: &Setting<'_>, operations: &[u32]) -> Decision {
     decide_calls(setting, &register_calls(setting.history, operations), "zones")
 }
 
-/// Decides register calls; `method` is what the decision is called where the zones decide.
+/// Decides a list of register calls. `method` names the decision if the zones algorithm makes it.
 pub(crate) fn decide_calls(
     setting: &Setting<'_>,
     calls: &[Call],

@@ -1,11 +1,12 @@
-//! Registers of a history: which of their operations make sense without the others, and how a violation is told.
+//! Witnesses for registers: the dependencies between operations, and the explanation of each
+//! anomaly.
 //!
-//! In a part of a history, a cas whose expected value nobody in the part may have written counts as a write of
-//! its new value: what led to the expected one is left out. That asks less than the cas did. A valid order of the
-//! whole, with the others left out, is a valid order of the part: a write fits everywhere, and every other operation
-//! that needs a value has all its possible writers in the part, so the one it had the value from is there and
-//! nothing has come between them. So a part without an order proves that the whole has none, and a witness need not go
-//! back to the beginning of a chain of cas.
+//! In a subset of a history, a cas whose expected value has a missing writer is treated as a plain
+//! write of its new value. This only weakens the cas. A valid order of the whole history,
+//! restricted to the subset, is still valid: a write fits anywhere, and every other operation that
+//! needs a value has all its possible writers in the subset. A violation in the subset therefore
+//! proves one in the whole history, and a witness does not need to include an entire chain of cas
+//! operations.
 
 use super::calls::{Call, Codes, Effect, NIL, RegisterMachine, register_calls};
 use crate::history::{Function, History, NEVER, Operation, Outcome, Value};
@@ -38,7 +39,7 @@ impl<'a> RegisterObject<'a> {
         calls
     }
 
-    /// The places of cas whose expected value is not explained by the other calls.
+    /// Returns the positions of the cas calls whose expected value has a writer outside `calls`.
     fn unexplained(&self, calls: &[Call]) -> Vec<usize> {
         let overwriting = Overwriting::new(calls);
         let is_unexplained = |call: &Call| {
@@ -47,25 +48,27 @@ impl<'a> RegisterObject<'a> {
         (0..calls.len()).filter(|&place| is_unexplained(&calls[place])).collect()
     }
 
-    /// Whether every writer that a call may have its value from is among the calls: without its own writer, it
-    /// would borrow another's.
+    /// Whether `calls` include every writer that `call` may have read from. Without its real
+    /// writer, the call could wrongly be matched with another.
     fn has_writers(&self, calls: &[Call], overwriting: &Overwriting, call: &Call) -> bool {
         let Some(value) = call.needs() else { return true };
         let newest = overwriting.newest_before(call.invoked);
         let stays = |index: &u32| calls.binary_search_by_key(index, |call| call.index).is_ok();
         let writers = self.by_value.of(value);
-        // One is kept in any case: a reader without it would tell of a value never written.
+        // Keep at least one writer, or the reader would appear to see a value that was never
+        // written.
         (writers.is_empty() || writers.iter().any(stays))
             && writers.iter().all(|index| {
                 let writer = &self.history[*index];
-                // It began too late, or something else has surely come after it.
+                // A writer may be omitted if it began too late or was certainly overwritten.
                 writer.invoked > call.returned || writer.completed < newest || stays(index)
             })
     }
 
-    /// Whether "the value was not a" still means something: nothing that was left out could have been what
-    /// changed it. Or the whole has no order anyway: the only write of a came before, and something that surely took effect
-    /// found a afterwards, so a was there all the time.
+    /// Whether a rejected cas ("the value was not `a`") can stay in the subset `kept`. It can if no
+    /// omitted operation could have changed the value. It also can if `a` has a single writer and
+    /// was certainly present both before and after the rejection, because then the whole history is
+    /// invalid anyway.
     fn negative_stays(&self, negative: &Call, kept: &[Call]) -> bool {
         if self.by_value.of(negative.a).len() == 1 && negative.a != NIL {
             let before = kept
@@ -75,7 +78,7 @@ impl<'a> RegisterObject<'a> {
             let after = kept
                 .iter()
                 .filter(|call| call.needs() == Some(negative.a))
-                // What need not have taken effect proves nothing.
+                // An operation with an unknown outcome proves nothing.
                 .any(|call| call.invoked > negative.returned && !call.is_optional());
             if before && after {
                 return true;
@@ -107,7 +110,7 @@ impl Object for RegisterObject<'_> {
         self.history.values.words(self.codes.value(state))
     }
 
-    /// A reader goes with any of the writers that it may have its value from.
+    /// Removes a reader if any writer that it may have read from is missing.
     fn close(&self, operations: &[u32]) -> Option<Vec<u32>> {
         let mut calls = self.calls(operations);
         loop {
@@ -126,7 +129,7 @@ impl Object for RegisterObject<'_> {
         }
     }
 
-    /// The operations with the writers of what they saw, and no further back.
+    /// Adds the direct writers of the values that the operations observed.
     fn complete(&self, operations: &[u32]) -> Vec<u32> {
         let calls = register_calls(self.history, operations);
         let seen = calls.iter().filter_map(Call::needs);
@@ -136,7 +139,7 @@ impl Object for RegisterObject<'_> {
 
     fn is_start_known(&self, operations: &[u32]) -> bool {
         let calls = self.calls(operations);
-        // What needs the first value is a proof only together with it.
+        // If a call observed the initial value, that value is part of the proof.
         if calls.iter().any(|call| call.needs() == Some(NIL)) {
             return true;
         }
@@ -163,15 +166,15 @@ impl Object for RegisterObject<'_> {
 fn explain(case: &Case<'_>) -> Told {
     const NOUNS: Nouns = Nouns {
         unmade: [
-            "A client saw a value that nobody had written.",
+            "A client saw a value that was never written.",
             "saw #, and no client ever wrote #",
         ],
         failed: [
             "A client saw the value of a write that had been reported as failed.",
-            "saw #, and nothing else that had begun by then leaves it",
+            "saw #, and no other operation invoked by then writes that value",
         ],
         early: [
-            "A client saw a value before anybody began to write it.",
+            "A client saw a value before its write was invoked.",
             "saw #, and no client had begun to write # by then",
         ],
     };
@@ -203,7 +206,7 @@ fn explain(case: &Case<'_>) -> Told {
     told.or_else(|| replaced(case, &older)).unwrap_or_else(|| case.fallback(""))
 }
 
-/// The writers that returned, by return, with the latest invocation up to each.
+/// The completed writers in return order, each with the latest invocation so far.
 struct Overwriting(Vec<(u32, u32)>);
 
 impl Overwriting {
@@ -220,8 +223,8 @@ impl Overwriting {
         Overwriting(writers)
     }
 
-    /// The latest invocation among the writers that returned before a position: whatever returned before
-    /// that was overwritten by then.
+    /// Returns the latest invocation among the writers that returned before `position`. Any writer
+    /// that returned before that invocation had been overwritten by `position`.
     fn newest_before(&self, position: u32) -> u32 {
         let returned = self.0.partition_point(|&(at, _)| at < position);
         returned.checked_sub(1).map_or(0, |last| self.0[last].1)
@@ -237,7 +240,7 @@ fn seen(operation: &Operation) -> Option<Value> {
     }
 }
 
-/// The value that a register operation left, if it may have changed the register.
+/// The value that an operation writes, if it may have changed the register.
 fn left(operation: &Operation) -> Option<Value> {
     match (operation.function, operation.outcome) {
         (_, Outcome::Fail | Outcome::Rejected) => None,
@@ -266,13 +269,13 @@ fn wrong_rejection(case: &Case<'_>) -> Told {
         several => format!(", in every order of {}", case.several(several)),
     };
     let explanation = format!(
-        "{text} was rejected without an error, which says that the value was another. But the value was \
-         {expected} all the time that it could have looked{others}.",
+        "{text} was rejected without an error, which means that the value was different. But the \
+         value was {expected} for the whole duration of the operation{others}.",
     );
     Told::new("wrong-rejection", headline, explanation)
 }
 
-/// Two cas succeeded on a value that was written once.
+/// Explains a lost update in which two cas operations succeeded on a value that was written once.
 fn two_updates(case: &Case<'_>, older: &Older<'_>) -> Option<Told> {
     let other = case.others().find(|(_, operation)| {
         operation.function == Function::Cas
@@ -283,8 +286,8 @@ fn two_updates(case: &Case<'_>, older: &Older<'_>) -> Option<Told> {
     let in_set = |index: &u32| case.operations.binary_search(index).is_ok();
     let writers: Vec<u32> = older.early.iter().copied().filter(in_set).collect();
     let was_there = match (older.is_initial, writers.as_slice()) {
-        (true, []) => "with which the key began".to_owned(),
-        (false, &[writer]) => format!("which only {} had left there", case.one(writer)),
+        (true, []) => "the key's initial value".to_owned(),
+        (false, &[writer]) => format!("which only {} had written", case.one(writer)),
         _ => return None,
     };
     let explanation = format!(
@@ -300,15 +303,15 @@ fn two_updates(case: &Case<'_>, older: &Older<'_>) -> Option<Told> {
 struct Older<'a> {
     case: &'a Case<'a>,
     value: Value,
-    /// The key began with it.
+    /// The value is the key's initial value.
     is_initial: bool,
-    /// The operations of the key that leave it and began before the blocked one ended.
+    /// The writers of the value that began before the blocked operation ended.
     early: Vec<u32>,
 }
 
 impl Older<'_> {
-    /// The writers that the blocked operation may have had its value from: nothing in the set surely came after
-    /// them. All of them are in the set (`RegisterObject::close` keeps them).
+    /// Returns the writers that the blocked operation may have read from, because the witness does
+    /// not certainly overwrite them. `RegisterObject::close` keeps all of them in the witness.
     fn possible(&self) -> Vec<u32> {
         let case = self.case;
         let is_overwritten = |writer: &Operation| {
@@ -322,7 +325,8 @@ impl Older<'_> {
         early.filter(|&index| !is_overwritten(case.operation(index))).collect()
     }
 
-    /// Why the value is older than what `newer`, a writer, left: the end of a sentence.
+    /// Returns a clause that says why the value is older than the one written by `newer`, or `None`
+    /// if that is not certain.
     fn than(&self, newer: u32) -> Option<String> {
         let case = self.case;
         let (operation, label) = (case.operation(newer), case.label(newer));
@@ -335,7 +339,7 @@ impl Older<'_> {
                     ", which is older: {} had ended before {label} began",
                     case.one(writer)
                 )),
-                None => self.is_initial.then(|| ", with which the key began".to_owned()),
+                None => self.is_initial.then(|| ", the key's initial value".to_owned()),
             };
         }
         let [writer] = possible.as_slice() else { return None };
@@ -353,7 +357,7 @@ impl Older<'_> {
     }
 }
 
-/// What shows that another value was there before the blocked operation began.
+/// Evidence that the register held another value before the blocked operation began.
 #[derive(Clone, Copy)]
 struct Newer {
     shown_by: u32,
@@ -361,8 +365,8 @@ struct Newer {
     is_writer: bool,
 }
 
-/// The operations that had ended before the blocked one began and show another value: writes first, late ones
-/// first.
+/// Finds the operations that wrote or observed another value and ended before the blocked one
+/// began. Writes come first, and later ones before earlier ones.
 fn newer_values(case: &Case<'_>, value: Value) -> Vec<Newer> {
     let ended = case.others().filter(|(_, operation)| operation.ended_before(case.blocked()));
     let shown = ended.filter_map(|(index, operation)| {
@@ -376,8 +380,8 @@ fn newer_values(case: &Case<'_>, value: Value) -> Vec<Newer> {
     newer
 }
 
-/// The blocked operation saw a value that is older than one that was there before: stale, lost, or a matter of
-/// order.
+/// Explains a value that had already been replaced, as a stale read, a lost write or a disagreement
+/// about order.
 fn replaced(case: &Case<'_>, older: &Older<'_>) -> Option<Told> {
     let newer = newer_values(case, older.value);
     for &newer in &newer {
@@ -387,7 +391,7 @@ fn replaced(case: &Case<'_>, older: &Older<'_>) -> Option<Told> {
             }
             continue;
         }
-        // Every writer that the other value may be from.
+        // The argument must hold for every possible writer of the newer value.
         let mut writers = case
             .others()
             .filter(|(_, operation)| left(operation) == Some(newer.value))
@@ -402,7 +406,7 @@ fn replaced(case: &Case<'_>, older: &Older<'_>) -> Option<Told> {
     newer.into_iter().find_map(|newer| split(case, older, newer))
 }
 
-/// A change was acknowledged, and the blocked operation saw what was there before.
+/// Explains that the blocked operation saw the value from before an acknowledged write.
 fn acknowledged(case: &Case<'_>, older: &Older<'_>, newer: Newer, reason: &str) -> Told {
     let got = words::value(case.history, older.value);
     let told = case.acknowledged(newer.shown_by, &format!(" and got {got}{reason}"));
@@ -425,7 +429,7 @@ fn acknowledged(case: &Case<'_>, older: &Older<'_>, newer: Newer, reason: &str) 
 
 const UNSEEN_UPDATE: &str = " It overwrote an update that it had not seen.";
 
-/// Another client had seen a newer value.
+/// Explains that another client had already read a newer value.
 fn shown(case: &Case<'_>, older: &Older<'_>, newer: Newer, writer: u32, reason: &str) -> Told {
     let told = format!(
         "{} had shown {}, from {}. {} and got {}{reason}.",
@@ -443,7 +447,7 @@ fn shown(case: &Case<'_>, older: &Older<'_>, newer: Newer, writer: u32, reason: 
     Told::new("stale-read", headline, told)
 }
 
-/// Two writes overlap, so either may be the newer; what was seen says both.
+/// Explains that reads observed two concurrent writes in both orders.
 fn split(case: &Case<'_>, older: &Older<'_>, newer: Newer) -> Option<Told> {
     let &[own] = older.possible().as_slice() else { return None };
     let mut writers = case.others().filter(|(_, operation)| left(operation) == Some(newer.value));
@@ -452,7 +456,7 @@ fn split(case: &Case<'_>, older: &Older<'_>, newer: Newer) -> Option<Told> {
     if !overlap || older.is_initial || newer.value == case.initial || own == other {
         return None;
     }
-    // Something that shows the other value after this one had been there.
+    // Find a read of the other value that began after this value had been present.
     let shows_own =
         |index: u32, operation: &Operation| index == own || seen(operation) == Some(older.value);
     let (first, then) = case.others().find_map(|(then, reader)| {
@@ -491,7 +495,7 @@ mod tests {
     use super::*;
     use crate::history::written::{lines, source};
 
-    /// What of some operations is kept of a history.
+    /// Returns the subset of `operations` that `close` keeps.
     fn closed(events: &[&str], operations: &[u32]) -> Option<Vec<u32>> {
         let history = source(lines(events)).history;
         RegisterObject::new(&history, history.by_key().operations(0)).close(operations)

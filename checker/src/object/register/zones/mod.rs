@@ -1,42 +1,46 @@
-//! Registers whose observed values were each written once: decided exactly in O(n log n).
+//! The zones algorithm: an exact O(n log n) check for registers in which every observed value is
+//! written only once.
 //!
 //! # The idea
 //!
-//! If every value that somebody saw has one writer, a history says by itself what must be
-//! next to what. Put each writer together with the reads of its value: a *cluster*. In any valid order a
-//! cluster's operations stand together, writer first, because after another write its value never comes
-//! back. A successful cas from u to v ends cluster u and begins cluster v with nothing in
-//! between, so clusters linked by cas stand together too: a maximal chain is a *block*, and the
-//! order inside it is given, up to the reads of one value, which may stand in any order.
+//! If each observed value has one writer, the history determines which operations are adjacent. A
+//! writer and the reads of its value form a *cluster*. In any valid order a cluster is contiguous
+//! and starts with its writer, because an overwritten value never returns. A successful cas from u
+//! to v ends cluster u and starts cluster v, so clusters linked by cas are contiguous too. A
+//! maximal chain of them is a *block*. The order inside a block is fixed, except that reads of the
+//! same value may be in any order.
 //!
 //! # Proof sketch
 //!
-//! An order is valid if blocks are contiguous and no operation stands before one that returned
-//! before it was invoked.
+//! An order is valid if blocks are contiguous and no operation precedes one that returned before it
+//! was invoked.
 //!
-//! - *Inside a block.* Walk it in its given order with the greatest invocation so far. An operation that
-//!   returned before that one began contradicts the only possible order; if there is none, reads sorted by
-//!   invocation give a valid inner order.
-//! - *Between blocks.* Let `f` be a block's first return and `s` its last invocation. Some operation of
-//!   A returned before some operation of B began exactly if `f(A) < s(B)`; then A must stand before B as
-//!   a whole. So two blocks with `f(A) < s(B)` and `f(B) < s(A)` contradict each other.
-//! - *Pairs suffice.* Take a shortest cycle of "must stand before". For A before B and C before D we have
-//!   `f(A) < s(B)` and `f(C) < s(D)`; if `f(A) ≥ s(D)` then `f(C) < s(D) ≤ f(A) < s(B)`. So A is before
-//!   D or C is before B, which cuts any cycle of three or more short.
+//! - *Inside a block.* Walk the block in order and track the latest invocation. An operation that
+//!   returned before that invocation contradicts the only possible order. If there is none, sorting
+//!   the reads by invocation gives a valid order.
+//! - *Between blocks.* Let `f` be a block's first return and `s` its last invocation. Some
+//!   operation of A returned before some operation of B began exactly if `f(A) < s(B)`, and then
+//!   all of A must precede B. So two blocks with `f(A) < s(B)` and `f(B) < s(A)` contradict each
+//!   other.
+//! - *Pairs suffice.* Take a shortest cycle of "must precede". If A precedes B and C precedes D,
+//!   then `f(A) < s(B)` and `f(C) < s(D)`. If `f(A) ≥ s(D)`, then `f(C) < s(D) ≤ f(A) < s(B)`. So A
+//!   precedes D or C precedes B, which shortens any cycle of three or more blocks.
 //!
-//! Call a block *forward* if `f < s`: its value was surely held during `[f, s]`. Otherwise it is *backward*:
-//! it fits into any one instant of `[s, f]`. Two blocks contradict each other exactly if two forward zones
-//! overlap or a backward one lies inside a forward one. Sorting by the lower end and one sweep finds it.
+//! A block is *forward* if `f < s`: it certainly occupied the register during its zone `[f, s]`.
+//! Otherwise it is *backward*, and fits at any instant of its zone `[s, f]`. Two blocks contradict
+//! each other exactly if two forward zones overlap or a backward zone lies inside a forward one.
+//! One sweep over the sorted zones finds such a pair.
 //!
-//! - *Indeterminate operations* return at infinity. If nobody saw the value, leaving the operation out is
-//!   always possible; if somebody did (directly, or through a cas that took effect), it took effect.
-//! - *A rejected cas that says what it saw* is a read. One that does not ("the value was not u") is
-//!   handled in `negative`: often proven, sometimes refuted, else left to the search.
-//! - *Values that nobody saw* may be written as often as one likes: each writer is a cluster of its own.
+//! - An operation with an unknown outcome returns at infinity. It took effect if its value was
+//!   observed, directly or through a successful cas. Otherwise it can be left out.
+//! - A rejected cas that reports the current value is a read. One that does not is handled in
+//!   `negative`, which usually decides it and otherwise leaves the key to the search.
+//! - A value that is never observed may be written many times. Each writer is then its own cluster.
 //!
-//! Sources: Gibbons and Korach, "Testing shared memories", SIAM J. Comput. 26(4), 1997 (zones and the
-//! read mapping, Theorem 4.13 for chains); Fan and Golab, "Analyzing linearizability violations in the
-//! presence of read-modify-write operations", IPL 2018 (the same question; known to us by its abstract).
+//! Sources: Gibbons and Korach, "Testing shared memories", SIAM J. Comput. 26(4), 1997 (zones, and
+//! Theorem 4.13 for chains). Fan and Golab, "Analyzing linearizability violations in the presence
+//! of read-modify-write operations", IPL 2018, studies the same question; we have only read its
+//! abstract.
 
 mod negative;
 #[cfg(test)]
@@ -48,10 +52,10 @@ use super::calls::{Call, Effect, NIL};
 use crate::history::NEVER;
 use crate::linear::setting::Settled;
 
-/// Marks "no call": the virtual write of the initial state.
+/// Stands for the virtual write of the initial value.
 const NO_CALL: u32 = u32::MAX;
 
-/// Indices of calls that contradict each other; ascending, without duplicates. Their values' writers are implied.
+/// The sorted indices of calls that contradict each other. The writers of their values are implied.
 type Conflict = Vec<u32>;
 
 fn conflict(calls: impl IntoIterator<Item = u32>) -> Conflict {
@@ -61,7 +65,7 @@ fn conflict(calls: impl IntoIterator<Item = u32>) -> Conflict {
     calls
 }
 
-/// Decides a key. `calls` are ordered by invocation.
+/// Decides a key. `calls` must be in invocation order.
 pub(crate) fn decide(calls: &[Call]) -> Settled {
     let mut clusters = Clusters::new(calls)?;
     if clusters.is_ambiguous {
@@ -69,7 +73,7 @@ pub(crate) fn decide(calls: &[Call]) -> Settled {
     }
     let has_negatives = !clusters.negatives.is_empty();
     if !has_negatives {
-        // Nothing asks for values any more, and they are a quarter of what one hot key needs.
+        // The map is no longer needed, and it takes a quarter of the memory for a large key.
         clusters.by_value = HashMap::new();
     }
     let zones = blocks(calls, &clusters)?;
@@ -79,7 +83,7 @@ pub(crate) fn decide(calls: &[Call]) -> Settled {
 
 const NO_CLUSTER: u32 = u32::MAX;
 
-/// The cluster of the initial state, whose writer is virtual and older than everything.
+/// The cluster of the initial value. Its writer is virtual and precedes everything.
 const INITIAL: u32 = 0;
 
 /// A writer and a summary of the reads of its value.
@@ -88,17 +92,17 @@ struct Cluster {
     writer: u32,
     writer_invoked: u32,
     writer_returned: u32,
-    /// The earliest return of a read, and whose.
+    /// The earliest return of a read. `first_read` is that read.
     read_returned: u32,
     first_read: u32,
-    /// The latest invocation of a read, and whose.
+    /// The latest invocation of a read. `last_read` is that read.
     read_invoked: u32,
     last_read: u32,
-    /// The cluster that a cas from here began.
+    /// The cluster started by a cas that expected this value.
     next: u32,
-    /// The cluster this one's cas ended.
+    /// If the writer is a cas, the cluster of its expected value.
     previous: u32,
-    /// The writer took effect: it returned, or somebody saw its value.
+    /// The writer certainly took effect, because it returned or its value was observed.
     took_effect: bool,
     /// Another writer wrote the same value.
     is_shared: bool,
@@ -132,23 +136,23 @@ impl Cluster {
     }
 }
 
-/// First step: all clusters of a key, and the cas links between them.
+/// Step 1: the clusters of a key and the cas links between them.
 #[derive(Debug, Default)]
 struct Clusters {
-    /// The initial state's first, then one per writer in order of invocation.
+    /// The initial cluster, then one for each writer in invocation order.
     all: Vec<Cluster>,
-    /// Calls that say "the value was not `a`".
+    /// The rejected cas calls that only say "the value was not `a`".
     negatives: Vec<u32>,
     /// The first cluster of each value.
     by_value: HashMap<u32, u32>,
-    /// Indeterminate writers that somebody turned out to have seen.
+    /// Writers with an unknown outcome whose value was observed, and which are not linked yet.
     seen: Vec<u32>,
-    /// An observed value has several writers: the zones do not tell.
+    /// An observed value has several writers, so the algorithm does not apply.
     is_ambiguous: bool,
 }
 
 impl Clusters {
-    /// Groups the calls. An error is a proof that no order exists.
+    /// Groups the calls into clusters. An error proves that no valid order exists.
     fn new(calls: &[Call]) -> Result<Clusters, Conflict> {
         let mut clusters = Clusters::of_writers(calls);
         let mut own = INITIAL;
@@ -213,7 +217,8 @@ impl Clusters {
         self.all[first as usize].is_shared |= is_shared;
     }
 
-    /// Notes that a call saw a value: its cluster, or `None` where that is not determined.
+    /// Records that a call observed a value. Returns the value's cluster, or `None` if it has
+    /// several writers.
     fn observe(&mut self, value: u32, call: u32) -> Result<Option<u32>, Conflict> {
         let Some(&number) = self.by_value.get(&value) else { return Err(conflict([call])) };
         let cluster = &mut self.all[number as usize];
@@ -234,8 +239,8 @@ impl Clusters {
         let Some(from) = self.observe(from, writer)? else { return Ok(()) };
         let other = self.all[from as usize].next;
         if other != NO_CLUSTER {
-            // Two cas took effect on a value that was there once. An indeterminate one took effect
-            // because somebody saw its value; that somebody belongs to the proof.
+            // Two cas operations succeeded on a value that was written once. If one of them has an
+            // unknown outcome, the proof also needs the operation that observed its value.
             let mut proof = vec![writer];
             for cluster in [own, other] {
                 let Cluster { writer, first_read, next, .. } = self.all[cluster as usize];
@@ -253,7 +258,7 @@ impl Clusters {
     }
 }
 
-/// A block's first return and last invocation, and the calls they come from.
+/// A block's first return and last invocation, with the calls that they belong to.
 #[derive(Clone, Copy, Debug)]
 struct Zone {
     first_return: u32,
@@ -269,7 +274,7 @@ impl Zone {
     }
 }
 
-/// Second step: walks every block in its given order.
+/// Step 2: checks the order inside each block and returns the zones.
 fn blocks(calls: &[Call], clusters: &Clusters) -> Result<Vec<Zone>, Conflict> {
     let mut zones = Vec::new();
     let mut in_blocks = 0;
@@ -301,8 +306,7 @@ fn blocks(calls: &[Call], clusters: &Clusters) -> Result<Vec<Zone>, Conflict> {
     if in_blocks == effective { Ok(zones) } else { Err(ring(calls, clusters)) }
 }
 
-/// Adds a cluster at the end of a block. While a block is walked, its zone's last invocation is the
-/// greatest one so far.
+/// Appends a cluster to a block. The zone's last invocation is the latest one in the block so far.
 #[inline]
 fn append(zone: &mut Zone, cluster: &Cluster) -> Result<(), Conflict> {
     let Cluster { writer, writer_returned, writer_invoked, .. } = *cluster;
@@ -324,9 +328,10 @@ fn append(zone: &mut Zone, cluster: &Cluster) -> Result<(), Conflict> {
     Ok(())
 }
 
-/// Clusters linked in a ring by cas: each would have to be the first.
+/// Returns the conflict for clusters that cas operations link into a cycle, so that none can be
+/// first.
 fn ring(calls: &[Call], clusters: &Clusters) -> Conflict {
-    // From any cluster outside all blocks, following `previous` ends up in the ring.
+    // A cluster that is in no block is on a cycle, which following `previous` traverses.
     let mut visited = vec![false; clusters.all.len()];
     for (number, cluster) in clusters.all.iter().enumerate() {
         if cluster.took_effect && cluster.previous == NO_CLUSTER {
@@ -355,13 +360,13 @@ fn ring(calls: &[Call], clusters: &Clusters) -> Conflict {
     }
 }
 
-/// Third step: looks for two blocks that must each stand before the other.
+/// Step 3: looks for two blocks that must each precede the other.
 fn sweep(zones: &[Zone]) -> Result<(), Conflict> {
     let low = |zone: &Zone| zone.first_return.min(zone.last_invocation);
     let mut order: Vec<(u32, u32)> = zones.iter().map(low).zip(0..).collect();
     order.sort_unstable();
-    // The forward zone with the latest end so far. Forward zones before it have ended before it
-    // began, or there would have been a conflict.
+    // The forward zone with the latest end so far. Earlier forward zones ended before it began, or
+    // they would have conflicted with it.
     let mut holding: Option<&Zone> = None;
     for (_, number) in order {
         let zone = &zones[number as usize];

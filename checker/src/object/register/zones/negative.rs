@@ -1,33 +1,35 @@
-//! "The value was not u": what a rejected cas says that does not tell what it saw.
+//! Extends the zones algorithm to *negative reads*: rejected cas operations that only say "the
+//! value was not u".
 //!
-//! Such an operation belongs to no cluster. Four steps, each sound:
+//! A negative read belongs to no cluster. It is handled in four steps, each of which is sound:
 //!
-//! 1. u was surely held the whole time: some operation on u had returned before it began and some operation
-//!    that needs u began after it returned. Then there is no order.
-//! 2. It fits somewhere in the valid order that the zones gave. Then that order, with it, is a proof.
-//! 3. It fits nowhere, but the order was one of many: [`Moves`] moves a block, and step 2 comes again.
-//! 4. Neither: the zones cannot tell, and the search must.
+//! 1. If u was certainly present for the whole read, no valid order exists. That is the case if an
+//!    operation on u returned before the read began, and one that needs u began after the read
+//!    returned.
+//! 2. If the read fits somewhere in the order that the zones produced, that order is a proof.
+//! 3. Otherwise [`Moves`] picks another valid order by moving a block, and step 2 is repeated.
+//! 4. If that fails too, the key goes to the search.
 //!
-//! Step 2 places each one as early as it can stand; those that returned before it push it back. In a
-//! fixed order of the others this greedy choice finds a placement if there is one.
+//! Step 2 places each negative read as early as possible, but after those that returned before it
+//! began. For a fixed order of the other calls, this greedy choice finds a placement if one exists.
 //!
 //! # Moving blocks
 //!
-//! A forward block stands where its zone is. A backward one may take place at any instant of `[s, f]`, its
-//! *point*, as long as no forward zone is there. Any choice of points is a valid order: if A must stand before B then
-//! `f(A) < s(B)`, so A's point is before B's. By default each takes its first instant.
+//! A forward block is fixed to its zone. A backward block may be placed at any instant of `[s, f]`
+//! outside the forward zones, which we call its *point*. Every choice of points gives a valid
+//! order: if A must precede B then `f(A) < s(B)`, so A's point is before B's. By default each block
+//! takes its earliest point.
 //!
-//! A negative read of u that has no place stands in an order where u is there from before it begins until
-//! after it returns. Room comes from one of three moves:
+//! A negative read of u does not fit if u is present for its whole duration. Three moves can make
+//! room:
 //!
-//! - another block takes place within the read, before u or after it;
-//! - a block that may follow u within the read, though its zone comes later, does: those between them, which began
-//!   after the read had returned, take place after it;
-//! - an indeterminate write whose value nobody saw takes effect after all, within the read: a block that may stand
-//!   at any instant from its invocation on.
+//! - Move another block into the read's interval, before or after u.
+//! - Let a later block follow u within the read's interval, by moving the blocks between them
+//!   behind it.
+//! - Let an unobserved write with an unknown outcome take effect within the read's interval.
 //!
-//! Each read without a place tries these one after the other, all reads at once, for a few rounds. In what clients
-//! record a handful of reads in a hundred thousand needs it, and the first or second move is enough.
+//! All unplaced reads try their moves in turn, for a limited number of rounds. In recorded
+//! histories only a few reads in 100,000 need a move, and the first or second one is enough.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
@@ -36,11 +38,10 @@ use super::{Clusters, Conflict, INITIAL, NO_CALL, NO_CLUSTER, Settled, Zone, con
 use crate::history::NEVER;
 use crate::object::register::calls::{Call, Effect, NIL};
 
-/// How often blocks are moved. Each round costs as much as the zones did.
+/// The most rounds of moving blocks. Each round costs as much as the zones algorithm itself.
 const ROUNDS_MAX: usize = 24;
 
-/// With more negative reads without a place than this, and than one call in so many, moving blocks one by one is
-/// not the way.
+/// Moving blocks is abandoned if the unplaced reads exceed both this number and the ratio below.
 const HOMELESS_MAX: usize = 256;
 const CALLS_PER_HOMELESS_MIN: usize = 1_000;
 
@@ -51,29 +52,30 @@ pub(super) fn settle(calls: &[Call], clusters: &Clusters, zones: &[Zone]) -> Set
     }
 }
 
-/// Steps 2 and 3: how many orders were tried until everything had a place in one; `None` if that never came.
+/// Steps 2 and 3. Returns how many orders were tried until all negative reads fit, or `None` if
+/// they never did.
 pub(super) fn rounds(calls: &[Call], clusters: &Clusters, zones: &[Zone]) -> Option<usize> {
     let mut moves = Moves::new(calls, clusters, zones);
     for round in 1..=ROUNDS_MAX {
         let blocks = moves.order();
         let is_valid = moves.is_valid(&blocks);
-        debug_assert!(is_valid, "a block was moved to where it cannot be: {calls:?}");
+        debug_assert!(is_valid, "a block was moved to an invalid position: {calls:?}");
         if !is_valid {
             break;
         }
-        let homeless = place_all(calls, clusters, &moves.zones, &blocks);
-        if homeless.is_empty() {
+        let unplaced = place_all(calls, clusters, &moves.zones, &blocks);
+        if unplaced.is_empty() {
             return Some(round);
         }
-        let homeless_max = HOMELESS_MAX.max(calls.len() / CALLS_PER_HOMELESS_MIN);
-        if homeless.len() > homeless_max || !moves.make_room(&homeless, &blocks) {
+        let unplaced_max = HOMELESS_MAX.max(calls.len() / CALLS_PER_HOMELESS_MIN);
+        if unplaced.len() > unplaced_max || !moves.make_room(&unplaced, &blocks) {
             break;
         }
     }
     None
 }
 
-/// Step 1.
+/// Step 1: returns a conflict if the denied value was certainly present for the whole call.
 fn forced(calls: &[Call], clusters: &Clusters, number: u32) -> Option<Conflict> {
     let negative = &calls[number as usize];
     let cluster = clusters.of_value(negative.a).map(|place| clusters.all[place as usize])?;
@@ -97,11 +99,11 @@ fn forced(calls: &[Call], clusters: &Clusters, number: u32) -> Option<Conflict> 
     is_forced.then(|| conflict([number, held_by, needed_by]))
 }
 
-/// Step 2: those that fit nowhere.
+/// Step 2: places the negative reads and returns those that fit nowhere.
 fn place_all(calls: &[Call], clusters: &Clusters, zones: &[Zone], blocks: &[u32]) -> Vec<u32> {
     let order = Order::new(calls, clusters, zones, blocks);
-    let mut homeless = Vec::new();
-    // Negative reads placed so far by return; those that returned before the current one began are
+    let mut unplaced = Vec::new();
+    // The placed negative reads, by return. Those that returned before the current one began are
     // folded into `floor`.
     let mut placed: BinaryHeap<Reverse<(u32, u32)>> = BinaryHeap::new();
     let mut floor = 0;
@@ -115,19 +117,19 @@ fn place_all(calls: &[Call], clusters: &Clusters, zones: &[Zone], blocks: &[u32]
         }
         match order.place(call, floor) {
             Some(place) => placed.push(Reverse((call.returned, place))),
-            None => homeless.push(number),
+            None => unplaced.push(number),
         }
     }
-    homeless
+    unplaced
 }
 
-/// The clusters in a valid order, and what real time says about places in it.
+/// A valid order of the clusters, indexed to find the positions that real time allows for a call.
 struct Order {
-    /// Value and writer's invocation of the cluster at each place.
+    /// The value and the writer's invocation for the cluster at each position.
     clusters: Vec<(u32, u32)>,
-    /// Calls by return, with the highest place up to each.
+    /// The calls sorted by return, each with the highest position so far.
     by_return: Vec<(u32, u32)>,
-    /// Calls by invocation, with the lowest place from each on.
+    /// The calls sorted by invocation, each with the lowest position of it and all later calls.
     by_invocation: Vec<(u32, u32)>,
 }
 
@@ -160,14 +162,14 @@ impl Order {
         Order { clusters, by_return, by_invocation }
     }
 
-    /// The first place, from `floor` on, where a call may stand that says "the value was not `a`".
+    /// Returns the first position at or after `floor` at which a negative read fits.
     fn place(&self, call: &Call, floor: u32) -> Option<u32> {
         let returned = self.by_return.partition_point(|&(at, _)| at < call.invoked);
         let lowest = returned.checked_sub(1).map_or(0, |last| self.by_return[last].1).max(floor);
         let later = self.by_invocation.partition_point(|&(at, _)| at <= call.returned);
         let last = self.clusters.len() as u32 - 1;
         let highest = self.by_invocation.get(later).map_or(last, |next| next.1);
-        // The neighbour of a cluster has another value, except among values that nobody saw.
+        // Adjacent clusters have different values, unless the values were never observed.
         (lowest..=highest).take(2).find(|&place| {
             let (value, writer_invoked) = self.clusters[place as usize];
             value != call.a && writer_invoked < call.returned
@@ -187,7 +189,7 @@ fn cluster_order(clusters: &Clusters, zones: &[Zone], blocks: &[u32]) -> Vec<u32
     order
 }
 
-/// For each call, the rank of its cluster; `u32::MAX` for those without a place in the order.
+/// Returns the position of each call's cluster, or `u32::MAX` for calls that are not in the order.
 fn ranks_of_calls(calls: &[Call], clusters: &Clusters, rank: &[u32]) -> Vec<u32> {
     let mut own = 0usize;
     calls
@@ -211,26 +213,27 @@ fn running(entries: &mut [(u32, u32)], better: fn(u32, u32) -> u32) {
     }
 }
 
-/// Blocks that a read tries to move; each at both ends of what they have in common.
+/// How many blocks a read tries to move. Each is tried at both ends of its overlap with the read.
 const BLOCKS_TRIED_MAX: usize = 16;
 
-/// How far from its value's block a read looks for them, in places of the order.
+/// How many positions away from its value's block a read looks for blocks to move.
 const LOOKED_AT_MAX: usize = 512;
 
-/// Indeterminate writes that a read tries, those that began last: any will do that is not used.
+/// How many writes with an unknown outcome a read tries. Any unused one will do, so it takes the
+/// latest.
 const OFFERS_TRIED_MAX: usize = 4;
 
-/// How far behind a value's block another one may stand to follow it.
+/// How many positions behind a value's block its new successor may be.
 const FOLLOWER_DISTANCE_MAX: usize = 16;
 
-/// The point of an indeterminate write that does not take effect.
+/// The point of a write with an unknown outcome that does not take effect.
 const LEFT_OUT: u32 = NEVER;
 
-/// Where a block stands in the order: a position, whether it was pushed to before a forward zone, is that zone, or
-/// stands behind, and its point.
+/// The sort key of a block: a position, its side relative to a forward zone at that position, and
+/// its point.
 type Place = (u32, Side, u32);
 
-/// The side of a forward zone's end.
+/// Whether a block is before a forward zone, is that zone, or is behind it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Side {
     Before,
@@ -238,30 +241,31 @@ enum Side {
     Behind,
 }
 
-/// A block at an instant.
+/// Places a block at an instant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Move {
     zone: u32,
     point: u32,
 }
 
-/// The points of all blocks, and what reads tried.
+/// The current point of every block, and the moves that each read has tried.
 struct Moves<'a> {
     calls: &'a [Call],
     clusters: &'a Clusters,
-    /// The zones, and one for each indeterminate blind write that nobody saw, by invocation.
+    /// The zones, followed by one for each unobserved blind write with an unknown outcome, in
+    /// invocation order.
     zones: Vec<Zone>,
-    /// How many of them are not of that kind.
+    /// How many of the zones certainly take effect.
     certain: usize,
     points: Vec<u32>,
-    /// By read: the groups of moves not tried yet, the next one last.
+    /// For each read, the groups of moves that it has not tried. The next one is last.
     left: HashMap<u32, Vec<Vec<Move>>>,
-    /// By read: what undoes the moves it tried last.
+    /// For each read, the moves that undo its latest attempt.
     undo: HashMap<u32, Vec<Move>>,
 }
 
 impl<'a> Moves<'a> {
-    /// No block is moved.
+    /// Starts with every block at its default point.
     fn new(calls: &'a [Call], clusters: &'a Clusters, zones: &'a [Zone]) -> Moves<'a> {
         let certain = zones.len();
         let mut points: Vec<u32> = zones.iter().map(|zone| zone.last_invocation).collect();
@@ -283,7 +287,7 @@ impl<'a> Moves<'a> {
         Moves { calls, clusters, zones, certain, points, left, undo }
     }
 
-    /// All blocks in a valid order. Only after `sweep` found no conflict.
+    /// Returns all blocks in a valid order. `sweep` must have found no conflict.
     fn order(&self) -> Vec<u32> {
         let mut forward: Vec<&Zone> = self.zones.iter().filter(|zone| zone.is_forward()).collect();
         forward.sort_unstable_by_key(|zone| zone.first_return);
@@ -296,8 +300,8 @@ impl<'a> Moves<'a> {
         order.into_iter().map(|(_, number)| number).collect()
     }
 
-    /// Whether no block stands before another one that must come first. It always is so; but an order that is not
-    /// would be a false proof, and looking costs one pass.
+    /// Whether the order respects real time. It always should, but an invalid order would cause a
+    /// false pass, and checking takes only one pass.
     fn is_valid(&self, order: &[u32]) -> bool {
         let mut latest_invocation = 0;
         order.iter().map(|&number| &self.zones[number as usize]).all(|zone| {
@@ -307,10 +311,10 @@ impl<'a> Moves<'a> {
         })
     }
 
-    /// Moves blocks for each of these reads; false if one has tried everything.
-    fn make_room(&mut self, homeless: &[u32], order: &[u32]) -> bool {
+    /// Applies the next moves for each unplaced read. Returns false if a read has none left.
+    fn make_room(&mut self, unplaced: &[u32], order: &[u32]) -> bool {
         let places = Places::new(self, order);
-        homeless.iter().all(|&read| {
+        unplaced.iter().all(|&read| {
             for Move { zone, point } in self.undo.remove(&read).into_iter().flatten() {
                 self.points[zone as usize] = point;
             }
@@ -331,7 +335,7 @@ impl<'a> Moves<'a> {
         })
     }
 
-    /// What may make room for a read, the most promising last.
+    /// Lists the moves that might make room for a read. The most promising is last.
     fn moves_for(&self, read: u32, order: &[u32], places: &Places) -> Vec<Vec<Move>> {
         let read = &self.calls[read as usize];
         let own = self.clusters.of_value(read.a).and_then(|cluster| places.of(self.head(cluster)));
@@ -354,7 +358,7 @@ impl<'a> Moves<'a> {
         moves
     }
 
-    /// The two ends of what a block and a read have in common.
+    /// Returns moves of a block to both ends of its overlap with a read.
     fn within(&self, read: &Call, number: usize) -> Option<[Move; 2]> {
         let zone = &self.zones[number];
         let from = zone.last_invocation.max(read.invoked);
@@ -363,7 +367,8 @@ impl<'a> Moves<'a> {
         (from <= to).then(|| [at(to), at(from)])
     }
 
-    /// Clears the way for a block that stands some places behind and may follow within the read.
+    /// Returns moves that let a later block take effect within the read, by moving the blocks in
+    /// between behind it.
     fn follow(&self, read: &Call, behind: &[u32]) -> Option<Vec<Move>> {
         let began = |zone: &u32| {
             let head = self.zones[*zone as usize].head;
@@ -382,7 +387,7 @@ impl<'a> Moves<'a> {
         behind[..distance].iter().map(out_of_the_way).collect()
     }
 
-    /// The first cluster of the block that a cluster is in.
+    /// Returns the first cluster of the block that contains `cluster`.
     fn head(&self, cluster: u32) -> u32 {
         let mut head = cluster;
         while self.clusters.all[head as usize].previous != NO_CLUSTER {
@@ -393,13 +398,13 @@ impl<'a> Moves<'a> {
 }
 
 struct Places {
-    /// By head cluster: its zone.
+    /// For each cluster that starts a block, its zone.
     zone: Vec<u32>,
-    /// By zone: its place in the order.
+    /// For each zone, its position in the order.
     place: Vec<u32>,
 }
 
-/// Marks a cluster that heads no zone, and a zone that is left out of the order.
+/// Marks a cluster that starts no block, or a zone that is not in the order.
 const NOWHERE: u32 = u32::MAX;
 
 impl Places {
@@ -426,10 +431,10 @@ fn alone(moves: Vec<[Move; 2]>) -> Vec<Vec<Move>> {
     moves.into_iter().flatten().map(|one| vec![one]).collect()
 }
 
-/// Where a block stands, given the forward ones in their order.
+/// Computes a block's sort key, given the sorted forward zones.
 fn place(forward: &[&Zone], zone: &Zone, point: u32) -> Place {
     if zone.head == INITIAL {
-        // First even where nothing read it.
+        // The initial value comes first even if it is never read.
         return (0, Side::Before, 0);
     }
     if zone.is_forward() {
@@ -438,7 +443,7 @@ fn place(forward: &[&Zone], zone: &Zone, point: u32) -> Place {
     let before = forward.partition_point(|other| other.first_return <= point);
     match before.checked_sub(1).map(|before| forward[before]) {
         Some(other) if other.last_invocation > point => {
-            // No instant inside a forward zone is free, and there is one on at least one side of it.
+            // A block cannot be inside a forward zone, but it has room on at least one side.
             if zone.first_return > other.last_invocation {
                 (other.last_invocation, Side::Behind, point)
             } else {

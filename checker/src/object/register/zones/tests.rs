@@ -1,4 +1,5 @@
-//! The zones on hand-made histories, one per rule.
+//! Tests each rule of the zones algorithm on a small history, and compares the algorithm with the
+//! search on random ones.
 
 use std::time::{Duration, Instant};
 
@@ -10,8 +11,8 @@ use crate::linear::search::{Budget, search};
 use crate::object::register::calls::made::{calls, cas, not, read, write};
 use crate::object::register::calls::{Call, Effect, RegisterMachine, register_calls};
 
-/// Calls, and what the zones say of them: there is an `order` or `none`, it is `left` to the search, or these calls are why there
-/// is none.
+/// Each line has calls and the expected result: `order` (linearizable), `none` (not linearizable),
+/// `left` (needs the search), or the indices of the conflicting calls.
 const DECIDED: &str = "
 => order
 r0@1-2 => order
@@ -74,29 +75,30 @@ fn each_rule_decides_as_it_should() {
 #[test]
 fn a_block_moves_to_make_room_for_a_rejected_cas() {
     for text in [
-        // 6 may come after 5 as well as before.
+        // 6 may come either before or after 5.
         "w6@1-9 w5@2-3 n5@4-8",
-        // An indeterminate write takes effect after all.
+        // A write with an unknown outcome takes effect.
         "w5@1-2 w6@3- n5@4-5",
-        // 6 can follow 5 in time if 7 lets it pass.
+        // 6 can follow 5 in time if 7 moves behind it.
         "w5@1-4 r5@5-8 n5@6-9 w6@7-20 r6@10-15 w7@12-30 r6@16-17",
     ] {
         assert_eq!(decide(&calls(text)), Ok(true), "{text}");
         assert_eq!(rounds(&calls(text)), 2, "{text}");
     }
-    // 9 was invoked first and takes effect last; nobody saw 6 and 7, and 5 cannot be denied before 9.
+    // 9 is invoked first and takes effect last. 6 and 7 are never read, and 5 cannot be denied
+    // before 9.
     let pushed = calls("w9@1-40 w5@2-3 w6@4- c5>7@5- n5@6-8 n6@9-11 n7@10-12 r5@13-14");
     assert_eq!(truth(&pushed), decide(&pushed) == Ok(true));
 }
 
-/// By the searches.
+/// Decides the calls using the search.
 fn truth(calls: &[Call]) -> bool {
     let budget = Budget::new(Instant::now() + Duration::from_secs(600), 1 << 30);
     search(&RegisterMachine::problem(calls), &budget).linearizable == Some(true)
 }
 
-/// A history of a register whose values are written once, with many rejected cas that tell nothing, a few of them wrong. The calls
-/// follow from the seed.
+/// Generates a seeded register history with unique values and many negative reads, a few of which
+/// are wrong.
 fn random_calls(seed: u64) -> Vec<Call> {
     let mut random = Random::new(seed);
     let mut calls: Vec<Call> = Vec::new();
@@ -123,7 +125,7 @@ fn random_calls(seed: u64) -> Vec<Call> {
             continue;
         }
         if is_lost {
-            // An indeterminate write that never took effect.
+            // A write with an unknown outcome that never took effect.
             written += 1;
             calls[place] = write(written, calls[place].invoked, NEVER);
             open.swap_remove(chosen);
@@ -143,7 +145,7 @@ fn random_calls(seed: u64) -> Vec<Call> {
                 cas(before, state, invoked, NEVER)
             }
             4 => read(state, invoked, NEVER),
-            // Mostly of a value that was there lately; now and then of the present one, which is wrong.
+            // Usually deny a recent value. Occasionally deny the current one, which is a violation.
             _ => {
                 let value = written.saturating_sub(random.below(3) as u32);
                 let is_wrong = value == state && random.below(3) > 0;
@@ -180,14 +182,15 @@ fn with_rejected_cas_that_tell_nothing_they_agree_with_the_searches() {
     assert!(left < moved / 2, "{left} left, {moved} moved");
 }
 
-/// How many orders were tried until every negative read had a place.
+/// Returns how many orders were tried until every negative read fit.
 fn rounds(calls: &[Call]) -> usize {
     let clusters = Clusters::new(calls).expect("no conflict");
     let zones = blocks(calls, &clusters).expect("no conflict");
     negative::rounds(calls, &clusters, &zones).unwrap_or(0)
 }
 
-/// Recorded histories are settled without a search: the cost stays near-linear on one hot key.
+/// Realistic histories must be decided without a search, so that the cost stays near-linear on one
+/// busy key.
 #[test]
 fn one_hot_key_of_rejected_cas_that_tell_nothing_is_settled() {
     let mut moved = 0;
