@@ -26,6 +26,7 @@ mod inbox;
 pub mod intake;
 pub mod journal;
 pub mod kv;
+mod lease_clock;
 pub mod log;
 pub mod machine;
 mod metrics;

@@ -152,6 +152,12 @@ pub trait Rules: Debug + Send + Sync {
         true
     }
 
+    /// Whether a leader that serves reads from a lease makes up for the ticks it missed while it was
+    /// paused or starved. A lease must expire in real time (thesis 6.4.1).
+    fn makes_up_missed_ticks(&self) -> bool {
+        true
+    }
+
     /// Whether a lease still holds, `age` ticks after the round began that a quorum confirmed. Once
     /// a transfer was tried it means nothing: the target may win within it (thesis 6.4.1).
     fn lease_holds(&self, age: u32, lease: u32, has_transferred: bool) -> bool {

@@ -232,6 +232,7 @@ impl Loop {
                 Some(request) = self.clients.recv(), if takes => self.client(request),
             }
             self.take_what_is_queued()?;
+            self.node.age_lease(self.config.tick);
             self.node.advance();
             self.node.effects().check()?;
             self.check_journal()?;

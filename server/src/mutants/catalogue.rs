@@ -1,4 +1,4 @@
-//! The mutants, each with its override: one entry is all that there is of most.
+//! The list of mutants. Most entries contain the whole bug as an inline override.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -17,10 +17,11 @@ use crate::machine::{Machine, Reply};
 use crate::session::{Seen, Session, SessionTable, Sessions};
 use crate::storage::{Disk, FileDisk, Recovered, StorageError, Syncing, skipped, snapshot, synced};
 
-/// Makes the enum and the list of cards from one list, so that neither can lack a mutant.
+/// Generates the [`Mutant`] enum and the list of specs from one list, so that they cannot get out
+/// of step.
 macro_rules! catalogue {
     ($($mutant:ident { $($field:ident: $value:expr,)* })*) => {
-        /// A mutant: the server with one bug put in on purpose.
+        /// A variant of the server with one deliberate bug.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
         pub enum Mutant {
             $($mutant,)*
@@ -32,7 +33,8 @@ macro_rules! catalogue {
     };
 }
 
-/// A layer that does what is right but for what is written here. Below a disk's own lies the right one, `self.0`.
+/// Builds a layer that behaves correctly except for the given methods. A `Disk` layer can reach the
+/// correct disk as `self.0`.
 macro_rules! bug {
     (Disk { $($method:tt)* }) => {
         Bug::Disk(|disk| {
@@ -58,15 +60,15 @@ macro_rules! bug {
     };
 }
 
-/// How long a window of a disk mutant stays open: long enough for a kill to fall into it.
+/// How long a disk mutant stays in its unsafe state. This is long enough for a kill to hit it.
 const WINDOW: Duration = Duration::from_millis(300);
 
 catalogue! {
     VoteVolatile {
         name: "vote-volatile",
-        broken: "a vote is not written to disk",
+        broken: "the vote is not persisted",
         rule: "thesis 3.8",
-        expose: "kill -9 and restart voters at once during elections",
+        expose: "kill and restart voters during elections",
         leads: &["boot-equals-disk", "vote-once"],
         bug: bug!(Disk {
             fn append(&mut self, persist: &Persist) -> Result<(), StorageError> {
@@ -79,9 +81,9 @@ catalogue! {
     }
     TermVolatile {
         name: "term-volatile",
-        broken: "after a restart the term is the last entry's",
+        broken: "the term is not persisted, so a restart takes it from the last log entry",
         rule: "thesis 3.8",
-        expose: "kill -9 after an election without a new entry",
+        expose: "kill a node after an election and before a new entry",
         leads: &["boot-equals-disk"],
         bug: bug!(Disk {
             fn recover(&mut self) -> Result<Recovered, StorageError> {
@@ -96,9 +98,9 @@ catalogue! {
     }
     VoteErased {
         name: "vote-erased",
-        broken: "a message of the leader clears the vote of the same term",
+        broken: "AppendEntries from the leader clears the vote for the current term",
         rule: "5.2",
-        expose: "delayed vote requests, split votes",
+        expose: "delayed vote requests and split votes",
         leads: &["vote-once", "boot-equals-disk"],
         bug: bug!(Rules {
             fn vote_after_append(&self, _vote: Option<NodeId>) -> Option<NodeId> { None }
@@ -108,9 +110,9 @@ catalogue! {
     }
     StaleVoteCounted {
         name: "stale-vote-counted",
-        broken: "a vote of an earlier election counts for the running one",
+        broken: "a vote from an earlier term counts in the current election",
         rule: "5.2",
-        expose: "message delay over several elections",
+        expose: "messages delayed across several elections",
         leads: &["vote-once"],
         bug: bug!(Rules { fn counts_vote(&self, _election: Term, _reply: Term) -> bool { true } }),
         real: Real::registers("kill,link"),
@@ -118,9 +120,9 @@ catalogue! {
     }
     NoLogCheck {
         name: "no-log-check",
-        broken: "a vote goes to a candidate whose log is behind",
+        broken: "a vote is granted to a candidate whose log is not up to date",
         rule: "5.4.1",
-        expose: "partition leader and one follower off, kill the new leader",
+        expose: "partition off the leader and one follower, then kill the new leader",
         leads: &["election-restriction"],
         bug: bug!(Rules {
             fn is_up_to_date(&self, _candidate_last: Position, _own_last: Position) -> bool { true }
@@ -129,9 +131,9 @@ catalogue! {
     }
     LengthBeforeTerm {
         name: "length-before-term",
-        broken: "the longer log wins the vote, whatever its last term",
+        broken: "the longer log wins the vote, regardless of its last term",
         rule: "5.4.1",
-        expose: "isolate a leader that is written to, heal, kill the new leader",
+        expose: "isolate a leader that receives writes, heal, then kill the new leader",
         leads: &["election-restriction"],
         bug: bug!(Rules {
             fn is_up_to_date(&self, candidate: Position, own: Position) -> bool {
@@ -142,16 +144,16 @@ catalogue! {
     }
     QuorumOffByOne {
         name: "quorum-off-by-one",
-        broken: "half of the voters are enough",
+        broken: "the quorum is one node too small",
         rule: "5.2",
-        expose: "partition into minority and majority",
+        expose: "partition into a minority and a majority",
         leads: &["election-quorum"],
         bug: bug!(Rules { fn quorum(&self, voters: usize) -> usize { (voters / 2).max(1) } }),
         real: Real::registers("partition"),
     }
     TermRegress {
         name: "term-regress",
-        broken: "a lower term is adopted as well",
+        broken: "a node adopts a lower term from a message",
         rule: "5.1",
         expose: "any delayed reply",
         leads: &["monotonic"],
@@ -160,14 +162,15 @@ catalogue! {
     }
     CommitOldTerm {
         name: "commit-old-term",
-        broken: "a leader commits entries of earlier terms by counting, without a no-op",
+        broken: "a leader commits entries from earlier terms by counting replicas",
         rule: "5.4.2, Figure 8",
-        expose: "cut leaders off right after they appended, three times over",
+        expose: "repeatedly isolate leaders right after they append",
         leads: &["commit-rule", "read-index"],
         bug: bug!(Rules {
             fn commits(&self, _entry: Term, _current: Term) -> bool { true }
             fn appends_noop(&self) -> bool { false }
-            // Without a no-op a new leader could serve no read at all, which would hide the bug.
+            // Without a no-op entry, a new leader could not serve any reads, which would hide the
+            // bug.
             fn may_read(&self, _commit_term: Term, _current: Term) -> bool { true }
         }),
         real: Real::registers("partition").at(2_000),
@@ -175,9 +178,9 @@ catalogue! {
     }
     AckBeforeFlush {
         name: "ack-before-flush",
-        broken: "entries are acknowledged before they are on disk",
+        broken: "entries are acknowledged before they are persisted",
         rule: "thesis 3.8",
-        expose: "kill -9 a majority at once",
+        expose: "kill a majority at once",
         leads: &["boot-equals-disk"],
         bug: Bug::Disk(|disk| {
             Box::new(AckBeforeFlush { flushed: disk.volume.elapsed(), disk })
@@ -186,16 +189,16 @@ catalogue! {
     }
     LeaderCountsUnsynced {
         name: "leader-counts-unsynced",
-        broken: "the leader counts its own entry before it is on disk",
+        broken: "the leader counts its own entry toward the quorum before it is persisted",
         rule: "thesis 10.2.1",
-        expose: "kill -9 the leader and a follower of three",
+        expose: "kill the leader and one follower out of three nodes",
         leads: &["commit-rule"],
         bug: bug!(Rules { fn leader_match(&self, _durable: Index, last: Index) -> Index { last } }),
         real: Real::registers("kill,partition").at(2_000),
     }
     TruncateAlways {
         name: "truncate-always",
-        broken: "a follower drops everything behind the entries of a message",
+        broken: "a follower truncates its log after every AppendEntries, even without a conflict",
         rule: "5.3",
         expose: "reordered or duplicated appends",
         leads: &["append-entries"],
@@ -204,18 +207,18 @@ catalogue! {
     }
     NoTruncate {
         name: "no-truncate",
-        broken: "a conflicting entry stays in the log",
+        broken: "a follower keeps a conflicting entry",
         rule: "5.3",
-        expose: "isolate a leader that is written to, heal",
+        expose: "isolate a leader that receives writes, then heal",
         leads: &["log-matching"],
         bug: bug!(Rules { fn truncates(&self, _own: Term, _leader: Term) -> bool { false } }),
         real: Real::registers("partition").at(2_000),
     }
     NoPrevCheck {
         name: "no-prev-check",
-        broken: "entries are taken whatever stands before them",
+        broken: "a follower skips the prevLogIndex and prevLogTerm check",
         rule: "5.3",
-        expose: "pause a follower over a change of leaders",
+        expose: "pause a follower across a leader change",
         leads: &["log-matching"],
         bug: bug!(Rules {
             fn accepts_append(&self, _prev: Position, _own: Option<Term>) -> bool { true }
@@ -224,9 +227,9 @@ catalogue! {
     }
     AckBeyondMatch {
         name: "ack-beyond-match",
-        broken: "a follower reports its own last entry as matching",
+        broken: "a follower reports its own last index as the match index",
         rule: "5.3",
-        expose: "isolate a leader that is written to, heal",
+        expose: "isolate a leader that receives writes, then heal",
         leads: &["log-matching"],
         bug: bug!(Rules {
             fn acked(&self, _last_in_message: Index, own_last: Index) -> Index { own_last }
@@ -235,9 +238,9 @@ catalogue! {
     }
     CommitNoMin {
         name: "commit-no-min",
-        broken: "a follower commits beyond what it was just sent",
+        broken: "a follower commits beyond the last entry in the message",
         rule: "Figure 2",
-        expose: "heal an old leader with entries of its own",
+        expose: "reconnect an old leader that has uncommitted entries",
         leads: &["append-entries"],
         bug: bug!(Rules {
             fn follower_commit(&self, own: Index, leader: Index, _last_in_message: Index) -> Index {
@@ -248,7 +251,7 @@ catalogue! {
     }
     CommitRegress {
         name: "commit-regress",
-        broken: "a follower's commit index goes back",
+        broken: "a follower's commit index decreases",
         rule: "Figure 2",
         expose: "reordered heartbeats",
         leads: &["monotonic"],
@@ -261,7 +264,7 @@ catalogue! {
     }
     AckOnAppend {
         name: "ack-on-append",
-        broken: "the leader answers once its own log has the command",
+        broken: "the leader acknowledges a write before it is committed",
         rule: "8",
         expose: "partition or kill the leader",
         leads: &["answered-after-commit"],
@@ -270,9 +273,9 @@ catalogue! {
     }
     NoDedupe {
         name: "no-dedupe",
-        broken: "a retried command is applied again",
+        broken: "a retried command is applied twice",
         rule: "thesis 6.3",
-        expose: "kill the leader; append with retries",
+        expose: "kill the leader while clients append with retries",
         leads: &["exactly-once"],
         bug: bug!(Sessions {
             fn seen(&self, table: &SessionTable, id: SessionId, sequence: u64) -> Seen {
@@ -286,9 +289,9 @@ catalogue! {
     }
     SnapshotDropsSessions {
         name: "snapshot-drops-sessions",
-        broken: "a snapshot forgets what clients were answered",
+        broken: "a snapshot omits the client sessions' last responses",
         rule: "thesis 6.3",
-        expose: "frequent snapshots; restart between try and retry",
+        expose: "frequent snapshots, and a restart between a request and its retry",
         leads: &["state-machine-safety"],
         bug: bug!(Sessions {
             fn save(&self, table: &SessionTable) -> BTreeMap<SessionId, Session> {
@@ -303,18 +306,18 @@ catalogue! {
     }
     AppliedOffByOne {
         name: "applied-off-by-one",
-        broken: "after a restart the first command behind the snapshot counts as applied",
+        broken: "after a restart, the first command after the snapshot is skipped",
         rule: "thesis 5.1",
-        expose: "kill -9 any node once it has a snapshot",
+        expose: "kill any node that has a snapshot",
         leads: &["exactly-once"],
         bug: Bug::Sessions(|| Box::<AppliedOffByOne>::default()),
         real: Real::lists("kill,partition").with_snapshots(),
     }
     CasAtPropose {
         name: "cas-at-propose",
-        broken: "a cas is decided when it is proposed, not when it is applied",
+        broken: "a cas is evaluated when it is proposed instead of when it is applied",
         rule: "8",
-        expose: "several clients on one key, no fault",
+        expose: "several clients on one key; no fault is needed",
         leads: &["linearizability"],
         bug: bug!(Intake {
             fn admit(&self, mut command: Command, machine: &Machine) -> Result<Command, Reply> {
@@ -329,12 +332,12 @@ catalogue! {
     }
     LeaderLocalRead {
         name: "leader-local-read",
-        broken: "a leader answers reads without asking whether it still leads",
+        broken: "the leader serves reads without confirming its leadership",
         rule: "thesis 6.2, 6.4",
-        expose: "partition the leader together with clients, write on the other side",
+        expose: "partition off the leader with some clients, and write to the majority",
         leads: &["read-index"],
-        // A leader that never asks: neither before a read, nor whether it still leads at all. Stepping down
-        // for want of a quorum would close the window of stale reads after a few hundred milliseconds.
+        // This leader also has no CheckQuorum. Stepping down after losing its quorum would end the
+        // stale reads within a few hundred milliseconds.
         bug: bug!(Rules {
             fn serves_read(&self, _confirmed: bool) -> bool { true }
             fn checks_quorum(&self, _configured: bool) -> bool { false }
@@ -343,38 +346,38 @@ catalogue! {
     }
     ReadindexNoNoop {
         name: "readindex-no-noop",
-        broken: "a new leader takes a read index before it committed in its term",
+        broken: "a new leader serves ReadIndex reads before committing an entry in its term",
         rule: "thesis 6.4",
-        expose: "kill the leader, read on all nodes with delays on the links",
+        expose: "kill the leader and read from all nodes over slow links",
         leads: &["read-index"],
         bug: bug!(Rules { fn may_read(&self, _commit_term: Term, _current: Term) -> bool { true } }),
         real: Real::registers("kill,link"),
     }
     LeaseAcrossPause {
         name: "lease-across-pause",
-        broken: "a read trusts a lease that a pause outlasted",
+        broken: "the read lease does not age while the process is paused",
         rule: "thesis 6.4.1",
-        expose: "SIGSTOP the leader with reads on their way",
+        expose: "pause the leader with reads in flight",
         leads: &["linearizability"],
-        bug: Bug::ReadMode,
+        bug: bug!(Rules { fn makes_up_missed_ticks(&self) -> bool { false } }),
         real: Real::registers("pause,partition"),
         trusts_leases: true,
     }
     LeaseNoVoteRefusal {
         name: "lease-no-vote-refusal",
-        broken: "leases are trusted, and voters vote within them",
+        broken: "with lease reads, followers grant votes while the leader's lease is valid",
         rule: "thesis 6.4.1",
-        expose: "leadership transfer and partition, reads at the old leader",
+        expose: "cut one follower off from the leader, and read from the old leader",
         leads: &["linearizability"],
         bug: bug!(Rules { fn refuses_vote_within_lease(&self) -> bool { false } }),
-        real: Real::registers("partition,transfer"),
+        real: Real::registers("partition,link"),
         trusts_leases: true,
     }
     SnapshotRegress {
         name: "snapshot-regress",
-        broken: "an older snapshot replaces newer state",
+        broken: "a snapshot is installed over newer state",
         rule: "7",
-        expose: "pause a follower, delay snapshots",
+        expose: "pause a follower and delay snapshots",
         leads: &["snapshot", "processes"],
         bug: bug!(Rules {
             fn installs_snapshot(&self, _snapshot: Index, _commit: Index) -> bool { true }
@@ -383,13 +386,14 @@ catalogue! {
     }
     PurgeBeforeDurable {
         name: "purge-before-durable",
-        broken: "the log is dropped before the snapshot is on disk",
+        broken: "the log is compacted before the snapshot is durable",
         rule: "7",
-        expose: "kill -9 while a snapshot is written",
+        expose: "kill a node while it writes a snapshot",
         leads: &["processes"],
         bug: bug!(Disk {
             fn recover(&mut self) -> Result<Recovered, StorageError> {
-                // So little that each snapshot lets go of some: a log in one file would stay, and hide the bug.
+                // Use small segments so that every snapshot deletes one. A single-segment log would
+                // be kept, which hides the bug.
                 self.0.options.segment_bytes = self.0.options.segment_bytes.min(4_096);
                 self.0.recover()
             }
@@ -403,9 +407,9 @@ catalogue! {
     }
     SnapshotInPlace {
         name: "snapshot-in-place",
-        broken: "a snapshot is written under its final name",
+        broken: "a snapshot is written in place instead of being renamed when complete",
         rule: "7",
-        expose: "kill -9 while a snapshot is written",
+        expose: "kill a node while it writes a snapshot",
         leads: &["processes", "boot-equals-disk"],
         bug: bug!(Disk {
             fn save_snapshot(&mut self, meta: &SnapshotMeta, data: &[u8]) -> Result<(), StorageError> {
@@ -426,15 +430,16 @@ catalogue! {
     }
     TornTailFatal {
         name: "torn-tail-fatal",
-        broken: "a half-written last frame stops the start for good",
+        broken: "a torn write at the end of the log prevents every restart",
         rule: "thesis 3.8",
-        expose: "kill -9, cut the last bytes of the log",
+        expose: "kill a node and tear its last write",
         leads: &["processes"],
         bug: bug!(Disk {
             fn recover(&mut self) -> Result<Recovered, StorageError> {
                 let recovered = self.0.recover()?;
                 let Some(torn) = recovered.torn else { return Ok(recovered) };
-                // The disk has cut it already; a real one of this kind would fail again at the next start.
+                // Recovery has already removed the torn tail. Put it back, because a server with
+                // this bug would fail again on the next start.
                 let name = torn.segment.file_name().unwrap_or_default().to_string_lossy();
                 let again = || self.0.volume.open(&name)?.write_at(b"torn", torn.offset);
                 again().map_err(|error| StorageError::io("write", &torn.segment, error))?;
@@ -445,9 +450,9 @@ catalogue! {
     }
     FsyncRetried {
         name: "fsync-retried",
-        broken: "a failed fsync is tried again, and its success is believed",
+        broken: "a failed fsync is retried, and the retry's success is trusted",
         rule: "Rebello et al., ATC 2020",
-        expose: "a disk that fails an fsync, and a power loss later",
+        expose: "a failed fsync followed by a power loss",
         leads: &["processes", "boot-equals-disk"],
         bug: Bug::Disk(|disk| syncing(disk, retried, retried)),
         real: Real::registers("disk"),
@@ -456,7 +461,7 @@ catalogue! {
         name: "fixed-timeout",
         broken: "all nodes have the same election timeout",
         rule: "5.2",
-        expose: "kill the leader: split votes",
+        expose: "kill the leader to cause split votes",
         leads: &["liveness", "election-timeouts"],
         bug: bug!(Rules {
             fn election_timeout_ticks(&self, min: u32, _max: u32, _random: u64) -> u32 { min }
@@ -465,16 +470,16 @@ catalogue! {
     }
     NoBacktrack {
         name: "no-backtrack",
-        broken: "a leader never goes back after a refusal",
+        broken: "the leader does not decrease nextIndex after a rejection",
         rule: "5.3",
-        expose: "isolate a leader that is written to, heal",
+        expose: "isolate a leader that receives writes, then heal",
         leads: &["final-state", "recovery", "liveness"],
         bug: bug!(Rules { fn next_after_conflict(&self, next: Index, _hint: Index) -> Index { next } }),
         real: Real::registers("partition").at(2_000),
     }
     NoPreVoteCheckQuorum {
         name: "no-pre-vote-check-quorum",
-        broken: "no trial elections, no stepping down, no lease",
+        broken: "pre-vote, CheckQuorum and leader stickiness are all disabled",
         rule: "thesis 6.2, 9.6",
         expose: "a node whose links flap",
         leads: &["undisturbed-leader"],
@@ -487,39 +492,39 @@ catalogue! {
     }
     JointOneMajority {
         name: "joint-one-majority",
-        broken: "one of a joint membership's two majorities is enough",
+        broken: "joint consensus needs only one of its two majorities",
         rule: "6",
-        expose: "remove members and add them, with elections and slow followers in between",
+        expose: "membership changes with elections and slow followers in between",
         leads: &["election-quorum", "commit-rule"],
         bug: bug!(Rules { fn needs_both_majorities(&self) -> bool { false } }),
         real: Real::registers("kill,partition,membership"),
     }
     FailedCommits {
         name: "failed-commits",
-        broken: "a deposed leader says that the commands in its log have failed",
+        broken: "a deposed leader reports its uncommitted commands as failed",
         rule: "8",
-        expose: "pause or partition the leader; clients that believe a definite error",
+        expose: "pause or partition the leader while clients trust definite errors",
         leads: &["exactly-once"],
         bug: bug!(Intake { fn gives_up(&self) -> bool { true } }),
         real: Real::lists("pause,partition"),
     }
     ReadRoundReused {
         name: "read-round-reused",
-        broken: "a read waits for the heartbeats that are under way, sent before it came",
+        broken: "a read is confirmed by a heartbeat round that began before the read",
         rule: "thesis 6.4",
-        expose: "pause or partition the leader with reads on their way",
+        expose: "pause or partition the leader with reads in flight",
         leads: &["read-index"],
         bug: bug!(Rules { fn read_round(&self, begun: u64) -> u64 { begun } }),
         real: Real::registers("pause,partition"),
     }
     ChunkMisplaced {
         name: "chunk-misplaced",
-        broken: "a repeated piece of a snapshot is taken for the next one",
+        broken: "a duplicated snapshot chunk is appended as the next chunk",
         rule: "Figure 13",
-        expose: "snapshots in many pieces, over links that lose and repeat",
+        expose: "snapshots with many chunks over links that drop and duplicate messages",
         leads: &["processes"],
-        // Puts every piece behind the last one. Whoever looks at no offset does not read the whole either: that would
-        // notice, and have it sent again.
+        // Appends every chunk regardless of its offset. It also skips validating the finished
+        // snapshot, because that would detect the damage and request it again.
         bug: bug!(Rules {
             fn joins_chunk(&self, _offset: u64, _received: u64) -> bool { true }
             fn reads_received(&self) -> bool { false }
@@ -528,39 +533,40 @@ catalogue! {
     }
     SnapshotOldMembers {
         name: "snapshot-old-members",
-        broken: "a snapshot has the members from before their last change",
+        broken: "a snapshot stores the membership from before the last change",
         rule: "7",
-        expose: "change members, take a snapshot, kill -9",
+        expose: "change the membership, take a snapshot, then kill the node",
         leads: &["members-agree"],
         bug: Bug::Disk(|disk| Box::new(SnapshotOldMembers { disk, members: [None, None] })),
         real: Real::registers("kill,membership").with_snapshots(),
     }
     LeadsOn {
         name: "leads-on",
-        broken: "a leader that a heartbeat tells of a higher term takes the term and leads on",
+        broken: "a leader that learns of a higher term from a heartbeat adopts it without stepping \
+             down",
         rule: "5.1, hashicorp/raft#695",
-        expose: "pause a leader until another one is elected",
+        expose: "pause the leader until another is elected",
         leads: &["leader-per-term", "append-entries"],
         bug: bug!(Rules { fn gives_up_lead(&self, by_heartbeat: bool) -> bool { !by_heartbeat } }),
         real: Real::registers("pause").at(2_000),
     }
     TailDropped {
         name: "tail-dropped",
-        broken: "a new leader drops what it does not know to be committed",
+        broken: "a new leader discards the entries that it does not know to be committed",
         rule: "5.4, microsoft/CCF#589",
-        expose: "kill or isolate the leader of many writes",
+        expose: "kill or isolate the leader under a high write load",
         leads: &["log-matching", "append-entries", "leader-completeness"],
         bug: bug!(Rules { fn log_kept(&self, commit: Index, _last: Index) -> Index { commit } }),
         real: Real::registers("kill,partition").at(2_000),
     }
     TornTailKept {
         name: "torn-tail-kept",
-        broken: "after a crash the log goes on behind a half-written frame",
+        broken: "after a crash, new entries are appended after a torn record",
         rule: "thesis 3.8",
-        expose: "tear the last write, and restart the node twice",
+        expose: "tear the last write and restart the node twice",
         leads: &["processes"],
         bug: bug!(Disk {
-            // Whoever reads the log stops at the tail, before all that follows.
+            // The next recovery stops at the torn record and misses everything after it.
             fn recover(&mut self) -> Result<Recovered, StorageError> {
                 let recovered = self.0.recover()?;
                 recovered.torn.iter().for_each(|torn| self.0.wal().skip(torn.bytes));
@@ -571,18 +577,18 @@ catalogue! {
     }
     FsyncIgnored {
         name: "fsync-ignored",
-        broken: "nobody looks at what fsync returns",
+        broken: "fsync errors are ignored",
         rule: "Rebello et al., ATC 2020",
-        expose: "a disk that fails an fsync, and a power loss later",
+        expose: "a failed fsync followed by a power loss",
         leads: &["processes", "boot-equals-disk"],
         bug: Bug::Disk(|disk| syncing(disk, ignored, ignored)),
         real: Real::registers("disk"),
     }
     ChecksumIgnored {
         name: "checksum-ignored",
-        broken: "what is read from the log is not held against its checksum",
+        broken: "log checksums are not verified",
         rule: "Alagappan et al., FAST 2018",
-        expose: "change a byte of the log while the node is down",
+        expose: "corrupt a byte of the log while the node is down",
         leads: &["boot-equals-disk", "log-matching", "processes"],
         bug: Bug::Disk(|mut disk| {
             disk.options.verify = false;
@@ -592,9 +598,9 @@ catalogue! {
     }
     LeaseOnWallClock {
         name: "lease-on-wall-clock",
-        broken: "time, and with it a lease, is measured by the wall clock",
+        broken: "ticks, and therefore the read lease, follow the wall clock",
         rule: "thesis 6.4.1",
-        expose: "set the leader's clock back, and cut it off together with clients",
+        expose: "set the leader's clock back and partition it off with some clients",
         leads: &["linearizability"],
         bug: bug!(Rules {
             fn counts_tick(&self, latest_ms: u64, wall_ms: u64) -> bool { wall_ms > latest_ms }
@@ -604,7 +610,7 @@ catalogue! {
     }
     FsyncSkipped {
         name: "fsync-skipped",
-        broken: "what is written is never synced",
+        broken: "writes are never synced",
         rule: "thesis 3.8",
         expose: "a power loss of a majority at once",
         leads: &["boot-equals-disk", "processes"],
@@ -613,12 +619,12 @@ catalogue! {
     }
     DirectoryUnsynced {
         name: "directory-unsynced",
-        broken: "a new file is synced, and the directory that names it never is",
+        broken: "a new file is synced but its directory is not",
         rule: "Pillai et al., OSDI 2014",
         expose: "a power loss of a majority at once",
         leads: &["boot-equals-disk", "processes"],
         bug: Bug::Disk(|mut disk| {
-            // Every flush makes a file: one always has a name that is new.
+            // Make every flush create a file, so that there is always an unsynced directory entry.
             disk.options.segment_bytes = 1;
             syncing(disk, skipped, synced)
         }),
@@ -626,7 +632,7 @@ catalogue! {
     }
 }
 
-/// Says that a flush is done and does it with a later one.
+/// Reports a flush as complete but performs it with a later one.
 struct AckBeforeFlush {
     disk: FileDisk,
     flushed: Duration,
@@ -646,10 +652,10 @@ impl Disk for AckBeforeFlush {
     }
 }
 
-/// Describes a snapshot by the members that the log had before the last ones.
+/// Stores the previous membership in a snapshot instead of the current one.
 struct SnapshotOldMembers {
     disk: FileDisk,
-    /// Of the last two changes in the log, the later one last.
+    /// The last two memberships in the log, oldest first.
     members: [Option<Membership>; 2],
 }
 
@@ -676,14 +682,15 @@ impl Disk for SnapshotOldMembers {
     }
 }
 
-/// A disk that makes its syncs so: of names, and of files.
+/// Returns a disk that syncs directories with `names` and files with `files`.
 fn syncing(mut disk: FileDisk, names: Syncing, files: Syncing) -> Box<dyn Disk> {
     (disk.options.sync_names, disk.options.sync_files) = (names, files);
     Box::new(disk)
 }
 
-/// As PostgreSQL did until 2018 ("fsyncgate"). A kernel that could not write a page may take it for written all the
-/// same, so the second fsync has nothing to write and succeeds. What it was to make durable is in the page cache alone.
+/// Retries a failed fsync, as PostgreSQL did until 2018 ("fsyncgate"). Linux marks a page clean
+/// even if writing it failed, so the retry has nothing to write and succeeds. The data is then only
+/// in the page cache.
 fn retried(sync: &mut dyn FnMut() -> io::Result<()>) -> io::Result<()> {
     sync().or_else(|_| sync()).or_else(|_| sync()).or_else(|_| sync())
 }
@@ -693,8 +700,8 @@ fn ignored(sync: &mut dyn FnMut() -> io::Result<()>) -> io::Result<()> {
     Ok(())
 }
 
-/// Takes the applied index that a restart finds for one more than it is: the first command of a session
-/// behind the snapshot counts as applied before, and is left out. Other nodes apply it.
+/// After a restart, treats the applied index as one higher than it is. The first client command
+/// after the snapshot is skipped, although the other nodes apply it.
 #[derive(Debug, Default)]
 struct AppliedOffByOne {
     leaves_out: Cell<bool>,
@@ -702,7 +709,8 @@ struct AppliedOffByOne {
 
 impl Sessions for AppliedOffByOne {
     fn load(&self, table: &mut SessionTable, sessions: BTreeMap<SessionId, Session>) {
-        // Who has sessions already runs, and is sent a leader's.
+        // A node that already has sessions is not restarting; it is installing a snapshot from the
+        // leader.
         self.leaves_out.set(*table == SessionTable::default());
         table.load(sessions);
     }
@@ -753,7 +761,7 @@ mod tests {
         let mut running = machine(Mutant::AppliedOffByOne);
         run(&mut running, &Command::OpenSession { time_ms: 0, expiry_ms: 1 });
         run(&mut running, &append(1));
-        // A leader's snapshot is loaded in a running node as it should be.
+        // A running node installs a leader's snapshot correctly.
         let image = running.save();
         running.load(&image).unwrap();
         run(&mut running, &append(2));

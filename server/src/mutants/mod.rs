@@ -1,10 +1,12 @@
-//! Mutants: real mistakes of real Raft systems, one small override each.
+//! Mutants: deliberate bugs in the bundled server, modelled on bugs in real Raft systems. They
+//! measure how well Whitewater finds bugs.
 //!
-//! A mutant overrides one rule of [`Rules`], wraps the [`Disk`], or wraps the session table; the code
-//! that asks them does not know that mutants exist. A server runs at most one, says so at its start,
-//! in `status` and in the first line of its trace, and never does so by default.
+//! A mutant overrides a method of [`Rules`], or wraps the [`Disk`], the session table or the
+//! intake. The rest of the server does not know that mutants exist. A server runs at most one
+//! mutant and none by default. It reports the mutant at startup, in `status` and in the first line
+//! of its trace.
 //!
-//! Each has a [`Card`]: what it breaks, how to make it show, what is put in. To add one, write its entry in `catalogue`.
+//! Each mutant has a [`Card`] that describes it. To add one, write an entry in `catalogue`.
 
 mod catalogue;
 
@@ -20,64 +22,64 @@ use crate::storage::{Disk, FileDisk};
 
 pub use catalogue::{CATALOGUE, Mutant};
 
-/// What is known of a mutant, and what it overrides: all that anybody asks of one.
+/// Describes a mutant and holds its bug.
 #[derive(Clone, Copy, Debug)]
 pub struct Card {
     pub mutant: Mutant,
-    /// Its name on the command line.
+    /// The name used on the command line.
     pub name: &'static str,
-    /// What it does wrong.
+    /// A description of the bug.
     pub broken: &'static str,
-    /// The rule it breaks.
+    /// The section of the Raft paper or thesis that it violates, or another source.
     pub rule: &'static str,
-    /// What makes it show.
+    /// The faults that expose the bug, in words.
     pub expose: &'static str,
-    /// The checks that may lead the report of a run that found it, as the checker names them: what it
-    /// breaks, not what comes of that.
+    /// The checks that may head the report of a run that finds this mutant. They name the cause,
+    /// not its consequences.
     pub leads: &'static [&'static str],
-    /// What is put in the place of what is right.
+    /// The faulty implementation.
     pub bug: Bug,
-    /// What a real run needs to show it: `expose` for a machine.
+    /// The workload and faults that expose the bug in a real run.
     pub real: Real,
-    /// It only exists where reads trust leases.
+    /// Whether the mutant turns on lease reads, because its bug only affects them.
     pub trusts_leases: bool,
-    /// The model checker of the core (`server/raft/tests/model`) finds it.
+    /// Whether the core's model checker (`server/raft/tests/model`) finds the bug.
     pub is_model_checked: bool,
 }
 
-/// The layer that a bug is put into, and how to make the broken thing.
+/// The layer that contains a bug, with a constructor for the faulty implementation.
 #[derive(Clone, Copy, Debug)]
 pub enum Bug {
-    /// One rule of the paper.
+    /// Overrides a Raft rule.
     Rules(fn() -> Box<dyn Rules>),
     Sessions(fn() -> Box<dyn Sessions>),
-    /// What happens to a command before it is proposed.
+    /// Changes how a command is handled before it is proposed.
     Intake(fn() -> Box<dyn Intake>),
     Disk(fn(FileDisk) -> Box<dyn Disk>),
-    /// Nothing: the lease read mode as it is, with its hazard.
+    /// Overrides nothing.
     ReadMode,
 }
 
-/// What a real run needs to show a bug.
+/// The settings with which a real run exposes a bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Real {
-    /// What clients do.
+    /// The workload's name.
     pub workload: &'static str,
     /// The fault families, separated by commas.
     pub faults: &'static str,
-    /// Operations a second: many where an old leader has to be left with entries of its own.
+    /// Operations per second. A high rate helps to leave an old leader with uncommitted entries.
     pub rate: u32,
-    /// A snapshot after so many entries, where snapshots are what is broken.
+    /// The snapshot interval in entries, for bugs in snapshots.
     pub snapshot_entries: Option<u64>,
 }
 
 impl Real {
-    /// Clients that read, write and compare registers, at the usual rate, under faults of these families.
+    /// The register workload at the default rate, with these fault families.
     const fn registers(faults: &'static str) -> Real {
         Real { workload: "register", faults, rate: 1_000, snapshot_entries: None }
     }
 
-    /// Clients that append to lists and read them: a command applied twice shows.
+    /// The append workload, which reveals a command that is applied twice.
     const fn lists(faults: &'static str) -> Real {
         Real { workload: "append", ..Real::registers(faults) }
     }
@@ -91,10 +93,10 @@ impl Real {
     }
 }
 
-/// So few entries that every node takes a snapshot, and a late follower is sent one, many times a run.
+/// With this interval, every node takes and installs snapshots many times in a run.
 const SNAPSHOT_ENTRIES: u64 = 100;
 
-/// What few cards say; [`CATALOGUE`] fills in the mutant.
+/// The defaults for fields that a [`CATALOGUE`] entry leaves out.
 const BLANK: Card = Card {
     mutant: Mutant::VoteVolatile,
     name: "",
@@ -109,12 +111,12 @@ const BLANK: Card = Card {
 };
 
 impl Mutant {
-    /// What is known of it.
+    /// Returns the mutant's description.
     pub fn card(self) -> &'static Card {
         &CATALOGUE[self as usize]
     }
 
-    /// The rules in force: the paper's, or one of them broken.
+    /// Returns the Raft rules, with the mutant's override if it has one.
     pub fn rules(mutant: Option<Mutant>) -> Arc<dyn Rules> {
         match bug(mutant) {
             Some(Bug::Rules(make)) => make().into(),
@@ -122,7 +124,7 @@ impl Mutant {
         }
     }
 
-    /// The read mode in force: some bugs only exist where leases are trusted.
+    /// Returns the read mode to use. Some mutants need lease reads.
     pub fn read_mode(mutant: Option<Mutant>, configured: ReadMode) -> ReadMode {
         match mutant.is_some_and(|mutant| mutant.card().trusts_leases) {
             true => ReadMode::Lease,
@@ -137,7 +139,7 @@ impl Mutant {
         }
     }
 
-    /// What happens to a command before it is proposed.
+    /// Returns the handler for commands before they are proposed.
     pub fn intake(mutant: Option<Mutant>) -> Box<dyn Intake> {
         match bug(mutant) {
             Some(Bug::Intake(make)) => make(),
@@ -145,7 +147,7 @@ impl Mutant {
         }
     }
 
-    /// The disk in force: `disk`, or a wrapper around it.
+    /// Returns `disk`, wrapped if the mutant has a disk bug.
     pub fn disk(mutant: Option<Mutant>, disk: FileDisk) -> Box<dyn Disk> {
         match bug(mutant) {
             Some(Bug::Disk(wrap)) => wrap(disk),
@@ -159,7 +161,7 @@ fn bug(mutant: Option<Mutant>) -> Option<Bug> {
 }
 
 impl Bug {
-    /// Where it is put in, as docs/mutants.md calls it.
+    /// The name of the layer that contains the bug, as Markdown.
     pub fn seam(&self) -> &'static str {
         match self {
             Bug::Rules(_) => "`Rules`",
@@ -178,7 +180,7 @@ impl fmt::Display for Mutant {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("no mutant is called {name:?}; known are {}", known_names())]
+#[error("unknown mutant {name:?}; the mutants are {}", known_names())]
 pub struct UnknownMutant {
     name: String,
 }
@@ -201,7 +203,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_mutant_is_read_by_the_name_it_is_told_by() {
+    fn every_mutant_name_parses_back() {
         for card in &CATALOGUE {
             assert_eq!(card.mutant.to_string().parse::<Mutant>().unwrap(), card.mutant);
         }
@@ -210,7 +212,7 @@ mod tests {
     #[test]
     fn a_mistyped_name_lists_the_known_ones() {
         let error = "no-dedup".parse::<Mutant>().unwrap_err().to_string();
-        assert!(error.contains("no mutant is called \"no-dedup\""), "{error}");
+        assert!(error.contains("unknown mutant \"no-dedup\""), "{error}");
         assert!(error.contains("no-dedupe"), "{error}");
     }
 }

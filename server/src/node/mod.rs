@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use whitewater_raft::event::{Event, Record, Role, Traced};
@@ -21,6 +22,7 @@ use crate::command::{Command, DecodeError};
 use crate::intake::Intake;
 use crate::journal::{Core, Recorder};
 use crate::kv::{self, Effect, VALUE_BYTES_MAX};
+use crate::lease_clock::LeaseClock;
 use crate::machine::{Machine, Reply};
 use crate::storage::Recovered;
 
@@ -105,6 +107,8 @@ pub struct Node<E: Effects> {
     /// The latest that its wall clock ever said.
     wall_ms_max: u64,
     effects: E,
+    /// Set if reads are served from a lease.
+    lease_clock: Option<LeaseClock>,
     boot: u64,
     seq: u64,
     /// Commands in the log, by index.
@@ -153,6 +157,7 @@ impl<E: Effects> Node<E> {
         };
         let (id, rules) = (setup.raft.id, setup.raft.rules.clone());
         let mutant = setup.mutant.clone();
+        let lease_clock = LeaseClock::for_config(&setup.raft);
         let mut raft = Core::new(setup.raft, restored, setup.boot, mutant, setup.journal);
         // A follower that is a little late gets entries instead of the whole state.
         raft.take(Input::LogTail(setup.snapshots.entries / 10));
@@ -167,6 +172,7 @@ impl<E: Effects> Node<E> {
             intake: setup.intake,
             rules,
             wall_ms_max: 0,
+            lease_clock,
             effects,
             boot: setup.boot,
             seq: 0,
@@ -242,11 +248,10 @@ impl<E: Effects> Node<E> {
 
     /// A unit of time passed.
     pub fn tick(&mut self) {
-        let wall_ms = self.effects.wall_ms();
-        if self.rules.counts_tick(self.wall_ms_max, wall_ms) {
-            self.raft.take(Input::Tick);
+        self.tick_core(1);
+        if let Some(clock) = &mut self.lease_clock {
+            clock.tick();
         }
-        self.wall_ms_max = self.wall_ms_max.max(wall_ms);
         let effects = &self.effects;
         self.pending.retain(|_, pending| effects.waits(&pending.client));
         self.reads.retain(|_, read| effects.waits(&read.client));
@@ -255,6 +260,28 @@ impl<E: Effects> Node<E> {
                 self.fail(pending.client, lost_leadership());
             }
         }
+    }
+
+    /// Ages a leader's lease by the ticks that it missed while it was paused or starved. Call this
+    /// after taking inputs and before [`Node::advance`], which serves reads. `tick` is the interval
+    /// between ticks.
+    ///
+    /// Followers never make up ticks, because they would mistake their own pause for the leader's
+    /// silence.
+    pub fn age_lease(&mut self, tick: Duration) {
+        let Some(clock) = &mut self.lease_clock else { return };
+        let missed = clock.take_missed(self.effects.now_ns(), tick);
+        if missed > 0 && self.raft.role() == Role::Leader {
+            self.tick_core(missed);
+        }
+    }
+
+    fn tick_core(&mut self, ticks: u64) {
+        let wall_ms = self.effects.wall_ms();
+        if self.rules.counts_tick(self.wall_ms_max, wall_ms) {
+            (0..ticks).for_each(|_| drop(self.raft.take(Input::Tick)));
+        }
+        self.wall_ms_max = self.wall_ms_max.max(wall_ms);
     }
 
     /// A message arrived; a snapshot comes with its data.

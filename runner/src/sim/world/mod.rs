@@ -379,6 +379,7 @@ impl<'a> World<'a> {
         let result = guarded(|| {
             process.node.effects().now_ns = now_ns;
             take_input(process, arrival, now_ns, expiry_ms);
+            process.node.age_lease(std::time::Duration::from_nanos(TICK_NS));
             process.node.advance();
             process.write(volume, now_ns)
         });
