@@ -282,3 +282,24 @@ pub(crate) fn facts_of_record(analysis: &Analysis) -> Vec<Fact> {
     }
     facts
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// An old history has no facts, so a second check must recover them from the first one's text.
+    #[test]
+    fn facts_survive_being_stored_as_findings() {
+        for fact in [
+            Fact::Interrupted { signal: "SIGTERM".into() },
+            Fact::Incomplete { reason: "n2 was not restarted".into() },
+            Fact::Unhealed { trouble: "n2 is still down".into() },
+            Fact::Environment { reason: "no port is free".into() },
+        ] {
+            let mut ending = Ending { has_data: true, has_ended: true, ..Ending::default() };
+            ending.take(fact.clone());
+            let analysis = Analysis::of(vec![ending.healing(&[]), ending.run(false)]);
+            assert_eq!(facts_of_record(&analysis), [fact]);
+        }
+    }
+}

@@ -236,6 +236,7 @@ impl Loop {
                 Some(request) = self.clients.recv(), if accepts_input => self.client(request),
             }
             self.drain_queues()?;
+            self.node.age_lease(self.config.tick);
             self.node.advance();
             self.node.effects().check()?;
             self.check_journal()?;
