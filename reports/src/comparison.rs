@@ -319,8 +319,8 @@ impl Words {
 
 /// The note that follows the build names in a rolling-upgrade comparison.
 fn rolling(record: &ComparisonRecord) -> &'static str {
-    const NOTE: &str = " · every run started with A, then restarted its nodes one by one with the build under \
-         test";
+    const NOTE: &str = " · every run started with A, then restarted its nodes one by one \
+                        with the build under test";
     if record.is_rolling { NOTE } else { "" }
 }
 

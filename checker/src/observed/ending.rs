@@ -22,7 +22,8 @@ const HEALING: Heading = Heading::new("healing", "every fault was healed");
 // The text around the runner's reasons. `facts_of_record` strips it to recover them.
 const INCOMPLETE_PREFIX: &str = "The recorded data was checked, but ";
 const INCOMPLETE_ADVICE: &str = " Fix that cause and run again; the server logs may show more.";
-const UNHEALED_ADVICE: &str = ". The final checks are therefore incomplete. Look for the cause in the server logs, then run again.";
+const UNHEALED_ADVICE: &str = ". The final checks are therefore incomplete. Look for the cause in \
+                               the server logs, then run again.";
 
 /// The facts about how a run ended.
 #[derive(Clone, Debug, Default)]
@@ -88,9 +89,9 @@ impl Ending {
             Fact::Note { text } => self.notes.push(text),
             Fact::Dials { redirected, trouble, .. } => {
                 if redirected.is_empty() {
-                    let notes = "no connection between nodes was observed, so partitions had nothing to \
-                         block";
-                    self.dials.push(notes.to_owned());
+                    let note = "no connection between nodes was observed, so partitions had \
+                                nothing to block";
+                    self.dials.push(note.to_owned());
                 }
                 self.dials.extend(trouble.into_keys());
             }

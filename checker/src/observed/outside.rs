@@ -91,7 +91,8 @@ impl Interference {
                 "Stop any leftover server or supervisor that uses its address, then run again."
             }
             Interference::Killed => {
-                "Check `dmesg` for the OOM killer and look for other programs that signal it, then run again."
+                "Check `dmesg` for the OOM killer and look for other programs that signal it, \
+                 then run again."
             }
             Interference::Machine(_) => "Fix that on the host machine, then run again.",
             Interference::Stopped => {

@@ -243,9 +243,11 @@ fn too_few(required: &Requirements, counts: &Counts) -> Vec<String> {
         for ((when, least), count) in parts.into_iter().zip(counts.of_kind(kind)) {
             if count < least {
                 let (count, least) = (grouped(count), grouped(least));
-                reasons
-                    .push(format!("Too few {kind} operations succeeded {when}: {count} of the required {least}. Look at the client errors in the report; if the server is just \
-                         slow, raise --time or --clients."));
+                reasons.push(format!(
+                    "Too few {kind} operations succeeded {when}: {count} of the required {least}. \
+                     Look at the client errors in the report; if the server is just slow, raise \
+                     --time or --clients."
+                ));
             }
         }
     }
