@@ -145,7 +145,7 @@ pub(crate) fn short_title(check: &CheckResult) -> String {
 }
 
 pub(crate) fn tagline(record: &RunRecord) -> String {
-    let cut = record.interrupted.as_ref().map(|reason| format!("interrupted: {reason}"));
+    let cut = record.interrupted.as_ref().map(|reason| format!("ended early: {reason}"));
     let Some((check, finding)) = ranking::leading(&record.analysis) else {
         return dotted([Some(checks_in_words(&record.analysis)), cut]);
     };
