@@ -1,26 +1,26 @@
-//! Socket addresses as `connect(2)` takes them, and as we think of them.
+//! Converts between the raw socket addresses of `connect(2)` and [`SocketAddr`].
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-/// The length of the longest address that is understood: `struct sockaddr_in6`.
+/// The size of the largest supported address, `struct sockaddr_in6`.
 pub(crate) const LENGTH_MAX: usize = 28;
-/// `struct sockaddr_in`.
+/// The size of `struct sockaddr_in`.
 const LENGTH_IPV4: usize = 16;
-/// The kernel takes an IPv6 address without its scope.
+/// The kernel accepts an IPv6 address without its scope id.
 const LENGTH_IPV6_MIN: usize = 24;
 
-/// Where a dial is to go, and in which form that was said.
+/// The destination of a `connect` call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Destination {
-    /// An IPv4-mapped address is told as the IPv4 address that it means.
+    /// An IPv4-mapped address is converted to plain IPv4.
     pub(crate) address: SocketAddr,
-    /// The socket is one of IPv6, and takes only addresses in that form.
+    /// Whether the socket is an IPv6 socket, which accepts only IPv6 addresses.
     pub(crate) is_ipv6: bool,
 }
 
 impl Destination {
-    /// Understands what a process handed to `connect`; `None` for every other family, and for what the kernel would
-    /// refuse as too short.
+    /// Parses the address argument of `connect`. Returns `None` for other families than IPv4 and
+    /// IPv6, and for addresses that the kernel would reject as too short.
     pub(crate) fn parse(bytes: &[u8]) -> Option<Self> {
         let family = i32::from(u16::from_ne_bytes(bytes.get(..2)?.try_into().ok()?));
         let port = u16::from_be_bytes(bytes.get(2..4)?.try_into().ok()?);
@@ -39,7 +39,7 @@ impl Destination {
         }
     }
 
-    /// An address in the form that this dial's socket takes.
+    /// Converts `to` to the address family of the socket.
     pub(crate) fn same_form(&self, to: SocketAddr) -> SocketAddr {
         match to {
             SocketAddr::V4(to) if self.is_ipv6 => {
@@ -49,8 +49,8 @@ impl Destination {
         }
     }
 
-    /// What has to be written where, counted from the beginning of what a process handed over, to make another address
-    /// of it: its port, and its IP address.
+    /// Returns the edits that make the raw address point to another port and IP address, as offsets
+    /// and new bytes.
     pub(crate) fn changes(&self, to: Ipv4Addr, port: u16) -> [(u64, Vec<u8>); 2] {
         let ip = match self.is_ipv6 {
             true => (8, to.to_ipv6_mapped().octets().to_vec()),
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_understood_in_both_forms_and_given_back_in_the_same() {
+    fn ipv4_and_mapped_addresses_are_parsed_and_keep_their_family() {
         let mut v4 = [0; 16];
         v4[..2].copy_from_slice(&(libc::AF_INET as u16).to_ne_bytes());
         v4[2..8].copy_from_slice(&[0x1b, 0xbc, 127, 7, 7, 2]);
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_short_or_of_another_family_is_nobodys_dial() {
+    fn short_addresses_and_other_families_are_ignored() {
         let inet = (libc::AF_INET as u16).to_ne_bytes();
         let inet6 = (libc::AF_INET6 as u16).to_ne_bytes();
         for length in 0..=28 {

@@ -1,4 +1,4 @@
-//! How a process gives the listener of its filter to whoever is to answer: over a socket, before it becomes the
+//! Passes a filter's listener to the supervisor over a Unix socket, before the process executes the
 //! program under test.
 
 use std::io::{self, IoSlice, IoSliceMut};
@@ -13,21 +13,23 @@ use nix::sys::socket::{ControlMessage, MsgFlags, recvmsg, sendmsg};
 use crate::filter::{Calls, Machine};
 use crate::kernel;
 
-/// Two ends: one for [`crate::supervise`], one for [`hand_over`] in the process that is to be redirected.
+/// Creates a socket pair: one end for [`crate::supervise`], and one for [`hand_over`] in the
+/// supervised process.
 ///
 /// # Errors
-/// Where no descriptor is left.
+/// Fails if the process has run out of descriptors.
 pub fn pair() -> io::Result<(UnixStream, OwnedFd)> {
     let (ours, theirs) = UnixStream::pair()?;
     Ok((ours, theirs.into()))
 }
 
-/// From now on this thread, whatever it starts and whatever it becomes cannot make these calls but by leave of who holds
-/// the other end. To be called before any other thread is started, which would go free.
+/// Installs the filter and sends its listener over `socket`. From then on, the supervisor answers
+/// the selected calls of this thread and its descendants, also after `exec`. Call this before
+/// starting other threads, because existing threads are not filtered.
 ///
 /// # Errors
-/// Where the kernel refuses: it is older than Linux 5.9, a container's own filter forbids it, or this process stands
-/// under such a filter already (EBUSY).
+/// Fails if the kernel is older than Linux 5.9, if a container's own filter forbids it, or if the
+/// process already has a filter with a listener (EBUSY).
 pub fn hand_over(socket: BorrowedFd<'_>, calls: Calls) -> io::Result<()> {
     let machine = Machine::here().ok_or_else(|| io::Error::from(io::ErrorKind::Unsupported))?;
     prctl::set_no_new_privs()?;
@@ -35,10 +37,10 @@ pub fn hand_over(socket: BorrowedFd<'_>, calls: Calls) -> io::Result<()> {
     send_descriptor(socket, listener.as_fd())
 }
 
-/// Gives a copy of a descriptor to whoever has the other end.
+/// Sends a copy of a descriptor over a Unix socket.
 ///
 /// # Errors
-/// Where nobody has.
+/// Fails if the other end is closed.
 pub fn send_descriptor(socket: BorrowedFd<'_>, descriptor: BorrowedFd<'_>) -> io::Result<()> {
     let descriptors = [descriptor.as_raw_fd()];
     let message = [ControlMessage::ScmRights(&descriptors)];
@@ -46,10 +48,10 @@ pub fn send_descriptor(socket: BorrowedFd<'_>, descriptor: BorrowedFd<'_>) -> io
     Ok(())
 }
 
-/// Waits for a descriptor; `None` where the other end was closed without one.
+/// Waits for a descriptor. Returns `None` if the other end is closed without sending one.
 ///
 /// # Errors
-/// Where the socket does not work.
+/// Fails if the socket cannot be read.
 pub fn receive_descriptor(socket: &UnixStream) -> io::Result<Option<OwnedFd>> {
     let mut byte = [0];
     let mut parts = [IoSliceMut::new(&mut byte)];

@@ -1,13 +1,14 @@
-//! The calls for which no crate has a safe form, each behind a function that has: the only `unsafe` of the project.
+//! Safe wrappers for the system calls that no crate wraps. This is the only `unsafe` code in the
+//! project.
 //!
-//! The contract, once for all: every pointer handed to the kernel points to a live value of the type that the call is
-//! documented to read or write (seccomp(2), seccomp_unotify(2), pidfd_getfd(2), socket(7), packet(7)) and outlives the
-//! call, which keeps none of them; every descriptor handed to it is borrowed from an owner; and every descriptor that it
-//! returns is new, and gets its one owner here. Nothing else is assumed: a process that hands out nonsense makes calls
-//! fail, no more.
+//! All wrappers rely on the same rules. Each pointer passed to the kernel refers to a live value of
+//! the documented type (see seccomp(2), seccomp_unotify(2), pidfd_getfd(2), socket(7) and
+//! packet(7)), and the kernel does not keep it after the call. Each descriptor passed in is
+//! borrowed from its owner. Each descriptor returned is new, and gets its only owner here. Nothing
+//! is assumed about the supervised process: invalid arguments from it only make calls fail.
 #![expect(
     unsafe_code,
-    reason = "seccomp's listener and a foreign descriptor have no safe interface anywhere"
+    reason = "there is no safe interface for seccomp listeners or other processes' descriptors"
 )]
 
 use std::io;
@@ -18,35 +19,36 @@ use nix::sys::socket::{
     AddressFamily, ControlMessageOwned, SockFlag, SockType, setsockopt, socket, sockopt,
 };
 
-/// Of socket(7), missing in `libc`; the same number on all machines known here.
+/// From socket(7); missing in `libc`. The value is the same on all supported architectures.
 const SO_MEMINFO: c_int = 55;
-/// Of linux/if_packet.h, missing in `libc`.
+/// From linux/if_packet.h; missing in `libc`.
 const PACKET_VNET_HDR: c_int = 15;
-/// Of asm-generic/fcntl.h, missing in `libc` for most machines.
+/// From asm-generic/fcntl.h; missing in `libc` for most architectures.
 const F_SETSIG: c_int = 10;
-/// Frames that wait to be read; the kernel gives less where its own limit is lower.
+/// The receive buffer size of a packet socket. The kernel caps it at its own limit.
 const FRAMES_BYTES: usize = 4 << 20;
 
-/// A system call that waits for an answer.
+/// An intercepted system call that is waiting for a response.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Notification {
-    /// Its name, never used twice.
+    /// A unique id for this call.
     pub(crate) id: u64,
     pub(crate) thread: u32,
-    /// Which call it is.
+    /// The system call number.
     pub(crate) number: u32,
     pub(crate) arguments: [u64; 6],
 }
 
-/// Installs a filter for this thread, and for all that it starts or becomes. Returns the filter's listener.
+/// Installs a filter for this thread, which is inherited across `clone` and `exec`. Returns the
+/// filter's listener.
 ///
-/// The thread must have set `PR_SET_NO_NEW_PRIVS` before, or be privileged.
+/// The thread must be privileged or have set `PR_SET_NO_NEW_PRIVS`.
 pub(crate) fn install(filter: &[libc::sock_filter]) -> io::Result<OwnedFd> {
     let length = u16::try_from(filter.len()).map_err(io::Error::other)?;
     let program = libc::sock_fprog { len: length, filter: filter.as_ptr().cast_mut() };
     let install = |flags: c_ulong| {
-        // SAFETY: `program` lives until the call is over and names as many instructions as `filter` has, which the kernel
-        // copies and does not write.
+        // SAFETY: `program` outlives the call and holds the length of `filter`. The kernel only
+        // reads the instructions.
         let listener = unsafe {
             libc::syscall(
                 libc::SYS_seccomp,
@@ -59,17 +61,18 @@ pub(crate) fn install(filter: &[libc::sock_filter]) -> io::Result<OwnedFd> {
         unsafe { adopt(listener) }
     };
     let flags = libc::SECCOMP_FILTER_FLAG_NEW_LISTENER;
-    // Since Linux 5.19 no signal comes between a call that was taken and its answer, which would be lost.
+    // Since Linux 5.19, this flag stops signals from interrupting a call that we have received,
+    // which would lose our response.
     match install(flags | libc::SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV) {
         Err(error) if error.raw_os_error() == Some(libc::EINVAL) => install(flags),
         other => other,
     }
 }
 
-/// Takes the next call that waits; blocks while there is none.
+/// Blocks until a call is intercepted, and returns it.
 pub(crate) fn receive(listener: &OwnedFd) -> io::Result<Notification> {
     let data = libc::seccomp_data { nr: 0, arch: 0, instruction_pointer: 0, args: [0; 6] };
-    // The kernel insists on zeroes.
+    // The kernel requires a zeroed structure.
     let mut notification = libc::seccomp_notif { id: 0, pid: 0, flags: 0, data };
     control(listener, libc::SECCOMP_IOCTL_NOTIF_RECV, &mut notification)?;
     Ok(Notification {
@@ -80,42 +83,44 @@ pub(crate) fn receive(listener: &OwnedFd) -> io::Result<Notification> {
     })
 }
 
-/// Whether a call still waits: after what was read of its thread, that is the proof that it was that thread's.
+/// Whether the call is still waiting. If so, its thread id has not been reused, and data read
+/// through that id is valid.
 pub(crate) fn is_waiting(listener: &OwnedFd, id: u64) -> bool {
     let mut id = id;
     control(listener, libc::SECCOMP_IOCTL_NOTIF_ID_VALID, &mut id).is_ok()
 }
 
-/// Lets a call go on as if there were no filter.
+/// Lets the kernel execute the call normally.
 pub(crate) fn let_go(listener: &OwnedFd, id: u64) -> io::Result<()> {
     let flags = libc::SECCOMP_USER_NOTIF_FLAG_CONTINUE as u32;
     let mut response = libc::seccomp_notif_resp { id, val: 0, error: 0, flags };
     control(listener, libc::SECCOMP_IOCTL_NOTIF_SEND, &mut response).map(drop)
 }
 
-/// Answers a call in the kernel's place: 0, or an error number.
+/// Completes the call without executing it. `error` is an error number, or 0 for success.
 pub(crate) fn answer(listener: &OwnedFd, id: u64, error: i32) -> io::Result<()> {
     let mut response = libc::seccomp_notif_resp { id, val: 0, error: -error, flags: 0 };
     control(listener, libc::SECCOMP_IOCTL_NOTIF_SEND, &mut response).map(drop)
 }
 
-/// A copy of descriptor `theirs` of another process: the same socket, under a number of ours.
+/// Duplicates the descriptor `theirs` of another process into this process.
 pub(crate) fn fetch(process: u32, theirs: RawFd) -> io::Result<OwnedFd> {
-    // SAFETY: takes numbers only, and returns a new descriptor or a negative number.
+    // SAFETY: the call takes no pointers.
     let handle = unsafe { libc::syscall(libc::SYS_pidfd_open, process, 0 as c_uint) };
-    // SAFETY: as said above.
+    // SAFETY: `pidfd_open` returns a new descriptor or a negative number.
     let handle = unsafe { adopt(handle)? };
-    // SAFETY: as above; `handle` is open until the end of this function.
+    // SAFETY: the call takes no pointers, and `handle` stays open until this function returns.
     let copy =
         unsafe { libc::syscall(libc::SYS_pidfd_getfd, handle.as_raw_fd(), theirs, 0 as c_uint) };
-    // SAFETY: as said above.
+    // SAFETY: `pidfd_getfd` returns a new descriptor or a negative number.
     unsafe { adopt(copy) }
 }
 
-/// How many connection attempts a listening socket has dropped because its queue was full, since it exists. It wraps.
+/// Returns how many connection attempts a listening socket has dropped because its queue was full.
+/// The counter wraps around.
 ///
 /// # Errors
-/// Where the kernel, before Linux 4.12, does not tell.
+/// Fails on kernels older than Linux 4.12.
 pub fn connections_dropped(socket: impl AsFd) -> io::Result<u32> {
     let mut counts = [0_u32; libc::SK_MEMINFO_DROPS as usize + 1];
     let mut length = size_of_val(&counts) as libc::socklen_t;
@@ -138,18 +143,19 @@ pub fn connections_dropped(socket: impl AsFd) -> io::Result<u32> {
     Ok(counts[libc::SK_MEMINFO_DROPS as usize])
 }
 
-/// A socket that reads and writes whole IPv4 frames of an interface of this thread's network. Each stands behind a
-/// `virtio_net_hdr` of ten bytes, which says what is left to do for it: so long segments stay whole, and nobody has to compute
-/// sums.
+/// Opens a socket that reads and writes whole IPv4 frames on an interface in this thread's network
+/// namespace. Each frame is preceded by a 10-byte `virtio_net_hdr` that describes pending offloads,
+/// so the caller need not split large segments or compute checksums.
 ///
 /// # Errors
-/// Where this thread may not look at packets there, or there is no such interface.
+/// Fails if this thread may not open packet sockets, or if the interface does not exist.
 pub fn packets(interface: u16) -> io::Result<OwnedFd> {
     let flags = SockFlag::SOCK_CLOEXEC;
     let socket = socket(AddressFamily::Packet, SockType::Raw, flags, None)?;
     setsockopt(&socket, sockopt::RcvBuf, &FRAMES_BYTES)?;
     let is_wanted: c_int = 1;
-    // SAFETY: the option is a number, which lives until the call is over, and whose size is given.
+    // SAFETY: the option value is an integer that outlives the call, and its size is passed with
+    // it.
     let set = unsafe {
         libc::setsockopt(
             socket.as_raw_fd(),
@@ -177,12 +183,13 @@ pub fn packets(interface: u16) -> io::Result<OwnedFd> {
     if bound < 0 { Err(io::Error::last_os_error()) } else { Ok(socket) }
 }
 
-/// Has the kernel send SIGKILL to a process group whenever there is something new to read here (fcntl(2), "Managing
-/// signals"). It does so within the call that causes the news, so a member that causes it does nothing more. The group is
-/// the one that has this number now, whoever has it later.
+/// Makes the kernel send SIGKILL to a process group whenever `descriptor` has new input (see
+/// fcntl(2), "Managing signals"). The signal is sent within the system call that causes the input,
+/// so a group member that makes that call runs no further. The group is looked up now, so later
+/// reuse of its id is harmless.
 ///
 /// # Errors
-/// Where there is no such group, or the descriptor cannot signal.
+/// Fails if the group does not exist, or if the descriptor does not support signals.
 pub fn kill_on_input(descriptor: impl AsFd, group: u32) -> io::Result<()> {
     let group = c_int::try_from(group).map_err(io::Error::other)?;
     let flags = libc::O_ASYNC | libc::O_NONBLOCK;
@@ -194,32 +201,34 @@ pub fn kill_on_input(descriptor: impl AsFd, group: u32) -> io::Result<()> {
     })
 }
 
-/// The descriptors that came with a message, which the kernel made for it.
+/// Takes ownership of the descriptors received in a control message.
 pub(crate) fn received(message: ControlMessageOwned) -> Vec<OwnedFd> {
     let ControlMessageOwned::ScmRights(descriptors) = message else { return Vec::new() };
-    // SAFETY: the message was received by the caller and is used up here, so nobody else owns them.
+    // SAFETY: the kernel created these descriptors for the message, which is consumed here, so they
+    // have no other owner.
     let adopt = |descriptor| unsafe { OwnedFd::from_raw_fd(descriptor) };
     descriptors.into_iter().map(adopt).collect()
 }
 
-/// The owner of a descriptor that a call has just returned.
+/// Takes ownership of a descriptor that a system call has just returned.
 ///
 /// # Safety
-/// `returned` is what a call returned that gives a new descriptor, or a negative number and `errno`.
+/// `returned` must be the result of a call that returns a new descriptor, or a negative number with
+/// `errno` set.
 unsafe fn adopt(returned: c_long) -> io::Result<OwnedFd> {
     match RawFd::try_from(returned) {
-        // SAFETY: the caller's promise: it is new, so nobody else owns it.
+        // SAFETY: the caller guarantees that the descriptor is new, so it has no other owner.
         Ok(descriptor @ 0..) => Ok(unsafe { OwnedFd::from_raw_fd(descriptor) }),
         _ => Err(io::Error::last_os_error()),
     }
 }
 
-/// One request to a listener. The type of `value` is the one whose size is part of `request`'s number: each caller is one of
-/// the pairs of linux/seccomp.h.
+/// Sends an ioctl to a listener. `T` must be the type that linux/seccomp.h defines for `request`.
 fn control<T>(listener: &OwnedFd, request: libc::Ioctl, value: &mut T) -> io::Result<c_int> {
     debug_assert_eq!(size_of::<T>(), (request as usize >> 16) & 0x3fff);
-    // SAFETY: `value` is live, exclusively ours, and as large as `request` says, which is asserted; the kernel reads or
-    // writes that much. All types used are plain numbers, of which any bits are a value.
+    // SAFETY: `value` is exclusively borrowed and has the size encoded in `request` (asserted
+    // above), which is how much the kernel accesses. All types used here consist of integers, so
+    // any bit pattern is valid.
     let result = unsafe { libc::ioctl(listener.as_raw_fd(), request, std::ptr::from_mut(value)) };
     if result < 0 { Err(io::Error::last_os_error()) } else { Ok(result) }
 }

@@ -1,32 +1,34 @@
-//! Sends the dials of unmodified processes elsewhere, and answers their calls for durability in the disk's place.
+//! Redirects the connections of unmodified programs, and delays or fails their syncs.
 //!
-//! A process that is to be redirected installs a seccomp filter before it becomes the program under test
-//! ([`hand_over`]): the kernel then stops every `connect(2)` of that program and of all it starts, and tells the
-//! holder of the filter's *listener*. That is the runner ([`supervise`]): it reads where the dial was to go, asks a
-//! table, and connects the very same socket to another address, or lets the call go on as it was.
+//! A process installs a seccomp filter before it executes the program under test ([`hand_over`]). The kernel then suspends
+//! each `connect(2)` of that program and its descendants, and notifies the holder of the filter's *listener*. That is the
+//! runner ([`supervise`]). It reads the destination, looks it up in a routing table, and either connects the same socket to
+//! another address or lets the call continue.
 //!
-//! - **What it needs**: Linux 5.9, `PR_SET_NO_NEW_PRIVS`, and the right to read the memory of one's own children. No
-//!   root, no user namespace, no cooperation of the program, and no library in it: static programs are caught as well.
-//! - **What is caught**: `connect` on IPv4 and IPv4-mapped IPv6 stream sockets, blocking or not, of any thread and any
-//!   descendant. What could go round it is refused: `io_uring_setup` and calls of a foreign instruction set as if the kernel
-//!   had none, `MSG_FASTOPEN` as if the protocol had none.
-//! - **How**: the process's own socket is fetched with `pidfd_getfd` and connected. Where that is denied (Docker's default
-//!   profile), the address that the process handed over is written anew in its memory, and its call goes on. Either way
-//!   it is its own socket, with its options, its registrations with `epoll`, and whatever `connect` says to it.
-//! - **Syncs**: `fsync`, `fdatasync`, `msync` and `syncfs` are stopped only where somebody answers them ([`Syncs`]), as
-//!   each costs a switch to another process and back.
-//! - **What it is not**: a jail. A program that means to get round it can; one under test does not.
-//! - **What it does not know**: nodes, proxies and rules. It is given addresses.
+//! - **Requirements**: Linux 5.9, `PR_SET_NO_NEW_PRIVS`, and permission to read the memory of child processes. Root, user
+//!   namespaces and preloaded libraries are not needed, so statically linked programs work too.
+//! - **Connections**: `connect` is intercepted on IPv4 and IPv4-mapped IPv6 stream sockets, blocking or not, in all threads
+//!   and descendants. Calls that could bypass the filter are refused: `io_uring_setup` and calls of another instruction set
+//!   with ENOSYS, and `MSG_FASTOPEN` with EOPNOTSUPP.
+//! - **Method**: the supervisor fetches the program's socket with `pidfd_getfd` and connects it. If that is denied, as in
+//!   Docker's default profile, it overwrites the address in the program's memory and lets the call continue. Either way the
+//!   program keeps its own socket, with its options and `epoll` registrations, and gets the real result of `connect`.
+//! - **Syncs**: `fsync`, `fdatasync`, `msync` and `syncfs` can be delayed or failed ([`Syncs`]). Other calls that affect
+//!   durability are reported ([`FileEffect`]). Each costs two context switches, so they are intercepted only on request.
 //!
-//! A filter cannot be taken off again, and a listener that nobody holds any more makes every `connect` fail with ENOSYS:
-//! a program outlives its supervisor only disconnected.
+//! This is not a sandbox: a program that tries to bypass the filter can do so. The crate deals only with addresses and files,
+//! and knows nothing about nodes, proxies or faults.
+//!
+//! A filter cannot be removed. If a program outlives its supervisor, all intercepted calls fail with ENOSYS.
 
 mod address;
+mod file_call;
 mod filter;
 mod handover;
 mod kernel;
 mod supervisor;
 
+pub use file_call::FileEffect;
 pub use filter::Calls;
 pub use handover::{hand_over, pair, receive_descriptor, send_descriptor};
 pub use kernel::{connections_dropped, kill_on_input, packets};

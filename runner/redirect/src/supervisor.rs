@@ -1,7 +1,9 @@
-//! Answers the calls of one program: a thread that lives as long as any process under its filter.
+//! The thread that answers a program's intercepted system calls. It runs until the last process
+//! under the filter has exited.
 //!
-//! It dials and never waits. Where the program wants to wait its call goes on, and the kernel waits for the socket that is on
-//! its way: so signals, time limits and a second `connect` are to the program what they always are.
+//! The supervisor starts connections but never waits for one. A blocking `connect` continues in the
+//! kernel, which waits for the pending connection. Signals, timeouts and a repeated `connect`
+//! therefore behave as usual.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -10,7 +12,7 @@ use std::net::SocketAddr;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
 use std::os::unix::fs::FileExt;
 use std::os::unix::net::UnixStream;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -22,58 +24,69 @@ use nix::sys::socket::sockopt::SockType as TypeOf;
 use nix::sys::socket::{SockType, SockaddrIn, SockaddrIn6, connect, getsockopt};
 
 use crate::address::{Destination, LENGTH_MAX};
-use crate::filter::{Calls, Machine};
+use crate::file_call::{self, FileCall, FileEffect};
+use crate::filter::{Calls, FileSyscall, Machine};
 use crate::handover;
 use crate::kernel::{self, Notification};
 
-/// What became of a dial.
+/// The outcome of an intercepted `connect`, with the address that the program asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Dial {
-    /// It went where the table says.
+    /// The connection was redirected according to the routing table.
     Redirected(SocketAddr),
-    /// It went on to where it was meant to go.
+    /// The connection went to its original destination.
     Passed(SocketAddr),
-    /// It was to be redirected, could not be, and was refused: rather no connection than one that no rule reaches.
+    /// Redirecting failed for the given reason. The connection was refused, because it would have
+    /// bypassed all network faults.
     Refused(SocketAddr, String),
-    /// Where it was to go could not be read, and it went on.
+    /// The destination could not be read for the given reason, and the call continued unchanged.
     Unread(String),
 }
 
-/// The table, and who is told. Both are called from the supervisor's threads and have to return soon: a process waits.
+/// Routes a program's connections and records their outcomes. The methods run on the supervisor's
+/// thread while the program waits, so they must return quickly.
 pub trait Dials: Send + Sync {
-    /// Where a dial of `destination` is to go; `None`: where it was meant to.
+    /// Returns the address to connect to instead of `destination`, or `None` to leave the
+    /// connection unchanged.
     fn route(&self, destination: SocketAddr) -> Option<SocketAddr>;
 
-    /// A dial is answered so. Told before the process goes on.
+    /// Records an outcome. This is called before the program continues.
     fn note(&self, dial: Dial);
 }
 
-/// What becomes of a call that is to make something durable.
+/// The response to an intercepted sync. The default executes the sync immediately.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Answer {
-    /// It waits for so long first.
+    /// How long the call is delayed.
     pub after: Duration,
-    /// Then it fails with this error number; `None`: it is made.
+    /// The error number that the call returns after the delay, or `None` to execute the call.
     pub error: Option<i32>,
 }
 
-/// Who answers a program's calls for durability, from the supervisor's thread: the program's other calls wait meanwhile.
+/// Decides the outcome of a program's syncs. The methods run on the supervisor's thread, so the
+/// program's other intercepted calls wait meanwhile.
 pub trait Syncs: Send + Sync {
-    /// What becomes of a call for the file behind this path of /proc; `None`: it names no file.
+    /// Answers `fsync`, `fdatasync`, `msync` or `syncfs`. `file` is a path below `/proc` that leads
+    /// to the synced file, or `None` if the call may cover several files.
     fn answer(&self, file: Option<&Path>) -> Answer;
+
+    /// Reports a call of `thread` that is about to affect `file`, or any file if `file` is `None`. The call is executed afterwards, and may still fail.
+    fn observe(&self, thread: u32, file: Option<&Path>, effect: FileEffect) {
+        let _ = (thread, file, effect);
+    }
 }
 
-/// Who answers which calls; those that nobody answers are not stopped.
+/// The handlers for a program's system calls. Calls without a handler are not intercepted.
 #[derive(Clone, Default)]
 pub struct Answers {
-    /// Those that dial.
+    /// The handler for `connect`.
     pub dials: Option<Arc<dyn Dials>>,
-    /// Those that make files durable.
+    /// The handler for syncs and related file calls.
     pub syncs: Option<Arc<dyn Syncs>>,
 }
 
 impl Answers {
-    /// The calls that have to be stopped.
+    /// The calls that the filter must intercept for these handlers.
     pub fn calls(&self) -> Calls {
         Calls { dials: self.dials.is_some(), syncs: self.syncs.is_some() }
     }
@@ -85,30 +98,35 @@ impl<D: Dials + 'static> From<Arc<D>> for Answers {
     }
 }
 
-/// Answers the calls of the process that holds the other end of `socket`, and of all that it starts, from a thread that
-/// ends with the last of them, or at once where that process never hands its listener over.
+/// Starts a thread that answers the calls of the process at the other end of `socket`, and of its
+/// descendants. The thread ends when the last of them exits, or when the socket is closed without a
+/// listener having been sent.
 ///
 /// # Errors
-/// Where no thread can be started.
+/// Fails if the thread cannot be started.
 pub fn supervise(socket: UnixStream, answers: Answers) -> io::Result<thread::JoinHandle<()>> {
     thread::Builder::new().name("calls".into()).spawn(move || {
         let Answers { dials, syncs } = answers;
-        let dials = dials.unwrap_or_else(|| Arc::new(Nowhere));
+        let dials = dials.unwrap_or_else(|| Arc::new(NoRedirects));
         let listener = match handover::receive_descriptor(&socket) {
             Ok(Some(listener)) => listener,
             Ok(None) => return,
-            Err(error) => return dials.note(Dial::Unread(format!("no listener: {error}"))),
+            Err(error) => {
+                return dials.note(Dial::Unread(format!(
+                    "could not receive the seccomp listener: {error}"
+                )));
+            }
         };
         drop(socket);
-        let (rewritten, late) = (BTreeMap::new(), Vec::new());
-        Supervisor { listener, dials, syncs, rewritten, late }.watch();
+        let (rewritten, delayed) = (BTreeMap::new(), Vec::new());
+        Supervisor { listener, dials, syncs, rewritten, delayed }.watch();
     })
 }
 
-/// Where nobody answers dials, none is stopped.
-struct Nowhere;
+/// The placeholder handler for a program whose connections are not intercepted.
+struct NoRedirects;
 
-impl Dials for Nowhere {
+impl Dials for NoRedirects {
     fn route(&self, _destination: SocketAddr) -> Option<SocketAddr> {
         None
     }
@@ -120,128 +138,143 @@ struct Supervisor {
     listener: OwnedFd,
     dials: Arc<dyn Dials>,
     syncs: Option<Arc<dyn Syncs>>,
-    /// Calls that wait for their time, by their ids, and what becomes of them then.
-    late: Vec<(Instant, u64, Move)>,
-    /// Addresses that were written into the program's memory, and what had stood there: it may dial them again.
+    /// Delayed calls: when each is due, its id, and its response.
+    delayed: Vec<(Instant, u64, Response)>,
+    /// Maps each address that we wrote into the program's memory to the original address, because
+    /// the program may reuse the buffer.
     rewritten: BTreeMap<SocketAddr, SocketAddr>,
 }
 
-/// What to do with a call.
+/// The response to an intercepted call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Move {
-    /// It goes on, in the kernel.
-    LetGo,
-    /// It comes back with this error number, or 0.
+enum Response {
+    /// The kernel executes the call.
+    Continue,
+    /// The call fails with this error number, or succeeds if it is 0.
     Answer(i32),
 }
 
 impl Supervisor {
     fn watch(&mut self) {
         loop {
-            let timeout = self.answer_late();
-            let mut look = [PollFd::new(self.listener.as_fd(), PollFlags::POLLIN)];
-            match poll(&mut look, timeout) {
+            let timeout = self.answer_delayed();
+            let mut ready = [PollFd::new(self.listener.as_fd(), PollFlags::POLLIN)];
+            match poll(&mut ready, timeout) {
                 Ok(0) | Err(Errno::EINTR) => continue,
                 Err(_) => break,
                 Ok(_) => {}
             }
-            let seen = look[0].revents().unwrap_or(PollFlags::POLLERR);
+            let seen = ready[0].revents().unwrap_or(PollFlags::POLLERR);
             if !seen.contains(PollFlags::POLLIN) {
-                // Hung up: no process is left under the filter.
+                // The listener hangs up when no process is left under the filter.
                 break;
             }
-            // Who made the call may have been killed meanwhile: then there is nothing to take, and nobody to answer.
+            // This fails if the caller has been killed meanwhile.
             let Ok(notification) = kernel::receive(&self.listener) else { continue };
-            let is_dial = Machine::here().is_some_and(|it| it.connect == notification.number);
-            match self.syncs.clone().filter(|_| !is_dial) {
-                Some(syncs) => {
-                    let Answer { after, error } = syncs.answer(synced(&notification).as_deref());
-                    let then = error.map_or(Move::LetGo, Move::Answer);
-                    self.late.push((Instant::now() + after, notification.id, then));
+            match Machine::here().and_then(|machine| machine.file_syscall(notification.number)) {
+                Some(syscall) => {
+                    let Answer { after, error } = self.answer_file_call(syscall, &notification);
+                    let then = error.map_or(Response::Continue, Response::Answer);
+                    self.delayed.push((Instant::now() + after, notification.id, then));
                 }
                 None => {
-                    let what = self.look_at(&notification);
-                    self.answer(notification.id, what);
+                    let response = self.handle_connect(&notification);
+                    self.answer(notification.id, response);
                 }
             }
         }
     }
 
-    /// Whoever made the call may be gone.
-    fn answer(&self, id: u64, what: Move) {
-        let _ = match what {
-            Move::LetGo => kernel::let_go(&self.listener, id),
-            Move::Answer(error) => kernel::answer(&self.listener, id, error),
+    fn answer_file_call(&self, syscall: FileSyscall, call: &Notification) -> Answer {
+        match (&self.syncs, file_call::decode(syscall, call)) {
+            (Some(syncs), Some(FileCall::Sync(file))) => return syncs.answer(file.as_deref()),
+            (Some(syncs), Some(FileCall::Effect(file, effect))) => {
+                syncs.observe(call.thread, file.as_deref(), effect);
+            }
+            _ => {}
+        }
+        Answer::default()
+    }
+
+    /// Errors are ignored because the caller may have been killed.
+    fn answer(&self, id: u64, response: Response) {
+        let _ = match response {
+            Response::Continue => kernel::let_go(&self.listener, id),
+            Response::Answer(error) => kernel::answer(&self.listener, id, error),
         };
     }
 
-    /// Answers the calls whose time has come. How long the next one has to wait.
-    fn answer_late(&mut self) -> PollTimeout {
+    /// Answers the delayed calls that are due, and returns the time until the next one.
+    fn answer_delayed(&mut self) -> PollTimeout {
         let now = Instant::now();
-        for (_, id, what) in self.late.extract_if(.., |(at, ..)| *at <= now).collect::<Vec<_>>() {
-            self.answer(id, what);
+        for (_, id, response) in
+            self.delayed.extract_if(.., |(at, ..)| *at <= now).collect::<Vec<_>>()
+        {
+            self.answer(id, response);
         }
-        let Some(next) = self.late.iter().map(|(at, ..)| *at).min() else {
+        let Some(next) = self.delayed.iter().map(|(at, ..)| *at).min() else {
             return PollTimeout::NONE;
         };
-        // A whole millisecond more: one too early would look again at once.
+        // Round up, because waking early would cause a busy loop.
         let wait = next.saturating_duration_since(now) + Duration::from_millis(1);
         PollTimeout::try_from(wait).unwrap_or(PollTimeout::MAX)
     }
 
-    fn look_at(&mut self, call: &Notification) -> Move {
+    fn handle_connect(&mut self, call: &Notification) -> Response {
         let mut destination = match read_destination(call) {
             Ok(Some(destination)) => destination,
-            // Of no family that is redirected, or nonsense, which the kernel refuses.
-            Ok(None) => return Move::LetGo,
+            // The address family is not redirected, or the address is invalid and the kernel will
+            // reject it.
+            Ok(None) => return Response::Continue,
             Err(error) => {
                 if kernel::is_waiting(&self.listener, call.id) {
                     self.dials.note(Dial::Unread(error.to_string()));
                 }
-                return Move::LetGo;
+                return Response::Continue;
             }
         };
-        // Only now is it sure that the memory was that of the thread that waits.
+        // The thread id may have been reused. If the call is still waiting, we have read the right
+        // process's memory.
         if !kernel::is_waiting(&self.listener, call.id) {
-            return Move::LetGo;
+            return Response::Continue;
         }
-        if let Some(meant) = self.rewritten.get(&destination.address) {
-            destination.address = *meant;
+        if let Some(original) = self.rewritten.get(&destination.address) {
+            destination.address = *original;
         }
         let Some(to) = self.dials.route(destination.address) else {
             self.dials.note(Dial::Passed(destination.address));
-            return Move::LetGo;
+            return Response::Continue;
         };
-        // The kernel takes the lower half.
+        // The kernel uses only the lower 32 bits.
         let descriptor = call.arguments[0] as RawFd;
         let fetched =
             process_of(call.thread).and_then(|process| kernel::fetch(process, descriptor));
         let dialled = match fetched {
-            // It was another thread's socket, or nobody dials any more.
-            Ok(_) if !kernel::is_waiting(&self.listener, call.id) => return Move::LetGo,
+            // The caller is gone, so the socket may belong to another process.
+            Ok(_) if !kernel::is_waiting(&self.listener, call.id) => return Response::Continue,
             Ok(socket) => dial(&socket, destination.same_form(to)),
-            Err(error) if error.raw_os_error() == Some(libc::EBADF) => return Move::LetGo,
-            Err(_) => self.rewrite(call, destination, to).map(|()| (true, Move::LetGo)),
+            Err(error) if error.raw_os_error() == Some(libc::EBADF) => return Response::Continue,
+            Err(_) => self.rewrite(call, destination, to).map(|()| (true, Response::Continue)),
         };
         match dialled {
-            Ok((is_new, what)) => {
+            Ok((is_new, response)) => {
                 if is_new {
                     self.dials.note(Dial::Redirected(destination.address));
                 }
-                what
+                response
             }
             Err(error) => {
                 if kernel::is_waiting(&self.listener, call.id) {
                     self.dials.note(Dial::Refused(destination.address, error.to_string()));
                 }
-                Move::Answer(libc::ENETUNREACH)
+                Response::Answer(libc::ENETUNREACH)
             }
         }
     }
 
-    /// Where a container's own filter keeps the program's socket from us: writes another address into the program's
-    /// memory, with which its call then goes on. That it dials from a stream socket is taken for granted: nobody is known
-    /// to `connect` one of datagrams to a server's TCP port.
+    /// Overwrites the destination in the program's memory. This is the fallback if a container's
+    /// own filter denies access to the socket. It assumes a stream socket, because programs are not
+    /// known to connect datagram sockets to a server's TCP port.
     fn rewrite(
         &mut self,
         call: &Notification,
@@ -252,7 +285,7 @@ impl Supervisor {
             return Err(io::Error::from_raw_os_error(libc::EAFNOSUPPORT));
         };
         let memory = File::options().write(true).open(memory_of(call.thread))?;
-        // What was opened is the memory of the thread that waits, or of nobody who dials.
+        // Check that the opened memory still belongs to the caller.
         if kernel::is_waiting(&self.listener, call.id) {
             for (at, bytes) in destination.changes(*proxy.ip(), proxy.port()) {
                 memory.write_all_at(&bytes, call.arguments[1] + at)?;
@@ -263,54 +296,47 @@ impl Supervisor {
     }
 }
 
-/// Dials from the program's own socket, which goes on without anybody who waits. Whether it is a new dial, and what the
-/// program is to hear.
-fn dial(socket: &OwnedFd, to: SocketAddr) -> io::Result<(bool, Move)> {
+/// Starts connecting the program's socket without blocking. Returns whether this is a new
+/// connection attempt, and the response for the program.
+fn dial(socket: &OwnedFd, to: SocketAddr) -> io::Result<(bool, Response)> {
     if getsockopt(socket, TypeOf) != Ok(SockType::Stream) {
-        return Ok((false, Move::LetGo));
+        return Ok((false, Response::Continue));
     }
     let flags = OFlag::from_bits_retain(fcntl(socket, FcntlArg::F_GETFL)?);
     let is_blocking = !flags.contains(OFlag::O_NONBLOCK);
     if is_blocking {
         fcntl(socket, FcntlArg::F_SETFL(flags | OFlag::O_NONBLOCK))?;
     }
-    let said = match to {
+    let result = match to {
         SocketAddr::V4(to) => connect(socket.as_raw_fd(), &SockaddrIn::from(to)),
         SocketAddr::V6(to) => connect(socket.as_raw_fd(), &SockaddrIn6::from(to)),
     };
     if is_blocking {
         fcntl(socket, FcntlArg::F_SETFL(flags))?;
     }
-    Ok(match said {
-        // The kernel looks at the address of a socket that is not on its way yet, and of no other.
-        Err(Errno::EINPROGRESS) if is_blocking => (true, Move::LetGo),
-        Err(Errno::EALREADY) if is_blocking => (false, Move::LetGo),
-        Err(error @ (Errno::EALREADY | Errno::EISCONN)) => (false, Move::Answer(error as i32)),
-        Err(error) => (true, Move::Answer(error as i32)),
-        // An earlier dial has arrived.
-        Ok(()) => (false, Move::Answer(0)),
+    Ok(match result {
+        // The kernel ignores the address if the socket is already connecting, so the original call
+        // just waits.
+        Err(Errno::EINPROGRESS) if is_blocking => (true, Response::Continue),
+        Err(Errno::EALREADY) if is_blocking => (false, Response::Continue),
+        Err(error @ (Errno::EALREADY | Errno::EISCONN)) => (false, Response::Answer(error as i32)),
+        Err(error) => (true, Response::Answer(error as i32)),
+        // An earlier attempt has completed.
+        Ok(()) => (false, Response::Answer(0)),
     })
 }
 
-/// Where a call of `connect(descriptor, address, length)` is to go.
+/// Reads the destination of a `connect(descriptor, address, length)` call.
 fn read_destination(call: &Notification) -> io::Result<Option<Destination>> {
     let [_, address, length, ..] = call.arguments;
     let length = usize::try_from(length).unwrap_or(usize::MAX).min(LENGTH_MAX);
     let mut bytes = [0; LENGTH_MAX];
     match File::open(memory_of(call.thread))?.read_exact_at(&mut bytes[..length], address) {
         Ok(()) => Ok(Destination::parse(&bytes[..length])),
-        // A pointer to nowhere: the kernel will say EFAULT.
+        // The pointer is invalid, so the kernel will return EFAULT.
         Err(error) if error.raw_os_error() == Some(libc::EIO) => Ok(None),
         Err(error) => Err(error),
     }
-}
-
-/// The file that a call of `fsync(descriptor)` is about; `None`: the call names none.
-fn synced(call: &Notification) -> Option<PathBuf> {
-    let names_file = Machine::here()?.file_syncs.contains(&call.number);
-    // The kernel takes the lower half.
-    let descriptor = call.arguments[0] as RawFd;
-    names_file.then(|| format!("/proc/{}/fd/{descriptor}", call.thread).into())
 }
 
 fn memory_of(thread: u32) -> String {
@@ -321,7 +347,7 @@ fn process_of(thread: u32) -> io::Result<u32> {
     let status = fs::read_to_string(format!("/proc/{thread}/status"))?;
     let line = status.lines().find_map(|line| line.strip_prefix("Tgid:"));
     line.and_then(|number| number.trim().parse().ok())
-        .ok_or_else(|| io::Error::other(format!("/proc/{thread}/status names no process")))
+        .ok_or_else(|| io::Error::other(format!("/proc/{thread}/status has no Tgid line")))
 }
 
 #[cfg(test)]

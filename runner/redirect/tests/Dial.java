@@ -3,7 +3,7 @@ import java.net.Socket;
 import java.nio.ByteBuffer;
 import java.nio.channels.SocketChannel;
 
-/** Dials as a server on a JVM does: with a time-out, and by a channel. */
+/** Connects in the two ways that JVM servers use: with a timeout, and through a channel. */
 public class Dial {
     public static void main(String[] arguments) throws Exception {
         String[] to = System.getenv("WHITEWATER_TEST_TO").split(":");

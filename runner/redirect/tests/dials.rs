@@ -1,9 +1,9 @@
-//! Real programs dial under the filter, and arrive where the table says.
+//! Checks that real programs under the filter connect to the addresses in the routing table.
 //!
-//! The program is this very test: started once more, it puts itself under the filter and plays the part that the
-//! environment names.
+//! The program is this test binary. It is started again, installs the filter, and runs the scenario
+//! that an environment variable names.
 
-#![expect(clippy::unwrap_used, reason = "what is missing here fails the test")]
+#![expect(clippy::unwrap_used, reason = "a missing value fails the test")]
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -35,7 +35,7 @@ const THREADS: usize = 100;
 const DIALS: Calls = Calls { dials: true, syncs: false };
 const JAVA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/Dial.java");
 
-/// A server that says one letter to everybody.
+/// Starts a server that sends one letter to each client.
 fn server(letter: u8) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
@@ -63,7 +63,7 @@ impl Dials for Table {
     }
 }
 
-/// A program under the filter, and who answers it.
+/// A program under the filter, with its supervisor.
 struct Program {
     child: Child,
     supervisor: JoinHandle<()>,
@@ -71,16 +71,16 @@ struct Program {
 }
 
 impl Program {
-    fn start(part: &str, to: SocketAddr, routes: &[(SocketAddr, SocketAddr)]) -> Self {
+    fn start(scenario: &str, to: SocketAddr, routes: &[(SocketAddr, SocketAddr)]) -> Self {
         let routes = routes.iter().copied().collect();
         let table = Arc::new(Table { routes, ..Table::default() });
         let (ours, theirs) = pair().unwrap();
         let supervisor = supervise(ours, table.clone().into()).unwrap();
-        let child = play(part, to).stdin(theirs).spawn().unwrap();
+        let child = scenario_command(scenario, to).stdin(theirs).spawn().unwrap();
         Self { child, supervisor, table }
     }
 
-    /// Waits for the program's end and, which is not the same, for its supervisor's.
+    /// Waits until both the program and its supervisor have ended.
     fn end(mut self) -> (ExitStatus, Vec<Dial>) {
         let status = self.child.wait().unwrap();
         let (ended, end) = mpsc::channel();
@@ -91,41 +91,46 @@ impl Program {
     }
 }
 
-/// This test once more, in that part.
-fn play(part: &str, to: SocketAddr) -> Command {
+/// The command that runs a scenario in a new process of this test binary.
+fn scenario_command(scenario: &str, to: SocketAddr) -> Command {
     let mut command = Command::new(std::env::current_exe().unwrap());
     command.args(["the_program_plays_its_part", "--exact", "--nocapture", "--test-threads=1"]);
-    command.env(PART, part).env(TO, to.to_string()).stdout(Stdio::null());
+    command.env(PART, scenario).env(TO, to.to_string()).stdout(Stdio::null());
     command
 }
 
-/// Not a test: what the started program does. A panic is its exit code 101.
+/// The entry point of the child process; it does nothing as a normal test. A panic gives exit code
+/// 101.
 #[test]
 fn the_program_plays_its_part() {
-    let Ok(part) = std::env::var(PART) else { return };
+    let Ok(scenario) = std::env::var(PART) else { return };
     let to: SocketAddr = std::env::var(TO).unwrap().parse().unwrap();
-    let part = match part.strip_prefix("free ") {
+    let scenario = match scenario.strip_prefix("free ") {
         Some(rest) => rest.to_owned(),
-        None if part == "syncs" => {
+        None if scenario == "syncs" => {
             hand_over(std::io::stdin().as_fd(), Calls { dials: false, syncs: true }).unwrap();
-            part
+            scenario
         }
         None => {
             hand_over(std::io::stdin().as_fd(), DIALS).unwrap();
-            part
+            scenario
         }
     };
-    match part.as_str() {
+    match scenario.as_str() {
         "syncs" => {
             let file = std::fs::File::create(std::env::var(FILE).unwrap()).unwrap();
             assert_eq!(file.sync_all().unwrap_err().raw_os_error(), Some(nix::libc::EIO));
             let start = Instant::now();
             file.sync_data().unwrap();
             assert!(start.elapsed() >= LATE);
-            assert_eq!(said(TcpStream::connect(to).unwrap()), b'r', "nobody answers dials");
+            assert_eq!(
+                read_letter(TcpStream::connect(to).unwrap()),
+                b'r',
+                "connections are not intercepted"
+            );
         }
-        "blocking" => assert_eq!(said(TcpStream::connect(to).unwrap()), b'p'),
-        "passes" => assert_eq!(said(TcpStream::connect(to).unwrap()), b'r'),
+        "blocking" => assert_eq!(read_letter(TcpStream::connect(to).unwrap()), b'p'),
+        "passes" => assert_eq!(read_letter(TcpStream::connect(to).unwrap()), b'r'),
         "non-blocking" => assert_eq!(dial_without_waiting(to), Ok(b'p')),
         "refused" => {
             let error = TcpStream::connect(to).unwrap_err();
@@ -134,7 +139,7 @@ fn the_program_plays_its_part() {
         }
         "mapped" => {
             let mapped = Ipv4Addr::LOCALHOST.to_ipv6_mapped();
-            assert_eq!(said(TcpStream::connect((mapped, to.port())).unwrap()), b'p');
+            assert_eq!(read_letter(TcpStream::connect((mapped, to.port())).unwrap()), b'p');
         }
         "threads" => {
             let barrier = Barrier::new(THREADS);
@@ -142,13 +147,13 @@ fn the_program_plays_its_part() {
                 for _ in 0..THREADS {
                     scope.spawn(|| {
                         barrier.wait();
-                        assert_eq!(said(TcpStream::connect(to).unwrap()), b'p');
+                        assert_eq!(read_letter(TcpStream::connect(to).unwrap()), b'p');
                         assert_eq!(dial_without_waiting(to), Ok(b'p'));
                     });
                 }
             });
         }
-        "descendant" => assert!(play("free blocking", to).status().unwrap().success()),
+        "descendant" => assert!(scenario_command("free blocking", to).status().unwrap().success()),
         "datagram" => {
             let own = UdpSocket::bind("127.0.0.1:0").unwrap();
             own.connect(to).unwrap();
@@ -164,12 +169,13 @@ fn the_program_plays_its_part() {
         "twice" => panic!("{}", Command::new("python3").args(["-c", TWICE]).exec()),
         "stalled" => panic!("{}", Command::new("python3").args(["-c", STALLED]).exec()),
         "jvm" => panic!("{}", Command::new("java").arg(JAVA).exec()),
-        other => panic!("no part {other}"),
+        other => panic!("unknown scenario {other}"),
     }
 }
 
-/// A static program of another language, whose thread hears a signal in every moment of its dials: one in each, a little later than
-/// in the one before. Signals that came faster than a dial is answered would hold it up for ever, as they do with any slow call.
+/// Interrupts each `connect` with one signal, slightly later each time, to cover every phase of the
+/// call. Signals that arrive faster than a call is answered would block it forever, as with any
+/// slow call.
 const INTERRUPTED: &str = r#"
 import os, signal, socket
 host, port = os.environ["WHITEWATER_TEST_TO"].split(":")
@@ -184,12 +190,12 @@ for dial in range(1000):
     answers[answer] = answers.get(answer, 0) + 1
     own.close()
 signal.setitimer(signal.ITIMER_REAL, 0)
-# Before Linux 5.19 an answer may be lost: then the call is made again, and the socket has arrived.
+# Before Linux 5.19 a response can be lost. The call is then restarted, and finds the socket connected.
 assert 115 in answers and not set(answers) - {115, 0}, answers
 "#;
 
-/// What Linux says where `connect` is called again, as Perl does to learn what came of it; and a socket that is known to
-/// `epoll` before it dials, as those of Netty are.
+/// Calls `connect` a second time to learn the result, as Perl does. Also registers a socket with
+/// `epoll` before connecting, as Netty does.
 const TWICE: &str = r#"
 import errno, os, select, socket
 host, port = os.environ["WHITEWATER_TEST_TO"].split(":")
@@ -207,7 +213,8 @@ assert [own.connect_ex((host, int(port))) for _ in range(2)] == [0, errno.EISCON
 assert own.recv(1) == b"p" and own.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
 "#;
 
-/// The same of a socket that does not arrive. One that waits hears signals, and its own time limit.
+/// Repeats `connect` on a connection that never completes. A blocking call must still honour
+/// signals and its timeout.
 const STALLED: &str = r#"
 import errno, os, signal, socket, struct
 host, port = os.environ["WHITEWATER_TEST_TO"].split(":")
@@ -217,7 +224,7 @@ said = [own.connect_ex((host, int(port))) for _ in range(3)]
 assert said == [errno.EINPROGRESS, errno.EALREADY, errno.EALREADY], said
 own = socket.socket()
 own.setsockopt(socket.SOL_SOCKET, socket.SO_SNDTIMEO, struct.pack("ll", 0, 10_000))
-# Without us it is EINPROGRESS: the one difference that there is.
+# Without the filter this is EINPROGRESS. It is the only known difference.
 assert own.connect_ex((host, int(port))) == errno.EALREADY
 class Heard(Exception): pass
 def hear(*_): raise Heard
@@ -225,11 +232,11 @@ signal.signal(signal.SIGALRM, hear)
 signal.setitimer(signal.ITIMER_REAL, 0.01)
 try:
     socket.socket().connect((host, int(port)))
-    raise AssertionError("it arrived")
+    raise AssertionError("the connection succeeded")
 except Heard: pass
 "#;
 
-fn said(mut stream: TcpStream) -> u8 {
+fn read_letter(mut stream: TcpStream) -> u8 {
     let mut letter = [0];
     stream.read_exact(&mut letter).unwrap();
     letter[0]
@@ -240,11 +247,11 @@ fn tcp(flags: SockFlag) -> std::os::fd::OwnedFd {
 }
 
 fn in_address(address: SocketAddr) -> SockaddrIn {
-    let SocketAddr::V4(address) = address else { panic!("{address} is not of IPv4") };
+    let SocketAddr::V4(address) = address else { panic!("{address} is not an IPv4 address") };
     SockaddrIn::from(address)
 }
 
-/// As every event loop does it.
+/// Connects without blocking, as an event loop does.
 fn dial_without_waiting(to: SocketAddr) -> Result<u8, Errno> {
     let own = tcp(SockFlag::SOCK_NONBLOCK);
     assert_eq!(connect(own.as_raw_fd(), &in_address(to)), Err(Errno::EINPROGRESS));
@@ -257,22 +264,22 @@ fn dial_without_waiting(to: SocketAddr) -> Result<u8, Errno> {
     }
     let stream = TcpStream::from(own);
     stream.set_nonblocking(false).unwrap();
-    Ok(said(stream))
+    Ok(read_letter(stream))
 }
 
-fn redirected(part: &str) -> Vec<Dial> {
+fn redirected(scenario: &str) -> Vec<Dial> {
     let (real, proxy) = (server(b'r'), server(b'p'));
-    let (status, seen) = Program::start(part, real, &[(real, proxy)]).end();
-    assert!(status.success(), "{part}: {status}, {} dials", seen.len());
+    let (status, seen) = Program::start(scenario, real, &[(real, proxy)]).end();
+    assert!(status.success(), "{scenario}: {status}, {} dials", seen.len());
     let other = seen.iter().find(|dial| **dial != Dial::Redirected(real));
-    assert_eq!(other, None, "{part}");
+    assert_eq!(other, None, "{scenario}");
     seen
 }
 
 #[test]
-fn dials_arrive_where_the_table_says_however_they_are_made() {
-    for part in ["blocking", "non-blocking", "mapped", "descendant"] {
-        assert_eq!(redirected(part).len(), 1, "{part}");
+fn all_ways_of_connecting_are_redirected() {
+    for scenario in ["blocking", "non-blocking", "mapped", "descendant"] {
+        assert_eq!(redirected(scenario).len(), 1, "{scenario}");
     }
 }
 
@@ -282,7 +289,7 @@ fn a_hundred_threads_dial_at_once() {
 }
 
 #[test]
-fn what_is_in_no_table_goes_where_it_was_meant_to_and_is_told() {
+fn an_unrouted_connection_passes_and_is_recorded() {
     let (real, elsewhere) = (server(b'r'), server(b'p'));
     let (status, seen) = Program::start("passes", real, &[(elsewhere, elsewhere)]).end();
     assert!(status.success(), "{status}");
@@ -303,19 +310,19 @@ fn a_dial_that_a_signal_interrupts_is_answered_once() {
 }
 
 #[test]
-fn connect_says_what_it_always_says() {
+fn connect_returns_its_usual_results() {
     redirected("twice");
-    let (real, (_listener, address, _filler)) = (server(b'r'), deaf());
+    let (real, (_listener, address, _filler)) = (server(b'r'), full_listener());
     let (status, seen) = Program::start("stalled", real, &[(real, address)]).end();
     assert!(status.success(), "{status}");
-    assert_eq!(seen.len(), 3, "each socket dials once: {seen:?}");
+    assert_eq!(seen.len(), 3, "each socket connects once: {seen:?}");
 }
 
 #[test]
 fn a_jvm_is_redirected_too() {
     let version = Command::new("java").arg("-version").stderr(Stdio::null()).status();
     if !version.is_ok_and(|status| status.success()) {
-        println!("skipped: no `java` runs here");
+        println!("skipped: java is not installed");
         return;
     }
     assert_eq!(redirected("jvm").len(), 2);
@@ -324,13 +331,13 @@ fn a_jvm_is_redirected_too() {
 #[test]
 fn datagrams_and_fast_open_are_not_redirected() {
     let (real, proxy) = (server(b'r'), server(b'p'));
-    for part in ["datagram", "fast open"] {
-        let (status, seen) = Program::start(part, real, &[(real, proxy)]).end();
-        assert!(status.success() && seen.is_empty(), "{part}: {status} {seen:?}");
+    for scenario in ["datagram", "fast open"] {
+        let (status, seen) = Program::start(scenario, real, &[(real, proxy)]).end();
+        assert!(status.success() && seen.is_empty(), "{scenario}: {status} {seen:?}");
     }
 }
 
-/// Fails the first call, and holds up those that follow.
+/// Fails the first sync and delays the later ones.
 #[derive(Default)]
 struct FirstFails(Mutex<Vec<std::path::PathBuf>>);
 
@@ -346,12 +353,13 @@ impl Syncs for FirstFails {
 }
 
 #[test]
-fn calls_that_make_files_durable_are_answered_by_file() {
+fn syncs_are_answered_with_their_file() {
     let (ours, theirs) = pair().unwrap();
     let syncs = Arc::new(FirstFails::default());
     let supervisor = supervise(ours, Answers { dials: None, syncs: Some(syncs.clone()) }).unwrap();
     let file = std::env::temp_dir().join(format!("whitewater-syncs-{}", std::process::id()));
-    let status = play("syncs", server(b'r')).env(FILE, &file).stdin(theirs).status().unwrap();
+    let status =
+        scenario_command("syncs", server(b'r')).env(FILE, &file).stdin(theirs).status().unwrap();
     supervisor.join().unwrap();
     std::fs::remove_file(&file).unwrap();
     assert!(status.success(), "{status}");
@@ -359,14 +367,14 @@ fn calls_that_make_files_durable_are_answered_by_file() {
 }
 
 #[test]
-fn whoever_never_hands_a_listener_over_leaves_no_supervisor_behind() {
+fn the_supervisor_ends_if_no_listener_is_sent() {
     let real = server(b'r');
     let (status, seen) = Program::start("free passes", real, &[]).end();
     assert!(status.success() && seen.is_empty(), "{status} {seen:?}");
 }
 
-/// A listener whose queue is full: it drops every SYN.
-fn deaf() -> (std::os::fd::OwnedFd, SocketAddr, TcpStream) {
+/// Creates a listener with a full queue, which drops every SYN.
+fn full_listener() -> (std::os::fd::OwnedFd, SocketAddr, TcpStream) {
     let listener = tcp(SockFlag::empty());
     bind(listener.as_raw_fd(), &SockaddrIn::new(127, 0, 0, 1, 0)).unwrap();
     listen(&listener, Backlog::new(0).unwrap()).unwrap();
@@ -377,9 +385,9 @@ fn deaf() -> (std::os::fd::OwnedFd, SocketAddr, TcpStream) {
 }
 
 #[test]
-fn a_program_killed_while_it_dials_holds_nobody_up() {
+fn the_supervisor_ends_if_the_program_is_killed_while_connecting() {
     let real = server(b'r');
-    let (listener, address, _filler) = deaf();
+    let (listener, address, _filler) = full_listener();
     let mut program = Program::start("threads", real, &[(real, address)]);
     let end = Instant::now() + DEADLINE;
     let dialled = |program: &Program| program.table.seen.lock().unwrap().len();
@@ -387,14 +395,15 @@ fn a_program_killed_while_it_dials_holds_nobody_up() {
         assert!(Instant::now() < end, "{} dials seen", dialled(&program));
         thread::sleep(Duration::from_millis(1));
     }
-    assert_eq!(dialled(&program), THREADS, "all wait in their first dial");
+    assert_eq!(dialled(&program), THREADS, "all threads are blocked in their first connect");
     program.child.kill().unwrap();
     program.end();
 }
 
 #[test]
-fn where_foreign_descriptors_cannot_be_fetched_another_address_is_handed_over() {
-    // On a thread of its own, as a filter is never taken off: what it starts inherits it, as in a container.
+fn without_pidfd_getfd_the_address_is_rewritten_in_memory() {
+    // A filter cannot be removed, so use a separate thread. Its children inherit the filter, as in
+    // a container.
     let denied = thread::spawn(|| {
         use seccompiler::{BpfProgram, SeccompAction, SeccompFilter, apply_filter};
         let denied = [(nix::libc::SYS_pidfd_getfd, Vec::new())].into_iter().collect();
@@ -402,10 +411,10 @@ fn where_foreign_descriptors_cannot_be_fetched_another_address_is_handed_over() 
         let machine = std::env::consts::ARCH.try_into().unwrap();
         let filter = SeccompFilter::new(denied, SeccompAction::Allow, eperm, machine).unwrap();
         apply_filter(&BpfProgram::try_from(filter).unwrap()).unwrap();
-        for part in
+        for scenario in
             ["blocking", "non-blocking", "mapped", "descendant", "threads", "interrupted", "twice"]
         {
-            redirected(part);
+            redirected(scenario);
         }
     });
     denied.join().unwrap();

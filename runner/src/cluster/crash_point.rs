@@ -1,9 +1,11 @@
-//! The moment at which a node is killed. What a server stores in two steps it loses only between them, and those are
-//! microseconds apart: whoever sees the first step and then sends a signal comes too late. So the kernel is told to send it,
-//! from within the write.
+//! Chooses the instant at which a node is killed.
 //!
-//! Kills take turns: right behind a write to each file that the node is busy with, and in the midst of its work, when it has
-//! answered what it may not have written.
+//! If a server stores something in two steps, a crash exposes a bug only between those steps, which
+//! are microseconds apart. Observing the first step and then sending a signal is too slow, so the
+//! kernel is asked to send the signal from within the write.
+//!
+//! Kills rotate through the crash points: directly after a write to each busy file, and a few
+//! milliseconds after a write, when the node may have acknowledged data that it has not written.
 
 use std::fs;
 use std::os::fd::AsFd;
@@ -17,12 +19,15 @@ use whitewater_processes::Child;
 
 use super::write::{Files, folders};
 
-/// Most files that are looked at: a kill is not to wait for a server that has a file for every key.
+/// The most files that are examined, so that a server with one file per key does not delay the
+/// kill.
 const FILES_MAX: usize = 1_024;
-/// So long after a write its sync is mostly over and its answer sent. Closing the watch adds 10 to 20 ms.
-const AT_WORK: Duration = Duration::from_millis(2);
+/// The delay after a write by which its sync has usually finished and the response is sent. Closing
+/// the watch adds 10 to 20 ms.
+const AFTER_WRITE: Duration = Duration::from_millis(2);
 
-/// Of the files below a folder that were written to so lately, the one whose turn it is; `None`: it is no file's.
+/// Picks one of the files below `folder` that were modified within `lately`. Successive values of
+/// `turn` give each file, and then `None`.
 pub(super) fn file(folder: &Path, turn: usize, lately: Duration) -> Option<PathBuf> {
     let is_busy = |entry: &fs::DirEntry| {
         let written = entry.metadata().ok().filter(|it| it.is_file())?.modified().ok()?;
@@ -36,23 +41,23 @@ pub(super) fn file(folder: &Path, turn: usize, lately: Duration) -> Option<PathB
     files.into_iter().nth(turn % turns)
 }
 
-/// Waits until a node has gone on from its next write, if that is soon.
+/// Waits until shortly after the node's next write, or until the timeout.
 pub(super) fn wait_for_work(folder: &Path, within: Duration) {
     let Some(mut files) = Files::below([(0, folder.to_owned())], true) else { return };
     if files.next(within).is_some_and(|changes| !changes.is_empty()) {
-        thread::sleep(AT_WORK);
+        thread::sleep(AFTER_WRITE);
     }
 }
 
-/// Kills a process as it returns from its next write to a file, or from removing it (inotify(7), "signal-driven I/O"). What is
-/// written through a memory map does not spring it.
+/// Kills a process as it returns from its next write to a file, or from removing the file (see
+/// inotify(7), "signal-driven I/O"). Writes through a memory mapping do not trigger it.
 pub(super) struct Trap {
     inotify: Inotify,
     name: String,
 }
 
 impl Trap {
-    /// `None`: the file or the process is gone, or this machine has no watch to spare.
+    /// Returns `None` if the file or the process is gone, or if no inotify watch is available.
     pub(super) fn set(file: &Path, child: &Child) -> Option<Self> {
         let inotify = Inotify::init(InitFlags::IN_CLOEXEC).ok()?;
         child.kill_on_input(&inotify).ok()?;
@@ -60,7 +65,8 @@ impl Trap {
         Some(Self { inotify, name: file.file_name()?.to_string_lossy().into_owned() })
     }
 
-    /// Waits until it has sprung, and names the file; `None`: not in time.
+    /// Waits until the trap has killed the process and returns the file name, or `None` after the
+    /// timeout.
     pub(super) fn sprung(&self, within: Duration) -> Option<String> {
         let mut ready = [PollFd::new(self.inotify.as_fd(), PollFlags::POLLIN)];
         let timeout = PollTimeout::try_from(within).unwrap_or(PollTimeout::ZERO);
@@ -94,9 +100,9 @@ mod tests {
         assert_eq!(turns, [Some(path("state")), Some(path("wal/2")), None, Some(path("state"))]);
     }
 
-    /// The writer is not the process that was started, as behind a script that starts a server.
+    /// The writer is a child of the started process, like a server behind a wrapper script.
     #[test]
-    fn nothing_is_written_behind_the_write_that_springs_a_trap() {
+    fn nothing_is_written_after_the_write_that_triggers_a_trap() {
         let spawner = Spawner::through(&["sh", "-c", "shift 3; exec \"$@\""]).unwrap();
         let script = "(while :; do printf x >>change; printf x >>applied; done) & wait";
         for (trapped, ahead) in [("change", 1), ("applied", 0)].repeat(10) {
@@ -120,7 +126,10 @@ mod tests {
             let bytes = |name| fs::metadata(path(name)).unwrap().len();
             assert_eq!(bytes("change"), bytes("applied") + ahead);
             assert_eq!(idle.sprung(Duration::ZERO), None);
-            assert!(Trap::set(&path("idle"), &child).is_none(), "its number may be another's");
+            assert!(
+                Trap::set(&path("idle"), &child).is_none(),
+                "the process id may have been reused"
+            );
         }
     }
 }

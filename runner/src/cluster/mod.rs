@@ -1,10 +1,11 @@
-//! The server processes of a run: started, killed, paused, resumed, stopped, and watched.
+//! Manages the server processes of a run: starts, kills, pauses, resumes, stops and monitors them.
 //!
-//! Signals are sent, and [`Cluster::process`] tells what is seen of a process: whoever sent one looks until its effect
-//! is there. Which node is struck and when is the nemesis's business.
+//! Methods that send a signal return immediately. Callers poll [`Cluster::process`] until the
+//! signal has taken effect. The nemesis decides which node gets a fault, and when.
 
 mod crash_point;
 mod disk;
+mod excuses;
 mod node_log;
 mod power;
 mod preparation;
@@ -27,6 +28,7 @@ use whitewater_disk::{Disks, Left};
 use crash_point::Trap;
 use disk::NodeDisk;
 pub(crate) use disk::tells_of;
+use excuses::Excuses;
 use node_log::LogRead;
 pub(crate) use node_log::open_log;
 pub(crate) use power::supply_power;
@@ -42,58 +44,77 @@ use whitewater_processes::{Child, Spawner, Told, Warp};
 use whitewater_redirect::{Answers, Dials, Syncs};
 use whitewater_target::{NodeSetup, NodeStatus, Probe, Readiness, Target};
 
-/// The kernel delivers a signal within milliseconds; a loaded machine may take longer.
+/// Signals normally take effect within milliseconds, but a loaded machine may need longer.
 const SIGNAL_DEADLINE: Duration = Duration::from_secs(5);
 
-/// A node that is to be killed is waited for so long to write.
+/// How long a kill waits for the node's next write.
 const WRITES_WITHIN: Duration = Duration::from_millis(250);
-/// At which write from then on it loses its power, one time after the other: mostly at the first of several that belong together.
-const WRITES: [u32; 4] = [1, 2, 1, 3];
+/// Successive power losses happen at the nth next write, with n taken from this list in turn. The
+/// first write is the most frequent choice, because it separates writes that belong together.
+const POWER_LOSS_WRITES: [u32; 4] = [1, 2, 1, 3];
 
-/// How often it is looked whether anybody still listens to what nodes do to their files.
-const LISTENS_LOOK: Duration = Duration::from_millis(100);
+/// How often the file watcher checks whether its receiver still exists.
+const WATCH_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) struct Cluster {
     nodes: BTreeMap<u32, Node>,
     spawner: Spawner,
-    /// Who starts nodes that have networks of their own.
+    /// The spawners of nodes that have their own network namespace.
     isolated: BTreeMap<u32, Spawner>,
-    /// Who answers each node's dials, where they are redirected.
+    /// The handler for each node's connections, if connections are redirected.
     pub(crate) dials: BTreeMap<u32, Arc<dyn Dials>>,
-    /// Nodes' calls for durability are answered, so that disks can be made to fail them.
+    /// Whether the nodes' syncs are intercepted, which disk faults require.
     pub(crate) are_syncs_answered: bool,
-    /// Who carries their messages, where they speak on their standard input and output.
+    /// Routes messages between nodes that communicate over standard input and output.
     pub(crate) router: Option<Arc<Router>>,
     target: Arc<dyn Target>,
-    /// Who takes their power, where that can be.
+    /// The emulated disks, if the run has power losses.
     power: Option<Arc<Disks>>,
-    /// The program that nodes become when they are swapped.
+    /// The other server build, which a node runs after it is swapped.
     other: Option<PathBuf>,
-    /// Nodes that are swapped stay the other build: the cluster may refuse the first one by then.
+    /// Whether the other build is a newer version. Swapped nodes then never swap back, because the
+    /// cluster may reject the old version.
     is_upgrade: bool,
     recorder: Recorder,
-    /// The nodes that were started first have become a cluster.
+    /// Whether the initial cluster setup has finished.
     is_introduced: AtomicBool,
-    /// Kills so far, which take turns among the crash points.
+    /// The number of kills so far, used to rotate through the crash points.
     kills: AtomicUsize,
 }
 
 struct Node {
     setup: Mutex<NodeSetup>,
     child: Mutex<Option<Child>>,
-    /// Pauses and resumptions; odd while a fault has it paused.
+    /// Counts pauses and resumptions, so it is odd while a fault has paused the node.
     pauses: AtomicU64,
-    /// It was told to go on, and is not yet seen to.
+    /// Whether SIGCONT was sent but the process has not been seen running yet.
     is_resuming: AtomicBool,
-    /// The file that it was writing when it was killed last, where that was seen.
+    /// The file that the node was writing when it was last killed, if known.
     wrote: Arc<Mutex<Option<String>>>,
     swaps: AtomicU32,
     disk: Arc<NodeDisk>,
+    excuses: Arc<Excuses>,
     log: Mutex<LogRead>,
     settled: tokio::sync::Mutex<Settled>,
 }
 
 impl Node {
+    fn new(setup: NodeSetup) -> Self {
+        let excuses = Arc::new(Excuses::new(setup.log.clone()));
+        Self {
+            disk: Arc::new(NodeDisk::new(setup.data_dir.clone(), excuses.clone())),
+            excuses,
+            setup: Mutex::new(setup),
+            child: Mutex::default(),
+            pauses: AtomicU64::default(),
+            is_resuming: AtomicBool::default(),
+            wrote: Arc::default(),
+            swaps: AtomicU32::default(),
+            log: Mutex::default(),
+            settled: tokio::sync::Mutex::default(),
+        }
+    }
+
     fn child(&self) -> MutexGuard<'_, Option<Child>> {
         locked(&self.child)
     }
@@ -122,19 +143,8 @@ impl Cluster {
         target: Arc<dyn Target>,
         recorder: Recorder,
     ) -> Self {
-        let node = |setup: NodeSetup| Node {
-            disk: Arc::new(NodeDisk::new(setup.data_dir.clone())),
-            setup: Mutex::new(setup),
-            child: Mutex::default(),
-            pauses: AtomicU64::default(),
-            is_resuming: AtomicBool::default(),
-            wrote: Arc::default(),
-            swaps: AtomicU32::default(),
-            log: Mutex::default(),
-            settled: tokio::sync::Mutex::default(),
-        };
         Self {
-            nodes: setups.into_iter().map(|setup| (setup.number, node(setup))).collect(),
+            nodes: setups.into_iter().map(|setup| (setup.number, Node::new(setup))).collect(),
             spawner,
             isolated: BTreeMap::new(),
             dials: BTreeMap::new(),
@@ -154,26 +164,26 @@ impl Cluster {
         &self.node(number).disk
     }
 
-    /// From now on a node's disk fails it so.
+    /// Injects a disk fault into a running node.
     pub(crate) fn fail_disk(&self, number: u32, fault: DiskFault) -> Result<(), String> {
         let child = self.running(number)?;
         let kill = move || {
             child.expect_exit();
-            // Where it has ended meanwhile there is nothing left to do.
+            // The process may have exited already.
             let _ = child.signal(Signal::SIGKILL);
         };
         self.disk(number).fail(fault, kill);
         Ok(())
     }
 
-    /// From now on every node is started in the network that it has here.
+    /// Makes each node start in its given network namespace from now on.
     pub(crate) fn isolate(&mut self, networks: BTreeMap<u32, fs::File>) -> io::Result<()> {
         let spawners = networks.into_iter().map(|(node, it)| Ok((node, Spawner::in_network(it)?)));
         self.isolated = spawners.collect::<io::Result<_>>()?;
         Ok(())
     }
 
-    /// From now on nodes are on disks that can lose their power.
+    /// Makes nodes start on emulated disks that support power losses from now on.
     pub(crate) fn have_power(&mut self, power: Disks) {
         for spawner in self.isolated.values_mut().chain([&mut self.spawner]) {
             *spawner = spawner.inside(power.namespaces());
@@ -181,7 +191,7 @@ impl Cluster {
         self.power = Some(Arc::new(power));
     }
 
-    /// From now on nodes can be swapped: started again as this program.
+    /// Sets the other server build, so that nodes can be swapped to it.
     pub(crate) fn have_other(&mut self, program: PathBuf) -> Result<(), String> {
         let first =
             self.nodes.values().next().map(|node| self.target.launch(&node.setup()).program);
@@ -189,7 +199,8 @@ impl Cluster {
         if let (Some(first), Some(other)) = (first.and_then(|it| version(&it)), version(&program)) {
             if other < first {
                 return Err(format!(
-                    "--other-server: {}.{} does not start in a cluster of {}.{}: let it be the newer one",
+                    "--other-server: version {}.{} cannot join a cluster of version {}.{}; pass \
+                     the newer build as --other-server",
                     other.0, other.1, first.0, first.1
                 ));
             }
@@ -204,23 +215,23 @@ impl Cluster {
         if self.is_upgrade { swaps > 0 } else { swaps % 2 == 1 }
     }
 
-    /// A node is the other build from its next start on, or the first one again.
+    /// Switches a node to the other build, or back to the first one, from its next start on.
     pub(crate) fn swap(&self, number: u32) -> Result<(), String> {
         self.other
             .as_ref()
-            .ok_or("there is one build of the server: --other-server names another")?;
+            .ok_or("only one server build was given; pass a second one with --other-server")?;
         self.node(number).swaps.fetch_add(1, Ordering::SeqCst);
         Ok(())
     }
 
-    /// The node that was swapped least often, of these the first; `None`: there is one build.
+    /// The first of the nodes that were swapped least often, or `None` if there is only one build.
     pub(crate) fn turn(&self) -> Option<u32> {
         self.other.as_ref()?;
         let swaps = |(number, node): (&u32, &Node)| (node.swaps.load(Ordering::SeqCst), *number);
         self.nodes.iter().map(swaps).min().map(|(_, number)| number)
     }
 
-    /// The program that a node is started as, where there are two.
+    /// The program that a node runs, or `None` if there is only one build.
     pub(crate) fn build(&self, number: u32) -> Option<String> {
         let other = self.other.as_ref()?;
         let program = match self.is_swapped(self.node(number)) {
@@ -234,12 +245,12 @@ impl Cluster {
         self.nodes.keys().copied()
     }
 
-    /// The node's process, running or ended; `None` before its first start.
+    /// The node's latest process, which may have exited. Returns `None` before the first start.
     pub(crate) fn child(&self, number: u32) -> Option<Child> {
         self.node(number).child().clone()
     }
 
-    /// Starts a node; nothing is done where it runs already.
+    /// Starts a node unless it is already running.
     pub(crate) fn start(&self, number: u32) -> io::Result<()> {
         let node = self.node(number);
         let mut child = node.child();
@@ -252,33 +263,15 @@ impl Cluster {
         if setup.is_first_start {
             preparation::prepare(spawner, &setup.data_dir, &self.target.prepare(&setup))?;
         }
+        node.excuses.end();
         node.disk.start();
         let mut launch = self.target.launch(&setup);
         if let Some(other) = self.other.as_ref().filter(|_| self.is_swapped(node)) {
             launch.program.clone_from(other);
         }
-        let log_start = fs::metadata(&launch.log).map_or(0, |log| log.len());
-        let (recorder, log, name) = (self.recorder.clone(), launch.log.clone(), node_name(number));
-        let (told, pid) = std::sync::mpsc::channel();
-        let power = self.power.clone();
-        power.iter().for_each(|power| power.of(number).started());
-        let disk = node.disk.clone();
-        let on_exit = move |how: &str, is_expected| {
-            if let Some(Err(error)) = power.map(|power| power.of(number).ended()) {
-                let reason = format!("{name} was to lose its power: {error}");
-                recorder.event(Fact::Incomplete { reason }.event());
-            }
-            let last_words = node_log::since(&log, log_start, is_expected);
-            let exited = match disk.ended(how, &last_words) {
-                Some(how) => ProcessChange::Exited { how, expected: true, last_words: Vec::new() },
-                None => {
-                    ProcessChange::Exited { how: how.into(), expected: is_expected, last_words }
-                }
-            };
-            // Sent below, once the start is recorded: an exit is never recorded before its start.
-            let pid = pid.recv().unwrap_or_default();
-            recorder.process(&name, pid, exited);
-        };
+        let (pid_sender, pid) = std::sync::mpsc::channel();
+        self.power.iter().for_each(|power| power.of(number).started());
+        let on_exit = self.exit_handler(number, launch.log.clone(), pid);
         let (started, pipes) = match &self.router {
             Some(_) => {
                 let (started, pipes) = spawner.spawn_piped(&launch, on_exit)?;
@@ -291,12 +284,12 @@ impl Cluster {
                 (spawner.spawn_answered(&launch, Answers { dials, syncs }, on_exit)?, None)
             }
         };
-        // Whoever paused the last process has nothing to do with this one.
+        // A pause of the previous process does not apply to the new one.
         node.is_resuming.store(false, Ordering::SeqCst);
         let even = |count: u64| Some(count.next_multiple_of(2));
         let _ = node.pauses.fetch_update(Ordering::SeqCst, Ordering::SeqCst, even);
         self.recorder.process(&node_name(number), started.pid(), ProcessChange::Started);
-        let _ = told.send(started.pid());
+        let _ = pid_sender.send(started.pid());
         *child = Some(started);
         if let (Some(router), Some(pipes)) = (&self.router, pipes) {
             router.attach(number, pipes, &launch.log)?;
@@ -305,12 +298,46 @@ impl Cluster {
         Ok(())
     }
 
+    /// Returns the callback that applies a pending power loss and records the exit of the process that is about to start. It waits for `pid`, which is sent once the start is recorded, so that an exit is never recorded before its start.
+    fn exit_handler(
+        &self,
+        number: u32,
+        log: PathBuf,
+        pid: std::sync::mpsc::Receiver<u32>,
+    ) -> impl FnOnce(&str, bool) + Send + 'static {
+        let log_start = fs::metadata(&log).map_or(0, |log| log.len());
+        let (recorder, power, name) =
+            (self.recorder.clone(), self.power.clone(), node_name(number));
+        let (disk, excuses) = (self.node(number).disk.clone(), self.node(number).excuses.clone());
+        move |how, is_expected| {
+            if let Some(mut folder) = power.as_ref().map(|power| power.of(number)) {
+                if let Err(error) = folder.ended() {
+                    let reason = format!("could not simulate the power loss of {name}: {error}");
+                    recorder.event(Fact::Incomplete { reason }.event());
+                }
+                excuses.decide(folder.lost().is_some_and(|loss| loss.left == Left::FailedSync));
+            }
+            let excused_from = excuses.current_start();
+            let expected = is_expected || excused_from.is_some();
+            let unexcused = log_start..excused_from.unwrap_or(u64::MAX);
+            let last_words = node_log::last_words(&log, unexcused, expected);
+            disk.ended(how);
+            // The checker takes a bare "signal 6" for a crash, even if the exit is expected.
+            let how = match excused_from.is_some() && how != "signal 9" {
+                true => format!("an injected disk error ({how})"),
+                false => how.to_owned(),
+            };
+            let exited = ProcessChange::Exited { how, expected, last_words };
+            recorder.process(&name, pid.recv().unwrap_or_default(), exited);
+        }
+    }
+
     pub(crate) fn setups(&self) -> BTreeMap<u32, NodeSetup> {
         self.nodes.iter().map(|(number, node)| (*number, node.setup())).collect()
     }
 
-    /// What a node says of itself, asked by `probe`; of one that tells nothing it is known whether it can be reached. One that
-    /// was started again says nothing until what is to be done then is done.
+    /// Gets a node's status through `probe`. Without a probe, only checks that the node is
+    /// reachable. A restarted node has no status until its `after_start` commands have succeeded.
     pub(crate) async fn status(
         &self,
         number: u32,
@@ -330,7 +357,7 @@ impl Cluster {
 
     pub(crate) fn process(&self, number: u32) -> ProcessState {
         let Some(child) = self.child(number) else {
-            return ProcessState::Down("no start at all".into());
+            return ProcessState::Down("no exit status (it was never started)".into());
         };
         if let Some(how) = child.exit() {
             let wrote = locked(&self.node(number).wrote);
@@ -349,7 +376,8 @@ impl Cluster {
                 if node.is_resuming.swap(false, Ordering::SeqCst) {
                     node.pauses.fetch_add(1, Ordering::SeqCst);
                 }
-                // One that is gone from /proc has ended, and its exit is about to be told.
+                // If the process is missing from /proc, it has exited and that is about to be
+                // reported.
                 ProcessState::Runs(state.unwrap_or('Z'))
             }
         }
@@ -361,75 +389,91 @@ impl Cluster {
         send(&child, Signal::SIGKILL)
     }
 
-    /// Sends a node SIGKILL at a [crash point](crash_point), if it comes to one soon.
+    /// Sends SIGKILL to a node at its next [crash point](crash_point), or after a short timeout.
     pub(crate) fn kill(&self, number: u32) -> Result<(), String> {
         let child = self.running(number)?;
         child.expect_exit();
         let node = self.node(number);
         let turn = self.kills.fetch_add(1, Ordering::SeqCst);
         let (folder, wrote) = (node.setup().data_dir, node.wrote.clone());
-        let power = self.power.clone();
-        let strike = move || {
-            let writes = WRITES[turn % WRITES.len()];
-            let goes = power.as_ref().and_then(|power| power.of(number).cut_at(writes));
-            // A disk that loses its power has moments of its own.
+        let (power, excuses) = (self.power.clone(), node.excuses.clone());
+        let kill = move || {
+            let writes = POWER_LOSS_WRITES[turn % POWER_LOSS_WRITES.len()];
+            let power_cut = power.as_ref().and_then(|power| power.of(number).cut_at(writes));
+            // An emulated disk chooses the crash point itself.
             let file = power.is_none().then(|| crash_point::file(&folder, turn, WRITES_WITHIN));
             let trap = file.flatten().and_then(|file| Trap::set(&file, &child));
-            match (goes, &trap) {
-                (Some(told), _) => *locked(&wrote) = told.recv_timeout(WRITES_WITHIN).ok(),
+            match (power_cut, &trap) {
+                (Some(cut), _) => {
+                    let file = cut.recv_timeout(WRITES_WITHIN).ok();
+                    // The power is gone, so syncs fail if the signal is slow to arrive.
+                    if file.is_some() && child.is_alive() {
+                        excuses.begin();
+                    }
+                    *locked(&wrote) = file;
+                }
                 (None, Some(trap)) => {
-                    // It is dead before this is known: who tells of its end waits here.
+                    // The process dies before we learn the file name. Holding the lock makes
+                    // readers wait for it.
                     let mut wrote = locked(&wrote);
                     *wrote = trap.sprung(WRITES_WITHIN);
                 }
                 (None, None) => crash_point::wait_for_work(&folder, WRITES_WITHIN),
             }
-            // Where it has ended meanwhile there is nothing left to do; where it does not end, that is told.
+            // The process may have exited already. If it survives, the nemesis reports that.
             let _ = child.signal(Signal::SIGKILL);
             power.iter().for_each(|power| power.of(number).killed());
         };
-        let thread = thread::Builder::new().spawn(strike);
-        thread.map(drop).map_err(|error| format!("start a thread: {error}"))
+        let thread = thread::Builder::new().spawn(kill);
+        thread.map(drop).map_err(|error| format!("could not start a thread: {error}"))
     }
 
-    /// The same, and its machine loses the power.
+    /// Kills a node and simulates a power loss on its disk.
     pub(crate) fn cut_power(&self, number: u32, left: Left) -> Result<(), String> {
-        let power = self.power.as_ref().ok_or("its disk is not one that can lose anything")?;
-        // A server whose sync fails may end by itself.
+        let power = self
+            .power
+            .as_ref()
+            .ok_or("the node is not on an emulated disk that supports power losses")?;
+        // The server may exit by itself when its sync fails.
         self.running(number)?.expect_exit();
+        if left == Left::FailedSync {
+            self.node(number).excuses.begin_provisionally();
+        }
         power.of(number).order(left);
         self.kill(number)
     }
 
-    /// Tells what nodes do to their files, and when they did, until nobody listens. What they write into them is not told.
+    /// Reports when nodes create, rename or remove files, until the receiver is dropped. Writes are
+    /// not reported.
     pub(crate) fn watch_files(&self) -> io::Result<mpsc::UnboundedReceiver<Changed>> {
-        let (tell, told) = mpsc::unbounded_channel();
+        let (sender, receiver) = mpsc::unbounded_channel();
         let folders = self.setups().into_iter().map(|(number, setup)| (number, setup.data_dir));
         let folders: Vec<(u32, PathBuf)> = folders.filter(|(_, folder)| folder.exists()).collect();
         let watch = move || {
             let mut files = write::Files::below(folders, false)?;
-            while !tell.is_closed() {
-                for changed in files.next(LISTENS_LOOK)? {
-                    let _ = tell.send(changed);
+            while !sender.is_closed() {
+                for changed in files.next(WATCH_INTERVAL)? {
+                    let _ = sender.send(changed);
                 }
             }
             Some(())
         };
         thread::Builder::new().spawn(watch)?;
-        Ok(told)
+        Ok(receiver)
     }
 
-    /// Removes everything on the disk of a node that is down, which from then on is started to join: that it belongs,
-    /// it knows from its log.
+    /// Deletes all data of a stopped node. From then on the node is started as a joining member,
+    /// and learns its membership from the Raft log.
     pub(crate) fn wipe(&self, number: u32) -> Result<(), String> {
         let mut setup = locked(&self.node(number).setup);
         (setup.joins, setup.is_first_start) = (true, true);
-        // Boots are counted on the disk, so the new life's first journal needs another name.
-        setup.journal = setup.journal.as_deref().map(journal_of_next_life);
+        // The boot counter was on the wiped disk, so the journal needs a new name to avoid
+        // overwriting the old ones.
+        setup.journal = setup.journal.as_deref().map(journal_after_wipe);
         let wiped = power::empty(&setup.data_dir);
         let wiped =
             wiped.and_then(|()| self.power.iter().try_for_each(|it| it.of(number).forget()));
-        wiped.map_err(|error| format!("empty {}: {error}", setup.data_dir.display()))
+        wiped.map_err(|error| format!("could not empty {}: {error}", setup.data_dir.display()))
     }
 
     pub(crate) fn pause(&self, number: u32) -> Result<(), String> {
@@ -445,27 +489,27 @@ impl Cluster {
         send(&child, Signal::SIGCONT)
     }
 
-    /// Changes what a node's clocks tell it. What it was told then.
+    /// Changes a node's clocks, and returns a description of the change that the node observed.
     pub(crate) fn warp(&self, number: u32, warp: Warp) -> Result<Option<Told>, String> {
         self.running(number)?.warp(warp)
     }
 
-    /// Whether the node's process is stopped (state `T`) though no fault has paused it; `None` where that
-    /// cannot be told, because a fault has it paused or did so in this moment.
+    /// Whether something other than a fault has stopped the node's process (state `T`). Returns
+    /// `None` if this is unknown because a fault has paused the node, or did so during the check.
     pub(crate) fn is_stopped_from_outside(&self, number: u32) -> Option<bool> {
         let pauses = &self.node(number).pauses;
         let before = pauses.load(Ordering::SeqCst);
         let state = self.child(number)?.state();
-        let is_told = before == pauses.load(Ordering::SeqCst) && before.is_multiple_of(2);
-        is_told.then_some(state == Some('T'))
+        let is_known = before == pauses.load(Ordering::SeqCst) && before.is_multiple_of(2);
+        is_known.then_some(state == Some('T'))
     }
 
-    /// How long a node may take from its start until it answers, as its target has it.
+    /// The time that the target allows a node between starting and answering.
     pub(crate) fn ready_within(&self) -> Duration {
         self.target.profile().manner.ready_within
     }
 
-    /// Continues every node without waiting; for paths that cannot wait.
+    /// Sends SIGCONT to every node without waiting for the effect.
     pub(crate) fn resume_all_now(&self) {
         for number in self.numbers() {
             if let Some(child) = self.child(number) {
@@ -474,7 +518,8 @@ impl Cluster {
         }
     }
 
-    /// Stops all nodes as their target is asked to, and by SIGKILL those that do not heed it. Returns the latter.
+    /// Stops all nodes with the target's stop signal. Nodes that do not exit in time are killed,
+    /// and their numbers are returned.
     pub(crate) async fn stop(&self) -> Vec<u32> {
         let manner = self.target.profile().manner;
         let running: Vec<(u32, Child)> = self
@@ -488,39 +533,42 @@ impl Cluster {
             let _ = child.signal(manner.stop);
         }
         let end = Instant::now() + manner.stop_within;
-        let mut stubborn = Vec::new();
+        let mut killed = Vec::new();
         for (number, child) in running {
             let left = end.saturating_duration_since(Instant::now());
             if child.wait_exit(left).await.is_none() {
-                stubborn.push(number);
+                killed.push(number);
                 let _ = child.signal(Signal::SIGKILL);
                 child.wait_exit(SIGNAL_DEADLINE).await;
             }
         }
-        stubborn
+        killed
     }
 
-    /// The nodes that are not running, with how they ended and the end of their logs; to explain a
-    /// cluster that does not come up.
+    /// Explains why the cluster did not start if a node has exited, with its exit status and its
+    /// error message.
     pub(crate) fn obituary(&self) -> Option<String> {
         self.numbers().find_map(|number| {
             let how = self.child(number)?.exit()?;
             let log = self.node(number).setup().log;
-            let said = node_log::since(&log, 0, false);
-            let said = match said.first() {
-                None => format!("it said nothing, and {} is empty", log.display()),
+            let output = node_log::last_words(&log, 0..u64::MAX, false);
+            let output = match output.first() {
+                None => format!("it printed nothing to {}", log.display()),
                 Some(words) => {
                     let words = words.trim_start_matches(node_log::ERROR).trim();
-                    format!("it said “{words}”, and {} has the rest", log.display())
+                    format!("it printed “{words}” (see {} for the full log)", log.display())
                 }
             };
-            let stays = how.starts_with("exit code 0");
-            let what = match stays {
-                true => "the flag that keeps it in the foreground",
-                false => "its arguments: {host} and the declared ports are each node's own",
+            let has_daemonized = how.starts_with("exit code 0");
+            let advice = match has_daemonized {
+                true => "the flag that keeps it in the foreground may be missing",
+                false => {
+                    "check the arguments, and use {host} and the declared ports so that each \
+                     node has its own address"
+                }
             };
-            let write = to_write(self.target.place_of("command"), "command", what);
-            Some(format!("n{number} ended at once with {how}: {said}{write}"))
+            let write = to_write(self.target.place_of("command"), "command", advice);
+            Some(format!("n{number} ended at once with {how}: {output}{write}"))
         })
     }
 
@@ -541,8 +589,8 @@ impl Cluster {
     }
 }
 
-/// `n3.journal`, `n3-again.journal`, `n3-again-again.journal`.
-fn journal_of_next_life(journal: &Path) -> PathBuf {
+/// Appends `-again` to the file stem: `n3.journal` becomes `n3-again.journal`.
+fn journal_after_wipe(journal: &Path) -> PathBuf {
     let mut stem = journal.file_stem().unwrap_or_default().to_owned();
     stem.push("-again");
     let extension = journal.extension().unwrap_or_default();
@@ -553,7 +601,7 @@ fn send(child: &Child, signal: Signal) -> Result<(), String> {
     match child.signal(signal) {
         Ok(true) => Ok(()),
         Ok(false) => Err(format!("process {} has already ended", child.pid())),
-        Err(error) => Err(format!("{signal} to process {}: {error}", child.pid())),
+        Err(error) => Err(format!("could not send {signal} to process {}: {error}", child.pid())),
     }
 }
 
@@ -562,10 +610,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_replaced_node_never_writes_over_the_journals_of_its_first_life() {
+    fn a_wiped_node_does_not_overwrite_its_old_journals() {
         let first = Path::new("journal/n3.journal");
-        let second = journal_of_next_life(first);
+        let second = journal_after_wipe(first);
         assert_eq!(second, Path::new("journal/n3-again.journal"));
-        assert_eq!(journal_of_next_life(&second), Path::new("journal/n3-again-again.journal"));
+        assert_eq!(journal_after_wipe(&second), Path::new("journal/n3-again-again.journal"));
     }
 }

@@ -1,9 +1,12 @@
-//! What nodes write to their logs: no more than the disk can bear, and some lines only where they are broken.
+//! Limits the size of node logs, and scans them for panics and other lines that match the target's
+//! `panics` patterns.
 //!
-//! Those are noted a moment after they were written: most panics have no time of their own, and so they get one.
+//! Logs are scanned throughout the run. Most panic messages have no timestamp, so the time of the
+//! scan is used instead.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
+use std::ops::Range;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
@@ -13,21 +16,22 @@ use regex::bytes::RegexSet;
 use whitewater_checker::fact::Fact;
 use whitewater_checker::observation::ProcessChange;
 
+use super::excuses::Excuses;
 use super::{Cluster, node_name};
 
-/// A log that takes more of the disk than this loses its beginning.
+/// If a log uses more disk space than this, its beginning is discarded.
 const LOG_BYTES_MAX: u64 = 1 << 30;
-/// What is left of it then.
+/// How much of the end of such a log is kept.
 const KEPT_BYTES: u64 = 256 << 20;
-/// A block of [`MetadataExt::blocks`].
+/// The unit of [`MetadataExt::blocks`].
 const BLOCK_BYTES: u64 = 512;
-/// More of a log than this is read in several looks.
-const LOOK_BYTES: u64 = 1 << 20;
-/// Complaints of one log that are told.
+/// The most that one scan reads.
+const READ_BYTES: u64 = 1 << 20;
+/// The most matching lines that are reported for one log.
 const COMPLAINTS_MAX: usize = 5;
 
-/// Gives the beginning of a log back to the disk where it takes more than `bytes_max`; whoever writes to it does not notice. True:
-/// it did.
+/// Punches a hole at the start of a log that uses more than `bytes_max`, which does not disturb the
+/// writer. Returns whether it did so.
 fn bound(log: &Path, bytes_max: u64) -> io::Result<bool> {
     let metadata = log.metadata()?;
     if metadata.blocks() * BLOCK_BYTES <= bytes_max {
@@ -41,45 +45,47 @@ fn bound(log: &Path, bytes_max: u64) -> io::Result<bool> {
     Ok(true)
 }
 
-/// Opens a log behind what was given back: there is nothing to read there but zeros.
+/// Opens a log for reading, positioned after any discarded beginning.
 pub(crate) fn open_log(log: &Path) -> io::Result<BufReader<File>> {
     let file = File::open(log)?;
-    // Where the file system cannot tell, or there is nothing in it at all, it stays at its beginning.
+    // This fails if the file is empty or the file system does not support it. Reading then starts
+    // at offset 0.
     let _ = lseek(&file, 0, Whence::SeekData);
     Ok(BufReader::new(file))
 }
 
 #[derive(Debug, Default)]
 pub(super) struct LogRead {
-    /// What it has only where the node is broken; `None`: nobody has looked yet.
+    /// The patterns of lines that indicate a broken node; `None` before the first scan.
     patterns: Option<RegexSet>,
-    /// Everything before this was looked at.
+    /// The log has been scanned up to this offset.
     offset: u64,
     complaints: Vec<String>,
-    /// The beginning of it is gone.
+    /// Whether the beginning of the log was discarded.
     is_cut: bool,
-    /// And some of that before it was read.
+    /// Whether some of the log was discarded before it was scanned.
     is_unread: bool,
 }
 
 impl LogRead {
-    /// Looks through what comes next and returns what is new: each line that fits a pattern, with those that go on with it.
-    /// `is_over`: nobody writes to it any more.
-    fn look(&mut self, log: &Path, is_over: bool) -> io::Result<Vec<String>> {
+    /// Scans the next part of the log and returns the new matching lines, each joined with its
+    /// continuation lines. `is_over` says that nothing more will be written.
+    fn scan(&mut self, log: &Path, excuses: &Excuses, is_over: bool) -> io::Result<Vec<String>> {
         let patterns = self.patterns.clone().unwrap_or_default();
         if patterns.is_empty() || self.complaints.len() >= COMPLAINTS_MAX {
             return Ok(Vec::new());
         }
         let (mut file, mut bytes) = (File::open(log)?, Vec::new());
-        let place = i64::try_from(self.offset).unwrap_or(i64::MAX);
-        let data = lseek(&file, place, Whence::SeekData).ok().and_then(|at| u64::try_from(at).ok());
+        let offset = i64::try_from(self.offset).unwrap_or(i64::MAX);
+        let data =
+            lseek(&file, offset, Whence::SeekData).ok().and_then(|at| u64::try_from(at).ok());
         self.is_unread |= data > Some(self.offset);
         self.offset = data.unwrap_or(self.offset);
         file.seek(SeekFrom::Start(self.offset))?;
-        file.take(LOOK_BYTES).read_to_end(&mut bytes)?;
-        let is_more = bytes.len() as u64 == LOOK_BYTES;
+        file.take(READ_BYTES).read_to_end(&mut bytes)?;
+        let is_more = bytes.len() as u64 == READ_BYTES;
         let mut lines: Vec<&[u8]> = bytes.split_inclusive(|byte| *byte == b'\n').collect();
-        // Half a line is read again when it is whole; one that is longer than a look never is.
+        // An incomplete line is read again in the next scan, unless it is longer than a whole scan.
         let is_whole = bytes.ends_with(b"\n") || if is_more { lines.len() == 1 } else { is_over };
         if !is_whole {
             lines.pop();
@@ -87,7 +93,7 @@ impl LogRead {
         let (mut at, before) = (0, self.complaints.len());
         while at < lines.len() && self.complaints.len() < COMPLAINTS_MAX {
             let mut taken = 1;
-            // `$` is the end of a line's text.
+            // Strip the line ending so that `$` matches.
             if patterns.is_match(lines[at].trim_ascii_end()) {
                 let rest = lines[at..].concat();
                 let rest = String::from_utf8_lossy(&rest);
@@ -98,7 +104,11 @@ impl LogRead {
                 }
                 taken = taken.min(rest.len());
                 let words: Vec<&str> = rest[..taken].iter().map(|line| line.trim()).collect();
-                self.complaints.push(words.join(" "));
+                match excuses.covers(self.offset + lines[at].len() as u64 - 1) {
+                    Some(true) => {}
+                    None if !is_over => break,
+                    Some(false) | None => self.complaints.push(words.join(" ")),
+                }
             }
             self.offset += lines[at..at + taken].iter().map(|line| line.len() as u64).sum::<u64>();
             at += taken;
@@ -108,40 +118,40 @@ impl LogRead {
 }
 
 impl Cluster {
-    /// Notes what a node logs only where it is broken, keeps its log within what the disk can bear, and notes where that has
-    /// cost its beginning.
+    /// Records new lines of a node's log that match the `panics` patterns, and limits the size of
+    /// the log.
     pub(crate) fn bound_log(&self, number: u32) {
         let node = self.node(number);
         let (log, mut read) = (node.setup().log, node.log());
         if read.patterns.is_none() {
-            // One that is wrong is told of at the end.
+            // An invalid pattern is reported at the end of the run.
             read.patterns = RegexSet::new(self.target.profile().panics).ok();
         }
-        // What cannot be read now is read at the end.
-        self.complain(number, &read.look(&log, false).unwrap_or_default());
-        // Where the disk cannot give a part of a file back, the log stays as it is.
+        // After a read error, the final scan tries again.
+        self.record_matches(number, &read.scan(&log, &node.excuses, false).unwrap_or_default());
+        // If the file system cannot punch holes, the log keeps growing.
         if matches!(bound(&log, LOG_BYTES_MAX), Ok(true)) && !read.is_cut {
             read.is_cut = true;
             let most = LOG_BYTES_MAX >> 30;
             let text =
-                format!("n{number} logs so much that only the end is kept: {most} GiB at most");
+                format!("the log of n{number} exceeded {most} GiB, so its beginning was discarded");
             self.recorder.event(Fact::Note { text }.event());
         }
     }
 
-    /// Notes the rest of what nodes logged that fits one of these patterns, which is there only where they are broken, and
-    /// returns all of it: `n2: panic: …`.
+    /// Scans the rest of all logs for these patterns and records the matches. Returns all matches
+    /// of the run, such as `n2: panic: …`.
     pub(crate) fn note_complaints(&self, patterns: &[String]) -> Vec<String> {
-        let mut told = Vec::new();
+        let mut reported = Vec::new();
         let unread = |why: String| {
-            let reason = format!("nobody looked for `panics` in {why}");
+            let reason = format!("could not search for the `panics` patterns in {why}");
             self.recorder.event(Fact::Incomplete { reason }.event());
         };
         let patterns = match RegexSet::new(patterns) {
             Ok(patterns) => patterns,
             Err(error) => {
                 unread(format!("the logs: {error}"));
-                return told;
+                return reported;
             }
         };
         for number in self.numbers().filter(|number| self.child(*number).is_some()) {
@@ -150,8 +160,8 @@ impl Cluster {
             read.patterns = Some(patterns.clone());
             loop {
                 let before = read.offset;
-                match read.look(&log, true) {
-                    Ok(news) => self.complain(number, &news),
+                match read.scan(&log, &node.excuses, true) {
+                    Ok(news) => self.record_matches(number, &news),
                     Err(error) => unread(format!("the log of n{number}: {error}")),
                 }
                 if read.offset == before {
@@ -159,41 +169,42 @@ impl Cluster {
                 }
             }
             if read.is_unread {
-                unread(format!("a part of the log of n{number}: it logs too much"));
+                unread(format!(
+                    "part of the log of n{number}: it grew too fast and was discarded before it \
+                     was read"
+                ));
             }
             let name = node_name(number);
-            told.extend(read.complaints.iter().map(|line| format!("{name}: {line}")));
+            reported.extend(read.complaints.iter().map(|line| format!("{name}: {line}")));
         }
-        told
+        reported
     }
 
-    fn complain(&self, number: u32, lines: &[String]) {
+    fn record_matches(&self, number: u32, lines: &[String]) {
         let pid = self.child(number).map(|child| child.pid()).unwrap_or_default();
-        let is_of_fault = |line: &&String| self.disk(number).is_told_in(line);
-        for line in lines.iter().filter(|line| !is_of_fault(line)) {
+        for line in lines {
             let change = ProcessChange::Complained { line: line.clone() };
             self.recorder.process(&node_name(number), pid, change);
         }
     }
 }
 
-// What a server said before it ended.
-
-/// A panic with its backtrace fits; a log that goes on for ever does not.
+/// How much of the end of a log is searched for last words. This is enough for a panic with its
+/// backtrace.
 const SCAN_BYTES: u64 = 64 * 1024;
-/// Lines kept: the last ones, as what came after a panic led to the end, and what came before did not.
+/// The most lines of last words. The latest are kept, because they are closest to the exit.
 const LINES_MAX: usize = 20;
-/// What a line of a dying process contains, in Rust and in Go, in any case.
+/// Text that dying Rust and Go processes print, matched in any case.
 const MARKS: [&str; 5] = ["panicked at", "panic:", "fatal", "stack overflow", "segmentation fault"];
-/// How a panic of Rust begins.
+/// Text in the first line of a Rust panic.
 const RUST_PANIC: &str = "panicked at";
-/// How the line begins with which a process says why it gives up.
+/// The prefix of a line in which a process explains why it exits.
 pub(super) const ERROR: &str = "error:";
 
-/// Lines of the log, from `start` on, that look like a panic or a fatal error. Where a process ended by itself and
-/// there are none, its last line is the best there is.
-pub(super) fn since(log: &Path, start: u64, is_expected: bool) -> Vec<String> {
-    let text = read_end(log, start);
+/// Returns the lines in a byte range of the log that look like a panic or a fatal error. If there
+/// are none and the exit was unexpected, returns the last line.
+pub(super) fn last_words(log: &Path, range: Range<u64>, is_expected: bool) -> Vec<String> {
+    let text = read_end(log, range);
     let is_marked = |line: &&str| {
         let line = line.to_lowercase();
         MARKS.iter().any(|mark| line.contains(mark)) || !is_expected && line.starts_with(ERROR)
@@ -214,14 +225,15 @@ pub(super) fn since(log: &Path, start: u64, is_expected: bool) -> Vec<String> {
     found[dropped..].iter().map(|line| (*line).to_owned()).collect()
 }
 
-/// The last line of a log that says anything.
+/// The last line of a log that is not blank.
 pub(super) fn last_line(log: &Path) -> Option<String> {
-    let text = read_end(log, 0);
+    let text = read_end(log, 0..u64::MAX);
     text.lines().rfind(|line| !line.trim().is_empty()).map(|line| line.trim().to_owned())
 }
 
-/// How many of these lines the first one begins: since Rust 1.73 a panic's first line is its place and the next its message, with
-/// which indented lines go on. More than there are, where its message is yet to come.
+/// Returns the number of lines in the message that starts at the first line. Since Rust 1.73, a
+/// panic has its location on one line and its text on the next, followed by indented lines. The
+/// result exceeds `lines.len()` if the text has not been written yet.
 pub(super) fn lines_of_panic(lines: &[&str]) -> usize {
     match lines.first() {
         Some(first) if first.contains(RUST_PANIC) && first.ends_with(':') => {
@@ -231,14 +243,15 @@ pub(super) fn lines_of_panic(lines: &[&str]) -> usize {
     }
 }
 
-/// The end of the file, not before `start`; empty where it cannot be read.
-fn read_end(log: &Path, start: u64) -> String {
+/// Reads at most [`SCAN_BYTES`] from the end of a byte range. Returns an empty string if the log
+/// cannot be read.
+fn read_end(log: &Path, range: Range<u64>) -> String {
     let read = || {
         let mut file = File::open(log)?;
-        let length = file.metadata()?.len();
-        file.seek(SeekFrom::Start(start.max(length.saturating_sub(SCAN_BYTES))))?;
+        let end = file.metadata()?.len().min(range.end);
+        let start = file.seek(SeekFrom::Start(range.start.max(end.saturating_sub(SCAN_BYTES))))?;
         let mut bytes = Vec::new();
-        file.take(SCAN_BYTES).read_to_end(&mut bytes)?;
+        file.take(end.saturating_sub(start)).read_to_end(&mut bytes)?;
         Ok::<_, std::io::Error>(bytes)
     };
     String::from_utf8_lossy(&read().unwrap_or_default()).into_owned()
@@ -251,7 +264,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_log_that_grows_too_long_loses_its_beginning_and_is_written_on() {
+    fn an_oversized_log_loses_its_beginning_and_stays_writable() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("n1.log");
         let mut log = OpenOptions::new().append(true).create(true).open(&path).unwrap();
@@ -267,8 +280,44 @@ mod tests {
         assert_eq!(metadata.len(), 500 * 4_096 + 21);
         assert!(metadata.blocks() * BLOCK_BYTES < 1 << 20);
         let mut read = reading(&["^panic: ", "data corruption"]);
-        assert_eq!(read.look(&path, true).unwrap(), ["data corruption at 7"]);
-        assert!(read.is_unread, "nobody had read what is gone");
+        assert_eq!(
+            read.scan(&path, &Excuses::new(path.clone()), true).unwrap(),
+            ["data corruption at 7"]
+        );
+        assert!(read.is_unread, "the discarded part was never scanned");
+    }
+
+    #[test]
+    fn only_panics_between_a_failed_sync_and_the_restart_are_excused() {
+        for is_read_at_once in [true, false] {
+            let folder = tempfile::tempdir().unwrap();
+            let path = folder.path().join("n1.log");
+            let mut log = File::create(&path).unwrap();
+            let (mut read, excuses) = (reading(&["^panic: "]), Excuses::new(path.clone()));
+            let mut write = |text: &str| {
+                log.write_all(text.as_bytes()).unwrap();
+                if is_read_at_once {
+                    read.scan(&path, &excuses, false).unwrap();
+                }
+            };
+            write("panic: before\n");
+            excuses.begin();
+            write(&"panic: commit failed\n".repeat(COMPLAINTS_MAX));
+            let unexcused = 0..excuses.current_start().unwrap();
+            assert_eq!(last_words(&path, unexcused, true), ["panic: before"]);
+            excuses.end();
+            write("panic: after the restart: input/output error\n");
+            for (has_sync_failed, line) in [(true, "panic: sync\n"), (false, "panic: index\n")] {
+                excuses.begin_provisionally();
+                write(line);
+                excuses.decide(has_sync_failed);
+                assert_eq!(excuses.current_start().is_some(), has_sync_failed);
+                excuses.end();
+            }
+            read.scan(&path, &excuses, true).unwrap();
+            let after = "panic: after the restart: input/output error";
+            assert_eq!(read.complaints, ["panic: before", after, "panic: index"]);
+        }
     }
 
     fn reading(patterns: &[&str]) -> LogRead {
@@ -281,34 +330,45 @@ mod tests {
         let path = folder.path().join("n1.log");
         std::fs::write(&path, "no panic: all is well\npanic: x\nbye\n").unwrap();
         for pattern in ["^panic: ", "^panic: x$"] {
-            assert_eq!(reading(&[pattern]).look(&path, true).unwrap(), ["panic: x"], "{pattern}");
+            assert_eq!(
+                reading(&[pattern]).scan(&path, &Excuses::new(path.clone()), true).unwrap(),
+                ["panic: x"],
+                "{pattern}"
+            );
         }
-        assert!(reading(&[]).look(&path, true).unwrap().is_empty());
+        assert!(reading(&[]).scan(&path, &Excuses::new(path.clone()), true).unwrap().is_empty());
         std::fs::write(&path, "panic: y\n".repeat(9)).unwrap();
-        assert_eq!(reading(&["^panic: "]).look(&path, true).unwrap().len(), COMPLAINTS_MAX);
+        assert_eq!(
+            reading(&["^panic: "]).scan(&path, &Excuses::new(path.clone()), true).unwrap().len(),
+            COMPLAINTS_MAX
+        );
     }
 
     #[test]
-    fn a_panic_is_told_once_and_with_its_message_however_it_is_written() {
+    fn a_panic_written_in_pieces_is_reported_once_with_its_message() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("n1.log");
         let mut log = OpenOptions::new().append(true).create(true).open(&path).unwrap();
         let mut read = reading(&["^thread '.*' .*panicked at "]);
         let mut written = |text: &str, is_over: bool| {
             log.write_all(text.as_bytes()).unwrap();
-            read.look(&path, is_over).unwrap()
+            read.scan(&path, &Excuses::new(path.clone()), is_over).unwrap()
         };
         let nothing: [&str; 0] = [];
         assert_eq!(written("started\nthread 'raft' pan", false), nothing);
         assert_eq!(
             written("icked at src/node.rs:7:1:\n", false),
             nothing,
-            "the message is to come"
+            "the panic message has not been written yet"
         );
-        let told = "thread 'raft' panicked at src/node.rs:7:1: assertion failed left: 1 right: 2";
-        assert_eq!(written("assertion failed\n  left: 1\n right: 2\nnote: run\n", false), [told]);
-        assert_eq!(written("serves on\n", false), nothing, "it was told");
-        // Nothing follows any more.
+        let reported =
+            "thread 'raft' panicked at src/node.rs:7:1: assertion failed left: 1 right: 2";
+        assert_eq!(
+            written("assertion failed\n  left: 1\n right: 2\nnote: run\n", false),
+            [reported]
+        );
+        assert_eq!(written("serves on\n", false), nothing, "the panic is reported only once");
+        // The log ends in the middle of a panic.
         let last = "thread 'x' panicked at src/y.rs:1:";
         assert_eq!(written(last, false), nothing);
         assert_eq!(written("", true), [last]);
@@ -325,24 +385,27 @@ mod tests {
         )
         .unwrap();
         let panic = ["thread 'x' panicked at src/a.rs:7:", "no leader"];
-        assert_eq!(since(&log, first.len() as u64, true), panic);
-        assert_eq!(since(&log, first.len() as u64, false), panic);
+        assert_eq!(last_words(&log, first.len() as u64..u64::MAX, true), panic);
+        assert_eq!(last_words(&log, first.len() as u64..u64::MAX, false), panic);
         std::fs::write(&log, "fatal: again\n".repeat(30) + "fatal: the last\n").unwrap();
-        let many = since(&log, 0, false);
+        let many = last_words(&log, 0..u64::MAX, false);
         assert_eq!((many.len(), many[LINES_MAX - 1].as_str()), (LINES_MAX, "fatal: the last"));
-        assert!(since(&folder.path().join("absent"), 0, false).is_empty());
+        assert!(last_words(&folder.path().join("absent"), 0..u64::MAX, false).is_empty());
     }
 
     #[test]
-    fn who_gives_up_is_quoted() {
+    fn an_unexpected_exit_quotes_the_error_or_the_last_line() {
         let folder = tempfile::tempdir().unwrap();
         let log = folder.path().join("n1.log");
         std::fs::write(&log, "started\nerror: the snapshot is damaged\nserved until then\n")
             .unwrap();
-        assert_eq!(since(&log, 0, false), ["error: the snapshot is damaged"]);
-        assert!(since(&log, 0, true).is_empty(), "whoever is killed may have complained before");
+        assert_eq!(last_words(&log, 0..u64::MAX, false), ["error: the snapshot is damaged"]);
+        assert!(
+            last_words(&log, 0..u64::MAX, true).is_empty(),
+            "an error line before an expected exit is not a crash"
+        );
         std::fs::write(&log, "started\ngiving up: no disk\n\n").unwrap();
-        assert_eq!(since(&log, 0, false), ["giving up: no disk"]);
-        assert!(since(&log, 0, true).is_empty());
+        assert_eq!(last_words(&log, 0..u64::MAX, false), ["giving up: no disk"]);
+        assert!(last_words(&log, 0..u64::MAX, true).is_empty());
     }
 }

@@ -1,4 +1,4 @@
-//! Puts nodes on disks of ours, whose machines can lose their power.
+//! Sets up the emulated disks that the `power` fault needs.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -9,7 +9,7 @@ use std::process::Command;
 use whitewater_disk::{Disks, Names};
 use whitewater_processes::OWN_PROGRAM;
 
-/// Puts nodes' data folders on such disks.
+/// Mounts an emulated disk over each node's data folder.
 pub(crate) fn supply_power(folders: &BTreeMap<u32, PathBuf>, names: Names) -> io::Result<Disks> {
     folders.values().try_for_each(fs::create_dir_all)?;
     let mut mounter = Command::new(OWN_PROGRAM);
@@ -17,7 +17,7 @@ pub(crate) fn supply_power(folders: &BTreeMap<u32, PathBuf>, names: Names) -> io
     Disks::mount(mounter, folders, names)
 }
 
-/// Removes everything in a folder, on which something may be mounted.
+/// Removes the contents of a folder but keeps the folder, which may be a mount point.
 pub(super) fn empty(folder: &Path) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;

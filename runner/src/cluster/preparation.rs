@@ -1,5 +1,5 @@
-//! What is done beside starting nodes: files written and commands run before the first start, once for a cluster, and
-//! after every start.
+//! Runs a target's setup steps: files and commands before a node's first start, commands that form
+//! the cluster, and commands after every start.
 
 use std::path::Path;
 use std::sync::atomic::Ordering;
@@ -14,22 +14,24 @@ use whitewater_target::{Preparation, Step};
 use super::{Cluster, node_log, node_name};
 use crate::sentence::{plain, to_write};
 
-/// Tools that make an empty database are done within a second; a loaded machine may take longer.
+/// The timeout for a setup command. Initializing a database usually takes under a second, but a
+/// loaded machine may need longer.
 const COMMAND_WITHIN: Duration = Duration::from_secs(30);
-/// Between two looks at a node that is not ready yet, and two tries at what may need others.
-const AGAIN: Duration = Duration::from_millis(50);
+/// The pause between readiness checks, and between attempts at a command that may depend on other
+/// nodes.
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Whether what is to be done after a start was done for a node's process.
+/// Tracks whether the `after_start` commands have succeeded for a node's current process.
 #[derive(Debug, Default)]
 pub(super) struct Settled {
     pid: u32,
     is_done: bool,
-    /// When it is told that it is not; `None`: it was told.
-    tell_at: Option<Instant>,
+    /// When a continuing failure is reported; `None` once it has been reported.
+    report_at: Option<Instant>,
 }
 
 impl Cluster {
-    /// Makes a cluster of nodes that were started for the first time.
+    /// Runs the steps that form a cluster from newly started nodes.
     pub(crate) async fn introduce(&self) -> io::Result<()> {
         let numbers: Vec<u32> = self.numbers().collect();
         for number in &numbers {
@@ -44,7 +46,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Runs the commands that there are for a node then, once it is ready.
+    /// Waits until the node is ready and runs its commands for this step, if it has any.
     async fn take(&self, step: Step, number: u32) -> io::Result<()> {
         let commands = self.target.step(step, &self.node(number).setup());
         if commands.is_empty() {
@@ -55,7 +57,7 @@ impl Cluster {
     }
 
     async fn run(&self, step: Step, number: u32, commands: Vec<Launch>) -> io::Result<()> {
-        // What a node says itself stands elsewhere.
+        // Keep the output of these commands out of the node's own log.
         let log = self.node(number).setup().log.with_extension("steps.log");
         let spawner = self.spawner.clone();
         let run = move || {
@@ -63,18 +65,19 @@ impl Cluster {
             commands.try_for_each(|command| run_to_end(&spawner, &command))
         };
         let ran = tokio::task::spawn_blocking(run).await.map_err(io::Error::other)?;
-        let of = format!("`{}` of {}", step.key(), node_name(number));
-        ran.map_err(|error| io::Error::other(format!("{of}: {error}")))
+        let step_name = format!("`{}` of {}", step.key(), node_name(number));
+        ran.map_err(|error| io::Error::other(format!("{step_name}: {error}")))
     }
 
-    /// Tries what is to be done after every start of a node, unless that was done for its process.
+    /// Makes one attempt at the node's `after_start` commands, unless they have already succeeded
+    /// for its current process.
     pub(super) async fn settle(&self, number: u32) -> Result<(), String> {
         let Some(child) = self.child(number).filter(Child::is_alive) else { return Ok(()) };
         let node = self.node(number);
         let mut settled = node.settled.lock().await;
         if settled.pid != child.pid() {
-            let tell_at = Some(Instant::now() + self.ready_within());
-            *settled = Settled { pid: child.pid(), is_done: false, tell_at };
+            let report_at = Some(Instant::now() + self.ready_within());
+            *settled = Settled { pid: child.pid(), is_done: false, report_at };
         }
         if settled.is_done {
             return Ok(());
@@ -84,10 +87,10 @@ impl Cluster {
             self.look(number).await?;
             if let Err(error) = self.run(Step::AfterStart, number, commands).await {
                 let reason = error.to_string();
-                // One that was killed meanwhile is tried again after its next start.
-                let is_late = settled.tell_at.is_some_and(|at| Instant::now() >= at);
+                // If the node was killed meanwhile, the commands run again after its next start.
+                let is_late = settled.report_at.is_some_and(|at| Instant::now() >= at);
                 if is_late && child.is_alive() {
-                    settled.tell_at = None;
+                    settled.report_at = None;
                     self.recorder.event(Fact::Incomplete { reason: reason.clone() }.event());
                 }
                 return Err(reason);
@@ -98,26 +101,29 @@ impl Cluster {
     }
 
     pub(crate) async fn ready(&self, number: u32) -> Result<(), String> {
-        self.within(|| self.look(number)).await
+        self.retry_until_timeout(|| self.look(number)).await
     }
 
-    /// Waits until what is to be done after every start of a node is done.
+    /// Retries the node's `after_start` commands until they succeed or time runs out.
     pub(crate) async fn settled(&self, number: u32) -> Result<(), String> {
-        self.within(|| self.settle(number)).await
+        self.retry_until_timeout(|| self.settle(number)).await
     }
 
-    /// Tries until it is done, or a node has had its time to be ready.
-    async fn within(&self, attempt: impl AsyncFn() -> Result<(), String>) -> Result<(), String> {
+    /// Retries until the attempt succeeds or the target's restart timeout has passed.
+    async fn retry_until_timeout(
+        &self,
+        attempt: impl AsyncFn() -> Result<(), String>,
+    ) -> Result<(), String> {
         let end = Instant::now() + self.ready_within();
         loop {
             match attempt().await {
-                Err(_) if Instant::now() < end => sleep(AGAIN).await,
+                Err(_) if Instant::now() < end => sleep(RETRY_INTERVAL).await,
                 done => return done,
             }
         }
     }
 
-    /// Looks once whether a node is ready, as its target says that this is seen.
+    /// Runs the target's readiness check once.
     async fn look(&self, number: u32) -> Result<(), String> {
         match &self.router {
             Some(router) => router.look(number),
@@ -125,7 +131,8 @@ impl Cluster {
         }
     }
 
-    /// Why a cluster does not come up where every node runs: what is seen of the first that is not ready.
+    /// Explains why the cluster did not start although all nodes are running, by describing the
+    /// first node that is not ready.
     pub(crate) async fn unready(&self) -> Option<String> {
         for number in self.numbers() {
             let Some(child) = self.child(number).filter(Child::is_alive) else { continue };
@@ -136,25 +143,32 @@ impl Cluster {
             let is_elsewhere = listening.iter().all(|it| place.clients().port() != it.port());
             let elsewhere = listening.first().filter(|_| is_elsewhere);
             let seen = match elsewhere {
-                Some(address) => format!("{}, but on {address}", plain(&seen)),
+                Some(address) => format!("{}, but the process listens on {address}", plain(&seen)),
                 None => plain(&seen),
             };
-            let command = to_write(self.target.place_of("command"), "command", "where it listens");
+            let command = to_write(
+                self.target.place_of("command"),
+                "command",
+                "where it listens must match {host} and the declared ports",
+            );
             let place = self.target.place_of("times").map_or("".into(), |place| place + ", ");
-            let restart = format!("; {place}`[times] restart`: longer, if it is still starting");
+            let restart =
+                format!("; {place}`[times] restart`: increase it if the server is still starting");
             let advice = match elsewhere {
-                // The bundled server has no description.
+                // The bundled server has no target file to give advice about.
                 _ if command.is_empty() => command,
                 Some(_) => command + &restart,
                 None => restart + &command,
             };
             let log = self.node(number).setup().log;
-            let said = match self.last_line(number) {
-                None => format!("it said nothing, and {} is empty", log.display()),
-                Some(line) => format!("it said last “{line}”, and {} has the rest", log.display()),
+            let output = match self.last_line(number) {
+                None => format!("it printed nothing to {}", log.display()),
+                Some(line) => {
+                    format!("its last output was “{line}” (see {} for the full log)", log.display())
+                }
             };
-            let told = format!("n{number} was not ready within {within_s} s: {seen}; {said}");
-            return Some(told + &advice);
+            let message = format!("n{number} was not ready within {within_s} s: {seen}; {output}");
+            return Some(message + &advice);
         }
         None
     }
@@ -167,34 +181,36 @@ pub(super) fn prepare(
 ) -> io::Result<()> {
     for (path, text) in &preparation.files {
         let written = path.parent().map_or(Ok(()), fs::create_dir_all);
-        written
-            .and_then(|()| fs::write(path, text))
-            .map_err(|error| named(&error, &format!("write {}", path.display())))?;
+        written.and_then(|()| fs::write(path, text)).map_err(|error| {
+            with_context(&error, &format!("could not write {}", path.display()))
+        })?;
     }
-    fs::create_dir_all(data_dir)
-        .map_err(|error| named(&error, &format!("make {}", data_dir.display())))?;
+    fs::create_dir_all(data_dir).map_err(|error| {
+        with_context(&error, &format!("could not create {}", data_dir.display()))
+    })?;
     preparation.commands.iter().try_for_each(|command| run_to_end(spawner, command))
 }
 
-/// Runs a command to its end, which has to be a good one.
+/// Runs a command to completion, and fails unless it exits with code 0.
 pub(super) fn run_to_end(spawner: &Spawner, launch: &Launch) -> io::Result<()> {
     let log_start = fs::metadata(&launch.log).map_or(0, |log| log.len());
     let how = spawner.run(launch, COMMAND_WITHIN)?;
     if how == "exit code 0" {
         return Ok(());
     }
-    let said = node_log::since(&launch.log, log_start, false);
-    let said = said.last().map_or_else(String::new, |line| format!(" and said “{}”", line.trim()));
-    Err(io::Error::other(format!("`{}` ended with {how}{said}", in_words(launch))))
+    let output = node_log::last_words(&launch.log, log_start..u64::MAX, false);
+    let output =
+        output.last().map_or_else(String::new, |line| format!(" and printed “{}”", line.trim()));
+    Err(io::Error::other(format!("`{}` ended with {how}{output}", in_words(launch))))
 }
 
-/// The program with its arguments.
+/// Formats the program and its arguments as a command line.
 pub(crate) fn in_words(launch: &Launch) -> String {
     let arguments = launch.arguments.iter().map(|it| it.to_string_lossy().into_owned());
     let words = std::iter::once(launch.program.display().to_string()).chain(arguments);
     words.collect::<Vec<_>>().join(" ")
 }
 
-fn named(error: &io::Error, what: &str) -> io::Error {
-    io::Error::new(error.kind(), format!("{what}: {error}"))
+fn with_context(error: &io::Error, context: &str) -> io::Error {
+    io::Error::new(error.kind(), format!("{context}: {error}"))
 }

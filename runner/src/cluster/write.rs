@@ -1,4 +1,4 @@
-//! Sees what nodes do to their files, as they do it: faults wait for that.
+//! Watches the nodes' data folders with inotify, so that file changes can trigger faults.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -10,7 +10,8 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify, InotifyEvent, WatchDescriptor};
 use whitewater_server::clock::monotonic_ns;
 
-/// Most folders of a node that are watched: those that a server writes to are few, and near the top.
+/// The most folders that are watched for one node. Servers write to few folders, near the top of
+/// the tree.
 const FOLDERS_MAX: usize = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,18 +21,18 @@ pub(crate) enum FileChange {
     Removed,
 }
 
-/// A file was changed. What is written through a memory map is not seen.
+/// A change to a file. Writes through a memory mapping are not detected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Changed {
     pub(crate) at_ns: u64,
     pub(crate) node: u32,
-    /// `None`: it was written to.
+    /// `None` means a write.
     pub(crate) change: Option<FileChange>,
-    /// Its name, without its folder.
+    /// The file name without its folder.
     pub(crate) name: String,
 }
 
-/// The files of nodes, from some moment on.
+/// A stream of changes to the nodes' files.
 pub(super) struct Files {
     inotify: Inotify,
     changes: AddWatchFlags,
@@ -39,15 +40,16 @@ pub(super) struct Files {
 }
 
 impl Files {
-    /// Those below each node's folder; `None`: they cannot be watched.
+    /// Starts watching the given folder of each node, with its subfolders. Returns `None` if that
+    /// fails.
     pub(super) fn below(
         folders: impl IntoIterator<Item = (u32, PathBuf)>,
-        is_written_told: bool,
+        reports_writes: bool,
     ) -> Option<Self> {
         let names =
             AddWatchFlags::IN_CREATE | AddWatchFlags::IN_MOVED_TO | AddWatchFlags::IN_DELETE;
         let written = AddWatchFlags::IN_MODIFY;
-        let changes = if is_written_told { names | written } else { names };
+        let changes = if reports_writes { names | written } else { names };
         let inotify = Inotify::init(InitFlags::IN_CLOEXEC | InitFlags::IN_NONBLOCK).ok()?;
         let mut files = Self { inotify, changes, folders: BTreeMap::new() };
         for (node, folder) in folders {
@@ -64,7 +66,8 @@ impl Files {
         Some(())
     }
 
-    /// What happens next; nothing: not in time. `None`: it cannot be told.
+    /// Waits for the next changes. Returns an empty list after the timeout, and `None` if the watch
+    /// has failed.
     pub(super) fn next(&mut self, within: Duration) -> Option<Vec<Changed>> {
         let timeout = PollTimeout::try_from(within).unwrap_or(PollTimeout::ZERO);
         let mut ready = [PollFd::new(self.inotify.as_fd(), PollFlags::POLLIN)];
@@ -72,14 +75,14 @@ impl Files {
             return Some(Vec::new());
         }
         let (events, at_ns) = (self.inotify.read_events().ok()?, monotonic_ns());
-        Some(events.into_iter().filter_map(|event| self.told(at_ns, event)).collect())
+        Some(events.into_iter().filter_map(|event| self.decode(at_ns, event)).collect())
     }
 
-    fn told(&mut self, at_ns: u64, event: InotifyEvent) -> Option<Changed> {
+    fn decode(&mut self, at_ns: u64, event: InotifyEvent) -> Option<Changed> {
         let (node, folder) = self.folders.get(&event.wd)?.clone();
         let name = event.name?;
         if event.mask.contains(AddWatchFlags::IN_CREATE | AddWatchFlags::IN_ISDIR) {
-            // It may be gone again.
+            // The new folder may have been removed already.
             let _ = self.add(node, &folder.join(&name));
         }
         let kinds = [
@@ -93,7 +96,7 @@ impl Files {
     }
 }
 
-/// The folder and those in it, the nearest first.
+/// Lists a folder and its subfolders in breadth-first order.
 pub(super) fn folders(top: &Path) -> Vec<PathBuf> {
     let mut found = vec![top.to_owned()];
     let mut next = 0;
@@ -113,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_told_which_node_did_what_to_which_file_in_new_folders_too() {
+    fn changes_are_reported_with_node_and_name_also_in_new_folders() {
         let folder = tempfile::tempdir().unwrap();
         let own = |node: u32| (node, folder.path().join(format!("n{node}")));
         (1..=2).for_each(|node| fs::create_dir(own(node).1).unwrap());

@@ -1,7 +1,8 @@
-//! The files of docs/ci as their engines run them: the script of a job, with the variables that the engine sets. Every job
-//! has to find out which part of the night it is, and all of them what the night is called.
+//! Runs the job scripts in docs/ci with the environment variables that each CI system sets. Every
+//! job must work out its shard and the name of the nightly campaign.
 //!
-//! No cluster is started: a night of one second begins, has no time for a run, and says so.
+//! No cluster is started: a campaign with a budget of one second has no time for a run, and reports
+//! that.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -10,8 +11,8 @@ use std::process::{Command, Stdio};
 
 use crate::harness::{Bench, WHITEWATER, finish};
 
-/// What engines tell their jobs.
-const ENGINES: [&str; 8] = [
+/// Environment variables that CI systems set for their jobs.
+const CI_VARIABLES: [&str; 8] = [
     "BUILDKITE_BUILD_NUMBER",
     "BUILDKITE_PARALLEL_JOB",
     "CI_NODE_INDEX",
@@ -27,23 +28,26 @@ fn page(name: &str) -> String {
     fs::read_to_string(docs.join(name)).unwrap()
 }
 
-/// The line of a file that makes the night, from the command on.
-fn night_of(name: &str) -> String {
+/// Extracts the `whitewater nightly` command from a CI file.
+fn nightly_command(name: &str) -> String {
     let text = page(name);
     let line = text.lines().find_map(|line| line.split_once("whitewater nightly "));
-    format!("whitewater nightly {}", line.unwrap_or_else(|| panic!("{name} makes no night")).1)
+    format!(
+        "whitewater nightly {}",
+        line.unwrap_or_else(|| panic!("{name} has no `whitewater nightly` command")).1
+    )
 }
 
-/// Runs a script with an engine's variables; the files of nights that it left below the bench.
-fn nights(bench: &Bench, script: &str, variables: &[(&str, &str)]) -> Vec<PathBuf> {
+/// Runs a script with a CI system's variables, and returns the shard files that it wrote.
+fn run_job(bench: &Bench, script: &str, variables: &[(&str, &str)]) -> Vec<PathBuf> {
     let script = script.replace("--time-budget 60m", "--time-budget 1s");
     let path = format!("{}:{}", bench.path("bin").display(), std::env::var("PATH").unwrap());
     let mut command = Command::new("bash");
     command.args(["-c", &script, "slurm-nightly.sh", "--time-budget", "1s"]);
     command.current_dir(bench.path("")).env("PATH", path).env("NO_COLOR", "1");
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    // This test may be run by an engine itself.
-    for name in ENGINES {
+    // This test may itself be running in CI.
+    for name in CI_VARIABLES {
         command.env_remove(name);
     }
     command.envs(variables.iter().copied());
@@ -64,7 +68,7 @@ fn nights(bench: &Bench, script: &str, variables: &[(&str, &str)]) -> Vec<PathBu
 }
 
 #[test]
-fn every_job_knows_its_part_and_its_night() {
+fn every_job_finds_its_shard_and_campaign() {
     let slurm = [
         ("SLURM_JOB_ID", "73"),
         ("SLURM_ARRAY_JOB_ID", "71"),
@@ -78,18 +82,18 @@ fn every_job_knows_its_part_and_its_night() {
     let kubernetes = [("WHITEWATER_NIGHT", "chaos-nightly-71"), ("JOB_COMPLETION_INDEX", "2")];
     type Variables = [(&'static str, &'static str)];
     let cases: [(String, &Variables, &str); 4] = [
-        (night_of("github-nightly.yml"), &github, "github-71"),
-        (night_of("gitlab-ci.yml"), &gitlab, "gitlab-71"),
-        (night_of("kubernetes-cronjob.yaml"), &kubernetes, "chaos-nightly-71"),
+        (nightly_command("github-nightly.yml"), &github, "github-71"),
+        (nightly_command("gitlab-ci.yml"), &gitlab, "gitlab-71"),
+        (nightly_command("kubernetes-cronjob.yaml"), &kubernetes, "chaos-nightly-71"),
         (page("slurm-nightly.sh"), &slurm, "slurm-71"),
     ];
-    for (script, variables, night) in cases {
+    for (script, variables, campaign) in cases {
         let bench = Bench::new();
         fs::create_dir(bench.path("bin")).unwrap();
         symlink(WHITEWATER, bench.path("bin/whitewater")).unwrap();
         fs::write(bench.path("whitewater.toml"), "[scenarios.kills]\nfaults = ['kill']\n").unwrap();
-        let found = nights(&bench, &script, variables);
+        let found = run_job(&bench, &script, variables);
         assert_eq!(found.len(), 1, "{found:?} of {script}");
-        assert!(found[0].ends_with(format!("{night}/shard-3-of-4.json")), "{found:?}");
+        assert!(found[0].ends_with(format!("{campaign}/shard-3-of-4.json")), "{found:?}");
     }
 }

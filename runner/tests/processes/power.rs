@@ -1,4 +1,5 @@
-//! A server that does not wait for its disk loses what it acknowledged with its power, and by nothing else.
+//! A server that skips its syncs loses acknowledged writes in a power loss, but not when it is only
+//! killed.
 
 use crate::harness::Bench;
 

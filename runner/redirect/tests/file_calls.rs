@@ -1,0 +1,105 @@
+//! Runs a Python program under the filter, and checks how its file calls are reported.
+
+#![expect(clippy::unwrap_used, reason = "a missing value fails the test")]
+
+use std::os::fd::AsFd;
+use std::path::Path;
+use std::process::Command;
+use std::sync::{Arc, Mutex};
+use std::{fs, thread};
+
+use whitewater_redirect::{Answer, Answers, FileEffect, Syncs, hand_over, pair, supervise};
+
+const PROGRAM: &str = r#"
+import ctypes, mmap, os, struct
+libc = ctypes.CDLL(None, use_errno=True)
+long = ctypes.c_long
+os.mkdir("inner")
+fd, inner = os.open("inner/data", os.O_CREAT | os.O_RDWR), os.open("inner", os.O_RDONLY)
+os.symlink(os.path.abspath("inner/data"), "link")
+os.open("link", os.O_WRONLY | os.O_DSYNC)
+os.open("data", os.O_WRONLY | os.O_SYNC, dir_fd=inner)
+os.open(f"/proc/self/fd/{fd}", os.O_WRONLY | os.O_TRUNC)
+libc.syscall(long(437), long(inner), b"data", struct.pack("3Q", os.O_RDWR | os.O_DSYNC, 0, 0), long(24))
+os.pwritev(fd, [b"x"], 0, os.RWF_HIPRI)
+os.pwritev(fd, [b"x"], 0, os.RWF_DSYNC)
+os.truncate(os.path.abspath("inner/data"), 5)
+os.ftruncate(fd, 4096)
+for mode in (0, 1, 3):
+    libc.fallocate(fd, mode, long(4096), long(100))
+libc.sync_file_range(fd, long(0), long(0), 2)
+mmap.mmap(-1, 4096).flush()
+for sync in (lambda: os.fdatasync(fd), mmap.mmap(fd, 4096).flush):
+    try:
+        sync()
+    except OSError as error:
+        assert error.errno == 5
+    else:
+        raise SystemExit("the sync succeeded")
+assert libc.syncfs(fd) == -1
+"#;
+
+/// Fails every sync, and lists each call with the name of its file.
+#[derive(Default)]
+struct CallLog(Mutex<Vec<String>>);
+
+impl CallLog {
+    fn push(&self, file: Option<&Path>, call: &str) {
+        // A launcher script for Python may open other files.
+        let name = match file.map(|file| file.canonicalize().unwrap_or_default()) {
+            Some(path) if path.ends_with("inner/data") => "data",
+            Some(_) => return,
+            None => "any",
+        };
+        self.0.lock().unwrap().push(format!("{call} {name}"));
+    }
+}
+
+impl Syncs for CallLog {
+    fn answer(&self, file: Option<&Path>) -> Answer {
+        self.push(file, "Sync");
+        Answer { error: Some(libc::EIO), ..Answer::default() }
+    }
+
+    fn observe(&self, _thread: u32, file: Option<&Path>, effect: FileEffect) {
+        self.push(file, &format!("{effect:?}"));
+    }
+}
+
+#[test]
+fn calls_that_affect_durability_are_reported_with_their_files() {
+    if Command::new("python3").arg("--version").output().is_err() {
+        return eprintln!("skipped: python3 is not installed");
+    }
+    let folder =
+        Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("calls-{}", std::process::id()));
+    fs::create_dir_all(&folder).unwrap();
+    let (log, (ours, theirs)) = (Arc::new(CallLog::default()), pair().unwrap());
+    let answers = Answers { dials: None, syncs: Some(log.clone()) };
+    let calls = answers.calls();
+    supervise(ours, answers).unwrap();
+    // The filter applies only to the thread that installs it, and to that thread's children.
+    let run = || {
+        hand_over(theirs.as_fd(), calls).unwrap();
+        Command::new("python3").args(["-Bc", PROGRAM]).current_dir(&folder).output().unwrap()
+    };
+    let output = thread::scope(|scope| scope.spawn(run).join().unwrap());
+    fs::remove_dir_all(&folder).unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let expected = [
+        "SynchronousWrites data",
+        "SynchronousWrites data",
+        "SetLength(0) data",
+        "SynchronousWrites data",
+        "SynchronousWrites data",
+        "SetLength(5) data",
+        "SetLength(4096) data",
+        "Allocate(4196) data",
+        "EditRange data",
+        "Writeback data",
+        "Sync data",
+        "Sync data",
+        "Sync any",
+    ];
+    assert_eq!(*log.0.lock().unwrap(), expected);
+}
