@@ -194,6 +194,49 @@ pub fn kill_on_input(descriptor: impl AsFd, group: u32) -> io::Result<()> {
     })
 }
 
+/// A state change of a child or a traced thread, as waitid(2) reports it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WaitEvent {
+    /// The thread ID.
+    pub thread: i32,
+    /// True if the thread exited or was killed, false if it stopped.
+    pub has_exited: bool,
+    /// For a stop: the signal in the low byte and the ptrace event in the next byte.
+    pub status: i32,
+}
+
+/// Calls waitid(2) for one thread, or for any. Unlike `nix`, it also reports real-time signals.
+///
+/// # Errors
+/// Fails if there is nothing to wait for. Returns `None` if `WNOHANG` is set and nothing happened.
+pub fn wait_event(thread: Option<i32>, flags: i32) -> io::Result<Option<WaitEvent>> {
+    let (kind, id) = thread.map_or((libc::P_ALL, 0), |it| (libc::P_PID, it.unsigned_abs()));
+    // SAFETY: all zeros are a valid `siginfo_t`, and waitid fills the fields that are read here.
+    let (result, thread, code, status) = unsafe {
+        let mut info: libc::siginfo_t = std::mem::zeroed();
+        let result = libc::waitid(kind, id, &raw mut info, flags);
+        (result, info.si_pid(), info.si_code, info.si_status())
+    };
+    if result < 0 {
+        return Err(io::Error::last_os_error());
+    }
+    let has_exited = matches!(code, libc::CLD_EXITED | libc::CLD_KILLED | libc::CLD_DUMPED);
+    Ok((thread != 0).then_some(WaitEvent { thread, has_exited, status }))
+}
+
+/// Resumes a traced thread and delivers `signal` (0 for none), which may be a real-time signal.
+/// With `None`, the thread stays stopped until its process receives SIGCONT (`PTRACE_LISTEN`).
+///
+/// # Errors
+/// Fails if the thread is not stopped, or is not traced by the calling thread.
+pub fn resume_traced(thread: i32, signal: Option<i32>) -> io::Result<()> {
+    let request = if signal.is_some() { libc::PTRACE_CONT } else { libc::PTRACE_LISTEN };
+    // SAFETY: both requests ignore the address and take a number, not a pointer, as their data.
+    let result =
+        unsafe { libc::ptrace(request, thread, 0_usize, c_long::from(signal.unwrap_or(0))) };
+    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+}
+
 /// The descriptors that came with a message, which the kernel made for it.
 pub(crate) fn received(message: ControlMessageOwned) -> Vec<OwnedFd> {
     let ControlMessageOwned::ScmRights(descriptors) = message else { return Vec::new() };

@@ -29,5 +29,6 @@ mod supervisor;
 
 pub use filter::Calls;
 pub use handover::{hand_over, pair, receive_descriptor, send_descriptor};
+pub use kernel::{WaitEvent, resume_traced, wait_event};
 pub use kernel::{connections_dropped, kill_on_input, packets};
 pub use supervisor::{Answer, Answers, Dial, Dials, Syncs, supervise};
