@@ -1,21 +1,30 @@
-//! Folders that lose what was not synced when their machine loses its power, for processes that know nothing of it.
+//! A FUSE file system that simulates power loss for unmodified servers.
 //!
-//! A process that is killed loses nothing that it wrote: the kernel still has it. Only without the kernel does it show
-//! whether a server waits for its disk before it says that something is done. So the server's folder is put under a file
-//! system of ours ([`mount_over`]), which does everything to the real folder at once and remembers beside it what the disk
-//! would have. A power loss leaves that ([`Folder::lose_power`]).
+//! Killing a process loses none of its writes, because the kernel still has them. Only a power loss
+//! shows whether a server syncs its data before it acknowledges a request. This crate mounts a file
+//! system over the server's data folder ([`mount_over`]). The file system applies each operation to
+//! the real folder at once, and also tracks the state that the disk would have.
+//! [`Folder::lose_power`] rolls the folder back to that state.
 //!
-//! - **What it needs**: a `/dev/fuse` that can be opened, and root or a user namespace. Nothing is mounted where the
-//!   machine's other processes see it, and nothing is left when the last process that uses it has ended.
-//! - **What survives** follows ext4 with its defaults ([`Names::Journaled`]): who fails there fails on users' machines.
-//! - **What it does not know**: servers and faults. It is given folders.
+//! By default the surviving state is one that ext4 can leave with its default options
+//! ([`Names::Journaled`]), so a server that fails here can fail on its users' machines. A test
+//! compares the two on random sequences of operations.
+//!
+//! Mounting needs access to `/dev/fuse`, and either root or user namespaces. The mounts live in a
+//! private mount namespace, which disappears when its last process exits.
+//!
+//! The crate knows nothing about servers or faults. It only deals with folders.
 
+mod attributes;
 mod folder;
+mod journal;
 mod loss;
 mod mount;
 mod pages;
+mod ranges;
 mod renames;
 mod serve;
+mod tree;
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -28,16 +37,18 @@ use std::sync::MutexGuard;
 use fuser::asynchronous::AsyncAdapter;
 use fuser::{Config, Session, SessionACL};
 
-pub use folder::{Folder, Names, SECTOR_BYTES};
+pub use folder::{Folder, SECTOR_BYTES};
+pub use journal::Names;
 pub use loss::{Left, Loss};
 pub use mount::{enter, mount_over};
 pub use renames::{Changed, Renamed, Renames};
 use serve::Served;
 
-/// So many requests of a node are answered at a time: others go on while one is synced.
+/// The number of threads that serve one node's requests, so that a slow sync does not block the
+/// others.
 const THREADS: usize = 4;
 
-/// The disks of some nodes, by their numbers.
+/// The emulated disks of a cluster, by node ID.
 #[derive(Debug)]
 pub struct Disks {
     folders: BTreeMap<u32, Served>,
@@ -45,11 +56,12 @@ pub struct Disks {
 }
 
 impl Disks {
-    /// Puts each node's folder, which exists, on a disk of its own. `mounter` is a command that does [`mount_over`] for the
-    /// folders behind its arguments, over its standard input.
+    /// Mounts a separate disk over each node's folder, which must exist. `mounter` must be a
+    /// command that calls [`mount_over`] with the folders appended to its arguments, and with its
+    /// standard input as the socket.
     ///
     /// # Errors
-    /// Where that cannot be had here; in words.
+    /// Fails with a readable message if this machine does not allow the mounts.
     pub fn mount(
         mut mounter: Command,
         folders: &BTreeMap<u32, PathBuf>,
@@ -58,43 +70,46 @@ impl Disks {
         let (ours, theirs) = UnixStream::pair()?;
         mounter.args(folders.values()).stdin(OwnedFd::from(theirs)).stdout(Stdio::null());
         let mut child = mounter.stderr(Stdio::piped()).spawn()?;
-        // It has the other end, too.
+        // The command holds the other end of the socket, which would keep us from reading to the
+        // end.
         drop(mounter);
-        let handed_over = mount::handed_over(&ours, folders.len());
-        let mut said = String::new();
+        let received = mount::receive_mounts(&ours, folders.len());
+        let mut message = String::new();
         if let Some(mut errors) = child.stderr.take() {
-            errors.read_to_string(&mut said)?;
+            errors.read_to_string(&mut message)?;
         }
         let ended = child.wait()?;
-        let Some((devices, namespaces)) = handed_over? else {
-            let said =
-                said.lines().next().map(|line| line.trim_start_matches("error: ").to_owned());
-            return Err(io::Error::other(said.unwrap_or_else(|| format!("nothing said, {ended}"))));
+        let Some((devices, namespaces)) = received? else {
+            let message =
+                message.lines().next().map(|line| line.trim_start_matches("error: ").to_owned());
+            return Err(io::Error::other(message.unwrap_or_else(|| {
+                format!("the mount helper failed without a message ({ended})")
+            })));
         };
         let mut served = BTreeMap::new();
         for ((node, path), device) in folders.iter().zip(devices) {
             let folder = Served::new(Folder::new(path, names)?);
             let mut config = Config::default();
             config.n_threads = Some(THREADS);
-            let answering = AsyncAdapter::on_session_threads(folder.clone());
-            let session = Session::from_fd(answering, device, SessionACL::All, config)?;
-            // It ends with the namespace.
+            let adapter = AsyncAdapter::on_session_threads(folder.clone());
+            let session = Session::from_fd(adapter, device, SessionACL::All, config)?;
+            // The session ends when the namespace does.
             drop(session.spawn()?);
             served.insert(*node, folder);
         }
         Ok(Self { folders: served, namespaces })
     }
 
-    /// The namespaces in which the disks are, for [`enter`].
+    /// The paths of the namespaces that contain the mounts, to be passed to [`enter`].
     pub fn namespaces(&self) -> impl Iterator<Item = PathBuf> + '_ {
         let own = std::process::id();
         self.namespaces.iter().map(move |it| format!("/proc/{own}/fd/{}", it.as_raw_fd()).into())
     }
 
-    /// A node's folder as it is now. Whoever uses that waits meanwhile.
+    /// Locks a node's folder. The node's file operations block until the guard is dropped.
     ///
     /// # Panics
-    /// Where none was mounted for such a node.
+    /// Panics if no disk was mounted for this node.
     pub fn of(&self, node: u32) -> MutexGuard<'_, Folder> {
         self.folders[&node].folder()
     }
@@ -102,6 +117,6 @@ impl Disks {
 
 impl Drop for Disks {
     fn drop(&mut self) {
-        self.folders.values().for_each(|folder| folder.folder().leave());
+        self.folders.values().for_each(|served| drop(served.folder().tree.remove_trash()));
     }
 }

@@ -1,49 +1,51 @@
-//! What a power loss leaves, and what it took, in words.
+//! The kinds of power loss, and the report of the data that one has lost.
 
 use std::fmt::{self, Display, Formatter};
 
-/// So many files and names are told by name.
-const NAMED_MAX: usize = 4;
+/// The maximum number of files or directory entries that a report lists by name.
+const LISTED_MAX: usize = 4;
 
-/// What a power loss leaves of what was not synced.
+/// The kind of a power loss: how much unsynced data survives it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Left {
-    /// Nothing.
+    /// No unsynced data survives.
     #[default]
     Nothing,
-    /// Everything but the end of the last write, as if the kernel had just been writing it back.
+    /// Everything survives except the end of the last write, as if the kernel had been in the
+    /// middle of writing it back.
     TornWrite,
-    /// Nothing, nor what the last sync was to write, which failed: the page cache takes it for clean all the same.
+    /// No unsynced data survives, and one sync fails beforehand. The data of that sync is lost even
+    /// if later syncs succeed, because Linux marks its pages as clean.
     FailedSync,
 }
 
-/// What was not synced when the power was lost.
+/// The changes that were not durable when the power was lost.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Loss {
-    /// What is left of that.
+    /// How much of them survived.
     pub left: Left,
-    /// The files that had changed, and how many bytes were written to each.
+    /// The modified files, each with its number of unsynced bytes.
     pub files: Vec<(String, u64)>,
-    /// What had been made, renamed or removed.
+    /// The directory entries that had been created, renamed or removed.
     pub names: Vec<String>,
-    /// Of a last write that was torn: how many bytes are missing.
+    /// The number of bytes missing from the last write, if it was torn.
     pub torn: Option<u64>,
 }
 
 impl Display for Loss {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let bytes: u64 = self.files.iter().map(|(_, bytes)| bytes).sum();
-        let files = self.files.iter().map(|(name, bytes)| format!("{name} {bytes}"));
+        let files = self.files.iter().map(|(name, bytes)| format!("{name}: {bytes}"));
         match (self.left, &self.torn) {
             (Left::Nothing, _) => write!(f, "lost ")?,
-            (Left::FailedSync, _) => write!(f, "after a failed sync lost ")?,
+            (Left::FailedSync, _) => write!(f, "after a failed sync, lost ")?,
             (Left::TornWrite, Some(torn)) => write!(f, "lost the last {torn} of ")?,
             (Left::TornWrite, None) => write!(f, "lost none of ")?,
         }
         write!(f, "{bytes} bytes not synced{}", listed(files.collect()))?;
-        match self.names.is_empty() {
+        match self.names.is_empty() || self.left == Left::TornWrite {
             true => Ok(()),
-            false => write!(f, ", and changes of names{}", listed(self.names.clone())),
+            false => write!(f, ", and directory changes{}", listed(self.names.clone())),
         }
     }
 }
@@ -52,8 +54,8 @@ fn listed(mut names: Vec<String>) -> String {
     if names.is_empty() {
         return String::new();
     }
-    let more = names.len().saturating_sub(NAMED_MAX);
-    names.truncate(NAMED_MAX);
+    let more = names.len().saturating_sub(LISTED_MAX);
+    names.truncate(LISTED_MAX);
     if more > 0 {
         names.push(format!("{more} more"));
     }

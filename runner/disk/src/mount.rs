@@ -1,5 +1,5 @@
-//! Puts folders under a file system of ours in a mount namespace of its own, of which the machine sees nothing and which
-//! is gone with the last process in it.
+//! Mounts the file system in a private mount namespace. Other processes on the machine do not see
+//! the mounts, and they disappear with the last process in the namespace.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -16,39 +16,41 @@ use whitewater_redirect::{receive_descriptor, send_descriptor};
 
 const DEVICE: &str = "/dev/fuse";
 
-/// What a step failed at.
-fn at<E: Into<io::Error>>(what: impl AsRef<str>) -> impl FnOnce(E) -> io::Error {
+/// Returns a function that prefixes an error with the step that failed.
+fn context<E: Into<io::Error>>(step: impl AsRef<str>) -> impl FnOnce(E) -> io::Error {
     move |error| {
         let error = error.into();
-        io::Error::new(error.kind(), format!("{}: {error}", what.as_ref()))
+        io::Error::new(error.kind(), format!("{}: {error}", step.as_ref()))
     }
 }
 
-/// In a process that has one thread: leaves for namespaces of its own, mounts over each folder, and hands over who
-/// answers for each, then the namespaces in the order in which others are to enter them.
+/// Moves this process into new namespaces and mounts a FUSE file system over each folder. Then
+/// sends file descriptors over `socket`: the FUSE device of each folder, followed by the namespaces
+/// in the order in which they have to be entered. The process must be single-threaded.
 ///
 /// # Errors
-/// Where this user may not do that on this machine; in words.
+/// Fails with a readable message if the user is not allowed to do this on this machine.
 pub fn mount_over(folders: &[PathBuf], socket: impl AsFd) -> io::Result<()> {
     let mut namespaces = vec!["mnt"];
     let (user, group) = (getuid(), getgid());
     if unshare(CloneFlags::CLONE_NEWNS).is_err() {
         own_users(CloneFlags::CLONE_NEWNS)
-            .map_err(at("make a user namespace, in which users may mount"))?;
+            .map_err(context("create a user namespace, which is needed to mount without root"))?;
         namespaces.insert(0, "user");
     }
     let nothing = None::<&str>;
     mount(nothing, "/", nothing, MsFlags::MS_REC | MsFlags::MS_PRIVATE, nothing)
-        .map_err(at("keep mounts to oneself"))?;
+        .map_err(context("make the mount namespace private"))?;
     for folder in folders {
-        let device = File::options().read(true).write(true).open(DEVICE).map_err(at(DEVICE))?;
+        let device =
+            File::options().read(true).write(true).open(DEVICE).map_err(context(DEVICE))?;
         let options = format!(
             "fd={},rootmode=40000,user_id={user},group_id={group},default_permissions,allow_other",
             device.as_raw_fd()
         );
         let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
         mount(Some("whitewater"), folder, Some("fuse"), flags, Some(options.as_str()))
-            .map_err(at(format!("mount over {}", folder.display())))?;
+            .map_err(context(format!("mount over {}", folder.display())))?;
         send_descriptor(socket.as_fd(), device.as_fd())?;
     }
     for name in namespaces {
@@ -58,21 +60,22 @@ pub fn mount_over(folders: &[PathBuf], socket: impl AsFd) -> io::Result<()> {
     Ok(())
 }
 
-/// Enters these namespaces, one after the other, and stays in the folder where it is.
+/// Enters the namespaces in order, and keeps the working directory.
 ///
 /// # Errors
-/// Where they are gone, or this process may not.
+/// Fails if a namespace no longer exists or this process is not allowed to enter it.
 pub fn enter<P: AsRef<OsStr>>(namespaces: &[P]) -> io::Result<()> {
     let folder = std::env::current_dir()?;
     for path in namespaces.iter().map(|path| Path::new(path.as_ref())) {
-        let namespace = File::open(path).map_err(at(path.to_string_lossy()))?;
-        setns(namespace, CloneFlags::empty()).map_err(at(path.to_string_lossy()))?;
+        let namespace = File::open(path).map_err(context(path.to_string_lossy()))?;
+        setns(namespace, CloneFlags::empty()).map_err(context(path.to_string_lossy()))?;
     }
     std::env::set_current_dir(folder)
 }
 
-/// What [`mount_over`] handed over: who answers for each folder, and the namespaces.
-pub(crate) fn handed_over(
+/// Receives the FUSE devices and the namespaces from [`mount_over`]. Returns `None` if it failed
+/// before sending them.
+pub(crate) fn receive_mounts(
     socket: &UnixStream,
     folders: usize,
 ) -> io::Result<Option<(Vec<OwnedFd>, Vec<OwnedFd>)>> {
@@ -80,8 +83,8 @@ pub(crate) fn handed_over(
     while let Some(descriptor) = receive_descriptor(socket)? {
         devices.push(descriptor);
     }
-    let are_all = devices.len() > folders;
-    Ok(are_all.then(|| {
+    let is_complete = devices.len() > folders;
+    Ok(is_complete.then(|| {
         let namespaces = devices.split_off(folders);
         (devices, namespaces)
     }))

@@ -1,153 +1,292 @@
-//! What of a file is not surely on the disk, and what the disk has in its place.
+//! Tracks how much of one file's data and length would survive a power loss on ext4.
+//!
+//! A file has three versions:
+//!
+//! - The **live** version is the page cache, which programs read. The backing file holds it.
+//! - The **staged** version would be on disk if the journal were committed now. Writeback copies
+//!   pages into it. `ftruncate` and `fallocate` change it directly.
+//! - The **durable** version is the staged version as of the last commit. A commit also flushes
+//!   the drive's write cache, so nothing is durable without one.
+//!
+//! Only the differences between the versions are kept, page by page.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::ops::Range;
 use std::time::Duration;
 
-/// The unit in which a page cache writes.
-const PAGE_BYTES: u64 = 4_096;
+use crate::ranges::RangeSet;
 
-/// What was done to a file since all of it was surely on the disk.
-#[derive(Debug)]
-pub(crate) struct Unsynced {
-    /// When the first of it was done.
-    pub(crate) since: Duration,
-    /// How long the file is on the disk.
-    pub(crate) length: u64,
-    pub(crate) written: u64,
-    /// It was emptied to be written anew, which ext4 writes back as it is closed.
-    pub(crate) is_replaced: bool,
-    pages: BTreeMap<u64, Page>,
+/// The size of a page in the page cache, and of an ext4 block.
+pub(crate) const PAGE_BYTES: u64 = 4_096;
+const ALL_PAGES: Range<u64> = 0..u64::MAX;
+
+/// Reads a byte range of the live version. The result is shorter if the file ends before it.
+pub(crate) type ReadLive<'a> = &'a dyn Fn(Range<u64>) -> io::Result<Vec<u8>>;
+
+/// The versions of one file. Call the methods that take a [`ReadLive`] before the live version
+/// changes.
+#[derive(Debug, Default)]
+pub(crate) struct Versions {
+    live_length: u64,
+    staged_length: u64,
+    durable_length: u64,
+    /// The pages whose live contents differ from their staged contents.
+    dirty: BTreeMap<u64, DirtyPage>,
+    /// The durable contents of the pages whose staged contents have changed since the last commit.
+    undo: BTreeMap<u64, Vec<u8>>,
+    /// The pages that have a block on disk. ext4 delays allocation until writeback or `fallocate`.
+    allocated: RangeSet,
+    /// The allocated pages whose block holds data, and so can be overwritten in place.
+    initialized: RangeSet,
+    /// The pages that ext4 writes before its next commit (`data=ordered`), because it zeroed a part
+    /// of the first and the last of them.
+    ordered: Option<Range<u64>>,
+    /// When the oldest write that is still waiting for writeback happened.
+    dirty_since: Option<Duration>,
+    /// Bytes that were written and are not staged yet. Only used for reporting, as is the next field.
+    dirty_bytes: u64,
+    staged_bytes: u64,
 }
 
-/// A page that was written to.
 #[derive(Debug)]
-struct Page {
-    /// What is on the disk; what is missing of a page is zeros, or behind the end.
-    old: Vec<u8>,
-    /// It could not be written back, and is taken for clean all the same: no later sync writes it.
+struct DirtyPage {
+    /// If this is shorter than a page, the rest is zeros.
+    staged: Vec<u8>,
+    /// Writeback failed. Linux marks such a page clean, so later syncs skip it.
     is_failed: bool,
 }
 
-impl Unsynced {
-    /// A file of this length, of which everything is on the disk.
-    pub(crate) fn new(since: Duration, length: u64) -> Self {
-        Self { since, length, written: 0, is_replaced: false, pages: BTreeMap::new() }
+/// The pages that overlap a byte range.
+pub(crate) fn pages_of(bytes: &Range<u64>) -> Range<u64> {
+    bytes.start / PAGE_BYTES..bytes.end.div_ceil(PAGE_BYTES)
+}
+
+fn bytes_of(page: u64) -> Range<u64> {
+    page * PAGE_BYTES..(page + 1) * PAGE_BYTES
+}
+
+impl Versions {
+    /// A file of this length that is entirely durable.
+    pub(crate) fn new(length: u64) -> Self {
+        let (live_length, staged_length, durable_length) = (length, length, length);
+        let mut file = Self { live_length, staged_length, durable_length, ..Self::default() };
+        file.allocated.insert(pages_of(&(0..length)));
+        file.initialized.insert(pages_of(&(0..length)));
+        file
     }
 
-    /// Keeps what is on the disk of a range that is going to change; `read` reads the file.
-    pub(crate) fn keep<E>(
+    /// Records a buffered write.
+    pub(crate) fn write(
         &mut self,
-        range: Range<u64>,
-        mut read: impl FnMut(Range<u64>) -> Result<Vec<u8>, E>,
-    ) -> Result<(), E> {
-        for number in range.start / PAGE_BYTES..range.end.div_ceil(PAGE_BYTES) {
-            if let Some(page) = self.pages.get_mut(&number) {
-                page.is_failed = false;
+        now: Duration,
+        bytes: Range<u64>,
+        read: ReadLive,
+    ) -> io::Result<()> {
+        self.make_dirty(now, pages_of(&bytes), read)?;
+        self.dirty_bytes += bytes.end - bytes.start;
+        if bytes.start > self.live_length {
+            self.order(self.live_length);
+        }
+        // An append to a block that already holds data is journaled at once, without the data. This
+        // is why logs on ext4 can end in zeros after a crash.
+        let last = self.live_length / PAGE_BYTES;
+        if bytes.end > self.live_length
+            && pages_of(&bytes).contains(&last)
+            && self.initialized.contains(last)
+        {
+            self.staged_length = bytes.end.min(bytes_of(last).end);
+        }
+        self.live_length = self.live_length.max(bytes.end);
+        Ok(())
+    }
+
+    fn make_dirty(&mut self, now: Duration, pages: Range<u64>, read: ReadLive) -> io::Result<()> {
+        for page in pages {
+            if let Some(dirty) = self.dirty.get_mut(&page) {
+                dirty.is_failed = false;
                 continue;
             }
-            let start = number * PAGE_BYTES;
-            let end = self.length.min(start + PAGE_BYTES);
-            let old = if start < end { read(start..end)? } else { Vec::new() };
-            self.pages.insert(number, Page { old, is_failed: false });
+            let staged =
+                if self.initialized.contains(page) { read(bytes_of(page))? } else { Vec::new() };
+            self.dirty.insert(page, DirtyPage { staged, is_failed: false });
+        }
+        self.dirty_since.get_or_insert(now);
+        Ok(())
+    }
+
+    /// Records `ftruncate`, or `open` with `O_TRUNC`.
+    pub(crate) fn set_length(&mut self, length: u64, read: ReadLive) -> io::Result<()> {
+        if length <= self.live_length {
+            self.zero(length..u64::MAX / PAGE_BYTES * PAGE_BYTES, read)?;
+        } else {
+            self.order(self.live_length);
+        }
+        if length != self.live_length {
+            (self.live_length, self.staged_length) = (length, length);
         }
         Ok(())
     }
 
-    /// A sync succeeded, of a file that is this long. Whether all of it is on the disk.
-    pub(crate) fn sync(&mut self, length: u64) -> bool {
-        self.pages.retain(|_, page| page.is_failed);
-        (self.length, self.is_replaced) = (length, false);
-        self.written = self.pages.len() as u64 * PAGE_BYTES;
-        self.pages.is_empty()
-    }
-
-    /// A sync failed: what it was to write is taken for written.
-    pub(crate) fn fail(&mut self) {
-        self.pages.values_mut().for_each(|page| page.is_failed = true);
-    }
-
-    /// What the disk has, by place, where the file may have something else. Its end is at `length`.
-    pub(crate) fn on_disk(&self) -> impl Iterator<Item = (u64, Vec<u8>)> + '_ {
-        let before_end = self.pages.iter().map(|(number, page)| (number * PAGE_BYTES, page));
-        let before_end = before_end.take_while(|(start, _)| *start < self.length);
-        before_end.map(|(start, page)| {
-            let bytes = PAGE_BYTES.min(self.length - start);
-            let mut old = page.old.clone();
-            old.resize(usize::try_from(bytes).unwrap_or(0), 0);
-            (start, old)
-        })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::convert::Infallible;
-
-    use super::*;
-
-    /// A file, and what is not synced of it.
-    struct File {
-        bytes: Vec<u8>,
-        unsynced: Unsynced,
-    }
-
-    impl File {
-        fn synced(bytes: &[u8]) -> File {
-            let unsynced = Unsynced::new(Duration::ZERO, bytes.len() as u64);
-            File { bytes: bytes.to_vec(), unsynced }
+    /// Records that `fallocate` reserved blocks for a range.
+    pub(crate) fn allocate(&mut self, bytes: &Range<u64>, keeps_length: bool) {
+        self.allocated.insert(pages_of(bytes));
+        if keeps_length {
+            return;
         }
-
-        fn write(&mut self, offset: usize, new: &[u8]) {
-            let bytes = &self.bytes;
-            let read = |range: Range<u64>| {
-                Ok::<_, Infallible>(bytes[range.start as usize..range.end as usize].to_vec())
-            };
-            let end = offset + new.len();
-            self.unsynced.keep(offset as u64..end as u64, read).unwrap();
-            self.bytes.resize(self.bytes.len().max(end), 0);
-            self.bytes[offset..end].copy_from_slice(new);
+        if bytes.end > self.live_length {
+            self.order(self.live_length);
+            self.live_length = bytes.end;
         }
+        self.staged_length = self.staged_length.max(bytes.end);
+    }
 
-        fn sync(&mut self) -> bool {
-            self.unsynced.sync(self.bytes.len() as u64)
+    /// Records that `fallocate` punched a hole or zeroed a range.
+    pub(crate) fn punch(&mut self, bytes: &Range<u64>, read: ReadLive) -> io::Result<()> {
+        // Some kernel versions write the range back first, and all of them may.
+        self.write_back_pages(pages_of(bytes));
+        if bytes.start >= self.live_length {
+            return Ok(());
         }
+        self.staged_length = self.staged_length.max(bytes.end.min(self.live_length));
+        let end = bytes.end.min(self.live_length.next_multiple_of(PAGE_BYTES));
+        self.zero(bytes.start..end, read)
+    }
 
-        /// What is left of it without power.
-        fn left(&self) -> Vec<u8> {
-            let mut left = self.bytes.clone();
-            left.resize(self.unsynced.length as usize, 0);
-            for (start, old) in self.unsynced.on_disk() {
-                left[start as usize..start as usize + old.len()].copy_from_slice(&old);
+    /// Frees the blocks inside a range, and zeroes the parts of blocks at its two ends.
+    fn zero(&mut self, bytes: Range<u64>, read: ReadLive) -> io::Result<()> {
+        for page in pages_of(&(bytes.start..bytes.end.min(self.durable_length))) {
+            if self.initialized.contains(page) && !self.undo.contains_key(&page) {
+                let staged = self.dirty.get(&page).map(|it| Ok(it.staged.clone()));
+                self.undo.insert(page, staged.unwrap_or_else(|| read(bytes_of(page)))?);
             }
-            left
+        }
+        let whole = bytes.start.div_ceil(PAGE_BYTES)..bytes.end / PAGE_BYTES;
+        self.dirty.retain(|page, _| !whole.contains(page));
+        self.allocated.remove(whole.clone());
+        self.initialized.remove(whole);
+        for edge in [bytes.start, bytes.end].into_iter().filter(|it| it % PAGE_BYTES != 0) {
+            self.order(edge);
+            if let Some(dirty) = self.dirty.get_mut(&(edge / PAGE_BYTES)) {
+                dirty.is_failed = false;
+            }
+        }
+        self.settle();
+        Ok(())
+    }
+
+    /// Notes that ext4 zeroed a part of the block around `offset`, unless that is a block boundary.
+    fn order(&mut self, offset: u64) {
+        let page = offset / PAGE_BYTES;
+        if !offset.is_multiple_of(PAGE_BYTES) && self.initialized.contains(page) {
+            let before = self.ordered.take().unwrap_or(page..page);
+            self.ordered = Some(before.start.min(page)..before.end.max(page + 1));
         }
     }
 
-    #[test]
-    fn what_was_appended_or_written_over_since_the_last_sync_is_lost() {
-        let mut file = File::synced(&[1; 5_000]);
-        file.write(4_990, &[2; 20]);
-        file.write(10, &[3; 9_000]);
-        file.write(20, &[4; 5]);
-        assert_eq!(file.left(), [1; 5_000]);
-        assert!(file.sync());
-        let synced = file.bytes.clone();
-        assert_eq!(file.left(), synced);
-        file.write(0, &[5; 12_000]);
-        assert_eq!(file.left(), synced);
+    /// Writes back all dirty pages. They become durable with the next commit.
+    pub(crate) fn write_back(&mut self) {
+        self.write_back_pages(ALL_PAGES);
     }
 
-    #[test]
-    fn what_a_failed_sync_did_not_write_is_lost_whatever_succeeds_later() {
-        let mut file = File::synced(&[1; 4_096]);
-        file.write(4_096, &[2; 8_192]);
-        file.unsynced.fail();
-        // Written anew, and so written back with the next sync.
-        file.write(4_096, &[3; 10]);
-        assert!(!file.sync(), "a page is clean, and not on the disk");
-        let mut left = file.bytes.clone();
-        left[8_192..].fill(0);
-        assert_eq!(file.left(), left);
+    pub(crate) fn write_back_pages(&mut self, pages: Range<u64>) {
+        let pages: Vec<u64> = self.waiting(pages).collect();
+        pages.into_iter().for_each(|page| self.stage(page));
+        self.settle();
+    }
+
+    /// Writes back all dirty pages if any of them has no block yet (`auto_da_alloc`).
+    pub(crate) fn allocate_delayed_blocks(&mut self) {
+        if self.waiting(ALL_PAGES).any(|page| !self.allocated.contains(page)) {
+            self.write_back();
+        }
+    }
+
+    /// The pages in a range that are waiting for writeback.
+    fn waiting(&self, pages: Range<u64>) -> impl Iterator<Item = u64> + '_ {
+        self.dirty.range(pages).filter(|(_, dirty)| !dirty.is_failed).map(|(page, _)| *page)
+    }
+
+    fn stage(&mut self, page: u64) {
+        let Some(dirty) = self.dirty.remove(&page) else { return };
+        if bytes_of(page).start < self.durable_length {
+            self.undo.entry(page).or_insert(dirty.staged);
+        }
+        self.initialized.insert(page..page + 1);
+        self.allocate_for_writeback(page);
+    }
+
+    fn allocate_for_writeback(&mut self, page: u64) {
+        self.allocated.insert(page..page + 1);
+        self.staged_length = self.staged_length.max(bytes_of(page).end.min(self.live_length));
+    }
+
+    /// Updates the summary fields after pages have stopped being dirty.
+    fn settle(&mut self) {
+        let remaining = self.dirty_bytes.min(self.dirty.len() as u64 * PAGE_BYTES);
+        self.staged_bytes += self.dirty_bytes - remaining;
+        self.dirty_bytes = remaining;
+        if self.waiting(ALL_PAGES).next().is_none() {
+            self.dirty_since = None;
+        }
+    }
+
+    /// Fails the writeback of all dirty pages. Returns whether there were any.
+    pub(crate) fn fail_writeback(&mut self) -> bool {
+        let pages: Vec<u64> = self.waiting(ALL_PAGES).collect();
+        pages.iter().for_each(|page| self.allocate_for_writeback(*page));
+        self.dirty.values_mut().for_each(|dirty| dirty.is_failed = true);
+        self.settle();
+        !pages.is_empty()
+    }
+
+    /// Makes the staged version durable.
+    pub(crate) fn commit(&mut self) {
+        if let Some(ordered) = self.ordered.take() {
+            let in_place = self.waiting(ordered).filter(|page| self.initialized.contains(*page));
+            in_place.collect::<Vec<u64>>().into_iter().for_each(|page| self.stage(page));
+            self.settle();
+        }
+        self.undo.clear();
+        (self.durable_length, self.staged_bytes) = (self.staged_length, 0);
+    }
+
+    /// Whether a power loss would leave the live version unchanged.
+    pub(crate) fn is_durable(&self) -> bool {
+        self.dirty.is_empty() && self.undo.is_empty() && self.durable_length == self.live_length
+    }
+
+    /// Whether the byte at `offset` may already have been written to a block on disk.
+    pub(crate) fn may_be_on_disk(&self, offset: u64) -> bool {
+        let page = offset / PAGE_BYTES;
+        self.initialized.contains(page) || self.dirty.contains_key(&page)
+    }
+
+    pub(crate) fn dirty_since(&self) -> Option<Duration> {
+        self.dirty_since
+    }
+
+    pub(crate) fn unsynced_bytes(&self) -> u64 {
+        self.dirty_bytes + self.staged_bytes
+    }
+
+    pub(crate) fn live_length(&self) -> u64 {
+        self.live_length
+    }
+
+    pub(crate) fn durable_length(&self) -> u64 {
+        self.durable_length
+    }
+
+    /// The offset and durable contents of each page that may differ from the live version.
+    pub(crate) fn durable_pages(&self) -> impl Iterator<Item = (u64, Vec<u8>)> + '_ {
+        let dirty = self.dirty.iter().filter(|(page, _)| !self.undo.contains_key(page));
+        let pages = dirty.map(|(page, dirty)| (page, &dirty.staged)).chain(&self.undo);
+        let pages = pages.map(|(page, contents)| (bytes_of(*page).start, contents));
+        pages.filter(|(start, _)| *start < self.durable_length).map(|(start, contents)| {
+            let mut contents = contents.clone();
+            contents.resize(PAGE_BYTES.min(self.durable_length - start) as usize, 0);
+            (start, contents)
+        })
     }
 }

@@ -1,27 +1,29 @@
-//! Names that changed and are not surely on the disk: of a real folder, and of a simulated one.
+//! A log of directory changes that are not durable yet. Both the FUSE file system and the
+//! simulator's disk use it.
 
 use std::collections::BTreeMap;
 use std::mem;
 use std::time::Duration;
 
-/// What was made, renamed and removed, and may be lost with the power.
+/// The creations, renames and removals that a power loss may undo. `N` is a name and `F` identifies
+/// a file.
 #[derive(Clone, Debug)]
 pub struct Renames<N, F> {
-    /// The sync after them failed, and they are taken for synced all the same: no later one speaks of them.
+    /// Changes whose sync failed. The kernel treats them as written, so later syncs skip them.
     failed: Vec<Renamed<N, F>>,
     unsynced: Vec<Renamed<N, F>>,
 }
 
-/// Names that changed together.
+/// A group of names that changed atomically.
 #[derive(Clone, Debug)]
 pub struct Renamed<N, F> {
-    /// When they did.
+    /// The time of the change.
     pub at: Duration,
-    /// All of them.
+    /// The names that changed.
     pub names: Vec<Changed<N, F>>,
 }
 
-/// A name, the file that it stood for, and the one that it stands for.
+/// A name, the file that it referred to before, and the file that it refers to afterwards.
 pub type Changed<N, F> = (N, Option<F>, Option<F>);
 
 impl<N, F> Default for Renames<N, F> {
@@ -31,17 +33,18 @@ impl<N, F> Default for Renames<N, F> {
 }
 
 impl<N: Clone + Ord, F: Copy> Renames<N, F> {
-    /// These names changed.
+    /// Records that these names changed atomically.
     pub fn push(&mut self, at: Duration, names: Vec<Changed<N, F>>) {
         self.unsynced.push(Renamed { at, names });
     }
 
-    /// All of them, in order.
+    /// Returns all changes, oldest first.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Renamed<N, F>> {
         self.failed.iter().chain(&self.unsynced)
     }
 
-    /// These are on the disk: what earlier ones did to the same names matters no more, whatever becomes of it.
+    /// Marks the selected changes as durable. Earlier changes to the same names are dropped,
+    /// because they can no longer affect the result.
     pub fn commit(&mut self, is_committed: impl Fn(&Renamed<N, F>) -> bool) {
         for renamed in mem::take(&mut self.unsynced) {
             if !is_committed(&renamed) {
@@ -56,13 +59,14 @@ impl<N: Clone + Ord, F: Copy> Renames<N, F> {
         }
     }
 
-    /// They failed to be synced.
+    /// Records that the sync of all pending changes failed.
     pub fn fail(&mut self) {
         self.failed.append(&mut self.unsynced);
     }
 
-    /// The power is lost. What each name stands for on the disk, where of so many changes in a row the first `kept` had
-    /// reached it.
+    /// Simulates a power loss, and returns the file that each changed name refers to on disk.
+    /// `kept` is given the length of a sequence of changes, and returns how many of its first
+    /// changes reached the disk.
     pub fn lose(&mut self, mut kept: impl FnMut(usize) -> usize) -> BTreeMap<N, Option<F>> {
         let changed = self.iter().rev().flat_map(|it| &it.names);
         let mut on_disk: BTreeMap<N, Option<F>> =

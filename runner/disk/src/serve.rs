@@ -1,8 +1,8 @@
-//! Answers the kernel for a [`Folder`].
+//! Translates FUSE requests into operations on a [`Folder`].
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
-use std::fs::{self, Metadata, Permissions};
+use std::fs::{self, File, Permissions};
 use std::io;
 use std::os::unix::fs::{PermissionsExt, lchown, symlink};
 use std::path::{Path, PathBuf};
@@ -16,38 +16,45 @@ use fuser::asynchronous::{
 };
 use fuser::{
     Errno, FallocateFlags, FileAttr, FileHandle, FileType, FopenFlags, Generation, INodeNo,
-    LockOwner, Mode, OpenAccMode, OpenFlags, Owner, RenameFlags, TimeOrNow, WriteFlags,
+    InitFlags, KernelConfig, LockOwner, Mode, OpenAccMode, OpenFlags, Owner, RenameFlags,
+    TimeOrNow, WriteFlags, XattrFlags,
 };
-use nix::fcntl::AT_FDCWD;
+use nix::fcntl::{AT_FDCWD, OFlag};
 use nix::sys::stat::{self, SFlag, UtimensatFlags, mknod, utimensat};
 use nix::sys::statvfs::statvfs;
 use nix::sys::time::TimeSpec;
+use rustix::fs::{lremovexattr, lsetxattr};
 
-use crate::folder::{Folder, Number, ROOT};
+use crate::attributes::{xattr, xattr_names};
+use crate::folder::Folder;
+use crate::tree::{Inode, ROOT};
 
-/// The kernel asks each time: a power loss changes everything behind its back.
-const NEVER: Duration = Duration::ZERO;
+/// The kernel must not cache entries or attributes, because a power loss changes them without its
+/// knowledge.
+const NO_CACHING: Duration = Duration::ZERO;
 
-/// How long a sync takes, as on an ordinary disk: what a server says meanwhile has to be there to be caught.
-const SYNC_TAKES: Duration = Duration::from_millis(1);
+/// A sync takes as long as on an ordinary disk. This leaves time to catch a server that replies
+/// before its sync has finished.
+const SYNC_LATENCY: Duration = Duration::from_millis(1);
 
-/// Who waits for a disk without power is killed within milliseconds. Until he is answered nobody can stop him to look at his
-/// clocks, for which the kill may have to wait.
-const KILLED_WITHIN: Duration = Duration::from_secs(1);
+/// The longest time that a sync blocks after the power has gone off. Normally the node is killed
+/// within milliseconds. The limit prevents a deadlock: the kill may wait for the clock fault to
+/// stop the process, which is impossible while the process waits for our reply.
+const KILL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A folder that is served, and that its owner can take the power from.
+/// The FUSE file system for one folder. The runner keeps a clone to cut the power.
 #[derive(Clone, Debug)]
 pub(crate) struct Served {
     folder: Arc<Mutex<Folder>>,
-    /// What open folders held when they were read first, by their handles.
+    /// A snapshot of each open directory, by handle, taken when reading it began.
     listings: Arc<Mutex<BTreeMap<u64, Listing>>>,
     since: Instant,
 }
 
 type Listing = Vec<(FileType, OsString)>;
 
-/// `FUSE_UNKNOWN_INO`: a listing does not tell the numbers of what it names.
-const UNKNOWN: INodeNo = INodeNo(0xffff_ffff);
+/// `FUSE_UNKNOWN_INO`. Directory listings do not report inode numbers.
+const UNKNOWN_INODE: INodeNo = INodeNo(0xffff_ffff);
 
 fn listing(folder: &Path) -> io::Result<Listing> {
     let mut listing = vec![(FileType::Directory, ".".into()), (FileType::Directory, "..".into())];
@@ -65,46 +72,54 @@ impl Served {
         Self { folder, listings: Arc::default(), since: Instant::now() }
     }
 
-    /// The folder as it is now.
+    /// Locks the folder and brings its clock up to date.
     pub(crate) fn folder(&self) -> MutexGuard<'_, Folder> {
         let mut folder = self.folder.lock().unwrap_or_else(PoisonError::into_inner);
-        folder.at(self.since.elapsed());
+        folder.advance_to(self.since.elapsed());
         folder
     }
 
-    fn sync(&self, number: INodeNo) -> Result<()> {
-        thread::sleep(SYNC_TAKES);
+    fn sync(&self, handle: FileHandle) -> Result<()> {
+        thread::sleep(SYNC_LATENCY);
         let folder = self.folder();
         let on_kill = Arc::clone(&folder.on_kill);
-        drop(on_kill.wait_timeout_while(folder, KILLED_WITHIN, |folder| folder.is_silent()));
-        Ok(self.folder().sync(number.0)?)
+        drop(on_kill.wait_timeout_while(folder, KILL_TIMEOUT, |folder| folder.is_unresponsive()));
+        Ok(self.folder().sync(handle.0)?)
     }
 
-    /// Makes something that belongs to whoever asked for it.
-    fn made(
+    /// Creates an inode that belongs to the calling user.
+    fn create_owned(
         &self,
         (parent, name): (INodeNo, &OsStr),
         (owner, mode): (Owner, Option<Mode>),
         make: impl FnOnce(&Path) -> io::Result<()>,
     ) -> Result<EntryResponse> {
-        entry(self.folder().make(&(parent.0, name.to_owned()), |path| {
+        let mut folder = self.folder();
+        let inode = folder.create((parent.0, name.to_owned()), |path| {
             make(path)?;
-            mode.map_or(Ok(()), |mode| permit(path, mode))?;
-            lchown(path, Some(owner.uid), Some(owner.gid))
-        })?)
+            initialize(path, owner, mode)
+        })?;
+        entry(&folder, inode)
     }
 }
 
-fn permit(path: &Path, mode: Mode) -> io::Result<()> {
+fn initialize(path: &Path, owner: Owner, mode: Option<Mode>) -> io::Result<()> {
+    lchown(path, Some(owner.uid), Some(owner.gid))?;
+    mode.map_or(Ok(()), |mode| set_mode(path, mode))
+}
+
+fn set_mode(path: &Path, mode: Mode) -> io::Result<()> {
     fs::set_permissions(path, Permissions::from_mode(mode.bits().into()))
 }
 
-fn attributes((number, metadata): (Number, Metadata)) -> Result<FileAttr> {
-    Ok(FileAttr { ino: INodeNo(number), ..FileAttr::try_from(&metadata)? })
+fn attributes(folder: &Folder, inode: Inode) -> Result<FileAttr> {
+    let (metadata, links) = folder.tree.stat(inode)?;
+    let nlink = u32::try_from(links).unwrap_or(u32::MAX);
+    Ok(FileAttr { ino: INodeNo(inode), nlink, ..FileAttr::try_from(&metadata)? })
 }
 
-fn entry(found: (Number, Metadata)) -> Result<EntryResponse> {
-    Ok(EntryResponse::new(NEVER, NEVER, attributes(found)?, Generation(0)))
+fn entry(folder: &Folder, inode: Inode) -> Result<EntryResponse> {
+    Ok(EntryResponse::new(NO_CACHING, NO_CACHING, attributes(folder, inode)?, Generation(0)))
 }
 
 fn opened(handle: u64) -> OpenResponse {
@@ -122,13 +137,21 @@ fn time(time: Option<TimeOrNow>) -> TimeSpec {
 }
 
 impl AsyncFilesystem for Served {
+    async fn init(&self, config: &mut KernelConfig) -> io::Result<()> {
+        // Without this the kernel asks for `security.capability` before every write.
+        let _ = config.add_capabilities(InitFlags::FUSE_HANDLE_KILLPRIV_V2);
+        Ok(())
+    }
+
     async fn lookup(
         &self,
         _: &RequestContext,
         parent: INodeNo,
         name: &OsStr,
     ) -> Result<EntryResponse> {
-        entry(self.folder().look_up(&(parent.0, name.to_owned()))?)
+        let mut folder = self.folder();
+        let inode = folder.tree.look_up(&(parent.0, name.to_owned()))?;
+        entry(&folder, inode)
     }
 
     async fn getattr(
@@ -137,8 +160,7 @@ impl AsyncFilesystem for Served {
         ino: INodeNo,
         _: Option<FileHandle>,
     ) -> Result<AttrResponse> {
-        let metadata = fs::symlink_metadata(self.folder().path(ino.0)?)?;
-        Ok(AttrResponse::new(NEVER, attributes((ino.0, metadata))?))
+        Ok(AttrResponse::new(NO_CACHING, attributes(&self.folder(), ino.0)?))
     }
 
     async fn setattr(
@@ -153,24 +175,28 @@ impl AsyncFilesystem for Served {
         if let Some(length) = size {
             folder.set_length(ino.0, length)?;
         }
-        let path = folder.path(ino.0)?;
+        let path = match (mode, uid, gid) {
+            (None, None, None) => folder.tree.path(ino.0)?,
+            _ => folder.change_attributes(ino.0)?,
+        };
         if uid.is_some() || gid.is_some() {
             lchown(&path, uid, gid)?;
         }
         if let Some(mode) = mode {
-            permit(&path, mode)?;
+            set_mode(&path, mode)?;
         }
-        // By its name: who opens a pipe waits for somebody at its other end.
+        // Set the times by path, because opening a FIFO would block until its other end is opened.
         utimensat(AT_FDCWD, &path, &time(atime), &time(mtime), UtimensatFlags::NoFollowSymlink)
             .map_err(io::Error::from)?;
-        Ok(AttrResponse::new(NEVER, attributes((ino.0, fs::symlink_metadata(path)?))?))
+        Ok(AttrResponse::new(NO_CACHING, attributes(&folder, ino.0)?))
     }
 
     async fn readlink(&self, _: &RequestContext, ino: INodeNo) -> Result<PathBuf> {
-        Ok(fs::read_link(self.folder().path(ino.0)?)?)
+        Ok(fs::read_link(self.folder().tree.path(ino.0)?)?)
     }
 
-    /// Files are made by this as well, and opened then: there is no `create`.
+    /// Also creates regular files. Since `create` is not implemented, the kernel sends `mknod` and
+    /// then `open`.
     async fn mknod(
         &self,
         _: &RequestContext,
@@ -190,7 +216,7 @@ impl AsyncFilesystem for Served {
             FileType::RegularFile | FileType::Directory | FileType::Symlink => SFlag::S_IFREG,
         };
         let make = |path: &Path| Ok(mknod(path, kind, stat::Mode::empty(), device.into())?);
-        self.made((parent, name), (owner, Some(mode)), make)
+        self.create_owned((parent, name), (owner, Some(mode)), make)
     }
 
     async fn mkdir(
@@ -202,7 +228,7 @@ impl AsyncFilesystem for Served {
         _: Mode,
         owner: Owner,
     ) -> Result<EntryResponse> {
-        self.made((parent, name), (owner, Some(mode)), |path| fs::create_dir(path))
+        self.create_owned((parent, name), (owner, Some(mode)), |path| fs::create_dir(path))
     }
 
     async fn symlink(
@@ -213,7 +239,7 @@ impl AsyncFilesystem for Served {
         target: &Path,
         owner: Owner,
     ) -> Result<EntryResponse> {
-        self.made((parent, name), (owner, None), |path| symlink(target, path))
+        self.create_owned((parent, name), (owner, None), |path| symlink(target, path))
     }
 
     async fn unlink(&self, _: &RequestContext, parent: INodeNo, name: &OsStr) -> Result<()> {
@@ -234,12 +260,13 @@ impl AsyncFilesystem for Served {
         flags: RenameFlags,
         _: Option<Owner>,
     ) -> Result<()> {
-        // Whether there is something to replace was looked at by the kernel.
-        if !flags.difference(RenameFlags::RENAME_NOREPLACE).is_empty() {
-            return Err(Errno::EINVAL);
-        }
         let (from, to) = ((parent.0, name.to_owned()), (new_parent.0, new_name.to_owned()));
-        Ok(self.folder().rename(from, to)?)
+        // The kernel has already enforced `RENAME_NOREPLACE`.
+        match flags.difference(RenameFlags::RENAME_NOREPLACE) {
+            RenameFlags::RENAME_EXCHANGE => Ok(self.folder().exchange(from, to)?),
+            flags if flags.is_empty() => Ok(self.folder().rename(from, to)?),
+            _ => Err(Errno::EINVAL),
+        }
     }
 
     async fn link(
@@ -250,8 +277,55 @@ impl AsyncFilesystem for Served {
         name: &OsStr,
     ) -> Result<EntryResponse> {
         let mut folder = self.folder();
-        let old = folder.path(ino.0)?;
-        entry(folder.make(&(parent.0, name.to_owned()), |new| fs::hard_link(old, new))?)
+        let old = folder.tree.path(ino.0)?;
+        let inode = folder.create((parent.0, name.to_owned()), |new| fs::hard_link(old, new))?;
+        entry(&folder, inode)
+    }
+
+    async fn tmpfile(
+        &self,
+        _: &RequestContext,
+        _: INodeNo,
+        mode: Mode,
+        _: Mode,
+        _: OpenFlags,
+        _: bool,
+        owner: Owner,
+    ) -> Result<(EntryResponse, OpenResponse)> {
+        let mut folder = self.folder();
+        let inode = folder.tree.create_unnamed(|path| {
+            File::create_new(path)?;
+            initialize(path, owner, Some(mode))
+        })?;
+        let handle = folder.open(inode, true)?;
+        Ok((entry(&folder, inode)?, opened(handle)))
+    }
+
+    async fn getxattr(&self, _: &RequestContext, ino: INodeNo, name: &OsStr) -> Result<Vec<u8>> {
+        Ok(xattr(&self.folder().tree.path(ino.0)?, name)?)
+    }
+
+    async fn listxattr(&self, _: &RequestContext, ino: INodeNo) -> Result<Vec<OsString>> {
+        Ok(xattr_names(&self.folder().tree.path(ino.0)?)?)
+    }
+
+    async fn setxattr(
+        &self,
+        _: &RequestContext,
+        ino: INodeNo,
+        name: &OsStr,
+        value: &[u8],
+        flags: XattrFlags,
+    ) -> Result<()> {
+        let mut folder = self.folder();
+        let flags = rustix::fs::XattrFlags::from_bits_retain(flags.bits() as _);
+        Ok(lsetxattr(folder.change_attributes(ino.0)?, name, value, flags)
+            .map_err(io::Error::from)?)
+    }
+
+    async fn removexattr(&self, _: &RequestContext, ino: INodeNo, name: &OsStr) -> Result<()> {
+        let mut folder = self.folder();
+        Ok(lremovexattr(folder.change_attributes(ino.0)?, name).map_err(io::Error::from)?)
     }
 
     async fn open(
@@ -285,11 +359,23 @@ impl AsyncFilesystem for Served {
         offset: u64,
         data: WriteData,
         _: WriteFlags,
-        _: OpenFlags,
+        flags: OpenFlags,
         _: Option<LockOwner>,
     ) -> Result<u32> {
-        self.folder().write(handle.0, offset, &data)?;
+        let is_direct = OFlag::from_bits_retain(flags.0).contains(OFlag::O_DIRECT);
+        self.folder().write(handle.0, offset, &data, is_direct)?;
         Ok(u32::try_from(data.len()).unwrap_or(u32::MAX))
+    }
+
+    async fn flush(
+        &self,
+        _: &RequestContext,
+        _: INodeNo,
+        handle: FileHandle,
+        _: LockOwner,
+    ) -> Result<()> {
+        self.folder().close(handle.0);
+        Ok(())
     }
 
     async fn release(
@@ -300,22 +386,28 @@ impl AsyncFilesystem for Served {
         _: Option<LockOwner>,
         _: bool,
     ) -> Result<()> {
-        self.folder().close(handle.0);
+        self.folder().release(handle.0);
         Ok(())
     }
 
-    async fn fsync(&self, _: &RequestContext, ino: INodeNo, _: FileHandle, _: bool) -> Result<()> {
-        self.sync(ino)
+    async fn fsync(
+        &self,
+        _: &RequestContext,
+        _: INodeNo,
+        handle: FileHandle,
+        _: bool,
+    ) -> Result<()> {
+        self.sync(handle)
     }
 
     async fn fsyncdir(
         &self,
         _: &RequestContext,
-        ino: INodeNo,
-        _: FileHandle,
+        _: INodeNo,
+        handle: FileHandle,
         _: bool,
     ) -> Result<()> {
-        self.sync(ino)
+        self.sync(handle)
     }
 
     async fn fallocate(
@@ -327,14 +419,21 @@ impl AsyncFilesystem for Served {
         length: u64,
         mode: FallocateFlags,
     ) -> Result<()> {
-        Ok(self.folder().allocate(handle.0, offset..offset + length, mode.bits())?)
+        let mode = rustix::fs::FallocateFlags::from_bits_retain(mode.bits().cast_unsigned());
+        Ok(self.folder().allocate(handle.0, offset..offset + length, mode)?)
     }
 
-    async fn opendir(&self, _: &RequestContext, _: INodeNo, _: OpenFlags) -> Result<OpenResponse> {
-        Ok(opened(self.folder().fresh()))
+    async fn opendir(
+        &self,
+        _: &RequestContext,
+        ino: INodeNo,
+        _: OpenFlags,
+    ) -> Result<OpenResponse> {
+        Ok(opened(self.folder().open(ino.0, false)?))
     }
 
-    /// What a folder holds is read at the beginning: who removes files while he reads must not miss any.
+    /// Lists a snapshot, so that a program that removes files while it reads the directory misses
+    /// none.
     async fn readdir(
         &self,
         _: &RequestContext,
@@ -345,11 +444,11 @@ impl AsyncFilesystem for Served {
     ) -> Result<DirEntList> {
         let mut listings = self.listings.lock().unwrap_or_else(PoisonError::into_inner);
         if offset == 0 {
-            listings.insert(handle.0, listing(&self.folder().path(ino.0)?)?);
+            listings.insert(handle.0, listing(&self.folder().tree.path(ino.0)?)?);
         }
         let listing = listings.get(&handle.0).into_iter().flatten().zip(1..);
-        for ((kind, name), place) in listing.skip_while(|(_, place)| *place <= offset) {
-            if builder.add(place, name, UNKNOWN, *kind).is_err() {
+        for ((kind, name), position) in listing.skip_while(|(_, position)| *position <= offset) {
+            if builder.add(position, name, UNKNOWN_INODE, *kind).is_err() {
                 break;
             }
         }
@@ -358,11 +457,12 @@ impl AsyncFilesystem for Served {
 
     async fn releasedir(&self, _: INodeNo, handle: FileHandle, _: OpenFlags) -> Result<()> {
         self.listings.lock().unwrap_or_else(PoisonError::into_inner).remove(&handle.0);
+        self.folder().release(handle.0);
         Ok(())
     }
 
     async fn statfs(&self, _: &RequestContext, _: INodeNo) -> Result<StatfsResponse> {
-        let disk = statvfs(&self.folder().path(ROOT)?).map_err(io::Error::from)?;
+        let disk = statvfs(&self.folder().tree.path(ROOT)?).map_err(io::Error::from)?;
         let mut found = StatfsResponse::default();
         (found.blocks, found.bfree, found.bavail) =
             (disk.blocks(), disk.blocks_free(), disk.blocks_available());
