@@ -1,4 +1,4 @@
-//! What a run was and what came of it, put together once for real and for simulated runs.
+//! Builds the record of a finished run. Real and simulated runs share this code.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -17,26 +17,26 @@ use crate::plan::Plan;
 use crate::store::RunFolder;
 use whitewater_target::NodeStatus;
 
-/// All that a run's record is made of, but for what the checks found.
+/// Everything that goes into a run's record, except the check results.
 pub(crate) struct Account<'a> {
     pub(crate) folder: &'a RunFolder,
     pub(crate) plan: &'a Plan,
     pub(crate) target: String,
     pub(crate) is_simulated: bool,
     pub(crate) server: Option<PathBuf>,
-    /// The mutant, or the canary.
+    /// The name of the mutant, or `canary`.
     pub(crate) mutant: Option<String>,
-    /// What kept the run from having a fault family at all, where anything did.
+    /// Returns the reason why this run could not use a fault family, if there is one.
     pub(crate) hindrance: &'a dyn Fn(&Family) -> Option<String>,
     /// The command line that repeats the run.
     pub(crate) command: &'a str,
-    /// The flags of it that say which server is tested, and how.
+    /// The flags in that command line that select and configure the server.
     pub(crate) setup: Vec<String>,
     pub(crate) part: Option<Part>,
-    /// The machine before the run.
+    /// The state of the machine before the run.
     pub(crate) environment: Environment,
     pub(crate) started: jiff::Timestamp,
-    /// Its first and its last moment, on its own clock.
+    /// Start and end of the run, on the run's own clock.
     pub(crate) time_ns: (u64, u64),
     pub(crate) log: Log,
     pub(crate) ending: &'a Ending,
@@ -87,13 +87,13 @@ impl Account<'_> {
             signature: ranking::signature(&analysis),
             analysis,
             judged: Some(environment::judged(self.options)),
-            // Why they cannot be read, the judgement says: it reads the same files.
+            // The checker reads the same files and reports any error in them.
             objectives: objectives_of_run(&self.folder.path).unwrap_or_default(),
         }
     }
 }
 
-/// The fault families that a plan has nothing of, each with the reason.
+/// The fault families that the plan does not use, each with the reason.
 fn left_out(
     plan: &Plan,
     hindrance: &dyn Fn(&Family) -> Option<String>,
@@ -106,7 +106,7 @@ fn left_out(
         let nodes_min = family.faults.iter().map(Fault::nodes_min).min().unwrap_or_default();
         let is_small = plan.nodes < nodes_min;
         hindrance(family)
-            .or_else(|| is_small.then(|| format!("it takes {nodes_min} nodes")))
+            .or_else(|| is_small.then(|| format!("needs at least {nodes_min} nodes")))
             .unwrap_or_else(|| "the plan has none".to_owned())
     };
     let missing = FAMILIES.iter().filter(|family| !is_planned(family));
@@ -131,7 +131,7 @@ mod tests {
     use crate::tempo::Tempo;
 
     #[test]
-    fn a_family_that_a_plan_has_nothing_of_is_named_with_the_reason() {
+    fn unused_families_are_listed_with_a_reason() {
         let of = |nodes| {
             let settings = PlanSettings {
                 seed: 1,
@@ -152,6 +152,6 @@ mod tests {
         assert_eq!(three.get(KILL.name), None);
         assert_eq!(three[SWAP.name], "no other build");
         assert_eq!(three[MEMBERSHIP.name], "the plan has none");
-        assert_eq!(two[MEMBERSHIP.name], "it takes 3 nodes");
+        assert_eq!(two[MEMBERSHIP.name], "needs at least 3 nodes");
     }
 }

@@ -1,5 +1,4 @@
-//! Tells a CI system what came of a run, in the ways that it offers: GitHub's step summary and
-//! annotations.
+//! Reports results to GitHub Actions, as a step summary and as annotations.
 
 use std::ffi::OsString;
 use std::fs;
@@ -9,17 +8,17 @@ use std::path::{Path, PathBuf};
 use whitewater_checker::Verdict;
 use whitewater_checker::run_folder::{RunRecord, SUMMARY};
 
-/// GitHub shows nothing of a summary that is longer. All that a step calls adds to one.
+/// GitHub drops a step summary that is larger than this. All commands in a step share one summary.
 const SUMMARY_BYTES_MAX: usize = 1 << 20;
-/// What stands for a text that has no room, behind its first line.
-const LEFT_OUT: &str = "The rest is left out: GitHub shows 1 MiB for each step.";
+/// Follows the first line of a summary that had to be truncated.
+const TRUNCATED: &str = "Truncated: GitHub allows 1 MiB of summary per step.";
 
-/// What GitHub Actions tells its steps.
+/// The settings that GitHub Actions passes to a step.
 #[derive(Debug, Default)]
 pub(crate) struct Github {
     /// `GITHUB_STEP_SUMMARY`: the file that collects the step's summary.
     summary: Option<PathBuf>,
-    /// `GITHUB_ACTIONS` is `true`: lines of the log may be annotations.
+    /// True if `GITHUB_ACTIONS` is `true`, which means that annotations can be printed.
     annotates: bool,
 }
 
@@ -33,7 +32,7 @@ impl Github {
         Self { summary: summary.map(Into::into), annotates: actions.is_some_and(|on| on == "true") }
     }
 
-    /// Adds the run's summary to the step's summary. A step may make many runs.
+    /// Appends the run's summary to the step summary. One step may contain many runs.
     pub(crate) fn summarise(&self, folder: &Path) -> io::Result<()> {
         if self.summary.is_none() {
             return Ok(());
@@ -41,21 +40,22 @@ impl Github {
         self.add(&fs::read_to_string(folder.join(SUMMARY))?)
     }
 
-    /// Adds a text to the step's summary, or its first words where there is no room for more, or for any.
+    /// Appends text to the step summary. If the text does not fit, appends only its first line, or
+    /// nothing.
     pub(crate) fn add(&self, text: &str) -> io::Result<()> {
         let Some(path) = &self.summary else { return Ok(()) };
         let mut file = fs::OpenOptions::new().create(true).append(true).open(path)?;
         let taken = usize::try_from(file.metadata()?.len()).unwrap_or(usize::MAX);
         let has_room = |text: &str| text.len() < SUMMARY_BYTES_MAX.saturating_sub(taken);
         let first = text.lines().find(|line| line.contains(char::is_alphanumeric));
-        let short = format!("{}\n\n{LEFT_OUT}\n", first.unwrap_or_default());
+        let short = format!("{}\n\n{TRUNCATED}\n", first.unwrap_or_default());
         match [text, &short].into_iter().find(|text| has_room(text)) {
             Some(text) => writeln!(file, "{text}"),
             None => Ok(()),
         }
     }
 
-    /// The line that makes GitHub mark the step; none for a pass that met its objectives.
+    /// The annotation for a run. Returns `None` for a pass that met its objectives.
     pub(crate) fn annotation(&self, record: &RunRecord, report: &Path) -> Option<String> {
         if !self.annotates {
             return None;
@@ -81,7 +81,7 @@ impl Github {
         Some(mark(command, word, &text))
     }
 
-    /// The same of a night: its lines, each with whether it is an error.
+    /// The annotations for a campaign. Each entry is `(is_error, title, text)`.
     pub(crate) fn annotations(&self, marks: &[(bool, String, String)]) -> String {
         let command = |is_error: bool| if is_error { "error" } else { "warning" };
         let marks = marks.iter().filter(|_| self.annotates);
@@ -89,7 +89,7 @@ impl Github {
     }
 }
 
-/// A line that GitHub reads.
+/// Formats a GitHub workflow command.
 fn mark(command: &str, word: &str, text: &str) -> String {
     let text = text.replace('%', "%25").replace('\r', "%0D").replace('\n', "%0A");
     let text: String = text.chars().filter(|c| !c.is_control()).collect();
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn an_annotation_is_one_line_whatever_is_in_it() {
+    fn an_annotation_is_always_one_line() {
         let github = Github::new(None, Some("true".into()));
         let line = |verdict| github.annotation(&record(verdict), Path::new("runs/x/report.html"));
         assert_eq!(line(Verdict::Pass), None);
@@ -127,9 +127,12 @@ mod tests {
             objective: "served>=99%".to_owned(),
             seen: "97.1%".to_owned(),
         });
-        let told = github.annotation(&missed, Path::new("x")).unwrap();
-        assert!(told.starts_with("::error title=whitewater%3A objective missed::"), "{told}");
-        assert!(told.contains("objective missed: served>=99%25, seen 97.1%25. Seed 7"), "{told}");
+        let output = github.annotation(&missed, Path::new("x")).unwrap();
+        assert!(output.starts_with("::error title=whitewater%3A objective missed::"), "{output}");
+        assert!(
+            output.contains("objective missed: served>=99%25, seen 97.1%25. Seed 7"),
+            "{output}"
+        );
         let outside = Github::new(None, None);
         assert_eq!(outside.annotation(&record(Verdict::Error), Path::new("x")), None);
     }
@@ -147,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_step_has_room_for_so_much_and_what_has_none_is_told_in_short() {
+    fn summaries_are_truncated_at_the_size_limit() {
         let folder = tempfile::tempdir().unwrap();
         let all = folder.path().join("step.md");
         let github = Github::new(Some(all.clone().into()), None);
@@ -156,10 +159,10 @@ mod tests {
             github.add(&summary).unwrap();
         }
         github.add("## the last one").unwrap();
-        let told = fs::read_to_string(&all).unwrap();
-        assert!(told.len() <= SUMMARY_BYTES_MAX, "{} bytes", told.len());
-        assert_eq!((told.matches("PASS x").count(), told.matches(LEFT_OUT).count()), (6, 4));
-        assert!(told.ends_with("## the last one\n"));
+        let output = fs::read_to_string(&all).unwrap();
+        assert!(output.len() <= SUMMARY_BYTES_MAX, "{} bytes", output.len());
+        assert_eq!((output.matches("PASS x").count(), output.matches(TRUNCATED).count()), (6, 4));
+        assert!(output.ends_with("## the last one\n"));
         fs::write(&all, vec![b'x'; SUMMARY_BYTES_MAX]).unwrap();
         github.add("## no room at all").unwrap();
         assert_eq!(fs::metadata(&all).unwrap().len(), SUMMARY_BYTES_MAX as u64);

@@ -1,15 +1,18 @@
-//! The command line: its subcommands, and how words and the environment become one of them, or a refusal that names the right
-//! one of them.
+//! Defines the subcommands and parses the command line.
 //!
-//! Each command owns its flags; what several share is in [`crate::flags`]. clap does the reading. Three things are mended here
-//! for every flag at once: a negative number is a value and no flag, a value that came from the environment is told by the
-//! variable's name, and the standard library's words for a number that is none become what was expected.
+//! Each command owns its flags; shared flags are in [`crate::flags`]. This module adjusts clap's
+//! behaviour for all flags in three ways:
+//! - A negative number is a value, not a flag.
+//! - An error about a value from the environment names the variable.
+//! - The standard library's parse errors are replaced by messages that say which input was
+//!   expected.
 
 use std::ffi::OsString;
 use std::fs;
 use std::path::PathBuf;
 
 use anyhow::Context;
+use clap::builder::Styles;
 use clap::error::ErrorKind;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
@@ -23,106 +26,142 @@ use crate::exit::Exit;
 use crate::flags::{RunArguments, in_words};
 use crate::progress::print_as_is;
 
-/// Sends a Raft cluster of real processes through the rapids, and proves what came of it.
+/// Jepsen-style chaos testing for Raft: inject faults, then check linearizability
 #[derive(Debug, Parser)]
-#[command(name = "whitewater", version, propagate_version = true, after_help = EXIT_CODES)]
+#[command(name = "whitewater", version, propagate_version = true)]
+#[command(help_template = help_template(), after_help = EXIT_CODES)]
 pub(crate) struct Cli {
-    /// What to do.
+    /// The command to run.
     #[command(subcommand)]
     pub(crate) command: Command,
 }
 
 const EXIT_CODES: &str = "\
 Exit codes:
-  0    pass, strong enough            5        pass, and an objective (--slo) was missed
-  1    violation                      70       internal error
-  2    usage or configuration         130/143  interrupted by SIGINT or SIGTERM; what was recorded is kept
-  3    undecided
-  4    environment: port, rights, disk, no healthy cluster
+  0    Pass
+  1    Violation
+  2    Usage or configuration error
+  3    Undecided: too little was tested, or the checker ran out of budget
+  4    Environment error: port, permissions, disk, or no healthy cluster
+  5    Pass, but a service-level objective (--slo) was missed
+  70   Internal error
+  130  Interrupted by SIGINT; the data recorded so far is kept
+  143  Terminated by SIGTERM; the data recorded so far is kept
 
-Start with `whitewater doctor`, then `whitewater run --time 20s`.";
+Start with `whitewater doctor`, then `whitewater run --time 20s`.
+Run `whitewater help COMMAND` for a command's options and examples.";
 
-/// The subcommands.
+/// The headings of `--help`, each with the commands listed under it.
+const GROUPS: [(&str, &[&str]); 6] = [
+    ("Run tests", &["run", "nightly", "compare", "check"]),
+    ("Set up", &["doctor", "init", "try", "faults", "config", "completions", "man"]),
+    ("Debug a failure", &["replay", "shrink", "export"]),
+    ("Manage stored runs", &["ls", "show", "report", "serve", "prune"]),
+    ("Use the bundled server", &["cluster", "kv", "server", "sim", "bench", "replay-journal"]),
+    ("Test the tester", &["mutants", "mutation-test"]),
+];
+
+/// The layout of the top-level help. clap cannot group subcommands, so they are listed here.
+fn help_template() -> String {
+    let styles = Styles::default();
+    let (header, literal) = (styles.get_header(), styles.get_literal());
+    let commands = Command::augment_subcommands(clap::Command::new("whitewater"));
+    let mut template = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
+    for (heading, names) in GROUPS {
+        template += &format!("\n{header}{heading}:{header:#}\n");
+        for command in names.iter().filter_map(|name| commands.find_subcommand(name)) {
+            let about = command.get_about().unwrap_or_default();
+            template += &format!("  {literal}{:<14}{literal:#}  {about}\n", command.get_name());
+        }
+    }
+    template + &format!("\n{header}Options:{header:#}\n{{options}}{{after-help}}")
+}
+
+/// The subcommands. Each visible one must also be listed in [`GROUPS`].
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Start a cluster, break it while clients use it, and judge what they saw
+    /// Start a cluster, inject faults and check the history
     Run(Box<RunArguments>),
-    /// Make a night of runs: scenarios under many seeds, with controls
+    /// Run a campaign: many scenarios and seeds, with controls
     Nightly(Box<nightly::NightlyArguments>),
-    /// Write a file to begin with: what is tested every night, or a description of a server of yours
+    /// Create a whitewater.toml, or a target file for your server
     Init(init::InitArguments),
-    /// Print what whitewater.toml comes to
+    /// Print the resolved configuration or its schema
     Config(config::ConfigArguments),
-    /// Try what a server's description may have wrong, before the first run
+    /// Smoke-test a target file
     Try(try_target::TryArguments),
     /// Compare two builds of a server under the same faults
     Compare(Box<compare::CompareArguments>),
-    /// Judge a stored run or a history file again; no cluster is started
+    /// Check a stored run or a history file, without a cluster
     Check(check::CheckArguments),
-    /// Make a failed run again, and say how often its violation comes again
+    /// Repeat a failed run and measure how often it fails
     Replay(replay::ReplayArguments),
-    /// Find a smaller plan that fails in the same way
+    /// Find a smaller plan that causes the same violation
     Shrink(shrink::ShrinkArguments),
-    /// Put nodes' journals through the protocol core again: the outputs must be the same
+    /// Replay node journals and check that the outputs match
     ReplayJournal(replay_journal::ReplayJournalArguments),
-    /// Write the report of a stored run again
+    /// Regenerate a run's report, or merge campaign shards
     Report(report::ReportArguments),
-    /// Say what this machine can do, and how to mend what it cannot
+    /// Check that this machine can inject each kind of fault
     Doctor(doctor::DoctorArguments),
-    /// List the faults there are, and which of them a server can have
+    /// List the faults, and which ones a target supports
     Faults(doctor::FaultsArguments),
-    /// List the stored runs
+    /// List stored runs
     Ls(stored::LsArguments),
-    /// Print a stored run as text
+    /// Print the results of a stored run
     Show(stored::ShowArguments),
-    /// Remove old runs, and say what that frees
+    /// Delete old runs
     Prune(prune::PruneArguments),
-    /// Put a run into one file, to be attached to an issue
+    /// Pack a run into one file for a bug report
     Export(export::ExportArguments),
-    /// Show runs in a browser, the one that is going on too
+    /// Browse stored runs and the current run in a web browser
     Serve(serve::ServeArguments),
-    /// Print what a shell needs to complete commands and flags
+    /// Print a shell completion script
     Completions(CompletionsArguments),
-    /// Print the manual, or write a page for every command
+    /// Print or install the man pages
     Man(ManArguments),
-    /// Start a cluster to play with, in the foreground
+    /// Start a local cluster to experiment with
     Cluster(cluster::ClusterArguments),
-    /// Talk to a cluster: put, get, cas and more
+    /// Send a request to a cluster: put, get, cas and more
     Kv(kv::KvArguments),
     /// Run one node of the bundled server
     Server(Box<server::ServerArguments>),
-    /// Simulate whole runs on virtual time: thousands of cluster-seconds a second
+    /// Test the server in a deterministic simulator
     Sim(sim::SimArguments),
-    /// List the mutants, and which of them the simulator finds
+    /// List the mutants: server variants with a deliberate bug
     Mutants(power::MutantsArguments),
-    /// Measure which planted bugs are found, how often and how soon
+    /// Measure how often and how quickly mutants are detected
+    #[command(name = "mutation-test", alias = "power")]
     Power(power::PowerArguments),
-    /// Measure a cluster: operations a second, failover times
+    /// Benchmark throughput, latency and failover time
     Bench(bench::BenchArguments),
-    /// Become a program that dies with its parent
+    /// Execute a program that is killed when its parent exits
     #[command(hide = true)]
     ExecNode(ExecNodeArguments),
-    /// Outlive the parent, and kill what its children had started
+    /// Wait for the parent to exit, then kill any processes its children started
     #[command(hide = true)]
     Guard(GuardArguments),
-    /// Put folders on disks that lose what was not synced, in a namespace of its own
+    /// Mount folders that lose unsynced writes, in a private namespace
     #[command(hide = true)]
     Mount(MountArguments),
 }
 
 #[derive(Debug, Args)]
-#[command(after_help = WHERE)]
+#[command(after_help = COMPLETIONS_EXAMPLES)]
 pub(crate) struct CompletionsArguments {
-    /// The shell
+    /// The shell to generate completions for
     #[arg(value_enum)]
     shell: Shell,
 }
 
-const WHERE: &str = "\
-Where they go:
-  bash  whitewater completions bash > ~/.local/share/bash-completion/completions/whitewater
-  zsh   whitewater completions zsh > DIR/_whitewater, with a DIR that is in $fpath
-  fish  whitewater completions fish > ~/.config/fish/completions/whitewater.fish";
+const COMPLETIONS_EXAMPLES: &str = "\
+Examples:
+  # bash
+  whitewater completions bash > ~/.local/share/bash-completion/completions/whitewater
+  # zsh (DIR must be in $fpath)
+  whitewater completions zsh > DIR/_whitewater
+  # fish
+  whitewater completions fish > ~/.config/fish/completions/whitewater.fish";
 
 pub(crate) fn completions(arguments: &CompletionsArguments) -> Exit {
     let mut command = Cli::command();
@@ -136,46 +175,49 @@ pub(crate) fn completions(arguments: &CompletionsArguments) -> Exit {
 #[derive(Debug, Args)]
 #[command(after_help = MAN_EXAMPLES)]
 pub(crate) struct ManArguments {
-    /// Write a page for every command into this folder, instead of printing the first one
+    /// Write one page per command into DIR, instead of printing the main page
     #[arg(value_name = "DIR")]
     folder: Option<PathBuf>,
 }
 
 const MAN_EXAMPLES: &str = "\
 Examples:
-  whitewater man | man -l -                       read it
-  whitewater man ~/.local/share/man/man1          install it: then `man whitewater-run` works";
+  # Read the main page
+  whitewater man | man -l -
+  # Install all pages, so that `man whitewater-run` works
+  whitewater man ~/.local/share/man/man1";
 
 pub(crate) fn man(arguments: &ManArguments) -> anyhow::Result<Exit> {
     let command = Cli::command();
     match &arguments.folder {
         Some(folder) => {
-            let named = || format!("write the manual to {}", folder.display());
+            let named = || format!("write the man pages to {}", folder.display());
             fs::create_dir_all(folder).with_context(named)?;
             clap_mangen::generate_to(command, folder).with_context(named)?;
         }
         None => {
             let mut page = Vec::new();
-            clap_mangen::Man::new(command).render(&mut page).context("write the manual")?;
+            clap_mangen::Man::new(command).render(&mut page).context("write the man page")?;
             print_as_is(&String::from_utf8_lossy(&page));
         }
     }
     Ok(Exit::Pass)
 }
 
-/// Reads them, or ends the process: help and version with exit code 0, what is wrong with 2.
+/// Parses the command line, or exits: with code 0 after help or version, and with code 2 after a
+/// usage error.
 pub(crate) fn read() -> Cli {
-    let words = joined(std::env::args_os());
+    let words = join_negative_values(std::env::args_os());
     match parse(&words) {
         Ok(cli) => cli,
         Err(error) if !error.use_stderr() => error.exit(),
         Err(error) => {
             let plain = error.render().to_string();
-            let told = told(&plain, &words, |name| std::env::var_os(name).is_some());
-            if told == plain {
+            let message = reword_error(&plain, &words, |name| std::env::var_os(name).is_some());
+            if message == plain {
                 error.exit();
             }
-            anstream::eprint!("{told}");
+            anstream::eprint!("{message}");
             std::process::exit(i32::from(Exit::Usage.code()));
         }
     }
@@ -190,8 +232,8 @@ fn parse(words: &[OsString]) -> Result<Cli, clap::Error> {
     })
 }
 
-/// `--seed -1` is one flag and its value: no flag of ours begins with a digit.
-fn joined(words: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
+/// Joins `--seed -1` into `--seed=-1`. This is safe because no flag begins with a digit.
+fn join_negative_values(words: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let mut joined: Vec<OsString> = Vec::new();
     let mut are_flags_over = false;
     for word in words {
@@ -216,9 +258,10 @@ fn is_long_flag(word: &OsString) -> bool {
     word.len() > 2 && word.starts_with("--") && !word.contains('=')
 }
 
-/// clap's words for an error, with the environment's variable where a flag was not typed.
-fn told(plain: &str, words: &[OsString], is_set: impl Fn(&str) -> bool) -> String {
-    let mut told = in_words(plain);
+/// Rewords a clap error. If the bad value came from the environment, the message names the
+/// variable.
+fn reword_error(plain: &str, words: &[OsString], is_set: impl Fn(&str) -> bool) -> String {
+    let mut message = in_words(plain);
     for (flag, variable) in variables(&Cli::command()) {
         let is_typed = words.iter().any(|word| {
             let word = word.to_string_lossy();
@@ -227,21 +270,22 @@ fn told(plain: &str, words: &[OsString], is_set: impl Fn(&str) -> bool) -> Strin
         if is_typed || !is_set(&variable) {
             continue;
         }
-        // clap writes '--time <DURATION>', or '--journal' where there is no value.
-        let quotes: Vec<String> = told
+        // clap prints '--time <DURATION>', or '--journal' for a flag without a value.
+        let quotes: Vec<String> = message
             .split('\'')
             .filter(|quote| *quote == flag || quote.starts_with(&format!("{flag} <")))
             .map(|quote| format!("'{quote}'"))
             .collect();
         for quote in quotes.into_iter().collect::<std::collections::BTreeSet<_>>() {
-            let named = format!("the environment's {variable}, which stands for {quote}");
-            told = told.replacen(&quote, &named, 1);
+            let named = format!("environment variable {variable}, which sets {quote}");
+            message = message.replacen(&quote, &named, 1);
         }
     }
-    told
+    message
 }
 
-/// Every flag that the environment can give, of every command: `--time`, `WHITEWATER_TIME`.
+/// Every flag that has an environment variable, in all commands, as in `("--time",
+/// "WHITEWATER_TIME")`.
 fn variables(command: &clap::Command) -> Vec<(String, String)> {
     let of_argument = |argument: &clap::Arg| {
         let variable = argument.get_env()?.to_str()?.to_owned();
@@ -265,12 +309,12 @@ mod tests {
         Cli::command().debug_assert();
     }
 
-    /// What a help shows is typed as it stands there.
+    /// Users copy the examples in the help verbatim.
     #[test]
     fn every_command_has_examples_and_they_can_be_typed() {
         let commands = Cli::command();
         for one in commands.get_subcommands().filter(|one| !one.is_hide_set()) {
-            // Of `config` the subcommands are used.
+            // The examples of `config` are on its subcommands.
             let used: Vec<_> =
                 one.get_subcommands().filter(|it| it.get_after_help().is_some()).collect();
             let helps = used.into_iter().chain([one]);
@@ -291,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn completions_and_manual_tell_of_every_command() {
+    fn completions_and_man_pages_cover_every_command() {
         for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
             let asked = Cli::try_parse_from(["whitewater", "completions", shell]);
             assert!(asked.is_ok(), "{shell}");
@@ -308,16 +352,17 @@ mod tests {
     }
 
     fn words(line: &str) -> Vec<OsString> {
-        joined(line.split(' ').map(OsString::from))
+        join_negative_values(line.split(' ').map(OsString::from))
     }
 
-    /// What a person is told; `None`: the words are taken.
+    /// The error shown to the user, or `None` if the arguments are accepted.
     fn refusal(words: &[OsString]) -> Option<(ErrorKind, String)> {
         let error = parse(words).err()?;
         Some((error.kind(), in_words(&error.render().to_string())))
     }
 
-    /// `(the command's words, flag)` of every flag that takes a value; with `=` behind it where a value has to follow that.
+    /// `(subcommand path, flag)` for every flag that takes a value. The flag ends in `=` if it
+    /// requires one.
     fn flags(command: &clap::Command, path: &[String]) -> Vec<(Vec<String>, String)> {
         let with_value = |argument: &&clap::Arg| argument.get_action().takes_values();
         let named = |argument: &clap::Arg| {
@@ -334,7 +379,8 @@ mod tests {
         all
     }
 
-    /// Names of files and folders, and texts: whatever is given is taken here, and judged where it is used.
+    /// Flags that take a path or free text. The parser accepts any value, which is validated when
+    /// it is used.
     const FREE_TEXT: &str = "\
         --a --a-server-arg --b --b-server-arg --client-address --cluster-id --config --data-dir \
         --endpoints --enter --expect --export --initial --journal --junit --merge --night \
@@ -361,19 +407,19 @@ mod tests {
                 }
                 let at =
                     line.iter().map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ");
-                match refusal(&joined(line)) {
-                    // A number may be below zero where that has a meaning.
+                match refusal(&join_negative_values(line)) {
+                    // Some flags accept negative numbers.
                     None | Some((ErrorKind::MissingRequiredArgument, _)) if bad == "-1" => {}
                     None | Some((ErrorKind::MissingRequiredArgument, _)) => {
                         free.insert(flag.clone());
                     }
                     Some((ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand, _))
                     | Some((ErrorKind::MissingSubcommand, _)) => {}
-                    Some((_, told)) => {
-                        let first = told.lines().next().unwrap_or_default();
+                    Some((_, message)) => {
+                        let first = message.lines().next().unwrap_or_default();
                         assert!(
                             first.contains(flag.trim_end_matches('=')) && first.contains(bad),
-                            "{at}: {told}"
+                            "{at}: {message}"
                         );
                         let expects = [
                             "expected",
@@ -385,8 +431,11 @@ mod tests {
                             "such as",
                             "is not a ",
                         ];
-                        assert!(expects.iter().any(|word| told.contains(word)), "{at}: {told}");
-                        assert!(!told.contains("found in string"), "{at}: {told}");
+                        assert!(
+                            expects.iter().any(|word| message.contains(word)),
+                            "{at}: {message}"
+                        );
+                        assert!(!message.contains("found in string"), "{at}: {message}");
                     }
                 }
             }
@@ -400,13 +449,13 @@ mod tests {
     fn every_variable_with_a_bad_value_is_named() {
         for (flag, variable) in variables(&Cli::command()) {
             let plain = format!("error: invalid value 'b@d' for '{flag} <VALUE>': expected that\n");
-            let told = told(&plain, &words("whitewater run"), |name| name == variable);
-            assert!(told.contains(&format!("environment's {variable}, ")), "{told}");
+            let message = reword_error(&plain, &words("whitewater run"), |name| name == variable);
+            assert!(message.contains(&format!("environment variable {variable}, ")), "{message}");
             let typed = words(&format!("whitewater run {flag} b@d"));
             assert_eq!(
-                super::told(&plain, &typed, |_| true),
+                reword_error(&plain, &typed, |_| true),
                 plain,
-                "what was typed is named as typed"
+                "a flag on the command line is reported as a flag"
             );
         }
     }
@@ -425,15 +474,15 @@ mod tests {
             let expected: Vec<OsString> = expected.split(' ').map(OsString::from).collect();
             assert_eq!(words(line), expected, "{line}");
         }
-        let (_, told) = refusal(&words("whitewater run --seed -1")).unwrap();
+        let (_, message) = refusal(&words("whitewater run --seed -1")).unwrap();
         assert!(
-            told.contains("'-1' for '--seed <N>': expected a whole number, 0 or more"),
-            "{told}"
+            message.contains("'-1' for '--seed <N>': expected a whole number, 0 or more"),
+            "{message}"
         );
     }
 
     #[test]
-    fn help_is_ascii_and_says_what_every_flag_is() {
+    fn help_is_ascii_and_describes_every_flag() {
         fn each(command: &mut clap::Command) {
             let help = command.render_long_help().to_string();
             assert!(help.is_ascii(), "{help}");
@@ -445,6 +494,46 @@ mod tests {
         let mut command = Cli::command();
         command.build();
         each(&mut command);
+    }
+
+    #[test]
+    fn help_lists_every_visible_command_once() {
+        let mut command = Cli::command();
+        let visible = command.get_subcommands().filter(|it| !it.is_hide_set());
+        let mut rows: Vec<String> = visible
+            .map(|it| format!("  {:<14}  {}", it.get_name(), it.get_about().unwrap()))
+            .collect();
+        let help = command.render_help().to_string();
+        let (commands, _) = help.split_once("Options:").unwrap();
+        let mut listed: Vec<&str> = commands.lines().filter(|it| it.starts_with("  ")).collect();
+        rows.sort();
+        listed.sort_unstable();
+        assert_eq!(listed, rows);
+        assert_eq!(GROUPS.iter().map(|(_, names)| names.len()).sum::<usize>(), rows.len());
+    }
+
+    #[test]
+    fn help_fits_in_80_columns_without_wrapping() {
+        let help = |width| Cli::command().term_width(width).render_help().to_string();
+        assert_eq!(help(80), help(500));
+        assert_eq!(help(80).lines().find(|line| line.len() > 80), None);
+    }
+
+    #[test]
+    fn every_option_of_run_has_a_heading() {
+        let command = Cli::command();
+        for argument in command.find_subcommand("run").unwrap().get_arguments() {
+            let is_grouped = argument.is_hide_set() || argument.get_help_heading().is_some();
+            assert!(is_grouped, "{}", argument.get_id());
+        }
+    }
+
+    #[test]
+    fn power_is_an_alias_of_mutation_test() {
+        for name in ["mutation-test", "power"] {
+            let cli = Cli::try_parse_from(["whitewater", name, "--runs", "2"]).unwrap();
+            assert!(matches!(cli.command, Command::Power(_)), "{name}");
+        }
     }
 
     #[test]

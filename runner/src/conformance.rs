@@ -1,7 +1,7 @@
-//! Conformance of a run: its nodes' journals, replayed by the rules of the paper.
+//! Replays the nodes' journals under the rules of the Raft paper.
 //!
-//! The replay is `whitewater-server`'s; this finds a run's journals and leaves what came of each as a fact,
-//! which the checker judges.
+//! `whitewater-server` does the replay. This module finds a run's journals and stores the result of
+//! each in the run folder, for the checker.
 
 use std::fs;
 use std::io;
@@ -13,7 +13,7 @@ use whitewater_checker::conformance::{self, JournalDivergence, JournalReplay};
 use whitewater_checker::run_folder::{CONFORMANCE, JOURNALS};
 use whitewater_server::journal::{Divergence, EXTENSION, JournalError, UnderRules, replay};
 
-/// A run's journals, by node and boot.
+/// A run's journals, sorted by node and boot.
 pub(crate) fn journals(run: &Path) -> io::Result<Vec<PathBuf>> {
     let entries = match fs::read_dir(run.join(JOURNALS)) {
         Ok(entries) => entries,
@@ -35,12 +35,12 @@ pub(crate) fn name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-/// The numbers in a name: n2-boot10 comes after n2-boot9.
+/// The numbers in a file name, so that n2-boot10 sorts after n2-boot9.
 fn numbers(name: &str) -> Vec<u64> {
     name.split(|c: char| !c.is_ascii_digit()).filter_map(|digits| digits.parse().ok()).collect()
 }
 
-/// Replays all of a run's journals by the paper's rules.
+/// Replays all of a run's journals under the paper's rules.
 pub(crate) fn replay_all(run: &Path, work: &LongWork) -> Vec<JournalReplay> {
     match journals(run) {
         Ok(paths) => {
@@ -80,9 +80,9 @@ fn replay_one(path: &Path) -> JournalReplay {
             }),
             ..blank
         },
-        // There was no time for a single step.
+        // The node was killed before it wrote its first step.
         Err(JournalError::NoHeader { .. }) => JournalReplay { torn: true, ..blank },
-        // The run folder may be moved: the journal is named in it, not where it lay.
+        // Store only the file name, because the run folder may be moved.
         Err(error) => {
             let text = error.to_string().replace(&path.display().to_string(), &name(path));
             JournalReplay { error: Some(text), ..blank }
@@ -90,16 +90,16 @@ fn replay_one(path: &Path) -> JournalReplay {
     }
 }
 
-/// Leaves what the replay found in the run's folder, for the checker.
+/// Stores the replay results in the run folder, for the checker.
 pub(crate) fn write(run: &Path, replays: &[JournalReplay]) -> anyhow::Result<()> {
-    CONFORMANCE.write(run, replays).context("write what the replay found")
+    CONFORMANCE.write(run, replays).context("write the journal replay results")
 }
 
 pub(crate) fn has_journals(run: &Path) -> bool {
     run.join(JOURNALS).is_dir()
 }
 
-/// A difference, one line for each input and each thing that only one of the two did.
+/// Formats a divergence: one line per input, and one per output that only one side produced.
 pub(crate) fn lines(divergence: &Divergence) -> Vec<String> {
     let mut lines: Vec<String> =
         divergence.inputs.iter().map(|input| format!("input     {input}")).collect();
@@ -114,7 +114,7 @@ mod tests {
     use crate::progress::Loudness;
 
     #[test]
-    fn journals_stand_in_the_order_of_nodes_and_boots() {
+    fn journals_are_sorted_by_node_and_boot() {
         let run = tempfile::tempdir().unwrap();
         assert!(journals(run.path()).unwrap().is_empty());
         fs::create_dir(run.path().join(JOURNALS)).unwrap();
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_journal_without_a_step_and_a_damaged_one_are_facts_on_disk() {
+    fn empty_and_damaged_journals_are_recorded() {
         let run = tempfile::tempdir().unwrap();
         let work = LongWork::begin("replaying", Loudness::SILENT);
         assert_eq!(replay_all(run.path(), &work), []);
@@ -142,7 +142,7 @@ mod tests {
         write(run.path(), &replays).unwrap();
         let analysis =
             whitewater_checker::check_run(run.path(), &whitewater_checker::Options::default());
-        // Without anything else there is nothing to judge.
+        // The folder has no history yet, so there is nothing to check.
         assert!(analysis.is_err());
         fs::write(run.path().join("history.jsonl"), "").unwrap();
         let analysis =

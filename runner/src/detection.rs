@@ -1,4 +1,4 @@
-//! How often and how soon runs found a bug: simulated ones and real ones, counted in the same way.
+//! Measures how often and how quickly a set of real or simulated runs detected a bug.
 
 use whitewater_checker::rate::Rate;
 use whitewater_checker::run_folder::{PowerRun, RunRecord};
@@ -8,7 +8,7 @@ use crate::exit::Exit;
 use crate::series::Ended;
 use crate::sim::{SeedOutcome, Summary};
 
-/// The runs of one kind that were to find one bug.
+/// The real runs, or the simulated runs, against one bug.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Detection(pub(crate) Vec<PowerRun>);
 
@@ -30,7 +30,7 @@ fn simulated(outcome: &SeedOutcome) -> PowerRun {
     }
 }
 
-/// What a real run came to.
+/// The result of a real run.
 pub(crate) fn real(seed: u64, ended: Ended) -> PowerRun {
     let is_found = ended.code == Some(Exit::Violation.code());
     let found = is_found.then(|| leading_check(&ended.record.clone().unwrap_or_default()));
@@ -49,8 +49,8 @@ pub(crate) fn real(seed: u64, ended: Ended) -> PowerRun {
     }
 }
 
-/// The check that leads the report, and how many seconds into the run its finding was certain; at its end
-/// where that is not told.
+/// The check that the report shows first, and the time in seconds at which its finding became
+/// certain. Uses the end of the run if the finding has no time.
 fn leading_check(record: &RunRecord) -> (String, f64) {
     let Some((check, finding)) = ranking::leading(&record.analysis) else {
         return Default::default();
@@ -61,7 +61,7 @@ fn leading_check(record: &RunRecord) -> (String, f64) {
 }
 
 impl Detection {
-    /// Runs that came to this, of those that could be carried out.
+    /// The share of runs with this verdict. Runs that could not be executed are not counted.
     pub(crate) fn rate(&self, verdict: Verdict) -> Rate {
         let count = |is_counted: &dyn Fn(&PowerRun) -> bool| {
             self.0.iter().filter(|run| run.failed.is_none() && is_counted(run)).count() as u64
@@ -73,14 +73,14 @@ impl Detection {
         self.rate(Verdict::Violation)
     }
 
-    /// How long it took: the median of those that found it.
+    /// The median time to detection, among the runs that detected the bug.
     pub(crate) fn median_s(&self) -> Option<f64> {
         let mut times: Vec<f64> = self.0.iter().filter_map(|run| run.after_s).collect();
         times.sort_by(f64::total_cmp);
         times.get(times.len() / 2).copied()
     }
 
-    /// Which checks lead the reports, most often first.
+    /// The checks that detected the bug, most frequent first.
     pub(crate) fn checks(&self) -> Vec<(String, usize)> {
         let mut counts: Vec<(String, usize)> = Vec::new();
         for check in self.0.iter().filter_map(|run| run.check.as_ref()) {
@@ -93,12 +93,13 @@ impl Detection {
         counts
     }
 
-    /// Why a run could not be carried out, where one could not.
+    /// The error of the first run that could not be executed, if any.
     pub(crate) fn failed(&self) -> Option<&String> {
         self.0.iter().find_map(|run| run.failed.as_ref())
     }
 
-    /// `3 of 5 (23–88 %), 12.1 s`; where nothing was found, how many of the runs passed.
+    /// Formats a table cell such as `3 of 5 (23–88 %), 12.1 s`. If the bug was never detected,
+    /// shows the number of passes instead of the time.
     pub(crate) fn cell(&self) -> String {
         let found = self.found();
         let (low, high) = found.interval();
@@ -148,7 +149,7 @@ mod tests {
             analysis: Analysis::of(checks),
             ..RunRecord::default()
         };
-        // As it comes from the file.
+        // Round-trip through JSON, as for a stored record.
         let record = serde_json::from_str(&serde_json::to_string(&record).unwrap()).unwrap();
         assert_eq!(leading_check(&record), ("commit-rule".to_owned(), 3.5));
         let checks = vec![check("recovery", None)];
@@ -157,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_failed_is_no_run_that_found_nothing() {
+    fn a_run_that_could_not_execute_is_not_a_miss() {
         let run = |code: u8, failed: Option<&str>| {
             let record =
                 (code < 4).then(|| RunRecord { verdict: Verdict::Pass, ..RunRecord::default() });

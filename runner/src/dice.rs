@@ -1,18 +1,18 @@
-//! The one source of randomness: a ChaCha stream from the plan's seed.
+//! The runner's only source of randomness: a ChaCha stream derived from the plan's seed.
 //!
-//! Plans must stay the same for a seed across releases, and `rand` promises that for its ChaCha
-//! streams but not for its ranges and shuffles, so those few lines are here.
+//! A seed must produce the same plan in every release. `rand` guarantees that for its ChaCha
+//! streams, but not for its ranges and shuffles, so those are implemented here.
 
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 
-/// Draws that repeat for a seed.
+/// A deterministic random number generator.
 #[derive(Clone, Debug)]
 pub(crate) struct Dice(ChaCha8Rng);
 
 impl Dice {
-    /// The stream of `seed` set aside for `purpose`, so that one part drawing more never changes
-    /// what another part draws.
+    /// Creates the stream for `seed` and `purpose`. Streams are independent, so drawing more
+    /// numbers for one purpose does not affect another.
     pub(crate) fn new(seed: u64, purpose: u64) -> Self {
         let mut stream = ChaCha8Rng::seed_from_u64(seed);
         stream.set_stream(purpose);
@@ -23,21 +23,22 @@ impl Dice {
         self.0.next_u64()
     }
 
-    /// A number below `end`, which must not be 0.
+    /// A number in `0..end`. Panics if `end` is 0.
     pub(crate) fn below(&mut self, end: u64) -> u64 {
-        assert!(end > 0, "a die needs a side");
-        // The high half of the product: no modulo, and a bias far below one in 2^32 for our sizes.
+        assert!(end > 0, "the range must not be empty");
+        // Taking the high half of the product avoids a modulo. The bias is far below 1 in 2^32 for
+        // the ranges used here.
         let product = u128::from(self.draw()) * u128::from(end);
         u64::try_from(product >> 64).expect("the high half fits")
     }
 
-    /// A number from `from` to `to`, both possible.
+    /// A number in `from..=to`.
     pub(crate) fn between(&mut self, from: u64, to: u64) -> u64 {
         assert!(from <= to, "an empty range: {from} to {to}");
         from + self.below(to - from + 1)
     }
 
-    /// True once in `times` draws.
+    /// True with probability `1 / times`.
     pub(crate) fn once_in(&mut self, times: u64) -> bool {
         self.below(times) == 0
     }
@@ -48,7 +49,7 @@ impl Dice {
         }
     }
 
-    /// An index into something of `length` items, of which there must be one.
+    /// An index into a collection of `length` items. Panics if `length` is 0.
     pub(crate) fn index(&mut self, length: usize) -> usize {
         usize::try_from(self.below(length as u64)).expect("an index fits")
     }
@@ -59,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_gives_the_same_draws_for_ever() {
+    fn a_seed_always_gives_the_same_numbers() {
         let mut dice = Dice::new(1, 0);
         let draws: Vec<u64> = (0..8).map(|_| dice.below(100)).collect();
         assert_eq!(
@@ -70,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn purposes_do_not_disturb_each_other() {
+    fn streams_are_independent() {
         assert_ne!(Dice::new(1, 0).draw(), Dice::new(1, 1).draw());
     }
 

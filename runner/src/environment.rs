@@ -1,4 +1,4 @@
-//! Where a run took place: what a report has to say about the machine.
+//! Collects information about the machine and the server build, for a run's record.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -11,7 +11,7 @@ use whitewater_checker::run_folder::{Environment, Judged};
 
 use whitewater_processes::Launch;
 
-/// What is larger is data.
+/// A larger file is assumed to be data, not a program.
 const PROGRAM_BYTES_MAX: u64 = 1 << 30;
 
 pub(crate) fn collect(folder: &Path, server_files: BTreeMap<PathBuf, String>) -> Environment {
@@ -39,7 +39,7 @@ pub(crate) fn host() -> String {
     nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-/// What git prints of a repository, or why it failed.
+/// Runs git in a repository and returns its output or error.
 pub(crate) fn git(repository: &Path, words: &[&str]) -> Result<String, String> {
     let mut command = Command::new("git");
     let output = command.arg("-C").arg(repository).args(words).stdin(Stdio::null()).output();
@@ -51,7 +51,7 @@ pub(crate) fn git(repository: &Path, words: &[&str]) -> Result<String, String> {
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
-/// The build and the budget of a verdict made here.
+/// Records which build of the checker produced a verdict, and with which budget.
 pub(crate) fn judged(options: &Options) -> Judged {
     Judged {
         tool_version: env!("CARGO_PKG_VERSION").into(),
@@ -84,20 +84,22 @@ pub(crate) fn file_system(path: &Path) -> Option<String> {
     file_system_in(&mounts, &path)
 }
 
-/// Fields of a line: `36 35 98:0 / /mnt rw,noatime shared:1 - ext4 /dev/root rw`.
+/// Finds the file system of `path` in mountinfo lines such as `36 35 98:0 / /mnt rw,noatime
+/// shared:1 - ext4 /dev/root rw`.
 fn file_system_in(mounts: &str, path: &Path) -> Option<String> {
     let mount = |line: &str| {
         let (left, right) = line.split_once(" - ")?;
-        let place = left.split_whitespace().nth(4)?.replace("\\040", " ");
+        let mount_point = left.split_whitespace().nth(4)?.replace("\\040", " ");
         let kind = right.split_whitespace().next()?.to_owned();
-        path.starts_with(&place).then_some((place.len(), kind))
+        path.starts_with(&mount_point).then_some((mount_point.len(), kind))
     };
-    // Of equal places, the one mounted last lies on top.
+    // If a mount point appears twice, the last mount wins.
     mounts.lines().filter_map(mount).max_by_key(|(length, _)| *length).map(|(_, kind)| kind)
 }
 
-/// The files by which builds of a server are told apart: its program, the build that nodes are swapped for, and files that the
-/// command line names, as an interpreter's program is one. `run`: the folder of the run, whose files are no part of a build.
+/// The files that identify a server build, with their digests: the executable, the second build
+/// used by swap faults, and any file named on the command line, such as a script. Files inside the
+/// run folder `run` are excluded.
 pub(crate) fn server_files(
     launch: &Launch,
     other: Option<&Path>,
@@ -113,13 +115,14 @@ pub(crate) fn server_files(
     files.filter_map(|path| Some((path.clone(), digest(&path)?))).collect()
 }
 
-/// Leaves out files that are not what they were before the run: it writes them itself, as it does a log that a command names.
+/// Removes files that changed during the run from the build's identity. They are outputs, such as a
+/// log named on the command line.
 pub(crate) fn settle(environment: &mut Environment) {
     environment.server_files.retain(|file, then| digest(file).as_ref() == Some(then));
     environment.server_digest = digest_of_all(&environment.server_files);
 }
 
-/// What tells a build apart from others: the digest of its file, or that of the digests of all.
+/// The digest of a build: that of its only file, or a digest of all the file digests.
 pub(crate) fn digest_of_all(files: &BTreeMap<PathBuf, String>) -> String {
     match files.values().collect::<Vec<_>>().as_slice() {
         [] => String::new(),
@@ -128,7 +131,8 @@ pub(crate) fn digest_of_all(files: &BTreeMap<PathBuf, String>) -> String {
     }
 }
 
-/// What tells two contents of a file apart; `None`: it cannot be read, or is no program by its size.
+/// The digest of a file's content. Returns `None` if the file is unreadable or too large to be a
+/// program.
 pub(crate) fn digest(file: &Path) -> Option<String> {
     let bytes = fs::metadata(file).ok()?.len();
     (bytes <= PROGRAM_BYTES_MAX).then(|| fs::read(file).ok().map(digest_of))?
@@ -138,7 +142,7 @@ fn digest_of(bytes: Vec<u8>) -> String {
     format!("{:08x}{:08x}", bytes.len(), crc32fast::hash(&bytes))
 }
 
-/// The CI system and a link to the job, where this runs in one.
+/// The name of the CI system and a link to the job, if running in CI.
 fn ci() -> Option<String> {
     let var = |name| env::var(name).ok();
     if var("GITHUB_ACTIONS").is_some() {
@@ -152,7 +156,7 @@ fn ci() -> Option<String> {
     if var("BUILDKITE").is_some() {
         return Some(format!("Buildkite {}", var("BUILDKITE_BUILD_URL").unwrap_or_default()));
     }
-    var("CI").map(|_| "an unnamed CI system".into())
+    var("CI").map(|_| "unknown CI system".into())
 }
 
 #[cfg(test)]
@@ -162,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_innermost_mount_tells_the_file_system() {
+    fn the_innermost_mount_determines_the_file_system() {
         let mounts = "22 1 8:1 / / rw - ext4 /dev/a rw\n\
                       30 22 0:5 / /tmp rw - tmpfs tmpfs rw\n\
                       31 30 0:6 / /tmp/a\\040b rw shared:1 - xfs /dev/b rw\n";
@@ -182,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_build_is_a_program_and_what_an_interpreter_runs_and_nothing_that_the_run_made() {
+    fn a_build_includes_scripts_but_not_outputs_of_the_run() {
         let folder = tempfile::tempdir().unwrap();
         let [server, made] = ["server.py", "run/made.conf"].map(|name| folder.path().join(name));
         fs::create_dir(folder.path().join("run")).unwrap();

@@ -1,7 +1,7 @@
-//! Exit codes: the one place that says what the process's end means.
+//! Exit codes and their meanings.
 //!
-//! CI reads these, so they are stable: a product bug, a call to mend, a machine to mend and a tool
-//! bug all look different. Nothing else in the crate names a number.
+//! CI depends on these codes, so they are stable. A server bug, a usage error, a problem with the
+//! machine and a bug in this tool each have their own code. No other module uses the numbers.
 
 use std::io;
 
@@ -11,33 +11,34 @@ pub(crate) use whitewater_processes::Refusal;
 
 use crate::sentence::is_malformed;
 
-/// What the process says when it ends.
+/// The exit status of the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Exit {
-    /// Everything held, and enough happened to say so.
+    /// All checks passed, and the run tested enough for that to be meaningful.
     Pass = 0,
-    /// The target broke a promise.
+    /// The target violated a guarantee.
     Violation = 1,
-    /// The call or the configuration is wrong.
+    /// The command line or the configuration is invalid.
     Usage = 2,
-    /// Too little happened, or a budget ran out.
+    /// The run tested too little, or a budget ran out.
     Undecided = 3,
-    /// The machine does not let the run happen: port, rights, disk, a server that does not start.
+    /// The run could not execute: a port, permission or disk problem, or a server that does not
+    /// start.
     Environment = 4,
     /// A service-level objective was missed.
     Objective = 5,
-    /// A bug of this tool.
+    /// A bug in this tool.
     Internal = 70,
-    /// Stopped by SIGINT; what was recorded is kept.
+    /// Stopped by SIGINT. The data recorded so far is kept.
     Interrupted = 130,
-    /// Stopped by SIGTERM; what was recorded is kept.
+    /// Stopped by SIGTERM. The data recorded so far is kept.
     Terminated = 143,
 }
 
 impl Exit {
-    /// Every one, what weighs most first: a bug of the server, then one of this tool, then whatever kept runs from being
-    /// made.
+    /// All statuses, most severe first: signals, a server bug, a bug in this tool, then errors that
+    /// prevented a run.
     pub(crate) const ALL: [Exit; 9] = [
         Exit::Interrupted,
         Exit::Terminated,
@@ -58,7 +59,7 @@ impl Exit {
         Exit::ALL.into_iter().find(|exit| exit.code() == code)
     }
 
-    /// What several runs come to: the worst of them, and nothing at all is undecided.
+    /// The most severe of several statuses. An empty list is undecided.
     pub(crate) fn worst(exits: impl IntoIterator<Item = Exit>) -> Exit {
         let place = |exit: &Exit| Exit::ALL.iter().position(|other| other == exit);
         exits.into_iter().min_by_key(place).unwrap_or(Exit::Undecided)
@@ -73,8 +74,8 @@ impl Exit {
         }
     }
 
-    /// What a verdict and the objectives beside it come to. They count where the verdict is a pass: then a
-    /// missed one weighs more than one that nothing could be held against.
+    /// The status for a verdict and its objectives. Objectives only affect a pass, and a missed
+    /// objective outranks one that could not be measured.
     pub(crate) fn of_run(verdict: Verdict, objectives: &Outcomes) -> Exit {
         let missed = !objectives.objectives_missed.is_empty();
         let not_measured = !objectives.objectives_not_measured.is_empty();
@@ -85,8 +86,8 @@ impl Exit {
         }
     }
 
-    /// What an error comes to: a [`Refusal`] says so itself, trouble with files and sockets is the
-    /// machine's, anything else is a bug here.
+    /// The status for an error. A [`Refusal`] carries its own status, a malformed file is a usage
+    /// error, an I/O error is an environment error, and anything else is a bug in this tool.
     pub(crate) fn of_error(error: &anyhow::Error) -> Exit {
         if let Some(refusal) = error.chain().find_map(|cause| cause.downcast_ref::<Refusal>()) {
             return match refusal {
@@ -104,15 +105,16 @@ impl Exit {
     }
 }
 
-/// The call is wrong: in words how, and what to call instead.
+/// Creates a usage error. The message should say what is wrong and how to fix it.
 pub(crate) fn usage(why: impl Into<String>) -> anyhow::Error {
     Refusal::Usage(why.into()).into()
 }
 
-/// A violation that is wanted: a positive control in CI. Written `violation` or `violation:CHECK`.
+/// An expected violation, used as a positive control in CI. Written as `violation` or
+/// `violation:CHECK`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Expectation {
-    /// The check that has to find it; `None`: any.
+    /// The check that must report the violation, or `None` for any check.
     check: Option<String>,
 }
 
@@ -136,20 +138,20 @@ impl std::str::FromStr for Expectation {
     }
 }
 
-/// Names the check that was probably meant, and all that there are.
+/// The error for an unknown check. It suggests the closest name and lists all valid ones.
 fn unknown_check(check: &str, known: &[String]) -> String {
     let nearest = known
         .iter()
         .map(|name| (strsim::jaro_winkler(name, check), name))
-        .filter(|(likeness, _)| *likeness > LIKENESS_MIN)
+        .filter(|(similarity, _)| *similarity > SIMILARITY_MIN)
         .max_by(|one, other| one.0.total_cmp(&other.0))
         .map(|(_, name)| format!(" (did you mean {name}?)"))
         .unwrap_or_default();
-    format!("no check is called `{check}`{nearest}; there are {}", known.join(", "))
+    format!("unknown check `{check}`{nearest}; valid checks: {}", known.join(", "))
 }
 
-/// Above it one name is taken for a slip of the other; as clap does it for its own names.
-const LIKENESS_MIN: f64 = 0.7;
+/// The similarity above which a name is suggested for a typo. clap uses the same threshold.
+const SIMILARITY_MIN: f64 = 0.7;
 
 impl std::fmt::Display for Expectation {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -161,24 +163,24 @@ impl std::fmt::Display for Expectation {
 }
 
 impl Expectation {
-    /// What a verdict comes to where this is expected, and a line for people. `broken` are the checks that
-    /// found a violation.
+    /// Compares a verdict with this expectation, and returns the status and a message. `broken`
+    /// lists the checks that found a violation.
     pub(crate) fn exit(&self, verdict: Verdict, broken: &[String]) -> (Exit, String) {
         let is_found = verdict == Verdict::Violation
             && self.check.as_ref().is_none_or(|wanted| broken.contains(wanted));
         let by = match broken {
-            [] => "no check found one".to_owned(),
+            [] => "no check reported a violation".to_owned(),
             _ => format!("found by {}", broken.join(", ")),
         };
         match (is_found, verdict) {
             (true, _) => (Exit::Pass, format!("expected {self}: {by}")),
             (false, Verdict::Error) => (Exit::Environment, format!("expected {self}: {by}")),
-            (false, _) => (Exit::Undecided, format!("expected {self}, which was not found: {by}")),
+            (false, _) => (Exit::Undecided, format!("expected {self}, but it was not found: {by}")),
         }
     }
 }
 
-/// What a verdict comes to, and a line for people where something is expected.
+/// The status for a verdict, with a message if `--expect` was given.
 pub(crate) fn expected(
     expect: Option<&Expectation>,
     verdict: Verdict,
@@ -227,18 +229,20 @@ mod tests {
             assert!(wrong.parse::<Expectation>().is_err(), "{wrong}");
         }
         let unknown = "violation:vote-onec".parse::<Expectation>().unwrap_err();
-        let meant = "no check is called `vote-onec` (did you mean vote-once?); there are \
-                     linearizability, ";
+        let meant =
+            "unknown check `vote-onec` (did you mean vote-once?); valid checks: linearizability, ";
         assert!(unknown.starts_with(meant), "{unknown}");
-        assert!("violation:zzz".parse::<Expectation>().unwrap_err().contains("`zzz`; there are"));
-        // Every check can be asked for.
+        assert!(
+            "violation:zzz".parse::<Expectation>().unwrap_err().contains("`zzz`; valid checks")
+        );
+        // Every check name is accepted.
         for name in whitewater_checker::check_names() {
             assert!(format!("violation:{name}").parse::<Expectation>().is_ok(), "{name}");
         }
     }
 
     #[test]
-    fn objectives_count_where_the_verdict_is_a_pass() {
+    fn objectives_only_affect_a_pass() {
         let statistics = Statistics::default();
         let unmeasured = Outcomes::of(&["p99<1us".parse().unwrap()], &statistics);
         let statistics = Statistics {
@@ -259,29 +263,29 @@ mod tests {
         assert_eq!(codes(Verdict::Undecided), [3; 5]);
         assert_eq!(codes(Verdict::Error), [4; 5]);
         assert_eq!(codes(Verdict::Violation), [1; 5]);
-        // A violation that was expected and not found is told first.
+        // A missing expected violation outranks a missed objective.
         let wanted = Some("violation".parse().unwrap());
         assert_eq!(expected(wanted.as_ref(), Verdict::Pass, &[], &missed).0, Exit::Undecided);
     }
 
     #[test]
-    fn several_runs_come_to_the_worst_of_them() {
+    fn the_most_severe_status_wins() {
         let worst = |codes: &[u8]| {
             Exit::worst(codes.iter().map(|code| Exit::of_code(*code).unwrap())).code()
         };
-        // Each beside all that weigh less.
+        // Combine each code with all less severe ones.
         let order = [1, 70, 4, 2, 5, 3, 0];
         for (place, code) in order.into_iter().enumerate() {
             let mut rest = order[place..].to_vec();
             rest.reverse();
             assert_eq!(worst(&rest), code);
         }
-        assert_eq!(worst(&[]), 3, "nothing is no pass");
+        assert_eq!(worst(&[]), 3, "an empty list is not a pass");
         assert_eq!(Exit::of_code(6), None);
     }
 
     #[test]
-    fn codes_are_those_of_every_release() {
+    fn exit_codes_are_stable() {
         assert_eq!(Exit::ALL.map(Exit::code), [130, 143, 1, 70, 4, 2, 5, 3, 0]);
     }
 

@@ -1,8 +1,9 @@
-//! Flags: those of `run`, what follows from how clap defines them, and what several commands have in common.
+//! The flags of `run`, introspection of clap's flag definitions, and flags that several commands
+//! share.
 //!
-//! A key of whitewater.toml is a flag of `run` under its own name, and a value is what that flag takes: so whatever `run`
-//! learns can be written in the file, and what `run` refuses is refused there, with the line. The words that repeat a
-//! command come from what it was [`Given`].
+//! Each key in whitewater.toml is a flag of `run` and is validated by that flag's parser. A new
+//! flag is therefore available in the file automatically. Commands that repeat a run are built from
+//! [`Given`].
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -35,110 +36,141 @@ use crate::workload;
 pub(crate) struct RunArguments {
     #[command(flatten)]
     pub(crate) given: Given,
-    /// Number of nodes
-    #[arg(long, env = "WHITEWATER_NODES", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=NODES_MAX as i64))]
+    /// Number of nodes in the cluster
+    #[arg(long, env = "WHITEWATER_NODES", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=NODES_MAX as i64), help_heading = "Cluster")]
     pub(crate) nodes: u32,
     /// Length of the fault phase, such as 20s or 5m
-    #[arg(long, env = "WHITEWATER_TIME", default_value = "60s", value_parser = duration, value_name = "DURATION")]
+    #[arg(long, env = "WHITEWATER_TIME", default_value = "60s", value_parser = duration, value_name = "DURATION", help_heading = "Faults")]
     pub(crate) time: Duration,
-    /// Where everything random comes from; drawn and printed where not given
-    #[arg(long, env = "WHITEWATER_SEED", value_name = "N")]
+    /// Seed for all random choices [default: a random seed, which is printed]
+    #[arg(long, env = "WHITEWATER_SEED", value_name = "N", help_heading = "Faults")]
     pub(crate) seed: Option<u64>,
-    /// Draw several plans, and carry out the one that leads a simulated cluster into most situations that no
-    /// run in --runs-dir has met
-    #[arg(long, conflicts_with = "plan")]
+    /// Generate several plans, simulate them, and run the one that reaches the most cluster states
+    /// not yet covered by the runs in --runs-dir
+    #[arg(long, conflicts_with = "plan", help_heading = "Faults")]
     pub(crate) search: bool,
-    /// What clients do; several, separated by commas, share the keys
-    #[arg(long, env = "WHITEWATER_WORKLOAD", value_delimiter = ',', default_value = workload::catalogue::DEFAULT, value_parser = PossibleValuesParser::new(workload::catalogue::names()))]
+    /// Client workload. Several workloads, separated by commas, divide the keys among them
+    #[arg(long, env = "WHITEWATER_WORKLOAD", value_delimiter = ',', default_value = workload::catalogue::DEFAULT, value_parser = PossibleValuesParser::new(workload::catalogue::names()), help_heading = "Workload")]
     pub(crate) workload: Vec<String>,
-    /// Fault families, separated by commas; `none` for a run without faults. `membership` and `transfer`
-    /// need a target that can be asked for such changes [default: those of kill,pause,partition that the target can, and beside
-    /// them what else it can]
-    #[arg(long, env = "WHITEWATER_FAULTS", value_delimiter = ',', value_parser = PossibleValuesParser::new(fault_names()), value_name = "FAMILIES")]
+    /// Fault families to inject, separated by commas, or `none`. `membership` and `transfer` need a
+    /// target that supports those admin requests [default: kill,pause,partition plus extra
+    /// families, as far as the target supports them]
+    #[arg(long, env = "WHITEWATER_FAULTS", value_delimiter = ',', value_parser = PossibleValuesParser::new(fault_names()), value_name = "FAMILIES", help_heading = "Faults")]
     pub(crate) faults: Vec<String>,
-    /// Concurrent clients; every other one keeps to one node
-    #[arg(long, env = "WHITEWATER_CLIENTS", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=CLIENTS_MAX as i64))]
+    /// Number of concurrent clients. Every second client is pinned to one node
+    #[arg(long, env = "WHITEWATER_CLIENTS", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=CLIENTS_MAX as i64), help_heading = "Workload")]
     pub(crate) clients: u32,
-    /// Keys in use at a time; each is left for a new one after a few hundred operations
-    #[arg(long, env = "WHITEWATER_KEYS", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=KEYS_MAX as i64))]
+    /// Number of keys in use at a time. Each key is replaced after a few hundred operations
+    #[arg(long, env = "WHITEWATER_KEYS", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=KEYS_MAX as i64), help_heading = "Workload")]
     pub(crate) keys: u32,
-    /// Operations a second, all clients together; 0: as fast as they are answered
-    #[arg(long, env = "WHITEWATER_RATE", default_value_t = 1000, value_name = "N")]
+    /// Total operations per second, or 0 for no limit
+    #[arg(
+        long,
+        env = "WHITEWATER_RATE",
+        default_value_t = 1000,
+        value_name = "N",
+        help_heading = "Workload"
+    )]
     pub(crate) rate: u32,
-    /// Entries after which a node takes a snapshot and drops its log; small, so that slow nodes have to
-    /// be sent one. The server's own default where not given
-    #[arg(long, env = "WHITEWATER_SNAPSHOT_ENTRIES", value_parser = clap::value_parser!(u64).range(1..), value_name = "N")]
+    /// Make nodes take a snapshot and compact the log every N entries. A small N forces snapshot
+    /// transfers to lagging nodes [default: the server's own setting]
+    #[arg(long, env = "WHITEWATER_SNAPSHOT_ENTRIES", value_parser = clap::value_parser!(u64).range(1..), value_name = "N", help_heading = "Cluster")]
     pub(crate) snapshot_entries: Option<u64>,
-    /// How long one operation may take before its outcome counts as unknown
-    #[arg(long, env = "WHITEWATER_OPERATION_DEADLINE", default_value = "1s", value_parser = duration, value_name = "DURATION")]
+    /// Timeout for one operation, after which its outcome is unknown
+    #[arg(long, env = "WHITEWATER_OPERATION_DEADLINE", default_value = "1s", value_parser = duration, value_name = "DURATION", help_heading = "Workload")]
     pub(crate) operation_deadline: Duration,
-    /// Run a mutant, a server with a bug put in on purpose: a positive control. `canary` makes the checker itself
-    /// report a violation
-    #[arg(long, env = "WHITEWATER_MUTANT", value_parser = PossibleValuesParser::new(mutant_names()), hide_possible_values = true, value_name = "NAME")]
+    /// Run a mutant (the bundled server with a deliberate bug) as a positive control; see
+    /// `whitewater mutants`. `canary` makes the checker itself report a violation
+    #[arg(long, env = "WHITEWATER_MUTANT", value_parser = PossibleValuesParser::new(mutant_names()), hide_possible_values = true, value_name = "NAME", help_heading = "Cluster")]
     pub(crate) mutant: Option<String>,
-    /// Another build of the server to test, instead of this executable
-    #[arg(long, env = "WHITEWATER_SERVER", value_name = "PATH")]
+    /// Server executable to test, instead of the target's default
+    #[arg(long, env = "WHITEWATER_SERVER", value_name = "PATH", help_heading = "Cluster")]
     pub(crate) server: Option<PathBuf>,
-    /// A second build, as which faults of the family `swap` start nodes again: two versions serve side by side
-    #[arg(long, env = "WHITEWATER_OTHER_SERVER", value_name = "PATH")]
+    /// A second server build. `swap` faults restart nodes with it, so that two versions run side by
+    /// side
+    #[arg(long, env = "WHITEWATER_OTHER_SERVER", value_name = "PATH", help_heading = "Cluster")]
     pub(crate) other_server: Option<PathBuf>,
-    /// An argument passed on to every server, such as --server-arg=--read-mode=lease (repeatable)
-    #[arg(long, value_name = "ARGUMENT", allow_hyphen_values = true)]
+    /// Pass an argument to every server, as in --server-arg=--read-mode=lease. Can be repeated
+    #[arg(long, value_name = "ARGUMENT", allow_hyphen_values = true, help_heading = "Cluster")]
     pub(crate) server_arg: Vec<String>,
-    /// The kind of server under test: bundled, etcd, pysyncobj, nats, ovsdb, redis, minimal, or a description, FILE.toml
-    #[arg(long, env = "WHITEWATER_TARGET", default_value = BUNDLED, value_name = "NAME")]
+    /// Server to test: bundled, etcd, pysyncobj, nats, ovsdb, redis, minimal, or the path of a
+    /// target file (FILE.toml)
+    #[arg(long, env = "WHITEWATER_TARGET", default_value = BUNDLED, value_name = "NAME", help_heading = "Cluster")]
     pub(crate) target: String,
-    /// How etcd's own protocol reads, instead of what the description says; `serializable` must be caught
-    #[arg(long, value_parser = PossibleValuesParser::new(EtcdReads::NAMES), value_name = "READS")]
+    /// Read mode of the etcd client, overriding the target file. `serializable` allows stale reads,
+    /// so expect a violation
+    #[arg(long, value_parser = PossibleValuesParser::new(EtcdReads::NAMES), value_name = "READS", help_heading = "Workload")]
     pub(crate) etcd_reads: Option<String>,
-    /// Execute a stored plan (a run's plan.json) instead of drawing one
-    #[arg(long, value_name = "FILE", conflicts_with_all = DRAWN)]
+    /// Execute a stored plan (a run's plan.json) instead of generating one
+    #[arg(long, value_name = "FILE", conflicts_with_all = DRAWN, help_heading = "Faults")]
     pub(crate) plan: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) store: StoreArguments,
-    /// Keep the nodes' data folders
-    #[arg(long, env = "WHITEWATER_KEEP_DATA", default_value = "failed", value_name = "WHEN")]
+    /// When to keep the nodes' data folders
+    #[arg(
+        long,
+        env = "WHITEWATER_KEEP_DATA",
+        default_value = "failed",
+        value_name = "WHEN",
+        help_heading = "Output"
+    )]
     pub(crate) keep_data: KeepData,
-    /// Have every node note the inputs and outputs of its core in the run's folder, and replay them at the
-    /// end by the paper's rules (bundled server only)
-    #[arg(long, env = "WHITEWATER_JOURNAL")]
+    /// Record the inputs and outputs of each node's Raft core, and replay them under the paper's
+    /// rules after the run (bundled server only)
+    #[arg(long, env = "WHITEWATER_JOURNAL", help_heading = "Checking")]
     pub(crate) journal: bool,
-    /// First three numbers of the loopback addresses to use, such as 127.7.1; a free block is found
-    /// where not given
-    #[arg(long, env = "WHITEWATER_ADDRESS_BLOCK", value_name = "127.X.Y")]
+    /// First three octets of the nodes' loopback addresses, such as 127.7.1 [default: a free block]
+    #[arg(
+        long,
+        env = "WHITEWATER_ADDRESS_BLOCK",
+        value_name = "127.X.Y",
+        help_heading = "Network"
+    )]
     pub(crate) address_block: Option<Block>,
-    /// Port of every node
-    #[arg(long, env = "WHITEWATER_PORT", default_value_t = PORT_DEFAULT, value_parser = clap::value_parser!(u16).range(1..))]
+    /// Port that every node listens on
+    #[arg(long, env = "WHITEWATER_PORT", default_value_t = PORT_DEFAULT, value_parser = clap::value_parser!(u16).range(1..), help_heading = "Network")]
     pub(crate) port: u16,
-    /// How nodes' connections come to the proxies that partitions are made of
-    #[arg(long, env = "WHITEWATER_TIER", value_enum, default_value = "auto")]
+    /// How to intercept traffic between nodes for network faults
+    #[arg(
+        long,
+        env = "WHITEWATER_TIER",
+        value_enum,
+        default_value = "auto",
+        help_heading = "Network"
+    )]
     pub(crate) tier: Tier,
-    /// How long the checker may search
-    #[arg(long, env = "WHITEWATER_CHECK_BUDGET", default_value = "60s", value_parser = duration, value_name = "DURATION")]
+    /// Time limit for the checker
+    #[arg(long, env = "WHITEWATER_CHECK_BUDGET", default_value = "60s", value_parser = duration, value_name = "DURATION", help_heading = "Checking")]
     pub(crate) check_budget: Duration,
-    /// What the run is to come to beside being right, such as 'failover_p95<3s' or 'served>=99%'
-    /// (repeatable): a miss leaves the verdict and makes a pass exit 5
-    #[arg(long, env = "WHITEWATER_SLO", value_delimiter = ',', value_name = "OBJECTIVE")]
+    /// Service-level objective that the run must meet, such as 'failover_p95<3s' or 'served>=99%'.
+    /// A miss does not change the verdict, but a pass exits with code 5. Can be repeated
+    #[arg(
+        long,
+        env = "WHITEWATER_SLO",
+        value_delimiter = ',',
+        value_name = "OBJECTIVE",
+        help_heading = "Checking"
+    )]
     pub(crate) slo: Vec<Objective>,
-    /// End as soon as a violation is certain; with the signature of a run, as soon as this one is. What is judged only
-    /// by the end of a run (recovery, final states) does not end one early
-    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = ANY, value_parser = signature, value_name = "SIGNATURE")]
+    /// Stop as soon as a violation is certain, or only for the violation with this SIGNATURE.
+    /// Checks that need the whole run (recovery, final states) never stop it early
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = ANY, value_parser = signature, value_name = "SIGNATURE", help_heading = "Checking")]
     pub(crate) fail_fast: Option<String>,
-    /// Where the run has a violation: search for a smaller plan that has it too, for so long; `auto`: 10m
-    #[arg(long, value_parser = shrink_time, value_name = "auto|DURATION")]
+    /// After a violation, search this long for a smaller plan that reproduces it. `auto` means 10m
+    #[arg(long, value_parser = shrink_time, value_name = "auto|DURATION", help_heading = "Checking")]
     pub(crate) shrink: Option<Duration>,
-    /// Expect a violation, of this check if one is named (a positive control): exit 0 where it is found, 3
-    /// where it is not
-    #[arg(long, value_name = "violation[:CHECK]")]
+    /// Expect a violation, optionally from a specific CHECK (a positive control). Exit with 0 if it
+    /// is found and with 3 if not
+    #[arg(long, value_name = "violation[:CHECK]", help_heading = "Checking")]
     pub(crate) expect: Option<Expectation>,
-    /// What the run is part of, for the record: set by the commands that make runs
+    /// The campaign, comparison or replay that this run belongs to. Set by the parent command
     #[arg(long, hide = true, value_name = "JSON")]
     pub(crate) part: Option<Part>,
-    /// Print one JSON object a line on stdout; the last one is the verdict
-    #[arg(long)]
+    /// Print one JSON object per line on stdout. The last one is the verdict
+    #[arg(long, help_heading = "Output")]
     pub(crate) json: bool,
-    /// Tell people nothing but the verdict
-    #[arg(long, short)]
+    /// Print only the verdict
+    #[arg(long, short, help_heading = "Output")]
     pub(crate) quiet: bool,
 }
 
@@ -152,55 +184,59 @@ impl RunArguments {
     }
 }
 
-/// The mutant that is no server's: the checker itself is made to report a violation.
+/// A pseudo-mutant that leaves the server unchanged and makes the checker report a violation.
 pub(crate) const CANARY: &str = "canary";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum KeepData {
-    /// Where the run did not pass, the newest 64 MiB of it.
+    /// Keep the newest 64 MiB if the run did not pass
     Failed,
-    /// Always, all of it.
+    /// Keep everything
     Always,
-    /// Never.
+    /// Keep nothing
     Never,
 }
 
-/// `--fail-fast` without a value: after any violation.
+/// The value of a bare `--fail-fast`: stop at any violation.
 pub(crate) const ANY: &str = "any";
 
 fn signature(text: &str) -> Result<String, String> {
     let is_signature = |(check, anomaly): (&str, &str)| !check.is_empty() && !anomaly.is_empty();
     match text == ANY || text.split_once('/').is_some_and(is_signature) {
         true => Ok(text.to_owned()),
-        false => Err("expected the signature of a run, such as vote-once/two-votes".into()),
+        false => Err("expected a violation signature, such as vote-once/two-votes".into()),
     }
 }
 
 const RUN_EXAMPLES: &str = "\
 Examples:
-  whitewater run --time 20s --seed 1                     a short run that can be repeated
-  whitewater run --mutant leader-local-read --time 40s   a mutant, a server with a bug put in on purpose: must be caught
-  whitewater run --faults partition --nodes 3            one kind of fault only
-  whitewater run --plan runs/latest/plan.json            the same faults at the same times again";
+  # A short run with a repeatable plan
+  whitewater run --time 20s --seed 1
+  # Test a server with a deliberate bug; expect a violation
+  whitewater run --mutant leader-local-read --time 40s
+  # Inject only network partitions
+  whitewater run --faults partition --nodes 3
+  # Repeat the previous run's faults at the same times
+  whitewater run --plan runs/latest/plan.json";
 
 fn fault_names() -> Vec<PossibleValue> {
     nemesis::family_names().into_iter().chain([NO_FAULTS]).map(PossibleValue::new).collect()
 }
 
 fn mutant_names() -> Vec<PossibleValue> {
-    let of_server = CATALOGUE.iter().map(|card| PossibleValue::new(card.name).help(card.broken));
-    let canary = PossibleValue::new(CANARY).help("the checker is told to report a violation");
+    let of_server = CATALOGUE.iter().map(|spec| PossibleValue::new(spec.name).help(spec.broken));
+    let canary = PossibleValue::new(CANARY).help("the checker is forced to report a violation");
     of_server.chain([canary]).collect()
 }
 
-/// How long `shrink` searches where nobody says.
+/// The default time limit for `shrink`.
 pub(crate) const SHRINK_BUDGET: &str = "10m";
 
 fn shrink_time(text: &str) -> Result<Duration, String> {
     duration(if text == "auto" { SHRINK_BUDGET } else { text })
 }
 
-/// What a plan is drawn from, and a stored one has.
+/// The flags from which a plan is generated. They conflict with `--plan`.
 pub(crate) const DRAWN: [&str; 10] = [
     "seed",
     "nodes",
@@ -213,57 +249,59 @@ pub(crate) const DRAWN: [&str; 10] = [
     "snapshot_entries",
     "operation_deadline",
 ];
-/// What says which server is tested, and how.
+/// The flags that select and configure the server.
 pub(crate) const SERVER: [&str; 8] =
     ["mutant", "target", "etcd_reads", "server", "other_server", "journal", "tier", "server_arg"];
-/// What no file says: where runs go and what they print, and what makes one run another than the next.
-const ELSEWHERE: [&str; 8] =
+/// The flags that whitewater.toml cannot set: output options, and options that differ from run to
+/// run.
+const NOT_IN_FILE: [&str; 8] =
     ["seed", "search", "plan", "runs_dir", "part", "json", "quiet", "shrink"];
 
 #[derive(Clone, Debug)]
 pub(crate) struct Flag {
-    /// `operation_deadline`.
+    /// The key in whitewater.toml, such as `operation_deadline`.
     pub(crate) key: String,
-    /// `operation-deadline`.
+    /// The long flag name, such as `operation-deadline`.
     long: String,
-    /// The environment's variable that stands for it.
+    /// The environment variable that sets this flag.
     pub(crate) variable: Option<String>,
-    /// What holds where nobody says anything; empty where that depends.
+    /// The default value. Empty if there is no fixed default.
     pub(crate) default: String,
     pub(crate) help: String,
-    /// The only values there are; empty: any.
+    /// The allowed values. Empty if the flag does not have a fixed list.
     pub(crate) values: Vec<String>,
     pub(crate) takes: Takes,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Takes {
-    /// It is there or not.
+    /// A switch without a value.
     Nothing,
     One,
-    /// Several, with this between them.
+    /// Several values, separated by this character.
     Joined(char),
-    /// One, and it may be there several times.
+    /// One value per occurrence; the flag can be repeated.
     Repeated,
 }
 
 pub(crate) static RUN: LazyLock<Vec<Flag>> = LazyLock::new(Flag::all::<RunArguments>);
 
-/// Those that a file may set.
+/// The flags that whitewater.toml can set.
 pub(crate) fn of_file() -> impl Iterator<Item = &'static Flag> {
-    RUN.iter().filter(|flag| !ELSEWHERE.contains(&flag.key.as_str()))
+    RUN.iter().filter(|flag| !NOT_IN_FILE.contains(&flag.key.as_str()))
 }
 
 pub(crate) fn find(key: &str) -> Option<&'static Flag> {
     of_file().find(|flag| flag.key == key)
 }
 
-/// The arguments of `run` that these words are, whatever the environment says.
+/// Parses arguments of `run`, ignoring the environment.
 pub(crate) fn arguments(words: &[String]) -> Result<RunArguments, clap::Error> {
     RunArguments::from_arg_matches(&matches(words)?)
 }
 
-/// Deaf to the environment: that has its own place, and is no fault of the file.
+/// Ignores environment variables. They are a separate configuration layer, and a bad one must not
+/// be reported as an error in the file.
 fn matches(words: &[String]) -> Result<ArgMatches, clap::Error> {
     let command = RunArguments::augment_args(Command::new("run"))
         .disable_help_flag(true)
@@ -302,14 +340,14 @@ impl Flag {
         })
     }
 
-    /// The values that the file gives it, as texts.
+    /// Converts a TOML value to this flag's values.
     pub(crate) fn texts(&self, value: &Value) -> Result<Vec<String>, String> {
         let expected = match self.takes {
             Takes::Nothing => "true or false",
-            Takes::One => "a text or a number",
-            Takes::Joined(_) | Takes::Repeated => "a text, or an array of texts",
+            Takes::One => "a string or a number",
+            Takes::Joined(_) | Takes::Repeated => "a string or an array of strings",
         };
-        let wrong = || format!("`{}` takes {expected}", self.key);
+        let wrong = || format!("`{}` must be {expected}", self.key);
         let one = |value: &Value| match value {
             Value::String(text) => Ok(text.clone()),
             Value::Integer(number) => Ok(number.to_string()),
@@ -326,7 +364,7 @@ impl Flag {
         }
     }
 
-    /// The words of a command line that give it these values.
+    /// The command-line arguments that set this flag to these values.
     pub(crate) fn words(&self, texts: &[String]) -> Vec<String> {
         let long = &self.long;
         match self.takes {
@@ -342,31 +380,34 @@ impl Flag {
         }
     }
 
-    /// What is wrong with these values, and what there is instead.
+    /// Validates values for this flag. Returns an error message and an optional hint if they are
+    /// invalid.
     pub(crate) fn refusal(&self, texts: &[String]) -> Option<(String, Option<String>)> {
         let is_switch = |text: &&String| matches!(text.as_str(), "true" | "false");
         if let (Takes::Nothing, Some(text)) = (self.takes, texts.iter().find(|it| !is_switch(it))) {
-            let says = format!("`{text}` is no value of `{}`", self.key);
-            return Some((says, Some("write true or false".into())));
+            let message = format!("invalid value `{text}` for `{}`", self.key);
+            return Some((message, Some("use true or false".into())));
         }
         let error = matches(&self.words(texts)).err()?;
         let value = match error.get(ContextKind::InvalidValue) {
             Some(ContextValue::String(value)) => value.clone(),
             _ => texts.join(","),
         };
-        let says = format!("`{value}` is no value of `{}`", self.key);
+        let message = format!("invalid value `{value}` for `{}`", self.key);
         Some(match std::error::Error::source(&error) {
-            Some(reason) => (format!("{says}: {}", in_words(&reason.to_string())), None),
+            Some(reason) => (format!("{message}: {}", in_words(&reason.to_string())), None),
             None => {
                 let known: Vec<&str> = self.values.iter().map(String::as_str).collect();
-                (says, Some(those_there_are(&value, &known)).filter(|_| !known.is_empty()))
+                (message, Some(those_there_are(&value, &known)).filter(|_| !known.is_empty()))
             }
         })
     }
 }
 
-/// What a command was given, by the keys of its flags; of several sources the one that counted. It has to be the first field of
-/// its arguments: what follows takes the values out.
+/// The flag values that the user set, on the command line or in the environment, by key.
+///
+/// This must be the first field of an arguments struct, because parsing the other fields removes
+/// their values from clap's matches.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Given(BTreeMap<String, Vec<String>>);
 
@@ -382,14 +423,14 @@ impl Args for Given {
 
 impl FromArgMatches for Given {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let is_said = |key: &&clap::Id| {
+        let is_set = |key: &&clap::Id| {
             !matches!(matches.value_source(key.as_str()), None | Some(ValueSource::DefaultValue))
         };
-        let said = matches.ids().filter(is_said).map(|key| {
+        let explicit = matches.ids().filter(is_set).map(|key| {
             let texts = matches.get_raw(key.as_str()).into_iter().flatten();
             (key.to_string(), texts.map(|text| text.to_string_lossy().into_owned()).collect())
         });
-        Ok(Self(said.collect()))
+        Ok(Self(explicit.collect()))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
@@ -411,15 +452,16 @@ impl Given {
         self.0.entry(key.to_owned()).or_default().extend(texts.cloned());
     }
 
-    /// With what held where nobody said anything: another build may have other defaults.
+    /// Adds the defaults of the flags in `keys` that were not set, because another build may have
+    /// different defaults.
     pub(crate) fn or_defaults(&mut self, flags: &[Flag], keys: &[&str]) {
-        let unsaid =
+        let unset =
             flags.iter().filter(|flag| !flag.default.is_empty() && !self.0.contains_key(&flag.key));
-        let unsaid: Vec<_> = unsaid.filter(|flag| keys.contains(&flag.key.as_str())).collect();
-        unsaid.into_iter().for_each(|flag| self.set(&flag.key, &flag.default));
+        let unset: Vec<_> = unset.filter(|flag| keys.contains(&flag.key.as_str())).collect();
+        unset.into_iter().for_each(|flag| self.set(&flag.key, &flag.default));
     }
 
-    /// With the paths of files as `resolved` has them.
+    /// Applies `resolved` to the values that are file paths.
     pub(crate) fn with_paths(mut self, resolved: impl Fn(&Path) -> PathBuf) -> Self {
         for key in ["target", "server", "other_server"] {
             for text in self.0.get_mut(key).into_iter().flatten() {
@@ -431,16 +473,16 @@ impl Given {
         self
     }
 
-    /// The words that give a command the same, in the order of its flags.
+    /// The arguments that reproduce these values, in the order of `flags`.
     pub(crate) fn words(&self, flags: &[Flag], is_wanted: impl Fn(&str) -> bool) -> Vec<String> {
         let wanted = flags.iter().filter(|flag| is_wanted(&flag.key));
         wanted.filter_map(|flag| Some(flag.words(self.0.get(&flag.key)?))).flatten().collect()
     }
 
-    /// The same as a person types them.
+    /// Like [`Self::words`], but in the form a person would type: `--flag value`.
     pub(crate) fn typed(&self, flags: &[Flag], is_wanted: impl Fn(&str) -> bool) -> Vec<String> {
         let apart = |word: String| match word.split_once('=') {
-            // What may be missing, or looks like a flag, stands behind its `=`.
+            // Optional values and values that look like flags need the `=`.
             Some((flag, value)) if flag != "--fail-fast" && !value.starts_with('-') => {
                 vec![flag.to_owned(), value.to_owned()]
             }
@@ -449,7 +491,7 @@ impl Given {
         self.words(flags, is_wanted).into_iter().flat_map(apart).collect()
     }
 
-    /// The same to be pasted.
+    /// Like [`Self::typed`], but quoted for a shell and joined into one line.
     pub(crate) fn line(&self, flags: &[Flag], is_wanted: impl Fn(&str) -> bool) -> String {
         let words = self.typed(flags, is_wanted);
         words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ")
@@ -458,11 +500,17 @@ impl Given {
 
 pub(crate) const NO_FAULTS: &str = "none";
 
-/// Where runs are stored.
+/// The location of stored runs.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct StoreArguments {
-    /// Folder in which every run gets a folder of its own
-    #[arg(long, env = "WHITEWATER_RUNS_DIR", default_value = "runs", value_name = "DIR")]
+    /// Folder that holds the run folders
+    #[arg(
+        long,
+        env = "WHITEWATER_RUNS_DIR",
+        default_value = "runs",
+        value_name = "DIR",
+        help_heading = "Output"
+    )]
     pub(crate) runs_dir: PathBuf,
 }
 
@@ -476,7 +524,7 @@ impl StoreArguments {
     }
 }
 
-/// What the standard library says of text that it cannot read, and what was expected.
+/// Parse errors of the standard library, each with its replacement.
 const REASONS: [(&str, &str); 7] = [
     ("invalid digit found in string", "expected a whole number, 0 or more"),
     ("cannot parse integer from empty string", "expected a whole number, 0 or more"),
@@ -487,26 +535,27 @@ const REASONS: [(&str, &str); 7] = [
     ("invalid socket address syntax", "expected an address and a port such as 127.0.0.1:7101"),
 ];
 
-/// A text that may hold the standard library's words for what it cannot read, in ours.
+/// Replaces the standard library's parse errors in `text` with messages that say which input was
+/// expected.
 pub(crate) fn in_words(text: &str) -> String {
-    REASONS.iter().fold(text.to_owned(), |told, (theirs, ours)| told.replace(theirs, ours))
+    REASONS.iter().fold(text.to_owned(), |result, (theirs, ours)| result.replace(theirs, ours))
 }
 
-/// Longer than anything here lasts; a plan of so many faults still fits into memory, and no clock runs over.
+/// The longest accepted duration. A plan of this length still fits in memory, and no clock
+/// overflows.
 const LONGEST: Duration = Duration::from_hours(30 * 24);
 
-/// A length of time as people write it: 300ms, 20s, 5m, 1m30s.
+/// Parses a duration such as 300ms, 20s, 5m or 1m30s.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    let parsed: jiff::SignedDuration = text
-        .parse()
-        .map_err(|_| "expected a length of time such as 300ms, 20s or 5m".to_owned())?;
+    let parsed: jiff::SignedDuration =
+        text.parse().map_err(|_| "expected a duration such as 300ms, 20s or 5m".to_owned())?;
     match Duration::try_from(parsed) {
         Ok(duration) if duration > LONGEST => {
             let hours = LONGEST.as_secs() / 3600;
-            Err(format!("expected a length of time of at most {hours}h"))
+            Err(format!("expected a duration of at most {hours}h"))
         }
         Ok(duration) if !duration.is_zero() => Ok(duration),
-        _ => Err("expected a length of time above zero".into()),
+        _ => Err("expected a duration greater than zero".into()),
     }
 }
 
@@ -515,7 +564,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lengths_of_time_are_read_as_people_write_them() {
+    fn durations_are_parsed() {
         assert_eq!(duration("300ms"), Ok(Duration::from_millis(300)));
         assert_eq!(duration("1m30s"), Ok(Duration::from_secs(90)));
         for wrong in ["", "20", "-5s", "0s", "soon", "99999999999999h", "721h"] {
@@ -528,12 +577,12 @@ mod tests {
         let flag = find(key).unwrap();
         let refusal = flag.refusal(&[value.to_owned()]);
         refusal
-            .map(|(says, help)| format!("{says}; {}", help.unwrap_or_default()))
+            .map(|(message, help)| format!("{message}; {}", help.unwrap_or_default()))
             .unwrap_or_default()
     }
 
     #[test]
-    fn a_run_ends_at_a_signature_or_at_any() {
+    fn fail_fast_takes_a_signature_or_any() {
         assert_eq!(signature(ANY), Ok(ANY.to_owned()));
         assert_eq!(signature("read-index/unconfirmed"), Ok("read-index/unconfirmed".to_owned()));
         for wrong in ["", "soon", "/", "vote-once/"] {
@@ -542,20 +591,25 @@ mod tests {
     }
 
     #[test]
-    fn what_run_refuses_is_refused_in_its_words() {
-        assert!(refusal("nodes", "0").contains("`0` is no value of `nodes`: 0 is not in 1..=15"));
+    fn values_are_validated_by_the_parsers_of_run() {
+        assert!(
+            refusal("nodes", "0").contains("invalid value `0` for `nodes`: 0 is not in 1..=15")
+        );
         assert!(refusal("nodes", "many").contains("expected a whole number, 0 or more"));
         assert!(refusal("time", "20").contains("such as 300ms, 20s or 5m"));
         let faults = refusal("faults", "kil");
-        assert!(faults.contains("`kil` is no value of `faults`; did you mean `kill`?"), "{faults}");
+        assert!(
+            faults.contains("invalid value `kil` for `faults`; did you mean `kill`?"),
+            "{faults}"
+        );
         assert!(refusal("expect", "violation:vote-onec").contains("did you mean vote-once?"));
-        assert!(refusal("journal", "1").contains("write true or false"));
+        assert!(refusal("journal", "1").contains("use true or false"));
         assert_eq!(refusal("journal", "false"), "");
         assert_eq!(refusal("time", "20s") + &refusal("slo", "p99<50ms"), "");
     }
 
     #[test]
-    fn a_value_becomes_the_words_of_its_flag() {
+    fn toml_values_become_arguments() {
         let words = |key: &str, value: &str| {
             let table: toml::Table = toml::from_str(&format!("it = {value}")).unwrap();
             let flag = find(key).unwrap();
@@ -569,8 +623,8 @@ mod tests {
         let repeated = words("server_arg", "['--a=1', 'b']").unwrap();
         assert_eq!(repeated, "--server-arg=--a=1 --server-arg=b");
         for (key, wrong) in [("journal", "'yes'"), ("nodes", "[1]"), ("time", "{ s = 1 }")] {
-            assert!(words(key, wrong).unwrap_err().contains("takes"), "{key}");
+            assert!(words(key, wrong).unwrap_err().contains("must be"), "{key}");
         }
-        assert!(find("seed").is_none() && find("quiet").is_none(), "the night says these");
+        assert!(find("seed").is_none() && find("quiet").is_none(), "the campaign sets these");
     }
 }

@@ -1,7 +1,7 @@
-//! How this tool was started, so that a command which it prints can be pasted as it is.
+//! Works out how this tool was started, so that the commands it prints can be pasted into a shell.
 //!
-//! The rule: a build that `cargo run` started prints `cargo run` with the same profile; a path that was
-//! typed is printed as it was typed; a name that was found on the PATH stays a name.
+//! Under `cargo run`, commands start with `cargo run` and the same profile. Otherwise they start
+//! with the path or name that the user typed.
 
 use std::path::Path;
 use std::sync::OnceLock;
@@ -9,15 +9,15 @@ use std::sync::OnceLock;
 pub(crate) use whitewater_reports::quoted;
 
 const NAME: &str = "whitewater";
-/// Children of ours are started by this path, which means nothing in a shell.
+/// The path by which this tool starts its own children. It does not work in a shell.
 const OWN_PROGRAM: &str = whitewater_processes::OWN_PROGRAM;
 
-/// The words that start this tool again: `whitewater`, `./target/release/whitewater` or
-/// `cargo run --release --`.
+/// The command that starts this tool: `whitewater`, `./target/release/whitewater` or `cargo run
+/// --release --`.
 pub(crate) fn program() -> &'static str {
     static PROGRAM: OnceLock<String> = OnceLock::new();
     PROGRAM.get_or_init(|| {
-        // Cargo names the package to every process that it runs.
+        // Cargo sets this variable for every process that it runs.
         let is_by_cargo = std::env::var("CARGO_PKG_NAME").is_ok_and(|name| name == NAME);
         let executable = std::env::current_exe().unwrap_or_default();
         let typed = std::env::args().next().unwrap_or_default();
@@ -37,13 +37,13 @@ fn program_of(typed: &str, executable: &Path, is_by_cargo: bool) -> String {
     }
 }
 
-/// A whole command: `whitewater check runs/latest`.
+/// Formats a complete command, such as `whitewater check runs/latest`.
 pub(crate) fn command<'a>(words: impl IntoIterator<Item = &'a str>) -> String {
     let words = words.into_iter().map(quoted);
     std::iter::once(program().to_owned()).chain(words).collect::<Vec<_>>().join(" ")
 }
 
-/// The command that this process is.
+/// The command line of this process.
 pub(crate) fn typed() -> String {
     let words: Vec<String> = std::env::args().skip(1).collect();
     command(words.iter().map(String::as_str))
@@ -76,9 +76,9 @@ mod tests {
         }
     }
 
-    /// Seen by a shell itself.
+    /// Checked with a real shell.
     #[test]
-    fn words_come_through_a_shell_as_they_were() {
+    fn quoted_arguments_survive_a_shell() {
         let words = [
             "kill,pause",
             "it's here",

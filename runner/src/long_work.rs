@@ -1,7 +1,7 @@
-//! Work that takes long is never silent: a bar on a terminal, a line every 15 s elsewhere, always on stderr.
+//! Shows the progress of long tasks on stderr: a bar on a terminal, otherwise a line every 15 s.
 //!
-//! Whoever works says how far it is; a thread tells it, so that a step that takes minutes is told of as well.
-//! Nothing goes to stdout, which is the result's.
+//! The task updates a shared state and a background thread prints it, so output continues even if
+//! one step takes minutes. Stdout is reserved for results.
 
 use std::io::{self, IsTerminal};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
@@ -13,41 +13,42 @@ use indicatif::ProgressBar;
 use crate::progress::{Loudness, print_error};
 use crate::terminal::{bar_style, shown};
 
-/// Pause between two lines: a CI log stays readable, and a hung job is noticed.
+/// The interval between lines: long enough to keep a CI log readable, short enough to notice a hung
+/// job.
 const EVERY: Duration = Duration::from_secs(15);
 const BAR_TICK: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct State {
-    /// What is done: `checking`.
-    what: String,
+    /// The activity, such as `checking`.
+    activity: String,
     done: u64,
-    /// 0: nobody knows.
+    /// 0 if the total is unknown.
     total: u64,
-    /// What is counted: `keys`.
+    /// The unit of the count, such as `keys`.
     unit: &'static str,
-    /// What else is known by now: `2 did not pass`.
+    /// An interim result, such as `2 did not pass`.
     note: String,
 }
 
 impl State {
-    /// `checking, 120 of 10000 keys, 2 did not pass`.
+    /// Formats a line such as `checking, 120 of 10000 keys, 2 did not pass`.
     fn line(&self) -> String {
-        let Self { what, done, total, unit, note } = self;
+        let Self { activity, done, total, unit, note } = self;
         let count = match (*done, *total) {
             (_, 0) if unit.is_empty() => String::new(),
             (done, 0) => format!(", {done} {unit}"),
             (done, total) => format!(", {done} of {total} {unit}"),
         };
         let note = if note.is_empty() { String::new() } else { format!(", {note}") };
-        format!("{what}{count}{note}")
+        format!("{activity}{count}{note}")
     }
 }
 
-/// Some work under way, until it is dropped.
+/// Shows the progress of a task until it is dropped.
 pub(crate) struct LongWork {
     shared: Arc<Shared>,
-    /// Dropped first: that ends the thread.
+    /// Dropping this stops the thread.
     end: Option<mpsc::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
@@ -58,9 +59,10 @@ struct Shared {
 }
 
 impl LongWork {
-    /// Begins to tell of `what`; of nothing where that is not wanted.
-    pub(crate) fn begin(what: &str, loudness: Loudness) -> Self {
-        // Where both streams are one terminal, JSON lines and a bar would write over each other.
+    /// Starts showing progress, unless `loudness` is quiet.
+    pub(crate) fn begin(activity: &str, loudness: Loudness) -> Self {
+        // If stdout and stderr are both a terminal, JSON lines and the bar would overwrite each
+        // other.
         let is_bar = io::stderr().is_terminal() && !(loudness.json && io::stdout().is_terminal());
         let bar = (is_bar && !loudness.quiet).then(ProgressBar::no_length);
         if let Some(bar) = &bar {
@@ -73,19 +75,19 @@ impl LongWork {
             thread::spawn(move || {
                 let wait =
                     |pause| is_over.recv_timeout(pause) == Err(mpsc::RecvTimeoutError::Timeout);
-                tell_every(EVERY, wait, || start.elapsed(), &shared, print_error);
+                print_every(EVERY, wait, || start.elapsed(), &shared, print_error);
             })
         });
         let work = Self { shared, end: Some(end), thread };
-        work.at(what, 0, 0, "");
+        work.at(activity, 0, 0, "");
         work
     }
 
-    /// So far it is: `total` 0 where nobody knows how far it goes.
-    pub(crate) fn at(&self, what: &str, done: u64, total: u64, unit: &'static str) {
+    /// Updates the progress. Pass 0 for `total` if it is unknown.
+    pub(crate) fn at(&self, activity: &str, done: u64, total: u64, unit: &'static str) {
         let mut state = self.shared.state();
-        let is_new = state.what != what || (state.total == 0) != (total == 0);
-        what.clone_into(&mut state.what);
+        let is_new = state.activity != activity || (state.total == 0) != (total == 0);
+        activity.clone_into(&mut state.activity);
         (state.done, state.total, state.unit) = (done, total, unit);
         if let Some(bar) = &self.shared.bar {
             if is_new {
@@ -102,17 +104,17 @@ impl LongWork {
         }
     }
 
-    /// One more is done; a note on what is known by now.
+    /// Counts one more item as done and updates the note.
     pub(crate) fn step(&self, note: &str) {
-        let State { what, done, total, unit, .. } = {
+        let State { activity, done, total, unit, .. } = {
             let mut state = self.shared.state();
             note.clone_into(&mut state.note);
             state.clone()
         };
-        self.at(&what, done + 1, total, unit);
+        self.at(&activity, done + 1, total, unit);
     }
 
-    /// Prints something, with the bar out of its way.
+    /// Hides the bar while `print` runs.
     pub(crate) fn aside(&self, print: impl FnOnce()) {
         match &self.shared.bar {
             Some(bar) => bar.suspend(print),
@@ -125,7 +127,7 @@ impl Drop for LongWork {
     fn drop(&mut self) {
         drop(self.end.take());
         if let Some(thread) = self.thread.take() {
-            // It prints, and does nothing else that could fail.
+            // The thread only prints, so there is no error to report.
             let _ = thread.join();
         }
         if let Some(bar) = &self.shared.bar {
@@ -140,17 +142,17 @@ impl Shared {
     }
 }
 
-/// Tells a line after each pause, as long as `wait` says that the work goes on.
-fn tell_every(
+/// Prints a line after each interval, until `wait` returns false.
+fn print_every(
     every: Duration,
     wait: impl Fn(Duration) -> bool,
     elapsed: impl Fn() -> Duration,
     shared: &Shared,
-    tell: impl Fn(&str),
+    emit: impl Fn(&str),
 ) {
     while wait(every) {
         let line = shared.state().line();
-        tell(&format!("[{:7.1}s] {line}", elapsed().as_secs_f64()));
+        emit(&format!("[{:7.1}s] {line}", elapsed().as_secs_f64()));
     }
 }
 
@@ -165,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_is_told_every_15_s_whether_or_not_something_moved() {
+    fn a_line_is_printed_every_15_s_even_without_progress() {
         let work = silent();
         let (now, waits) = (Cell::new(Duration::ZERO), Cell::new(0));
         let lines = RefCell::new(Vec::new());
@@ -178,11 +180,11 @@ mod tests {
                 4 => work.step("2 did not pass"),
                 _ => {}
             }
-            // The work ends in the fifth pause.
+            // The task ends during the fifth interval.
             waits.get() < 5
         };
-        let tell = |line: &str| lines.borrow_mut().push(line.to_owned());
-        tell_every(EVERY, wait, || now.get(), &work.shared, tell);
+        let emit = |line: &str| lines.borrow_mut().push(line.to_owned());
+        print_every(EVERY, wait, || now.get(), &work.shared, emit);
         let expected = [
             "[   15.0s] checking",
             "[   30.0s] checking, 120 of 10000 keys",
@@ -193,18 +195,18 @@ mod tests {
     }
 
     #[test]
-    fn where_nobody_knows_how_far_it_goes_the_count_stands_alone() {
+    fn an_unknown_total_is_omitted() {
         let work = silent();
         work.at("reading", 7, 0, "bytes");
         assert_eq!(work.shared.state().line(), "reading, 7 bytes");
     }
 
     #[test]
-    fn the_thread_ends_with_the_work_and_not_a_pause_later() {
+    fn the_thread_stops_immediately_on_drop() {
         let start = Instant::now();
-        // Told to a file or a pipe, as tests are.
+        // In tests, stderr is a file or a pipe.
         drop(LongWork::begin("checking", Loudness::default()));
         assert!(start.elapsed() < EVERY, "{:?}", start.elapsed());
-        assert!(silent().thread.is_none(), "quiet is quiet");
+        assert!(silent().thread.is_none(), "quiet mode starts no thread");
     }
 }

@@ -1,11 +1,11 @@
-//! Whitewater's one binary: parses the command line, hands it to a command, and turns what comes back
-//! into an exit code.
+//! The `whitewater` binary: parses the command line, runs a command, and turns the result into an
+//! exit code.
 //!
-//! The crate, from the outside in: [`cli`] names things, [`command`] has one file per subcommand,
-//! [`run`] lives through one run of a [`plan`]. A run starts servers ([`cluster`], `whitewater_processes`) of a
-//! `whitewater_target` behind proxies ([`proxy`]), lets clients work ([`workload`]), breaks things
-//! ([`nemesis`]), watches ([`observe`]) and writes everything down ([`record`], [`store`]). Judging is
-//! `whitewater-checker`'s trade, drawing `whitewater-reports`'.
+//! [`cli`] defines the subcommands, and [`command`] has one file for each. [`run`] executes a
+//! [`plan`]: it starts the servers ([`cluster`]) behind proxies ([`proxy`]), runs clients
+//! ([`workload`]), injects faults ([`nemesis`]), polls the nodes ([`observe`]) and records
+//! everything ([`record`], [`store`]). `whitewater-checker` then checks the run folder, and
+//! `whitewater-reports` renders the results.
 
 mod account;
 mod ci;
@@ -54,24 +54,25 @@ use cli::Command;
 use exit::Exit;
 use progress::print_error;
 
-/// A server makes and drops some dozens of small pieces per request; this allocator takes half the time
-/// of the C library's for them.
+/// The server makes dozens of small allocations per request. mimalloc handles them in half the time
+/// of the C library's allocator.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     let cli = cli::read();
-    // A panic unwinds through the heal guards first; the hook has printed it by then.
+    // A panic unwinds through the guards that heal faults. The panic hook has already printed the
+    // message.
     let exit = match catch_unwind(AssertUnwindSafe(|| dispatch(cli.command))) {
         Ok(Ok(exit)) => exit,
         Ok(Err(error)) => {
             let exit = Exit::of_error(&error);
-            let whose = if exit == Exit::Internal { "; this is a bug of whitewater" } else { "" };
+            let whose = if exit == Exit::Internal { "; this is a bug in whitewater" } else { "" };
             print_error(&format!("error: {}{whose}", sentence::of(&error)));
             exit
         }
         Err(_) => {
-            print_error("error: this is a bug of whitewater");
+            print_error("error: whitewater panicked; this is a bug in whitewater");
             Exit::Internal
         }
     };
@@ -80,7 +81,7 @@ fn main() -> ExitCode {
     {
         let folder = folder.display().to_string();
         let check = invocation::command(["check", &folder]);
-        print_error(&format!("what was recorded is in {folder}; `{check}` judges it"));
+        print_error(&format!("the data recorded so far is in {folder}; run `{check}` to check it"));
     }
     ExitCode::from(progress::delivered(exit).code())
 }

@@ -1,7 +1,7 @@
-//! Watches the nodes from outside: polls every status, past every proxy, and remembers who led.
+//! Polls the status of every node, bypassing the proxies, and tracks leader changes.
 //!
-//! The newest answers are a [`View`]; whoever waits for something (a healthy cluster, a leader to
-//! strike, equal states) waits for the view to change.
+//! The latest responses form a [`View`]. Code that waits for a healthy cluster, a leader or
+//! converged states watches this view.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -16,17 +16,17 @@ use crate::record::Recorder;
 use whitewater_server::clock::monotonic_ns;
 use whitewater_target::{LeaderSeen, NodeStatus, Probe, StateSeen, Tells};
 
-/// A node that has not answered by then is paused, dead or overloaded.
+/// A node that does not respond within this time is paused, dead or overloaded.
 const POLL_DEADLINE: Duration = Duration::from_millis(300);
-/// How long an answer may take once nothing goes on.
+/// The timeout for a poll after the workload has stopped.
 const FINAL_DEADLINE: Duration = Duration::from_secs(1);
-/// When nothing goes on, all nodes have the same within this; what they have then is their last word.
-const SAME_WITHIN: Duration = Duration::from_secs(5);
+/// How long an idle cluster may take to converge. The states after this time count as final.
+const CONVERGE_WITHIN: Duration = Duration::from_secs(5);
 
-/// How often nodes are asked.
+/// How often nodes are polled.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Pace {
-    /// Pause between two polls of one node.
+    /// The interval between two polls of one node.
     every: Duration,
 }
 
@@ -35,29 +35,30 @@ impl Pace {
         Self { every }
     }
 
-    /// Whether an election may come and go between two polls, and the next one is worth waiting for.
+    /// Whether an election could fit between two polls, while the next poll is still soon enough to
+    /// wait for.
     pub(crate) fn is_slow(self) -> bool {
         (POLL_DEADLINE..=Duration::from_secs(2)).contains(&self.every)
     }
 }
 
 impl Default for Pace {
-    /// Elections of the bundled server take 300 ms and more, so none is missed.
+    /// The bundled server's elections take at least 300 ms, so this interval misses none.
     fn default() -> Self {
         Self::every(Duration::from_millis(75))
     }
 }
 
-/// The newest answer of each node.
+/// The latest status of each node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct View {
     pub(crate) pace: Pace,
-    /// By node: when it answered, and what.
+    /// The time and content of each node's latest response.
     pub(crate) answers: BTreeMap<u32, (u64, NodeStatus)>,
 }
 
 impl View {
-    /// The node that leads, by its own word: of those that say so now, the one of the newest term.
+    /// The leader and its term. If several nodes claim to be leader, the highest term wins.
     pub(crate) fn leader(&self, now_ns: u64) -> Option<(u32, u64)> {
         self.fresh(now_ns)
             .filter(|(_, status)| status.is_leader())
@@ -65,7 +66,7 @@ impl View {
             .map(|(node, status)| (node, status.term))
     }
 
-    /// Answers that say something about the present: of the last two polls.
+    /// The responses from the last two polls. Older ones are stale.
     pub(crate) fn fresh(&self, now_ns: u64) -> impl Iterator<Item = (u32, &NodeStatus)> {
         let oldest = now_ns.saturating_sub((2 * self.pace.every + POLL_DEADLINE).as_nanos() as u64);
         self.answers
@@ -74,11 +75,12 @@ impl View {
             .map(|(node, (_, status))| (*node, status))
     }
 
-    /// Whether all `nodes` answer, and follow the same leader in the same term, as far as they tell.
+    /// Whether all `nodes` respond and agree on the leader and term, as far as the target reports
+    /// those.
     pub(crate) fn is_healthy(&self, nodes: usize, tells: Tells, now_ns: u64) -> bool {
         let Some((leader, term)) = self.leader(now_ns) else { return false };
         let follow = |status: &NodeStatus| {
-            // A follower's log may name no term.
+            // If the status is parsed from logs, a follower may not have logged its term.
             let is_unnamed = tells.in_log && status.term == 0;
             (!tells.term || status.term == term || is_unnamed)
                 && (!tells.leader || status.leader == Some(leader))
@@ -86,15 +88,15 @@ impl View {
         self.fresh(now_ns).filter(|(_, status)| follow(status)).count() == nodes
     }
 
-    /// Those of these nodes that belong to the cluster, by the leader's word; all where nobody tells. One that does not
-    /// belong is sent nothing, and has nothing in common with the others.
+    /// The given nodes that are cluster members according to the leader, or all of them if
+    /// membership is unknown. A removed node receives no entries, so its state cannot be compared.
     pub(crate) fn belonging(&self, nodes: impl Iterator<Item = u32>, now_ns: u64) -> Vec<u32> {
         let led = self.leader(now_ns).and_then(|(leader, _)| self.answers.get(&leader));
         let members = led.map(|(_, status)| &status.members).filter(|it| !it.voters.is_empty());
         nodes.filter(|node| members.is_none_or(|members| members.contains(*node))).collect()
     }
 
-    /// Whether all `nodes` answer, and have applied the same, which is all there is.
+    /// Whether all `nodes` respond, have applied every committed entry, and are at the same index.
     pub(crate) fn is_settled(&self, nodes: usize, now_ns: u64) -> bool {
         let mut applied: Vec<u64> = Vec::new();
         for (_, status) in self.fresh(now_ns) {
@@ -107,7 +109,7 @@ impl View {
     }
 }
 
-/// A node's answer as it is recorded.
+/// Converts a node's status to the form in which it is recorded.
 pub(crate) fn poll_of(node: u32, time_ns: u64, status: &NodeStatus, is_final: bool) -> StatusPoll {
     StatusPoll {
         node: node_name(node),
@@ -128,7 +130,7 @@ pub(crate) fn poll_of(node: u32, time_ns: u64, status: &NodeStatus, is_final: bo
     }
 }
 
-/// A change of leadership that was seen.
+/// An observed leader change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Led {
     pub(crate) at_ns: u64,
@@ -136,17 +138,17 @@ pub(crate) struct Led {
     pub(crate) term: u64,
 }
 
-/// The running watch; ends when dropped.
+/// Polls all nodes until it is dropped.
 pub(crate) struct Observer {
     shared: Arc<Shared>,
     tasks: Vec<JoinHandle<()>>,
 }
 
 pub(crate) struct Watch {
-    /// Who is asked; `None`: nodes do not tell.
+    /// Fetches a node's status. `None` if the target does not report one.
     pub(crate) probe: Option<Arc<dyn Probe>>,
     pub(crate) pace: Pace,
-    /// Who wants to know who leads.
+    /// Receives each new leader.
     pub(crate) leader: LeaderSeen,
 }
 
@@ -177,13 +179,13 @@ impl Observer {
         self.shared.view.borrow().clone()
     }
 
-    /// Changes of leadership seen since a time.
+    /// The leader changes observed since `since_ns`.
     pub(crate) fn leaders_since(&self, since_ns: u64) -> Vec<Led> {
         let leaders = self.shared.leaders.lock().unwrap_or_else(PoisonError::into_inner);
         leaders.iter().copied().filter(|led| led.at_ns >= since_ns).collect()
     }
 
-    /// Asks every node once more and records the answers as the run's last word.
+    /// Polls every member once more and records the responses as final.
     pub(crate) async fn final_poll(&self) -> BTreeMap<u32, NodeStatus> {
         let mut answers = BTreeMap::new();
         for node in self.view().belonging(self.shared.cluster.numbers(), monotonic_ns()) {
@@ -201,11 +203,11 @@ impl Observer {
         answers
     }
 
-    /// What nodes have, where their status does not say it. They are asked until all have the same, as one that
-    /// follows may be behind for a moment, or until that has had its time.
+    /// Fetches the nodes' states, for targets whose status does not include them. Retries until all
+    /// states match or time runs out, because a follower may lag briefly.
     pub(crate) async fn states(&self, nodes: &[u32]) -> BTreeMap<u32, StateSeen> {
         let Some(probe) = &self.shared.watch.probe else { return BTreeMap::new() };
-        let end = tokio::time::Instant::now() + SAME_WITHIN;
+        let end = tokio::time::Instant::now() + CONVERGE_WITHIN;
         loop {
             let mut seen = BTreeMap::new();
             for node in nodes {
@@ -236,9 +238,9 @@ async fn watch_node(shared: Arc<Shared>, node: u32) {
     loop {
         note_stop(&shared, node, &mut stopped_pid);
         shared.cluster.bound_log(node);
-        // A process that had ended before the question was asked did not answer it.
+        // A process that exited before the poll cannot have sent the response.
         let ended = shared.cluster.child(node).filter(|child| !child.is_alive());
-        // Nor does one that has ended when nobody is asked, and only what was said lately is known.
+        // If the status is inferred from earlier output, ignore it once the process has exited.
         let is_silent = ended.is_some() && shared.is_overheard();
         let status = shared.status(node, POLL_DEADLINE).await;
         if let Ok(status) = status
@@ -265,22 +267,22 @@ async fn watch_node(shared: Arc<Shared>, node: u32) {
     }
 }
 
-/// Notes where somebody else stopped the node's process, or let it go on.
+/// Records when something outside the runner stops or resumes the node's process.
 fn note_stop(shared: &Shared, node: u32, stopped_pid: &mut Option<u32>) {
     let Some(child) = shared.cluster.child(node) else { return };
     let Some(is_stopped) = shared.cluster.is_stopped_from_outside(node) else { return };
-    let tell = |change| shared.recorder.process(&node_name(node), child.pid(), change);
+    let record_change = |change| shared.recorder.process(&node_name(node), child.pid(), change);
     let was_stopped = *stopped_pid == Some(child.pid());
     match (was_stopped, is_stopped) {
         (false, true) => {
             *stopped_pid = Some(child.pid());
-            tell(ProcessChange::StoppedFromOutside);
+            record_change(ProcessChange::StoppedFromOutside);
         }
         (true, false) => {
             *stopped_pid = None;
-            // One that was killed where it stood does not go on.
+            // A process that was killed while stopped has not been resumed.
             if child.is_alive() {
-                tell(ProcessChange::ContinuedFromOutside);
+                record_change(ProcessChange::ContinuedFromOutside);
             }
         }
         (true, true) | (false, false) => {}
@@ -292,7 +294,7 @@ impl Shared {
         self.cluster.status(node, self.watch.probe.as_deref(), deadline).await
     }
 
-    /// Whether what seems to be a node's answer may be older than its process.
+    /// Whether a status may be left over from an earlier process of the node.
     fn is_overheard(&self) -> bool {
         self.watch.probe.as_ref().is_none_or(|probe| probe.is_overheard())
     }
@@ -308,7 +310,7 @@ impl Shared {
         if !status.is_leader() {
             return;
         }
-        // Nodes that do not tell their term say the same one always.
+        // Targets that do not report a term always have the same one.
         let is_other =
             |last: &Led| status.term > last.term || status.term == last.term && node != last.node;
         let mut leaders = self.leaders.lock().unwrap_or_else(PoisonError::into_inner);
@@ -333,7 +335,7 @@ mod tests {
     const NOW: u64 = 10_000_000_000;
 
     #[test]
-    fn a_deposed_leader_and_a_silent_one_do_not_lead() {
+    fn a_deposed_or_unresponsive_leader_is_ignored() {
         let two = view(&[(1, NOW, "leader", 7, Some(1)), (2, NOW, "leader", 8, Some(2))]);
         assert_eq!(two.leader(NOW), Some((2, 8)));
         let silent = view(&[(1, NOW - 2_000_000_000, "leader", 7, Some(1))]);
@@ -344,15 +346,15 @@ mod tests {
     fn health_needs_every_node_behind_one_leader() {
         let mut healthy = view(&[(1, NOW, "leader", 7, Some(1)), (2, NOW, "follower", 7, Some(1))]);
         assert!(healthy.is_healthy(2, Tells::ALL, NOW));
-        assert!(!healthy.is_healthy(3, Tells::ALL, NOW), "one does not answer");
+        assert!(!healthy.is_healthy(3, Tells::ALL, NOW), "one node does not respond");
         healthy.answers.get_mut(&2).unwrap().1.leader = None;
         let leads = Tells { leads: true, ..Tells::default() };
-        assert!(healthy.is_healthy(2, leads, NOW), "it does not tell whom it follows");
+        assert!(healthy.is_healthy(2, leads, NOW), "the target does not report the leader");
         assert!(!healthy.is_healthy(2, Tells::ALL, NOW));
     }
 
     #[test]
-    fn a_cluster_is_settled_when_all_applied_all() {
+    fn a_cluster_is_settled_when_all_nodes_applied_everything() {
         let mut view = view(&[(1, NOW, "leader", 7, Some(1)), (2, NOW, "follower", 7, Some(1))]);
         assert!(view.is_settled(2, NOW));
         view.answers.get_mut(&2).unwrap().1.commit = 5;

@@ -1,7 +1,7 @@
-//! What a person sees while a run goes on: bars on a terminal, lines elsewhere, JSON for machines.
+//! Shows the progress of a run: bars on a terminal, plain lines otherwise, and JSON for programs.
 //!
-//! People are told on stderr, machines on stdout. Every line off a terminal stands for itself: no
-//! cursor codes, at most one heartbeat per 15 s.
+//! Progress for people goes to stderr and JSON goes to stdout. Without a terminal there are no
+//! cursor codes, and at most one heartbeat line every 15 s.
 
 use std::fs::File;
 use std::io::{self, IsTerminal, Write};
@@ -20,20 +20,21 @@ use crate::terminal::{bar_style, shown};
 use crate::workload::Counts;
 use whitewater_server::clock::monotonic_ns;
 
-/// Pause between two heartbeat lines: a CI log stays readable, and a hung job is noticed.
+/// The interval between heartbeat lines: long enough to keep a CI log readable, short enough to
+/// notice a hung job.
 const HEARTBEAT_EVERY: Duration = Duration::from_secs(15);
 
-/// How much is told, and to whom.
+/// Which output is printed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Loudness {
-    /// JSON lines on stdout, which people leave to them.
+    /// Print JSON lines on stdout. Text for people then goes to stderr.
     pub(crate) json: bool,
-    /// Nothing to people but trouble.
+    /// Print no text except errors.
     pub(crate) quiet: bool,
 }
 
 impl Loudness {
-    /// Another command asked, and tells what it comes to.
+    /// For a command that runs inside another one, which reports the result itself.
     pub(crate) const SILENT: Self = Self { json: false, quiet: true };
 
     pub(crate) fn of(json: bool) -> Self {
@@ -84,7 +85,7 @@ pub(crate) struct Moment {
 }
 
 impl Progress {
-    /// For a run whose fault phase lasts `time`.
+    /// Creates the display for a run whose fault phase lasts `time`.
     pub(crate) fn new(loudness: Loudness, time: Duration) -> Self {
         let now = Instant::now();
         let wants_bars = !loudness.quiet && io::stderr().is_terminal();
@@ -92,7 +93,7 @@ impl Progress {
         Self { start: now, loudness, bars, last_heartbeat: now, log: None }
     }
 
-    /// From here on, whatever people are told is also written to this file, in any loudness.
+    /// Also writes all later messages to this file, even in quiet mode.
     pub(crate) fn log_to(&mut self, path: &Path) -> io::Result<()> {
         self.log = Some(File::create(path)?);
         Ok(())
@@ -104,14 +105,14 @@ impl Progress {
             return;
         }
         match &self.bars {
-            // Fails only where the terminal is gone; then nobody reads.
+            // This fails only if the terminal is gone, and then nobody is reading.
             Some(bars) => drop(bars.all.println(shown(text))),
             None => print_error(&format!("[{:7.1}s] {text}", self.start.elapsed().as_secs_f64())),
         }
     }
 
-    /// The time is CLOCK_MONOTONIC, as in every record of the run. A log that cannot be written must
-    /// not end a run.
+    /// Timestamps are CLOCK_MONOTONIC, as in all of the run's records. Write errors are ignored,
+    /// because they must not end the run.
     fn write_log(&self, text: &str) {
         if let Some(mut log) = self.log.as_ref() {
             let micros = monotonic_ns() / 1000;
@@ -128,7 +129,7 @@ impl Progress {
         self.show(name, |bars| &bars.time);
     }
 
-    /// Tells a text in the bar of its own, or where there are none, in a line.
+    /// Shows text in the given bar, or as a line if there are no bars.
     fn show(&self, text: &str, bar: fn(&Bars) -> &ProgressBar) {
         match &self.bars {
             Some(bars) => {
@@ -159,7 +160,7 @@ impl Progress {
         self.show(&text, |bars| &bars.fault);
     }
 
-    /// The numbers of now, `done` into the fault phase.
+    /// Updates the counters. `done` is the time elapsed in the fault phase.
     pub(crate) fn tick(&mut self, moment: Moment, done: Option<Duration>) {
         let (leader, counts) = (moment.leader, moment.counts);
         let leader =
@@ -185,7 +186,7 @@ impl Progress {
 
     pub(crate) fn finish(&mut self) {
         if let Some(bars) = self.bars.take() {
-            // As above: a terminal that is gone needs no clearing.
+            // This fails only if the terminal is gone.
             let _ = bars.all.clear();
         }
     }
@@ -204,34 +205,35 @@ impl Bars {
     }
 }
 
-/// Why a result did not get out, the first time.
-static LOST: OnceLock<io::Error> = OnceLock::new();
+/// The first error from writing to stdout.
+static STDOUT_ERROR: OnceLock<io::Error> = OnceLock::new();
 
-/// A reader that is gone is not an error of the run; a disk that is full is, and [`delivered`] tells it.
+/// Remembers a write error, such as a full disk, for [`delivered`] to report. A closed pipe is not
+/// an error.
 fn note(written: io::Result<()>) {
     if let Err(error) = written
         && error.kind() != io::ErrorKind::BrokenPipe
     {
-        LOST.get_or_init(|| error);
+        STDOUT_ERROR.get_or_init(|| error);
     }
 }
 
-/// What the process comes to, where not everything that it printed on stdout got out: nobody may take that for a success. A
-/// violation stays one.
+/// Turns the status into an environment error if some output was lost, so that the run is not
+/// mistaken for a success. A violation stays a violation.
 pub(crate) fn delivered(exit: Exit) -> Exit {
-    let Some(error) = LOST.get() else { return exit };
+    let Some(error) = STDOUT_ERROR.get() else { return exit };
     print_error(&format!("error: {}", failed("write to standard output", error)));
     Exit::worst([exit, Exit::Environment])
 }
 
 pub(crate) fn print_json(value: &Value) {
-    // Signs stand only in its texts, where they may be written by their numbers.
+    // `##` can start a CI command. It only occurs inside JSON strings, so it can be escaped.
     let line = value.to_string().replace("##", r"#\u0023");
     let mut stdout = io::stdout().lock();
     note(writeln!(stdout, "{line}").and_then(|()| stdout.flush()));
 }
 
-/// Prints a line for people on stderr. Nothing is done where nobody reads it.
+/// Prints a line on stderr, ignoring write errors.
 pub(crate) fn print_error(line: &str) {
     let _ = writeln!(anstream::stderr().lock(), "{}", inert(&shown(line)));
 }
@@ -240,15 +242,17 @@ pub(crate) fn print(text: &str) {
     print_as_is(&inert(&shown(text)));
 }
 
-/// Prints on stdout what is for a program: a script, or a command for the CI system.
+/// Prints unmodified text on stdout, such as a script or a CI command.
 pub(crate) fn print_as_is(text: &str) {
     let mut stdout = anstream::stdout().lock();
     note(write!(stdout, "{text}").and_then(|()| stdout.flush()));
 }
 
-/// Text in which no CI system finds a command, whatever a server logged. GitHub's runner takes one from a line that begins with `::`
-/// after blanks, and from `##[` anywhere; Azure's and TeamCity's have a name before that bracket. A carriage return begins
-/// a line for the first, and ends a section's mark for GitLab.
+/// Escapes text, such as server logs, so that no CI system interprets it as a command.
+///
+/// GitHub recognizes `::` at the start of a line (after whitespace) and `##[` anywhere. Azure and
+/// TeamCity use `##name[`. A carriage return starts a new line for GitHub and ends a section marker
+/// for GitLab.
 fn inert(text: &str) -> String {
     let mut inert = String::with_capacity(text.len());
     for line in text.split_inclusive('\n') {
@@ -270,7 +274,7 @@ mod tests {
 
     #[test]
     fn no_line_is_a_command_of_a_ci_system() {
-        for (said, told) in [
+        for (input, expected) in [
             ("  ::error::x\nand a::b ::c", "  \\::error::x\nand a::b ::c"),
             ("\u{200b}\t::add-mask::x\n", "\u{200b}\t\\::add-mask::x\n"),
             ("n1 said ###[error]x[1]", "n1 said ###\\[error]x[1]"),
@@ -278,7 +282,7 @@ mod tests {
             ("x\r::error::x", "x\u{fffd}::error::x"),
             ("section_start:1:x\r\u{1b}[0K", "section_start:1:x\u{fffd}\u{1b}[0K"),
         ] {
-            assert_eq!(inert(said), told);
+            assert_eq!(inert(input), expected);
         }
     }
 }

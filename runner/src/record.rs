@@ -1,11 +1,11 @@
-//! Writes what happens: the history and its companions, one JSON object a line.
+//! Records the history and the other JSON Lines files of a run.
 //!
-//! An event is stamped and written under one lock, so the order of lines is the order of times. An
-//! invocation is stamped before its request leaves and a completion after its reply arrived: the
-//! recorded interval contains the true one, which can hide a violation and never invent one.
+//! An event is timestamped and written under one lock, so lines are in time order. An invocation is
+//! timestamped before the request is sent, and a completion after the reply arrives. The recorded
+//! interval therefore contains the real one: it can hide a violation, but never create a false one.
 //!
-//! Lines reach the file within [`FLUSH_EVERY`], whatever becomes of the runner. A history cut short
-//! is still a true history: its end is a moment of the run.
+//! Lines reach the file within [`FLUSH_EVERY`]. If the runner is killed, the file is a valid prefix
+//! of the history.
 
 use std::io;
 use std::path::Path;
@@ -23,19 +23,19 @@ use whitewater_checker::observation::{ProcessChange, ProcessEvent, StatusPoll};
 use whitewater_checker::run_folder::{FAULTS, HISTORY, Lines, PROCESSES, STATUS};
 use whitewater_server::clock::monotonic_ns;
 
-/// What a kill -9 of the runner can lose at most.
+/// At most this much is lost if the runner is killed with SIGKILL.
 const FLUSH_EVERY: Duration = Duration::from_millis(50);
 
-/// Where a history goes: the file of a real run, the memory of a simulated one.
+/// The destination of a history: a file for a real run, memory for a simulated one.
 pub(crate) trait HistoryWriter {
-    /// Stamps and writes an event; returns its time.
+    /// Timestamps and writes an event, and returns the timestamp.
     fn event(&mut self, event: Event) -> u64;
 
     fn nemesis(&mut self, f: &str, value: Value) -> u64 {
         self.event(Event::new(Process::Nemesis, EventType::Info, f, value))
     }
 
-    /// What a runner notes of its own run.
+    /// Records a fact about the run that only the runner knows.
     fn fact(&mut self, fact: &Fact) -> u64 {
         self.event(fact.event())
     }
@@ -67,7 +67,7 @@ struct Files {
     status: Mutex<Lines<StatusPoll>>,
     processes: Mutex<Lines<ProcessEvent>>,
     faults: Mutex<Lines<FaultRecord>>,
-    /// The first success of a client since it was asked for.
+    /// The first successful client operation since the last call to `take_served`.
     served: Mutex<Option<Event>>,
     failure: watch::Sender<Option<String>>,
 }
@@ -87,7 +87,7 @@ impl Recorder {
         Ok(Self { files })
     }
 
-    /// Stamps and writes an event of the history; returns its time.
+    /// Timestamps and writes a history event, and returns the timestamp.
     pub(crate) fn event(&self, mut event: Event) -> u64 {
         let mut lines = self.files.history.lock().unwrap_or_else(PoisonError::into_inner);
         event.time_ns = monotonic_ns();
@@ -101,7 +101,7 @@ impl Recorder {
         time_ns
     }
 
-    /// The first success of a client since this was asked last.
+    /// Returns the first successful client operation since the last call.
     pub(crate) fn take_served(&self) -> Option<Event> {
         self.served().take()
     }
@@ -128,12 +128,12 @@ impl Recorder {
         self.files.flush()
     }
 
-    /// Waits until writing fails (a full disk), and says how.
+    /// Waits until a write fails, for example on a full disk, and returns the error.
     pub(crate) async fn failed(&self) -> String {
         let mut failure = self.files.failure.subscribe();
         match failure.wait_for(Option::is_some).await {
             Ok(failure) => failure.clone().unwrap_or_default(),
-            Err(_) => "the recorder has ended".into(),
+            Err(_) => "the recorder has stopped".into(),
         }
     }
 
@@ -220,14 +220,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_full_disk_is_told_and_names_the_file() {
+    async fn a_full_disk_is_reported_with_the_file_name() {
         let folder = tempfile::tempdir().unwrap();
-        // The kernel's own full disk: every write to it fails with ENOSPC.
+        // Every write to /dev/full fails with ENOSPC.
         std::os::unix::fs::symlink("/dev/full", folder.path().join("history.jsonl")).unwrap();
         let recorder = Recorder::create(folder.path()).unwrap();
         recorder.event(event(1));
         let failed = tokio::time::timeout(Duration::from_secs(5), recorder.failed()).await;
-        let text = failed.expect("the failure was awaited");
+        let text = failed.expect("the write error is reported");
         assert!(text.contains("history.jsonl") && text.contains("No space left"), "{text}");
     }
 }

@@ -1,5 +1,4 @@
-//! Folders that a command works in and that nobody is to find afterwards: they go with the command, also where a signal
-//! ends it.
+//! Temporary folders that are removed when the command ends, even if a signal ends it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,21 +14,22 @@ use tokio::signal::unix::{Signal as Hangups, SignalKind, signal};
 use crate::exit::Exit;
 use crate::signals::Signals;
 
-/// Whoever still writes into a folder can bring a part of it back while it is removed, but hardly so often.
+/// A process that is still writing can recreate files during removal, so removal is tried this many
+/// times.
 const REMOVALS_MAX: usize = 10;
 
-/// A folder in the system's folder for temporary files.
+/// A folder in the system's temporary directory.
 #[derive(Debug)]
 pub(crate) struct Scratch(TempDir);
 
 impl Scratch {
-    /// Makes one. `purpose` is in its name: `try`. From now on SIGINT, SIGTERM and SIGHUP remove it and end this process, as
-    /// they would have ended it without it.
+    /// Creates a folder with `purpose` (such as `try`) in its name. From then on, SIGINT, SIGTERM
+    /// and SIGHUP remove the folder and exit the process.
     pub(crate) fn new(purpose: &str) -> anyhow::Result<Self> {
         Self::beside(purpose, None)
     }
 
-    /// The same for a command that writes a file elsewhere: a signal removes that too.
+    /// Like [`Self::new`], but a signal also removes `file`.
     pub(crate) fn beside(purpose: &str, file: Option<PathBuf>) -> anyhow::Result<Self> {
         let runtime = runtime::Builder::new_current_thread().enable_io().build()?;
         let context = runtime.enter();
@@ -38,13 +38,13 @@ impl Scratch {
         let mut hangups = hangups.transpose().context("listen for SIGHUP")?;
         drop(context);
         let folder = tempfile::Builder::new().prefix(&format!("whitewater-{purpose}-")).tempdir();
-        let folder = folder.context("make a folder to work in")?;
+        let folder = folder.context("create a temporary folder")?;
         let path = folder.path().to_owned();
         thread::spawn(move || {
             let exit = runtime.block_on(async {
                 tokio::select! {
                     exit = signals.next() => exit,
-                    () = came(hangups.as_mut()) => Exit::Terminated,
+                    () = received(hangups.as_mut()) => Exit::Terminated,
                 }
             });
             let _ = file.map(fs::remove_file);
@@ -63,7 +63,7 @@ impl Scratch {
     }
 }
 
-/// Whether this process was started with `nohup`, and is to outlive its terminal.
+/// Whether SIGHUP is ignored, as it is under `nohup`.
 fn ignores_hangups() -> bool {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
@@ -71,7 +71,7 @@ fn ignores_hangups() -> bool {
     ignored.is_some_and(|mask| mask & 1 << (Signal::SIGHUP as u64 - 1) != 0)
 }
 
-async fn came(signals: Option<&mut Hangups>) {
+async fn received(signals: Option<&mut Hangups>) {
     match signals {
         Some(signals) => drop(signals.recv().await),
         None => std::future::pending().await,

@@ -1,7 +1,9 @@
-//! Chooses among drawn plans the one that is likely to lead a cluster where no earlier run has been.
+//! Coverage-guided plan selection: picks the plan most likely to reach cluster states that earlier
+//! runs did not.
 //!
-//! Where a plan leads is tried in the simulator, which lives through a minute in half a second. A server of others
-//! elects and recovers in its own time, so it is a forecast; what the run did meet is read from its own record.
+//! Each candidate is tried in the simulator, which takes about half a second per simulated minute.
+//! This is only a forecast, because a third-party server has its own timing. Actual coverage is
+//! read from the run's record.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -13,55 +15,58 @@ use crate::nemesis::{Needs, PlannedFault, family, find};
 use crate::plan::Plan;
 use crate::sim;
 
-/// Plans to choose from. More find little more, as they are drawn alike.
+/// The number of candidate plans. More would add little, because all come from the same
+/// distribution.
 pub(crate) const CANDIDATES: u64 = 12;
-/// Of a longer plan so much is tried, milliseconds: what follows is more of the same.
-const TRIED_MS: u64 = 60_000;
-/// Operations a second with which it is tried, at most.
-const RATE_TRIED: u32 = 200;
-/// Separates these draws from those of a plan.
+/// Only this many milliseconds of a plan are simulated. The rest is similar.
+const SIMULATED_MS: u64 = 60_000;
+/// The maximum operations per second in the simulation.
+const SIMULATED_RATE: u32 = 200;
+/// The RNG stream, distinct from those that generate a plan.
 const PURPOSE: u64 = 4;
-/// Seeds stay below it, so that a person can type them.
+/// Seeds stay below this, so that they are easy to type.
 const SEED_END: u64 = 100_000_000;
 
-/// The seeds to choose from: this one, and others that the next seed does not have as well.
+/// The candidate seeds: `seed` itself and others derived from it. Consecutive seeds get different
+/// candidates.
 pub(crate) fn candidates(seed: u64) -> impl Iterator<Item = u64> {
     let mut dice = Dice::new(seed, PURPOSE);
     std::iter::once(seed).chain((1..CANDIDATES).map(move |_| dice.below(SEED_END)))
 }
 
-/// What a plan would lead to.
+/// The predicted state coverage of a plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Forecast {
-    /// Situations that no run has met.
+    /// The number of states that no earlier run covered.
     pub(crate) new: usize,
-    /// All that it would meet.
+    /// The total number of states covered.
     pub(crate) met: usize,
 }
 
-/// Of these plans the one that would meet most situations beside those `seen`; `None`: there are no plans.
+/// Picks the plan that covers the most states not in `seen`. Returns `None` if there are no plans.
 pub(crate) fn choose(plans: Vec<Plan>, seen: &BTreeSet<String>) -> Option<(Plan, Forecast)> {
-    let tried = plans.into_par_iter().enumerate().map(|(place, plan)| {
-        let met = sim::situations(&beginning(&plan));
+    let tried = plans.into_par_iter().enumerate().map(|(index, plan)| {
+        let met = sim::situations(&simulated_prefix(&plan));
         let forecast = Forecast { new: met.difference(seen).count(), met: met.len() };
-        (forecast, Reverse(place), plan)
+        (forecast, Reverse(index), plan)
     });
-    // The first of equals, whoever was done sooner.
-    let best = tried.max_by_key(|(forecast, place, _)| (*forecast, *place))?;
+    // Ties go to the earliest plan, so the result does not depend on thread timing.
+    let best = tried.max_by_key(|(forecast, index, _)| (*forecast, *index))?;
     Some((best.2, best.0))
 }
 
-/// What of a plan a simulated cluster can live through: its beginning, without what only real machines have.
-fn beginning(plan: &Plan) -> Plan {
-    let time_ms = plan.time_ms.min(TRIED_MS);
+/// The part of a plan that can be simulated: its beginning, without faults that need a second
+/// build.
+fn simulated_prefix(plan: &Plan) -> Plan {
+    let time_ms = plan.time_ms.min(SIMULATED_MS);
     let is_simulated = |name: &str| family(name).is_some_and(|it| it.needs != Needs::OtherBuild);
     let is_tried = |fault: &PlannedFault| {
         fault.end_ms() <= time_ms && find(&fault.fault).is_some_and(|(it, _)| is_simulated(it.name))
     };
     let mut plan = Plan { time_ms, is_calm: true, target: None, ..plan.clone() };
-    // Situations are those of nodes, and clients are most of the work.
-    if !(1..RATE_TRIED).contains(&plan.workload.rate) {
-        plan.workload.rate = RATE_TRIED;
+    // Coverage depends on the nodes, while clients account for most of the simulation time.
+    if !(1..SIMULATED_RATE).contains(&plan.workload.rate) {
+        plan.workload.rate = SIMULATED_RATE;
     }
     plan.faults.retain(is_tried);
     plan.families.retain(|name| is_simulated(name));
@@ -91,20 +96,20 @@ mod tests {
     }
 
     #[test]
-    fn the_plan_that_leads_to_more_is_chosen_and_what_was_seen_is_no_news() {
+    fn the_plan_with_the_most_new_coverage_is_chosen() {
         let (calm, wild) = (plan(Vec::new()), plan(default_families()));
         let plans = || vec![calm.clone(), wild.clone(), wild.clone()];
         let (chosen, forecast) = choose(plans(), &BTreeSet::new()).unwrap();
         assert_eq!(chosen, wild);
         assert!(forecast.new == forecast.met && forecast.new > 10, "{forecast:?}");
-        let seen = sim::situations(&beginning(&wild));
+        let seen = sim::situations(&simulated_prefix(&wild));
         let (_, forecast) = choose(vec![wild.clone()], &seen).unwrap();
         assert_eq!(forecast, Forecast { new: 0, met: seen.len() });
         assert_eq!(choose(Vec::new(), &seen), None);
     }
 
     #[test]
-    fn seeds_that_follow_each_other_choose_among_different_plans() {
+    fn consecutive_seeds_have_different_candidates() {
         let all: BTreeSet<u64> = (1..=20).flat_map(candidates).collect();
         assert_eq!(all.len() as u64, 20 * CANDIDATES);
     }

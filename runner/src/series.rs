@@ -1,9 +1,8 @@
-//! Runs that a command makes for a purpose of its own: to see whether a failure comes again, to find a smaller plan, to
-//! compare two builds, to fill a night.
+//! Starts runs on behalf of other commands, such as `replay`, `shrink`, `compare` and `nightly`.
 //!
-//! Each is a `whitewater run` in a process of its own, so that whatever becomes of it ends with it. What it came to is
-//! read from its folder. Ctrl-C goes to the run that is under way, which heals what it broke and stops its servers;
-//! then the command that made it ends too. A run that lasts longer than it can is ended.
+//! Each run is a separate `whitewater run` process, so a crash affects only that run. Its result is
+//! read from its run folder. Ctrl-C is forwarded to the current run, which heals its faults and
+//! stops its servers; then the parent command exits too. A run that hangs is terminated.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -28,15 +27,15 @@ use crate::plan::Plan;
 use crate::sentence;
 use crate::signals::Signals;
 
-/// What a run may take beyond its faults. Each of its phases has a deadline, and its check the budget that it was given;
-/// this is for one that hangs in spite of them.
-const BEYOND_FAULTS: Duration = Duration::from_secs(3600);
-/// A run that was asked to end heals and stops its servers within this.
-const ENDING: Duration = Duration::from_secs(60);
+/// How long a run may take in addition to its fault phase. Every phase and the checker have their
+/// own deadlines, so this only catches a run that hangs despite them.
+const HANG_TIMEOUT: Duration = Duration::from_secs(3600);
+/// How long a run gets to heal faults and stop its servers after a signal.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Wanted {
-    /// What follows `run`: its plan or what it is drawn from, and the server under test.
+    /// The arguments of `run`: the plan or its settings, and the server under test.
     pub(crate) arguments: Vec<OsString>,
     pub(crate) time: Duration,
     pub(crate) part: Option<Part>,
@@ -45,20 +44,21 @@ pub(crate) struct Wanted {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Ended {
-    /// Its exit code; `None`: a signal ended it.
+    /// The exit code, or `None` if a signal killed the process.
     pub(crate) code: Option<u8>,
-    /// Why it could not be carried out, in words: neither the target nor the plan is to blame.
+    /// Why the run could not be executed, for reasons unrelated to the target or the plan.
     pub(crate) failed: Option<String>,
     pub(crate) folder: Option<PathBuf>,
-    /// What it left, where that can be read.
+    /// The run's record, if it is readable.
     pub(crate) record: Option<RunRecord>,
     pub(crate) took: Duration,
-    /// A signal ended it, and is to end the caller with this. It judged what it had recorded by then.
+    /// Set if a signal interrupted the run; the caller must exit with this status. The run has
+    /// checked the data it had recorded.
     pub(crate) interrupted: Option<Exit>,
 }
 
 impl Ended {
-    /// What its exit, the lines it printed and what it said to people say.
+    /// Builds the result from the process's exit status, stdout and stderr.
     fn of(output: &Output) -> Self {
         let folder = String::from_utf8_lossy(&output.stdout).lines().find_map(|line| {
             let event: Value = serde_json::from_str(line).ok()?;
@@ -67,7 +67,7 @@ impl Ended {
         let record = folder.as_deref().and_then(|folder| RunRecord::read(folder).ok().flatten());
         let code = output.status.code().and_then(|code| u8::try_from(code).ok());
         let how = match (code, output.status.signal()) {
-            // A run with an objective that was missed was carried out, too.
+            // A run that missed an objective was still executed.
             (Some(0 | 1 | 3 | 5), _) => None,
             (Some(code), _) => Some(format!("exit code {code}")),
             (None, signal) => Some(format!("signal {}", signal.unwrap_or(0))),
@@ -91,7 +91,7 @@ impl Ended {
     }
 }
 
-/// Makes a run. One that lasts longer than it can is ended.
+/// Executes a run, and terminates it if it hangs.
 pub(crate) async fn make(wanted: &Wanted) -> anyhow::Result<Ended> {
     let mut signals = Signals::listen()?;
     let begun = Instant::now();
@@ -99,7 +99,7 @@ pub(crate) async fn make(wanted: &Wanted) -> anyhow::Result<Ended> {
     let id = child.id().and_then(|id| i32::try_from(id).ok()).map(Pid::from_raw);
     let output = child.wait_with_output();
     tokio::pin!(output);
-    let (mut interrupted, mut limit) = (None, wanted.time + BEYOND_FAULTS);
+    let (mut interrupted, mut limit) = (None, wanted.time + HANG_TIMEOUT);
     let output = loop {
         let signal = tokio::select! {
             output = &mut output => break output.context("wait for a run")?,
@@ -107,20 +107,21 @@ pub(crate) async fn make(wanted: &Wanted) -> anyhow::Result<Ended> {
                 interrupted = Some(exit);
                 Signal::SIGINT
             }
-            () = tokio::time::sleep(limit) => match limit == ENDING {
+            () = tokio::time::sleep(limit) => match limit == SHUTDOWN_TIMEOUT {
                 true => Signal::SIGKILL,
                 false => Signal::SIGTERM,
             }
         };
-        // Where that fails it has ended already.
+        // This fails only if the process has already exited.
         let _ = id.map(|id| kill(id, signal));
-        limit = ENDING;
+        limit = SHUTDOWN_TIMEOUT;
     };
     Ok(Ended { took: begun.elapsed(), interrupted, ..Ended::of(&output) })
 }
 
-/// This program once more. Where this process is killed it is asked to end, and heals and stops what it started. The
-/// kernel asks when the thread ends that starts it, so callers have one thread.
+/// The command for a child run. If this process is killed, the child gets a signal and cleans up.
+/// The kernel sends that signal when the spawning thread exits, so callers must use a single
+/// thread.
 fn command(wanted: &Wanted) -> Command {
     let mut command = Command::new(OWN_PROGRAM);
     let parent = std::process::id().to_string();
@@ -130,39 +131,39 @@ fn command(wanted: &Wanted) -> Command {
     if let Some(part) = &wanted.part {
         command.args(["--part", &part.to_string()]);
     }
-    // The arguments say what the run is, and where they are silent, what is usual: else it would be another one than was
-    // wanted, or a stored plan be refused.
-    let says = |flag: &&Flag| {
+    // Only the arguments and the defaults may define the run. Inherited variables would change it,
+    // or conflict with a stored plan.
+    let defines_run = |flag: &&Flag| {
         let key = flag.key.as_str();
         DRAWN.contains(&key) || SERVER.contains(&key) && key != "tier" || key == "slo"
     };
-    for name in flags::RUN.iter().filter(says).filter_map(|flag| flag.variable.as_ref()) {
+    for name in flags::RUN.iter().filter(defines_run).filter_map(|flag| flag.variable.as_ref()) {
         command.env_remove(name);
     }
     command
-        // What a step of CI is told, the caller tells: once, of all its runs.
+        // The parent reports to CI once, for all of its runs.
         .env_remove("GITHUB_ACTIONS")
         .env_remove("GITHUB_STEP_SUMMARY")
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
-        // A terminal's Ctrl-C comes here only, and is passed on once.
+        // Ctrl-C from the terminal reaches only this process, which forwards it once.
         .process_group(0);
     command
 }
 
-/// Waits for what makes runs, on the one thread that may start them.
+/// Runs a future on a single-threaded runtime, which is required for starting child runs.
 pub(crate) fn wait_for<T>(made: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(made)
 }
 
-/// What looking into a failure came to.
+/// The result of replaying or shrinking a failure.
 #[derive(Debug)]
 pub(crate) struct Looked {
     pub(crate) exit: Exit,
-    /// What nobody could find out, and why.
+    /// The part of the investigation that produced no result, and why.
     pub(crate) missing: Option<String>,
-    /// Violations of another kind on the way, each with the first run that had it.
+    /// Other violations found along the way, each with the first run that had it.
     pub(crate) others: BTreeMap<String, PathBuf>,
 }
 
@@ -171,22 +172,22 @@ impl Looked {
         Self { exit, missing, others: BTreeMap::new() }
     }
 
-    /// For whoever has more to do than this: that it failed is what there is to tell.
+    /// Turns an error into a result that describes it, for callers that must continue.
     pub(crate) fn or_why(looked: anyhow::Result<Self>, command: &str) -> Self {
         looked.unwrap_or_else(|error| {
             let why = sentence::of(&error);
-            let missing = format!("`{command}` could not be carried out: {why}");
+            let missing = format!("`{command}` could not be executed: {why}");
             Self::new(Exit::of_error(&error), Some(missing))
         })
     }
 
-    /// What a signal ends the caller with, where one came.
+    /// The status that the caller must exit with, if a signal arrived.
     pub(crate) fn interrupted(&self) -> Option<Exit> {
         Some(self.exit).filter(|exit| matches!(exit, Exit::Interrupted | Exit::Terminated))
     }
 }
 
-/// The plan of a file that somebody names.
+/// Reads and validates a plan file named by the user.
 pub(crate) fn read_plan(path: &Path) -> anyhow::Result<Plan> {
     let shown = path.display();
     let text = text_of(path).map_err(|error| {
@@ -194,7 +195,9 @@ pub(crate) fn read_plan(path: &Path) -> anyhow::Result<Plan> {
     })?;
     let wrong = |error: String| {
         let again = invocation::command(["run", "--plan", &format!("runs/{LATEST}/{PLAN}")]);
-        Refusal::Usage(format!("{shown} is no plan: {error}; a run's {PLAN} is one: `{again}`"))
+        Refusal::Usage(format!(
+            "{shown} is not a valid plan: {error}; use a run's {PLAN}, as in `{again}`"
+        ))
     };
     let plan = Plan::of_json(text.as_bytes()).map_err(wrong)?;
     plan.validate().map_err(wrong)?;
@@ -208,7 +211,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_run_says_and_how_it_ends_are_told_apart() {
+    fn the_result_is_built_from_exit_status_and_output() {
         let of = |status: i32, stdout: &str, stderr: &str| {
             let [stdout, stderr] = [stdout, stderr].map(|text| text.as_bytes().to_vec());
             Ended::of(&Output { status: ExitStatus::from_raw(status), stdout, stderr })
@@ -217,8 +220,8 @@ mod tests {
             let output = "{\"event\":\"start\",\"run\":\"/runs/a\"}\n{\"event\":\"verdict\"}\n";
             of(code << 8, output, "error: no room\n")
         };
-        for carried_out in [0, 1, 3, 5] {
-            assert_eq!(coded(carried_out).failed, None, "{carried_out}");
+        for executed in [0, 1, 3, 5] {
+            assert_eq!(coded(executed).failed, None, "{executed}");
         }
         assert_eq!(coded(4).failed.as_deref(), Some("exit code 4: no room"));
         assert_eq!((coded(1).code, coded(1).id().as_deref()), (Some(1), Some("a")));

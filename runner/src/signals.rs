@@ -1,11 +1,11 @@
-//! What asks a command to end: SIGINT and SIGTERM.
+//! Listens for SIGINT and SIGTERM.
 
 use anyhow::Context;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::exit::Exit;
 
-/// Those that come from now on: they do not end the process by themselves any more.
+/// Receives both signals. Once this is created, they no longer terminate the process.
 pub(crate) struct Signals {
     interrupts: Signal,
     terminations: Signal,
@@ -18,7 +18,7 @@ impl Signals {
         Ok(Self { interrupts, terminations })
     }
 
-    /// Waits for the next one, and says what it ends the command with.
+    /// Waits for the next signal and returns the matching exit status.
     pub(crate) async fn next(&mut self) -> Exit {
         tokio::select! {
             _ = self.interrupts.recv() => Exit::Interrupted,

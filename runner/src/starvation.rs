@@ -1,13 +1,14 @@
-//! Notes when the machine held a run up, so that the servers are not blamed for it, and how fast it was.
+//! Detects CPU starvation, so that servers are not blamed for an overloaded machine, and measures
+//! the machine's speed.
 //!
-//! A thread sleeps for 10 ms again and again. Where it wakes late, whoever else was to run on this machine was late
-//! too. A scheduler that is fair wakes such a thread in time even on a machine with far too much to do, and lets those
-//! wait that work; so the kernel's account of processes that waited for a processor is read as well, where it has one.
-//! The checker says what follows ([`whitewater_checker::starvation`]).
+//! A thread repeatedly sleeps for 10 ms. If it wakes late, other processes were delayed too. A fair
+//! scheduler wakes a mostly idle thread on time even under overload, so the kernel's CPU pressure
+//! statistics are read as well, if available. [`whitewater_checker::starvation`] interprets the
+//! results.
 //!
-//! Whenever the thread wakes it does a fixed piece of work, and notes what processor time that took. Strangers on the same
-//! machine make it take up to twice as long, for seconds at a time, and a hypervisor gives them processors that this machine
-//! wanted; whoever compares runs has to know that.
+//! On each wake-up, the thread also measures the CPU time of a fixed calibration loop. Other
+//! tenants of the machine can make the loop twice as slow for seconds at a time, and a hypervisor
+//! can steal CPU time. Comparisons between runs must correct for both.
 
 use std::fs;
 use std::hint::black_box;
@@ -25,24 +26,27 @@ use whitewater_server::clock::monotonic_ns;
 use crate::record::Recorder;
 
 const SLEEP: Duration = Duration::from_millis(10);
-/// A third of the shortest election timeout of the bundled server: what is shorter deposes nobody.
+/// A third of the bundled server's shortest election timeout. A shorter delay cannot depose a
+/// leader.
 const LATE_LEAST_NS: u64 = 100 * MILLISECOND;
-/// How often the kernel's account is read.
-const ACCOUNT_EVERY_NS: u64 = 1_000 * MILLISECOND;
-/// Of that time somebody waited for a processor for more than this many hundredths: there was never one to spare.
+/// How often CPU pressure is read.
+const PRESSURE_EVERY_NS: u64 = 1_000 * MILLISECOND;
+/// The machine is starved if some process was waiting for a CPU for more than this percentage of
+/// the interval.
 const WAITED_PERCENT: u64 = 90;
-/// Steps of the fixed piece of work. What it reads is no longer near after each sleep, so that a step takes some 40 ns: all
-/// together two hundredths of one processor. Without optimizations each takes longer.
+/// Iterations of the calibration loop. The cache is cold after each sleep, so one takes about 40
+/// ns, or 2% of one CPU in total. Iterations are slower in debug builds.
 const STEPS: u32 = if cfg!(debug_assertions) { 1_000 } else { 5_000 };
-/// What it reads in the meantime: more than fits into the nearest cache, as a server does.
+/// The size of the table that the loop reads. Like a server's working set, it does not fit in the
+/// L1 cache.
 const TABLE_WORDS: usize = 1 << 16;
 
-/// The kernel's account.
+/// The kernel's CPU pressure statistics.
 const PRESSURE: &str = "/proc/pressure/cpu";
-/// And that of what its processors did.
-const PROCESSORS: &str = "/proc/stat";
+/// The kernel's CPU time counters.
+const CPU_TIMES: &str = "/proc/stat";
 
-/// The watch over a machine; ends with this.
+/// Monitors the machine until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Lookout {
     /// Dropping it wakes the thread.
@@ -53,7 +57,8 @@ pub(crate) struct Lookout {
 #[derive(Debug, Default)]
 pub(crate) struct Watched {
     pub(crate) noted: Vec<Event>,
-    /// The mean time of the fixed piece of work on a processor that was wanted; `None`: it was never done.
+    /// The mean duration of the calibration loop, corrected for stolen CPU time. `None` if the loop
+    /// never ran.
     pub(crate) pace_ns: Option<f64>,
 }
 
@@ -61,9 +66,9 @@ impl Lookout {
     pub(crate) fn post(recorder: Recorder) -> io::Result<Lookout> {
         let (asleep, woken) = mpsc::channel();
         let work = move || {
-            let mut gauge = Gauge::new(monotonic_ns(), waited_us());
-            let (mut noted, mut pace) = (Vec::new(), Pace::new());
-            let before = Processors::now();
+            let mut gauge = Detector::new(monotonic_ns(), waited_us());
+            let (mut noted, mut pace) = (Vec::new(), Calibration::new());
+            let before = CpuTimes::now();
             while woken.recv_timeout(SLEEP) == Err(RecvTimeoutError::Timeout) {
                 for fact in gauge.look(monotonic_ns(), waited_us) {
                     let event = fact.event();
@@ -73,42 +78,42 @@ impl Lookout {
                 pace.take();
             }
             let given =
-                before.zip(Processors::now()).map_or(1.0, |(before, now)| now.given_since(before));
+                before.zip(CpuTimes::now()).map_or(1.0, |(before, now)| now.given_since(before));
             Watched { noted, pace_ns: pace.mean_ns().map(|pace_ns| pace_ns / given) }
         };
         let thread = thread::Builder::new().name("lookout".into()).spawn(work)?;
         Ok(Lookout { asleep: Some(asleep), thread: Some(thread) })
     }
 
-    /// Ends the watch, and says what it noted. Nothing is noted after that.
+    /// Stops monitoring and returns the results.
     pub(crate) fn end(&mut self) -> Watched {
         self.asleep = None;
         self.thread.take().and_then(|thread| thread.join().ok()).unwrap_or_default()
     }
 }
 
-/// The fixed piece of work, and what it took so far.
-struct Pace {
+/// The calibration loop and its measurements.
+struct Calibration {
     table: Vec<u32>,
     spent_ns: f64,
     times: u32,
 }
 
-impl Pace {
-    fn new() -> Pace {
-        let scattered = |place: usize| (place as u32).wrapping_mul(2_654_435_761);
-        Pace { table: (0..TABLE_WORDS).map(scattered).collect(), spent_ns: 0.0, times: 0 }
+impl Calibration {
+    fn new() -> Calibration {
+        let scattered = |state: usize| (state as u32).wrapping_mul(2_654_435_761);
+        Calibration { table: (0..TABLE_WORDS).map(scattered).collect(), spent_ns: 0.0, times: 0 }
     }
 
     fn take(&mut self) {
         let spent = || clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).ok().map(Duration::from);
         let before = spent();
-        let mut place = u64::from(self.times);
+        let mut state = u64::from(self.times);
         for _ in 0..STEPS {
-            let read = self.table[(place >> 40) as usize % TABLE_WORDS];
-            place = place.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(read.into());
+            let read = self.table[(state >> 40) as usize % TABLE_WORDS];
+            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(read.into());
         }
-        black_box(place);
+        black_box(state);
         if let (Some(before), Some(after)) = (before, spent()) {
             self.spent_ns += after.saturating_sub(before).as_nanos() as f64;
             self.times += 1;
@@ -120,32 +125,33 @@ impl Pace {
     }
 }
 
-/// The time of all processors since the machine's start, in ticks.
+/// CPU time since boot, summed over all CPUs, in ticks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Processors {
-    /// In which something was to run.
+struct CpuTimes {
+    /// Time in which a process was ready to run.
     wanted: u64,
-    /// What of it a hypervisor gave to others.
+    /// The part of that time that a hypervisor gave to other guests.
     stolen: u64,
 }
 
-impl Processors {
-    fn now() -> Option<Processors> {
-        Processors::of(&fs::read_to_string(PROCESSORS).ok()?)
+impl CpuTimes {
+    fn now() -> Option<CpuTimes> {
+        CpuTimes::parse_stat(&fs::read_to_string(CPU_TIMES).ok()?)
     }
 
-    /// `cpu  user nice system idle iowait irq softirq steal guest guest_nice`; a guest's time is in the first two.
-    fn of(account: &str) -> Option<Processors> {
-        let ticks = account.lines().next()?.strip_prefix("cpu ")?.split_whitespace();
+    /// Parses `cpu  user nice system idle iowait irq softirq steal guest guest_nice`. Guest time is
+    /// included in the first two fields.
+    fn parse_stat(stat: &str) -> Option<CpuTimes> {
+        let ticks = stat.lines().next()?.strip_prefix("cpu ")?.split_whitespace();
         let ticks: Vec<u64> = ticks.map_while(|ticks| ticks.parse().ok()).collect();
         let [user, nice, system, _idle, _waiting, irq, softirq, stolen, ..] = ticks[..] else {
             return None;
         };
-        Some(Processors { wanted: user + nice + system + irq + softirq + stolen, stolen })
+        Some(CpuTimes { wanted: user + nice + system + irq + softirq + stolen, stolen })
     }
 
-    /// The share that was given of what was wanted since then.
-    fn given_since(self, before: Processors) -> f64 {
+    /// The fraction of the requested CPU time that was granted since `before`.
+    fn given_since(self, before: CpuTimes) -> f64 {
         let wanted = self.wanted.saturating_sub(before.wanted);
         let given = wanted.saturating_sub(self.stolen.saturating_sub(before.stolen));
         if given == 0 { 1.0 } else { given as f64 / wanted as f64 }
@@ -153,19 +159,19 @@ impl Processors {
 }
 
 #[derive(Debug)]
-struct Gauge {
+struct Detector {
     looked_ns: u64,
-    /// When the kernel's account was read last, and what it said.
+    /// When CPU pressure was last read. `waited_us` holds the value.
     read_ns: u64,
     waited_us: Option<u64>,
 }
 
-impl Gauge {
-    fn new(now_ns: u64, waited_us: Option<u64>) -> Gauge {
-        Gauge { looked_ns: now_ns, read_ns: now_ns, waited_us }
+impl Detector {
+    fn new(now_ns: u64, waited_us: Option<u64>) -> Detector {
+        Detector { looked_ns: now_ns, read_ns: now_ns, waited_us }
     }
 
-    /// What is to be noted after another sleep.
+    /// Returns the starvation facts to record after a wake-up.
     fn look(&mut self, now_ns: u64, waited_us: impl FnOnce() -> Option<u64>) -> Vec<Fact> {
         let starved = |for_ns: u64, sign| Fact::Starved { for_ms: for_ns / MILLISECOND, sign };
         let slept_ns = now_ns.saturating_sub(self.looked_ns);
@@ -176,7 +182,7 @@ impl Gauge {
             facts.push(starved(late_ns, Sign::LateWake));
         }
         let since_ns = now_ns.saturating_sub(self.read_ns);
-        if since_ns < ACCOUNT_EVERY_NS {
+        if since_ns < PRESSURE_EVERY_NS {
             return facts;
         }
         let now_us = waited_us();
@@ -190,12 +196,13 @@ impl Gauge {
     }
 }
 
-/// For how long since the machine's start some process had no processor to run on; `None`: this kernel does not say.
+/// The total time since boot in which some process waited for a CPU. `None` if the kernel does not
+/// report it.
 fn waited_us() -> Option<u64> {
     waited_in(&fs::read_to_string(PRESSURE).ok()?)
 }
 
-/// `some avg10=79.96 avg60=61.75 avg300=79.41 total=5130155982`
+/// Parses `some avg10=79.96 avg60=61.75 avg300=79.41 total=5130155982`.
 fn waited_in(pressure: &str) -> Option<u64> {
     let some = pressure.lines().find(|line| line.starts_with("some "))?;
     some.split_whitespace().find_map(|field| field.strip_prefix("total="))?.parse().ok()
@@ -206,8 +213,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_thread_that_wakes_late_tells_for_how_long() {
-        let mut gauge = Gauge::new(0, None);
+    fn a_late_wake_up_is_recorded_with_its_delay() {
+        let mut gauge = Detector::new(0, None);
         assert_eq!(gauge.look(12 * MILLISECOND, || None), []);
         assert_eq!(gauge.look(121 * MILLISECOND, || None), [], "99 ms late");
         let late = Fact::Starved { for_ms: 1_800, sign: Sign::LateWake };
@@ -215,8 +222,8 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_without_a_processor_to_spare_holds_everyone_up() {
-        let mut gauge = Gauge::new(0, Some(500));
+    fn sustained_cpu_pressure_is_recorded() {
+        let mut gauge = Detector::new(0, Some(500));
         let mut second = |number: u64, waited_us| {
             let mut noted = Vec::new();
             for look in 1..=100 {
@@ -225,15 +232,15 @@ mod tests {
             }
             noted
         };
-        assert_eq!(second(0, 890_500), [], "89 of 100 are usual where clients give all they have");
+        assert_eq!(second(0, 890_500), [], "89% is normal when clients run without a rate limit");
         let starved = Fact::Starved { for_ms: 1_000, sign: Sign::CpuPressure };
         assert_eq!(second(1, 1_800_500), [starved]);
         assert_eq!(second(2, 1_900_500), []);
     }
 
     #[test]
-    fn a_fixed_piece_of_work_takes_some_time_of_the_processor() {
-        let mut pace = Pace::new();
+    fn the_calibration_loop_takes_cpu_time() {
+        let mut pace = Calibration::new();
         assert_eq!(pace.mean_ns(), None);
         (0..10).for_each(|_| pace.take());
         let mean_ns = pace.mean_ns().unwrap();
@@ -241,19 +248,19 @@ mod tests {
     }
 
     #[test]
-    fn what_a_hypervisor_gave_to_others_was_not_given() {
-        let at = |line: &str| Processors::of(line);
+    fn stolen_time_does_not_count_as_granted() {
+        let at = |line: &str| CpuTimes::parse_stat(line);
         let before = at("cpu  100 0 50 900 10 0 10 40 0 0\ncpu0 1 2 3\n").unwrap();
-        assert_eq!(before, Processors { wanted: 200, stolen: 40 });
+        assert_eq!(before, CpuTimes { wanted: 200, stolen: 40 });
         let after = at("cpu  160 0 60 990 10 0 10 70 0 0\n").unwrap();
         assert!((after.given_since(before) - 0.7).abs() < 1e-9);
-        assert!((before.given_since(before) - 1.0).abs() < 1e-9, "nothing was wanted");
+        assert!((before.given_since(before) - 1.0).abs() < 1e-9, "no CPU time was requested");
         assert_eq!(at("cpu  1 2 3\n"), None);
-        assert!(Processors::now().is_some());
+        assert!(CpuTimes::now().is_some());
     }
 
     #[test]
-    fn the_kernels_account_is_read() {
+    fn cpu_pressure_is_parsed() {
         let text = "some avg10=79.96 avg60=61.75 avg300=79.41 total=5130155982\n\
                     full avg10=0.00 avg60=0.00 avg300=0.00 total=7\n";
         assert_eq!(waited_in(text), Some(5_130_155_982));

@@ -1,15 +1,15 @@
-//! Reads what is added to a file of lines while it is written.
+//! Reads new lines from a file that is still being written.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::PathBuf;
 
-/// A file that grows, from some place on.
+/// A read position in a growing file.
 #[derive(Debug)]
 pub(crate) struct Tail {
     path: PathBuf,
     offset: u64,
-    /// The beginning of a line whose end is not written yet.
+    /// The start of a line whose end has not been written yet.
     rest: Vec<u8>,
 }
 
@@ -22,7 +22,7 @@ impl Tail {
         Self { path, offset, rest: Vec::new() }
     }
 
-    /// The whole lines that are new.
+    /// Returns the complete lines added since the last call.
     pub(crate) fn news(&mut self) -> io::Result<Vec<u8>> {
         let mut file = File::open(&self.path)?;
         file.seek(SeekFrom::Start(self.offset))?;

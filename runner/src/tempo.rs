@@ -1,30 +1,33 @@
-//! How fast a server is, and what follows from that for a run: how long faults last, and how long is waited for what.
+//! Derives fault durations and timeouts from the speed of the server under test.
 
 use std::time::Duration;
 
 use whitewater_target::{BUNDLED, Target};
 
-/// What is waited for at the least, milliseconds, however fast a server is: machines are busy.
+/// Minimum timeouts, in milliseconds. They apply even to fast servers, because the machine may be
+/// busy.
 const START_LEAST_MS: u64 = 30_000;
 const RESTART_LEAST_MS: u64 = 10_000;
 const SETTLING_LEAST_MS: u64 = 10_000;
-/// After so many elections the cluster serves, and who was behind has caught up.
+/// After this many elections' worth of time, the cluster should be serving and followers should
+/// have caught up.
 const ELECTIONS_TO_SETTLE: u64 = 5;
-/// The longest that a leader is kept from a server of others, milliseconds: what a description says of its elections may be a
-/// guess, or nothing. With the settings of openraft's examples they take up to 6 s, as nobody votes within a leader's lease.
+/// The lower bound of `away_ms` for third-party servers, whose target file may only guess the
+/// election time. With the settings of openraft's examples an election takes up to 6 s, because no
+/// node votes during the leader's lease.
 const AWAY_LEAST_MS: u64 = 9_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Tempo {
-    /// From the loss of a leader to the next one that serves, as is usual, milliseconds.
+    /// The typical time from losing a leader until a new one serves requests.
     pub(crate) election_ms: u64,
-    /// The longest that a fault keeps a leader from the others, so that they elect another one, milliseconds.
+    /// The longest time for which a fault isolates a leader to force an election.
     pub(crate) away_ms: u64,
-    /// From the start of a node to its part in the cluster, at the most, milliseconds.
+    /// The longest time from starting a node until it has rejoined the cluster.
     pub(crate) restart_ms: u64,
 }
 
-/// That of the bundled server, whose nodes wait 600 ms for a leader at the most.
+/// The timing of the bundled server, whose election timeout is at most 600 ms.
 impl Default for Tempo {
     fn default() -> Self {
         Self { election_ms: 700, away_ms: 2_500, restart_ms: RESTART_LEAST_MS }
@@ -46,17 +49,18 @@ impl Tempo {
         }
     }
 
-    /// How long a cluster that was just started may take until it has a leader, and then until it has served.
+    /// How long a new cluster may take to elect a leader, and then again to serve its first
+    /// request.
     pub(crate) fn starts_within_ms(self) -> u64 {
         START_LEAST_MS.max(self.restart_ms)
     }
 
-    /// How long followers may take to catch up, and nodes that all run to have a leader.
+    /// How long followers may take to catch up, or a running cluster to elect a leader.
     pub(crate) fn settles_within_ms(self) -> u64 {
         SETTLING_LEAST_MS.max(ELECTIONS_TO_SETTLE * self.election_ms)
     }
 
-    /// How long a cluster may take to serve again after a fault, which may have had it start nodes.
+    /// How long the cluster may take to serve again after a fault, including node restarts.
     pub(crate) fn recovers_within_ms(self) -> u64 {
         self.settles_within_ms().max(self.restart_ms)
     }

@@ -1,7 +1,7 @@
-//! What the terminal, or whatever stands in for it, can show: characters beyond ASCII, colours, bars.
+//! Detects the terminal's capabilities: Unicode, colour and width.
 //!
-//! This is the one place that asks the locale. Text for people passes through [`shown`] on its way out; what users wrote
-//! stays UTF-8 everywhere, as JSON does.
+//! This is the only module that reads the locale. Text for people passes through [`shown`] before
+//! it is printed. User data and JSON always stay UTF-8.
 
 use std::borrow::Cow;
 use std::sync::OnceLock;
@@ -15,8 +15,8 @@ pub(crate) fn is_unicode() -> bool {
     *IS_UNICODE.get_or_init(|| is_unicode_by(|name| std::env::var(name).ok()))
 }
 
-/// The first of the variables that is set and not empty decides, as in POSIX, "Internationalization
-/// Variables"; where none is, the locale is C, which is ASCII.
+/// As in POSIX ("Internationalization Variables"), the first non-empty variable decides. If none is
+/// set, the locale is C, which is ASCII.
 fn is_unicode_by(variable: impl Fn(&str) -> Option<String>) -> bool {
     let names = ["LC_ALL", "LC_CTYPE", "LANG"];
     let locale = names.into_iter().find_map(|name| variable(name).filter(|it| !it.is_empty()));
@@ -24,7 +24,7 @@ fn is_unicode_by(variable: impl Fn(&str) -> Option<String>) -> bool {
     codeset.contains("utf8")
 }
 
-/// How a verdict looks on stdout, or on stderr where stdout is for machines.
+/// The style for printing a verdict on stdout, or on stderr if stdout carries JSON.
 pub(crate) fn style(is_on_stderr: bool) -> TerminalStyle {
     let choice = match is_on_stderr {
         true => anstream::AutoStream::choice(&std::io::stderr()),
@@ -34,7 +34,7 @@ pub(crate) fn style(is_on_stderr: bool) -> TerminalStyle {
     TerminalStyle { color, unicode: is_unicode(), width: width() }
 }
 
-/// Text as this terminal can show it: our own ornaments are ASCII where the locale is not UTF-8.
+/// Replaces this tool's own symbols with ASCII if the locale is not UTF-8.
 pub(crate) fn shown(text: &str) -> Cow<'_, str> {
     if is_unicode() || text.is_ascii() {
         return Cow::Borrowed(text);
@@ -42,20 +42,20 @@ pub(crate) fn shown(text: &str) -> Cow<'_, str> {
     Cow::Owned(whitewater_reports::ascii(text))
 }
 
-/// A bar, or a spinner, of this form; in ASCII where the locale asks for it.
+/// A progress bar or spinner style, in ASCII if the locale requires it.
 pub(crate) fn bar_style(template: &str) -> ProgressStyle {
     let style = ProgressStyle::with_template(template).expect("our templates are well-formed");
-    inked(style, is_unicode())
+    with_charset(style, is_unicode())
 }
 
-fn inked(style: ProgressStyle, unicode: bool) -> ProgressStyle {
+fn with_charset(style: ProgressStyle, unicode: bool) -> ProgressStyle {
     match unicode {
         true => style,
         false => style.progress_chars("##-").tick_chars("|/-\\ "),
     }
 }
 
-/// Columns for text on stdout: those of the terminal, or what `COLUMNS` asks for, or enough for a log.
+/// The output width: that of the terminal, else `COLUMNS`, else a default suitable for logs.
 pub(crate) fn width() -> usize {
     const WIDTH_DEFAULT: usize = 100;
     let terminal = terminal_size::terminal_size_of(std::io::stdout())
@@ -73,11 +73,11 @@ mod tests {
 
     use super::*;
 
-    /// A terminal that keeps what is written on it.
+    /// A fake terminal that captures its output.
     #[derive(Clone, Debug, Default)]
-    struct Paper(Arc<Mutex<String>>);
+    struct FakeTerminal(Arc<Mutex<String>>);
 
-    impl TermLike for Paper {
+    impl TermLike for FakeTerminal {
         fn width(&self) -> u16 {
             60
         }
@@ -130,19 +130,19 @@ mod tests {
     }
 
     fn drawn(template: &str, unicode: bool) -> String {
-        let paper = Paper::default();
-        let target = ProgressDrawTarget::term_like(Box::new(paper.clone()));
+        let terminal_output = FakeTerminal::default();
+        let target = ProgressDrawTarget::term_like(Box::new(terminal_output.clone()));
         let bar = ProgressBar::with_draw_target(Some(10), target);
         let style = ProgressStyle::with_template(template).unwrap();
-        bar.set_style(inked(style, unicode));
+        bar.set_style(with_charset(style, unicode));
         bar.set_position(4);
         bar.tick();
         bar.abandon();
-        paper.0.lock().unwrap().clone()
+        terminal_output.0.lock().unwrap().clone()
     }
 
     #[test]
-    fn bars_and_spinners_are_ascii_where_the_locale_is() {
+    fn bars_and_spinners_are_ascii_in_an_ascii_locale() {
         for template in ["{wide_bar}", "{spinner} {pos}"] {
             let plain = drawn(template, false);
             assert!(plain.is_ascii() && !plain.trim().is_empty(), "{plain:?}");

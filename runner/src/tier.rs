@@ -1,7 +1,7 @@
-//! How the network between nodes is put in the runner's hands: which ways there are, and which work here.
+//! Fault tiers: the ways in which the runner can intercept traffic between nodes.
 //!
-//! Faults and rules are the same in all tiers. What differs is what they act on: packets, or connections that come to proxies in
-//! one way or another.
+//! Faults and rules are the same in all tiers. The tiers differ in whether they act on packets or
+//! on proxied connections, and in how connections reach the proxies.
 
 use std::fmt;
 use std::io;
@@ -13,14 +13,14 @@ use crate::exit::Refusal;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Tier {
-    /// `redirect` where it works, else `proxy`
+    /// Use `redirect` if it works, otherwise `proxy`
     #[default]
     Auto,
-    /// Nodes know each other's real addresses, and what they dial is redirected to proxies (Linux 5.9)
+    /// Redirect connections to proxies; nodes use their peers' real addresses (needs Linux 5.9)
     Redirect,
-    /// Nodes are told the addresses of proxies in place of their peers'; for targets that take them
+    /// Give nodes proxy addresses for their peers; the target must support this
     Proxy,
-    /// Nodes have networks of their own, and the runner carries their packets (root, or a user namespace)
+    /// Give each node a network namespace and forward its packets (needs root or user namespaces)
     Namespaces,
 }
 
@@ -35,31 +35,33 @@ impl fmt::Display for Tier {
     }
 }
 
-const REDIRECT: &str = "redirect: dials of unmodified servers go through TCP proxies, by a seccomp filter on connect, and \
-                        signals; no UDP, and no loss, duplication or reordering of packets but of SYNs";
-const PROXY: &str = "proxy: servers are told the addresses of TCP proxies as those of their peers, and signals; no UDP, no loss, \
-                     duplication or reordering of packets but of SYNs, and no partition of servers that \
-                     find their peers in another way";
+const REDIRECT: &str = "redirect: a seccomp filter sends the connections of unmodified servers through TCP proxies; \
+     process faults use signals; no UDP, and no packet loss, duplication or reordering except for \
+     SYNs";
+const PROXY: &str = "proxy: servers are given TCP proxy addresses for their peers; process faults use signals; \
+     no UDP, no packet loss, duplication or reordering except for SYNs, and no partitions between \
+     servers that discover their peers in another way";
 
-const NAMESPACES: &str = "namespaces: every node has a network of its own, whose packets the runner carries, loses, doubles and \
-                          delays, and signals";
+const NAMESPACES: &str = "namespaces: each node has its own network, and the runner forwards, drops, duplicates and \
+     delays its packets; process faults use signals";
 
-const ROUTER: &str = "router: messages of nodes that speak on stdin and stdout are carried by the runner, and signals; those against \
-                      a block are lost, slow ones overtake each other, none is doubled or lost at random";
+const ROUTER: &str = "router: the runner forwards messages between the nodes' stdin and stdout; process faults \
+     use signals; blocked messages are dropped and delayed ones can be reordered, but none is \
+     duplicated or dropped at random";
 
-/// What a run of nodes works with that dial nobody.
+/// The tier description for nodes that communicate over stdin and stdout. They support only `auto`.
 pub(crate) fn router(asked: Tier) -> Result<&'static str, Refusal> {
     match asked {
         Tier::Auto => Ok(ROUTER),
         Tier::Redirect | Tier::Proxy | Tier::Namespaces => Err(Refusal::Usage(format!(
-            "--tier {asked} is for servers that dial each other: nodes of kind = \"maelstrom\" speak on stdin and stdout, and \
-             their messages are carried by the runner"
+            "--tier {asked} is for servers that connect to each other, but nodes of kind = \
+             \"maelstrom\" use stdin and stdout; remove --tier"
         ))),
     }
 }
 
 impl Tier {
-    /// What it is, and what it cannot do.
+    /// Describes the tier and its limits.
     pub(crate) fn description(self) -> &'static str {
         match self {
             Tier::Auto | Tier::Redirect => REDIRECT,
@@ -68,22 +70,24 @@ impl Tier {
         }
     }
 
-    /// Gets the right to make networks, where this takes them. The kernel gives it to processes of one thread.
+    /// Acquires the privilege to create networks, if this tier needs it. The process must still be
+    /// single-threaded.
     pub(crate) fn claim(self) -> Result<(), Refusal> {
-        if self == Tier::Namespaces { without(claim()) } else { Ok(()) }
+        if self == Tier::Namespaces { or_unavailable(claim()) } else { Ok(()) }
     }
 
-    /// Leaves the machine's network, where this takes that. What is to be fetched from there has been.
+    /// Leaves the host's network, if this tier requires it. Call this after all downloads have
+    /// finished.
     pub(crate) fn leave(self) -> Result<(), Refusal> {
-        if self == Tier::Namespaces { without(leave()) } else { Ok(()) }
+        if self == Tier::Namespaces { or_unavailable(leave()) } else { Ok(()) }
     }
 }
 
-fn without(result: io::Result<()>) -> Result<(), Refusal> {
+fn or_unavailable(result: io::Result<()>) -> Result<(), Refusal> {
     result.map_err(|why| {
         Refusal::Environment(format!(
-            "--tier namespaces does not work here: this user may not make networks ({why}); root may, and who may make user \
-             namespaces; --tier auto needs neither"
+            "--tier namespaces is not available: this user cannot create network namespaces \
+             ({why}); run as root, enable user namespaces, or use --tier auto"
         ))
     })
 }

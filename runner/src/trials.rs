@@ -1,4 +1,5 @@
-//! What runs need of this machine, each tried by doing it once: with processes, connections and a small cluster of their own.
+//! The self-tests behind `whitewater doctor`. Each exercises one capability with real processes,
+//! connections or a small cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -26,26 +27,27 @@ use crate::cluster::{node_name, supply_power, tells_of};
 use crate::dice::Dice;
 use crate::proxy::{Network, Party, Rule};
 
-/// Signals and bytes arrive within milliseconds, and a small cluster elects within a second.
+/// A generous timeout: signals and bytes arrive within milliseconds, and a small cluster elects a
+/// leader within a second.
 const DEADLINE: Duration = Duration::from_secs(10);
-const PIECE: [u8; 64] = [7; 64];
+const PAYLOAD: [u8; 64] = [7; 64];
 const DELAY: Duration = Duration::from_millis(40);
-/// How long a blocked piece is waited for.
+/// How long to wait to be sure that a message was blocked.
 const SILENCE: Duration = Duration::from_millis(100);
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_EVERY: Duration = Duration::from_millis(20);
 const CLIENT: Party = Party::Client(0);
 const NODE: Party = Party::Node(1);
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// What a trial saw, or why it could not be done.
+/// A description of a self-test's observation, or of its failure.
 pub(crate) type Seen = Result<String, String>;
 
 fn millis(since: Instant) -> String {
     format!("{:.1} ms", since.elapsed().as_secs_f64() * 1000.0)
 }
 
-/// Starts processes, which die with it. Its folder takes logs and disks.
+/// Starts processes that are killed when it is dropped. Their logs and data go into its folder.
 pub(crate) struct Bench<'a> {
     spawner: Spawner,
     folder: &'a Path,
@@ -70,51 +72,54 @@ impl<'a> Bench<'a> {
         child.map_err(|error| format!("start a process: {error}"))
     }
 
-    /// The last line that says anything.
-    fn said(&self, name: &str) -> String {
+    /// The last non-empty line of a process's log.
+    fn last_log_line(&self, name: &str) -> String {
         let log = fs::read_to_string(self.folder.join(format!("{name}.log"))).unwrap_or_default();
         log.lines().rfind(|line| !line.trim().is_empty()).unwrap_or_default().trim().to_owned()
     }
 
-    /// A process that waits until it is signalled, of a program that every machine has.
+    /// Starts `sleep`, which exists on every machine, as a process to send signals to.
     fn sleeper(&self) -> Result<Child, String> {
         self.start("sleep", "sleep", vec!["60".into()], Answers::default())
     }
 
-    /// Sets the clocks of a process back, and has it read them.
+    /// Sets a process's clocks back and checks that the process sees the change.
     pub(crate) async fn clocks(&self) -> Seen {
         let child = self.sleeper()?;
-        let told = child.warp(Warp::Jump(-HOUR_MS));
+        let reading = child.warp(Warp::Jump(-HOUR_MS));
         end(&child).await;
-        let told =
-            told.map_err(|why| format!("the clocks of a process cannot be changed: {why}"))?;
-        told.map(|told| format!("a process {told}")).ok_or_else(|| "there was nobody to ask".into())
+        let reading =
+            reading.map_err(|why| format!("cannot change the clocks of a process: {why}"))?;
+        reading
+            .map(|reading| format!("a process {reading}"))
+            .ok_or_else(|| "the test process was not running".into())
     }
 
-    /// Has a server's first sync fail, and sees whether it hears of that.
+    /// Fails a server's first fsync and checks that the server gets the error.
     pub(crate) async fn syncs(&self) -> Seen {
-        // It makes its data folder before it listens anywhere.
+        // The server creates its data folder before it listens, so the address is never used.
         let addresses = BTreeMap::from([(1, ([127, 0, 0, 1], 0).into())]);
         let words = server_arguments(1, "doctor", &addresses, &self.folder.join("syncs"));
-        let answers = Answers { dials: None, syncs: Some(Arc::new(Broken)) };
+        let answers = Answers { dials: None, syncs: Some(Arc::new(FailingSyncs)) };
         let start = Instant::now();
         let child = self.start("syncs", OWN_PROGRAM, words, answers)?;
         let how = child.wait_exit(DEADLINE).await;
         end(&child).await;
-        let said = self.said("syncs");
+        let output = self.last_log_line("syncs");
         match how {
-            Some(how) if tells_of(&said, Errno::EIO) => Ok(format!(
-                "a server whose sync failed with EIO ended with {how} after {}",
+            Some(how) if tells_of(&output, Errno::EIO) => Ok(format!(
+                "a server got the injected fsync error (EIO) and exited with {how} after {}",
                 millis(start)
             )),
             how => Err(format!(
-                "a server whose sync was to fail ended with {}, and said “{said}”",
-                how.as_deref().unwrap_or("nothing")
+                "a server did not report the injected fsync error (exit status: {}; last output: \
+                 “{output}”)",
+                how.as_deref().unwrap_or("still running")
             )),
         }
     }
 
-    /// Has a program dial one listener, and sees whether it comes to another.
+    /// Checks that a connection to one listener is redirected to another.
     pub(crate) async fn redirect(&self) -> Seen {
         let words = |error: io::Error| format!("listen: {error}");
         let listen = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
@@ -122,7 +127,7 @@ impl<'a> Bench<'a> {
         let address = |listener: &TcpListener| listener.local_addr().map_err(words);
         let route = (address(&real)?, address(&proxy)?);
         let dials = Arc::new(Route { route, trouble: Mutex::default() });
-        // Any program that dials would do; this one is here.
+        // Any program that opens a connection would do; this one is always available.
         let endpoint = route.0.to_string();
         let arguments =
             ["kv", "--endpoints", &endpoint, "get", "trial"].map(OsString::from).to_vec();
@@ -131,17 +136,17 @@ impl<'a> Bench<'a> {
         let seen = tokio::select! {
             biased;
             accepted = proxy.accept() => accepted.map(drop).map_err(|error| format!("accept: {error}")),
-            _ = real.accept() => Err("a dial was not redirected".to_owned()),
-            how = child.wait_exit(DEADLINE) => Err(match (how, self.said("dial")) {
-                (Some(how), said) if said.is_empty() => format!("ended with {how}"),
-                (Some(how), said) => format!("a process said “{said}” and ended with {how}"),
-                (None, _) => "a redirected dial did not arrive".to_owned(),
+            _ = real.accept() => Err("the connection was not redirected".to_owned()),
+            how = child.wait_exit(DEADLINE) => Err(match (how, self.last_log_line("dial")) {
+                (Some(how), output) if output.is_empty() => format!("the test process exited with {how}"),
+                (Some(how), output) => format!("the test process printed “{output}” and exited with {how}"),
+                (None, _) => "the redirected connection did not arrive".to_owned(),
             }),
         };
         let took = millis(start);
         end(&child).await;
         let trouble = dials.trouble.lock().unwrap_or_else(PoisonError::into_inner).take();
-        seen.map(|()| format!("a process's dial arrived elsewhere, {took} after it was started"))
+        seen.map(|()| format!("a connection was redirected {took} after the process started"))
             .map_err(|seen| trouble.unwrap_or(seen))
     }
 
@@ -150,15 +155,17 @@ impl<'a> Bench<'a> {
         let start = Instant::now();
         send(&child, Signal::SIGKILL)?;
         match child.wait_exit(DEADLINE).await.as_deref() {
-            Some("signal 9") => Ok(format!("a process ended by signal 9 after {}", millis(start))),
+            Some("signal 9") => {
+                Ok(format!("a process was killed by signal 9 after {}", millis(start)))
+            }
             how => Err(format!(
-                "a process that was sent SIGKILL ended with {}",
-                how.unwrap_or("nothing")
+                "a process did not die from SIGKILL (exit status: {})",
+                how.unwrap_or("still running")
             )),
         }
     }
 
-    /// A process writes to two files and syncs one: the other is gone without power.
+    /// Writes two files, syncs one, and checks that a power loss removes only the other.
     pub(crate) async fn power(&self) -> Seen {
         let folder = self.folder.join("powerless");
         let words = |error: io::Error| error.to_string();
@@ -173,13 +180,19 @@ impl<'a> Bench<'a> {
         let child = spawner.spawn(&launch, |_, _| {}).map_err(words)?;
         let how = child.wait_exit(DEADLINE).await;
         if how.as_deref() != Some("exit code 0") {
-            let said = fs::read_to_string(&log).unwrap_or_default();
-            return Err(format!("a process on such a disk ended with {how:?}: {}", said.trim()));
+            let output = fs::read_to_string(&log).unwrap_or_default();
+            return Err(format!(
+                "a process on the simulated disk exited with {how:?}: {}",
+                output.trim()
+            ));
         }
         let loss = power.of(1).lose_power(Left::Nothing).map_err(words)?;
         match (folder.join("synced").exists(), folder.join("other").exists()) {
-            (true, false) => Ok(format!("without power a process {loss}")),
-            (kept, left) => Err(format!("synced was kept: {kept}, what was not is left: {left}")),
+            (true, false) => Ok(format!("after a simulated power loss, a process {loss}")),
+            (kept, left) => Err(format!(
+                "wrong files after a simulated power loss (synced file exists: {kept}, unsynced \
+                 file exists: {left})"
+            )),
         }
     }
 
@@ -196,26 +209,27 @@ impl<'a> Bench<'a> {
         end(&child).await;
         match (is_stopped, is_continued) {
             (true, true) => Ok(format!(
-                "a process was in state T of /proc after {stopped}, and went on after {continued}"
+                "a process stopped (state T in /proc) after {stopped} and resumed after \
+                 {continued}"
             )),
             (false, _) => {
-                Err("a process that was sent SIGSTOP was never in state T of /proc".into())
+                Err("a process did not stop after SIGSTOP (never in state T in /proc)".into())
             }
-            (true, false) => Err("a process that was sent SIGCONT stayed in state T".into()),
+            (true, false) => Err("a process did not resume after SIGCONT".into()),
         }
     }
 }
 
 async fn end(child: &Child) {
-    // Where it has ended meanwhile there is nothing left to do.
+    // This fails only if the process has already exited.
     let _ = child.signal(Signal::SIGKILL);
     child.wait_exit(DEADLINE).await;
 }
 
-/// Fails every sync.
-struct Broken;
+/// Fails every fsync.
+struct FailingSyncs;
 
-impl Syncs for Broken {
+impl Syncs for FailingSyncs {
     fn answer(&self, _file: Option<&Path>) -> Answer {
         Answer { error: Some(Errno::EIO as i32), ..Answer::default() }
     }
@@ -243,7 +257,7 @@ fn send(child: &Child, signal: Signal) -> Result<(), String> {
     child.signal(signal).map(drop).map_err(|error| format!("send {signal}: {error}"))
 }
 
-/// A server that answers what it receives, behind a proxy of a run.
+/// An echo server behind the same kind of proxy that a run uses.
 pub(crate) struct Echo {
     network: Network,
     stream: TcpStream,
@@ -258,7 +272,7 @@ impl Echo {
         Self::behind(network, listener).await
     }
 
-    /// One that has a network of its own.
+    /// Starts an echo server in its own network namespace.
     pub(crate) async fn isolated() -> io::Result<Self> {
         let block = Reservation::alone(Ports::same(PORT_DEFAULT)).block;
         let mut wired = wire(&[block.proxies(), block.node(1)])?;
@@ -294,12 +308,12 @@ impl Echo {
         }
     }
 
-    /// Sends a piece and waits for it to come back.
+    /// Sends a message and waits for the echo.
     async fn round(&mut self, deadline: Duration) -> io::Result<Duration> {
         let start = Instant::now();
         let both = async {
-            self.stream.write_all(&PIECE).await?;
-            let mut back = PIECE;
+            self.stream.write_all(&PAYLOAD).await?;
+            let mut back = PAYLOAD;
             self.stream.read_exact(&mut back).await.map(drop)
         };
         let timed = tokio::time::timeout(deadline, both).await;
@@ -315,19 +329,21 @@ pub(crate) async fn partition(echo: impl Future<Output = io::Result<Echo>>) -> S
         echo.round(DEADLINE).await?;
         echo.set(Rule::Block);
         if echo.round(SILENCE).await.is_ok() {
-            return Err(io::Error::other("what a partition had to stop arrived"));
+            return Err(io::Error::other("data got through the partition"));
         }
         let counters = echo.network.direction(CLIENT, NODE).map(|it| it.counters());
         let blocked = counters.unwrap_or_default().blocked;
         if blocked == 0 {
-            return Err(io::Error::other("nothing was there to be stopped"));
+            return Err(io::Error::other("the partition did not block any data"));
         }
         echo.set(Rule::Pass);
-        // What was open during a block is reset, so that nothing held back arrives late.
+        // Healing resets open connections, so that blocked data cannot arrive late.
         echo.stream = TcpStream::connect(proxy).await?;
         let healed = echo.round(DEADLINE).await?.as_secs_f64() * 1000.0;
         let unit = echo.network.unit();
-        Ok(format!("{blocked} {unit} were held back; healed, an answer took {healed:.1} ms"))
+        Ok(format!(
+            "{blocked} {unit} were blocked; after healing, a round trip took {healed:.1} ms"
+        ))
     };
     attempt.await.map_err(|error| error.to_string())
 }
@@ -339,11 +355,11 @@ pub(crate) async fn link() -> Seen {
         echo.set(Rule::late(DELAY, Duration::ZERO));
         let slow = echo.round(DEADLINE).await?;
         if slow < DELAY {
-            return Err(io::Error::other("what a slow link had to hold up arrived at once"));
+            return Err(io::Error::other("the slow link did not delay any data"));
         }
         let ms = |time: Duration| time.as_secs_f64() * 1000.0;
         let (plain, slow, delay) = (ms(plain), ms(slow), DELAY.as_millis());
-        Ok(format!("an answer took {plain:.1} ms, and {slow:.1} ms over a link {delay} ms slower"))
+        Ok(format!("a round trip took {plain:.1} ms, and {slow:.1} ms with a {delay} ms delay"))
     };
     attempt.await.map_err(|error| error.to_string())
 }
@@ -373,7 +389,7 @@ impl Trio {
         Ok(trio)
     }
 
-    /// Waits for a leader of which `is_wanted` says, by its number and its voters, that it is the one.
+    /// Waits for a leader whose node number and voters satisfy `is_wanted`.
     async fn leader(
         &mut self,
         is_wanted: impl Fn(u32, &BTreeSet<u32>) -> bool,
@@ -386,14 +402,17 @@ impl Trio {
                 Some(leader) => return Ok(leader.node),
                 None if Instant::now() >= end => {
                     let s = DEADLINE.as_secs();
-                    return Err(format!("three servers did not come to that within {s} s"));
+                    return Err(format!(
+                        "a three-node cluster did not reach the expected state within {s} s"
+                    ));
                 }
-                None => tokio::time::sleep(LOOK_EVERY).await,
+                None => tokio::time::sleep(POLL_EVERY).await,
             }
         }
     }
 
-    /// Asks for a change, and waits until a leader shows it: who, and how long that took.
+    /// Sends an admin request and waits until a leader reflects it. Returns that leader and the
+    /// elapsed time.
     async fn change(
         &mut self,
         wish: Wish,
@@ -407,7 +426,7 @@ impl Trio {
     pub(crate) async fn transfer(&mut self) -> Seen {
         let old = self.leader(|_, _| true).await?;
         let (new, took) = self.change(Wish::Transfer(None), |leader, _| leader != old).await?;
-        Ok(format!("of three servers n{old} led, was asked, and n{new} led after {took}"))
+        Ok(format!("leadership moved from n{old} to n{new} in {took}"))
     }
 
     pub(crate) async fn membership(&mut self) -> Seen {
@@ -415,7 +434,7 @@ impl Trio {
         let leaving = if leader == 3 { 2 } else { 3 };
         let has_left = |_, voters: &BTreeSet<u32>| !voters.contains(&leaving);
         let (_, took) = self.change(Wish::Remove(leaving), has_left).await?;
-        Ok(format!("of three servers n{leaving} was asked to leave, and had left after {took}"))
+        Ok(format!("n{leaving} was removed from a three-node cluster in {took}"))
     }
 
     pub(crate) async fn stop(self) {

@@ -1,8 +1,8 @@
-//! `whitewater bench`: measures the bundled server, and etcd beside it.
+//! `whitewater bench`: benchmarks the bundled server, optionally against etcd.
 //!
-//! This file is the command line and what is printed; the measuring is in `bench/`. With `--json` every
-//! round or kill is one object on a line of stdout and the last line is the result; without, the table goes
-//! to stdout and progress to stderr.
+//! This file has the command line and the output; the measurements are in `bench/`. With `--json`,
+//! each round or kill is one line on stdout and the last line is the result. Otherwise the table
+//! goes to stdout and progress to stderr.
 
 use std::path::PathBuf;
 
@@ -27,52 +27,58 @@ pub(crate) struct BenchArguments {
 
 const EXAMPLES: &str = "\
 Examples:
-  whitewater bench server              operations a second, and what they cost
-  whitewater bench failover            how long nobody serves after the leader was killed";
+  # Throughput, latency and resource use
+  whitewater bench server
+  # Downtime after the leader is killed
+  whitewater bench failover";
 
 #[derive(Debug, clap::Subcommand)]
 enum Benchmark {
-    /// Throughput, latency, CPU and memory of a cluster under closed-loop load
+    /// Measure throughput, latency, CPU and memory under closed-loop load
     ///
-    /// Starts a fresh cluster for each round, with fsync on, and drives its leader with one gRPC connection a
-    /// client: 1,000 keys, one second of warm-up, then the measured window. CPU is that of all server processes.
+    /// Starts a fresh cluster with fsync enabled for each round. Each client has its own gRPC
+    /// connection to the leader. The load uses 1,000 keys, and measurement starts after a
+    /// one-second warm-up. CPU is the total of all server processes.
     Server(Arguments<server::Parameters>),
-    /// Time from kill -9 of the leader to the first acknowledged put, and from restart to the first read
+    /// Measure the time from killing the leader to the next write, and from restart to the first
+    /// read
     ///
-    /// Sends one put every 10 ms to each survivor, with a deadline of 400 ms, and takes the first that is
-    /// acknowledged. Then starts the killed node again and asks it until it answers a linearizable read.
+    /// After kill -9, sends a put to each surviving node every 10 ms, with a 400 ms timeout, until
+    /// one is acknowledged. Then restarts the killed node and polls it until it serves a
+    /// linearizable read.
     Failover(Arguments<failover::Parameters>),
-    /// Whether memory, disk and speed stay what they are under a steady load, for as long as you like
+    /// Check that memory, disk use and latency stay stable under a long, steady load
     ///
-    /// Sends operations at a fixed rate, half puts and half gets, to the leader; latency counts from when each
-    /// was due. At the end of every interval each node is weighed: memory now and at its peak, bytes of its log
-    /// on disk, and where the log begins and ends. Exit code 5 where an objective is missed.
+    /// Sends half puts and half gets to the leader at a fixed rate. Latency is measured from the
+    /// time each operation was due. After every interval, records each node's current and peak
+    /// memory, log size on disk, and first and last log index. Exits with code 5 if an objective is
+    /// missed.
     Soak(SoakArguments),
 }
 
 #[derive(Debug, clap::Args)]
 struct ClusterArguments {
-    /// What to measure; `both` alternates their rounds and prints ratios. etcd is looked for on PATH
+    /// Server to measure. `both` alternates rounds and prints ratios. etcd must be on PATH
     #[arg(long, value_enum, default_value_t = Target::Bundled)]
     target: Target,
     #[command(flatten)]
-    place: PlaceArguments,
+    setup: SetupArguments,
 }
 
 #[derive(Debug, clap::Args)]
-struct PlaceArguments {
-    /// Another build of `whitewater` to measure as the bundled server
+struct SetupArguments {
+    /// Measure this `whitewater` executable as the bundled server
     #[arg(long, value_name = "PATH")]
     server: Option<PathBuf>,
-    /// Folder on a disk in which data folders are made; they are removed at the end
+    /// Folder for the nodes' data, which is removed afterwards. Must be on a real disk
     #[arg(long, value_name = "DIR", default_value = "runs")]
     runs_dir: PathBuf,
-    /// Print one JSON object a line, the last of which is the result
+    /// Print one JSON object per line. The last one is the result
     #[arg(long)]
     json: bool,
 }
 
-/// What a benchmark measures, and how.
+/// A benchmark's cluster and parameters.
 #[derive(Debug, clap::Args)]
 struct Arguments<P: clap::Args> {
     #[command(flatten)]
@@ -83,11 +89,11 @@ struct Arguments<P: clap::Args> {
 
 #[derive(Debug, clap::Args)]
 struct SoakArguments {
-    /// What to soak
+    /// Server to measure
     #[arg(long, value_parser = ["bundled"], default_value = "bundled")]
     target: String,
     #[command(flatten)]
-    place: PlaceArguments,
+    setup: SetupArguments,
     #[command(flatten)]
     parameters: soak::Parameters,
     #[command(flatten)]
@@ -96,15 +102,15 @@ struct SoakArguments {
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 enum Target {
-    /// The server in this program
+    /// The bundled server
     Bundled,
     /// etcd, from PATH
     Etcd,
-    /// Both, in turns
+    /// Both, in alternating rounds
     Both,
 }
 
-impl PlaceArguments {
+impl SetupArguments {
     fn clusters(&self, contenders: Vec<Contender>, nodes: usize) -> Clusters {
         let (server, folder) = (self.server.clone(), self.runs_dir.clone());
         Clusters { contenders, nodes, server, folder }
@@ -118,11 +124,11 @@ impl ClusterArguments {
             Target::Etcd => vec![Contender::Etcd],
             Target::Both => vec![Contender::Bundled, Contender::Etcd],
         };
-        self.place.clusters(contenders, nodes)
+        self.setup.clusters(contenders, nodes)
     }
 }
 
-/// Measures until done or interrupted; an interrupted benchmark leaves no process and no data behind.
+/// Runs the benchmark. If it is interrupted, no processes or data are left behind.
 pub(crate) fn run(arguments: BenchArguments) -> Result<Exit> {
     series::wait_for(async {
         let mut signals = Signals::listen()?;
@@ -137,25 +143,25 @@ async fn measure(benchmark: Benchmark) -> Result<Exit> {
     match benchmark {
         Benchmark::Server(arguments) => measure_server(arguments).await.map(|()| Exit::Pass),
         Benchmark::Failover(arguments) => measure_failover(arguments).await.map(|()| Exit::Pass),
-        Benchmark::Soak(arguments) => soak_through(arguments).await,
+        Benchmark::Soak(arguments) => measure_soak(arguments).await,
     }
 }
 
-async fn soak_through(arguments: SoakArguments) -> Result<Exit> {
-    let SoakArguments { place, parameters, objectives, .. } = arguments;
-    let clusters = place.clusters(vec![Contender::Bundled], parameters.nodes);
+async fn measure_soak(arguments: SoakArguments) -> Result<Exit> {
+    let SoakArguments { setup, parameters, objectives, .. } = arguments;
+    let clusters = setup.clusters(vec![Contender::Bundled], parameters.nodes);
     let on_interval = |interval: &soak::Interval| {
-        step(place.json, "interval", interval, || table::of_interval(interval))
+        step(setup.json, "interval", interval, || table::of_interval(interval))
     };
     let summary = soak::run(clusters, parameters, objectives, on_interval).await?;
-    result(place.json, "soak", &summary, || table::of_soak(&summary))?;
+    result(setup.json, "soak", &summary, || table::of_soak(&summary))?;
     Ok(if summary.is_met() { Exit::Pass } else { Exit::Objective })
 }
 
 async fn measure_server(arguments: Arguments<server::Parameters>) -> Result<()> {
     let Arguments { cluster, parameters } = arguments;
     let on_round = |round: &Round| {
-        step(cluster.place.json, "round", round, || {
+        step(cluster.setup.json, "round", round, || {
             let Round { target, round, operations_per_second, p50_us, p99_us, .. } = round;
             format!(
                 "round {round} of {target}: {operations_per_second:.0} op/s, p50 {p50_us} us, p99 {p99_us} us"
@@ -164,13 +170,13 @@ async fn measure_server(arguments: Arguments<server::Parameters>) -> Result<()> 
     };
     let clusters = cluster.clusters(parameters.nodes);
     let summary = server::run(clusters, parameters, on_round).await?;
-    result(cluster.place.json, "server", &summary, || table::of_server(&summary))
+    result(cluster.setup.json, "server", &summary, || table::of_server(&summary))
 }
 
 async fn measure_failover(arguments: Arguments<failover::Parameters>) -> Result<()> {
     let Arguments { cluster, parameters } = arguments;
     let on_kill = |kill: &Kill| {
-        step(cluster.place.json, "kill", kill, || {
+        step(cluster.setup.json, "kill", kill, || {
             let Kill { target, kill, victim, first_put_ms, first_get_ms } = kill;
             format!(
                 "kill {kill} of {target}: {victim}, put after {first_put_ms:.0} ms, get {first_get_ms:.0} ms after restart"
@@ -179,7 +185,7 @@ async fn measure_failover(arguments: Arguments<failover::Parameters>) -> Result<
     };
     let clusters = cluster.clusters(parameters.nodes);
     let summary = failover::run(clusters, parameters, on_kill).await?;
-    result(cluster.place.json, "failover", &summary, || table::of_failover(&summary))
+    result(cluster.setup.json, "failover", &summary, || table::of_failover(&summary))
 }
 
 fn step(
@@ -210,7 +216,7 @@ fn result(
     Ok(())
 }
 
-/// A value's fields with the name of their event.
+/// Serializes `body` and adds an `event` field.
 fn named(event: &str, body: &impl Serialize) -> Result<Value> {
     let mut line = serde_json::to_value(body)?;
     line["event"] = event.into();
@@ -222,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_names_its_event_beside_its_fields() {
+    fn a_json_line_has_an_event_field() {
         let line = named("round", &serde_json::json!({ "operations": 3 })).unwrap();
         assert_eq!(line.to_string(), r#"{"event":"round","operations":3}"#);
     }

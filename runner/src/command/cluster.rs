@@ -1,8 +1,7 @@
-//! `whitewater cluster`: a cluster of the bundled server for a person to play with.
+//! `whitewater cluster`: runs a local cluster of the bundled server for experiments.
 //!
-//! Starts one process a node, merges their logs on stdout, and ends them all on Ctrl-C. Nothing is
-//! restarted: a node that was killed from another terminal stays dead, as a person would expect. The
-//! children die with this process, however it dies.
+//! Starts one process per node, merges their logs on stdout, and stops them on Ctrl-C. A node that
+//! is killed is not restarted. The nodes always exit when this process does.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -26,47 +25,51 @@ use crate::series;
 use crate::signals::Signals;
 use whitewater_processes::{OWN_PROGRAM, server_arguments};
 
-/// Largest cluster. Nine nodes tolerate four failures; more only share one machine.
+/// The largest cluster. Nine nodes tolerate four failures, and more are of little use on one
+/// machine.
 const NODES_MAX: i64 = 9;
 const STOP_TIME: Duration = Duration::from_secs(3);
-/// Lines of all nodes that wait to be printed; nodes wait beyond it.
+/// The number of log lines that can be queued. When the queue is full, nodes block.
 const LINES_MAX: usize = 1_024;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct ClusterArguments {
-    /// Nodes to start
+    /// Number of nodes
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=NODES_MAX))]
     nodes: u32,
-    /// Port of the first node; the others follow it
+    /// Port of the first node. The others use the following ports
     #[arg(long, default_value_t = 7101, value_name = "PORT")]
     base_port: u16,
-    /// Where data lies, and stays; a temporary folder that is removed at the end if not given
+    /// Keep the nodes' data in DIR [default: a temporary folder that is removed on exit]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Break one rule on purpose in every node; `whitewater server --help` lists them
+    /// Run every node with a deliberate bug; see `whitewater mutants`
     #[arg(long, value_name = "NAME")]
     mutant: Option<Mutant>,
-    /// Whether the logs are coloured
+    /// When to colour the logs
     #[arg(long, value_enum, default_value_t = Color::Auto)]
     color: Color,
-    /// Tell votes and trials as well; twice: every event
+    /// Also log votes and pre-votes. Use -vv to log every event
     #[arg(short, long, action = clap::ArgAction::Count)]
     verbose: u8,
-    /// Flags for every `whitewater server`, after --
+    /// Flags to pass to every `whitewater server`, after --
     #[arg(last = true, value_name = "FLAGS")]
     server_flags: Vec<String>,
 }
 
 const EXAMPLES: &str = "\
 Examples:
-  whitewater cluster                                   five nodes, until Ctrl-C
-  whitewater cluster --nodes 3 --data-dir data         three, whose data stay
-  whitewater cluster -- --election-timeout 500ms-1s    with a flag for every server
+  # Five nodes, until Ctrl-C
+  whitewater cluster
+  # Three nodes that keep their data
+  whitewater cluster --nodes 3 --data-dir data
+  # Pass a flag to every server
+  whitewater cluster -- --election-timeout 500ms-1s
 
-Talk to it from another terminal with `whitewater kv`.";
+Use `whitewater kv` in another terminal to send requests.";
 
-/// Runs the cluster until Ctrl-C, or until no node is left.
+/// Runs the cluster until Ctrl-C, or until all nodes have exited.
 pub(crate) fn run(arguments: ClusterArguments) -> Result<Exit> {
     let temporary;
     let data_dir = match &arguments.data_dir {
@@ -76,7 +79,7 @@ pub(crate) fn run(arguments: ClusterArguments) -> Result<Exit> {
             temporary.path().to_owned()
         }
     };
-    // One thread, this one: a child dies with the thread that started it.
+    // Stay on this thread, because a child is killed when the thread that started it exits.
     series::wait_for(watch(&arguments, &data_dir))
 }
 
@@ -118,7 +121,7 @@ async fn watch(arguments: &ClusterArguments, data_dir: &Path) -> Result<Exit> {
     while let Some(line) = printed.recv().await {
         writeln!(out, "{line}")?;
     }
-    // Ctrl-C is how this command ends.
+    // Ctrl-C is the normal way to end this command.
     Ok(if exit == Exit::Interrupted { Exit::Pass } else { exit })
 }
 
@@ -127,7 +130,7 @@ fn ports(arguments: &ClusterArguments) -> Result<Vec<(u32, u16)>> {
     match u16::try_from(u32::from(first) + nodes - 1) {
         Ok(last) if first > 0 => Ok((1..).zip(first..=last).collect()),
         _ => Err(usage(format!(
-            "--base-port {first} leaves no room for {nodes} nodes: choose one from 1 to {}",
+            "--base-port {first} is out of range for {nodes} nodes; use a port from 1 to {}",
             65_536 - nodes
         ))),
     }
@@ -151,7 +154,8 @@ fn start(
         command.args(["--mutant", &mutant.to_string()]);
     }
     command.args((0..arguments.verbose).map(|_| "-v")).args(&arguments.server_flags);
-    // A group of its own: Ctrl-C reaches this process alone, which then stops the nodes in order.
+    // Use a separate process group, so that Ctrl-C reaches only this process, which then stops the
+    // nodes cleanly.
     command.process_group(0).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
     command.kill_on_drop(true).spawn()
 }
@@ -166,8 +170,8 @@ async fn follow(node: u32, mut child: Child, lines: mpsc::Sender<String>) -> Str
         }
     }
     match child.wait().await {
-        Ok(status) => format!("n{node} ended: {status}"),
-        Err(error) => format!("n{node} cannot be waited for: {error}"),
+        Ok(status) => format!("n{node} exited: {status}"),
+        Err(error) => format!("could not wait for n{node}: {error}"),
     }
 }
 
@@ -197,7 +201,7 @@ fn introduce(
 
 async fn stop(pids: &[u32], nodes: &mut JoinSet<String>) {
     for pid in pids {
-        // One that has ended already is what is wanted.
+        // This fails only if the node has already exited.
         let _ = kill(Pid::from_raw(pid.cast_signed()), Signal::SIGTERM);
     }
     let all = async { while nodes.join_next().await.is_some() {} };

@@ -1,4 +1,4 @@
-//! `whitewater config`: what whitewater.toml comes to, and its schema.
+//! `whitewater config`: prints the resolved configuration, or the schema of whitewater.toml.
 
 use std::path::PathBuf;
 
@@ -14,25 +14,25 @@ use crate::progress::print;
 #[derive(Debug, Args)]
 pub(crate) struct ConfigArguments {
     #[command(subcommand)]
-    what: What,
+    what: ConfigCommand,
 }
 
-/// What is printed.
+/// The subcommands of `config`.
 #[derive(Debug, Subcommand)]
-enum What {
-    /// Every value that a night's scenarios have, with who says so
+enum ConfigCommand {
+    /// Print each scenario's settings and the source of each value
     Show(ShowConfigArguments),
-    /// The JSON schema of the file, for editors
+    /// Print the JSON schema of whitewater.toml, for editors
     Schema,
 }
 
-/// What of which file counts.
+/// Selects a configuration file and a profile.
 #[derive(Debug, Args)]
 pub(super) struct ProfileArguments {
-    /// The file that says what is tested; `whitewater init` writes one
+    /// Configuration file; create one with `whitewater init`
     #[arg(long, env = "WHITEWATER_CONFIG", default_value = FILE, value_name = "FILE")]
     config: PathBuf,
-    /// Which profile of it
+    /// Profile to use from the configuration file
     #[arg(long, short, env = "WHITEWATER_PROFILE", default_value = USUAL_PROFILE, value_name = "NAME")]
     pub(super) profile: String,
 }
@@ -50,44 +50,47 @@ impl ProfileArguments {
 struct ShowConfigArguments {
     #[command(flatten)]
     of: ProfileArguments,
-    /// Only what somebody says, without defaults
+    /// Show only values that were set explicitly, without defaults
     #[arg(long)]
     said: bool,
 }
 
 const EXAMPLES: &str = "\
 Examples:
-  whitewater config show                  what a night does, and who says so
-  whitewater config show -p weekly        another profile of the file
-  whitewater config show --said           without what nobody changed";
+  # The settings that `whitewater nightly` would use
+  whitewater config show
+  # Another profile
+  whitewater config show -p weekly
+  # Only the values that were set explicitly
+  whitewater config show --said";
 
 pub(crate) fn run(arguments: &ConfigArguments) -> anyhow::Result<Exit> {
     match &arguments.what {
-        What::Schema => print(&format!("{:#}\n", schema())),
-        What::Show(arguments) => {
+        ConfigCommand::Schema => print(&format!("{:#}\n", schema())),
+        ConfigCommand::Show(arguments) => {
             let (configuration, profile) = arguments.of.read()?;
             let variable = |name: &str| std::env::var(name).ok();
             let scenarios = configuration.scenarios(&profile, &Flags::new(), &variable)?;
             print(&format!("{}, profile {}\n", configuration.file.display(), profile.name));
             for scenario in &scenarios {
-                print(&shown(scenario, !arguments.said));
+                print(&format_scenario(scenario, !arguments.said));
             }
         }
     }
     Ok(Exit::Pass)
 }
 
-/// A scenario with its values, the ones that somebody says first.
-fn shown(scenario: &Scenario, has_defaults: bool) -> String {
+/// Formats a scenario's settings, explicit ones first.
+fn format_scenario(scenario: &Scenario, has_defaults: bool) -> String {
     let said = scenario.settings.iter();
     let mut rows: Vec<(&str, String, String)> = said
         .map(|(key, setting)| (key.as_str(), setting.texts.join(","), setting.origin.to_string()))
         .collect();
-    let is_unsaid = |flag: &&flags::Flag| !scenario.settings.contains_key(&flag.key);
+    let is_unset = |flag: &&flags::Flag| !scenario.settings.contains_key(&flag.key);
     let defaults = flags::of_file().filter(|flag| has_defaults && !flag.default.is_empty());
     rows.extend(
         defaults
-            .filter(is_unsaid)
+            .filter(is_unset)
             .map(|flag| (flag.key.as_str(), flag.default.clone(), Origin::Default.to_string())),
     );
     let width = rows.iter().map(|(_, value, _)| value.chars().count()).max().unwrap_or(0).min(40);
@@ -102,20 +105,20 @@ mod tests {
     use crate::configuration::Setting;
 
     #[test]
-    fn every_value_is_shown_with_who_says_so() {
+    fn every_value_is_shown_with_its_source() {
         let nodes = Setting { texts: vec!["3".into()], origin: Origin::File { line: 7 } };
         let scenario = Scenario {
             name: "kills".into(),
             settings: [("nodes".to_owned(), nodes)].into(),
             ..Scenario::default()
         };
-        let text = shown(&scenario, true);
+        let text = format_scenario(&scenario, true);
         assert!(text.starts_with("\n[scenarios.kills]\n  nodes                3 "), "{text}");
         let ends = |key: &str| text.lines().find(|it| it.trim().starts_with(key)).unwrap();
         assert!(
             ends("nodes").ends_with("  line 7") && ends("time").ends_with("  default"),
             "{text}"
         );
-        assert_eq!(shown(&scenario, false).lines().count(), 3);
+        assert_eq!(format_scenario(&scenario, false).lines().count(), 3);
     }
 }

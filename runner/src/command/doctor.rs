@@ -1,8 +1,8 @@
-//! `whitewater doctor`: tries what a run needs, and says how to mend what does not work. `whitewater faults`: which faults there
-//! are, and which of them a target can have.
+//! `whitewater doctor` checks this machine and suggests fixes. `whitewater faults` lists the faults
+//! and shows which ones a target supports.
 //!
-//! Nothing is guessed from settings: every line is the result of doing the thing, and of each family of faults one small real
-//! trial. The exit code is 0 where everything works, with a limit or without, and 4 where something does not.
+//! `doctor` does not infer anything from settings: each line is the result of a small real test. It
+//! exits with 0 if everything works, possibly with limits, and with 4 otherwise.
 
 use std::fs;
 use std::process::{Command, Output};
@@ -27,19 +27,19 @@ use crate::series;
 use crate::tier::Tier;
 use crate::trials::{Bench, Echo, Seen, Trio, link, partition};
 
-/// Descriptors of a run with the default settings, with room to spare.
+/// The file descriptors that a default run needs, with some margin.
 const FILES_NEEDED: u64 = 1024;
-/// Below this the servers and clients of a run wait for each other.
+/// With fewer cores, servers and clients compete for the CPU.
 const CORES_ADVISED: u32 = 2;
 
-enum Finding {
+enum Diagnosis {
     Works(String),
-    /// A run is possible, with a limit.
+    /// Runs are possible, with a limitation.
     Limited(String),
-    /// A run is not possible; how to mend it.
+    /// Runs are not possible until the problem is fixed.
     Broken {
-        what: String,
-        mend: String,
+        problem: String,
+        fix: String,
     },
 }
 
@@ -48,18 +48,21 @@ enum Finding {
 pub(crate) struct DoctorArguments {
     #[command(flatten)]
     pub(crate) store: StoreArguments,
-    /// Print one JSON object a line
+    /// Print one JSON object per line
     #[arg(long)]
     pub(crate) json: bool,
-    /// Try only whether nodes can have networks of their own: in a process for that alone, as it leaves the machine's
+    /// Test only network namespaces. This needs its own process, because it leaves the host's
+    /// network
     #[arg(long, hide = true)]
     namespaces: bool,
 }
 
 const EXAMPLES: &str = "\
 Examples:
-  whitewater doctor                    what runs can do here
-  whitewater doctor --json             the same for a program";
+  # Check this machine
+  whitewater doctor
+  # The same, as JSON
+  whitewater doctor --json";
 
 pub(crate) fn run(arguments: &DoctorArguments) -> anyhow::Result<Exit> {
     if arguments.namespaces {
@@ -87,39 +90,40 @@ pub(crate) fn run(arguments: &DoctorArguments) -> anyhow::Result<Exit> {
     );
     let mut is_able = true;
     for (name, family, finding) in findings {
-        let (word, text, mend) = match finding {
-            Finding::Works(text) => ("ok", text, None),
-            Finding::Limited(text) => ("limited", text, None),
-            Finding::Broken { what, mend } => ("broken", what, Some(mend)),
+        let (word, text, fix) = match finding {
+            Diagnosis::Works(text) => ("ok", text, None),
+            Diagnosis::Limited(text) => ("limited", text, None),
+            Diagnosis::Broken { problem, fix } => ("broken", problem, Some(fix)),
         };
         is_able &= word != "broken";
         if arguments.json {
             print_json(&json!({
-                "check": name, "family": family, "result": word, "text": text, "mend": mend,
+                "check": name, "family": family, "result": word, "text": text, "mend": fix,
             }));
             continue;
         }
         print(&format!("{word:8} {name}: {text}\n"));
-        if let Some(mend) = mend {
-            print(&format!("         to mend it: {mend}\n"));
+        if let Some(fix) = fix {
+            print(&format!("         to fix it: {fix}\n"));
         }
     }
     Ok(if is_able { Exit::Pass } else { Exit::Environment })
 }
 
-async fn tiers(bench: &Bench<'_>) -> [(&'static str, Finding); 3] {
+async fn tiers(bench: &Bench<'_>) -> [(&'static str, Diagnosis); 3] {
     let redirect = match bench.redirect().await {
-        Ok(seen) => Finding::Works(seen),
-        Err(why) => Finding::Limited(format!(
-            "{why}; runs of servers that take an address for each peer use proxy, others cannot be partitioned here"
+        Ok(seen) => Diagnosis::Works(seen),
+        Err(why) => Diagnosis::Limited(format!(
+            "{why}; servers that accept an address for each peer will use the proxy tier, and \
+             others cannot be partitioned on this machine"
         )),
     };
-    let proxy = Finding::Works("needs nothing but what a partition needs, see below".into());
-    let namespaces = namespaces().map_or_else(Finding::Limited, Finding::Works);
+    let proxy = Diagnosis::Works("works if `fault partition` below works".into());
+    let namespaces = namespaces().map_or_else(Diagnosis::Limited, Diagnosis::Works);
     [("redirect", redirect), ("proxy", proxy), ("namespaces", namespaces)]
 }
 
-/// What a process saw that tried it.
+/// Tests network namespaces in a child process.
 fn namespaces() -> Seen {
     let tried = Command::new(OWN_PROGRAM).args(["doctor", "--namespaces"]).output();
     let Output { status, stdout, stderr } = tried.map_err(|error| error.to_string())?;
@@ -128,48 +132,54 @@ fn namespaces() -> Seen {
     if status.success() { Ok(told) } else { Err(told) }
 }
 
-fn machine() -> Finding {
+fn machine() -> Diagnosis {
     let cores = environment::cores();
     let memory = environment::memory_mib().unwrap_or_default();
     let load = environment::load_average();
     let text = format!("{cores} cores, {memory} MiB, load average {load:.1}");
     if cores < CORES_ADVISED {
-        return Finding::Limited(format!("{text}: one core makes elections slow; use --rate 200"));
+        return Diagnosis::Limited(format!(
+            "{text}: elections are slow on a single core; use --rate 200"
+        ));
     }
     if load > f64::from(cores) {
-        return Finding::Limited(format!("{text}: busy, elections may be slow"));
+        return Diagnosis::Limited(format!(
+            "{text}: the machine is busy, so elections may be slow"
+        ));
     }
-    Finding::Works(text)
+    Diagnosis::Works(text)
 }
 
-fn addresses() -> Finding {
+fn addresses() -> Diagnosis {
     let nodes = u32::try_from(NODES_MAX).expect("a small number");
     match Reservation::take(None, std::process::id(), Ports::same(PORT_DEFAULT), nodes) {
-        Ok(reservation) => Finding::Works(format!(
+        Ok(reservation) => Diagnosis::Works(format!(
             "every node can have its own loopback address, such as {}",
             reservation.node(1)
         )),
-        Err(refusal) => Finding::Broken {
-            what: refusal.to_string(),
-            mend: "give another --port to `whitewater run`".into(),
+        Err(refusal) => Diagnosis::Broken {
+            problem: refusal.to_string(),
+            fix: "pass a different --port to `whitewater run`".into(),
         },
     }
 }
 
-fn files() -> Finding {
+fn files() -> Diagnosis {
     match getrlimit(Resource::RLIMIT_NOFILE) {
-        Ok((_, hard)) if hard < FILES_NEEDED => Finding::Broken {
-            what: format!("at most {hard} open files are allowed, {FILES_NEEDED} are needed"),
-            mend: format!("raise the hard limit: `ulimit -Hn {FILES_NEEDED}` as root"),
+        Ok((_, hard)) if hard < FILES_NEEDED => Diagnosis::Broken {
+            problem: format!("the limit is {hard} open files, but {FILES_NEEDED} are needed"),
+            fix: format!("raise the hard limit: `ulimit -Hn {FILES_NEEDED}` as root"),
         },
         Ok((soft, hard)) => {
-            Finding::Works(format!("{soft} open files, raised to {hard} for a run"))
+            Diagnosis::Works(format!("the limit is {soft} open files; runs raise it to {hard}"))
         }
-        Err(error) => Finding::Limited(format!("the limit of open files is unknown: {error}")),
+        Err(error) => {
+            Diagnosis::Limited(format!("could not read the limit on open files: {error}"))
+        }
     }
 }
 
-fn runs_folder(arguments: &DoctorArguments) -> Finding {
+fn runs_folder(arguments: &DoctorArguments) -> Diagnosis {
     let root = &arguments.store.runs_dir;
     let probe = root.join(format!(".doctor-{}", std::process::id()));
     let attempt = || {
@@ -182,37 +192,36 @@ fn runs_folder(arguments: &DoctorArguments) -> Finding {
         Ok::<_, std::io::Error>(took)
     };
     match attempt() {
-        Ok(took) => Finding::Works(format!(
-            "{} is writable, {}, a file is made and synced in {:.1} ms",
+        Ok(took) => Diagnosis::Works(format!(
+            "{} is writable ({}); creating and syncing a file took {:.1} ms",
             root.display(),
             environment::file_system(root).unwrap_or_else(|| "unknown file system".into()),
             took.as_secs_f64() * 1000.0
         )),
-        Err(error) => Finding::Broken {
-            what: format!("{}: {error}", root.display()),
-            mend: "give a folder you can write to with --runs-dir".into(),
+        Err(error) => Diagnosis::Broken {
+            problem: format!("{}: {error}", root.display()),
+            fix: "pass a writable folder with --runs-dir".into(),
         },
     }
 }
 
-async fn families(bench: &Bench<'_>) -> Vec<(&'static str, Finding)> {
+async fn families(bench: &Bench<'_>) -> Vec<(&'static str, Diagnosis)> {
     let mut found = Vec::new();
-    // Shared by the families that ask a cluster for something.
+    // One cluster serves all the families that send admin requests.
     let mut trio = Trio::start(bench).await;
     for family in FAMILIES {
-        if let Some(seen) = tried(family.needs, bench).await {
-            // Runs do without it.
-            let limited = |what| Finding::Limited(format!("{what}; {}", mend(family.needs)));
-            found.push((family.name, seen.map_or_else(limited, Finding::Works)));
+        if let Some(seen) = test_optional(family.needs, bench).await {
+            // This family is optional, so a failure is only a limitation.
+            let limited = |problem| Diagnosis::Limited(format!("{problem}; {}", fix(family.needs)));
+            found.push((family.name, seen.map_or_else(limited, Diagnosis::Works)));
             continue;
         }
         let seen = match (&mut trio, family.scope) {
             _ if family.needs == Needs::OtherBuild => {
-                Ok("nothing to try: it takes what `kill` takes, and --other-server".to_owned())
+                Ok("not tested separately: works if `kill` works; needs --other-server".to_owned())
             }
             (_, Scope::Disk) => {
-                Ok("nothing to try: it takes what `kill` takes, and files that can be written"
-                    .to_owned())
+                Ok("not tested separately: works if `kill` works and files are writable".to_owned())
             }
             (_, Scope::ProcessDown) => bench.kill().await,
             (_, Scope::ProcessPaused) => bench.pause().await,
@@ -221,10 +230,10 @@ async fn families(bench: &Bench<'_>) -> Vec<(&'static str, Finding)> {
             (Ok(trio), Scope::Members) => trio.membership().await,
             (Ok(trio), Scope::Leadership) => trio.transfer().await,
             (Err(error), _) => Err(error.clone()),
-            _ => Err("no trial of it is known".to_owned()),
+            _ => Err("there is no self-test for this family".to_owned()),
         };
-        let broken = |what| Finding::Broken { what, mend: mend(family.needs).to_owned() };
-        found.push((family.name, seen.map_or_else(broken, Finding::Works)));
+        let broken = |problem| Diagnosis::Broken { problem, fix: fix(family.needs).to_owned() };
+        found.push((family.name, seen.map_or_else(broken, Diagnosis::Works)));
     }
     if let Ok(trio) = trio {
         trio.stop().await;
@@ -232,10 +241,10 @@ async fn families(bench: &Bench<'_>) -> Vec<(&'static str, Finding)> {
     found
 }
 
-/// Tries what not every machine has; `None`: it is something else.
-async fn tried(needs: Needs, bench: &Bench<'_>) -> Option<Seen> {
+/// Tests a capability that some machines lack. Returns `None` for other kinds of requirement.
+async fn test_optional(needs: Needs, bench: &Bench<'_>) -> Option<Seen> {
     Some(match needs {
-        Needs::Messages => namespaces().map(|_| "--tier namespaces carries packets".into()),
+        Needs::Messages => namespaces().map(|_| "available with --tier namespaces".into()),
         Needs::Disks => bench.power().await,
         Needs::Syncs => bench.syncs().await,
         Needs::Clocks => bench.clocks().await,
@@ -243,55 +252,56 @@ async fn tried(needs: Needs, bench: &Bench<'_>) -> Option<Seen> {
     })
 }
 
-/// What this machine lacks for a family of faults that not every one can have.
+/// Why this machine cannot inject a family with these requirements, if it cannot.
 fn lacking_here(needs: Needs) -> anyhow::Result<Option<String>> {
     let folder = Scratch::new("faults")?;
     let bench = Bench::new(folder.path()).map_err(Refusal::Environment)?;
-    let tried = series::wait_for(async { Ok(tried(needs, &bench).await) })?;
-    Ok(tried.and_then(Result::err).map(|what| format!("{what}; {}", mend(needs))))
+    let tried = series::wait_for(async { Ok(test_optional(needs, &bench).await) })?;
+    Ok(tried.and_then(Result::err).map(|problem| format!("{problem}; {}", fix(needs))))
 }
 
-fn mend(needs: Needs) -> &'static str {
+fn fix(needs: Needs) -> &'static str {
     match needs {
         Needs::Signals => "allow this user to start and signal processes, and mount /proc",
-        Needs::Messages => "nodes on stdin and stdout can have it all the same",
+        Needs::Messages => "nodes that use stdin and stdout still support this fault",
         Needs::OtherBuild => "allow this user to start processes",
         Needs::Clocks => "allow this user to trace its own processes (ptrace)",
         Needs::Proxies => "allow TCP connections between loopback addresses 127.x.y.z",
-        Needs::Syncs => "it takes what the tier `redirect` takes",
+        Needs::Syncs => "this fault has the same requirements as the `redirect` tier",
         Needs::Disks => {
-            "it takes a /dev/fuse that this user can open (`chmod 666 /dev/fuse` as root), and root or user namespaces"
+            "this fault needs access to /dev/fuse (`chmod 666 /dev/fuse` as root), and either \
+             root or user namespaces"
         }
-        Needs::Requests => {
-            "`whitewater cluster --nodes 3` shows why three servers do not work here"
-        }
+        Needs::Requests => "run `whitewater cluster --nodes 3` to see why a cluster does not start",
     }
 }
 
 #[derive(Debug, Args)]
 #[command(after_help = FAULTS_EXAMPLES)]
 pub(crate) struct FaultsArguments {
-    /// For which server: a description, FILE.toml, or the name of a target that comes with us
+    /// A target file (FILE.toml), or the name of a built-in target
     #[arg(value_name = "TARGET", default_value = BUNDLED)]
     target: String,
-    /// Print one JSON object a line
+    /// Print one JSON object per line
     #[arg(long)]
     json: bool,
 }
 
 const FAULTS_EXAMPLES: &str = "\
 Examples:
-  whitewater faults                    what can be done to the bundled server
-  whitewater faults my-server.toml     and what to yours
-  whitewater doctor                    what was tried on this machine";
+  # The faults that the bundled server supports
+  whitewater faults
+  # The faults that your server supports
+  whitewater faults my-server.toml";
 
 pub(crate) fn faults(arguments: &FaultsArguments) -> anyhow::Result<Exit> {
     let target = target_of(&arguments.target, &Build::default())?;
     for family in FAMILIES {
         let lacking = lacking(family.name, &*target, Tier::Auto);
-        // Who can lose messages without the tier `namespaces` can do so everywhere.
-        let is_told = lacking.is_some() || family.needs == Needs::Messages;
-        let here = if is_told { None } else { lacking_here(family.needs)? };
+        // A target that supports message faults without the `namespaces` tier supports them on
+        // every machine.
+        let skips_test = lacking.is_some() || family.needs == Needs::Messages;
+        let here = if skips_test { None } else { lacking_here(family.needs)? };
         if arguments.json {
             let faults = family.faults.iter();
             let faults = faults.map(|fault| json!({ "name": fault.slug, "does": fault.name() }));
@@ -299,31 +309,32 @@ pub(crate) fn faults(arguments: &FaultsArguments) -> anyhow::Result<Exit> {
                 "family": family.name, "when": when(family), "lacking": lacking.or(here.as_deref()), "faults": faults.collect::<Vec<_>>(),
             }));
         } else {
-            print(&told(family, &*target, here));
+            print(&format_family(family, &*target, here));
         }
     }
     Ok(Exit::Pass)
 }
 
-/// In which runs a family strikes.
+/// Describes which runs inject a family.
 fn when(family: &Family) -> &'static str {
     match (family.is_default, family.needs) {
-        (true, _) => "without --faults: a pass needs it",
+        (true, _) => "injected by default; required for a pass",
         (false, Needs::OtherBuild) => "only with --faults and --other-server",
         (false, _) if family.is_asked_for() => "only with --faults",
-        (false, _) => "without --faults: an extra, which a pass does not need",
+        (false, _) => "injected by default as an extra; not required for a pass",
     }
 }
 
-/// A family with its faults; `here`: what this machine lacks for it.
-fn told(family: &Family, target: &dyn Target, here: Option<String>) -> String {
+/// Formats a family and its faults. `here` is the reason why this machine cannot inject it, if any.
+fn format_family(family: &Family, target: &dyn Target, here: Option<String>) -> String {
     let when = match (lacking(family.name, target, Tier::Auto), here) {
-        (Some(lacking), _) => format!("not to be had: {} {lacking}", target.name()),
-        (None, Some(here)) => format!("not to be had here: {here}"),
+        (Some(lacking), _) => format!("not available: {} {lacking}", target.name()),
+        (None, Some(here)) => format!("not available on this machine: {here}"),
         (None, None) => when(family).to_owned(),
     };
     let faults = family.faults.iter().map(|fault| {
-        let by_hand = if fault.victims.aim == Aim::AtAll { "  (plans by hand)" } else { "" };
+        let by_hand =
+            if fault.victims.aim == Aim::AtAll { "  (hand-written plans only)" } else { "" };
         format!("  {:<34}{}{by_hand}\n", fault.slug, fault.name())
     });
     format!("{:<12}{when}\n{}", family.name, faults.collect::<String>())
@@ -337,20 +348,22 @@ mod tests {
     use crate::nemesis::{KILL, MEMBERSHIP};
 
     #[test]
-    fn a_family_is_told_with_its_faults_and_with_what_a_target_lacks() {
+    fn a_family_is_listed_with_its_faults_and_availability() {
         let target = |name| by_name(name, &Build::default()).unwrap();
-        let kills = told(&KILL, &*target(BUNDLED), None);
+        let kills = format_family(&KILL, &*target(BUNDLED), None);
         assert!(
-            kills.starts_with("kill        without --faults: a pass needs it\n  kill-leader "),
+            kills.starts_with(
+                "kill        injected by default; required for a pass\n  kill-leader "
+            ),
             "{kills}"
         );
-        assert!(kills.contains("kill -9 every node  (plans by hand)\n"), "{kills}");
-        let here = told(&KILL, &*target(BUNDLED), Some("no signals".into()));
-        assert!(here.starts_with("kill        not to be had here: no signals\n"), "{here}");
-        let members = told(&MEMBERSHIP, &*target("etcd"), None);
+        assert!(kills.contains("kill -9 every node  (hand-written plans only)\n"), "{kills}");
+        let here = format_family(&KILL, &*target(BUNDLED), Some("no signals".into()));
         assert!(
-            members.starts_with("membership  not to be had: etcd cannot be asked"),
-            "{members}"
+            here.starts_with("kill        not available on this machine: no signals\n"),
+            "{here}"
         );
+        let members = format_family(&MEMBERSHIP, &*target("etcd"), None);
+        assert!(members.starts_with("membership  not available: etcd "), "{members}");
     }
 }

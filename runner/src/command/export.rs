@@ -1,9 +1,10 @@
-//! `whitewater export`: a run in one file, to be attached to an issue, without what says where and by whom it was made:
-//! absolute paths, the names of user and host.
+//! `whitewater export`: packs a run into one file for a bug report, with absolute paths, user names
+//! and host names redacted.
 //!
-//! A path becomes `PATH/` and its last part, for that is what one needs to understand a line. Names of user and host
-//! go where they stand between other words: in logs, and in what was copied from them into records and reports. A word in
-//! quotes of its own is left there, for it is a name or a value of ours.
+//! A path becomes `PATH/` plus its last component, which is enough to understand a log line. User
+//! and host names are replaced in logs, and in log text that was copied into records and reports. A
+//! name that makes up a whole JSON string is kept, because it is then one of this tool's own keys
+//! or values.
 
 use std::borrow::Cow;
 use std::fs::{self, File};
@@ -33,10 +34,10 @@ use crate::store::archive::{self, EXTENSION};
 #[derive(Debug, Args)]
 #[command(after_help = CONTENT)]
 pub(crate) struct ExportArguments {
-    /// A run: a folder, the beginning of its id, latest, last-failed
+    /// The run: a folder, an id prefix, `latest` or `last-failed`
     #[arg(default_value = LATEST)]
     run: String,
-    /// Where to; the run's id and .tgz, in this folder, if not given
+    /// Output file [default: ID.tgz in the current folder]
     file: Option<PathBuf>,
     #[command(flatten)]
     store: StoreArguments,
@@ -44,23 +45,34 @@ pub(crate) struct ExportArguments {
 
 const CONTENT: &str = "\
 Examples:
-  whitewater export last-failed           one file, to attach to an issue
+  # Export the newest run with a violation
+  whitewater export last-failed
+  # Export a specific run to a specific file
   whitewater export 7f3a stale-read.tgz
 
-In it: plan, history, faults, polls, traces, logs, witness, verdict and report. Not in it: the nodes' disks and
-journals, the machine that it ran on, names of user and host, and absolute paths but for their last part.
-`check` and `show` take the file in the place of a run; `check FILE --report PAGE.html` draws its report.";
+The file contains the plan, history, faults, status polls, traces, logs,
+witness, verdict and report. It omits the nodes' data and journals, details of
+the machine, and user and host names. Absolute paths keep only their last part.
+
+`check` and `show` accept the file in place of a run. To get its report, run
+`whitewater check FILE --report PAGE.html`.";
 
 pub(crate) fn run(arguments: &ExportArguments) -> anyhow::Result<Exit> {
     let store = arguments.store.open();
     let folder = store.find(&arguments.run)?;
     if folder.is_running() {
-        return Err(usage(format!("{} is still going on; export it when it has ended", folder.id)));
+        return Err(usage(format!(
+            "{} is still running; export it after it has finished",
+            folder.id
+        )));
     }
     let target = arguments.file.clone();
     let target = target.unwrap_or_else(|| PathBuf::from(format!("{}.{EXTENSION}", folder.id)));
     if target.exists() {
-        return Err(usage(format!("{} is there already; name another file", target.display())));
+        return Err(usage(format!(
+            "{} already exists; choose another file name",
+            target.display()
+        )));
     }
     let work = LongWork::begin("packing the run", Loudness::default());
     let stage = Scratch::beside("export", Some(archive::partial(&target)))?;
@@ -70,23 +82,23 @@ pub(crate) fn run(arguments: &ExportArguments) -> anyhow::Result<Exit> {
     let host = host.cloned().unwrap_or_else(environment::host);
     let mut paths = vec![folder.path.as_path(), store.root(), stage.path()];
     paths.extend(server_folders(&record));
-    let privacy = Privacy::of_this_machine(&host, &paths)?;
-    copy_without(&folder.path, &copy, &privacy)?;
-    redraw(&copy, &privacy)?;
+    let redactor = Redactor::for_this_machine(&host, &paths)?;
+    copy_redacted(&folder.path, &copy, &redactor)?;
+    redraw(&copy, &redactor)?;
     let started = folder.started().unwrap_or_else(Timestamp::now);
     archive::pack(&copy, u64::try_from(started.as_second()).unwrap_or(0), &target)?;
     drop(work);
     let bytes = fs::metadata(&target).map_or(0, |metadata| metadata.len());
     let name = target.display().to_string();
     print(&format!(
-        "{name}  {:.1} MB\nopens anywhere: {}\n",
+        "{name}  {:.1} MB\ncheck it on any machine with: {}\n",
         bytes as f64 / 1e6,
         invocation::command(["check", &name])
     ));
     Ok(Exit::Pass)
 }
 
-/// The folders of this machine that a run's server came from.
+/// The local folders that contain the run's server files.
 fn server_folders(record: &RunRecord) -> impl Iterator<Item = &Path> {
     let settings = &record.settings;
     let words = settings.server.iter().chain(&settings.setup);
@@ -95,29 +107,30 @@ fn server_folders(record: &RunRecord) -> impl Iterator<Item = &Path> {
     values.chain(files).filter(|path| path.is_absolute()).filter_map(Path::parent)
 }
 
-fn copy_without(from: &Path, to: &Path, privacy: &Privacy) -> anyhow::Result<()> {
+fn copy_redacted(from: &Path, to: &Path, redactor: &Redactor) -> anyhow::Result<()> {
     let files = archive::files(from).with_context(|| format!("read {}", from.display()))?;
     for (path, plain) in files {
-        // Plans and faults have no names in them, but words of ours that may be somebody's.
+        // Plans and fault records contain no names, but one of their words could happen to match a
+        // user or host name.
         let is_ours = [PLAN, SHRUNK_PLAN].contains(&&*plain) || plain == FAULTS.to_string();
         let is_log = plain.starts_with(LOGS);
         let input: Box<dyn BufRead> =
             if is_log { Box::new(open_log(&path)?) } else { file_text(&path)? };
-        let told = match is_log {
-            true => Privacy::log,
-            false if is_ours => Privacy::paths,
-            false => Privacy::record,
+        let redact = match is_log {
+            true => Redactor::log,
+            false if is_ours => Redactor::paths,
+            false => Redactor::record,
         };
-        copy_text(input, &to.join(&plain), |line| told(privacy, line))
+        copy_text(input, &to.join(&plain), |line| redact(redactor, line))
             .with_context(|| format!("copy {}", path.display()))?;
     }
     let Some(mut record) = RunRecord::read(to)? else { return Ok(()) };
     let files = RunRecord::read(from)?.unwrap_or_default().environment.server_files;
     let shown = |file: PathBuf| match file.to_str() {
         Some(OWN_PROGRAM) | None => file,
-        Some(path) => privacy.paths(path).into(),
+        Some(path) => redactor.paths(path).into(),
     };
-    // Which machine it was is not told; what was tested, with what, is.
+    // Keep the versions of the server and the tool, but nothing about the machine.
     record.environment = Environment {
         tool_version: record.environment.tool_version,
         tool_commit: record.environment.tool_commit,
@@ -133,20 +146,20 @@ fn copy_without(from: &Path, to: &Path, privacy: &Privacy) -> anyhow::Result<()>
 fn copy_text(
     mut input: impl BufRead,
     to: &Path,
-    told: impl Fn(&str) -> String,
+    redact: impl Fn(&str) -> String,
 ) -> anyhow::Result<()> {
     fs::create_dir_all(to.parent().unwrap_or(to))?;
     let mut line = Vec::new();
     let mut output = BufWriter::new(File::create(to)?);
     while input.read_until(b'\n', &mut line)? > 0 {
-        output.write_all(told(&String::from_utf8_lossy(&line)).as_bytes())?;
+        output.write_all(redact(&String::from_utf8_lossy(&line)).as_bytes())?;
         line.clear();
     }
     Ok(output.flush()?)
 }
 
-/// Draws a copy's reports from what is left in it, as they are to be read beside it.
-fn redraw(copy: &Path, privacy: &Privacy) -> anyhow::Result<()> {
+/// Regenerates the reports from the redacted copy, with links relative to it.
+fn redraw(copy: &Path, redactor: &Redactor) -> anyhow::Result<()> {
     whitewater_reports::write_all(copy).context("write the reports")?;
     let here = format!("{}/", copy.parent().unwrap_or(copy).display());
     for name in [REPORT, SUMMARY, JUNIT, EXPLANATION] {
@@ -154,45 +167,50 @@ fn redraw(copy: &Path, privacy: &Privacy) -> anyhow::Result<()> {
         let Ok(text) = fs::read_to_string(&path) else { continue };
         let text = text.replace(&here, "");
         let text = match name {
-            // Its links lead to files that are not compressed here.
+            // The linked files are not compressed in the export.
             REPORT => text.replace(".jsonl.gz", ".jsonl"),
             _ => text,
         };
-        // Its records have no names any more, and its style sheet has words of its own.
-        write_whole(&path, privacy.paths(&text).as_bytes())
+        // Redact only paths: the records are already free of names, and a name could match a word
+        // in the style sheet.
+        write_whole(&path, redactor.paths(&text).as_bytes())
             .with_context(|| format!("write {name}"))?;
     }
     Ok(())
 }
 
-/// Folders at the root of the systems that runs are made on, whether they are on this one or not.
+/// Common top-level folders. Paths under them are redacted even if they do not exist on this
+/// machine.
 const ROOT_FOLDERS: [&str; 12] = [
     "builds", "github", "home", "mnt", "opt", "private", "root", "srv", "tmp", "usr", "var",
     "Users",
 ];
 
-/// Names that many machines have, and that say nothing of anybody.
-const NOBODYS: &str = "\
+/// Generic user and host names, which identify nobody.
+const GENERIC_NAMES: &str = "\
     admin build buildkite debian docker gitlab-runner jenkins localhost node \
     nobody root runner ubuntu user";
 
-/// A shorter name is most likely a word as well.
+/// A shorter name is likely to be an ordinary word too.
 const NAME_LENGTH_MIN: usize = 4;
-/// What ends in a letter, and is part of no word: the end of a line as JSON has it, and a change of colour.
+/// Escape sequences that end in a letter but are not part of a word: JSON whitespace escapes and
+/// ANSI colours.
 const NO_WORD: &str = r"\\[nrt]|(?:\x1b|\\u001b)\[[0-9;]*m";
 
-/// Takes out of texts what is nobody else's business.
-struct Privacy {
-    /// What begins with a folder at the root is a path of a machine, and `/v1/kv` is not.
+/// Redacts paths and names from text.
+struct Redactor {
+    /// Matches absolute paths that start with a known top-level folder, so that `/v1/kv` is not
+    /// redacted.
     paths: Regex,
-    /// Paths with characters at which a path would seem to end.
+    /// Known paths that contain characters, such as spaces, at which the pattern would stop.
     odd_paths: Vec<String>,
     names: Option<Regex>,
 }
 
-impl Privacy {
-    /// For runs that were made here. `paths` are folders of this machine that may be named.
-    fn of_this_machine(host: &str, paths: &[&Path]) -> Result<Self, regex::Error> {
+impl Redactor {
+    /// Creates a redactor for runs on this machine. `paths` lists local folders that may appear in
+    /// the text.
+    fn for_this_machine(host: &str, paths: &[&Path]) -> Result<Self, regex::Error> {
         let root = fs::read_dir("/").into_iter().flatten().flatten();
         let found = root.filter_map(|entry| entry.file_name().into_string().ok());
         let user = ["USER", "LOGNAME"].map(|name| std::env::var(name).unwrap_or_default());
@@ -212,16 +230,16 @@ impl Privacy {
         };
         let known = ROOT_FOLDERS.into_iter().chain(["PATH"]).map(str::to_owned);
         let roots = any(known.chain(root_folders).collect());
-        // What is a number to others may be one in a record.
-        let is_telling = |name: &String| {
+        // A purely numeric name could match a number in a record.
+        let is_identifying = |name: &String| {
             let is_word = name.len() >= NAME_LENGTH_MIN && name.contains(char::is_alphabetic);
-            is_word && NOBODYS.split(' ').all(|nobody| nobody != *name)
+            is_word && GENERIC_NAMES.split(' ').all(|generic| generic != *name)
         };
-        let names: Vec<String> = names.filter(is_telling).collect();
+        let names: Vec<String> = names.filter(is_identifying).collect();
         let is_odd =
             |path: &String| !path.chars().all(|c| c.is_alphanumeric() || "/_-.+@%~".contains(c));
         Ok(Self {
-            // After an address without a host, and a compiler's flag, too.
+            // A path can also follow `://` or a compiler flag.
             paths: Regex::new(&format!(
                 r"(^|://|-I|-L|{NO_WORD}|[^\w./~-])(/(?:{roots})/[\w/.+@%~-]*)"
             ))?,
@@ -237,16 +255,16 @@ impl Privacy {
         self.without_names(&self.paths(text), |_, _| true)
     }
 
-    /// A record with lines of logs in it: what is JSON stays JSON, with the same names.
+    /// Redacts a record that may contain log lines. JSON stays valid and keeps its keys.
     fn record(&self, text: &str) -> String {
         let is_between =
             |before: &str, after: &str| !(before.ends_with('"') && after.starts_with('"'));
         self.without_names(&self.paths(text), is_between)
     }
 
-    /// `is_meant` is asked with what stands before and behind each name.
+    /// Replaces each name for which `is_meant` returns true, given the text before and after it.
     fn without_names(&self, text: &str, is_meant: fn(&str, &str) -> bool) -> String {
-        let told = |found: &Captures<'_>| {
+        let redact = |found: &Captures<'_>| {
             let all = found.get_match();
             let at = all.start() + found[1].len();
             match is_meant(&text[..at], &text[all.end()..]) {
@@ -254,10 +272,13 @@ impl Privacy {
                 false => all.as_str().to_owned(),
             }
         };
-        self.names.as_ref().map_or(text.into(), |names| names.replace_all(text, told)).into_owned()
+        self.names
+            .as_ref()
+            .map_or(text.into(), |names| names.replace_all(text, redact))
+            .into_owned()
     }
 
-    /// Any text, where names of user and host would be somebody's words; what is JSON stays JSON.
+    /// Redacts only paths. JSON stays valid.
     fn paths(&self, text: &str) -> String {
         let mut text = Cow::from(text);
         for odd in &self.odd_paths {
@@ -265,18 +286,18 @@ impl Privacy {
                 text = text.replace(odd.as_str(), "/PATH").into();
             }
         }
-        let told = |found: &Captures<'_>| {
+        let redact = |found: &Captures<'_>| {
             let path = found[2].trim_end_matches('.');
             let dots = &found[2][path.len()..];
             let parts: Vec<&str> = path.split('/').filter(|part| !part.is_empty()).collect();
             let last = match parts.as_slice() {
-                // A home's last part is a name.
+                // The last component of a home folder is a user name.
                 ["home" | "Users", _] | [] => String::new(),
                 [.., last] => format!("/{last}"),
             };
             format!("{}PATH{last}{dots}", &found[1])
         };
-        self.paths.replace_all(&text, told).into_owned()
+        self.paths.replace_all(&text, redact).into_owned()
     }
 }
 
@@ -284,9 +305,9 @@ impl Privacy {
 mod tests {
     use super::*;
 
-    fn privacy() -> Privacy {
+    fn redactor() -> Redactor {
         let owned = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect::<Vec<_>>();
-        Privacy::new(
+        Redactor::new(
             owned(&["data", "work"]).into_iter(),
             owned(&["/home/Jane Doe", "/srv/runs"]).into_iter(),
             owned(&["jane", "ci-7", "max", "root", "10423", ""]).into_iter(),
@@ -295,8 +316,8 @@ mod tests {
     }
 
     #[test]
-    fn of_an_absolute_path_its_last_part_is_left() {
-        let privacy = privacy();
+    fn absolute_paths_keep_only_their_last_component() {
+        let redactor = redactor();
         let cases = [
             ("open /home/jane/raft/server.toml: no", "open PATH/server.toml: no"),
             (r#"{"server":"/srv/acme/build/raft"}"#, r#"{"server":"PATH/raft"}"#),
@@ -313,7 +334,7 @@ mod tests {
             (r"\u001b[0m/home/jane/x", r"\u001b[0mPATH/x"),
         ];
         for (text, expected) in cases {
-            assert_eq!(privacy.paths(text), expected);
+            assert_eq!(redactor.paths(text), expected);
         }
         let others = [
             "GET /v1/kv/k7",
@@ -324,20 +345,21 @@ mod tests {
             "3/5 /tmp /",
             "",
         ];
-        others.iter().for_each(|text| assert_eq!(privacy.paths(text), *text));
+        others.iter().for_each(|text| assert_eq!(redactor.paths(text), *text));
     }
 
     #[test]
-    fn names_of_user_and_host_go_from_logs_where_they_are_words() {
-        let told = privacy().log("jane@ci-7 started jane's max of janets as root in /srv/jane/x");
-        assert_eq!(told, "NAME@NAME started NAME's max of janets as root in PATH/x");
-        assert_eq!(privacy().log("\x1b[0mci-7\x1b[0m"), "\x1b[0mNAME\x1b[0m");
+    fn user_and_host_names_are_redacted_as_whole_words() {
+        let redact =
+            redactor().log("jane@ci-7 started jane's max of janets as root in /srv/jane/x");
+        assert_eq!(redact, "NAME@NAME started NAME's max of janets as root in PATH/x");
+        assert_eq!(redactor().log("\x1b[0mci-7\x1b[0m"), "\x1b[0mNAME\x1b[0m");
     }
 
     #[test]
-    fn a_record_keeps_its_own_words_and_no_names_between_others() {
+    fn records_keep_their_keys_and_lose_embedded_names() {
         let text = r#"{"jane":"jane","index":10423,"last_line":"bound by jane@ci-7\njane"}"#;
-        let told = r#"{"jane":"jane","index":10423,"last_line":"bound by NAME@NAME\nNAME"}"#;
-        assert_eq!(privacy().record(text), told);
+        let redact = r#"{"jane":"jane","index":10423,"last_line":"bound by NAME@NAME\nNAME"}"#;
+        assert_eq!(redactor().record(text), redact);
     }
 }

@@ -1,8 +1,7 @@
-//! `whitewater kv`: talks to a cluster of the bundled server from a terminal.
+//! `whitewater kv`: a command-line client for the bundled server.
 //!
-//! Exit codes: 0 done; 1 the cas found another value, or the key is absent; 2 the call is wrong; 3 the
-//! outcome is unknown; 4 no node could take it. Values go to stdout as they are, everything else to
-//! stderr.
+//! Values go to stdout unmodified, and everything else goes to stderr. The exit codes are: 0
+//! success, 1 CAS mismatch or key not found, 2 usage error, 3 unknown outcome, 4 no node available.
 
 use std::io::Write;
 use std::iter;
@@ -19,7 +18,7 @@ use crate::invocation::command;
 use crate::progress::{print, print_error, print_json};
 use crate::{sentence, series};
 
-/// Where `whitewater cluster` puts its nodes.
+/// The default addresses of `whitewater cluster`.
 const DEFAULT_ENDPOINTS: &str =
     "127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103,127.0.0.1:7104,127.0.0.1:7105";
 
@@ -28,7 +27,7 @@ const WATCH_PAUSE: Duration = Duration::from_millis(100);
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct KvArguments {
-    /// Nodes of the cluster; any of them will do, it names the leader
+    /// Addresses of cluster nodes. One is enough, because nodes redirect to the leader
     #[arg(
         long,
         global = true,
@@ -39,7 +38,7 @@ pub(crate) struct KvArguments {
         value_parser = parse_endpoint
     )]
     endpoints: Vec<String>,
-    /// How long to try
+    /// How long to keep retrying
     #[arg(long, global = true, value_name = "TIME", default_value = "5s", value_parser = parse_duration)]
     timeout: Duration,
     #[command(flatten)]
@@ -60,76 +59,76 @@ enum Request {
     Put {
         /// The key
         key: String,
-        /// What to set
+        /// The new value
         value: String,
     },
-    /// Print a key's value, as of now (linearizable); exit code 1 if it is absent
+    /// Print a key's value (a linearizable read). Exits with 1 if the key does not exist
     Get {
         /// The key
         key: String,
     },
-    /// Remove a key
+    /// Delete a key
     Delete {
         /// The key
         key: String,
     },
-    /// Set a key if it has the expected value; exit code 1 and the value seen if it has not
+    /// Set a key if it has the expected value. Otherwise print the actual value and exit with 1
     #[command(group = clap::ArgGroup::new("expectation").required(true))]
     Cas {
         /// The key
         key: String,
-        /// What to set
+        /// The new value
         value: String,
-        /// The value it must have
+        /// The value that the key must have
         #[arg(long, value_name = "VALUE", group = "expectation")]
         expect: Option<String>,
-        /// It must be absent
+        /// Require that the key does not exist
         #[arg(long, group = "expectation")]
         expect_absent: bool,
     },
-    /// Add text to the end of a key's value
+    /// Append text to a key's value
     Append {
         /// The key
         key: String,
-        /// What to add
+        /// The text to append
         suffix: String,
     },
-    /// Show what each node says of itself
+    /// Show the status of each node
     Status {
-        /// One JSON object a node
+        /// Print one JSON object per node
         #[arg(long)]
         json: bool,
     },
     /// Print a line whenever the leader changes, until Ctrl-C
     WatchLeader,
-    /// Hand leadership over, to a node or to the most up-to-date one
+    /// Transfer leadership to another node
     Transfer {
-        /// The node to lead
+        /// The new leader [default: the most up-to-date node]
         node: Option<u32>,
     },
-    /// Change the members, one at a time
+    /// Change the cluster membership, one node at a time
     #[command(subcommand)]
     Member(Member),
 }
 
 #[derive(Clone, Debug, clap::Subcommand)]
 enum Member {
-    /// Add a node that receives the log and does not vote; start it with `server --join`
+    /// Add a learner, which receives the log but does not vote. Start it with `server --join`
     Add {
-        /// Its number
+        /// The node's number
         node: u32,
-        /// Where it is reached
+        /// The node's address
         #[arg(value_name = "HOST:PORT")]
         address: String,
     },
-    /// Make a node that was added a voter
+    /// Promote a learner to a voter
     Promote {
-        /// Its number
+        /// The node's number
         node: u32,
     },
     /// Remove a node
     Remove {
-        /// Its number
+        /// The node's number
         node: u32,
     },
 }
@@ -143,19 +142,19 @@ fn parse_endpoint(text: &str) -> Result<String, String> {
     }
 }
 
-/// Sends one request and prints its answer.
+/// Sends one request and prints the response.
 pub(crate) fn run(arguments: KvArguments) -> Result<Exit> {
     let mut caller = Caller::new(arguments.endpoints, arguments.timeout);
     if let Some(files) = arguments.tls.files() {
         let tls = Tls::load(&files).map_err(|error| Refusal::Usage(error.to_string()))?;
         caller = caller.over(Box::new(move |address| tls.endpoint(address)));
     }
-    match series::wait_for(carry_out(&mut caller, arguments.request)) {
+    match series::wait_for(execute(&mut caller, arguments.request)) {
         Ok(exit) => Ok(exit),
         Err(error) => match error.downcast_ref::<CallError>() {
             None => Err(error),
             Some(refused) => {
-                print_error(&format!("error: {}", told(refused)));
+                print_error(&format!("error: {}", error_with_hint(refused)));
                 Ok(match refused {
                     CallError::Refused(_) => Exit::Usage,
                     CallError::Unreachable { .. } => Exit::Environment,
@@ -166,7 +165,7 @@ pub(crate) fn run(arguments: KvArguments) -> Result<Exit> {
     }
 }
 
-async fn carry_out(caller: &mut Caller, request: Request) -> Result<Exit> {
+async fn execute(caller: &mut Caller, request: Request) -> Result<Exit> {
     match request {
         Request::Get { key } => match caller.get(&key).await? {
             Some(value) => {
@@ -177,7 +176,7 @@ async fn carry_out(caller: &mut Caller, request: Request) -> Result<Exit> {
                 Ok(Exit::Pass)
             }
             None => {
-                print_error(&format!("{key}: absent"));
+                print_error(&format!("{key}: not found"));
                 Ok(Exit::Violation)
             }
         },
@@ -192,7 +191,7 @@ async fn carry_out(caller: &mut Caller, request: Request) -> Result<Exit> {
         Request::WatchLeader => watch_leader(caller).await,
         Request::Transfer { node } => {
             caller.wish(Wish::Transfer(node), "").await?;
-            print_error("the leader hands over");
+            print_error("leadership transfer started");
             Ok(Exit::Pass)
         }
         Request::Member(member) => {
@@ -216,8 +215,8 @@ async fn write(caller: &mut Caller, key: &str, change: Change) -> Result<Exit> {
         }
         Written::Mismatch(seen) => {
             let seen = seen.map_or_else(
-                || "it is absent".to_owned(),
-                |seen| format!("it is {:?}", String::from_utf8_lossy(&seen)),
+                || "the key does not exist".to_owned(),
+                |seen| format!("the current value is {:?}", String::from_utf8_lossy(&seen)),
             );
             print_error(&format!("{key}: not changed, {seen}"));
             Ok(Exit::Violation)
@@ -241,7 +240,7 @@ async fn status(caller: &mut Caller, json: bool) -> Result<Exit> {
         print(&table(&statuses));
         for (endpoint, report) in &statuses {
             if let Err(error) = report {
-                // It may name the address itself.
+                // The error may already include the address.
                 let error = sentence::plain(error);
                 let error = error.trim_start_matches(&format!("connect to {endpoint}: "));
                 print_error(&format!("{endpoint}: {error}"));
@@ -251,19 +250,22 @@ async fn status(caller: &mut Caller, json: bool) -> Result<Exit> {
     Ok(if is_answered { Exit::Pass } else { Exit::Environment })
 }
 
-fn told(refused: &CallError) -> String {
-    let told = sentence::plain(&refused.to_string());
+fn error_with_hint(refused: &CallError) -> String {
+    let message = sentence::plain(&refused.to_string());
     match refused {
-        CallError::Refused(_) => told,
+        CallError::Refused(_) => message,
         CallError::Unreachable { .. } => {
             let start = command(["cluster"]);
-            format!("{told}; name a cluster's nodes with --endpoints, or start one: `{start}`")
+            format!(
+                "{message}; pass the cluster's addresses with --endpoints, or start a cluster with \
+                 `{start}`"
+            )
         }
-        CallError::Unknown(_) => format!("{told}; `kv get` shows what is there now"),
+        CallError::Unknown(_) => format!("{message}; use `kv get` to see the current value"),
     }
 }
 
-/// A line for each node, its columns as wide as what stands in them.
+/// Formats a table with one row per node.
 fn table(statuses: &[(String, Result<NodeStatus, String>)]) -> String {
     let header = [
         "node", "address", "role", "term", "leader", "commit", "applied", "last", "snapshot",
@@ -307,9 +309,9 @@ async fn watch_leader(caller: &mut Caller) -> Result<Exit> {
             let time = jiff::Timestamp::now().strftime("%H:%M:%S%.3f");
             match &leader {
                 Some((term, node, endpoint)) => {
-                    print(&format!("{time}  term {term}: n{node} leads, {endpoint}\n"));
+                    print(&format!("{time}  term {term}: the leader is n{node} at {endpoint}\n"));
                 }
-                None => print(&format!("{time}  nobody leads\n")),
+                None => print(&format!("{time}  no leader\n")),
             }
             known = leader;
         }

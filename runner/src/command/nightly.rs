@@ -1,6 +1,7 @@
-//! `whitewater nightly`: from whitewater.toml to a night of runs, and what it came to.
+//! `whitewater nightly`: runs the campaign that whitewater.toml describes and reports the result.
 //!
-//! What became of each run is written down at once, so that a night that is killed loses one run and goes on.
+//! Each result is saved immediately, so a killed campaign loses only the runs in progress and can
+//! be resumed.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -44,8 +45,8 @@ use crate::signals::Signals;
 use crate::store::Store;
 
 const TIME_BUDGET: Duration = Duration::from_secs(3600);
-/// Cores for each of several runs at a time: a cluster and its clients keep two busy, and the check of another run takes
-/// whatever there is.
+/// The cores needed for each parallel run. A cluster and its clients keep two busy, and the checker
+/// of another run uses all it can get.
 const CORES_PER_RUN: u32 = 4;
 
 #[derive(Debug, Args)]
@@ -53,38 +54,44 @@ const CORES_PER_RUN: u32 = 4;
 pub(crate) struct NightlyArguments {
     #[command(flatten)]
     of: ProfileArguments,
-    /// How long the night may take; no run begins that would last longer [default: what the profile says, or 60m]
-    #[arg(long, env = "WHITEWATER_TIME_BUDGET", value_parser = duration, value_name = "DURATION")]
+    /// Time limit for the campaign. No run starts that would exceed it [default: from the profile,
+    /// or 60m]
+    #[arg(long, env = "WHITEWATER_TIME_BUDGET", value_parser = duration, value_name = "DURATION", help_heading = "Campaign")]
     time_budget: Option<Duration>,
-    /// New seeds for each scenario [default: what the profile says, or as many as there is time for]
-    #[arg(long, env = "WHITEWATER_SEEDS", value_parser = clap::value_parser!(u32).range(1..), value_name = "N")]
+    /// Number of new seeds per scenario [default: from the profile, or as many as time allows]
+    #[arg(long, env = "WHITEWATER_SEEDS", value_parser = clap::value_parser!(u32).range(1..), value_name = "N", help_heading = "Campaign")]
     seeds: Option<u32>,
-    /// Do one part of the night, such as 2/4; GitLab, Buildkite and Slurm arrays say it themselves
-    #[arg(long, value_parser = shard::shard, value_name = "K/N")]
+    /// Run one shard of the campaign, such as 2/4. Detected automatically in GitLab, Buildkite and
+    /// Slurm job arrays
+    #[arg(long, value_parser = shard::shard, value_name = "K/N", help_heading = "Sharding")]
     shard: Option<Shard>,
-    /// How many parts there are, where the engine says only which one this is, as Kubernetes does
-    #[arg(long, value_parser = clap::value_parser!(u32).range(1..), value_name = "N")]
+    /// Total number of shards, for systems such as Kubernetes that provide only the shard index
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..), value_name = "N", help_heading = "Sharding")]
     shards: Option<u32>,
-    /// What the night is called, the same in all of its parts [default: after the CI system's run, or the day]
-    #[arg(long, env = "WHITEWATER_NIGHT", value_parser = shard::night, value_name = "NAME")]
+    /// Name of the campaign, which must be the same in all shards [default: from the CI run, or
+    /// today's date]
+    #[arg(long, env = "WHITEWATER_NIGHT", value_parser = shard::night, value_name = "NAME", help_heading = "Sharding")]
     night: Option<String>,
-    /// Go on with a night that was killed; where there is none, begin one
-    #[arg(long)]
+    /// Resume an interrupted campaign, or start a new one if there is none
+    #[arg(long, help_heading = "Campaign")]
     resume: bool,
-    /// Runs at a time; more than one needs four cores for each, as load looks like a fault [default: 1]
-    #[arg(long, env = "WHITEWATER_JOBS", value_parser = clap::value_parser!(u32).range(1..), value_name = "N")]
+    /// Number of parallel runs. Each needs four cores, because CPU starvation looks like a fault
+    /// [default: 1]
+    #[arg(long, env = "WHITEWATER_JOBS", value_parser = clap::value_parser!(u32).range(1..), value_name = "N", help_heading = "Campaign")]
     jobs: Option<u32>,
-    /// Known failures (`known` in whitewater.toml) count as undecided until they expire, not as violations
-    #[arg(long)]
+    /// Count known failures (`[[known]]` in whitewater.toml) as undecided, not as violations, until
+    /// they expire
+    #[arg(long, help_heading = "Campaign")]
     allow_known: bool,
-    /// Choose the plan of each new run as `run --search` does: the one that leads to most that no night has met
-    #[arg(long)]
+    /// Choose each new plan as `run --search` does, to reach cluster states that no campaign has
+    /// covered
+    #[arg(long, help_heading = "Campaign")]
     search: bool,
-    /// Length of every run's fault phase, whatever the file says
-    #[arg(long, value_parser = duration, value_name = "DURATION")]
+    /// Length of every run's fault phase, overriding the configuration file
+    #[arg(long, value_parser = duration, value_name = "DURATION", help_heading = "Overrides")]
     time: Option<Duration>,
-    /// The server's program to test, whatever the file says
-    #[arg(long, value_name = "PATH")]
+    /// Server executable to test, overriding the configuration file
+    #[arg(long, value_name = "PATH", help_heading = "Overrides")]
     server: Option<PathBuf>,
     #[command(flatten)]
     store: StoreArguments,
@@ -92,11 +99,15 @@ pub(crate) struct NightlyArguments {
 
 const EXAMPLES: &str = "\
 Examples:
-  whitewater init                                        write a whitewater.toml to begin with
-  whitewater nightly --time-budget 10m                   what it says, for ten minutes
-  whitewater nightly --profile quick --server ./server   another profile, with the build of a change
-  whitewater nightly --shard 2/4 --night 2026-12-17      one of four parts, on a machine of its own
-  whitewater nightly --resume                            go on with a night that was killed";
+  # Create a whitewater.toml, then run it for ten minutes
+  whitewater init
+  whitewater nightly --time-budget 10m
+  # Test a specific build with another profile
+  whitewater nightly --profile quick --server ./server
+  # Run the second of four shards
+  whitewater nightly --shard 2/4 --night 2026-12-17
+  # Resume an interrupted campaign
+  whitewater nightly --resume";
 
 pub(crate) fn run(typed_now: &NightlyArguments) -> anyhow::Result<Exit> {
     let variable = |name: &str| std::env::var(name).ok();
@@ -106,7 +117,7 @@ pub(crate) fn run(typed_now: &NightlyArguments) -> anyhow::Result<Exit> {
     let engine = shard::night_of_engine(&variable);
     let (name, stored) = night(&store, this, typed_now, engine)?;
     let begun_by = match &stored {
-        Some(record) => Some(going_on(&record.given, words())?),
+        Some(record) => Some(resumed_arguments(&record.given, words())?),
         None => None,
     };
     let arguments = begun_by.as_ref().unwrap_or(typed_now);
@@ -114,7 +125,7 @@ pub(crate) fn run(typed_now: &NightlyArguments) -> anyhow::Result<Exit> {
     let jobs = jobs(arguments.jobs.or(profile.jobs).unwrap_or(1), cores())?;
     let scenarios = scenarios(&configuration, &profile, arguments)?;
     let _held = lock(store.root(), &name, this)?;
-    // Whoever had it may have come further meanwhile.
+    // Read the record again, because the previous holder of the lock may have updated it.
     let stored = match stored {
         Some(_) => NightRecord::read(&NightRecord::path(store.root(), &name, this))?,
         None => None,
@@ -129,10 +140,10 @@ pub(crate) fn run(typed_now: &NightlyArguments) -> anyhow::Result<Exit> {
     };
     let mut record = match stored {
         Some(record) if record.ended_at.is_some() => {
-            print_error(&format!("night {} has come to its end already", record.night));
-            return tell(&record, store.root());
+            print_error(&format!("campaign {} has already finished", record.night));
+            return report_result(&record, store.root());
         }
-        Some(record) => fitting(record, &agenda)?,
+        Some(record) => resumed_record(record, &agenda)?,
         None => begun(&agenda, &configuration, &profile, &store)?,
     };
     let allowed = Allowed {
@@ -140,36 +151,39 @@ pub(crate) fn run(typed_now: &NightlyArguments) -> anyhow::Result<Exit> {
         today: jiff::Timestamp::now().strftime("%Y-%m-%d").to_string(),
     };
     fs::create_dir_all(store.root())
-        .with_context(|| format!("create the folder of runs {}", store.root().display()))?;
-    record.write(store.root()).context("write the night's record")?;
+        .with_context(|| format!("create the runs folder {}", store.root().display()))?;
+    record.write(store.root()).context("write the campaign record")?;
     let interrupted = drive(&agenda, &mut record, &store, &allowed, jobs)?;
     if let Some(exit) = interrupted {
         let resume = if arguments.resume { "" } else { " --resume" };
         let again = format!("{}{resume}", typed());
-        print_error(&format!("night {} was interrupted; `{again}` goes on with it", record.night));
+        print_error(&format!(
+            "campaign {} was interrupted; resume it with `{again}`",
+            record.night
+        ));
         return Ok(exit);
     }
     record.ended_at = Some(now());
     record.exit = Some(of_night(&record.runs).0.code());
-    record.write(store.root()).context("write the night's record")?;
-    tell(&record, store.root())
+    record.write(store.root()).context("write the campaign record")?;
+    report_result(&record, store.root())
 }
 
 fn words() -> Vec<String> {
     std::env::args().skip(2).collect()
 }
 
-/// A night goes on by the flags that it was begun with; what is said now counts more.
-fn going_on(begun: &[String], now: Vec<String>) -> Result<NightlyArguments, Refusal> {
+/// A resumed campaign keeps its original flags, unless the current command line overrides them.
+fn resumed_arguments(begun: &[String], now: Vec<String>) -> Result<NightlyArguments, Refusal> {
     let command = NightlyArguments::augment_args(clap::Command::new("nightly"));
     let words = ["nightly".to_owned()].into_iter().chain(begun.iter().cloned()).chain(now);
     let matches = command.args_override_self(true).try_get_matches_from(words);
     let arguments = matches.and_then(|matches| NightlyArguments::from_arg_matches(&matches));
     arguments.map_err(|error| {
-        let told = error.to_string();
-        let told = told.lines().next().unwrap_or_default().trim_start_matches("error: ");
+        let message = error.to_string();
+        let message = message.lines().next().unwrap_or_default().trim_start_matches("error: ");
         Refusal::Usage(format!(
-            "the night was begun by `{}`, which does not fit: {told}",
+            "cannot resume the campaign with its original flags `{}`: {message}",
             begun.join(" ")
         ))
     })
@@ -185,13 +199,14 @@ fn jobs(asked: u32, cores: u32) -> Result<usize, Refusal> {
         return Ok(asked as usize);
     }
     Err(Refusal::Usage(format!(
-        "--jobs {asked} needs {} cores, and there are {cores}: clusters that wait for a core look like broken ones; use \
-         --jobs {room}, or --shard on several machines",
+        "--jobs {asked} needs {} cores, but this machine has {cores}, and a cluster that is \
+         starved of CPU looks broken; use --jobs {room}, or --shard on several machines",
         asked * CORES_PER_RUN
     )))
 }
 
-/// The scenarios of the night, its controls first. What is wrong with one is said now, and not at three in the morning.
+/// The campaign's scenarios, controls first. All are validated now, so that an error does not
+/// appear hours later.
 fn scenarios(
     configuration: &Configuration,
     profile: &Profile,
@@ -204,7 +219,7 @@ fn scenarios(
     let mut scenarios = configuration.scenarios(profile, &flags, &variable)?;
     let Some(like) = scenarios.iter().find(|scenario| scenario.expect().is_none()) else {
         return Err(usage(
-            "every scenario of the night expects a violation: one has to be an ordinary run",
+            "every scenario expects a violation; add at least one scenario without `expect`",
         ));
     };
     scenarios.splice(0..0, controls(like));
@@ -226,12 +241,13 @@ fn night(
     if let Some(name) = arguments.night.clone().or(engine) {
         let mut stored = read(&name)?;
         if arguments.night.is_none() && !arguments.resume {
-            // CI was asked to do the same job once more, and its cache has what came of it last time.
+            // The CI job is being retried, and its cache still has the previous attempt.
             stored = stored.filter(|record| record.given != words());
         }
         if stored.is_some() && !arguments.resume {
             return Err(usage(format!(
-                "part {this} of night {name} is in {} already: go on with it by --resume, or name another --night",
+                "shard {this} of campaign {name} already exists in {}; continue it with \
+                 --resume, or choose another name with --night",
                 store.root().display()
             )));
         }
@@ -239,7 +255,7 @@ fn night(
     }
     if arguments.resume {
         let mut killed: Vec<NightRecord> = Vec::new();
-        for file in shards(store.root()).context("list the nights")? {
+        for file in shards(store.root()).context("list the campaigns")? {
             killed.extend(NightRecord::read(&file)?.filter(|record| record.ended_at.is_none()));
         }
         killed.sort_by(|one, other| other.started_at.cmp(&one.started_at));
@@ -249,12 +265,12 @@ fn night(
         }
         if let Some(part) = killed.first() {
             return Err(usage(format!(
-                "--resume: what was killed is part {} of night {}: say --shard {}",
+                "--resume: the interrupted work is shard {} of campaign {}; add --shard {}",
                 part.shard, part.night, part.shard
             )));
         }
     }
-    // A second night of a day has a number; all parts come to the same one.
+    // Later campaigns on the same day get a number. All shards compute the same one.
     let day = jiff::Timestamp::now().strftime("%Y-%m-%d").to_string();
     let names = std::iter::once(day.clone()).chain((2..).map(|number| format!("{day}-{number}")));
     for name in names {
@@ -262,15 +278,17 @@ fn night(
             return Ok((name, None));
         }
     }
-    unreachable!("there are more numbers than nights")
+    unreachable!("the sequence of names is endless")
 }
 
-/// A night that goes on, where the file still has what it consists of; with the seeds that are asked for by now.
-fn fitting(mut record: NightRecord, agenda: &Agenda) -> anyhow::Result<NightRecord> {
+/// Prepares a record for resuming: checks that its scenarios still exist, and adds any newly
+/// requested seeds.
+fn resumed_record(mut record: NightRecord, agenda: &Agenda) -> anyhow::Result<NightRecord> {
     let is_gone = |name: &&str| agenda.scenario(name).is_none();
     if let Some(gone) = record.runs.iter().map(|run| run.scenario.as_str()).find(is_gone) {
         return Err(usage(format!(
-            "night {} has runs of `{gone}`, which is no scenario of its profile any more: begin another night",
+            "campaign {} has runs of scenario `{gone}`, which is no longer in its profile; start \
+             a new campaign",
             record.night
         )));
     }
@@ -286,7 +304,7 @@ fn begun(
 ) -> anyhow::Result<NightRecord> {
     let names: Vec<&str> = agenda.scenarios.iter().map(|it| it.name.as_str()).collect();
     let mut failures = earlier::failures(&earlier::runs(store), &names, agenda.shard);
-    failures.retain(|failure| fits(failure, agenda, store));
+    failures.retain(|failure| can_retry(failure, agenda, store));
     Ok(NightRecord {
         schema_version: SCHEMA_VERSION,
         night: agenda.night.clone(),
@@ -303,14 +321,14 @@ fn begun(
     })
 }
 
-/// Whether a failure can still be tried again. The plan of one that cannot, such as for a server that offers less, would be
-/// refused in every night from now on.
-fn fits(failure: &Failure, agenda: &Agenda, store: &Store) -> bool {
+/// Whether an earlier failure can still be retried. A plan that is no longer valid, for example
+/// because the server lost a feature, would otherwise fail in every future campaign.
+fn can_retry(failure: &Failure, agenda: &Agenda, store: &Store) -> bool {
     let plan = stored_plan(store.root(), &failure.run);
     let Some((scenario, plan)) = agenda.scenario(&failure.scenario).zip(plan) else { return true };
     let mut words = scenario.words(true);
     words.push(format!("--plan={}", plan.display()));
-    // Any program will do, and with one none is built.
+    // Any executable will do here, and naming one prevents a build.
     let program = std::env::current_exe().unwrap_or_default();
     if !words.iter().any(|word| word.starts_with("--server=")) {
         words.push(format!("--server={}", program.display()));
@@ -319,7 +337,8 @@ fn fits(failure: &Failure, agenda: &Agenda, store: &Store) -> bool {
     if let Err(error) = &held {
         let (seed, why) = (failure.seed, sentence::of(error));
         print_error(&format!(
-            "warning: seed {seed} of `{}` failed and is not tried again, for its plan does not fit any more: {why}",
+            "warning: not retrying failed seed {seed} of `{}`, because its plan is no longer \
+             valid: {why}",
             failure.scenario
         ));
     }
@@ -337,16 +356,17 @@ fn drive(
     let made_ms: u64 = ended().map(|ended| ended.took_ms).sum();
     let examined_ms: u64 = ended().filter_map(|it| Some(it.examined.as_ref()?.took_ms)).sum();
     let spent = Duration::from_millis(made_ms / jobs as u64 + examined_ms);
-    let part = if agenda.shard.of > 1 { format!(", part {}", agenda.shard) } else { String::new() };
+    let part =
+        if agenda.shard.of > 1 { format!(", shard {}", agenda.shard) } else { String::new() };
     print(&format!(
-        "night {}{part}: {} scenarios and controls, {} of time\n",
+        "campaign {}{part}: {} scenarios and controls, time budget {}\n",
         agenda.night,
         agenda.scenarios.len(),
         run::in_words(agenda.time_budget)
     ));
-    // Off a terminal, each run's line says that something goes on.
+    // Without a terminal, the line printed after each run shows enough progress.
     let quiet = !std::io::stderr().is_terminal();
-    let work = LongWork::begin("a run is under way", Loudness { json: false, quiet });
+    let work = LongWork::begin("run in progress", Loudness { json: false, quiet });
     let runs_dir = store.root();
     let earlier = earlier::nights(runs_dir, &agenda.night);
     let mut driver =
@@ -360,24 +380,24 @@ struct Driver<'a> {
     runs_dir: &'a Path,
     allowed: &'a Allowed,
     jobs: usize,
-    /// What was used up before the night was killed.
+    /// The time used before the campaign was interrupted.
     spent: Duration,
     earlier: &'a [NightRecord],
     work: &'a LongWork,
 }
 
 impl Driver<'_> {
-    /// Makes runs until the night is over. `Some`: a signal ended it.
+    /// Executes runs until the campaign is over. Returns an exit status if a signal ended it.
     async fn drive(&mut self) -> anyhow::Result<Option<Exit>> {
         let mut signals = Signals::listen()?;
         let began = Instant::now();
         let mut under_way: JoinSet<(usize, anyhow::Result<Ended>)> = JoinSet::new();
         let mut busy = BTreeSet::new();
-        // What ends the night before its time; runs that are under way are waited for.
+        // The reason for stopping early. Runs in progress are still awaited.
         let mut stop: Option<anyhow::Result<Exit>> = None;
         loop {
             if stop.is_none() {
-                // One may also come between two runs.
+                // A signal can also arrive between two runs.
                 stop = tokio::select! {
                     biased;
                     exit = signals.next() => Some(Ok(exit)),
@@ -401,7 +421,7 @@ impl Driver<'_> {
                     stop = self.examine(examination).await.transpose();
                     continue;
                 }
-                // Alone: what is measured beside other runs is not its rate.
+                // Wait for the other runs, because their load would distort the reproduction rate.
                 step = Step::Wait;
             }
             match step {
@@ -412,12 +432,12 @@ impl Driver<'_> {
                 }
                 Step::Add(run) => self.record.runs.push(*run),
                 Step::Wait => {
-                    let ended = under_way.join_next().await.context("no run is under way")?;
+                    let ended = under_way.join_next().await.context("no run is in progress")?;
                     let (at, ended) = ended.context("wait for a run")?;
                     busy.remove(&at);
                     let noted = ended.and_then(|ended| {
-                        // Who goes on with the night makes again what was cut short, unless it has found what the night
-                        // is there to find.
+                        // An interrupted run is repeated on resume, unless it has already found a
+                        // violation.
                         if ended.interrupted.is_none() || self.has_found(at, &ended) {
                             self.note(at, &ended)?;
                         }
@@ -435,18 +455,19 @@ impl Driver<'_> {
         ended.verdict() == Some(Verdict::Violation) && self.record.runs[at].expect.is_none()
     }
 
-    /// The failure that is to be looked into next, of those that were not yet, tonight or before.
+    /// The next failure to replay and shrink, among those that no campaign has examined yet.
     fn examination(&self, spent: Duration) -> Option<Examination> {
         let (runs, known) = (&self.record.runs, &self.record.known);
         let is_examined = |run: &NightRun| {
-            let is_tonight = run.ended.as_ref().is_some_and(|ended| ended.examined.is_some());
-            is_tonight || repeated_plan(self.runs_dir, run).is_some()
+            let is_in_this_campaign =
+                run.ended.as_ref().is_some_and(|ended| ended.examined.is_some());
+            is_in_this_campaign || repeated_plan(self.runs_dir, run).is_some()
         };
         let examined = (0..runs.len()).filter(|at| is_examined(&runs[*at])).collect();
         self.agenda.examination((runs, known), &examined, spent)
     }
 
-    /// Has a failure made again for its rate, and a smaller plan looked for, and writes down what came of it.
+    /// Replays a failure to measure its rate, shrinks its plan, and records the results.
     async fn examine(&mut self, examination: Examination) -> anyhow::Result<Option<Exit>> {
         let Examination { at, replays: times, shrink: budget } = examination;
         let run = self.record.runs[at].ended.as_ref().and_then(|ended| ended.run.as_ref());
@@ -473,7 +494,7 @@ impl Driver<'_> {
             missing: replayed.missing.into_iter().chain(shrunk.missing).collect(),
             took_ms: began.elapsed().as_millis() as u64,
         };
-        self.hand_on(&folder.join(SHRUNK_PLAN), &folder)?;
+        self.share_plan(&folder.join(SHRUNK_PLAN), &folder)?;
         if let Some(ended) = &mut self.record.runs[at].ended {
             ended.examined = Some(examined);
         }
@@ -484,8 +505,9 @@ impl Driver<'_> {
         Ok(None)
     }
 
-    /// Puts the smallest plan of a run beside the night's record, which nights of other machines are given; runs are not.
-    fn hand_on(&self, plan: &Path, run: &Path) -> anyhow::Result<()> {
+    /// Copies a run's smallest plan next to the campaign record. Campaigns on other machines
+    /// receive that folder, but not the run folders.
+    fn share_plan(&self, plan: &Path, run: &Path) -> anyhow::Result<()> {
         if !plan.is_file() {
             return Ok(());
         }
@@ -524,7 +546,7 @@ impl Driver<'_> {
         let known = (self.record.known.as_slice(), self.allowed);
         let run = &self.record.runs[at];
         let exit = of_run(run, (verdict, ended.code), &signatures, known);
-        let is_worth_a_word = verdict != Verdict::Pass || exit != Exit::Pass;
+        let needs_headline = verdict != Verdict::Pass || exit != Exit::Pass;
         let scenario = self.agenda.scenario(&run.scenario);
         let repository = scenario.and_then(|scenario| scenario.repository.as_deref());
         let repository = repository.and_then(Place::of);
@@ -536,9 +558,9 @@ impl Driver<'_> {
             exit: exit.code(),
             signature: ended.signature(),
             beside: beside(&self.record.known, &self.allowed.today, signatures),
-            // A run that found something did what it was made for, whatever kept it from its report.
+            // A run that found a violation counts as executed, even if it failed afterwards.
             failed: ended.failed.clone().filter(|_| !self.has_found(at, ended)),
-            headline: ended.record.as_ref().filter(|_| is_worth_a_word).map(headline),
+            headline: ended.record.as_ref().filter(|_| needs_headline).map(headline),
             took_ms: ended.took.as_millis() as u64,
             commits: match (verdict, &run.expect, &repository) {
                 (Verdict::Violation, None, Some(place)) => {
@@ -552,7 +574,7 @@ impl Driver<'_> {
         self.record.runs[at].ended = Some(noted);
         let plan = repeated_plan(self.runs_dir, &self.record.runs[at]);
         if let (Some(plan), Some(folder)) = (plan, &ended.folder) {
-            self.hand_on(&plan, folder)?;
+            self.share_plan(&plan, folder)?;
         }
         self.write()?;
         let line = Night { record: self.record, runs_dir: self.runs_dir, missing: &[] }.line(at);
@@ -562,11 +584,11 @@ impl Driver<'_> {
 
     fn write(&self) -> anyhow::Result<()> {
         let written = self.record.write(self.runs_dir);
-        written.with_context(|| format!("write the night's record in {}", self.runs_dir.display()))
+        written.with_context(|| format!("write the campaign record in {}", self.runs_dir.display()))
     }
 }
 
-/// What a run found beside a failure that somebody knows of, and nobody knows of.
+/// The unknown violations of a run whose main violation is a known failure.
 fn beside(known: &[Known], today: &str, mut signatures: Vec<String>) -> Vec<String> {
     let is_known = |signature: &String| known.iter().any(|known| known.covers(signature, today));
     if !signatures.first().is_some_and(is_known) {
@@ -576,7 +598,8 @@ fn beside(known: &[Known], today: &str, mut signatures: Vec<String>) -> Vec<Stri
     signatures
 }
 
-/// What a run's line says of it. What is undecided is told with its reason: that many are is no news.
+/// The one-line summary of a run. An undecided run includes its reason, because the verdict alone
+/// says little.
 fn headline(record: &RunRecord) -> String {
     let (headline, explanation) = whitewater_reports::sentences(record);
     match (record.verdict, record.objectives.lines().first()) {
@@ -588,22 +611,22 @@ fn headline(record: &RunRecord) -> String {
     }
 }
 
-/// The plan that a failed run is tried again with: the smallest that still fails, else its own.
+/// The plan for retrying a failed run: the smallest that still fails, or else the original.
 fn stored_plan(runs_dir: &Path, run: &str) -> Option<PathBuf> {
     let own = || Some(runs_dir.join(run).join(PLAN)).filter(|path| path.is_file());
     smallest_plan(runs_dir, run).or_else(own)
 }
 
-/// The smallest plan that was found for a run, in its folder or beside the record of its night.
+/// The smallest plan found for a run, from its run folder or from its campaign's folder.
 fn smallest_plan(runs_dir: &Path, run: &str) -> Option<PathBuf> {
     let nights = Nights::names(runs_dir).into_iter().rev();
-    let handed_on = nights.map(|night| NightRecord::plan_path(runs_dir, &night, run));
-    let mut paths = [runs_dir.join(run).join(SHRUNK_PLAN)].into_iter().chain(handed_on);
+    let shared = nights.map(|night| NightRecord::plan_path(runs_dir, &night, run));
+    let mut paths = [runs_dir.join(run).join(SHRUNK_PLAN)].into_iter().chain(shared);
     paths.find(|path| path.is_file())
 }
 
-/// The smallest plan of an earlier failure, where a run has carried it out and failed in the same way: then that plan is
-/// this run's too, and nothing is left to look into.
+/// The smallest plan of an earlier failure, if this run executed it and failed in the same way.
+/// Such a run needs no further examination.
 fn repeated_plan(runs_dir: &Path, run: &NightRun) -> Option<PathBuf> {
     let (then, now) = (run.again_signature.as_ref()?, run.ended.as_ref()?.signature.as_ref()?);
     run.again.as_ref().filter(|_| then == now).and_then(|again| smallest_plan(runs_dir, again))
@@ -615,8 +638,8 @@ fn time_of(plan: &Path) -> Option<Duration> {
     Some(Duration::from_millis(plan.time_ms))
 }
 
-/// Tells people and CI what the night came to; the exit code is what it counts as.
-fn tell(record: &NightRecord, runs_dir: &Path) -> anyhow::Result<Exit> {
+/// Reports the campaign's result and returns its exit status.
+fn report_result(record: &NightRecord, runs_dir: &Path) -> anyhow::Result<Exit> {
     let (exit, missing) = of_night(&record.runs);
     tell_all(record, runs_dir, &missing)?;
     whitewater_reports::write_index(runs_dir).context("write the index")?;
@@ -624,8 +647,8 @@ fn tell(record: &NightRecord, runs_dir: &Path) -> anyhow::Result<Exit> {
     Ok(exit)
 }
 
-/// Tells what a night came to, or all of its shards together, on the screen, in a summary and to CI; `missing` is what keeps it
-/// from being a pass.
+/// Reports the result of a campaign, or of all its shards, to the terminal, summary files and CI.
+/// `missing` lists the gaps that prevent a pass.
 pub(super) fn tell_all(
     record: &NightRecord,
     runs_dir: &Path,
@@ -641,7 +664,7 @@ pub(super) fn tell_all(
     }
     let github = Github::of_environment();
     if let Err(error) = github.add(&summary) {
-        print_error(&format!("warning: the step summary could not be written: {error}"));
+        print_error(&format!("warning: could not write the step summary: {error}"));
     }
     print_as_is(&github.annotations(&night.marks()));
     Ok(())
@@ -652,21 +675,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_night_goes_on_by_the_flags_it_was_begun_with() {
+    fn a_resumed_campaign_keeps_its_original_flags() {
         let words = |text: &str| text.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
         let begun = words("--profile quick --seeds 2 --time 10s --resume");
         let of = |now: &str| {
-            let it = going_on(&begun, words(now)).unwrap();
+            let it = resumed_arguments(&begun, words(now)).unwrap();
             (it.of.profile, it.seeds, it.time, it.resume)
         };
         let time = Some(Duration::from_secs(10));
         assert_eq!(of("--resume"), ("quick".into(), Some(2), time, true));
         assert_eq!(of("--resume --seeds 3"), ("quick".into(), Some(3), time, true));
-        assert!(going_on(&words("--gone"), Vec::new()).is_err());
+        assert!(resumed_arguments(&words("--gone"), Vec::new()).is_err());
     }
 
     #[test]
-    fn several_runs_at_a_time_need_room() {
+    fn parallel_runs_need_enough_cores() {
         for (asked, cores, allowed) in [
             (1, 1, true),
             (1, 2, true),
@@ -678,14 +701,15 @@ mod tests {
         ] {
             assert_eq!(jobs(asked, cores).is_ok(), allowed, "{asked} on {cores}");
         }
-        let told = jobs(3, 8).unwrap_err().to_string();
+        let message = jobs(3, 8).unwrap_err().to_string();
         assert!(
-            told.contains("needs 12 cores, and there are 8") && told.contains("--jobs 2"),
-            "{told}"
+            message.contains("needs 12 cores, but this machine has 8")
+                && message.contains("--jobs 2"),
+            "{message}"
         );
     }
 
-    /// A cache between nights has their records, and no runs.
+    /// A CI cache keeps campaign records but not run folders.
     #[test]
     fn the_smallest_plan_is_found_with_and_without_the_runs_folder() {
         let root = tempfile::tempdir().unwrap();
@@ -697,14 +721,14 @@ mod tests {
         assert_eq!(stored_plan(root.path(), "r"), None);
         let own = put(root.path().join("r").join(PLAN));
         assert_eq!(stored_plan(root.path(), "r"), Some(own));
-        let handed_on = put(NightRecord::plan_path(root.path(), "yesterday", "r"));
-        assert_eq!(stored_plan(root.path(), "r"), Some(handed_on));
+        let shared = put(NightRecord::plan_path(root.path(), "yesterday", "r"));
+        assert_eq!(stored_plan(root.path(), "r"), Some(shared));
         let shrunk = put(root.path().join("r").join(SHRUNK_PLAN));
         assert_eq!(stored_plan(root.path(), "r"), Some(shrunk));
     }
 
     #[test]
-    fn a_failure_is_looked_into_once_and_another_one_under_its_plan_as_well() {
+    fn only_the_same_failure_counts_as_examined() {
         let root = tempfile::tempdir().unwrap();
         let plan = NightRecord::plan_path(root.path(), "yesterday", "r");
         fs::create_dir_all(plan.parent().unwrap()).unwrap();
@@ -721,7 +745,7 @@ mod tests {
             repeated_plan(root.path(), &again)
         };
         assert_eq!(looked(Some("a/b")), Some(plan));
-        assert_eq!(looked(Some("c/d")), None, "a failure that nobody looked into");
-        assert_eq!(looked(None), None, "it held");
+        assert_eq!(looked(Some("c/d")), None, "a different failure has not been examined");
+        assert_eq!(looked(None), None, "the run passed");
     }
 }

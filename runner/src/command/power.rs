@@ -1,7 +1,8 @@
-//! `whitewater power` and `mutants`: which planted bugs runs find, how often and how soon, with controls that say whether
-//! to believe it.
+//! `whitewater mutation-test` (alias `power`) and `whitewater mutants`: measure how often and how
+//! quickly runs detect each mutant. Positive and negative controls validate the measurement.
 //!
-//! What each real run came to is written down at once, so that who measures loses one run at most and goes on.
+//! `mutation-test` saves each real run's result immediately, so an interrupted measurement loses at
+//! most one run and can be resumed.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -38,62 +39,71 @@ use crate::workload::catalogue::DEFAULT;
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct PowerArguments {
-    /// Which mutants, separated by commas, and the controls: `none`, a sound server, and `canary`, a checker that is told to
-    /// report a violation [default: all of them, or with --builds none]
-    #[arg(long, value_delimiter = ',', value_parser = mutant, value_name = "all|NAMES")]
+    /// Mutants and controls to test, separated by commas. The controls are `none` (the correct
+    /// server) and `canary` (the checker is forced to report a violation) [default: all, unless
+    /// --builds is given]
+    #[arg(long, value_delimiter = ',', value_parser = mutant, value_name = "all|NAMES", help_heading = "Subjects")]
     mutants: Vec<String>,
-    /// Real runs of each, with the seeds from 1 on
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=1000), value_name = "N")]
+    /// Number of real runs per mutant, with seeds starting at 1
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=1000), value_name = "N", help_heading = "Runs")]
     runs: u64,
     /// Length of each run's fault phase
-    #[arg(long, default_value = "60s", value_parser = duration, value_name = "DURATION")]
+    #[arg(long, default_value = "60s", value_parser = duration, value_name = "DURATION", help_heading = "Runs")]
     time: Duration,
-    /// What looks for them
-    #[arg(long, value_enum, default_value = "real")]
+    /// Whether to use real clusters, the simulator, or both
+    #[arg(long, value_enum, default_value = "real", help_heading = "Runs")]
     layer: Layer,
-    /// Seeds of the simulator
-    #[arg(long, default_value = "1..100", value_parser = seeds, value_name = "A..B")]
+    /// Seeds for the simulator
+    #[arg(long, default_value = "1..100", value_parser = seeds, value_name = "A..B", help_heading = "Runs")]
     seeds: RangeInclusive<u64>,
-    /// Give each real run the workload and the faults that its bug needs, and not what `run` does by default; a few bugs
-    /// have a plan of their own, which lasts as long as it does
-    #[arg(long)]
+    /// Use the workload and faults that expose each bug, instead of the defaults of `run`. A few
+    /// mutants have their own plan, which ignores --time
+    #[arg(long, help_heading = "Runs")]
     aimed: bool,
-    /// The kind of server under test, as `run` takes it
-    #[arg(long, default_value = BUNDLED, value_name = "NAME")]
+    /// Server to test, as for `run --target`
+    #[arg(long, default_value = BUNDLED, value_name = "NAME", help_heading = "Subjects")]
     target: String,
-    /// Builds of the target's server, each under a name of your own; the one called `good` must not break
-    #[arg(long, value_delimiter = ',', value_parser = build, value_name = "good=PATH,bad=PATH")]
+    /// Named builds of the target's server to test. The build named `good` must have no violations
+    #[arg(long, value_delimiter = ',', value_parser = build, value_name = "good=PATH,bad=PATH", help_heading = "Subjects")]
     builds: Vec<(String, PathBuf)>,
     #[command(flatten)]
     store: StoreArguments,
     #[command(flatten)]
-    form: Form,
+    output: OutputFormat,
 }
 
-/// How it is told; otherwise people read it.
+/// The output format. The default is plain text.
 #[derive(Clone, Copy, Debug, Args)]
-struct Form {
-    /// Print the table of docs/mutants.md
-    #[arg(long)]
+struct OutputFormat {
+    /// Print a Markdown table, as in docs/mutants.md
+    #[arg(long, help_heading = "Output")]
     markdown: bool,
-    /// Print one JSON object a line
-    #[arg(long, conflicts_with = "markdown")]
+    /// Print one JSON object per line
+    #[arg(long, conflicts_with = "markdown", help_heading = "Output")]
     json: bool,
 }
 
 const EXAMPLES: &str = "\
-`3 of 5 (23-88 %), 12.1 s` reads: found in 3 of 5 runs, the true share lies in between with 95 %, half of the finds came
-within 12.1 s. The same call goes on where it was stopped.
+`3 of 5 (23-88 %), 12.1 s` means: detected in 3 of 5 runs, with a 95%
+confidence interval of 23-88%, after a median of 12.1 s.
+
+To resume an interrupted measurement, run the same command again.
+`power` is an alias of this command.
 
 Exit codes:
-  0    measured                  4    a run could not be carried out; the same call makes it again
-  1    a control failed
+  0  The measurement is complete
+  1  A control failed
+  4  A run could not be executed; repeat the command to retry it
 
 Examples:
-  whitewater power                                            every mutant, as a user's runs find it: some hours
-  whitewater power --mutants no-dedupe,none,canary --runs 2   one of them, and the controls
-  whitewater power --layer both --markdown                    the table in docs/mutants.md
-  whitewater power --target etcd --builds good=etcd-3.4.23,bad=etcd-3.5.1";
+  # Every mutant, with the defaults of `run` (takes hours)
+  whitewater mutation-test
+  # One mutant and both controls
+  whitewater mutation-test --mutants no-dedupe,none,canary --runs 2
+  # Real and simulated runs, as a Markdown table
+  whitewater mutation-test --layer both --markdown
+  # A good and a bad release of etcd
+  whitewater mutation-test --target etcd --builds good=etcd-3.4.23,bad=etcd-3.5.1";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Layer {
@@ -103,15 +113,15 @@ enum Layer {
 }
 
 const ALL: &str = "all";
-/// The server as it is.
+/// The negative control: the unmodified server.
 const NONE: &str = "none";
-/// The build that must not break.
+/// The name of the build that must have no violations.
 const GOOD: &str = "good";
 
 fn mutant(name: &str) -> Result<String, String> {
     match name.parse::<Mutant>() {
         Err(error) if ![ALL, NONE, CANARY].contains(&name) => {
-            Err(format!("{error}; and {ALL}, {NONE}, {CANARY}"))
+            Err(format!("{error}; also accepted: {ALL}, {NONE}, {CANARY}"))
         }
         _ => Ok(name.to_owned()),
     }
@@ -119,7 +129,7 @@ fn mutant(name: &str) -> Result<String, String> {
 
 fn build(text: &str) -> Result<(String, PathBuf), String> {
     let parts = text.split_once('=').filter(|(name, path)| !name.is_empty() && !path.is_empty());
-    let (name, path) = parts.ok_or("expected a name and a program, such as good=./server")?;
+    let (name, path) = parts.ok_or("expected a name and an executable, such as good=./server")?;
     Ok((name.to_owned(), path.into()))
 }
 
@@ -127,33 +137,35 @@ pub(crate) fn run(arguments: &PowerArguments) -> anyhow::Result<Exit> {
     let PowerArguments { layer, target, time, .. } = arguments;
     if *layer != Layer::Real && (target != BUNDLED || !arguments.builds.is_empty()) {
         return Err(usage(
-            "--layer: the simulator has the bundled server alone; other servers need `--layer real`",
+            "--layer: only the bundled server can be simulated; use `--layer real` for other \
+             servers",
         ));
     }
     let measurement = Measurement {
         simulated: (*layer != Layer::Real).then(|| (arguments.seeds.clone(), *time)),
         real: (*layer != Layer::Sim).then_some((1..=arguments.runs, *time)),
         is_aimed: arguments.aimed,
-        // What is certain need not be waited for.
+        // Stop each run as soon as a violation is certain.
         words: vec![format!("--target={target}"), "--fail-fast".into()],
-        goes_on: true,
+        is_resumable: true,
         runs_dir: arguments.store.runs_dir.clone(),
         threads: 0,
     };
-    measurement.tell(&arguments.subjects(), arguments.form)
+    measurement.measure(&arguments.subjects(), arguments.output)
 }
 
 #[derive(Debug, Args)]
 #[command(after_help = MUTANTS_EXAMPLES)]
 pub(crate) struct MutantsArguments {
-    /// Simulate each mutant under these seeds, and tell what was found; without, only the list
+    /// Simulate each mutant with these seeds and report the detection rate. By default, mutants are
+    /// only listed
     #[arg(long, value_name = "A..B", value_parser = seeds)]
     seeds: Option<RangeInclusive<u64>>,
     /// Length of each seed's fault phase, in simulated time
     #[arg(long, default_value = "60s", value_parser = duration, value_name = "DURATION")]
     time: Duration,
-    /// Run a real cluster with each mutant under these seeds, one after the other, with the faults and the
-    /// workload that it needs
+    /// Run a real cluster of each mutant with these seeds, one at a time, using the workload and
+    /// faults that expose its bug
     #[arg(long, value_name = "A..B", value_parser = seeds)]
     real: Option<RangeInclusive<u64>>,
     /// Length of each real run's fault phase
@@ -164,21 +176,25 @@ pub(crate) struct MutantsArguments {
     only: Vec<Mutant>,
     #[command(flatten)]
     store: StoreArguments,
-    /// Worker threads; 0: one per core
+    /// Number of worker threads, or 0 for one per core
     #[arg(long, default_value_t = 0, value_name = "N")]
     threads: usize,
     #[command(flatten)]
-    form: Form,
+    output: OutputFormat,
 }
 
 const MUTANTS_EXAMPLES: &str = "\
 Examples:
-  whitewater mutants                                   what can be seeded, and what it breaks
-  whitewater mutants --seeds 1..100                    which of them the simulator finds, and how soon
-  whitewater mutants --real 1..2 --only no-dedupe      the same of real clusters, for one of them
-  whitewater mutants --seeds 1..100 --real 1..2 --markdown   the table in docs/mutants.md";
+  # List the mutants and their bugs
+  whitewater mutants
+  # Measure which ones the simulator detects, and how quickly
+  whitewater mutants --seeds 1..100
+  # Test one mutant on real clusters
+  whitewater mutants --real 1..2 --only no-dedupe
+  # Both, as a Markdown table
+  whitewater mutants --seeds 1..100 --real 1..2 --markdown";
 
-/// The same with the faults and the workload that each mutant needs.
+/// Lists the mutants, and optionally tests each with the workload and faults that expose it.
 pub(crate) fn mutants(arguments: &MutantsArguments) -> anyhow::Result<Exit> {
     let only = &arguments.only;
     let measurement = Measurement {
@@ -186,12 +202,12 @@ pub(crate) fn mutants(arguments: &MutantsArguments) -> anyhow::Result<Exit> {
         real: arguments.real.clone().map(|seeds| (seeds, arguments.real_time)),
         is_aimed: true,
         words: Vec::new(),
-        goes_on: false,
+        is_resumable: false,
         runs_dir: arguments.store.runs_dir.clone(),
         threads: arguments.threads,
     };
     let cards = CATALOGUE.iter().filter(|card| only.is_empty() || only.contains(&card.mutant));
-    measurement.tell(&cards.map(Subject::of).collect::<Vec<_>>(), arguments.form)
+    measurement.measure(&cards.map(Subject::of).collect::<Vec<_>>(), arguments.output)
 }
 
 impl PowerArguments {
@@ -199,10 +215,14 @@ impl PowerArguments {
         let is_all = self.mutants.iter().any(|name| name == ALL)
             || self.mutants.is_empty() && self.builds.is_empty();
         let controls = [
-            Subject::new(NONE, "control: nothing, and nothing may be found", Some(false)),
-            Subject::new(CANARY, "control: the checker is told to report a violation", Some(true)),
+            Subject::new(NONE, "control: no bug, so no violation may be found", Some(false)),
+            Subject::new(
+                CANARY,
+                "control: the checker is forced to report a violation",
+                Some(true),
+            ),
         ];
-        // Bugs are planted in the bundled server alone.
+        // Only the bundled server has mutants.
         let cards = CATALOGUE.iter().filter(|_| !is_all || self.target == BUNDLED);
         let all = cards.map(Subject::of).chain(controls.clone());
         let named = all.filter(|it| is_all || self.mutants.contains(&it.name));
@@ -217,16 +237,16 @@ impl PowerArguments {
     }
 }
 
-/// What runs are made of: a server with a bug that is to be found, or a control.
+/// The subject of a set of runs: a server with a bug, or a control.
 #[derive(Clone, Debug)]
 struct Subject {
     name: String,
-    /// What is wrong with it.
+    /// A description of the bug.
     broken: &'static str,
     card: Option<&'static Card>,
     /// Another build of the server.
     program: Option<PathBuf>,
-    /// Of a control: whether every run has to find something, or none may.
+    /// For a control: `true` if every run must find a violation, `false` if none may.
     has_to_find: Option<bool>,
 }
 
@@ -240,7 +260,8 @@ impl Subject {
     }
 }
 
-/// What aimed runs carry out for bugs that take faults at moments which drawn schedules seldom meet.
+/// The plans that `--aimed` uses for bugs that need fault timings which random schedules rarely
+/// hit.
 const PLANS: [(Mutant, &str); 4] = [
     (Mutant::StaleVoteCounted, include_str!("../../plans/stale-vote-counted.json")),
     (Mutant::LengthBeforeTerm, include_str!("../../plans/length-before-term.json")),
@@ -248,25 +269,25 @@ const PLANS: [(Mutant, &str); 4] = [
     (Mutant::NoBacktrack, include_str!("../../plans/no-backtrack.json")),
 ];
 
-/// Seeds, and the length of each one's fault phase.
+/// A range of seeds, and the length of the fault phase.
 type Seeds = (RangeInclusive<u64>, Duration);
 
-/// Which runs are made of each subject.
+/// The runs to execute for each subject.
 struct Measurement {
     simulated: Option<Seeds>,
     real: Option<Seeds>,
-    /// Real runs have the workload and the faults that the bug needs.
+    /// Real runs use the workload and faults that expose the bug.
     is_aimed: bool,
-    /// What every real run is told beside.
+    /// Extra arguments for every real run.
     words: Vec<String>,
-    /// Real runs that were made before are not made again, and a page tells of all.
-    goes_on: bool,
+    /// Reuse saved results of real runs, and write an HTML summary.
+    is_resumable: bool,
     runs_dir: PathBuf,
-    /// Threads of the simulator; 0: one per core.
+    /// The number of simulator threads, or 0 for one per core.
     threads: usize,
 }
 
-/// How often a subject's bug was found; `None`: nobody looked.
+/// The detection results for one subject. A layer that was not run is `None`.
 struct Measured<'a> {
     subject: &'a Subject,
     simulated: Option<Detection>,
@@ -274,13 +295,13 @@ struct Measured<'a> {
 }
 
 impl Measurement {
-    /// Makes the runs, and prints a row for each subject once it has its own.
-    fn tell(&self, subjects: &[Subject], form: Form) -> anyhow::Result<Exit> {
-        let work = LongWork::begin("looking", Loudness::of(form.json));
+    /// Executes the runs, and prints each subject's row as soon as it is complete.
+    fn measure(&self, subjects: &[Subject], output: OutputFormat) -> anyhow::Result<Exit> {
+        let work = LongWork::begin("testing", Loudness::of(output.json));
         let seeds = self.simulated.iter().chain(&self.real);
         let seeds = seeds.map(|(seeds, _)| seeds.end() - seeds.start() + 1).sum::<u64>();
-        work.at("looking", 0, seeds * subjects.len() as u64, "runs");
-        if form.markdown {
+        work.at("testing", 0, seeds * subjects.len() as u64, "runs");
+        if output.markdown {
             work.aside(|| print(&format!("{}\n\n{HEAD}", self.in_words())));
         }
         let mut all = Vec::new();
@@ -292,8 +313,8 @@ impl Measurement {
                     Ok(run) => real.get_or_insert_default().0.push(run),
                     Err(exit) => {
                         drop(work);
-                        if self.goes_on {
-                            print_error(&format!("interrupted; `{}` goes on with it", typed()));
+                        if self.is_resumable {
+                            print_error(&format!("interrupted; resume with `{}`", typed()));
                         }
                         return Ok(exit);
                     }
@@ -301,21 +322,21 @@ impl Measurement {
                 work.step(&subject.name);
             }
             let measured = Measured { subject, simulated, real };
-            work.aside(|| match form {
-                Form { json: true, .. } => print_json(&measured.row_json()),
-                Form { markdown: true, .. } => print(&measured.row_markdown()),
+            work.aside(|| match output {
+                OutputFormat { json: true, .. } => print_json(&measured.row_json()),
+                OutputFormat { markdown: true, .. } => print(&measured.row_markdown()),
                 _ => print(&measured.row()),
             });
             all.push(measured);
         }
         drop(work);
-        if !form.json {
+        if !output.json {
             print(&summary(&all));
         }
-        if self.goes_on {
+        if self.is_resumable {
             write_power(&self.runs_dir, &self.page(&all))?;
             let page = seen_from_here(&self.runs_dir.join(POWER_PAGE));
-            print_error(&format!("page  {}", page.display()));
+            print_error(&format!("report  {}", page.display()));
         }
         Ok(end(&all))
     }
@@ -347,7 +368,7 @@ impl Measurement {
     }
 
     fn simulate(&self, subject: &Subject, work: &LongWork) -> anyhow::Result<Option<Detection>> {
-        // The canary sings in real runs alone.
+        // The canary works only in real runs.
         let seeds = self.simulated.as_ref().filter(|_| subject.has_to_find != Some(true));
         let Some((seeds, time)) = seeds else { return Ok(None) };
         let batch = Batch {
@@ -365,10 +386,11 @@ impl Measurement {
         Ok(Some(Detection::from(&summary)))
     }
 
-    /// Makes a run, unless it was made before. `Err`: a signal ended it, and is to end the caller with this.
+    /// Executes a run, unless its result is already saved. The inner `Err` is the exit status after
+    /// a signal.
     fn real_run(&self, subject: &Subject, seed: u64) -> anyhow::Result<Result<PowerRun, Exit>> {
         let (programs, arguments) = (self.programs(subject), self.arguments(subject, seed));
-        if let Some(run) = self.made_before(&programs, &arguments) {
+        if let Some(run) = self.saved_run(&programs, &arguments) {
             return Ok(Ok(run));
         }
         if let Some((path, text)) = self.plan(subject, seed) {
@@ -387,36 +409,39 @@ impl Measurement {
             return Ok(Err(exit));
         }
         let run = PowerRun { programs, arguments, ..real(seed, ended) };
-        // What could not be carried out is tried again.
-        if self.goes_on && run.failed.is_none() {
+        // A run that could not be executed is not saved, so it is retried next time.
+        if self.is_resumable && run.failed.is_none() {
             self.note(&run)?;
         }
         Ok(Ok(run))
     }
 
     fn note(&self, run: &PowerRun) -> anyhow::Result<()> {
-        // Somebody else may measure beside. Where a file system has no locks, a run that is lost is made again.
+        // Another measurement may be running. If the file system has no locks, a lost result only
+        // means that the run is repeated.
         let _held = File::open(&self.runs_dir).ok().filter(|folder| folder.lock().is_ok());
-        POWER.write(&self.runs_dir, self.noted().iter().chain([run])).context("note a run")
+        POWER
+            .write(&self.runs_dir, self.saved().iter().chain([run]))
+            .context("save the result of a run")
     }
 
-    fn noted(&self) -> Vec<PowerRun> {
+    fn saved(&self) -> Vec<PowerRun> {
         POWER.read_leniently(&self.runs_dir, &mut Vec::new())
     }
 
-    fn made_before(&self, programs: &[String], arguments: &[String]) -> Option<PowerRun> {
-        let noted = if self.goes_on { self.noted() } else { Vec::new() };
-        noted.into_iter().find(|run| run.programs == programs && run.arguments == arguments)
+    fn saved_run(&self, programs: &[String], arguments: &[String]) -> Option<PowerRun> {
+        let saved = if self.is_resumable { self.saved() } else { Vec::new() };
+        saved.into_iter().find(|run| run.programs == programs && run.arguments == arguments)
     }
 
-    /// What tells the runner, the server and its description from others.
+    /// The digests that identify the runner, the server and the target file.
     fn programs(&self, subject: &Subject) -> Vec<String> {
         let target = self.words.iter().filter_map(|word| word.strip_prefix("--target="));
         let files = [Path::new(OWN_PROGRAM)].into_iter().chain(subject.program.as_deref());
         files.chain(target.map(Path::new)).filter_map(digest).collect()
     }
 
-    /// Where a run has its plan that does not draw one, and what that says.
+    /// The path and content of the subject's fixed plan, if it has one.
     fn plan(&self, subject: &Subject, seed: u64) -> Option<(PathBuf, &'static str)> {
         let card = subject.card.filter(|_| self.is_aimed)?;
         let (_, text) = PLANS.iter().find(|(mutant, _)| *mutant == card.mutant)?;
@@ -449,14 +474,15 @@ impl Measurement {
         words
     }
 
-    /// `Simulated: seeds 1..100 of 60s. Real runs: seeds 1..5 of 60s, with what `run` does by default.`
+    /// Describes the method, as in `Simulated: seeds 1..100 of 60s. Real runs: seeds 1..5 of 60s,
+    /// with default settings.`
     fn in_words(&self) -> String {
         let of = |(seeds, time): &Seeds| {
             format!("seeds {}..{} of {}", seeds.start(), seeds.end(), in_words(*time))
         };
         let how = match self.is_aimed {
-            true => "with the workload and the faults that each bug needs, or by its own plan",
-            false => "with what `run` does by default",
+            true => "with the workload and faults, or the plan, that expose each bug",
+            false => "with default settings",
         };
         let simulated = self.simulated.iter().map(|it| format!("Simulated: {}.", of(it)));
         let real = self.real.iter().map(|it| format!("Real runs: {}, {how}.", of(it)));
@@ -465,7 +491,7 @@ impl Measurement {
 }
 
 const HEAD: &str = "\
-| mutant | what is wrong | rule | seam | makes it show | simulator | real runs | runs for 95 % | first check to fire | model checker |
+| mutant | bug | rule | seam | exposed by | simulator | real runs | runs for 95 % | first check to fire | model checker |
 |---|---|---|---|---|---|---|---|---|---|
 ";
 
@@ -479,7 +505,7 @@ impl Measured<'_> {
         let mut row = format!("{:26} {}\n", self.subject.name, self.subject.broken);
         for (layer, detection) in self.layers() {
             let runs = detection.found().runs_for_95();
-            let runs = runs.map(|runs| format!("; {runs} for 95 %")).unwrap_or_default();
+            let runs = runs.map(|runs| format!("; {runs} runs for 95 %")).unwrap_or_default();
             let checks = detection.checks().into_iter();
             let checks: Vec<String> =
                 checks.map(|(name, count)| format!("{name} {count}")).collect();
@@ -497,7 +523,7 @@ impl Measured<'_> {
             detection.as_ref().map_or("not run".to_owned(), Detection::cell)
         };
         let runs = self.real.as_ref().and_then(|it| it.found().runs_for_95());
-        // What a user sees counts more than what the simulator does.
+        // Prefer real runs, because they are what users see.
         let found = [&self.real, &self.simulated].into_iter().flatten();
         let checks = found.map(Detection::checks).find(|checks| !checks.is_empty());
         let checks = checks.unwrap_or_default().into_iter().take(2).map(|(check, _)| check);
@@ -544,7 +570,8 @@ impl Measured<'_> {
         })
     }
 
-    /// Why nothing that was measured means much; `None`: it is no control, or came out as it has to.
+    /// Explains why this control failed, which invalidates the measurement. Returns `None` if it
+    /// succeeded or is not a control.
     fn failed_control(&self) -> Option<String> {
         let has_to_find = self.subject.has_to_find?;
         let name = &self.subject.name;
@@ -554,15 +581,17 @@ impl Measured<'_> {
         let (layer, run) =
             self.layers().find_map(|(layer, runs)| Some((layer, runs.0.iter().find(is_wrong)?)))?;
         let found = match &run.check {
-            Some(check) => format!("`{check}` found a violation where there is none"),
-            None => "no violation was found where the checker was told to report one".to_owned(),
+            Some(check) => format!("`{check}` reported a violation in a correct server"),
+            None => {
+                "the checker was forced to report a violation, but none was reported".to_owned()
+            }
         };
         let folder = run.run.as_ref().map(|run| format!(", run {run}")).unwrap_or_default();
         Some(format!("the control `{name}` failed ({layer}, seed {}{folder}): {found}", run.seed))
     }
 }
 
-/// `Real runs: 33 of 35 bugs found, 30 of them in most runs.`
+/// Summarizes each layer, as in `real runs: 33 of 35 bugs found, 30 of them in most runs`.
 fn summary(all: &[Measured<'_>]) -> String {
     let mut bugs: BTreeMap<&str, Vec<&Detection>> = BTreeMap::new();
     for measured in all.iter().filter(|it| it.subject.has_to_find.is_none()) {
@@ -577,13 +606,14 @@ fn summary(all: &[Measured<'_>]) -> String {
     bugs.into_iter().map(line).collect()
 }
 
-/// A run that could not be carried out says nothing about its bug.
+/// The error of the first real run that could not be executed. Such a run says nothing about its
+/// bug.
 fn failed(all: &[Measured<'_>]) -> Option<String> {
     let why = all.iter().find_map(|it| it.real.as_ref()?.failed())?;
-    Some(format!("not every real run could be carried out: {why}"))
+    Some(format!("some real runs could not be executed: {why}"))
 }
 
-/// What all of it comes to: a control that failed weighs more than a run that could not be carried out.
+/// The overall exit status. A failed control outranks a run that could not be executed.
 fn end(all: &[Measured<'_>]) -> Exit {
     let controls: Vec<String> = all.iter().filter_map(Measured::failed_control).collect();
     controls.iter().for_each(|why| print_error(&format!("error: {why}")));
@@ -605,7 +635,7 @@ mod tests {
     use crate::workload;
 
     fn subjects(line: &str) -> Vec<Subject> {
-        let words = ["whitewater", "power"].into_iter().chain(line.split_whitespace());
+        let words = ["whitewater", "mutation-test"].into_iter().chain(line.split_whitespace());
         let Command::Power(arguments) = Cli::try_parse_from(words).unwrap().command else {
             panic!()
         };
@@ -618,7 +648,7 @@ mod tests {
             real: Some((1..=3, Duration::from_secs(60))),
             is_aimed: false,
             words: vec!["--fail-fast".into()],
-            goes_on: true,
+            is_resumable: true,
             runs_dir: runs_dir.to_owned(),
             threads: 1,
         }
@@ -634,7 +664,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_measured_is_all_that_a_target_has_or_what_is_named() {
+    fn subjects_are_all_mutants_or_the_named_ones() {
         let names =
             |line: &str| subjects(line).into_iter().map(|it| it.name).collect::<Vec<_>>().join(" ");
         assert_eq!(subjects("").len(), CATALOGUE.len() + 2);
@@ -647,7 +677,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_is_a_default_one_or_has_what_its_bug_needs() {
+    fn aimed_runs_use_the_settings_that_expose_the_bug() {
         let mut measurement = measurement(Path::new("runs"));
         let [subject] = &subjects("--mutants no-dedupe")[..] else { panic!() };
         let plain = [
@@ -668,7 +698,7 @@ mod tests {
     }
 
     #[test]
-    fn a_measurement_goes_on_with_the_same_runs_of_the_same_programs() {
+    fn a_measurement_resumes_only_with_the_same_programs_and_arguments() {
         let folder = tempfile::tempdir().unwrap();
         let mut measurement = measurement(folder.path());
         let [subject] = &subjects("--mutants no-dedupe")[..] else { panic!() };
@@ -679,13 +709,13 @@ mod tests {
         POWER.write(folder.path(), [&made]).unwrap();
         assert_eq!(measurement.real_run(subject, 1).unwrap(), Ok(made.clone()));
         let is_made = |it: &Measurement, programs: &[String], seed| {
-            it.made_before(programs, &it.arguments(subject, seed)).is_some()
+            it.saved_run(programs, &it.arguments(subject, seed)).is_some()
         };
         assert!(is_made(&measurement, &made.programs, 1));
         assert!(!is_made(&measurement, &made.programs, 2));
         assert!(!is_made(&measurement, &["another".into()], 1));
-        measurement.goes_on = false;
-        assert!(!is_made(&measurement, &made.programs, 1), "`mutants` measures anew");
+        measurement.is_resumable = false;
+        assert!(!is_made(&measurement, &made.programs, 1), "`mutants` always measures again");
     }
 
     #[test]
@@ -698,42 +728,42 @@ mod tests {
                 scope.spawn(move || (first..first + 10).for_each(note));
             }
         });
-        assert_eq!(measurement.noted().len(), 40);
+        assert_eq!(measurement.saved().len(), 40);
     }
 
     #[test]
-    fn a_control_that_failed_is_told_and_ends_with_a_violation() {
+    fn a_failed_control_is_reported_and_exits_with_1() {
         use Verdict::{Pass, Undecided, Violation};
-        for (name, verdicts, told) in [
+        for (name, verdicts, expected) in [
             ("none", &[Pass, Undecided][..], None),
             ("none", &[Pass, Violation], Some("`none` failed (real runs, seed 2): `read-index`")),
             ("canary", &[Violation, Violation], None),
             (
                 "canary",
                 &[Violation, Pass],
-                Some("`canary` failed (real runs, seed 2): no violation"),
+                Some("`canary` failed (real runs, seed 2): the checker was forced"),
             ),
             ("no-dedupe", &[Pass, Violation], None),
         ] {
             let subject = &subjects(&format!("--mutants {name}"))[0];
             let measured = Measured { subject, simulated: None, real: runs(verdicts) };
             let why = measured.failed_control();
-            assert_eq!(why.is_some(), told.is_some(), "{name}: {why:?}");
-            assert!(why.unwrap_or_default().contains(told.unwrap_or_default()), "{name}");
-            let exit = if told.is_some() { Exit::Violation } else { Exit::Pass };
+            assert_eq!(why.is_some(), expected.is_some(), "{name}: {why:?}");
+            assert!(why.unwrap_or_default().contains(expected.unwrap_or_default()), "{name}");
+            let exit = if expected.is_some() { Exit::Violation } else { Exit::Pass };
             assert_eq!(end(&[measured]), exit, "{name}");
         }
     }
 
     #[test]
-    fn rows_say_how_often_how_soon_and_what_is_needed() {
+    fn rows_show_rate_time_and_runs_needed() {
         use Verdict::{Pass, Undecided, Violation};
         let subject = &subjects("--mutants no-dedupe")[0];
         let real = runs(&[Violation, Pass, Violation, Undecided, Violation]);
         let measured = Measured { subject, simulated: None, real };
         let row = measured.row();
         assert!(
-            row.ends_with("real runs  3 of 5 (23–88 %), 1.5 s; 4 for 95 %; read-index 3\n"),
+            row.ends_with("real runs  3 of 5 (23–88 %), 1.5 s; 4 runs for 95 %; read-index 3\n"),
             "{row}"
         );
         let row = measured.row_markdown();
@@ -755,13 +785,13 @@ mod tests {
         let page = include_str!("../../../docs/mutants.md");
         for card in &CATALOGUE {
             let cell = format!("| `{}` | {} |", card.name, card.broken);
-            let hint = "run: whitewater power --mutants NAME --layer both --markdown";
+            let hint = "run: whitewater mutation-test --mutants NAME --layer both --markdown";
             assert!(page.contains(&cell), "{} is not in docs/mutants.md; {hint}", card.name);
         }
     }
 
     #[test]
-    fn every_card_names_what_a_run_can_do() {
+    fn every_mutant_names_a_valid_workload_and_faults() {
         for card in &CATALOGUE {
             let real = card.real;
             assert!(

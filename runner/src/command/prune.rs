@@ -1,7 +1,7 @@
-//! `whitewater prune`: removes old runs, and says what that frees.
+//! `whitewater prune`: deletes old runs and reports the space freed.
 //!
-//! What a person wants to keep is one thing; what must not go whatever they want is another. A run that is still going
-//! on, that nobody judged or looked at, or whose failure somebody has written down is left where it is, and told.
+//! Some runs are protected regardless of `--keep`, such as those that are still running, were never
+//! checked, or show a known failure. The output gives the reason for each.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -26,11 +26,11 @@ use crate::store::{RunFolder, read_record};
 #[derive(Debug, Args)]
 #[command(after_help = RULES)]
 pub(crate) struct PruneArguments {
-    /// What is kept: runs of the last 30d, those that did not pass (failed), or the newest N. May be given
-    /// several times: a run stays where any of them keeps it
+    /// Runs to keep: those newer than an age such as 30d, those that did not pass (`failed`), or
+    /// the newest N. If repeated, a run is kept if any rule matches
     #[arg(long, required = true, value_name = "30d|failed|N")]
     keep: Vec<Keep>,
-    /// Only say what would be removed, and what that would free
+    /// Show which runs would be deleted, without deleting them
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -39,13 +39,18 @@ pub(crate) struct PruneArguments {
 
 const RULES: &str = "\
 Examples:
-  whitewater prune --keep 30d --dry-run   what would go, if thirty days were kept
-  whitewater prune --keep failed          only what did not pass is kept
+  # Show which runs are older than 30 days
+  whitewater prune --keep 30d --dry-run
+  # Keep only the runs that did not pass
+  whitewater prune --keep failed
 
-Whatever is asked for, these stay: a run that is still going on, one that nobody judged, the first run of
-each failure, the first with a smaller plan for it, runs whose failure is known (`[[known]]` in whitewater.toml, and in nights), and
-what `latest` and `last-failed` lead to.
-The index keeps a line of every run. Folders that are no runs are left alone.";
+These runs are never deleted:
+  - runs that are in progress or were never checked
+  - the first run of each failure, and the first with a shrunk plan
+  - runs with a known failure (`[[known]]` in whitewater.toml or a campaign)
+  - the runs that `latest` and `last-failed` point to
+
+The index keeps a line for each deleted run. Other folders are not touched.";
 
 pub(crate) fn run(arguments: &PruneArguments) -> anyhow::Result<Exit> {
     let store = arguments.store.open();
@@ -57,46 +62,48 @@ pub(crate) fn run(arguments: &PruneArguments) -> anyhow::Result<Exit> {
         .map(|name| (name, fs::canonicalize(store.root().join(name)).unwrap_or_default()));
     let (mut folders, mut runs) = (Vec::new(), Vec::new());
     for folder in store.list()? {
-        // What has another name was put there by somebody else.
+        // A folder without a run id as its name was not created by this tool.
         let Some(started) = folder.started() else { continue };
         let path = folder.path.canonicalize().unwrap_or_default();
         let linked = links.iter().find(|(_, target)| *target == path).map(|(name, _)| *name);
         let is_shrunk = folder.join(SHRUNK_PLAN).exists();
-        runs.push(Candidate { started, judged: judged(&folder), linked, is_shrunk });
+        runs.push(Candidate { started, checked: checked(&folder), linked, is_shrunk });
         folders.push(folder);
     }
     let known = known(store.root(), now)?;
-    let fates = fates(&runs, &arguments.keep, &known, now);
+    let decisions = decisions(&runs, &arguments.keep, &known, now);
     let has_index = !arguments.dry_run && store.root().join(INDEX).exists();
-    // It keeps a line of every run, also of those that nobody had put into it.
+    // Update the index first, so that it keeps a line for every run that is about to be deleted.
     if has_index
-        && fates.iter().any(|fate| matches!(fate, Fate::Goes))
+        && decisions.iter().any(|decision| matches!(decision, Decision::Remove))
         && let Err(error) = whitewater_reports::write_index(store.root())
     {
-        // On a full disk, which is why somebody prunes.
+        // Continue anyway: the likely cause is a full disk, which is the reason for pruning.
         print_error(&format!(
-            "warning: the index keeps no line of runs that it does not have yet: {error}"
+            "warning: could not update the index, so it will not list deleted runs that it did \
+             not have yet: {error}"
         ));
     }
-    let (mut bytes, mut removed, mut spared) = (0, 0, 0);
-    for ((folder, run), fate) in folders.iter().zip(&runs).zip(&fates) {
-        let verdict = run.judged.as_ref().map_or("no verdict".into(), |(it, _)| it.to_string());
-        match fate {
-            Fate::Wanted => {}
-            Fate::Spared(reason) => {
-                spared += 1;
-                print(&format!("stays  {}  {verdict}: {reason}\n", folder.id));
+    let (mut bytes, mut removed, mut protected) = (0, 0, 0);
+    for ((folder, run), decision) in folders.iter().zip(&runs).zip(&decisions) {
+        let verdict = run.checked.as_ref().map_or("no verdict".into(), |(it, _)| it.to_string());
+        match decision {
+            Decision::Kept => {}
+            Decision::Protected(reason) => {
+                protected += 1;
+                print(&format!("keep    {}  {verdict}: {reason}\n", folder.id));
             }
-            Fate::Goes => {
+            Decision::Remove => {
                 let own = disk_bytes(&folder.path);
-                // Removing the others took its time, in which somebody may have begun to use this one.
+                // Another process may have started to use this run while the others were being
+                // deleted.
                 if !arguments.dry_run && !store.remove(folder)? {
-                    spared += 1;
-                    print(&format!("stays  {}  {}\n", folder.id, RUNNING));
+                    protected += 1;
+                    print(&format!("keep    {}  {}\n", folder.id, RUNNING));
                     continue;
                 }
                 (bytes, removed) = (bytes + own, removed + 1);
-                print(&format!("goes   {}  {verdict}, {}\n", folder.id, size(own)));
+                print(&format!("remove  {}  {verdict}, {}\n", folder.id, size(own)));
             }
         }
     }
@@ -104,52 +111,54 @@ pub(crate) fn run(arguments: &PruneArguments) -> anyhow::Result<Exit> {
         whitewater_reports::write_index(store.root()).context("write the index")?;
     }
     let would = if arguments.dry_run { "would be removed" } else { "removed" };
-    let beyond = match spared {
+    let beyond = match protected {
         0 => String::new(),
-        _ => format!("; kept for the reasons given: {spared}"),
+        _ => format!("; {protected} protected"),
     };
     print(&format!("{removed} of {} runs {would}: {}{beyond}\n", folders.len(), size(bytes)));
     Ok(Exit::Pass)
 }
 
-/// Why a run is left that has no verdict of its own.
-const RUNNING: &str = "it is going on, or being made again";
-const UNJUDGED: &str = "nobody judged it; `check RUN --write` does";
-const UNREADABLE: &str = "its record cannot be read; `show RUN` says why";
+/// Reasons for keeping a run whose verdict is not available.
+const RUNNING: &str = "still running, or being replayed";
+const UNCHECKED: &str = "never checked; run `check RUN --write`";
+const UNREADABLE: &str = "its record is unreadable; run `show RUN` for details";
 
-/// A run's verdict, and what groups its failure with others.
-type Judged = Result<(Verdict, Option<String>), &'static str>;
+/// A run's verdict and failure signature, or the reason why it has none.
+type Checked = Result<(Verdict, Option<String>), &'static str>;
 
-fn judged(folder: &RunFolder) -> Judged {
+fn checked(folder: &RunFolder) -> Checked {
     if folder.is_in_use() {
         return Err(RUNNING);
     }
     match read_record(folder) {
-        Ok(None) => Err(UNJUDGED),
-        // A record that was copied here is another run's.
+        Ok(None) => Err(UNCHECKED),
+        // A record with a different id was copied from another run.
         Ok(Some(record)) if record.id == folder.id => Ok((record.verdict, failure(&record))),
         Ok(Some(_)) | Err(_) => Err(UNREADABLE),
     }
 }
 
-/// What groups a run's failure with others; `None` where nothing failed that somebody has to look at.
+/// The signature of a run's violation. Returns `None` if there is no violation, or if it was
+/// intended.
 fn failure(record: &RunRecord) -> Option<String> {
-    let is_meant = match &record.settings.part {
+    let is_intended = match &record.settings.part {
         Some(Part::Night { control, .. }) => *control,
         Some(Part::Replay { .. } | Part::Shrink { .. }) => true,
         Some(Part::Compare { .. }) | None => false,
     };
-    let is_own = record.settings.mutant.is_none() && !is_meant;
-    // Older builds wrote no signature: then each stands for itself.
+    let is_own = record.settings.mutant.is_none() && !is_intended;
+    // Older builds wrote no signature, so each of their failures counts as distinct.
     let signature = || record.signature.clone().unwrap_or_else(|| record.id.clone());
     (is_own && record.verdict == Verdict::Violation).then(signature)
 }
 
-/// The failures that nights and the configuration have as known and that have not expired. A list that cannot be read is named.
+/// The unexpired known failures from campaign records and whitewater.toml. Warns about any list
+/// that is unreadable.
 fn known(root: &Path, now: Timestamp) -> anyhow::Result<Known> {
     let today = now.strftime("%Y-%m-%d").to_string();
     let mut known = Known::default();
-    let nights = night::shards(root).context("list the nights")?.into_iter();
+    let nights = night::shards(root).context("list the campaigns")?.into_iter();
     let nights = nights.map(|path| {
         let record = night::NightRecord::read(&path).map_err(|error| error.to_string());
         record.map(|record| record.map(|record| record.known).unwrap_or_default())
@@ -174,7 +183,7 @@ fn known(root: &Path, now: Timestamp) -> anyhow::Result<Known> {
     Ok(known)
 }
 
-/// What a folder takes of the disk. What cannot be looked at counts nothing.
+/// The disk usage of a folder. Unreadable entries count as zero.
 fn disk_bytes(path: &Path) -> u64 {
     const BLOCK_BYTES: u64 = 512;
     let Ok(metadata) = fs::symlink_metadata(path) else { return 0 };
@@ -217,64 +226,64 @@ impl FromStr for Keep {
 
 struct Candidate {
     started: Timestamp,
-    judged: Judged,
-    /// `latest` or `last-failed` leads to it.
+    checked: Checked,
+    /// The link that points to this run: `latest` or `last-failed`.
     linked: Option<&'static str>,
-    /// A smaller plan was looked for, and what that found lies in its folder.
+    /// The run folder contains a shrunk plan.
     is_shrunk: bool,
 }
 
-/// The failures that somebody has written down.
+/// The known failures.
 #[derive(Clone, Debug, Default)]
 struct Known {
     signatures: BTreeSet<String>,
-    /// Some list cannot be read, and any failure may be in it.
+    /// A list was unreadable, so any failure might be known.
     is_partial: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Fate {
-    Wanted,
-    /// It is not wanted, and stays all the same: why.
-    Spared(String),
-    Goes,
+enum Decision {
+    Kept,
+    /// No `--keep` rule matches, but the run is protected for this reason.
+    Protected(String),
+    Remove,
 }
 
-/// What is to become of each run, oldest first.
-fn fates(runs: &[Candidate], keep: &[Keep], known: &Known, now: Timestamp) -> Vec<Fate> {
+/// Decides which runs to keep. `runs` must be sorted oldest first.
+fn decisions(runs: &[Candidate], keep: &[Keep], known: &Known, now: Timestamp) -> Vec<Decision> {
     let (mut seen, mut shrunk) = (BTreeSet::new(), BTreeSet::new());
-    let fate = |(at, run): (usize, &Candidate)| {
-        let failure = run.judged.as_ref().ok().and_then(|(_, failure)| failure.as_deref());
+    let decision = |(at, run): (usize, &Candidate)| {
+        let failure = run.checked.as_ref().ok().and_then(|(_, failure)| failure.as_deref());
         let is_first = failure.is_some_and(|failure| seen.insert(failure.to_owned()));
         let has_first_plan =
             run.is_shrunk && failure.is_some_and(|failure| shrunk.insert(failure.to_owned()));
         let is_wanted = keep.iter().any(|keep| match keep {
             Keep::Younger(age) => now.duration_since(run.started) <= *age,
             Keep::Newest(count) => runs.len() - at <= *count,
-            Keep::Failed => !matches!(run.judged, Ok((Verdict::Pass, _))),
+            Keep::Failed => !matches!(run.checked, Ok((Verdict::Pass, _))),
         });
-        let reason = match (&run.judged, failure) {
+        let reason = match (&run.checked, failure) {
             (Err(why), _) => Some((*why).to_owned()),
             (_, Some(failure)) if known.signatures.contains(failure) => {
                 Some(format!("{failure} is a known failure"))
             }
             (_, Some(_)) if known.is_partial => {
-                Some("a list of known failures cannot be read, and may have it".to_owned())
+                Some("its failure may be in a list of known failures that is unreadable".to_owned())
             }
-            // What one looks at first, and has not written down as known.
+            // Keep the first example of each new failure.
             (_, Some(failure)) if is_first => Some(format!("the first run with {failure}")),
             (_, Some(failure)) if has_first_plan => {
                 Some(format!("it has the smallest plan for {failure}"))
             }
-            _ => run.linked.map(|name| format!("`{name}` leads to it")),
+            _ => run.linked.map(|name| format!("`{name}` points to it")),
         };
         match reason {
-            _ if is_wanted => Fate::Wanted,
-            Some(reason) => Fate::Spared(reason),
-            None => Fate::Goes,
+            _ if is_wanted => Decision::Kept,
+            Some(reason) => Decision::Protected(reason),
+            None => Decision::Remove,
         }
     };
-    runs.iter().enumerate().map(fate).collect()
+    runs.iter().enumerate().map(decision).collect()
 }
 
 #[cfg(test)]
@@ -283,33 +292,33 @@ mod tests {
 
     const DAY_S: i64 = 86_400;
 
-    /// A run of so many days after the beginning of time.
-    fn run(day: i64, judged: Judged) -> Candidate {
+    /// A run that started `day` days after the Unix epoch.
+    fn run(day: i64, checked: Checked) -> Candidate {
         let started = Timestamp::from_second(day * DAY_S).unwrap();
-        Candidate { started, judged, linked: None, is_shrunk: false }
+        Candidate { started, checked, linked: None, is_shrunk: false }
     }
 
-    fn judged(verdict: Verdict, failure: Option<&str>) -> Judged {
+    fn checked(verdict: Verdict, failure: Option<&str>) -> Checked {
         Ok((verdict, failure.map(str::to_owned)))
     }
 
-    fn pass() -> Judged {
-        judged(Verdict::Pass, None)
+    fn pass() -> Checked {
+        checked(Verdict::Pass, None)
     }
 
-    fn spared(why: &str) -> Fate {
-        Fate::Spared(why.to_owned())
+    fn protected(why: &str) -> Decision {
+        Decision::Protected(why.to_owned())
     }
 
-    fn of(runs: &[Candidate], keep: &[&str], known: &[&str]) -> Vec<Fate> {
+    fn of(runs: &[Candidate], keep: &[&str], known: &[&str]) -> Vec<Decision> {
         let keep: Vec<Keep> = keep.iter().map(|keep| keep.parse().unwrap()).collect();
         let signatures = known.iter().map(|known| (*known).to_owned()).collect();
         let known = Known { signatures, is_partial: false };
-        fates(runs, &keep, &known, Timestamp::from_second(100 * DAY_S).unwrap())
+        decisions(runs, &keep, &known, Timestamp::from_second(100 * DAY_S).unwrap())
     }
 
     #[test]
-    fn what_is_wanted_is_read_as_people_write_it() {
+    fn keep_rules_are_parsed() {
         assert_eq!("failed".parse(), Ok(Keep::Failed));
         assert_eq!("20".parse(), Ok(Keep::Newest(20)));
         assert_eq!("30d".parse(), Ok(Keep::Younger(SignedDuration::from_hours(30 * 24))));
@@ -320,14 +329,14 @@ mod tests {
     }
 
     #[test]
-    fn a_run_stays_where_any_wish_keeps_it() {
+    fn a_run_is_kept_if_any_rule_matches() {
         let runs = [
             run(10, pass()),
-            run(11, judged(Verdict::Undecided, None)),
+            run(11, checked(Verdict::Undecided, None)),
             run(80, pass()),
             run(99, pass()),
         ];
-        let (wanted, goes) = (Fate::Wanted, Fate::Goes);
+        let (wanted, goes) = (Decision::Kept, Decision::Remove);
         let [w, g] = [&wanted, &goes].map(Clone::clone);
         assert_eq!(of(&runs, &["30d"], &[]), [g.clone(), g.clone(), w.clone(), w.clone()]);
         assert_eq!(of(&runs, &["1"], &[]), [g.clone(), g.clone(), g.clone(), w.clone()]);
@@ -337,55 +346,55 @@ mod tests {
     }
 
     #[test]
-    fn what_is_running_unjudged_unreadable_known_or_new_is_never_removed() {
-        let stale = |day| run(day, judged(Verdict::Violation, Some("linearizability/stale-read")));
-        let split = |day| run(day, judged(Verdict::Violation, Some("vote-once")));
+    fn protected_runs_are_never_removed() {
+        let stale = |day| run(day, checked(Verdict::Violation, Some("linearizability/stale-read")));
+        let split = |day| run(day, checked(Verdict::Violation, Some("vote-once")));
         let mut last = run(9, pass());
         last.linked = Some("latest");
         let runs = [
             run(1, Err(RUNNING)),
-            run(2, Err(UNJUDGED)),
+            run(2, Err(UNCHECKED)),
             run(3, Err(UNREADABLE)),
             stale(4),
             stale(5),
             split(6),
             split(7),
-            // A mutant's, a control's.
-            run(8, judged(Verdict::Violation, None)),
+            // An intended violation, from a mutant or a control.
+            run(8, checked(Verdict::Violation, None)),
             last,
         ];
         let expected = [
-            spared(RUNNING),
-            spared(UNJUDGED),
-            spared(UNREADABLE),
-            spared("the first run with linearizability/stale-read"),
-            Fate::Goes,
-            spared("vote-once is a known failure"),
-            spared("vote-once is a known failure"),
-            Fate::Goes,
-            spared("`latest` leads to it"),
+            protected(RUNNING),
+            protected(UNCHECKED),
+            protected(UNREADABLE),
+            protected("the first run with linearizability/stale-read"),
+            Decision::Remove,
+            protected("vote-once is a known failure"),
+            protected("vote-once is a known failure"),
+            Decision::Remove,
+            protected("`latest` points to it"),
         ];
         assert_eq!(of(&runs, &["0"], &["vote-once"]), expected);
     }
 
     #[test]
-    fn one_smallest_plan_of_each_failure_stays_and_all_failures_while_known_ones_cannot_be_read() {
+    fn shrunk_plans_and_possibly_known_failures_are_protected() {
         let stale = |day, is_shrunk| {
-            let judged = judged(Verdict::Violation, Some("linearizability/stale-read"));
-            Candidate { is_shrunk, ..run(day, judged) }
+            let checked = checked(Verdict::Violation, Some("linearizability/stale-read"));
+            Candidate { is_shrunk, ..run(day, checked) }
         };
         let runs = [stale(1, false), stale(2, true), stale(3, true), run(4, pass())];
         let expected = [
-            spared("the first run with linearizability/stale-read"),
-            spared("it has the smallest plan for linearizability/stale-read"),
-            Fate::Goes,
-            Fate::Goes,
+            protected("the first run with linearizability/stale-read"),
+            protected("it has the smallest plan for linearizability/stale-read"),
+            Decision::Remove,
+            Decision::Remove,
         ];
         assert_eq!(of(&runs, &["0"], &[]), expected);
         let known = Known { is_partial: true, ..Known::default() };
-        let fates = fates(&runs, &[Keep::Newest(0)], &known, Timestamp::MAX);
-        let unlisted = "a list of known failures cannot be read, and may have it";
-        assert_eq!(fates[..3], [(); 3].map(|()| spared(unlisted)));
-        assert_eq!(fates[3], Fate::Goes);
+        let decisions = decisions(&runs, &[Keep::Newest(0)], &known, Timestamp::MAX);
+        let unlisted = "its failure may be in a list of known failures that is unreadable";
+        assert_eq!(decisions[..3], [(); 3].map(|()| protected(unlisted)));
+        assert_eq!(decisions[3], Decision::Remove);
     }
 }

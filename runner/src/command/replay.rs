@@ -1,8 +1,9 @@
-//! `whitewater replay`: makes a failed run again, and says how often its violation comes again. `shrink` begins from the
-//! same [`Original`].
+//! `whitewater replay`: repeats a failed run and measures how often its violation recurs. `shrink`
+//! starts from the same [`Original`].
 //!
-//! The plan is the same, the interleaving is not: real processes are not deterministic. A simulated run is, so once is
-//! enough, and it has to be the same bit for bit.
+//! A real run repeats the plan but not the interleaving, because real processes are not
+//! deterministic. A simulated run is deterministic, so it is repeated once and must match bit for
+//! bit.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -38,37 +39,41 @@ use crate::store::{RunFolder, Store, any_record};
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct ReplayArguments {
-    /// A run with a violation: a folder, the beginning of its id, latest, last-failed
+    /// A run with a violation: a folder, an id prefix, `latest` or `last-failed`
     #[arg(default_value = LAST_FAILED)]
     run: String,
-    /// How many times; a simulated run is made again once, for it can only be the same
+    /// Number of repeats. A simulated run is deterministic and is repeated only once
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=1000), value_name = "N")]
     times: u32,
-    /// Keep only the clients and the key that the violation was seen by
+    /// Use only the clients and the key that appear in the violation's witness
     #[arg(long)]
     witness: bool,
-    /// Live through every run to its end, also where its violation is certain before
+    /// Finish every run, even after its violation is certain
     #[arg(long)]
     keep_going: bool,
     #[command(flatten)]
     store: StoreArguments,
-    /// Print one JSON object a line on stdout, one for each run; the last one sums up
+    /// Print one JSON object per run on stdout, then a summary object
     #[arg(long)]
     json: bool,
 }
 
 const EXAMPLES: &str = "\
-Examples:
-  whitewater replay                     the newest run with a violation, ten times
-  whitewater replay 7f3a --times 3      another one, three times
+Exit codes:
+  1  The same violation occurred at least once
+  3  The violation was not reproduced
 
-Exit code 1 where the same violation came again at least once, else 3.";
+Examples:
+  # Repeat the newest run with a violation ten times
+  whitewater replay
+  # Repeat a specific run three times
+  whitewater replay 7f3a --times 3";
 
 pub(crate) fn run(arguments: &ReplayArguments) -> anyhow::Result<Exit> {
     Ok(series::wait_for(replay(arguments, Loudness::of(arguments.json)))?.exit)
 }
 
-/// Makes a run that has just failed again, for whoever wants to know its rate.
+/// Replays a run that has just failed, to measure its reproduction rate.
 pub(crate) async fn after_run(folder: &Path, times: u32) -> anyhow::Result<Looked> {
     let arguments = ReplayArguments {
         run: folder.display().to_string(),
@@ -92,10 +97,10 @@ async fn replay(arguments: &ReplayArguments, loudness: Loudness) -> anyhow::Resu
     if original.record.settings.is_simulated() {
         return in_simulator(arguments, &original, loudness);
     }
-    // A plan with fewer clients is another plan, and a server that was mended another server: their rates say nothing of
-    // the run that failed.
-    let is_noted = !original.warn_of_another_build(loudness) && !arguments.witness;
-    on_processes(arguments, &original, is_noted, loudness).await
+    // Save the rate only if both the plan and the server are unchanged. Otherwise it does not
+    // describe the original run.
+    let saves_rate = !original.warn_of_another_build(loudness) && !arguments.witness;
+    on_processes(arguments, &original, saves_rate, loudness).await
 }
 
 fn plan_of(
@@ -109,12 +114,13 @@ fn plan_of(
     let findings = original.record.analysis.checks.iter().flat_map(|check| &check.findings);
     let Some(witness) = findings.filter_map(|finding| finding.witness.as_ref()).next() else {
         return Err(usage(
-            "--witness: no client saw this violation, it was read from what servers told; leave it out",
+            "--witness: this violation was found in the servers' own data, not in client \
+             operations; remove --witness",
         ));
     };
     let plan = of_witness(&original.plan, witness);
-    loudness.say(&format!("--witness keeps what the violation was seen by: {}", plan.size()));
-    fs::create_dir_all(original.folder.join(REPLAY_RUNS)).context("make the folder of replays")?;
+    loudness.say(&format!("--witness reduced the plan to {}", plan.size()));
+    fs::create_dir_all(original.folder.join(REPLAY_RUNS)).context("create the replay folder")?;
     original.folder.write_json(WITNESS_PLAN, &plan)?;
     Ok(original.folder.join(WITNESS_PLAN))
 }
@@ -122,7 +128,7 @@ fn plan_of(
 async fn on_processes(
     arguments: &ReplayArguments,
     original: &Original,
-    mut is_noted: bool,
+    mut saves_rate: bool,
     loudness: Loudness,
 ) -> anyhow::Result<Looked> {
     let plan = plan_of(arguments, original, loudness)?;
@@ -138,15 +144,18 @@ async fn on_processes(
             break;
         }
         let shown = Shown::of_run(&ended, &original.signature);
-        if is_noted && ended.record.as_ref().is_some_and(|it| original.has_other_server(it)) {
-            loudness.warn("the server was built anew since that run: the rate is its own");
-            is_noted = false;
+        if saves_rate && ended.record.as_ref().is_some_and(|it| original.has_other_server(it)) {
+            loudness.warn(
+                "the server has been rebuilt since the original run; the rate applies to the new \
+                 build",
+            );
+            saves_rate = false;
         }
-        tell_run((number, arguments.times), &shown, &ended, loudness);
+        report_run((number, arguments.times), &shown, &ended, loudness);
         match (shown, ended.folder) {
             (Shown::Failed(why), _) => {
                 failed += 1;
-                missing = Some(format!("`replay` could not be carried out: {why}"));
+                missing = Some(format!("`replay` could not be executed: {why}"));
                 continue;
             }
             (Shown::Other(signature), Some(folder)) => {
@@ -155,19 +164,22 @@ async fn on_processes(
             (shown, _) => rate.hits += u64::from(shown == Shown::Same),
         }
         rate.runs += 1;
-        if is_noted {
+        if saves_rate {
             original.folder.write_json(REPLAYS, &rate)?;
         }
     }
-    if rate.runs > 0 && is_noted {
+    if rate.runs > 0 && saves_rate {
         whitewater_reports::write_all(&original.folder.path).context("write the report")?;
     }
-    if !is_noted {
-        loudness.say("that run's report does not tell this rate: it is of another plan or server");
+    if !saves_rate {
+        loudness.say(
+            "this rate is not added to the original report, because the plan or the server \
+             differs",
+        );
     }
     let failed_too = match failed {
         0 => String::new(),
-        failed => format!("; {failed} more could not be carried out"),
+        failed => format!("; {failed} more could not be executed"),
     };
     loudness.say(&format!("reproduced in {rate}{failed_too}"));
     loudness.event(&summary(original, rate, failed));
@@ -179,7 +191,7 @@ async fn on_processes(
     Ok(Looked { exit, missing: missing.filter(|_| rate.runs == 0), others })
 }
 
-fn tell_run((number, times): (u32, u32), shown: &Shown, ended: &Ended, loudness: Loudness) {
+fn report_run((number, times): (u32, u32), shown: &Shown, ended: &Ended, loudness: Loudness) {
     let took_ms = ended.record.as_ref().map_or(0, |record| record.duration_ms);
     let took = match took_ms {
         0 => String::new(),
@@ -203,7 +215,8 @@ fn summary(original: &Original, rate: Rate, failed: u32) -> Value {
     })
 }
 
-/// The same seed is the same run, unless the server or the simulator is another one.
+/// Replays a simulated run. The same seed gives the same run, unless the server or the simulator
+/// has changed.
 fn in_simulator(
     arguments: &ReplayArguments,
     original: &Original,
@@ -211,10 +224,11 @@ fn in_simulator(
 ) -> anyhow::Result<Looked> {
     if arguments.witness {
         return Err(usage(
-            "--witness: with fewer clients a simulated run is another one; `shrink` finds a smaller plan",
+            "--witness does not work for simulated runs, because removing clients changes the \
+             run; use `shrink` to find a smaller plan",
         ));
     }
-    // What cannot be read makes another hash, which is told.
+    // An unreadable history gives a different hash, which is reported below.
     let recorded = HISTORY.read_leniently(&original.folder.path, &mut Vec::new());
     let then = sim::hash_of(&recorded);
     let outcome = sim::outcome(&original.plan, original.plan.seed, original.mutant()?)
@@ -224,7 +238,8 @@ fn in_simulator(
     loudness.say(&match is_identical {
         true => format!("{shown}: the same run, bit for bit (history {then:016x})"),
         false => format!(
-            "{shown}, in another run (history {then:016x}, now {:016x}): the server or the simulator is not the one of then",
+            "{shown}, but the run differs (history {then:016x}, now {:016x}): the server or the \
+             simulator has changed",
             outcome.hash
         ),
     });
@@ -241,14 +256,14 @@ pub(super) struct Original {
     pub(super) folder: RunFolder,
     pub(super) record: RunRecord,
     pub(super) plan: Plan,
-    /// What counts as the same violation.
+    /// The signature that a run must have to count as a reproduction.
     pub(super) signature: String,
-    /// Its folder stays as long as this does.
+    /// A lock that protects the run folder from being pruned.
     _shield: Option<File>,
 }
 
 impl Original {
-    /// Finds it by what a person calls it. Refuses a run that has nothing to be seen again.
+    /// Finds a run by the name the user gave. Fails if the run has no violation.
     pub(super) fn find(store: &Store, name: &str) -> anyhow::Result<Self> {
         let folder = store.find(name)?;
         let record = any_record(&folder)?;
@@ -257,7 +272,8 @@ impl Original {
             let plan = folder.join(PLAN).display().to_string();
             let again = invocation::command(["run", "--plan", &plan]);
             return Err(usage(format!(
-                "{} came to {}, not to a violation: there is nothing to be seen again; `{again}` carries its plan out once more",
+                "{} has no violation to reproduce (verdict: {}); to execute its plan again, run \
+                 `{again}`",
                 folder.id, record.verdict
             )));
         };
@@ -269,9 +285,11 @@ impl Original {
         ranking::leading(&self.record.analysis).map(|(_, finding)| finding)
     }
 
-    /// How many of the plan's faults had begun when the violation was certain: the others have nothing to do with it.
+    /// The number of faults that had started when the violation became certain. Later faults cannot
+    /// have caused it.
     pub(super) fn suspects(&self) -> usize {
-        /// An outage begins with the last success, a moment before what ended the service.
+        /// An outage is dated from the last success, which is shortly before the fault that caused
+        /// it.
         const NEXT_NS: u64 = 1_000_000_000;
         let all = self.plan.faults.len();
         let certain = self.finding().and_then(|finding| {
@@ -287,7 +305,7 @@ impl Original {
         last.map_or(0, |last| last + 1)
     }
 
-    /// The flags that name the same server, started in the same way.
+    /// The flags that select and configure the same server.
     pub(super) fn setup(&self) -> Vec<String> {
         self.record.settings.server_flags()
     }
@@ -313,8 +331,9 @@ impl Original {
         Wanted { arguments, time, part: Some(part), runs_dir }
     }
 
-    /// The files of its server and their digests. Records of earlier builds have one, of the program.
-    fn server_then(&self) -> BTreeMap<PathBuf, String> {
+    /// The original server's files and their digests. Older records have only the executable's
+    /// digest.
+    fn original_server_files(&self) -> BTreeMap<PathBuf, String> {
         let Environment { server_digest, server_files, .. } = &self.record.environment;
         if !server_files.is_empty() || server_digest.is_empty() {
             return server_files.clone();
@@ -323,7 +342,8 @@ impl Original {
         BTreeMap::from([(program.into(), server_digest.clone())])
     }
 
-    /// What tells the server that is there now from others; `None`: a file of it is not there, and may be made by a run.
+    /// The current digest of the server. Returns `None` if one of its files is missing, since a run
+    /// may still build it.
     pub(super) fn server_now(&self) -> Option<String> {
         let files = self.record.environment.server_files.keys();
         let files = files.map(|file| Some((file.clone(), environment::digest(file)?)));
@@ -331,28 +351,30 @@ impl Original {
         files.map(|files| environment::digest_of_all(&files))
     }
 
-    /// Whether a run had another server than this one had: a description may have built it in between.
+    /// Whether `record` used a different server than the original run. The target file may have
+    /// rebuilt it in between.
     pub(super) fn has_other_server(&self, record: &RunRecord) -> bool {
         let [then, now] = [&self.record, record].map(|record| &record.environment);
         let is_known = !then.server_files.is_empty() && !now.server_files.is_empty();
         is_known && then.server_digest != now.server_digest
     }
 
-    /// Says so where the server is not the one of then: what comes now tells of this one. Whether it did.
+    /// Warns if the server has changed since the original run, and returns whether it has.
     pub(super) fn warn_of_another_build(&self, loudness: Loudness) -> bool {
         let is_other = |(file, then): &(PathBuf, String)| {
             environment::digest(file).is_some_and(|now| now != *then)
         };
-        let others: Vec<_> = self.server_then().into_iter().filter(is_other).collect();
+        let others: Vec<_> = self.original_server_files().into_iter().filter(is_other).collect();
         for (file, _) in &others {
             let commit = &self.record.environment.tool_commit;
             let name = match file.to_str() {
                 Some(OWN_PROGRAM) if commit.is_empty() => "whitewater itself".to_owned(),
-                Some(OWN_PROGRAM) => format!("whitewater itself (then of commit {commit})"),
+                Some(OWN_PROGRAM) => format!("whitewater itself (originally commit {commit})"),
                 _ => file.display().to_string(),
             };
             loudness.warn(&format!(
-                "{name} is not what it was in that run: what follows is said of what is there now"
+                "{name} has changed since the original run; the results below apply to the \
+                 current version"
             ));
         }
         !others.is_empty()
@@ -362,10 +384,10 @@ impl Original {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Shown {
     Same,
-    /// Another one, by its signature: a finding of its own.
+    /// A different violation, with this signature.
     Other(String),
     Nothing(Verdict),
-    /// It could not be carried out, which says nothing of the server.
+    /// The run could not be executed, so it says nothing about the server.
     Failed(String),
 }
 
@@ -385,8 +407,9 @@ impl Shown {
                 let why = found.map(|(_, finding)| format!(": {}", finding.explanation));
                 Shown::Failed(reason.clone() + &why.unwrap_or_default())
             }
-            (None, None) => Shown::Failed("it left no record".into()),
-            // Another one may lead its report: a server can have several bugs.
+            (None, None) => Shown::Failed("the run wrote no record".into()),
+            // A server can have several bugs, so the wanted violation may not be the first in the
+            // report.
             (None, Some(record))
                 if ranking::signatures(&record.analysis).iter().any(|it| it == wanted) =>
             {
@@ -420,9 +443,9 @@ impl std::fmt::Display for Shown {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Shown::Same => f.write_str("reproduced"),
-            Shown::Other(signature) => write!(f, "another violation: {signature}"),
+            Shown::Other(signature) => write!(f, "different violation: {signature}"),
             Shown::Nothing(verdict) => write!(f, "not reproduced ({verdict})"),
-            Shown::Failed(reason) => write!(f, "not carried out, and not counted: {reason}"),
+            Shown::Failed(reason) => write!(f, "could not be executed (not counted): {reason}"),
         }
     }
 }
@@ -452,7 +475,7 @@ mod tests {
         let full = Shown::of_run(&Ended { failed, ..Ended::default() }, "a/b");
         assert_eq!(
             full.to_string(),
-            "not carried out, and not counted: exit code 4: the disk is full"
+            "could not be executed (not counted): exit code 4: the disk is full"
         );
         assert!(matches!(Shown::of_run(&Ended::default(), "a/b"), Shown::Failed(_)));
     }
@@ -464,7 +487,7 @@ mod tests {
     }
 
     #[test]
-    fn another_server_is_known_by_any_of_its_files_before_a_run_and_by_the_run_after_it() {
+    fn a_changed_server_is_detected_before_and_after_a_run() {
         let folder = tempfile::tempdir().unwrap();
         let [program, script] = ["sh", "server.py"].map(|name| folder.path().join(name));
         let record = || {
@@ -483,11 +506,11 @@ mod tests {
         assert_ne!(then.server_now().as_ref(), Some(&then.record.environment.server_digest));
         std::fs::remove_file(&script).unwrap();
         assert!(!then.warn_of_another_build(Loudness::SILENT) && then.server_now().is_none());
-        assert!(!then.has_other_server(&RunRecord::default()), "nobody knows");
+        assert!(!then.has_other_server(&RunRecord::default()), "the server is unknown");
     }
 
     #[test]
-    fn a_record_of_an_earlier_build_names_the_server_by_its_parts() {
+    fn server_flags_are_derived_for_older_records() {
         let of =
             |settings: Settings| original(RunRecord { settings, ..RunRecord::default() }).setup();
         let settings = Settings {

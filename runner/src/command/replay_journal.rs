@@ -1,4 +1,5 @@
-//! `whitewater replay-journal`: puts nodes' journals through the protocol core again.
+//! `whitewater replay-journal`: feeds recorded inputs to the Raft core again and compares the
+//! outputs.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -18,27 +19,34 @@ use crate::progress::{Loudness, print, print_error, print_json};
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct ReplayJournalArguments {
-    /// A journal, or a run with journals: a folder, the beginning of its id, latest, last-failed
+    /// A journal file, or a run with journals: a folder, an id prefix, `latest` or `last-failed`
     #[arg(value_name = "FILE|RUN")]
     pub(crate) subject: String,
-    /// Replay by other rules than those recorded under: a mutant's, or `none` for the paper's
+    /// Replay under this mutant's rules, or under the paper's rules with `none` [default: the
+    /// recorded rules]
     #[arg(long, value_name = "NAME", value_parser = rules)]
     pub(crate) mutant: Option<UnderRules>,
     #[command(flatten)]
     pub(crate) store: StoreArguments,
-    /// Print one JSON object a line on stdout, one for each journal
+    /// Print one JSON object per journal on stdout
     #[arg(long)]
     pub(crate) json: bool,
 }
 
 const EXAMPLES: &str = "\
+Exit codes:
+  0  The outputs are identical
+  1  The outputs differ
+  2  No journal in a supported format was found
+  4  A journal is damaged or unreadable
+
 Examples:
-  whitewater replay-journal runs/latest/journal/n1-boot1.journal   must come out alike, byte for byte
-  whitewater replay-journal latest --mutant none                   where did a mutant leave the paper's rules?
+  # Check that a journal replays byte for byte
+  whitewater replay-journal runs/latest/journal/n1-boot1.journal
+  # Find the step at which a mutant departs from the paper's rules
+  whitewater replay-journal latest --mutant none";
 
-Exit codes: 0 alike, 1 different, 2 no journal of this format there, 4 damaged or unreadable.";
-
-/// The paper's rules, or a mutant's.
+/// Parses `none` (the paper's rules) or the name of a mutant.
 fn rules(name: &str) -> Result<UnderRules, String> {
     if name == "none" {
         return Ok(UnderRules::Of(None));
@@ -57,7 +65,8 @@ pub(crate) fn run(arguments: &ReplayJournalArguments) -> anyhow::Result<Exit> {
         let replayed = match replay(path, rules) {
             Ok(replayed) => replayed,
             Err(error @ JournalError::NoHeader { .. }) if !is_file(arguments) => {
-                // A run has its kills; one that struck a start is told, and is no error.
+                // A node that was killed during startup leaves an empty journal. Report it, but do
+                // not fail.
                 work.aside(|| print_error(&error.to_string()));
                 continue;
             }
@@ -87,7 +96,7 @@ fn subjects(arguments: &ReplayJournalArguments) -> anyhow::Result<Vec<PathBuf>> 
     let found = journals(&run.path).context("list the journals")?;
     if found.is_empty() {
         return Err(usage(format!(
-            "{} has no journals: they are written by `{}`",
+            "{} has no journals; record them with `{}`",
             run.path.display(),
             invocation::command(["run", "--journal"])
         )));
@@ -120,15 +129,15 @@ fn text(path: &Path, replayed: &Replayed, time: Duration) -> String {
         text += &format!(", written by build {}", header.build);
     }
     if let Some(torn) = replayed.torn {
-        text += &format!(", a torn tail of {} bytes at byte {} left out", torn.bytes, torn.offset);
+        text += &format!(", ignored a torn tail of {} bytes at offset {}", torn.bytes, torn.offset);
     }
     match &replayed.divergence {
-        None => text += ": alike\n",
+        None => text += ": identical\n",
         Some(divergence) => {
             text +=
                 &format!(": DIFFERENT at step {}\n  {}\n", divergence.step, divergence.headline);
             text.extend(lines(divergence).iter().map(|line| format!("    {line}\n")));
-            text += &format!("    and {} lines alike\n", divergence.alike);
+            text += &format!("    and {} identical lines\n", divergence.alike);
         }
     }
     text
@@ -164,6 +173,6 @@ mod tests {
         assert_eq!(rules("none"), Ok(UnderRules::Of(None)));
         assert_eq!(rules("no-dedupe"), Ok(UnderRules::Of(Some(Mutant::NoDedupe))));
         let error = rules("nobody").unwrap_err();
-        assert!(error.contains("known are") && error.ends_with(", none"), "{error}");
+        assert!(error.contains("no-dedupe") && error.ends_with(", none"), "{error}");
     }
 }

@@ -1,4 +1,5 @@
-//! `whitewater report`: writes the report of a stored run again, or joins folders of runs into one index.
+//! `whitewater report`: regenerates a stored run's report, or merges several runs folders into one
+//! index.
 
 use std::path::PathBuf;
 
@@ -20,15 +21,15 @@ use crate::store::{Store, read_record};
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct ReportArguments {
-    /// A run: a folder, the beginning of its id, latest, last-failed
+    /// The run: a folder, an id prefix, `latest` or `last-failed`
     #[arg(required_unless_present = "merge")]
     pub(crate) run: Option<String>,
-    /// Join folders of runs, such as those of a night's shards, into --runs-dir, write its index, and end with the
-    /// night's exit code
+    /// Merge runs folders, such as a campaign's shards, into --runs-dir. Writes the index and exits
+    /// with the campaign's exit code
     #[arg(long, value_name = "DIR", num_args = 1.., conflicts_with = "run")]
     pub(crate) merge: Vec<PathBuf>,
-    /// The night that the folders are to have: without it nothing is a pass, whatever older nights are in them
-    /// [default: the newest that is there]
+    /// The campaign that the folders must contain. If it is missing, the result is undecided, even
+    /// if older campaigns passed [default: the newest one found]
     #[arg(long, requires = "merge", value_parser = shard::night, value_name = "NAME")]
     pub(crate) night: Option<String>,
     #[command(flatten)]
@@ -37,18 +38,20 @@ pub(crate) struct ReportArguments {
 
 const EXAMPLES: &str = "\
 Examples:
-  whitewater report latest                                  draw the newest run's report again
-  whitewater report --merge shard-1 shard-2 --runs-dir all  one index over two shards";
+  # Regenerate the newest run's report
+  whitewater report latest
+  # Merge two shards into one index
+  whitewater report --merge shard-1 shard-2 --runs-dir all";
 
 pub(crate) fn run(arguments: &ReportArguments) -> anyhow::Result<Exit> {
     let store = arguments.store.open();
     let Some(run) = &arguments.run else { return merged(arguments, &store) };
     let folder = store.find(run)?;
-    let work = LongWork::begin("drawing the report", Loudness::default());
+    let work = LongWork::begin("generating the report", Loudness::default());
     whitewater_reports::write_all(&folder.path)
         .with_context(|| format!("write the reports of {}", folder.path.display()))?;
     drop(work);
-    // A run without a record may still be going on.
+    // A run without a record may still be in progress.
     if read_record(&folder)?.is_some() {
         keeping::settle(&folder);
     }
@@ -56,24 +59,26 @@ pub(crate) fn run(arguments: &ReportArguments) -> anyhow::Result<Exit> {
     Ok(Exit::Pass)
 }
 
-/// Joins folders of runs, says what their night came to, and ends as it did.
+/// Merges runs folders, reports their campaign's result, and returns its exit status.
 fn merged(arguments: &ReportArguments, store: &Store) -> anyhow::Result<Exit> {
-    let work = LongWork::begin("joining the folders", Loudness::default());
+    let work = LongWork::begin("merging the folders", Loudness::default());
     let merged = merge(&arguments.merge, store.root())?;
-    let told = whitewater_reports::write_index(store.root()).context("write the index")?;
+    let overview = whitewater_reports::write_index(store.root()).context("write the index")?;
     drop(work);
-    // The night that was joined, and not another one that is there.
+    // Use the campaign that was merged, not another one already in the destination.
     let night = match &arguments.night {
         Some(name) => Night::read(store.root(), name),
         None => Night::newest_of(store.root(), merged.nights.iter().cloned()),
     };
-    let mut text = format!("{}\n", told.size);
+    let mut text = format!("{}\n", overview.size);
     let none = night.is_none().then(|| match &arguments.night {
-        Some(name) => format!("night {name} is not in these folders: none of its parts began"),
-        None => "no night is in these folders".to_owned(),
+        Some(name) => {
+            format!("campaign {name} is not in these folders; none of its shards started")
+        }
+        None => "these folders contain no campaign".to_owned(),
     });
-    let missing = merged.missing.iter().chain(&none).map(|what| format!("? {what}"));
-    for line in told.news.iter().cloned().chain(missing).chain(told.remarks) {
+    let missing = merged.missing.iter().chain(&none).map(|gap| format!("? {gap}"));
+    for line in overview.news.iter().cloned().chain(missing).chain(overview.remarks) {
         text.push_str(&format!("  {line}\n"));
     }
     let index = store.root().join(INDEX);
@@ -83,7 +88,7 @@ fn merged(arguments: &ReportArguments, store: &Store) -> anyhow::Result<Exit> {
     let left_out = merged.left_out.iter().flat_map(exits_of);
     let exit = Exit::worst(night.iter().flat_map(exits).chain(left_out).chain(missing));
     if let Some((night, joined)) = night.as_ref().and_then(|night| Some((night, night.joined()?))) {
-        // One summary and one JUnit file of all shards, beside those of each.
+        // Write a combined summary and JUnit file in addition to those of each shard.
         let not_made = of_night(&joined.runs).1;
         let missing = [night.gaps(), merged.missing.clone(), not_made].concat();
         tell_all(&NightRecord { exit: Some(exit.code()), ..joined }, store.root(), &missing)?;
@@ -91,7 +96,7 @@ fn merged(arguments: &ReportArguments, store: &Store) -> anyhow::Result<Exit> {
     Ok(exit)
 }
 
-/// What each shard of a night came to. One that did not come to its end is no pass, whatever it ran.
+/// The exit statuses of a campaign's shards. A shard that did not finish is never a pass.
 fn exits(night: &Night) -> Vec<Exit> {
     let of_shard = |file: &ShardFile| match file {
         ShardFile::Read(record) => exits_of(record),
@@ -116,7 +121,7 @@ mod tests {
 
     use super::*;
 
-    /// A shard that ended with this code; `None`: killed, after a run that came to 1.
+    /// A shard with this exit code. `None` means that it was killed after a run that exited with 1.
     fn record(shard: Shard, exit: Option<u8>) -> NightRecord {
         let ended = NightRunEnd { exit: exit.unwrap_or(1), ..NightRunEnd::default() };
         NightRecord {
@@ -129,7 +134,7 @@ mod tests {
         }
     }
 
-    /// The exit code of a night of shards that ended with these codes.
+    /// The exit code of a campaign whose shards exited with these codes.
     fn of(shards: &[Option<u8>], of: u32) -> u8 {
         let record = |(index, exit): (u32, &Option<u8>)| {
             let shard = Shard { index, of };
@@ -139,9 +144,9 @@ mod tests {
         Exit::worst(exits(&night)).code()
     }
 
-    /// Parts are given what earlier nights found, also where they end before they have written anything.
+    /// A shard's folder contains earlier campaigns, even if the shard died before writing anything.
     #[test]
-    fn an_earlier_night_does_not_pass_for_the_one_that_was_to_be() {
+    fn an_earlier_campaign_does_not_replace_a_missing_one() {
         let folder = tempfile::tempdir().unwrap();
         let (part, runs_dir) = (folder.path().join("part"), folder.path().join("all"));
         record(Shard { index: 1, of: 1 }, Some(0)).write(&part).unwrap();
@@ -163,12 +168,12 @@ mod tests {
     }
 
     #[test]
-    fn a_night_is_the_worst_of_its_shards_and_never_a_pass_where_one_is_missing() {
+    fn a_campaign_is_as_bad_as_its_worst_or_missing_shard() {
         assert_eq!(of(&[Some(0), Some(0)], 2), 0);
         assert_eq!(of(&[Some(0), Some(5)], 2), 5);
         assert_eq!(of(&[Some(0), Some(0)], 3), 3, "one is missing");
-        assert_eq!(of(&[Some(0), None], 2), 1, "what a killed shard had found counts");
+        assert_eq!(of(&[Some(0), None], 2), 1, "a violation in a killed shard counts");
         assert_eq!(of(&[Some(70), Some(4)], 2), 70);
-        assert_eq!(of(&[Some(99)], 1), 70, "a code that nobody knows");
+        assert_eq!(of(&[Some(99)], 1), 70, "an unknown exit code");
     }
 }

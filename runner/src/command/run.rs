@@ -1,4 +1,4 @@
-//! `whitewater run`: from the command line, or a stored plan, to an order.
+//! `whitewater run`: turns the command line or a stored plan into an [`Order`], and executes it.
 
 use std::ffi::OsString;
 use std::fs;
@@ -35,7 +35,8 @@ pub(crate) fn run(arguments: RunArguments) -> anyhow::Result<Exit> {
     order.arguments.tier.leave()?;
     let runtime = tokio::runtime::Runtime::new().context("start the runtime")?;
     let result = runtime.block_on(execute(order));
-    // Whatever still hangs must not hold the process: the servers are stopped, and die with it.
+    // Do not wait for tasks that hang. The servers are already stopped, and cannot outlive this
+    // process.
     runtime.shutdown_background();
     let exit = result?;
     let Some((budget, folder)) = shrinks_for.zip(CURRENT_RUN.get()) else { return Ok(exit) };
@@ -44,12 +45,13 @@ pub(crate) fn run(arguments: RunArguments) -> anyhow::Result<Exit> {
     if matches!(exit, Exit::Interrupted | Exit::Terminated) || !has_failed {
         return Ok(exit);
     }
-    // What the run came to stands, whatever is found beside it.
+    // Shrinking does not change the run's exit status.
     let shrunk = series::wait_for(shrink::after_run(folder, budget, Loudness::of(json)))?;
     Ok(shrunk.interrupted().unwrap_or(exit))
 }
 
-/// Says what is wrong with a run before anything is started: for whoever is to make it later, when nobody looks.
+/// Validates the arguments of a run without starting it, for runs that will later execute
+/// unattended.
 pub(crate) fn hold(words: &[String]) -> anyhow::Result<()> {
     order(flags::arguments(words)?).map(drop)
 }
@@ -64,12 +66,13 @@ fn order(arguments: RunArguments) -> anyhow::Result<Order> {
     order_unchecked(arguments)
 }
 
-/// The same where a program that is none is to be told by what becomes of it.
+/// Like [`order`], but does not check the executables. A bad one is then reported when it fails to
+/// start.
 pub(super) fn order_unchecked(arguments: RunArguments) -> anyhow::Result<Order> {
     let (target, plan) = target_and_plan(&arguments)?;
     if arguments.etcd_reads.is_some() && arguments.target == BUNDLED {
         return Err(usage(
-            "--etcd-reads needs a --target whose description has [client.etcd], such as etcd",
+            "--etcd-reads needs a target that uses [client.etcd], such as --target etcd",
         ));
     }
     if arguments.journal && arguments.target != BUNDLED {
@@ -87,14 +90,14 @@ pub(super) fn order_unchecked(arguments: RunArguments) -> anyhow::Result<Order> 
         && arguments.other_server.is_none()
     {
         return Err(usage(format!(
-            "--faults {name}: name the build that nodes are to become: --other-server PATH"
+            "--faults {name} needs a second build to restart nodes with; add --other-server PATH"
         )));
     }
     let own = plan.server_settings.filter(|_| server_arguments.is_empty());
     if let Some(entries) = plan.snapshot_entries {
         server_arguments.extend(target.snapshot_arguments(entries).unwrap_or_default());
     }
-    // Nodes run in folders of their own.
+    // Use absolute paths, because each node runs in its own folder.
     let build = Build {
         program: arguments.server.as_deref().map(from_anywhere),
         other: arguments.other_server.as_deref().map(from_anywhere),
@@ -109,7 +112,7 @@ pub(super) fn order_unchecked(arguments: RunArguments) -> anyhow::Result<Order> 
 }
 
 pub(super) fn target_and_plan(arguments: &RunArguments) -> anyhow::Result<(Arc<dyn Target>, Plan)> {
-    // Whoever names a program wants no other one built.
+    // An explicit executable overrides the target's build step.
     let program = arguments.server.as_deref().map(from_anywhere);
     let build = Build { program, ..Build::default() };
     let target = target_of(&arguments.target, &build)?;
@@ -126,7 +129,7 @@ pub(super) fn target_of(name: &str, build: &Build) -> Result<Arc<dyn Target>, Re
     by_name(name, build).map_err(Refusal::Usage)
 }
 
-/// Of several plans the one that is likely to lead where no run of this folder has been.
+/// Picks the candidate plan most likely to reach states that no run in the runs folder has covered.
 fn search_plan(arguments: &RunArguments, target: &dyn Target) -> anyhow::Result<Plan> {
     let seed = arguments.seed.unwrap_or_else(drawn_seed);
     let seeds = search::candidates(seed);
@@ -138,7 +141,8 @@ fn search_plan(arguments: &RunArguments, target: &dyn Target) -> anyhow::Result<
     let (plan, forecast) = found.expect("there is a plan for each seed");
     if !arguments.quiet {
         print_error(&format!(
-            "search: of {} plans, seed {} leads a simulated cluster into most that is new: {} of {} situations",
+            "search: simulated {} plans and chose seed {}, which adds the most coverage: {} of \
+             its {} cluster states are new",
             search::CANDIDATES,
             plan.seed,
             forecast.new,
@@ -165,7 +169,7 @@ fn draw_plan(arguments: &RunArguments, target: &dyn Target, seed: u64) -> anyhow
         && !families.is_empty()
     {
         return Err(usage(format!(
-            "--faults {NO_FAULTS} stands alone: leave the others out, or it"
+            "--faults {NO_FAULTS} cannot be combined with other fault families"
         )));
     }
     let workload = WorkloadPlan {
@@ -173,12 +177,12 @@ fn draw_plan(arguments: &RunArguments, target: &dyn Target, seed: u64) -> anyhow
         keys: arguments.keys,
         rate: arguments.rate,
         operation_deadline_ms: arguments.operation_deadline.as_millis() as u64,
-        // Nodes that write traces tell of every entry.
+        // Traces already show every entry on every node.
         reads_at_every_node: !profile.traces,
         scrutiny: workload::Scrutiny::drawn(seed, arguments.clients),
         ..WorkloadPlan::of(&arguments.workload.join(","))
     };
-    // Who says what strikes, or how the server is started, is taken at his word.
+    // Randomize the server's settings only if the user specified neither faults nor server options.
     let is_open = arguments.faults.is_empty() && arguments.snapshot_entries.is_none();
     let is_ours = target.name() == BUNDLED && arguments.server_arg.is_empty();
     let server_settings = (is_open && is_ours).then(|| ServerSettings::of(seed));
@@ -199,22 +203,24 @@ fn draw_plan(arguments: &RunArguments, target: &dyn Target, seed: u64) -> anyhow
     Ok(plan.within(bounds))
 }
 
-/// What the target promises in time. Whoever passes arguments on may have changed it.
+/// The target's timing guarantees. Returns `None` if there are server arguments, which may change
+/// them.
 fn bounds(target: &dyn Target, arguments: &RunArguments) -> Option<Promises> {
     let promises = whitewater_target::promises(target.name(), arguments.nodes);
     promises.filter(|_| arguments.server_arg.is_empty())
 }
 
-/// The plan for a target: with what that one offers and promises, whomever it was written for.
+/// Adapts a plan to a target's features and guarantees. The plan may have been written for another
+/// target.
 fn fitted(plan: Plan, arguments: &RunArguments, target: &dyn Target) -> Result<Plan, Refusal> {
     let (profile, name) = (target.profile(), target.name().to_owned());
     let mut plan = offered(plan, target)?
         .without_extras(|name| nemesis::lacking(name, target, arguments.tier).is_some());
     if name == BUNDLED {
-        let is_anothers = plan.target.take().is_some();
-        return Ok(match is_anothers || !arguments.server_arg.is_empty() {
+        let is_for_other_target = plan.target.take().is_some();
+        return Ok(match is_for_other_target || !arguments.server_arg.is_empty() {
             true => plan.within(bounds(target, arguments)),
-            // Its own stand in it.
+            // The plan already has the bundled server's bounds.
             false => plan,
         });
     }
@@ -252,23 +258,25 @@ fn check_fits(plan: &Plan, target: &dyn Target, tier: Tier) -> Result<(), Refusa
     Ok(())
 }
 
-/// A seed short enough to be typed again.
+/// A random seed that is short enough to type.
 pub(super) fn drawn_seed() -> u64 {
     RandomState::new().hash_one(std::process::id()) % 1_000_000
 }
 
-/// A path that is the same in every folder. Links stay: an interpreter finds its packages by the path that it was started
-/// with.
+/// Makes a path absolute without resolving symlinks, because an interpreter finds its packages
+/// through the path it was started with.
 pub(super) fn from_anywhere(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }
 
-/// Refuses what is no program, with the flag that named it.
+/// Checks that `server` is an executable file. The error names `flag`.
 pub(super) fn check_executable(flag: &str, server: &Path) -> Result<(), Refusal> {
     let wrong = |why: &str| Err(Refusal::Usage(format!("{flag} {}: {why}", server.display())));
     match fs::metadata(server) {
-        Err(error) => wrong(&format!("{}; name the server's program", reason(&error))),
-        Ok(metadata) if !metadata.is_file() => wrong("not a file; name the server's program"),
+        Err(error) => wrong(&format!("{}; pass the path of the server executable", reason(&error))),
+        Ok(metadata) if !metadata.is_file() => {
+            wrong("not a file; pass the path of the server executable")
+        }
         Ok(_) => match nix::unistd::access(server, nix::unistd::AccessFlags::X_OK) {
             Ok(()) => Ok(()),
             Err(_) => wrong("not executable; try `chmod +x`"),
@@ -276,30 +284,30 @@ pub(super) fn check_executable(flag: &str, server: &Path) -> Result<(), Refusal>
     }
 }
 
-/// What follows the program's name to repeat the run: what was given, and the seed in any case.
+/// The arguments that repeat this run. They always include the seed or the plan.
 fn command_line(arguments: &RunArguments, plan: &Plan) -> String {
     let mut given = arguments.given.clone();
     if let Some(file) = &arguments.plan {
-        // `latest` will mean another run by then.
+        // Resolve `latest`, which will later point to another run.
         let path = file.canonicalize().unwrap_or_else(|_| file.clone());
         given.set("plan", seen_from_here(&path).display());
     } else {
         given.or_defaults(&flags::RUN, &DRAWN);
         given.set("seed", plan.seed);
-        // Where none were asked for, more strikes than what a pass needs.
+        // Omit --faults unless it was given, because the default also injects extra families.
         if !arguments.faults.is_empty() {
             let families = plan.families.join(",");
             given.set("faults", if families.is_empty() { NO_FAULTS } else { &families });
         }
     }
-    let is_said = |key: &str| {
+    let is_repeated = |key: &str| {
         let others = ["plan", "slo", "fail_fast", "expect"];
         DRAWN.contains(&key) || SERVER.contains(&key) || others.contains(&key)
     };
-    format!("run {}", given.line(&flags::RUN, is_said))
+    format!("run {}", given.line(&flags::RUN, is_repeated))
 }
 
-/// `1m30s`, as [`crate::flags::duration`] reads it.
+/// Formats a duration such as `1m30s`, in the form that [`crate::flags::duration`] parses.
 pub(super) fn in_words(time: Duration) -> String {
     let time = jiff::SignedDuration::try_from(time).unwrap_or_default();
     format!("{time:#}").replace(' ', "")
@@ -345,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_of_a_server_that_promises_less_holds_the_bundled_one_to_its_own_promises() {
+    fn a_plan_from_a_weaker_target_gets_the_guarantees_of_the_bundled_server() {
         let arguments = parse("whitewater run --time 20s --seed 7 --faults kill");
         let ours = draw(&arguments).unwrap();
         let target = |name: &str| by_name(name, &Build::default()).unwrap();
@@ -356,7 +364,7 @@ mod tests {
         assert_eq!(again.bounds, ours.bounds);
     }
 
-    /// A target that can be started and talked to, and nothing else.
+    /// A minimal target with no optional features.
     struct Plain;
 
     impl Target for Plain {
@@ -382,16 +390,16 @@ mod tests {
         }
 
         fn client(&self, _: BTreeMap<u32, std::net::SocketAddr>, _: LeaderSeen) -> Box<dyn Client> {
-            unreachable!("nobody is talked to")
+            unreachable!("no client is created")
         }
 
         fn probe(&self, _: &BTreeMap<u32, NodeSetup>) -> Option<Arc<dyn Probe>> {
-            unreachable!("nobody is asked")
+            unreachable!("no status is polled")
         }
     }
 
     #[test]
-    fn what_a_target_cannot_do_is_refused_before_anything_is_started() {
+    fn unsupported_features_are_rejected_before_the_run() {
         let bundled = by_name("bundled", &Build::default()).unwrap();
         let cases = [
             ("--faults membership", "--faults membership: `plain` cannot be asked for this"),
@@ -423,8 +431,7 @@ mod tests {
     }
 
     #[test]
-    fn where_nobody_asks_for_faults_every_family_of_the_target_strikes_and_only_the_usual_ones_count()
-     {
+    fn by_default_all_families_are_injected_but_only_the_main_ones_are_required() {
         let arguments = parse("whitewater run --time 60s --seed 7");
         let plan = draw(&arguments).unwrap();
         assert_eq!(plan.requirements.fault_kinds, ["kill", "partition", "pause"]);
@@ -432,7 +439,7 @@ mod tests {
         assert!(plan.server_settings.is_some());
         let again = parse(&format!("whitewater {}", command_line(&arguments, &plan)));
         assert_eq!(draw(&again).unwrap(), plan);
-        // Another target carries out what it can of it.
+        // Another target keeps only the extras that it supports.
         let etcd = by_name("etcd", &Build::default()).unwrap();
         let theirs = fitted(plan, &arguments, &*etcd).unwrap();
         assert_eq!(theirs.extras, ["link", "disk"]);
@@ -442,9 +449,9 @@ mod tests {
     }
 
     #[test]
-    fn none_means_no_faults_and_stands_alone() {
+    fn none_disables_faults_and_cannot_be_combined() {
         assert!(draw(&parse("whitewater run --faults none")).unwrap().faults.is_empty());
         let mixed = draw(&parse("whitewater run --faults none,kill")).unwrap_err();
-        assert!(mixed.to_string().contains("stands alone"), "{mixed}");
+        assert!(mixed.to_string().contains("cannot be combined"), "{mixed}");
     }
 }

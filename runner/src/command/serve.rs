@@ -1,4 +1,4 @@
-//! `whitewater serve`: shows runs in a browser, the one that is going on too.
+//! `whitewater serve`: serves stored runs and the current run to a web browser.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -18,23 +18,26 @@ use crate::web::{Access, LIVE, TOKEN_LENGTH_MIN, serve};
 pub(crate) struct ServeArguments {
     #[command(flatten)]
     pub(crate) store: StoreArguments,
-    /// The port; 0: any that is free
+    /// Port to listen on, or 0 for any free port
     #[arg(long, default_value_t = 7070)]
     pub(crate) port: u16,
-    /// Let other machines read too, by this address of this one (0.0.0.0: by all); needs --token
+    /// Listen on this address, so that other machines can connect (0.0.0.0 for all addresses).
+    /// Needs --token
     #[arg(long, value_name = "ADDRESS", value_parser = address, default_value_t = IpAddr::V4(Ipv4Addr::LOCALHOST), hide_default_value = true)]
     pub(crate) listen: IpAddr,
-    /// What a reader has to show, at least 16 letters and digits
+    /// Access token that clients must present: at least 16 letters and digits
     #[arg(long, env = "WHITEWATER_TOKEN", hide_env_values = true, value_name = "TOKEN")]
     pub(crate) token: Option<String>,
 }
 
 const EXAMPLES: &str = "\
 Examples:
-  whitewater serve                                                  for this machine alone
-  whitewater serve --listen 0.0.0.0 --token $(openssl rand -hex 16)  for whoever has the token
+  # Serve to this machine only
+  whitewater serve
+  # Serve to anyone who has the token
+  whitewater serve --listen 0.0.0.0 --token $(openssl rand -hex 16)
 
-It reads and never writes, and sends files of runs only. Ctrl-C ends it.";
+The server is read-only and serves only the files of runs. Stop it with Ctrl-C.";
 
 /// Serves until Ctrl-C.
 pub(crate) fn run(arguments: &ServeArguments) -> anyhow::Result<Exit> {
@@ -45,7 +48,7 @@ pub(crate) fn run(arguments: &ServeArguments) -> anyhow::Result<Exit> {
     let root = &arguments.store.runs_dir;
     if !root.is_dir() {
         return Err(usage(format!(
-            "there is no folder {}; name one with --runs-dir",
+            "the folder {} does not exist; pass an existing one with --runs-dir",
             root.display()
         )));
     }
@@ -58,11 +61,12 @@ pub(crate) fn run(arguments: &ServeArguments) -> anyhow::Result<Exit> {
         let listener = TcpListener::bind(wanted).await.map_err(|error| {
             let (address, port) = wanted;
             Refusal::Environment(format!(
-                "listen on {address} port {port}: {error}; choose another with --port"
+                "could not listen on {address} port {port}: {error}; choose another port with \
+                 --port"
             ))
         })?;
         let bound = listener.local_addr().context("read the address")?;
-        // Others would look for all addresses on their own machine.
+        // Print the host name, because a link to 0.0.0.0 would not work from another machine.
         let address = match bound.ip().is_unspecified() {
             true => format!("{}:{}", access.machine, bound.port()),
             false => bound.to_string(),
@@ -75,7 +79,7 @@ pub(crate) fn run(arguments: &ServeArguments) -> anyhow::Result<Exit> {
         let mut signals = Signals::listen()?;
         tokio::select! {
             ended = serve(listener, root.clone(), access) => ended?,
-            // That is how this command ends.
+            // A signal is the normal way to end this command.
             _ = signals.next() => {}
         }
         Ok(Exit::Pass)
@@ -86,16 +90,19 @@ fn address(text: &str) -> Result<IpAddr, String> {
     text.parse().map_err(|_| "expected an IP address such as 0.0.0.0 or ::1".to_owned())
 }
 
-/// Why it must not be served like this.
+/// Returns an error message if this combination of address and token is unsafe.
 fn refusal(listen: IpAddr, token: Option<&str>) -> Option<String> {
     let Some(token) = token else {
-        let told = format!("--listen {listen} lets others read: give them a --token");
-        return (!listen.is_loopback()).then_some(told);
+        let message = format!("--listen {listen} allows access from other machines; add --token");
+        return (!listen.is_loopback()).then_some(message);
     };
     let is_plain = token.chars().all(|c| c.is_ascii_alphanumeric());
     let is_good = is_plain && token.len() >= TOKEN_LENGTH_MIN;
     (!is_good).then(|| {
-        format!("--token needs at least {TOKEN_LENGTH_MIN} letters and digits, such as `openssl rand -hex 16` prints")
+        format!(
+            "--token must be at least {TOKEN_LENGTH_MIN} characters, all letters or digits; \
+             generate one with `openssl rand -hex 16`"
+        )
     })
 }
 
@@ -104,12 +111,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn others_need_a_token_that_cannot_be_guessed() {
+    fn remote_access_needs_a_strong_token() {
         let (here, everywhere) = ("127.0.0.1".parse().unwrap(), "0.0.0.0".parse().unwrap());
         let good = "0123456789abcdef";
         assert_eq!(refusal(here, None), None);
         assert_eq!(refusal(everywhere, Some(good)), None);
-        assert!(refusal(everywhere, None).unwrap().contains("give them a --token"));
+        assert!(refusal(everywhere, None).unwrap().contains("add --token"));
         for wrong in ["", "short", "0123456789abcde;", "0123456789abcde"] {
             assert!(refusal(here, Some(wrong)).is_some(), "{wrong}");
         }

@@ -1,7 +1,7 @@
-//! `whitewater server`: one node of the bundled server, in the foreground until it is told to stop.
+//! `whitewater server`: runs one node of the bundled server in the foreground.
 //!
-//! This is the command line only; the server is `whitewater-server`. The test runner and
-//! `whitewater cluster` start this very command.
+//! This file has only the command line; the server is in `whitewater-server`. `whitewater run` and
+//! `whitewater cluster` start their nodes with this command.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -26,108 +26,108 @@ use crate::{sentence, series};
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = mutants_help())]
 pub(crate) struct ServerArguments {
-    /// This node's number, from 1
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    /// This node's number, starting at 1
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..), help_heading = "Cluster")]
     node_id: NodeId,
-    /// The cluster's name; nodes of a cluster with another name are refused
-    #[arg(long, value_name = "TEXT", default_value = "whitewater")]
+    /// Name of the cluster. Nodes with a different name are rejected
+    #[arg(long, value_name = "TEXT", default_value = "whitewater", help_heading = "Cluster")]
     cluster_id: String,
-    /// Where clients and peers reach this node
-    #[arg(long, value_name = "IP:PORT")]
+    /// Address to listen on for clients and peers
+    #[arg(long, value_name = "IP:PORT", help_heading = "Cluster")]
     listen: SocketAddr,
-    /// Where this node reaches another one; once for each of them. The address with which a member was
-    /// added later counts before it
-    #[arg(long = "peer", value_name = "N=HOST:PORT", value_parser = parse_peer)]
+    /// Address of another node; repeat for each peer. An address from a later membership change
+    /// takes precedence
+    #[arg(long = "peer", value_name = "N=HOST:PORT", value_parser = parse_peer, help_heading = "Cluster")]
     peers: Vec<(NodeId, String)>,
-    /// What to tell clients about where a node is, if it differs from --peer
-    #[arg(long = "client-address", value_name = "N=HOST:PORT", value_parser = parse_peer)]
+    /// Address to which clients are redirected for node N, if it differs from --peer
+    #[arg(long = "client-address", value_name = "N=HOST:PORT", value_parser = parse_peer, help_heading = "Cluster")]
     client_addresses: Vec<(NodeId, String)>,
-    /// Where the log, snapshots and identity lie; made if it is not there
-    #[arg(long, value_name = "DIR")]
+    /// Folder for the log, snapshots and node identity. Created if it does not exist
+    #[arg(long, value_name = "DIR", help_heading = "Storage")]
     data_dir: PathBuf,
     /// Append one JSON line per Raft event to this file
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", help_heading = "Logging and metrics")]
     trace: Option<PathBuf>,
-    /// Note all inputs and outputs of the protocol core, for `replay-journal`; n1.journal becomes
-    /// n1-boot1.journal, one file for each start
-    #[arg(long, value_name = "FILE")]
+    /// Record all inputs and outputs of the Raft core, for `replay-journal`. Each start gets its
+    /// own file: n1.journal becomes n1-boot1.journal
+    #[arg(long, value_name = "FILE", help_heading = "Logging and metrics")]
     journal: Option<PathBuf>,
-    /// Shortest and longest time without a leader before a node campaigns
-    #[arg(long, value_name = "MIN-MAX", default_value = "300ms-600ms", value_parser = parse_range)]
+    /// Range of the randomized election timeout
+    #[arg(long, value_name = "MIN-MAX", default_value = "300ms-600ms", value_parser = parse_range, help_heading = "Raft")]
     election_timeout: (Duration, Duration),
-    /// What keeps elections from disturbing a leader
-    #[arg(long, env = ELECTIONS, value_enum, default_value_t)]
+    /// Which protections against disruptive elections to use (pre-vote, CheckQuorum)
+    #[arg(long, env = ELECTIONS, value_enum, default_value_t, help_heading = "Raft")]
     elections: Elections,
-    /// Time between a leader's heartbeats
-    #[arg(long, value_name = "TIME", default_value = "50ms", value_parser = parse_duration)]
+    /// Interval between a leader's heartbeats
+    #[arg(long, value_name = "TIME", default_value = "50ms", value_parser = parse_duration, help_heading = "Raft")]
     heartbeat: Duration,
-    /// The unit in which the protocol counts time
-    #[arg(long, value_name = "TIME", default_value = "10ms", value_parser = parse_duration)]
+    /// Length of one tick of the protocol's clock
+    #[arg(long, value_name = "TIME", default_value = "10ms", value_parser = parse_duration, help_heading = "Raft")]
     tick: Duration,
     /// How linearizable reads are served
-    #[arg(long, value_enum, default_value_t = Reads::Index)]
+    #[arg(long, value_enum, default_value_t = Reads::Index, help_heading = "Raft")]
     read_mode: Reads,
-    /// Most appends on their way to one follower: more hide latency, fewer make larger batches
-    #[arg(long, value_name = "N", default_value_t = 16, value_parser = RangedU64ValueParser::<usize>::new().range(1..))]
+    /// Maximum unacknowledged appends per follower. More hide latency; fewer make larger batches
+    #[arg(long, value_name = "N", default_value_t = 16, value_parser = RangedU64ValueParser::<usize>::new().range(1..), help_heading = "Raft")]
     appends_in_flight: usize,
-    /// Fewest entries of an append that leaves while another one is unanswered: 1 where the way is
-    /// long and few entries are written
-    #[arg(long, value_name = "N", default_value_t = 64, value_parser = RangedU64ValueParser::<usize>::new().range(1..))]
+    /// Minimum entries in an append that is sent while another is unacknowledged. Use 1 for
+    /// high-latency links with few writes
+    #[arg(long, value_name = "N", default_value_t = 64, value_parser = RangedU64ValueParser::<usize>::new().range(1..), help_heading = "Raft")]
     append_entries_min: usize,
-    /// Take a snapshot and drop the log after so many entries; 0: never
-    #[arg(long, value_name = "N", default_value_t = 10_000)]
+    /// Take a snapshot and compact the log every N entries, or never if 0
+    #[arg(long, value_name = "N", default_value_t = 10_000, help_heading = "Storage")]
     snapshot_entries: u64,
-    /// Take a snapshot and drop the log after so many bytes of commands; 0: never
-    #[arg(long, value_name = "N", default_value_t = 16 << 20)]
+    /// Take a snapshot and compact the log every N bytes of commands, or never if 0
+    #[arg(long, value_name = "N", default_value_t = 16 << 20, help_heading = "Storage")]
     snapshot_bytes: u64,
-    /// Bytes of one chunk of a snapshot on its way to a peer
-    #[arg(long, value_name = "N", default_value_t = 256 << 10, value_parser = parse_chunk)]
+    /// Chunk size for sending a snapshot to a peer, in bytes
+    #[arg(long, value_name = "N", default_value_t = 256 << 10, value_parser = parse_chunk, help_heading = "Raft")]
     snapshot_chunk_bytes: usize,
-    /// Bytes of a file of the log, after which another one is begun; at least 4096
-    #[arg(long, env = SEGMENT_BYTES, value_name = "N", default_value_t = 2 << 20)]
+    /// Size of a log segment file in bytes, at least 4096
+    #[arg(long, env = SEGMENT_BYTES, value_name = "N", default_value_t = 2 << 20, help_heading = "Storage")]
     segment_bytes: usize,
-    /// How long a request may take that names no deadline itself
-    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = parse_duration)]
+    /// Timeout for requests that do not set their own deadline
+    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = parse_duration, help_heading = "Clients")]
     request_deadline: Duration,
-    /// How long a client session may lie idle
-    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = parse_duration)]
+    /// Idle time after which a client session expires
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = parse_duration, help_heading = "Clients")]
     session_expiry: Duration,
     #[command(flatten)]
     tls: TlsArguments,
-    /// Serve metrics in Prometheus' text form at /metrics on this address
-    #[arg(long, value_name = "IP:PORT")]
+    /// Serve Prometheus metrics at /metrics on this address
+    #[arg(long, value_name = "IP:PORT", help_heading = "Logging and metrics")]
     metrics: Option<SocketAddr>,
-    /// Start as no member, to be added to the cluster of the --peers by `kv member add`
-    #[arg(long)]
+    /// Start as a non-member, and wait to be added to the peers' cluster with `kv member add`
+    #[arg(long, help_heading = "Cluster")]
     join: bool,
-    /// Break one rule on purpose, to test a checker; see the list below
-    #[arg(long, value_name = "NAME")]
+    /// Run with a deliberate bug, to test a checker. --help lists the mutants
+    #[arg(long, value_name = "NAME", help_heading = "Testing")]
     mutant: Option<Mutant>,
-    /// Take so much longer for the same work, to test a comparison of builds
+    /// Slow the server down by this much, to test `compare`
     #[arg(long, value_name = "PERCENT", hide = true)]
     slow: Option<Slowness>,
-    /// Make election timeouts repeatable
-    #[arg(long, value_name = "N")]
+    /// Seed for the election timeouts, to make them repeatable
+    #[arg(long, value_name = "N", help_heading = "Testing")]
     seed: Option<u64>,
-    /// Whether the log is coloured
-    #[arg(long, value_enum, default_value_t = Color::Auto)]
+    /// When to colour the log
+    #[arg(long, value_enum, default_value_t = Color::Auto, help_heading = "Logging and metrics")]
     color: Color,
-    /// Tell votes and trials as well; twice: every event
-    #[arg(short, long, action = clap::ArgAction::Count)]
+    /// Also log votes and pre-votes. Use -vv to log every event
+    #[arg(short, long, action = clap::ArgAction::Count, help_heading = "Logging and metrics")]
     verbose: u8,
 }
 
-/// Of a node, and of whoever talks to it.
+/// The TLS flags, shared by the server and its clients.
 #[derive(Debug, clap::Args)]
 pub(crate) struct TlsArguments {
-    /// The own certificate in PEM form; TLS is on, and everyone has to show one, once it is given
-    #[arg(long, global = true, value_name = "FILE", requires_all = ["tls_key", "tls_ca"])]
+    /// Certificate in PEM format. Enables mutual TLS, so all nodes and clients need one
+    #[arg(long, global = true, value_name = "FILE", requires_all = ["tls_key", "tls_ca"], help_heading = "TLS")]
     tls_cert: Option<PathBuf>,
-    /// The private key of --tls-cert
-    #[arg(long, global = true, value_name = "FILE", requires = "tls_cert")]
+    /// Private key for --tls-cert
+    #[arg(long, global = true, value_name = "FILE", requires = "tls_cert", help_heading = "TLS")]
     tls_key: Option<PathBuf>,
-    /// The certificate of the CA that signed the nodes' and clients' certificates
-    #[arg(long, global = true, value_name = "FILE", requires = "tls_cert")]
+    /// Certificate of the CA that signed the node and client certificates
+    #[arg(long, global = true, value_name = "FILE", requires = "tls_cert", help_heading = "TLS")]
     tls_ca: Option<PathBuf>,
 }
 
@@ -139,22 +139,22 @@ impl TlsArguments {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Reads {
-    /// Confirm leadership by a heartbeat round that begins after the read
+    /// ReadIndex: confirm leadership with a heartbeat round that starts after the read
     Index,
-    /// Put every read through the log: slow, and beyond doubt
+    /// Append every read to the log: slow, but simple and safe
     Log,
-    /// Trust a lease: no round, and stale reads when a process is paused or a clock runs wrong
+    /// Use a leader lease: no round trip, but reads can be stale after a pause or clock skew
     Lease,
 }
 
-/// Whether output is coloured.
+/// When to colour the output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Color {
-    /// If it goes to a terminal and NO_COLOR is not set
+    /// If the output is a terminal and NO_COLOR is not set
     Auto,
-    /// Yes
+    /// Always use colour
     Always,
-    /// No
+    /// Never use colour
     Never,
 }
 
@@ -212,8 +212,8 @@ impl ServerArguments {
 
 /// Runs the node until SIGTERM or SIGINT; both stop it gracefully.
 pub(crate) fn run(arguments: ServerArguments) -> Result<Exit> {
-    end_on_panic();
-    // One thread: the node is one loop, and five of them share a machine.
+    abort_on_panic();
+    // One thread is enough: the node is a single event loop, and several nodes share a machine.
     let served = series::wait_for(async {
         let mut signals = Signals::listen()?;
         let stop = async move {
@@ -223,8 +223,8 @@ pub(crate) fn run(arguments: ServerArguments) -> Result<Exit> {
             Ok(config) => config,
             Err(error) => return anyhow::Ok(Err(error)),
         };
-        // As a task of its own: waking the future that a runtime blocks on costs a write to the
-        // runtime's event file and a turn of epoll, each time, even from the runtime's own thread.
+        // Spawn a task, because waking the future in `block_on` costs an eventfd write and an epoll
+        // call every time, even from the runtime's own thread.
         let node = tokio::spawn(whitewater_server::serve(config, stop));
         node.await.context("run the node")
     })?;
@@ -238,8 +238,9 @@ pub(crate) fn run(arguments: ServerArguments) -> Result<Exit> {
     Ok(exit)
 }
 
-/// A node that has panicked in any thread must not go on half alive: it would still answer.
-fn end_on_panic() {
+/// Aborts the process if any thread panics. Otherwise a half-dead node would keep answering
+/// requests.
+fn abort_on_panic() {
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         report(panic);
@@ -262,10 +263,11 @@ fn each_once(
 
 const EXAMPLE: &str = "\
 Examples:
+  # Node 1 of a three-node cluster
   whitewater server --node-id 1 --listen 127.0.0.1:7101 --peer 2=127.0.0.1:7102 --peer 3=127.0.0.1:7103 --data-dir n1";
 
 fn mutants_help() -> String {
-    let lines = CATALOGUE.iter().map(|card| format!("  {:<25} {}\n", card.name, card.broken));
+    let lines = CATALOGUE.iter().map(|spec| format!("  {:<25} {}\n", spec.name, spec.broken));
     format!("{EXAMPLE}\n\nMutants, each of which breaks one rule:\n{}", lines.collect::<String>())
 }
 
@@ -284,8 +286,8 @@ fn parse_peer(text: &str) -> Result<(NodeId, String), String> {
 fn parse_chunk(text: &str) -> Result<usize, String> {
     match text.parse() {
         Ok(0) | Err(_) => Err(format!("{text:?} is not a number of bytes above 0")),
-        // A chunk has to fit into a message of the protocol.
-        Ok(bytes) if bytes > 8 << 20 => Err("a chunk has at most 8 MiB".into()),
+        // A chunk must fit in one protocol message.
+        Ok(bytes) if bytes > 8 << 20 => Err("expected a chunk size of at most 8 MiB".into()),
         Ok(bytes) => Ok(bytes),
     }
 }
@@ -296,7 +298,7 @@ fn parse_range(text: &str) -> Result<(Duration, Duration), String> {
 }
 
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    duration(text).map_err(|why| format!("{text:?} is not a time: {why}"))
+    duration(text).map_err(|why| format!("{text:?} is not a duration: {why}"))
 }
 
 #[cfg(test)]
@@ -329,11 +331,11 @@ mod tests {
     fn mistakes_are_named() {
         let base = "--node-id 1 --listen 127.0.0.1:7101 --data-dir d";
         for (wrong, expected) in [
-            ("--mutant no-dedup", "known are"),
+            ("--mutant no-dedup", "no-dedupe"),
             ("--peer 2", "2=HOST:PORT"),
             ("--peer 0=h:1", "2=HOST:PORT"),
-            ("--heartbeat 5", "not a time"),
-            ("--election-timeout 1s-x", "not a time"),
+            ("--heartbeat 5", "not a duration"),
+            ("--election-timeout 1s-x", "not a duration"),
             ("--snapshot-chunk-bytes 0", "above 0"),
             ("--tls-cert c.pem", "--tls-key"),
         ] {

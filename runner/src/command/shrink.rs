@@ -1,7 +1,7 @@
-//! `whitewater shrink`: finds a smaller plan that fails in the same way.
+//! `whitewater shrink`: finds a smaller plan that causes the same violation.
 //!
-//! What to try, and what follows from it, is decided by a [`Shrink`]. Here its runs are made, and it is kept on disk after
-//! each of them, so that a search that was interrupted goes on.
+//! [`Shrink`] decides which plans to try. This module executes them and saves the state after each
+//! run, so that an interrupted search can be resumed.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -33,40 +33,46 @@ use crate::shrink::{Decided, MinHits, Next, Shrink};
 use crate::sim::{self, Origin};
 use crate::store::{RunFolder, Store};
 
-/// So many runs that could not be carried out, one after the other, end the search: the machine is to be mended.
+/// The search stops after this many consecutive runs that could not be executed, which indicates a
+/// problem with the machine.
 const FAILED_MAX: u32 = 3;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct ShrinkArguments {
-    /// A run with a violation: a folder, the beginning of its id, latest, last-failed
+    /// A run with a violation: a folder, an id prefix, `latest` or `last-failed`
     #[arg(default_value = LAST_FAILED)]
     run: String,
-    /// How long to search; called again it goes on where it was
+    /// Time limit for the search. Run the command again to continue
     #[arg(long, default_value = SHRINK_BUDGET, value_parser = duration, value_name = "DURATION")]
     budget: Duration,
-    /// A plan fails where so many of so many runs of it have the same violation [default: 2/3, simulated: 1/1]
+    /// Accept a plan if at least HITS of TRIES runs reproduce the violation [default: 2/3, or 1/1
+    /// for simulated runs]
     #[arg(long, value_name = "HITS/TRIES")]
     min_hits: Option<MinHits>,
-    /// Begin anew, whatever was found before
+    /// Discard earlier progress and start again
     #[arg(long)]
     anew: bool,
     #[command(flatten)]
     store: StoreArguments,
-    /// Print one JSON object a line on stdout, one for each plan that was decided; the last one sums up
+    /// Print one JSON object per tested plan on stdout, then a summary object
     #[arg(long)]
     json: bool,
 }
 
-/// Said where what was tried before tells nothing of the server that is there now.
-const REBUILT: &str = "the server was built anew since the search before: it begins anew";
+/// Printed if the saved progress was for a different server build.
+const REBUILT: &str = "the server has been rebuilt since the last search; starting again";
 
 const EXAMPLES: &str = "\
-Examples:
-  whitewater shrink                      the newest run with a violation
-  whitewater shrink 7f3a --budget 30m    another one, for longer
+Exit codes:
+  0  A plan that reproduces the violation was found
+  3  The violation is too rare to shrink, or time ran out
 
-Exit code 0 where a plan that fails was found, 3 where the original one fails too seldom to tell.";
+Examples:
+  # Shrink the newest run with a violation
+  whitewater shrink
+  # Shrink a specific run, for longer
+  whitewater shrink 7f3a --budget 30m";
 
 pub(crate) fn run(arguments: &ShrinkArguments) -> anyhow::Result<Exit> {
     Ok(series::wait_for(shrink(arguments, Loudness::of(arguments.json)))?.exit)
@@ -97,27 +103,28 @@ async fn shrink(arguments: &ShrinkArguments, loudness: Loudness) -> anyhow::Resu
     let runs_dir = original.folder.join(SHRINK_RUNS);
     fs::create_dir_all(&runs_dir).with_context(|| format!("create {}", runs_dir.display()))?;
     let server = original.server_now();
-    let is_other = |steps: &Steps| {
+    let is_other = |steps: &SearchState| {
         !steps.server.is_empty() && server.as_ref().is_some_and(|server| *server != steps.server)
     };
-    let earlier = Steps::read(&original.folder).filter(|_| !arguments.anew);
+    let earlier = SearchState::read(&original.folder).filter(|_| !arguments.anew);
     let is_rebuilt = earlier.as_ref().is_some_and(is_other);
     let kept = earlier
         .filter(|steps| !is_rebuilt && steps.is_of(original) && steps.shrink.wanted() == wanted);
-    // What failed too seldom has another chance. Others that were seen on the way stay.
+    // If the original plan failed too rarely last time, try it again, but keep the other violations
+    // that were found.
     let kept = kept.map(|steps| match steps.shrink.is_seldom() {
-        true => Steps { shrink: Steps::new(original, wanted).shrink, ..steps },
+        true => SearchState { shrink: SearchState::new(original, wanted).shrink, ..steps },
         false => steps,
     });
     let mut search = Search {
         original,
         runs_dir,
-        steps: kept.unwrap_or_else(|| Steps::new(original, wanted)),
+        steps: kept.unwrap_or_else(|| SearchState::new(original, wanted)),
         begun: Instant::now(),
         budget: arguments.budget,
         longest: Duration::ZERO,
         failed: 0,
-        is_anew: false,
+        has_restarted: false,
         loudness,
     };
     loudness.say(&format!("{}: {}", original.folder.id, original.signature));
@@ -125,7 +132,7 @@ async fn shrink(arguments: &ShrinkArguments, loudness: Loudness) -> anyhow::Resu
         loudness.say(REBUILT);
     }
     if search.steps.shrink.smallest() != &original.plan {
-        loudness.say(&format!("going on from {}", search.steps.shrink.smallest().size()));
+        loudness.say(&format!("resuming from {}", search.steps.shrink.smallest().size()));
     }
     search.steps.shrink.resume();
     if is_simulated {
@@ -135,43 +142,44 @@ async fn shrink(arguments: &ShrinkArguments, loudness: Loudness) -> anyhow::Resu
         original.warn_of_another_build(loudness);
         if let Some(exit) = search.on_processes().await? {
             let again = command(["shrink", &original.folder.id]);
-            loudness.say(&format!("interrupted; `{again}` goes on from here"));
+            loudness.say(&format!("interrupted; resume with `{again}`"));
             return Ok(Looked::new(exit, None));
         }
     }
     search.conclude()
 }
 
-/// What is kept on disk between two runs.
+/// The search state that is saved between runs.
 #[derive(Serialize, Deserialize)]
-struct Steps {
+struct SearchState {
     signature: String,
-    /// The digest of the server that was tried, once one was: what one did says nothing of another.
+    /// The digest of the server under test, once it is known. Results do not carry over to another
+    /// build.
     #[serde(default)]
     server: String,
-    /// Other violations that were seen on the way, by their signature, and how often.
-    others: BTreeMap<String, Other>,
+    /// Other violations found during the search, by signature.
+    others: BTreeMap<String, OtherViolation>,
     /// The folder of the newest run with the violation.
     newest: Option<PathBuf>,
     shrink: Shrink,
 }
 
-/// A violation that is not the one that is looked for.
+/// A violation other than the one being shrunk.
 #[derive(Default, Serialize, Deserialize)]
-struct Other {
+struct OtherViolation {
     count: u64,
-    /// The first run that had it; `None`: the simulator keeps none.
+    /// The first run that had it. `None` for simulated runs, which are not stored.
     run: Option<PathBuf>,
 }
 
-impl Steps {
+impl SearchState {
     fn new(original: &Original, wanted: MinHits) -> Self {
         let shrink = Shrink::new(original.plan.clone(), original.suspects(), wanted);
         let (server, others, newest) = (String::new(), BTreeMap::new(), None);
         Self { signature: original.signature.clone(), server, others, newest, shrink }
     }
 
-    /// `None`: there are none, or they are another build's and nobody can go on from them.
+    /// Returns `None` if there is no saved state, or if this build cannot read it.
     fn read(folder: &RunFolder) -> Option<Self> {
         serde_json::from_slice(&fs::read(folder.join(SHRINK_STEPS)).ok()?).ok()
     }
@@ -180,7 +188,7 @@ impl Steps {
         self.signature == original.signature && self.shrink.original() == &original.plan
     }
 
-    /// Whether a run had another server than those before it.
+    /// Whether a run used a different server than the earlier runs.
     fn is_of_another(&mut self, record: &RunRecord) -> bool {
         let server = &record.environment.server_digest;
         if self.server.is_empty() {
@@ -193,19 +201,20 @@ impl Steps {
 struct Search<'a> {
     original: &'a Original,
     runs_dir: PathBuf,
-    steps: Steps,
+    steps: SearchState,
     begun: Instant,
     budget: Duration,
     longest: Duration,
-    /// Runs that could not be carried out, one after the other.
+    /// The number of consecutive runs that could not be executed.
     failed: u32,
-    /// The server was found to be another one while this went on.
-    is_anew: bool,
+    /// The search has already restarted because the server changed.
+    has_restarted: bool,
     loudness: Loudness,
 }
 
 impl Search<'_> {
-    /// Makes runs until nothing smaller is found or the time is over. The signal that ended it, where one did.
+    /// Executes runs until no smaller plan is found or time runs out. Returns an exit status if a
+    /// signal arrived.
     async fn on_processes(&mut self) -> anyhow::Result<Option<Exit>> {
         while self.has_time() {
             let Next::Try(plan, _) = self.steps.shrink.next() else { break };
@@ -219,24 +228,24 @@ impl Search<'_> {
             }
             self.longest = self.longest.max(ended.took);
             let other = ended.record.as_ref().filter(|it| self.steps.is_of_another(it));
-            // Once: it may write into its own files.
-            if let Some(record) = other.filter(|_| !self.is_anew) {
+            // Restart only once, because a server may modify its own files in every run.
+            if let Some(record) = other.filter(|_| !self.has_restarted) {
                 self.loudness.say(REBUILT);
-                self.is_anew = true;
+                self.has_restarted = true;
                 let server = record.environment.server_digest.clone();
-                let fresh = Steps::new(self.original, self.steps.shrink.wanted());
-                self.steps = Steps { server, ..fresh };
+                let fresh = SearchState::new(self.original, self.steps.shrink.wanted());
+                self.steps = SearchState { server, ..fresh };
                 continue;
             }
             let shown = Shown::of_run(&ended, &self.original.signature);
             self.keep(&shown, ended.folder.as_deref());
-            self.heard(&plan, &shown)?;
+            self.record_result(&plan, &shown)?;
         }
         Ok(None)
     }
 
-    /// The same in this process: as many plans at once as there are cores, each as if those before it were no smaller
-    /// plan that fails. What follows from the first that does is thrown away.
+    /// Searches in the simulator, with one plan per core. Each plan assumes that those before it do
+    /// not reproduce the violation, so results after the first reproduction are discarded.
     fn in_simulator(&mut self, mutant: Option<Mutant>) -> anyhow::Result<()> {
         let cores = cores() as usize;
         while self.has_time() {
@@ -258,33 +267,34 @@ impl Search<'_> {
                 let outcome = outcome.map_err(|_| anyhow::anyhow!("the simulator failed"))?;
                 let outcome = outcome.map_err(Refusal::Usage)?;
                 let shown = Shown::of_seed(&outcome, &self.original.signature);
-                self.heard(plan, &shown)?;
+                self.record_result(plan, &shown)?;
                 if shown == Shown::Same {
                     break;
                 }
             }
         }
         if let Next::Shrunk(plan, _) = self.steps.shrink.next() {
-            self.steps.newest = Some(self.keep_simulated(&self.showing(*plan)?, mutant)?);
+            self.steps.newest = Some(self.keep_simulated(&self.with_failing_seed(*plan)?, mutant)?);
         }
         Ok(())
     }
 
-    /// Whether another run fits into the time; the smallest plan is confirmed in what is left at its end.
+    /// Whether there is time for another run. The end of the budget is reserved for confirming the
+    /// smallest plan.
     fn has_time(&mut self) -> bool {
         let confirming = self.longest * self.steps.shrink.wanted().tries;
         let is_late = self.begun.elapsed() + confirming >= self.budget;
         !is_late || self.steps.shrink.hurry()
     }
 
-    fn heard(&mut self, plan: &Plan, shown: &Shown) -> anyhow::Result<()> {
+    fn record_result(&mut self, plan: &Plan, shown: &Shown) -> anyhow::Result<()> {
         if let Shown::Failed(reason) = shown {
             self.failed += 1;
             self.loudness.say(&format!("{shown}"));
             if self.failed < FAILED_MAX {
                 return Ok(());
             }
-            let text = format!("{FAILED_MAX} runs in a row could not be carried out: {reason}");
+            let text = format!("{FAILED_MAX} runs in a row could not be executed: {reason}");
             return Err(Refusal::Environment(text).into());
         }
         self.failed = 0;
@@ -296,7 +306,7 @@ impl Search<'_> {
         let (word, tries) = match decided {
             Decided::Nothing => return Ok(()),
             Decided::Fails(tries) => ("fails", tries),
-            Decided::Holds(tries) => ("does not", tries),
+            Decided::Holds(tries) => ("passes", tries),
         };
         let (size, Rate { hits, runs }) = (plan.size(), tries.rate());
         let elapsed_s = self.begun.elapsed().as_secs_f64();
@@ -307,27 +317,28 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Of the runs with the violation only the newest is kept: at the end it is one of the smallest plan. Of every other
-    /// violation it is the first one, for nobody may ever see it again.
+    /// Keeps only the newest run with the violation, which in the end is a run of the smallest
+    /// plan. Also keeps the first run of every other violation, because it may never recur.
     fn keep(&mut self, shown: &Shown, folder: Option<&Path>) {
         let Some(folder) = folder else { return };
         let left = match shown {
             Shown::Same => self.steps.newest.replace(folder.to_owned()),
             Shown::Other(signature) if !self.steps.others.contains_key(signature) => {
                 let run = Some(folder.to_owned());
-                self.steps.others.insert(signature.clone(), Other { count: 0, run });
+                self.steps.others.insert(signature.clone(), OtherViolation { count: 0, run });
                 self.loudness
                     .event(&json!({ "event": "other", "other": signature, "run": folder }));
                 None
             }
             _ => Some(folder.to_owned()),
         };
-        // What cannot be removed takes some room, and nothing else.
+        // A folder that cannot be removed only wastes space.
         let _ = left.map(fs::remove_dir_all);
     }
 
-    /// A simulated plan under the first of its seeds that shows the violation, so that whoever carries it out sees it too.
-    fn showing(&self, plan: Plan) -> anyhow::Result<Plan> {
+    /// For a simulated plan, sets the first seed that shows the violation, so that executing the
+    /// plan reproduces it.
+    fn with_failing_seed(&self, plan: Plan) -> anyhow::Result<Plan> {
         if !self.original.record.settings.is_simulated() {
             return Ok(plan);
         }
@@ -369,25 +380,25 @@ impl Search<'_> {
             Next::Shrunk(plan, rate) => (plan, rate),
             Next::Seldom(rate) => {
                 self.loudness.say(&format!(
-                    "the original plan had its violation in {rate}, and {} are asked for: so nobody can tell whether a \
-                     smaller one has it; try a lower --min-hits",
+                    "the original plan reproduced the violation in {rate}, but {} are required, \
+                     so smaller plans cannot be evaluated; try a lower --min-hits",
                     self.steps.shrink.wanted()
                 ));
-                self.sum_up("seldom", before, None, rate);
-                let why = "this one fails too seldom to tell whether another one does";
+                self.emit_summary("seldom", before, None, rate);
+                let why = "the violation is too rare to evaluate smaller plans";
                 return Ok(self.looked(Exit::Undecided, Some(why)));
             }
             Next::Try(..) => {
                 let again = command(["shrink", &self.original.folder.id]);
                 self.loudness.say(&format!(
-                    "the time was over before a plan was decided; `{again}` goes on"
+                    "time ran out before any plan was confirmed; continue with `{again}`"
                 ));
-                self.sum_up("out-of-time", before, None, Rate::default());
-                let why = "the time was over before one was decided";
+                self.emit_summary("out-of-time", before, None, Rate::default());
+                let why = "time ran out before any plan was confirmed";
                 return Ok(self.looked(Exit::Undecided, Some(why)));
             }
         };
-        let plan = self.showing(*plan)?;
+        let plan = self.with_failing_seed(*plan)?;
         self.original.folder.write_json(SHRINK_STEPS, &self.steps)?;
         self.original.folder.write_json(SHRUNK_PLAN, &plan)?;
         let after = plan.size();
@@ -401,23 +412,25 @@ impl Search<'_> {
         self.original.folder.write_json(SHRUNK, &shrunk)?;
         whitewater_reports::write_all(&self.original.folder.path).context("write the report")?;
         if self.longest.is_zero() {
-            self.loudness
-                .say("nothing is left to try; this was found before (`--anew` tries it again)");
+            self.loudness.say(
+                "nothing left to try; showing the earlier result (use `--anew` to start \
+                     again)",
+            );
         }
         self.loudness.say(&format!("{before} -> {after}; {} of {}", rate.hits, rate.runs));
-        for (signature, Other { count, run }) in &self.steps.others {
+        for (signature, OtherViolation { count, run }) in &self.steps.others {
             let report = run.as_ref().map(|run| seen_from_here(&run.join(REPORT)));
             let report = report.map(|path| format!("  {}", path.display())).unwrap_or_default();
             self.loudness.say(&format!(
-                "  beside   {signature}, {count} times on the way: another violation{report}"
+                "  also     {signature}: a different violation, seen {count} times{report}"
             ));
         }
-        self.loudness.say(&format!("  again    {}", self.again()));
+        self.loudness.say(&format!("  repeat   {}", self.again()));
         if let Some(newest) = &self.steps.newest {
             self.loudness
                 .say(&format!("  report   {}", seen_from_here(&newest.join(REPORT)).display()));
         }
-        self.sum_up("shrunk", before, Some(after), rate);
+        self.emit_summary("shrunk", before, Some(after), rate);
         Ok(self.looked(Exit::Pass, None))
     }
 
@@ -428,7 +441,7 @@ impl Search<'_> {
         Looked { exit, missing: missing.map(|why| format!("no smaller plan: {why}")), others }
     }
 
-    fn sum_up(&self, result: &str, before: Size, after: Option<Size>, rate: Rate) {
+    fn emit_summary(&self, result: &str, before: Size, after: Option<Size>, rate: Rate) {
         let folder = &self.original.folder;
         self.loudness.event(&json!({
             "event": "summary", "result": result, "run": folder.path, "signature": self.original.signature,

@@ -1,4 +1,5 @@
-//! `whitewater sim`: simulates seeds, judges them, and says what was found and how fast.
+//! `whitewater sim`: simulates and checks a range of seeds, and reports the violations and the
+//! speed.
 
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
@@ -29,72 +30,78 @@ use crate::sim::{
 };
 use crate::workload;
 
-const TOLD_MAX: usize = 10;
+const LISTED_MAX: usize = 10;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct SimArguments {
     #[command(flatten)]
     given: Given,
-    /// Seeds to simulate: 1..200 (both included), or one [default: 1..200, with --plan its own]
-    #[arg(long, value_name = "A..B", value_parser = seeds)]
+    /// Seeds to simulate: an inclusive range such as 1..200, or one seed [default: 1..200, or the
+    /// seed of --plan]
+    #[arg(long, value_name = "A..B", value_parser = seeds, help_heading = "Simulation")]
     pub(crate) seeds: Option<RangeInclusive<u64>>,
-    /// Carry out this plan.json, in the weather of each seed
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["time", "nodes", "workload", "faults", "rate", "clients"])]
+    /// Execute this plan.json, with each seed's background faults
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["time", "nodes", "workload", "faults", "rate", "clients"], help_heading = "Faults")]
     pub(crate) plan: Option<PathBuf>,
-    /// Nothing strikes but the plan's faults: links, disks and clocks are as on a calm day
-    #[arg(long)]
+    /// Disable background network, disk and clock faults
+    #[arg(long, help_heading = "Faults")]
     pub(crate) calm: bool,
-    /// Simulate a mutant, servers with a bug put in on purpose: a positive control
-    #[arg(long, value_name = "NAME")]
+    /// Simulate a mutant (the server with a deliberate bug) as a positive control
+    #[arg(long, value_name = "NAME", help_heading = "Simulation")]
     pub(crate) mutant: Option<Mutant>,
     /// Length of each seed's fault phase, in simulated time
-    #[arg(long, default_value = "60s", value_parser = crate::flags::duration, value_name = "DURATION")]
+    #[arg(long, default_value = "60s", value_parser = crate::flags::duration, value_name = "DURATION", help_heading = "Faults")]
     pub(crate) time: Duration,
-    /// Number of nodes; each seed draws 3 to 6 of its own where it is not given
-    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=15))]
+    /// Number of nodes [default: 3 to 6, chosen by each seed]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=15), help_heading = "Simulation")]
     pub(crate) nodes: Option<u32>,
-    /// What clients do; several, separated by commas, share the keys
-    #[arg(long, value_delimiter = ',', default_value = workload::catalogue::DEFAULT, value_parser = clap::builder::PossibleValuesParser::new(workload::catalogue::names()))]
+    /// Client workload. Several workloads, separated by commas, divide the keys among them
+    #[arg(long, value_delimiter = ',', default_value = workload::catalogue::DEFAULT, value_parser = clap::builder::PossibleValuesParser::new(workload::catalogue::names()), help_heading = "Workload")]
     pub(crate) workload: Vec<String>,
-    /// Fault families, separated by commas
-    #[arg(long, value_delimiter = ',', default_value = default_argument(), value_parser = clap::builder::PossibleValuesParser::new(family_names()), value_name = "FAMILIES")]
+    /// Fault families to inject, separated by commas
+    #[arg(long, value_delimiter = ',', default_value = default_argument(), value_parser = clap::builder::PossibleValuesParser::new(family_names()), value_name = "FAMILIES", help_heading = "Faults")]
     pub(crate) faults: Vec<String>,
-    /// Operations a simulated second, all clients together
-    #[arg(long, default_value_t = 200, value_name = "N")]
+    /// Total operations per simulated second
+    #[arg(long, default_value_t = 200, value_name = "N", help_heading = "Workload")]
     pub(crate) rate: u32,
-    /// Concurrent clients
-    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=200))]
+    /// Number of concurrent clients
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=200), help_heading = "Workload")]
     pub(crate) clients: u32,
-    /// Worker threads; 0: one per core
-    #[arg(long, default_value_t = 0, value_name = "N")]
+    /// Number of worker threads, or 0 for one per core
+    #[arg(long, default_value_t = 0, value_name = "N", help_heading = "Simulation")]
     pub(crate) threads: usize,
-    /// Keep the run folder of the first seed also where it passed
-    #[arg(long)]
+    /// Keep the first seed's run folder even if all seeds pass
+    #[arg(long, help_heading = "Output")]
     pub(crate) keep: bool,
-    /// Put the nodes' journals into the run folder that is kept, for `replay-journal`
-    #[arg(long)]
+    /// Write the nodes' journals into the kept run folder, for `replay-journal`
+    #[arg(long, help_heading = "Output")]
     pub(crate) journal: bool,
     #[command(flatten)]
     pub(crate) store: StoreArguments,
-    /// Expect a violation, of this check if one is named (a positive control): exit 0 where it is found, 3
-    /// where it is not
-    #[arg(long, value_name = "violation[:CHECK]")]
+    /// Expect a violation, optionally from a specific CHECK (a positive control). Exit with 0 if it
+    /// is found and with 3 if not
+    #[arg(long, value_name = "violation[:CHECK]", help_heading = "Simulation")]
     pub(crate) expect: Option<Expectation>,
-    /// Print one JSON object a line on stdout, one for each seed; the last one sums up
-    #[arg(long)]
+    /// Print one JSON object per seed on stdout, then a summary object
+    #[arg(long, help_heading = "Output")]
     pub(crate) json: bool,
 }
 
 const SEEDS: RangeInclusive<u64> = 1..=200;
 
 const EXAMPLES: &str = "\
-Examples:
-  whitewater sim --seeds 1..1000                       a thousand runs of the correct server
-  whitewater sim --mutant commit-old-term              does the simulator find this bug, and how soon
-  whitewater sim --seeds 17 --keep                     one run, with its folder and report
+Runs the bundled server, its clients and faults on virtual time. The same seed,
+settings and build always give the same run. For a single seed, the hash of the
+history is printed.
 
-The same seed, settings and build give the same run, bit for bit; its hash is printed.";
+Examples:
+  # A thousand runs of the correct server
+  whitewater sim --seeds 1..1000
+  # Measure how often and how quickly a mutant is detected
+  whitewater sim --mutant commit-old-term
+  # Simulate one seed, and keep its run folder and report
+  whitewater sim --seeds 17 --keep";
 
 pub(crate) fn run(arguments: &SimArguments) -> anyhow::Result<Exit> {
     let batch = batch(arguments)?;
@@ -102,13 +109,13 @@ pub(crate) fn run(arguments: &SimArguments) -> anyhow::Result<Exit> {
     let work = LongWork::begin("simulating", loudness);
     work.at("simulating", 0, batch.seeds.end() - batch.seeds.start() + 1, "seeds");
     let failed = AtomicU64::new(0);
-    let tell = |outcome: &SeedOutcome| {
+    let on_seed = |outcome: &SeedOutcome| {
         let more = u64::from(outcome.verdict != Verdict::Pass);
         let failed = failed.fetch_add(more, Ordering::Relaxed) + more;
-        work.aside(|| tell_seed(arguments, outcome));
+        work.aside(|| print_seed(arguments, outcome));
         work.step(&format!("{failed} did not pass"));
     };
-    let summary = batch.run(tell).map_err(Refusal::Usage)?;
+    let summary = batch.run(on_seed).map_err(Refusal::Usage)?;
     drop(work);
     let kept = keep_first(arguments, &batch, &summary)?;
     if arguments.json {
@@ -127,7 +134,7 @@ fn batch(arguments: &SimArguments) -> anyhow::Result<Batch> {
     let swaps = |name: &&String| family(name).is_some_and(|it| it.needs == Needs::OtherBuild);
     if let Some(name) = arguments.faults.iter().find(swaps) {
         return Err(usage(format!(
-            "--faults {name}: there is one build of the server here; `run` can have two"
+            "--faults {name} needs two server builds, but the simulator has only one; use `run`"
         )));
     }
     let given = arguments.plan.as_deref().map(read_plan).transpose()?;
@@ -147,7 +154,7 @@ fn batch(arguments: &SimArguments) -> anyhow::Result<Batch> {
     })
 }
 
-/// As many as are asked for; 0: one per core.
+/// The number of threads to use. 0 means one per core.
 pub(super) fn threads(asked: usize) -> usize {
     if asked == 0 { cores() as usize } else { asked }
 }
@@ -158,7 +165,7 @@ pub(super) fn workload_of(name: &str, clients: u32, rate: u32) -> Result<Workloa
         .map_err(Refusal::Usage)
 }
 
-fn tell_seed(arguments: &SimArguments, outcome: &SeedOutcome) {
+fn print_seed(arguments: &SimArguments, outcome: &SeedOutcome) {
     if arguments.json {
         print_json(&json!({
             "event": "seed", "seed": outcome.seed, "nodes": outcome.nodes, "verdict": outcome.verdict,
@@ -171,7 +178,8 @@ fn tell_seed(arguments: &SimArguments, outcome: &SeedOutcome) {
     }
 }
 
-/// Leaves the folder of the first seed that did not pass, or of the first one where that is wanted.
+/// Writes the run folder of the first seed with the worst verdict. If all passed, writes that of
+/// the first seed if `--keep` was given.
 fn keep_first(
     arguments: &SimArguments,
     batch: &Batch,
@@ -193,9 +201,10 @@ fn keep_first(
 
 fn text(arguments: &SimArguments, summary: &Summary, kept: Option<&str>) -> String {
     let mut text = format!(
-        "simulated {} seeds of {} nodes: {:.0} s in {:.1} s, {:.0} simulated seconds a second of one core\n",
+        "simulated {} seeds of {} nodes: {:.0} s in {:.1} s, {:.0} simulated seconds per second \
+         per core\n",
         summary.seeds.len(),
-        nodes_in_words(summary),
+        node_range(summary),
         summary.simulated().as_secs_f64(),
         summary.wall.as_secs_f64(),
         summary.speed(),
@@ -205,7 +214,7 @@ fn text(arguments: &SimArguments, summary: &Summary, kept: Option<&str>) -> Stri
     }
     let worst = summary.verdict();
     let failed: Vec<&SeedOutcome> = summary.of(worst).filter(|_| worst != Verdict::Pass).collect();
-    for outcome in failed.iter().take(TOLD_MAX) {
+    for outcome in failed.iter().take(LISTED_MAX) {
         let seed = outcome.seed;
         if let Some(Found { check, headline, after, .. }) = &outcome.finding {
             let after =
@@ -213,8 +222,8 @@ fn text(arguments: &SimArguments, summary: &Summary, kept: Option<&str>) -> Stri
             text += &format!("  seed {seed}: {check} {after}: {headline}\n");
         }
     }
-    if failed.len() > TOLD_MAX {
-        text += &format!("  and {} more seeds\n", failed.len() - TOLD_MAX);
+    if failed.len() > LISTED_MAX {
+        text += &format!("  and {} more seeds\n", failed.len() - LISTED_MAX);
     }
     let undecided = summary.of(Verdict::Undecided).count();
     if undecided > 0 && worst != Verdict::Undecided {
@@ -251,8 +260,8 @@ fn text(arguments: &SimArguments, summary: &Summary, kept: Option<&str>) -> Stri
     text
 }
 
-/// `5`, `3 to 6`.
-fn nodes_in_words(summary: &Summary) -> String {
+/// The range of cluster sizes, such as `5` or `3 to 6`.
+fn node_range(summary: &Summary) -> String {
     let nodes = || summary.seeds.iter().map(|outcome| outcome.nodes);
     let (least, most) = (nodes().min().unwrap_or(0), nodes().max().unwrap_or(0));
     if least == most { least.to_string() } else { format!("{least} to {most}") }
@@ -301,7 +310,7 @@ pub(super) fn seeds(text: &str) -> Result<RangeInclusive<u64>, String> {
     let (from, to) = text.split_once("..").unwrap_or((text, text));
     let (from, to) = (from.parse().map_err(wrong)?, to.parse().map_err(wrong)?);
     if from > to {
-        return Err(format!("the range {text} is empty: the lower seed comes first"));
+        return Err(format!("the range {text} is empty; put the lower seed first"));
     }
     Ok(from..=to)
 }

@@ -1,4 +1,4 @@
-//! `whitewater ls` and `whitewater show`: the stored runs, each on a line, oldest first, and one of them as text.
+//! `whitewater ls` lists the stored runs, oldest first. `whitewater show` prints one of them.
 
 use clap::Args;
 use serde_json::json;
@@ -20,24 +20,26 @@ use crate::terminal;
 pub(crate) struct LsArguments {
     #[command(flatten)]
     store: StoreArguments,
-    /// Only runs that did not pass
+    /// List only runs that did not pass
     #[arg(long)]
     failed: bool,
-    /// Print one JSON object a line
+    /// Print one JSON object per line
     #[arg(long)]
     json: bool,
 }
 
 const LS_EXAMPLES: &str = "\
 Examples:
-  whitewater ls                        what there is, oldest first
-  whitewater ls --failed               only what did not pass";
+  # All runs, oldest first
+  whitewater ls
+  # Only the runs that did not pass
+  whitewater ls --failed";
 
 pub(crate) fn ls(arguments: &LsArguments) -> anyhow::Result<Exit> {
     let store = arguments.store.open();
     let folders = store.list()?;
     if folders.is_empty() {
-        print_error(&format!("no run in {} yet", store.root().display()));
+        print_error(&format!("no runs in {} yet", store.root().display()));
     }
     for folder in folders {
         // One unreadable record must not hide the others.
@@ -64,19 +66,19 @@ pub(crate) fn ls(arguments: &LsArguments) -> anyhow::Result<Exit> {
 }
 
 fn object(folder: &RunFolder, record: &RunRecord) -> serde_json::Value {
-    let mut told = json!({
+    let mut output = json!({
         "run": folder.path, "id": record.id, "verdict": record.verdict,
         "seed": record.seed, "mutant": record.settings.mutant,
         "started_at": record.started_at, "duration_ms": record.duration_ms,
     });
     if !record.objectives.is_empty() {
-        told["objectives"] = json!(record.objectives);
+        output["objectives"] = json!(record.objectives);
     }
-    told
+    output
 }
 
 fn line(folder: &RunFolder, record: anyhow::Result<Option<RunRecord>>) -> String {
-    let told = match record {
+    let output = match record {
         Ok(Some(record)) => format!(
             "{:9}  {:>4} s  seed {:<8} {} {}{}{}",
             record.verdict.word(),
@@ -93,13 +95,13 @@ fn line(folder: &RunFolder, record: anyhow::Result<Option<RunRecord>>) -> String
         }
         Err(error) => format!("unreadable: {error:#}"),
     };
-    format!("{}  {told}\n", folder.id)
+    format!("{}  {output}\n", folder.id)
 }
 
 #[derive(Debug, Args)]
 #[command(after_help = SHOW_EXAMPLES)]
 pub(crate) struct ShowArguments {
-    /// A run: a folder, the beginning of its id, latest, last-failed, or a file of `export`
+    /// The run: a folder, an id prefix, `latest`, `last-failed`, or a file from `export`
     #[arg(default_value = LATEST)]
     run: String,
     #[command(flatten)]
@@ -111,18 +113,21 @@ pub(crate) struct ShowArguments {
 
 const SHOW_EXAMPLES: &str = "\
 Examples:
-  whitewater show                      the newest run
-  whitewater show last-failed          the newest with a violation
-  whitewater show 7f3a --json          another one, for a program";
+  # The newest run
+  whitewater show
+  # The newest run with a violation
+  whitewater show last-failed
+  # A specific run, as JSON
+  whitewater show 7f3a --json";
 
 pub(crate) fn show(arguments: &ShowArguments) -> anyhow::Result<Exit> {
     let opened = arguments.store.open().open(&arguments.run)?;
     let folder = &opened.folder;
     let record = any_record(folder)?;
     if arguments.json {
-        let mut told = serde_json::to_value(&record)?;
-        told["analysis"]["checks"] = checks(&record.analysis);
-        print_json(&told);
+        let mut output = serde_json::to_value(&record)?;
+        output["analysis"]["checks"] = checks(&record.analysis);
+        print_json(&output);
         return Ok(Exit::Pass);
     }
     let statistics = Statistics::of_run(&folder.path).unwrap_or_default();
@@ -141,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_tells_what_was_missed_beside_the_verdict() {
+    fn a_line_shows_missed_objectives_after_the_verdict() {
         let folder = RunFolder { id: "2026-11-24T06-40-00Z-7f3a".to_owned(), path: "x".into() };
         let mut record = RunRecord { verdict: Verdict::Pass, seed: 7, ..RunRecord::default() };
         let plain = line(&folder, Ok(Some(record.clone())));
@@ -151,8 +156,8 @@ mod tests {
         record.objectives.objectives_missed.push(missed);
         let missed = &object(&folder, &record)["objectives"]["objectives_missed"];
         assert_eq!(missed[0]["seen"], "97.1%");
-        let told = line(&folder, Ok(Some(record)));
-        assert!(told.contains("  pass "), "{told}");
-        assert!(told.ends_with("  objective missed: served>=99%, seen 97.1%\n"), "{told}");
+        let output = line(&folder, Ok(Some(record)));
+        assert!(output.contains("  pass "), "{output}");
+        assert!(output.ends_with("  objective missed: served>=99%, seen 97.1%\n"), "{output}");
     }
 }

@@ -1,9 +1,9 @@
-//! `whitewater.toml`: what is tested every night.
+//! Reads `whitewater.toml`, which configures nightly campaigns.
 //!
-//! A scenario is a run with a name. What it says are [`flags`] of `whitewater run`, and so is what is said of all
-//! scenarios, of a server and of a profile. Where several say a value, one counts: flag, environment, profile, scenario,
-//! server, defaults of the file, default. Everything is held against the flags as the file is read, whether a night needs it
-//! or not: a mistake is told at once, with its line.
+//! A scenario is a named set of [`flags`] for `whitewater run`. Defaults, targets and profiles set
+//! the same flags. From highest to lowest, the precedence is: command line, environment, profile,
+//! scenario, target, the file's defaults, built-in default. The whole file is validated when it is
+//! read, including unused parts, and errors show the line.
 
 #[cfg(test)]
 mod tests;
@@ -27,9 +27,9 @@ use crate::flags::{self, DRAWN, Flag, Takes, duration, find, of_file};
 use crate::invocation::command;
 use crate::sentence::failed;
 
-/// The file, where none is named.
+/// The default configuration file.
 pub(crate) const FILE: &str = "whitewater.toml";
-/// A file to begin with, which runs as it is.
+/// The template that `whitewater init` writes. It works without changes.
 pub(crate) const BEGINNING: &str = include_str!("beginning.toml");
 pub(crate) const CONTROLS: [&str; 3] = ["canary", "clean", "mutant"];
 
@@ -47,13 +47,13 @@ struct Document {
     #[serde(default)]
     profiles: BTreeMap<Spanned<String>, Table>,
     #[serde(default)]
-    known: Vec<Spanned<Failure>>,
+    known: Vec<Spanned<KnownEntry>>,
 }
 
-/// A failure that somebody knows of, as it is written.
+/// A `[[known]]` entry as written in the file.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Failure {
+struct KnownEntry {
     signature: String,
     owner: String,
     link: String,
@@ -61,18 +61,18 @@ struct Failure {
     expires: String,
 }
 
-/// A day, with quotes or as TOML has one.
+/// Deserializes a date, either quoted or as a TOML date.
 fn day<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
     match Value::deserialize(from)? {
         Value::String(text) => Ok(text),
         Value::Datetime(day) => Ok(day.to_string()),
-        _ => Err(D::Error::custom("a day is wanted, such as 2027-01-31")),
+        _ => Err(D::Error::custom("expected a date such as 2027-01-31")),
     }
 }
 
 #[derive(Clone, Debug)]
 pub(crate) struct Configuration {
-    /// The file, as the user named it.
+    /// The path of the file, as the user gave it.
     pub(crate) file: PathBuf,
     defaults: Settings,
     targets: BTreeMap<String, Scenario>,
@@ -88,7 +88,7 @@ impl Configuration {
             let text = failed(&format!("read {shown}"), &error);
             Refusal::Usage(match error.kind() {
                 ErrorKind::NotFound => {
-                    format!("there is no {shown}; `{}` writes one to begin with", command(["init"]))
+                    format!("{shown} does not exist; create it with `{}`", command(["init"]))
                 }
                 _ => text,
             })
@@ -115,15 +115,16 @@ impl Configuration {
         for (name, table) in in_order(&document.scenarios) {
             let word = name.get_ref().as_str();
             if CONTROLS.contains(&word) {
-                let says = format!("every night has a run called `{word}` already");
-                return Err(reader.flaw(name.span(), says).helped("choose another name"));
+                let message =
+                    format!("the scenario name `{word}` is reserved for a built-in control");
+                return Err(reader.flaw(name.span(), message).helped("choose another name"));
             }
             let settings = reader.settings(table, &["expect"])?;
             configuration.scenarios.push((word.to_owned(), settings));
         }
         if configuration.scenarios.is_empty() {
-            let help = "say what is tested: [scenarios.kills] with faults = [\"kill\"]";
-            return Err(Flaw::whole(&name, "there is no scenario", Some(help.into())));
+            let help = "add one, such as [scenarios.kills] with faults = [\"kill\"]";
+            return Err(Flaw::whole(&name, "no scenarios are defined", Some(help.into())));
         }
         let scenarios: Vec<&str> =
             configuration.scenarios.iter().map(|(name, _)| name.as_str()).collect();
@@ -134,7 +135,7 @@ impl Configuration {
         Ok(configuration)
     }
 
-    /// A profile; where the file has none of the usual name, all scenarios as they are.
+    /// Looks up a profile. If the default profile is not defined, it runs all scenarios unchanged.
     pub(crate) fn profile(&self, name: &str) -> Result<Profile, Refusal> {
         let known: Vec<&str> = self.profiles.iter().map(|profile| profile.name.as_str()).collect();
         match self.profiles.iter().find(|profile| profile.name == name) {
@@ -143,7 +144,7 @@ impl Configuration {
                 Ok(Profile { name: name.to_owned(), ..Profile::default() })
             }
             None => Err(Refusal::Usage(format!(
-                "no profile of {} is called `{name}`: {}",
+                "{} has no profile `{name}`: {}",
                 self.file.display(),
                 those_there_are(name, &known)
             ))),
@@ -151,14 +152,14 @@ impl Configuration {
     }
 }
 
-/// What was written first comes first.
+/// The tables in the order in which they appear in the file.
 fn in_order(tables: &BTreeMap<Spanned<String>, Table>) -> Vec<(&Spanned<String>, &Table)> {
     let mut tables: Vec<_> = tables.iter().collect();
     tables.sort_by_key(|(name, _)| name.span().start);
     tables
 }
 
-/// Holds tables against what there is.
+/// Validates the tables of one file.
 struct Reader<'a> {
     file: &'a Path,
     name: &'a str,
@@ -166,11 +167,12 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    fn flaw(&self, span: Range<usize>, says: impl Into<String>) -> Flaw {
-        Flaw::at(self.name, self.text, span, says)
+    fn flaw(&self, span: Range<usize>, message: impl Into<String>) -> Flaw {
+        Flaw::at(self.name, self.text, span, message)
     }
 
-    /// The flags that a table sets. `expect` is known only where `also` has it, as is said of one scenario alone.
+    /// The flags that a table sets. `also` lists extra valid keys; `expect` is valid only if listed
+    /// there, because it applies to a single scenario.
     fn settings(&self, table: &Table, also: &[&str]) -> Result<Settings, Flaw> {
         let is_here = |key: &str| key != "expect" || also.contains(&key);
         let mut settings = Settings::new();
@@ -185,9 +187,9 @@ impl Reader<'_> {
                 return Err(Flaw::unknown((self.name, self.text, span), name, known));
             };
             let texts = flag.texts(value.get_ref());
-            let texts = texts.map_err(|says| self.flaw(value.span(), says))?;
-            if let Some((says, help)) = flag.refusal(&texts) {
-                let flaw = self.flaw(value.span(), says);
+            let texts = texts.map_err(|message| self.flaw(value.span(), message))?;
+            if let Some((message, help)) = flag.refusal(&texts) {
+                let flaw = self.flaw(value.span(), message);
                 return Err(help.into_iter().fold(flaw, Flaw::helped));
             }
             let line = self.text[..span.start].matches('\n').count() + 1;
@@ -198,7 +200,7 @@ impl Reader<'_> {
         Ok(settings)
     }
 
-    /// Paths are seen from the file's folder.
+    /// Resolves paths relative to the configuration file's folder.
     fn resolved(&self, key: &str, text: String) -> String {
         let is_path =
             matches!(key, "server" | "other_server") || key == "target" && text.ends_with(".toml");
@@ -209,7 +211,7 @@ impl Reader<'_> {
         self.file.parent().unwrap_or(Path::new("")).join(path)
     }
 
-    /// What every run of a server has.
+    /// Reads a `[targets.NAME]` table, whose settings apply to every run of that server.
     fn server(&self, table: &Table) -> Result<Scenario, Flaw> {
         const REPOSITORY: &str = "repository";
         let (own, others): (Vec<_>, Vec<_>) =
@@ -217,39 +219,39 @@ impl Reader<'_> {
         let others: Table = others.into_iter().map(|(key, it)| (key.clone(), it.clone())).collect();
         let repository = own.first().map(|(_, value)| match value.get_ref() {
             Value::String(path) => Ok(self.beside(path)),
-            _ => Err(self.flaw(value.span(), "`repository` takes the path of a git repository")),
+            _ => Err(self.flaw(value.span(), "`repository` must be the path of a git repository")),
         });
         let settings = self.settings(&others, &[REPOSITORY])?;
         Ok(Scenario { name: String::new(), settings, repository: repository.transpose()? })
     }
 
-    fn known(&self, known: Spanned<Failure>) -> Result<Known, Flaw> {
+    fn known(&self, known: Spanned<KnownEntry>) -> Result<Known, Flaw> {
         let span = known.span();
-        let Failure { signature, owner, link, expires } = known.into_inner();
-        // Days are compared as texts, so only this form will do: `20270131` is a day as well.
+        let KnownEntry { signature, owner, link, expires } = known.into_inner();
+        // Dates are compared as strings, so reject other valid forms such as `20270131`.
         let is_date =
             expires.parse::<jiff::civil::Date>().is_ok_and(|date| date.to_string() == expires);
-        let says = match is_date {
-            false => format!("`{expires}` is no day"),
-            true if !signature.contains('/') => format!("`{signature}` is no signature"),
+        let message = match is_date {
+            false => format!("`{expires}` is not a valid date"),
+            true if !signature.contains('/') => format!("`{signature}` is not a valid signature"),
             true => return Ok(Known { signature, owner, link, expires }),
         };
         let help = match is_date {
-            false => "write it as 2027-01-31",
-            true => "copy it from the failure's report: linearizability/stale-read",
+            false => "use the form 2027-01-31",
+            true => "copy it from the failure's report, for example linearizability/stale-read",
         };
-        Err(self.flaw(span, says).helped(help))
+        Err(self.flaw(span, message).helped(help))
     }
 }
 
 pub(crate) const USUAL_PROFILE: &str = "nightly";
-/// What a profile says of the night itself.
+/// The keys of a profile that configure the campaign itself, with their descriptions.
 pub(crate) const PROFILE_KEYS: [(&str, &str); 5] = [
-    ("scenarios", "The names of its scenarios; all where it is left out"),
-    ("time_budget", "How long the night may take, such as 60m"),
-    ("seeds", "New seeds for each scenario; as many as there is time for where it is left out"),
-    ("jobs", "Runs at a time"),
-    ("allow_known", "Known failures count as undecided until they expire"),
+    ("scenarios", "Names of the scenarios to run; all by default"),
+    ("time_budget", "Time limit for the campaign, such as 60m"),
+    ("seeds", "Number of new seeds per scenario; by default, as many as time allows"),
+    ("jobs", "Number of parallel runs"),
+    ("allow_known", "Count known failures as undecided until they expire"),
 ];
 
 #[derive(Clone, Debug, Default)]
@@ -269,7 +271,7 @@ impl Reader<'_> {
         let mut others = Table::new();
         for (key, value) in table {
             let wrong = |expected: &str| {
-                self.flaw(value.span(), format!("`{}` takes {expected}", key.get_ref()))
+                self.flaw(value.span(), format!("`{}` must be {expected}", key.get_ref()))
             };
             let count = || match value.get_ref() {
                 Value::Integer(count @ 1..=1_000_000) => Ok(u32::try_from(*count).ok()),
@@ -278,9 +280,12 @@ impl Reader<'_> {
             match (key.get_ref().as_str(), value.get_ref()) {
                 ("scenarios", _) => profile.scenarios = self.names(value, scenarios)?,
                 ("time_budget", Value::String(text)) => {
-                    profile.time_budget = Some(duration(text).map_err(|says| wrong(&says))?);
+                    profile.time_budget = Some(
+                        duration(text)
+                            .map_err(|message| wrong(message.trim_start_matches("expected ")))?,
+                    );
                 }
-                ("time_budget", _) => return Err(wrong("a length of time such as \"60m\"")),
+                ("time_budget", _) => return Err(wrong("a duration such as \"60m\"")),
                 ("seeds", _) => profile.seeds = count()?,
                 ("jobs", _) => profile.jobs = count()?,
                 ("allow_known", Value::Boolean(is_on)) => profile.allow_known = *is_on,
@@ -298,13 +303,13 @@ impl Reader<'_> {
         };
         let names = list.get_ref().as_array().and_then(texts).filter(|names| !names.is_empty());
         let Some(names) = names else {
-            let says = "`scenarios` takes an array of their names";
-            return Err(self.flaw(list.span(), says));
+            let message = "`scenarios` must be a non-empty array of scenario names";
+            return Err(self.flaw(list.span(), message));
         };
         match names.iter().find(|name| !scenarios.contains(&name.as_str())) {
             None => Ok(names),
             Some(name) => Err(self
-                .flaw(list.span(), format!("no scenario is called `{name}`"))
+                .flaw(list.span(), format!("unknown scenario `{name}`"))
                 .helped(those_there_are(name, scenarios))),
         }
     }
@@ -312,7 +317,7 @@ impl Reader<'_> {
 
 pub(crate) type Settings = BTreeMap<String, Setting>;
 
-/// What a flag is given, and who says so.
+/// A flag's values and their source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Setting {
     pub(crate) texts: Vec<String>,
@@ -338,7 +343,7 @@ impl fmt::Display for Origin {
     }
 }
 
-/// What stands above the file: the environment's variables, and above them flags, by their keys.
+/// Looks up an environment variable. Variables override the file, and flags override variables.
 pub(crate) type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
 pub(crate) type Flags = BTreeMap<&'static str, String>;
 
@@ -354,7 +359,7 @@ impl Scenario {
         self.text("expect")
     }
 
-    /// What a flag is given, where it is one value.
+    /// The value of a single-valued flag.
     pub(crate) fn text(&self, key: &str) -> Option<&str> {
         self.settings.get(key).and_then(|setting| setting.texts.first()).map(String::as_str)
     }
@@ -366,12 +371,13 @@ impl Scenario {
         self
     }
 
-    /// The flags of `run` that make it, its plan left out where one is there already.
+    /// The arguments of `run` for this scenario. With `has_plan`, omits the flags that generate a
+    /// plan.
     pub(crate) fn words(&self, has_plan: bool) -> Vec<String> {
         let is_wanted = |key: &str| {
-            // A pass is what `run` hopes for by itself.
-            let is_said = key != "expect" || self.expect() != Some("pass");
-            is_said && !(has_plan && DRAWN.contains(&key))
+            // `run` expects a pass by default.
+            let is_passed = key != "expect" || self.expect() != Some("pass");
+            is_passed && !(has_plan && DRAWN.contains(&key))
         };
         let settings = self.settings.iter().filter(|(key, _)| is_wanted(key));
         settings
@@ -383,7 +389,7 @@ impl Scenario {
     pub(crate) fn time(&self) -> Duration {
         let usual = || find("time").map(|flag| flag.default.as_str());
         let text = self.text("time").or_else(usual).unwrap_or_default();
-        // It was read when the file was.
+        // The value was validated when the file was read.
         duration(text).unwrap_or(Duration::from_secs(60))
     }
 }
@@ -398,9 +404,9 @@ impl Configuration {
         let is_wanted = |name: &String| {
             profile.scenarios.is_empty() || profile.scenarios.iter().any(|wanted| wanted == name)
         };
-        let outside = outside(flags, variable)?;
+        let overrides = overrides(flags, variable)?;
         let wanted = self.scenarios.iter().filter(|(name, _)| is_wanted(name));
-        Ok(wanted.map(|(name, own)| self.scenario(name, own, profile, &outside)).collect())
+        Ok(wanted.map(|(name, own)| self.scenario(name, own, profile, &overrides)).collect())
     }
 
     fn scenario(
@@ -408,25 +414,26 @@ impl Configuration {
         name: &str,
         own: &Settings,
         profile: &Profile,
-        outside: &Settings,
+        overrides: &Settings,
     ) -> Scenario {
         let mut layers = vec![&self.defaults, own];
-        // A control is what the file has: another server in its place would prove nothing.
+        // Overrides do not apply to a control, because it would prove nothing with a different
+        // server.
         if !own.contains_key("expect") {
-            layers.extend([&profile.settings, outside]);
+            layers.extend([&profile.settings, overrides]);
         }
         let target = layers.iter().rev().find_map(|layer| layer.get("target"));
         let server = target.and_then(|target| self.targets.get(target.texts.first()?));
         let mut settings = Settings::new();
-        for (place, layer) in layers.into_iter().enumerate() {
+        for (depth, layer) in layers.into_iter().enumerate() {
             settings.extend(layer.clone());
-            // What is said of the server stands between what is said of all and of this one.
-            if let Some(server) = server.filter(|_| place == 0) {
+            // The target's settings override the defaults, and the scenario overrides both.
+            if let Some(server) = server.filter(|_| depth == 0) {
                 settings.extend(server.settings.clone());
             }
         }
         if let Some(server) = server {
-            // Its name is the file's; `run` knows what it stands for.
+            // Replace the name of the `[targets]` table with a target that `run` understands.
             settings.remove("target");
             let target = server.settings.get("target").cloned();
             settings.extend(target.map(|target| ("target".to_owned(), target)));
@@ -436,8 +443,8 @@ impl Configuration {
     }
 }
 
-/// What the environment says, and above it the command line.
-fn outside(flags: &Flags, variable: Variables<'_>) -> Result<Settings, Refusal> {
+/// The settings from the environment and the command line. The command line wins.
+fn overrides(flags: &Flags, variable: Variables<'_>) -> Result<Settings, Refusal> {
     let mut settings = Settings::new();
     for flag in of_file() {
         let of_variable = flag.variable.as_ref().and_then(|name| {
@@ -450,9 +457,9 @@ fn outside(flags: &Flags, variable: Variables<'_>) -> Result<Settings, Refusal> 
             Takes::Joined(between) => text.split(between).map(str::to_owned).collect(),
             _ => vec![text],
         };
-        if let Some((says, help)) = flag.refusal(&texts) {
+        if let Some((message, help)) = flag.refusal(&texts) {
             let help = help.map(|help| format!("; {help}")).unwrap_or_default();
-            return Err(Refusal::Usage(format!("{origin}: {says}{help}")));
+            return Err(Refusal::Usage(format!("{origin}: {message}{help}")));
         }
         settings.insert(flag.key.clone(), Setting { texts, origin });
     }
@@ -465,14 +472,15 @@ pub(crate) fn schema() -> Json {
         flags.map(|flag| (flag.key.clone(), of_flag(flag))).collect()
     };
     let table = |properties: Map<String, Json>| json!({"type": "object", "properties": properties, "additionalProperties": false});
-    let tables = |says: &str, table: Json| json!({"type": "object", "description": says, "additionalProperties": table});
+    let tables = |message: &str, table: Json| json!({"type": "object", "description": message, "additionalProperties": table});
     let shared = flags(&|key| key != "expect");
     let mut server = shared.clone();
     let repository =
-        "The git repository of the server: a failure names the commits since the last pass";
+        "The server's git repository. A failure then lists the commits since the last pass";
     server.insert("repository".into(), json!({"type": "string", "description": repository}));
     let mut of_profile = shared.clone();
-    let own = PROFILE_KEYS.iter().map(|(key, says)| ((*key).to_owned(), of_profile_key(key, says)));
+    let own =
+        PROFILE_KEYS.iter().map(|(key, message)| ((*key).to_owned(), of_profile_key(key, message)));
     of_profile.extend(own);
     let known = ["signature", "owner", "link", "expires"];
     let known_keys: Map<String, Json> =
@@ -486,11 +494,11 @@ pub(crate) fn schema() -> Json {
         "properties": {
             "defaults": table(shared),
             "targets": tables("Servers under test", table(server)),
-            "scenarios": tables("Runs with a name", table(flags(&|_| true))),
-            "profiles": tables("Kinds of nights", table(of_profile)),
+            "scenarios": tables("Named sets of run settings", table(flags(&|_| true))),
+            "profiles": tables("Campaign variants, selected with --profile", table(of_profile)),
             "known": {
                 "type": "array",
-                "description": "Failures that somebody knows of",
+                "description": "Known failures",
                 "items": {
                     "type": "object", "properties": known_keys, "required": known,
                     "additionalProperties": false,
@@ -500,14 +508,14 @@ pub(crate) fn schema() -> Json {
     })
 }
 
-fn of_profile_key(key: &str, says: &str) -> Json {
+fn of_profile_key(key: &str, message: &str) -> Json {
     match key {
         "scenarios" => {
-            json!({"type": "array", "items": {"type": "string"}, "minItems": 1, "description": says})
+            json!({"type": "array", "items": {"type": "string"}, "minItems": 1, "description": message})
         }
-        "allow_known" => json!({"type": "boolean", "description": says}),
-        "time_budget" => json!({"type": "string", "description": says}),
-        _ => json!({"type": "integer", "minimum": 1, "description": says}),
+        "allow_known" => json!({"type": "boolean", "description": message}),
+        "time_budget" => json!({"type": "string", "description": message}),
+        _ => json!({"type": "integer", "minimum": 1, "description": message}),
     }
 }
 
@@ -519,7 +527,7 @@ fn of_flag(flag: &Flag) -> Json {
     let mut schema = match flag.takes {
         Takes::Nothing => json!({"type": "boolean"}),
         Takes::One => one,
-        // Several in one text are known to `run` alone.
+        // A comma-separated string can only be validated by `run`.
         Takes::Joined(_) | Takes::Repeated => {
             json!({"anyOf": [{"type": "string"}, {"type": "array", "items": one}]})
         }

@@ -1,4 +1,4 @@
-//! What the file may say, what it may not, and who has the last word.
+//! Tests of validation and precedence in whitewater.toml.
 
 use super::*;
 
@@ -15,7 +15,7 @@ fn scenarios(text: &str, profile: &str, variables: &[(&str, &str)]) -> Vec<Scena
     configuration.scenarios(&configuration.profile(profile).unwrap(), &flags, &variable).unwrap()
 }
 
-/// A line that is commented out, and is no prose.
+/// Uncomments the lines that are TOML, not prose.
 fn uncommented(text: &str) -> String {
     let lines = text.lines().map(|line| match line.strip_prefix("# ") {
         Some(rest) if rest.starts_with('[') || rest.split(' ').nth(1) == Some("=") => rest,
@@ -25,7 +25,7 @@ fn uncommented(text: &str) -> String {
 }
 
 #[test]
-fn the_beginning_is_right_as_it_stands_and_with_all_that_is_commented_out() {
+fn the_template_is_valid_with_and_without_its_commented_lines() {
     let names = |text: &str| {
         let configuration = read(text).unwrap();
         (configuration.scenarios.len(), configuration.targets.len(), configuration.known.len())
@@ -35,34 +35,40 @@ fn the_beginning_is_right_as_it_stands_and_with_all_that_is_commented_out() {
 }
 
 #[test]
-fn what_is_wrong_is_told_with_its_line_a_caret_and_what_to_write() {
+fn errors_show_the_line_a_caret_and_a_hint() {
     let cases: [(&str, &[&str]); 12] = [
         (
             "[scenarios.a]\nfualts = ['kill']",
             &["ci/whitewater.toml, line 2: no key here is called `fualts`", "^^^^^^", "`faults`?"],
         ),
-        ("[scenarios.a]\nfaults = ['kil']", &["line 2: `kil` is no value", "did you mean `kill`?"]),
-        ("[scenarios.a]\nnodes = 0", &["line 2: `0` is no value of `nodes`: 0 is not in 1..=15"]),
+        (
+            "[scenarios.a]\nfaults = ['kil']",
+            &["line 2: invalid value `kil`", "did you mean `kill`?"],
+        ),
+        (
+            "[scenarios.a]\nnodes = 0",
+            &["line 2: invalid value `0` for `nodes`: 0 is not in 1..=15"],
+        ),
         ("[scenarios.a]\noperation-deadline = '1s'", &["did you mean `operation_deadline`?"]),
         ("[scenarios.a]\nseed = 1", &["no key here is called `seed`"]),
         ("[defaults]\nexpect = 'violation'\n[scenarios.a]", &["no key here is called `expect`"]),
         ("[scenario.a]", &["line 1: no key here is called `scenario`", "`scenarios`?"]),
-        ("[scenarios.canary]", &["every night has a run called `canary` already"]),
-        ("", &["there is no scenario", "[scenarios.kills]"]),
+        ("[scenarios.canary]", &["the scenario name `canary` is reserved"]),
+        ("", &["no scenarios are defined", "[scenarios.kills]"]),
         (
             "[scenarios.kills]\n[profiles.x]\nscenarios = ['kill']",
-            &["line 3: no scenario is called `kill`", "did you mean `kills`?"],
+            &["line 3: unknown scenario `kill`", "did you mean `kills`?"],
         ),
         ("[scenarios.a]\n[profiles.x]\ntime_budget = 60", &["line 3", "such as \"60m\""]),
         (
             "[scenarios.a]\n[[known]]\nsignature = 'a/b'\nowner = 'o'\nlink = 'l'\nexpires = 'soon'",
-            &["`soon` is no day", "2027-01-31"],
+            &["`soon` is not a valid date", "2027-01-31"],
         ),
     ];
-    for (text, says) in cases {
-        let told = read(text).unwrap_err();
-        for word in says {
-            assert!(told.contains(word), "`{word}` is not in\n{told}");
+    for (text, fragments) in cases {
+        let message = read(text).unwrap_err();
+        for word in fragments {
+            assert!(message.contains(word), "`{word}` is not in\n{message}");
         }
     }
     let dated = |day: &str| {
@@ -70,11 +76,11 @@ fn what_is_wrong_is_told_with_its_line_a_caret_and_what_to_write() {
         read(&format!("[scenarios.a]\n[[known]]\n{known}\nexpires = {day}"))
             .map(|read| read.known[0].expires.clone())
     };
-    assert_eq!(dated("2027-01-31"), dated("'2027-01-31'"), "TOML has days");
+    assert_eq!(dated("2027-01-31"), dated("'2027-01-31'"), "an unquoted TOML date is accepted");
     for wrong in ["20270131", "2027-01-31T00:00:00Z", "[2027]"] {
-        let told = dated(wrong).unwrap_err();
-        assert!(told.contains("line 6") || told.contains("line 2"), "{told}");
-        assert!(told.contains("2027-01-31"), "{told}");
+        let message = dated(wrong).unwrap_err();
+        assert!(message.contains("line 6") || message.contains("line 2"), "{message}");
+        assert!(message.contains("2027-01-31"), "{message}");
     }
     let missing = read("[scenarios.a]\n[[known]]\nsignature = 'a/b'\nowner = 'o'\nlink = 'l'");
     assert!(missing.unwrap_err().contains("the key `expires` is missing"));
@@ -105,8 +111,7 @@ time = '7s'
 ";
 
 #[test]
-fn a_flag_has_the_last_word_then_the_environment_the_profile_the_scenario_its_server_and_defaults()
-{
+fn precedence_is_flag_environment_profile_scenario_target_defaults() {
     let of = scenarios(LAYERS, "x", &[("WHITEWATER_TIME", "8s"), ("WHITEWATER_SERVER", "other")]);
     let a = &of[0];
     let all = ["nodes", "clients", "keys", "rate", "time", "server"].map(|key| a.text(key));
@@ -115,16 +120,20 @@ fn a_flag_has_the_last_word_then_the_environment_the_profile_the_scenario_its_se
     assert_eq!(a.settings["time"].origin.to_string(), "WHITEWATER_TIME");
     assert_eq!(a.settings["server"].origin, Origin::Flag);
     assert_eq!(a.time(), std::time::Duration::from_secs(8));
-    // Paths are seen from the file's folder.
+    // Paths are relative to the file's folder.
     assert_eq!(a.text("target"), Some("ci/mine.toml"));
     assert_eq!(a.repository.as_deref(), Some(Path::new("ci/.")));
     let without = scenarios(LAYERS, "nightly", &[]);
-    assert_eq!(without[0].text("rate"), Some("600"), "no such profile: all as it is");
-    assert_eq!(without[0].time(), std::time::Duration::from_secs(60), "what `run` does");
+    assert_eq!(
+        without[0].text("rate"),
+        Some("600"),
+        "an undefined default profile overrides nothing"
+    );
+    assert_eq!(without[0].time(), std::time::Duration::from_secs(60), "the default of `run`");
 }
 
 #[test]
-fn a_control_is_what_the_file_has() {
+fn overrides_do_not_apply_to_controls() {
     let of = scenarios(LAYERS, "x", &[("WHITEWATER_TIME", "8s")]);
     let old = &of[1];
     assert_eq!((old.name.as_str(), old.expect()), ("old", Some("violation")));
@@ -133,24 +142,25 @@ fn a_control_is_what_the_file_has() {
 }
 
 #[test]
-fn a_stored_plan_leaves_only_what_names_the_server() {
+fn only_server_flags_remain_with_a_stored_plan() {
     let words = scenarios(LAYERS, "x", &[])[0].words(true);
     assert_eq!(words, ["--server=flag/server", "--target=ci/mine.toml"]);
 }
 
 #[test]
-fn what_the_environment_has_wrong_is_named_by_its_variable() {
+fn an_invalid_environment_value_names_its_variable() {
     let configuration = read(LAYERS).unwrap();
     let variable = |name: &str| (name == "WHITEWATER_NODES").then(|| "many".to_owned());
     let profile = configuration.profile("x").unwrap();
-    let told = configuration.scenarios(&profile, &Flags::new(), &variable).unwrap_err().to_string();
-    assert!(told.starts_with("WHITEWATER_NODES: `many` is no value of `nodes`"), "{told}");
-    let told = configuration.profile("y").unwrap_err().to_string();
-    assert!(told.contains("no profile of ci/whitewater.toml is called `y`"), "{told}");
+    let message =
+        configuration.scenarios(&profile, &Flags::new(), &variable).unwrap_err().to_string();
+    assert!(message.starts_with("WHITEWATER_NODES: invalid value `many` for `nodes`"), "{message}");
+    let message = configuration.profile("y").unwrap_err().to_string();
+    assert!(message.contains("ci/whitewater.toml has no profile `y`"), "{message}");
 }
 
 #[test]
-fn the_schema_has_every_flag_with_its_words() {
+fn the_schema_describes_every_flag() {
     let schema = schema();
     let of = |table: &str, key: &str| {
         schema["properties"][table]["additionalProperties"]["properties"][key].clone()

@@ -1,15 +1,15 @@
-//! What people do wrong, and what the machine does not allow: each with a clear word, the right exit
-//! code, and nothing left behind.
+//! Usage and environment errors. Each must give a clear message and the right exit code, and leave
+//! nothing behind.
 
 use std::fs;
 use std::process::{Command, Stdio};
 
 use crate::harness::{Bench, WHITEWATER, finish, servers, turn};
 
-/// Calls, and asserts the exit code and what stderr says.
-fn refused(bench: &Bench, arguments: &str, exit: i32, says: &[&str]) {
+/// Runs a command, and asserts its exit code and its output on stderr.
+fn refused(bench: &Bench, arguments: &str, exit: i32, fragments: &[&str]) {
     let outcome = bench.call(arguments).expect(exit);
-    for word in says {
+    for word in fragments {
         assert!(
             outcome.stderr.contains(word),
             "`{word}` is not in: {}\n{}",
@@ -20,7 +20,7 @@ fn refused(bench: &Bench, arguments: &str, exit: i32, says: &[&str]) {
 }
 
 #[test]
-fn a_folder_that_is_no_run_is_refused_and_left_as_it_was() {
+fn a_folder_that_is_not_a_run_is_rejected_and_unchanged() {
     let bench = Bench::new();
     fs::create_dir(bench.path("notes")).unwrap();
     fs::write(bench.path("notes/todo.txt"), "sleep").unwrap();
@@ -32,7 +32,7 @@ fn a_folder_that_is_no_run_is_refused_and_left_as_it_was() {
 }
 
 #[test]
-fn what_came_from_the_environment_is_named_by_its_variable() {
+fn an_invalid_environment_value_names_its_variable() {
     let bench = Bench::new();
     let mut command = bench.command("run");
     command.env("WHITEWATER_TIME", "abc");
@@ -43,18 +43,13 @@ fn what_came_from_the_environment_is_named_by_its_variable() {
 #[test]
 fn a_server_that_cannot_be_run_is_refused_before_anything_starts() {
     let bench = Bench::new();
-    refused(
-        &bench,
-        "run --server /nowhere/server",
-        2,
-        &["/nowhere/server", "there is no such file"],
-    );
+    refused(&bench, "run --server /nowhere/server", 2, &["/nowhere/server", "no such file"]);
     refused(&bench, "run --server /etc/passwd", 2, &["not executable"]);
     assert!(!bench.path("runs").exists());
 }
 
 #[test]
-fn a_server_that_ends_at_once_is_reported_with_its_last_words() {
+fn a_server_that_exits_at_once_is_reported_with_its_last_output() {
     let (_turn, bench) = (turn(), Bench::new());
     let server = bench.script("echo cannot find my heart\nexit 9");
     let outcome =
@@ -72,7 +67,7 @@ fn a_folder_that_cannot_be_written_is_an_error_of_the_environment() {
     refused(&bench, &format!("run --runs-dir {}", runs_dir.display()), 4, &["file/runs"]);
     let doctor = bench.call(&format!("doctor --runs-dir {}", runs_dir.display())).expect(4);
     assert!(
-        doctor.stdout.contains("broken") && doctor.stdout.contains("to mend it"),
+        doctor.stdout.contains("broken") && doctor.stdout.contains("to fix it"),
         "{}",
         doctor.stdout
     );
@@ -81,7 +76,7 @@ fn a_folder_that_cannot_be_written_is_an_error_of_the_environment() {
 #[test]
 fn a_full_disk_ends_the_run_and_leaves_nothing() {
     let (_turn, bench) = (turn(), Bench::new());
-    // A limit on the size of files fails writes as a full disk does, for the runner and its servers.
+    // A file size limit makes writes fail as on a full disk, for both the runner and its servers.
     let script = format!(
         "trap '' XFSZ; ulimit -f 128; exec {WHITEWATER} run --nodes 3 --time 20s --seed 1 --json"
     );
@@ -92,7 +87,7 @@ fn a_full_disk_ends_the_run_and_leaves_nothing() {
         .stderr(Stdio::piped())
         .spawn();
     let outcome = finish(call.unwrap(), "run on a full disk").expect(4);
-    assert!(format!("{outcome:?}").contains("a file may not grow any more"), "{outcome:?}");
+    assert!(format!("{outcome:?}").contains("the file size limit was reached"), "{outcome:?}");
     assert_eq!(bench.servers(), [0; 0]);
 }
 
@@ -112,14 +107,14 @@ fn a_history_is_read_from_a_pipe_that_is_named_like_a_file() {
 }
 
 #[test]
-fn a_half_written_run_is_judged_by_what_is_there() {
+fn a_half_written_run_can_be_checked() {
     let bench = Bench::new();
     let run = bench.path("runs/2026-01-01T00-00-00Z-abcd");
     fs::create_dir_all(&run).unwrap();
     refused(&bench, "check abcd", 2, &["is this a run folder"]);
     let shown = bench.call("show abcd").expect(0).stdout;
     assert!(shown.contains("UNDECIDED") && shown.contains("did not live"), "{shown}");
-    assert!(!shown.contains("seed"), "nobody knows it without a plan: {shown}");
+    assert!(!shown.contains("seed"), "the seed is unknown without a plan: {shown}");
     let history = concat!(
         r#"{"process":1,"type":"invoke","f":"write","key":"k","value":1,"time_ns":1}"#,
         "\n",
@@ -129,7 +124,7 @@ fn a_half_written_run_is_judged_by_what_is_there() {
     );
     fs::write(run.join("history.jsonl"), history).unwrap();
     let outcome = bench.call("check abcd --json");
-    assert!(matches!(outcome.exit, 0 | 3), "a torn last line is no error: {outcome:?}");
+    assert!(matches!(outcome.exit, 0 | 3), "a torn last line is not an error: {outcome:?}");
     assert_eq!(outcome.json()["operations"], 1);
     assert!(bench.call("ls").expect(0).stdout.contains("incomplete"));
 }
@@ -138,41 +133,41 @@ fn a_half_written_run_is_judged_by_what_is_there() {
 fn a_history_may_come_by_standard_input() {
     let bench = Bench::new();
     bench.call(&format!("check {} --generate operations=2000", bench.path("h.jsonl").display()));
-    let judge = |arguments: &str| {
+    let check = |arguments: &str| {
         let mut command = bench.command(arguments);
         command.stdin(fs::File::open(bench.path("h.jsonl")).unwrap());
         finish(command.spawn().unwrap(), arguments)
     };
-    let outcome = judge("check - --json").expect(0);
+    let outcome = check("check - --json").expect(0);
     assert_eq!(
         (&outcome.json()["operations"], &outcome.json()["verdict"]),
         (&2000.into(), &"pass".into())
     );
-    assert!(judge("check - --format edn").expect(2).stderr.contains("standard input:1:"));
-    let refused = judge("check - --export other.edn").expect(2);
+    assert!(check("check - --format edn").expect(2).stderr.contains("standard input:1:"));
+    let refused = check("check - --export other.edn").expect(2);
     assert!(refused.stderr.contains("standard input is read once"), "{}", refused.stderr);
 }
 
 #[test]
-fn doctor_finds_this_machine_able() {
+fn doctor_passes_on_this_machine() {
     let bench = Bench::new();
     let outcome = bench.call("doctor").expect(0);
     for line in ["machine", "addresses", "files", "folder of runs"] {
         assert!(outcome.stdout.contains(line), "{}", outcome.stdout);
     }
-    // What was seen in a trial of each family.
+    // The result of each family's self-test.
     for (family, seen) in [
-        ("kill", "ended by signal 9 after"),
-        ("pause", "in state T of /proc after"),
-        ("partition", "bytes were held back"),
-        ("link", "over a link 40 ms slower"),
-        ("membership", "had left after"),
-        ("transfer", "was asked, and n"),
+        ("kill", "killed by signal 9 after"),
+        ("pause", "stopped (state T in /proc) after"),
+        ("partition", "bytes were blocked"),
+        ("link", "with a 40 ms delay"),
+        ("membership", "was removed from a three-node cluster"),
+        ("transfer", "leadership moved from n"),
     ] {
         let line = outcome.stdout.lines().find(|line| line.contains(&format!("fault {family}:")));
         assert!(line.is_some_and(|it| it.starts_with("ok") && it.contains(seen)), "{outcome:?}");
     }
     let line = outcome.stdout.lines().find(|line| line.contains("tier namespaces:")).unwrap();
-    assert!(line.starts_with("limited") || line.contains("packets were held back"), "{line}");
-    assert!(servers("doctor").is_empty(), "servers are left");
+    assert!(line.starts_with("limited") || line.contains("packets were blocked"), "{line}");
+    assert!(servers("doctor").is_empty(), "servers are still running");
 }

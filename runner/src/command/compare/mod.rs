@@ -1,7 +1,7 @@
-//! `whitewater compare`: two builds under the same plans, one run after the other, and what that comes to.
+//! `whitewater compare`: runs two builds alternately under the same plans and compares the results.
 //!
-//! What is compared how is the checker's (`whitewater_checker::comparison`). Here runs are made, and kept: the record is
-//! written anew whenever one has ended, so that an interrupted comparison is judged from what there is.
+//! The statistics are in `whitewater_checker::comparison`; this module schedules the runs. The
+//! record is rewritten after every run, so an interrupted comparison still has a result.
 
 mod side;
 #[cfg(test)]
@@ -46,58 +46,62 @@ use super::shrink;
 pub(crate) struct CompareArguments {
     #[command(flatten)]
     given: Given,
-    /// The base: a server's program, or a git revision, which is built once and kept
-    #[arg(long, value_name = "PATH|REVISION")]
+    /// The baseline: a server executable, or a git revision, which is built once and cached
+    #[arg(long, value_name = "PATH|REVISION", help_heading = "Builds")]
     a: String,
-    /// The candidate
-    #[arg(long, value_name = "PATH|REVISION")]
+    /// The candidate: a server executable or a git revision
+    #[arg(long, value_name = "PATH|REVISION", help_heading = "Builds")]
     b: String,
-    /// Length of each run's faults; 5 s without any come before them
-    #[arg(long, default_value = "20s", value_parser = duration, value_name = "DURATION")]
+    /// Length of each run's fault phase. Runs start with an extra 5 s without faults
+    #[arg(long, default_value = "20s", value_parser = duration, value_name = "DURATION", help_heading = "Faults")]
     time: Duration,
-    /// Pairs of runs: each plan is carried out by both builds
-    #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000), value_name = "N")]
+    /// Number of pairs of runs. Both builds execute each plan
+    #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000), value_name = "N", help_heading = "Comparison")]
     runs: u32,
-    /// No run begins that would not end within this; building does not count
-    #[arg(long, default_value = "30m", value_parser = duration, value_name = "DURATION")]
+    /// Do not start a run that would end after this time. Build time does not count
+    #[arg(long, default_value = "30m", value_parser = duration, value_name = "DURATION", help_heading = "Comparison")]
     time_budget: Duration,
-    /// A change of throughput, median latency and time served that does not matter; of p99 and failover three times as much
-    #[arg(long, default_value = "10%", value_parser = percent, value_name = "PERCENT")]
+    /// Tolerated change in throughput, median latency and availability. For p99 latency and
+    /// failover time, the margin is three times as large
+    #[arg(long, default_value = "10%", value_parser = percent, value_name = "PERCENT", help_heading = "Comparison")]
     margin: f64,
-    /// Compare the way from A to B and back: every run begins as A, and its nodes are started again one by one as the
-    /// build in question, under load and with faults in between. etcd does not go back to an older minor version
-    #[arg(long, conflicts_with_all = ["a_server_arg", "b_server_arg"])]
+    /// Test a rolling upgrade from A to B and back. Each run starts on A and restarts the nodes one
+    /// by one with the other build, under load and faults. etcd is not downgraded to an older minor
+    /// version
+    #[arg(long, conflicts_with_all = ["a_server_arg", "b_server_arg"], help_heading = "Builds")]
     rolling: bool,
-    /// What is compared beside violations, separated by commas [default: all]
-    #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(Measure::ALL.map(Measure::name)), value_name = "MEASURES")]
+    /// Metrics to compare in addition to violations, separated by commas [default: all]
+    #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(Measure::ALL.map(Measure::name)), value_name = "MEASURES", help_heading = "Comparison")]
     measures: Vec<String>,
-    /// An argument for the servers of A alone (repeatable)
-    #[arg(long, value_name = "ARGUMENT", allow_hyphen_values = true)]
+    /// Pass an argument only to A's servers. Can be repeated
+    #[arg(long, value_name = "ARGUMENT", allow_hyphen_values = true, help_heading = "Builds")]
     a_server_arg: Vec<String>,
-    /// An argument for the servers of B alone, such as --b-server-arg=--read-mode=lease (repeatable)
-    #[arg(long, value_name = "ARGUMENT", allow_hyphen_values = true)]
+    /// Pass an argument only to B's servers, as in --b-server-arg=--read-mode=lease. Can be
+    /// repeated
+    #[arg(long, value_name = "ARGUMENT", allow_hyphen_values = true, help_heading = "Builds")]
     b_server_arg: Vec<String>,
-    /// Seed of the first plan; the others have those that follow. Drawn and printed where not given
-    #[arg(long, value_name = "N")]
+    /// Seed of the first plan; later plans use the following seeds [default: a random seed, which
+    /// is printed]
+    #[arg(long, value_name = "N", help_heading = "Faults")]
     seed: Option<u64>,
-    /// Carry out this plan in every run instead of drawing them
-    #[arg(long, value_name = "FILE", conflicts_with_all = DRAWN)]
+    /// Execute this plan in every run instead of generating plans
+    #[arg(long, value_name = "FILE", conflicts_with_all = DRAWN, help_heading = "Faults")]
     plan: Option<PathBuf>,
     #[command(flatten)]
     store: StoreArguments,
-    /// Tell nothing but the result
-    #[arg(long, short)]
+    /// Print only the result
+    #[arg(long, short, help_heading = "Output")]
     quiet: bool,
-    /// Print the result as one line of JSON: what compare.json has
-    #[arg(long)]
+    /// Print the result as one line of JSON, with the content of compare.json
+    #[arg(long, help_heading = "Output")]
     json: bool,
 }
 
-/// What a run needs beside its plan.
+/// The flags that a run needs in addition to its plan.
 const SETUP: [&str; 7] =
     ["target", "etcd_reads", "server_arg", "tier", "address_block", "port", "check_budget"];
 
-/// The flags of `run` that are taken as well, and handed on: defined once, there.
+/// The flags of `run` that this command also accepts and forwards.
 fn flags_of_run() -> Vec<Arg> {
     let is_taken = |key: &str| {
         SETUP.contains(&key) || DRAWN.contains(&key) && !["seed", "time"].contains(&key)
@@ -106,41 +110,50 @@ fn flags_of_run() -> Vec<Arg> {
     run.get_arguments().filter(|flag| is_taken(flag.get_id().as_str())).cloned().collect()
 }
 
-/// A smaller plan is looked for in what is left of the time, at most so long, or for twice the runs that it takes.
+/// Shrinking uses the remaining budget, up to this limit or twice the time of the minimum number of
+/// runs, whichever is longer.
 const SHRINK_MAX: Duration = Duration::from_secs(600);
-/// So many runs have to fit into it: the plan itself and one that is smaller are each tried up to three times.
+/// Shrinking needs time for this many runs: up to three each for the original plan and a smaller
+/// one.
 const SHRINK_RUNS_MIN: u32 = 6;
-/// So long a drawn run is served before its first fault: between faults there is little time to measure.
+/// The fault-free period at the start of a generated plan. The gaps between faults are too short
+/// for measurements.
 const CALM_MS: u64 = 5_000;
 
 const COMPARE_HELP: &str = "\
 Exit codes:
-  0    B is the same, or better        3    can't tell, or A is broken as well
-  1    B is broken, and A is not       5    B is worse in something by more than the margin
+  0  B is the same as A, or better
+  1  B has a violation and A does not
+  3  Undecided, or A has a violation
+  5  B is worse than A by more than the margin in some metric
 
 Examples:
-  whitewater compare --a main --b HEAD                       two revisions of the bundled server
-  whitewater compare --a old/server --b new/server --rate 0  also what each can do at most
-  whitewater compare --target etcd --a PATH/etcd --b etcd    two releases
-  whitewater compare --a main --b HEAD --rolling             an upgrade of a cluster that goes on serving, and back";
+  # Two revisions of the bundled server
+  whitewater compare --a main --b HEAD
+  # Two executables, including their maximum throughput
+  whitewater compare --a old/server --b new/server --rate 0
+  # Two releases of etcd
+  whitewater compare --target etcd --a PATH/etcd --b etcd
+  # A rolling upgrade and downgrade under load
+  whitewater compare --a main --b HEAD --rolling";
 
-/// A share as people write it: `10%`, `2.5%`.
+/// Parses a percentage such as `10%` or `2.5%` into a fraction.
 fn percent(text: &str) -> Result<f64, String> {
     let number = text.strip_suffix('%').and_then(|number| number.trim().parse::<f64>().ok());
     number
         .filter(|number| *number > 0.0 && *number < 100.0)
         .map(|number| number / 100.0)
-        .ok_or_else(|| "expected a share above 0% and below 100%, such as 10%".to_owned())
+        .ok_or_else(|| "expected a percentage above 0% and below 100%, such as 10%".to_owned())
 }
 
 struct Comparison {
     record: ComparisonRecord,
     runs_dir: PathBuf,
     plans: Plans,
-    /// How often each node changes its build in a run.
+    /// How many times each node switches builds during a run.
     swaps: u32,
     arguments: CompareArguments,
-    /// Where the description of a side lies that was built from a revision: A's first.
+    /// The target files of A and B, for a side that was built from a revision.
     descriptions: [Option<PathBuf>; 2],
     time: Duration,
     start: Instant,
@@ -149,7 +162,7 @@ struct Comparison {
 
 enum Plans {
     One(Box<Plan>),
-    /// A seed each, from this one on.
+    /// One plan per pair, with consecutive seeds starting at `seed`.
     Drawn {
         from: Given,
         seed: u64,
@@ -171,16 +184,16 @@ impl Plans {
     }
 }
 
-/// The plan that `run` has where it is given the same.
+/// The plan that `run` would use for the same flags.
 fn plan_of(mut given: Given, server: &Path) -> anyhow::Result<Plan> {
     given.set("server", server.display());
-    let is_said = |key: &str| {
+    let is_forwarded = |key: &str| {
         SETUP.contains(&key) || DRAWN.contains(&key) || ["plan", "server"].contains(&key)
     };
-    let run = flags::arguments(&given.words(&flags::RUN, is_said));
+    let run = flags::arguments(&given.words(&flags::RUN, is_forwarded));
     let run = run.map_err(|error| Refusal::Usage(error.to_string()))?;
     let mut plan = target_and_plan(&run)?.1;
-    // An older build takes no notice of other elections, and would be the quicker one for that.
+    // An older build ignores the election settings, which would make it look faster.
     if let Some(drawn) = plan.server_settings.as_mut().filter(|_| run.plan.is_none()) {
         drawn.elections = Elections::default();
         let usual = whitewater_target::promises(&run.target, plan.nodes);
@@ -190,7 +203,8 @@ fn plan_of(mut given: Given, server: &Path) -> anyhow::Result<Plan> {
 }
 
 impl CompareArguments {
-    /// What plans are drawn from. What either side changes of its servers, none may count on.
+    /// The flags for generating plans. They include both sides' server arguments, so that no plan
+    /// relies on a default that either side overrides.
     fn drawn_from(&self) -> Given {
         let mut given = self.given.clone();
         given.set("time", format!("{}ms", self.time.as_millis()));
@@ -202,18 +216,20 @@ impl CompareArguments {
 pub(crate) fn run(arguments: CompareArguments) -> anyhow::Result<Exit> {
     let mut comparison = begin(arguments)?;
     comparison.say(&format!(
-        "up to {} pairs of runs: {}",
+        "running up to {} pairs of runs; report: {}",
         comparison.record.pairs_wanted,
         seen_from_here(&comparison.page()).display()
     ));
     if comparison.swaps == 1 {
-        comparison
-            .say("etcd does not go back to an older minor version: nodes become B, and stay it");
+        comparison.say(
+            "etcd cannot be downgraded to an older minor version, so nodes stay on B after \
+                 the upgrade",
+        );
     }
-    let ended = series::wait_for(comparison.make_all())?;
+    let ended = series::wait_for(comparison.execute_all())?;
     comparison.end()?;
     if ended.is_none() {
-        // What that comes to changes nothing of what was proven.
+        // The outcome of shrinking does not affect the result.
         series::wait_for(comparison.shrink())?;
     }
     if comparison.arguments.json {
@@ -222,16 +238,16 @@ pub(crate) fn run(arguments: CompareArguments) -> anyhow::Result<Exit> {
         let text = comparison_text(&comparison.record, terminal::style(false));
         print(&format!("{text}{}", comparison.links()));
     }
-    comparison.tell_ci();
+    comparison.report_to_ci();
     Ok(ended.unwrap_or_else(|| exit_of(&comparison.record)))
 }
 
 fn begin(arguments: CompareArguments) -> anyhow::Result<Comparison> {
     let CompareArguments { given, runs, margin, .. } = &arguments;
-    let runs_dir = std::path::absolute(&arguments.store.runs_dir).context("find --runs-dir")?;
+    let runs_dir = std::path::absolute(&arguments.store.runs_dir).context("resolve --runs-dir")?;
     let spawner = Spawner::new().context("start a thread")?;
     let place = side::Place::new(given.get("target").unwrap_or(BUNDLED), &runs_dir, spawner);
-    // Both names first: whoever mistyped the second one does not wait for the first to be built.
+    // Resolve both names first, so that a typo in the second is reported before the first is built.
     let (a, b) = (place.find("--a", &arguments.a)?, place.find("--b", &arguments.b)?);
     let build = |found, name: &String, own: &Vec<String>| -> anyhow::Result<_> {
         let side::Side { program, revision, description } = place.side(found, arguments.quiet)?;
@@ -247,7 +263,7 @@ fn begin(arguments: CompareArguments) -> anyhow::Result<Comparison> {
         None => Plans::Drawn { from: arguments.drawn_from(), seed, server },
     };
     let swaps = if arguments.rolling { place.swaps(&a.program, &b.program)? } else { 0 };
-    // What is wrong with the flags is told before anything runs.
+    // Report invalid flags before anything runs.
     let first = plans.of(1, swaps)?;
     let measures = measures(&arguments.measures, first.workload.rate)?;
     let started = jiff::Timestamp::now();
@@ -283,11 +299,13 @@ fn begin(arguments: CompareArguments) -> anyhow::Result<Comparison> {
     })
 }
 
-/// What was asked for, or all; refuses what would say nothing.
+/// The requested metrics, or all of them. Rejects throughput under a rate limit, where it is
+/// meaningless.
 fn measures(names: &[String], rate: u32) -> Result<Vec<Measure>, Refusal> {
     if rate > 0 && names.iter().any(|name| name == Measure::Throughput.name()) {
         let text = format!(
-            "--measures throughput: clients are held to {rate} operations a second; add --rate 0"
+            "--measures throughput: clients are limited to {rate} operations per second; add \
+             --rate 0"
         );
         return Err(Refusal::Usage(text));
     }
@@ -298,7 +316,7 @@ fn measures(names: &[String], rate: u32) -> Result<Vec<Measure>, Refusal> {
 fn command_line(arguments: &CompareArguments, seed: u64, builds: [&ComparedBuild; 2]) -> String {
     let flags = Flag::all::<CompareArguments>();
     let mut given = arguments.given.clone();
-    // A branch is another commit tomorrow.
+    // Print the commit, because a branch can move.
     let [a, b] = builds.map(|build| build.revision.as_ref().unwrap_or(&build.name));
     given.set("a", a);
     given.set("b", b);
@@ -312,8 +330,9 @@ fn command_line(arguments: &CompareArguments, seed: u64, builds: [&ComparedBuild
 }
 
 impl Comparison {
-    /// Makes runs until the question is answered. `Some`: a signal ended them, or no run was possible.
-    async fn make_all(&mut self) -> anyhow::Result<Option<Exit>> {
+    /// Executes runs until there is a result. Returns an exit status if a signal arrived or runs
+    /// cannot be executed.
+    async fn execute_all(&mut self) -> anyhow::Result<Option<Exit>> {
         loop {
             let (pair, side, again) = match next(&self.record, |runs| self.has_time(runs)) {
                 Next::Run { pair, side, again } => (pair, side, again),
@@ -334,10 +353,10 @@ impl Comparison {
             }
             if ended.code == Some(Exit::Usage.code()) {
                 let why = ended.failed.unwrap_or_default();
-                return Err(usage(format!("a run of {side}: {why}")));
+                return Err(usage(format!("could not run {side}: {why}")));
             }
             self.longest = self.longest.max(ended.took);
-            self.take(ComparedRun { pair, side, again, ..told(ended, side) })?;
+            self.take(ComparedRun { pair, side, again, ..compared_run(ended, side) })?;
         }
     }
 
@@ -358,7 +377,7 @@ impl Comparison {
             arguments.push("--server".into());
         }
         arguments.push(build.program.clone().into());
-        // Every run of a rolling upgrade begins as A.
+        // Every run of a rolling upgrade starts on A.
         let described = usize::from(side == Side::B && !self.record.is_rolling);
         let described = self.descriptions[described].as_ref();
         let mut given = self.arguments.given.clone();
@@ -366,7 +385,7 @@ impl Comparison {
         let setup = given.words(&flags::RUN, |key| SETUP.contains(&key));
         arguments.extend(setup.into_iter().map(OsString::from));
         arguments.extend(build.arguments.iter().map(|it| format!("--server-arg={it}").into()));
-        // It is made to see whether its build breaks, and for no measure.
+        // A repeated run only checks for violations and contributes no metrics.
         arguments.extend(again.then(|| "--fail-fast".into()));
         let part =
             Part::Compare { comparison: name.clone(), side: side.to_string().to_lowercase() };
@@ -396,7 +415,7 @@ impl Comparison {
         Ok(write_comparison(&self.runs_dir, &self.record)?)
     }
 
-    /// Looks for a smaller plan under which B breaks, in what is left of the time.
+    /// Uses the remaining time to search for a smaller plan that breaks B.
     async fn shrink(&mut self) -> anyhow::Result<()> {
         let most = SHRINK_MAX.max(self.longest * SHRINK_RUNS_MIN * 2);
         let left = self.arguments.time_budget.saturating_sub(self.start.elapsed()).min(most);
@@ -406,18 +425,18 @@ impl Comparison {
             return Ok(());
         };
         let budget = in_words(Duration::from_secs(left.as_secs()));
-        self.say(&format!("B is broken; a smaller plan is looked for, within {budget}"));
-        // Whoever interrupts that has the result all the same.
+        self.say(&format!("B has a violation; searching for a smaller plan for up to {budget}"));
+        // The result is still reported if shrinking is interrupted.
         let looked = shrink::after_run(&folder, left, Loudness::SILENT).await;
         Looked::or_why(looked, "shrink").missing.iter().for_each(|why| self.say(why));
-        // Where the time was over too soon, the smallest plan is the one that the run had.
+        // If time ran out early, the smallest plan is still the original one.
         let size = |name| read_plan(&folder.join(name)).ok().map(|plan| plan.size());
         let [own, smallest] = [PLAN, SHRUNK_PLAN].map(size);
         self.record.shrunk = Shrunk::read(&folder).filter(|_| own != smallest);
         self.write()
     }
 
-    /// The run in which B broke first.
+    /// The folder of B's first run with a violation.
     fn failure(&self) -> Option<PathBuf> {
         let first = broken(&self.record, Side::B).find_map(|run| run.run.as_ref());
         first.map(|run| self.runs_dir.join(run))
@@ -431,7 +450,7 @@ impl Comparison {
         let smaller = match (&self.record.shrunk, self.failure().filter(|_| is_proven)) {
             (Some(shrunk), _) => {
                 format!(
-                    "  smaller {}; {}\n  again   {}\n",
+                    "  smaller {}; {}\n  repeat  {}\n",
                     shrunk.size, shrunk.rate, shrunk.command
                 )
             }
@@ -445,12 +464,12 @@ impl Comparison {
         format!("{failure}{smaller}  report  {}\n", page.display())
     }
 
-    fn tell_ci(&self) {
+    fn report_to_ci(&self) {
         let github = Github::of_environment();
         let plain = TerminalStyle { color: false, unicode: true, width: 110 };
         let text = comparison_text(&self.record, plain);
         if let Err(error) = github.add(&format!("```\n{text}```\n")) {
-            print_error(&format!("warning: the step summary could not be written: {error}"));
+            print_error(&format!("warning: could not write the step summary: {error}"));
         }
         let exit = exit_of(&self.record);
         let is_error = matches!(exit, Exit::Violation | Exit::Objective);
@@ -465,7 +484,8 @@ impl Comparison {
         comparison::page(&self.runs_dir, &self.record.name)
     }
 
-    /// Whether so many more runs end within the budget, if each takes as long as the longest one.
+    /// Whether `runs` more runs fit in the budget, assuming each takes as long as the longest so
+    /// far.
     fn has_time(&self, runs: u32) -> bool {
         self.start.elapsed() + self.longest * runs <= self.arguments.time_budget
     }
@@ -477,7 +497,7 @@ impl Comparison {
     }
 }
 
-fn told(ended: Ended, side: Side) -> ComparedRun {
+fn compared_run(ended: Ended, side: Side) -> ComparedRun {
     let statistics = ended.folder.as_deref().and_then(|folder| Statistics::of_run(folder).ok());
     ComparedRun {
         pair: 0,
@@ -503,10 +523,10 @@ fn exit_of(record: &ComparisonRecord) -> Exit {
     }
 }
 
-/// So often both builds carry out the plan again under which B broke first: if B breaks each time and A never, chance is
-/// ruled out at 5 %.
-const AGAIN: usize = 4;
-/// So many runs of a build in a row that could not be carried out are no accident.
+/// How many times both builds repeat the plan that first broke B. If B always fails and A never
+/// does, the difference is significant at the 5% level.
+const REPEATS: usize = 4;
+/// Give up on a build after this many consecutive runs that could not be executed.
 const FAILED_MAX: usize = 3;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -514,25 +534,26 @@ enum Next {
     Run {
         pair: u32,
         side: Side,
-        /// It was carried out before, and B broke.
+        /// This run repeats a plan that broke B.
         again: bool,
     },
-    /// Nothing; in words why, where not all pairs were made.
+    /// Stop. Holds the reason if not all pairs were run.
     End(Option<String>),
-    /// Nothing, because a build's runs cannot be carried out.
+    /// Stop, because one build cannot be run.
     GiveUp(String),
 }
 
-/// Which run comes next, and when the question is answered: by the record alone. `has_time` says whether so many more runs fit into the budget.
+/// Decides from the record which run comes next, or whether to stop. `has_time` says whether a
+/// number of runs still fits in the budget.
 fn next(record: &ComparisonRecord, has_time: impl Fn(u32) -> bool) -> Next {
-    if let Some(why) = hopeless(record) {
+    if let Some(why) = give_up_reason(record) {
         return match record.judgement.outcome {
-            // That is proven, and stays so.
+            // The violation is proven, and later errors do not change that.
             ComparisonOutcome::BBroken => Next::End(Some(why)),
             _ => Next::GiveUp(why),
         };
     }
-    let out_of_time = || Next::End(Some("the time budget is used up".into()));
+    let out_of_time = || Next::End(Some("the time budget ran out".into()));
     let pairs: Vec<_> = record.runs.iter().filter(|run| !run.again).collect();
     if let (Some(last), 1) = (pairs.last(), pairs.len() % 2) {
         return match has_time(1) {
@@ -544,44 +565,44 @@ fn next(record: &ComparisonRecord, has_time: impl Fn(u32) -> bool) -> Next {
     match record.judgement.outcome {
         ComparisonOutcome::BBroken => return prove(record, has_time(1)),
         ComparisonOutcome::Worse if may_end_at(record.pairs_wanted) == Some(made) => {
-            return Next::End(Some("something is worse, which is what was to be known".into()));
+            return Next::End(Some("a regression is already confirmed".into()));
         }
-        // Where nothing is wrong, each further run can still find a violation.
+        // Continue even if nothing is worse, because each run can still find a violation.
         _ => {}
     }
     match made {
         made if made >= record.pairs_wanted => Next::End(None),
-        // One pair is made in any case: a comparison of nothing helps nobody.
+        // The first pair always runs, so that there is something to compare.
         1.. if !has_time(2) => out_of_time(),
         _ => Next::Run { pair: made + 1, side: turn(made as usize * 2), again: false },
     }
 }
 
-/// B broke, and A did not: whether A can break under that plan, too.
+/// After only B had a violation, repeats that plan to see whether A fails too.
 fn prove(record: &ComparisonRecord, has_time: bool) -> Next {
     let again = record.runs.iter().filter(|run| run.again).count();
     let first = broken(record, Side::B).next().map(|run| run.pair);
     match first {
-        Some(pair) if again < 2 * AGAIN && has_time => {
+        Some(pair) if again < 2 * REPEATS && has_time => {
             Next::Run { pair, side: turn(again), again: true }
         }
-        _ => Next::End(Some("B is broken, which more runs would not change".into())),
+        _ => Next::End(Some("B has a violation, and more runs would not change that".into())),
     }
 }
 
-/// A, B, B, A, and so on: what changes steadily with the hour does as much to both.
+/// The order A, B, B, A makes a steady drift in machine speed affect both builds equally.
 fn turn(run: usize) -> Side {
     [Side::A, Side::B, Side::B, Side::A][run % 4]
 }
 
-fn hopeless(record: &ComparisonRecord) -> Option<String> {
+fn give_up_reason(record: &ComparisonRecord) -> Option<String> {
     [Side::A, Side::B].into_iter().find_map(|side| {
         let runs: Vec<_> = record.runs.iter().filter(|run| run.side == side).collect();
-        // In a row: a night has its accidents.
+        // Count only consecutive errors, because a long comparison has occasional ones.
         let failed = runs.iter().rev().take_while(|run| run.failed.is_some()).count();
         let is_hopeless = failed >= FAILED_MAX || failed == runs.len();
         let last = runs.last()?.failed.as_ref().filter(|_| is_hopeless)?;
         let name = &record.build(side).name;
-        Some(format!("the runs of {side} ({name}) cannot be carried out: {last}"))
+        Some(format!("cannot run {side} ({name}): {last}"))
     })
 }

@@ -1,7 +1,7 @@
-//! A side of a comparison: from what a person calls it to the program that is tested.
+//! Resolves one side of a comparison from a path or revision to an executable.
 //!
-//! A revision is built in a worktree of its own, as the target's `[build]` says, and kept in the user's cache: the next
-//! comparison with it begins at once.
+//! A revision is built in its own git worktree, using the target's `[build]` section. The result is
+//! kept in the user's cache for later comparisons.
 
 use std::fs::{self, File};
 use std::io;
@@ -19,31 +19,32 @@ use crate::exit::Refusal;
 use crate::long_work::LongWork;
 use crate::progress::Loudness;
 
-/// A cold build of the bundled server on a small machine.
+/// Enough for a cold build of the bundled server on a small machine.
 const BUILD_WITHIN: Duration = Duration::from_secs(3600);
 const PROGRAM: &str = "whitewater";
-/// In a build's folder: the worktree.
+/// The worktree inside a build's folder.
 const SOURCE: &str = "source";
-/// Builds that lie in another way than this are made anew.
+/// The version of the cache layout. Builds with another version are rebuilt.
 const LAYOUT: &[u8] = b"2";
-/// In a build's folder: where its program is. Written last.
+/// The file in a build's folder that holds the executable's path. It is written last.
 const BUILT: &str = "built";
 
-/// Where names are looked up, and builds are kept.
+/// Resolves names to executables, and caches builds.
 pub(super) struct Place {
     target: String,
-    /// The folder whose revisions are meant: that of the description, or the current one.
+    /// The folder in which revisions are resolved: that of the target file, or the current one.
     here: PathBuf,
     builds: PathBuf,
     spawner: Spawner,
 }
 
-/// A side's program, and where it came from.
+/// A side's executable and its origin.
 pub(super) struct Side {
     pub(super) program: PathBuf,
-    /// The commit, where it was built for this.
+    /// The commit, if the executable was built from one.
     pub(super) revision: Option<String>,
-    /// The description as it lies in the revision's worktree: what it names beside itself is then that revision's.
+    /// The copy of the target file in the revision's worktree. Its relative paths refer to that
+    /// revision's files.
     pub(super) description: Option<PathBuf>,
 }
 
@@ -71,7 +72,7 @@ impl Place {
         Self { target: target.to_owned(), here, builds, spawner }
     }
 
-    /// What a name stands for: a file, a revision, or a program on the PATH, whichever it is first.
+    /// Resolves a name as a file, a git revision or a program on PATH, in that order.
     pub(super) fn find(&self, flag: &str, name: &str) -> Result<Found, Refusal> {
         let file = Path::new(name);
         if file.is_file() {
@@ -80,7 +81,7 @@ impl Place {
         }
         let commit = format!("{name}^{{commit}}");
         let words = ["rev-parse", "--verify", "--quiet", "--end-of-options", &commit];
-        // Of a target that comes with this tool nobody says how it is built.
+        // The built-in third-party targets have no build instructions.
         let is_built = self.target == BUNDLED || Path::new(&self.target).is_file();
         if let Some(revision) = is_built.then(|| git(&self.here, &words).ok()).flatten() {
             return Ok(Found::Revision(revision));
@@ -88,13 +89,13 @@ impl Place {
         match which::which(name) {
             Ok(program) => Ok(Found::Program(program)),
             Err(_) => Err(Refusal::Usage(format!(
-                "{flag} {name}: neither a server's program nor a git revision in {}",
+                "{flag} {name}: not an executable, and not a git revision in {}",
                 self.here.display()
             ))),
         }
     }
 
-    /// The program, which is built where that was not done before.
+    /// Returns the side's executable, and builds it first if it is not cached.
     pub(super) fn side(&self, found: Found, quiet: bool) -> anyhow::Result<Side> {
         let revision = match found {
             Found::Program(program) => {
@@ -104,39 +105,42 @@ impl Place {
         };
         fs::create_dir_all(&self.builds)
             .with_context(|| format!("create {}", self.builds.display()))?;
-        let lock = File::create(self.builds.join("lock")).context("open the lock of builds")?;
+        let lock = File::create(self.builds.join("lock")).context("open the build lock")?;
         let short = revision.get(..12).unwrap_or(&revision);
         let work = LongWork::begin(&format!("building {short}"), Loudness { json: false, quiet });
-        // Another comparison may be building the same.
+        // Another comparison may be building the same revision.
         lock.lock().context("wait for another build")?;
         let folder = self.builds.join(format!("{short}-{:08x}", self.recipe()));
-        let below = git(&self.here, &["rev-parse", "--show-prefix"])
-            .map_err(|why| Refusal::Usage(format!("where is the server's repository? {why}")))?;
+        let below = git(&self.here, &["rev-parse", "--show-prefix"]).map_err(|why| {
+            Refusal::Usage(format!("could not find the server's git repository: {why}"))
+        })?;
         let place = folder.join(SOURCE).join(below);
         let name = Path::new(&self.target).file_name().filter(|_| self.target != BUNDLED);
         let description = name.map(|name| place.join(name));
-        let program = match kept(&folder) {
+        let program = match cached_program(&folder) {
             Some(program) => program,
             None => {
                 let built = self.build(&folder, &revision, &place);
                 let program = built.map_err(|why| {
-                    Refusal::Usage(format!("revision {short} could not be built: {why}"))
+                    Refusal::Usage(format!("could not build revision {short}: {why}"))
                 })?;
                 fs::write(folder.join(BUILT), program.as_os_str().as_encoded_bytes())
                     .with_context(|| format!("write into {}", folder.display()))?;
                 program
             }
         };
-        // After the build, which would write into what somebody works with.
+        // Link only after the build, so that the build cannot write into the user's working copy.
         if description.is_some() {
-            lend(&self.here, &place).with_context(|| format!("link into {}", place.display()))?;
+            link_missing_files(&self.here, &place)
+                .with_context(|| format!("link into {}", place.display()))?;
         }
         drop(work);
         Ok(Side { program, revision: Some(revision), description })
     }
 
-    /// How often each node of a rolling comparison changes its build: there and back, or once where it would not come back.
-    /// etcd refuses to start as an older minor version than all members have been.
+    /// How many times each node switches builds in a rolling comparison: twice, or once if it
+    /// cannot be downgraded. etcd refuses to start with an older minor version once all members
+    /// have been upgraded.
     pub(super) fn swaps(&self, a: &Path, b: &Path) -> Result<u32, Refusal> {
         let version = |program: &Path| {
             let build = Build { program: Some(program.to_owned()), ..Build::default() };
@@ -145,14 +149,15 @@ impl Place {
         match (version(a), version(b)) {
             (Some(a), Some(b)) if a < b => Ok(1),
             (Some(a), Some(b)) if a > b => Err(Refusal::Usage(format!(
-                "--rolling: etcd {}.{} does not start in a cluster of {}.{}: let A be the older one",
+                "--rolling: etcd {}.{} cannot join a cluster of version {}.{}; pass the older \
+                 version as --a",
                 b.0, b.1, a.0, a.1
             ))),
             _ => Ok(2),
         }
     }
 
-    /// Stands for how a revision is built: another way gives another program.
+    /// A cache key for the build settings.
     fn recipe(&self) -> u32 {
         let described = fs::read(&self.target).unwrap_or_default();
         crc32fast::hash(
@@ -169,20 +174,20 @@ impl Place {
     fn build(&self, folder: &Path, revision: &str, place: &Path) -> Result<PathBuf, String> {
         let source = folder.join(SOURCE);
         let shown = source.display().to_string();
-        // What an interrupted build left.
+        // Remove the remains of an interrupted build.
         let _ = fs::remove_dir_all(folder);
         git(&self.here, &["worktree", "prune"])?;
         git(&self.here, &["worktree", "add", "--quiet", "--detach", "--force", &shown, revision])?;
         if self.target != BUNDLED {
-            // The revision may be older than the description, and than its folder.
+            // The target file, and even its folder, may not exist in this revision.
             let name = Path::new(&self.target).file_name().unwrap_or_default();
             let described = fs::create_dir_all(place)
                 .and_then(|()| fs::copy(&self.target, place.join(name)))
-                .map_err(|error| format!("put the description into its worktree: {error}"));
-            // Its program may need what lies beside it: the worktree stays.
+                .map_err(|error| format!("copy the target file into the worktree: {error}"));
+            // Keep the worktree, because the executable may need other files in it.
             return described.and_then(|_| built_in(&self.spawner, &self.target, place));
         }
-        // Builds share what they are made of, and only their programs are kept.
+        // Builds share one Cargo target directory. Only the executables are cached.
         let shared = self.builds.join("target");
         let words = [
             "cargo",
@@ -201,7 +206,7 @@ impl Place {
                 .and_then(|made| {
                     let program = folder.join(PROGRAM);
                     fs::copy(made, &program)
-                        .map_err(|error| format!("keep the program: {error}"))?;
+                        .map_err(|error| format!("cache the executable: {error}"))?;
                     Ok(program)
                 });
         git(&self.here, &["worktree", "remove", "--force", &shown])?;
@@ -209,13 +214,13 @@ impl Place {
     }
 }
 
-/// Gives a worktree what lies beside the description and is in no revision, or not in this one: a virtual environment, a shim that
-/// was written since.
-fn lend(here: &Path, place: &Path) -> io::Result<()> {
+/// Symlinks into the worktree the files next to the target file that the revision lacks, such as a
+/// virtual environment or a newer shim.
+fn link_missing_files(here: &Path, place: &Path) -> io::Result<()> {
     for entry in here.read_dir()? {
         let entry = entry?;
         let own = place.join(entry.file_name());
-        // Of a module it would tell one side by the other's.
+        // Sharing these would make one side use the other's repository state or compiled modules.
         let is_own = [".git", "__pycache__"].iter().any(|name| entry.file_name() == *name);
         if !is_own && own.symlink_metadata().is_err() {
             symlink(entry.path(), own)?;
@@ -224,13 +229,14 @@ fn lend(here: &Path, place: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// The program of a build that came to its end.
-fn kept(folder: &Path) -> Option<PathBuf> {
+/// The executable of a completed build, if there is one.
+fn cached_program(folder: &Path) -> Option<PathBuf> {
     let program = PathBuf::from(fs::read_to_string(folder.join(BUILT)).ok()?);
     program.is_file().then_some(program)
 }
 
-/// The profile that this program was built with: a revision may be compared with it.
+/// The Cargo profile of this executable. Revisions use the same one, so that they can be compared
+/// with it.
 fn profile() -> &'static str {
     let program = std::env::current_exe().unwrap_or_default();
     match program.parent().and_then(Path::file_name).and_then(|name| name.to_str()) {

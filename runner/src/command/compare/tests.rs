@@ -1,4 +1,4 @@
-//! What comes next, what flags become, and how a name becomes a program.
+//! Tests of run scheduling, flag handling and name resolution in `compare`.
 
 use std::os::unix::fs::PermissionsExt;
 
@@ -19,7 +19,8 @@ fn parse(line: &str) -> Result<CompareArguments, clap::Error> {
     Line::try_parse_from(line.split_whitespace()).map(|line| line.compare)
 }
 
-/// Plays a comparison whose runs come to what `verdict` says; the runs as `1A 1B 2B 2A`, `+` where a plan is made again.
+/// Simulates a comparison in which `verdict` decides each run. Returns the runs as `1A 1B 2B 2A`,
+/// with `+` marking a repeat.
 fn played(
     pairs_wanted: u32,
     has_time: impl Fn(usize, u32) -> bool,
@@ -34,7 +35,12 @@ fn played(
         };
         let verdict = Some(verdict(made.len(), side));
         made.push(format!("{}{pair}{side}", if again { "+" } else { "" }));
-        record.runs.push(ComparedRun { pair, again, verdict, ..told(Ended::default(), side) });
+        record.runs.push(ComparedRun {
+            pair,
+            again,
+            verdict,
+            ..compared_run(Ended::default(), side)
+        });
         record.judgement = judge(&record);
         assert!(made.len() < 100, "{made:?}");
     }
@@ -47,15 +53,15 @@ fn builds_take_turns() {
 }
 
 #[test]
-fn where_b_breaks_its_plan_is_made_again_until_it_is_known_whose_failure_it_is() {
+fn a_plan_that_breaks_b_is_repeated_on_both_builds() {
     let breaks = |run, side| match (run, side) {
         (3.., Side::B) => Verdict::Violation,
         _ => Verdict::Pass,
     };
     let (runs, end) = played(20, |_, _| true, breaks);
     assert_eq!(runs, "1A 1B 2B 2A 3A 3B +3A +3B +3B +3A +3A +3B +3B +3A");
-    assert!(matches!(end, Next::End(Some(why)) if why.contains("B is broken")));
-    // A breaks under that plan as well: then it is about rates, and all pairs are made.
+    assert!(matches!(end, Next::End(Some(why)) if why.contains("B has a violation")));
+    // A also fails under that plan, so all pairs run in order to compare the failure rates.
     let (runs, end) = played(
         4,
         |_, _| true,
@@ -75,15 +81,15 @@ fn a_budget_that_is_used_up_ends_between_runs() {
 }
 
 #[test]
-fn a_build_whose_runs_cannot_be_carried_out_is_given_up() {
+fn a_build_that_cannot_be_run_ends_the_comparison() {
     let failed = Ended { failed: Some("exit code 4: no room".into()), ..Ended::default() };
     let mut record = ComparisonRecord { pairs_wanted: 9, ..ComparisonRecord::default() };
     record.b.name = "new".into();
-    record.runs = vec![ComparedRun { pair: 1, ..told(Ended::default(), Side::A) }];
+    record.runs = vec![ComparedRun { pair: 1, ..compared_run(Ended::default(), Side::A) }];
     assert!(matches!(next(&record, |_| true), Next::Run { side: Side::B, .. }));
-    record.runs.push(ComparedRun { pair: 1, ..told(failed, Side::B) });
-    let Next::GiveUp(why) = next(&record, |_| true) else { panic!("it goes on") };
-    assert_eq!(why, "the runs of B (new) cannot be carried out: exit code 4: no room");
+    record.runs.push(ComparedRun { pair: 1, ..compared_run(failed, Side::B) });
+    let Next::GiveUp(why) = next(&record, |_| true) else { panic!("the comparison continued") };
+    assert_eq!(why, "cannot run B (new): exit code 4: no room");
 }
 
 fn plan_of_7(arguments: &CompareArguments) -> Plan {
@@ -110,24 +116,27 @@ fn flags_of_run_are_taken_and_handed_on() {
     let command = command_line(&arguments, 7, [&of("bin/a", None), &of("main", Some("0123"))]);
     assert!(command.contains("--time 20s --runs 20 --time-budget 30m --margin 10%"), "{command}");
     assert!(command.contains("--seed 7 --nodes 3 --faults kill,pause --rate 0 "), "{command}");
-    assert!(command.contains("--a bin/a --b 0123 "), "main is another commit tomorrow: {command}");
+    assert!(
+        command.contains("--a bin/a --b 0123 "),
+        "a branch is printed as its commit: {command}"
+    );
     assert!(parse("--plan x.json --rate 0").is_err());
     assert!(parse("--margin 10").unwrap_err().to_string().contains("such as 10%"));
 }
 
 #[test]
-fn no_plan_counts_on_what_a_side_changes_of_its_servers() {
+fn plans_do_not_rely_on_settings_that_a_side_overrides() {
     let bounds = |line: &str| plan_of_7(&parse(line).unwrap()).bounds;
     assert!(bounds("--rate 500").is_some());
     assert!(bounds("--b-server-arg=--election-timeout=5s-10s").is_none());
     assert!(
         parse("--rolling --b-server-arg=--read-mode=lease").is_err(),
-        "all nodes have the same"
+        "a rolling upgrade uses the same arguments for both builds"
     );
 }
 
 #[test]
-fn a_drawn_run_is_served_for_a_while_before_anything_breaks() {
+fn generated_plans_start_with_a_fault_free_period() {
     let arguments = parse("--rate 500").unwrap();
     let (drawn, server) = (plan_of_7(&arguments), PathBuf::from("/bin/true"));
     let plans = Plans::Drawn { from: arguments.drawn_from(), seed: 7, server };
@@ -139,7 +148,7 @@ fn a_drawn_run_is_served_for_a_while_before_anything_breaks() {
 }
 
 #[test]
-fn a_measure_that_would_say_nothing_is_refused() {
+fn throughput_is_rejected_under_a_rate_limit() {
     let names = |rate| measures(&["throughput".to_owned(), "p50".to_owned()], rate);
     assert_eq!(names(0), Ok(vec![Measure::Throughput, Measure::P50]));
     assert!(names(1000).unwrap_err().to_string().contains("add --rate 0"));
@@ -147,7 +156,7 @@ fn a_measure_that_would_say_nothing_is_refused() {
 }
 
 #[test]
-fn exit_codes_are_those_of_the_page() {
+fn exit_codes_match_the_documentation() {
     let of = |outcome| {
         let mut record = ComparisonRecord::default();
         record.judgement.outcome = outcome;
@@ -168,7 +177,7 @@ fn git(here: &Path, line: &str) {
     assert!(output.status.success(), "git {line}: {output:?}");
 }
 
-/// A shell becomes what is started, in the place of this tool.
+/// A spawner that starts programs through a shell instead of through this tool.
 fn shell() -> Spawner {
     Spawner::through(&["sh", "-c", "shift 3; exec \"$@\""]).unwrap()
 }
@@ -179,7 +188,7 @@ fn a_revision_is_built_once_in_a_worktree_of_its_own() {
     let (top, builds) = (folder.path().join("own server"), folder.path().join("builds"));
     fs::create_dir_all(top.join("deploy")).unwrap();
     let target = top.join("deploy/store.toml");
-    // Each build leaves a line, so that a second one would be seen.
+    // Each build appends a line, which reveals a second build.
     let log = folder.path().join("log");
     let text = format!(
         "ports = ['x']\ncommand = 'sh ../source.sh'\n[client.etcd]\n[build]\nprogram = 'out'\n\
@@ -193,15 +202,15 @@ fn a_revision_is_built_once_in_a_worktree_of_its_own() {
         git(&top, &format!("commit -qm {version}"));
     }
     fs::write(top.join("source.sh"), "not committed").unwrap();
-    // No revision has it, nor its folder, nor what it needs.
+    // The target file, its folder and the shim are not in any revision.
     fs::write(&target, &text).unwrap();
     fs::write(top.join("deploy/shim"), "today's").unwrap();
     let place = Place::with_builds(target.to_str().unwrap(), builds, shell());
-    let said = |name: &str| {
+    let output_of = |name: &str| {
         let found = place.find("--a", name).unwrap();
         let side = place.side(found, true).unwrap();
         assert_eq!(side.revision.unwrap().len(), 40);
-        // A script that the description names is the revision's as well.
+        // A script named in the target file also comes from the revision.
         let description = side.description.unwrap();
         assert_eq!(fs::read_to_string(&description).unwrap(), text);
         let script = description.parent().unwrap().join("../source.sh");
@@ -213,11 +222,11 @@ fn a_revision_is_built_once_in_a_worktree_of_its_own() {
         String::from_utf8(program).unwrap()
     };
     assert_eq!(
-        (said("HEAD~1"), said("HEAD"), said("HEAD~1")),
+        (output_of("HEAD~1"), output_of("HEAD"), output_of("HEAD~1")),
         ("old\n".into(), "new\n".into(), "old\n".into())
     );
     assert_eq!(fs::read_to_string(&log).unwrap(), "\n\n", "each was built once");
-    assert!(!top.join("deploy/out").exists(), "nothing is built where somebody works");
+    assert!(!top.join("deploy/out").exists(), "the working copy is not touched");
 }
 
 #[test]
@@ -225,10 +234,7 @@ fn a_name_that_is_neither_a_program_nor_a_revision_is_refused_in_one_sentence() 
     let folder = tempfile::tempdir().unwrap();
     let place = Place::with_builds("bundled", folder.path().to_owned(), shell());
     let error = place.find("--b", "no/such thing").unwrap_err().to_string();
-    assert!(
-        error.starts_with("--b no/such thing: neither a server's program nor a git"),
-        "{error}"
-    );
+    assert!(error.starts_with("--b no/such thing: not an executable, and not a git"), "{error}");
     let file = folder.path().join("plain");
     fs::write(&file, "").unwrap();
     let error = place.find("--a", file.to_str().unwrap()).unwrap_err().to_string();
@@ -238,13 +244,14 @@ fn a_name_that_is_neither_a_program_nor_a_revision_is_refused_in_one_sentence() 
     assert!(matches!(place.find("--a", "sh"), Ok(Found::Program(_))), "on the PATH");
 }
 
-/// etcd starts in no cluster whose members were all of a newer minor version.
+/// etcd does not start in a cluster whose members all had a newer minor version.
 #[test]
-fn etcd_is_upgraded_and_not_taken_back() {
+fn etcd_is_upgraded_but_not_downgraded() {
     let folder = tempfile::tempdir().unwrap();
     let program = |version: &str| {
         let path = folder.path().join(version);
-        // Written by a shell: a file that this process has open for writing may not be executed.
+        // Write the file from a shell, because a file that this process has open for writing cannot
+        // be executed.
         let script = "printf '#!/bin/sh\\necho etcd Version: %s\\n' $1 >$0 && chmod +x $0";
         let mut shell = std::process::Command::new("sh");
         shell.args(["-c", script]).arg(&path).arg(version);
@@ -258,5 +265,7 @@ fn etcd_is_upgraded_and_not_taken_back() {
     assert_eq!(swaps("etcd", "3.4.23", "3.5.9"), Ok(1));
     assert_eq!(swaps("etcd", "3.5.1", "3.5.9"), Ok(2));
     assert_eq!(swaps("nats", "3.4.23", "3.5.9"), Ok(2));
-    assert!(swaps("etcd", "3.5.9", "3.4.23").unwrap_err().contains("let A be the older one"));
+    assert!(
+        swaps("etcd", "3.5.9", "3.4.23").unwrap_err().contains("pass the older version as --a")
+    );
 }
