@@ -61,8 +61,8 @@ mod tests {
 
     #[test]
     fn a_seed_always_gives_the_same_numbers() {
-        let mut dice = Dice::new(1, 0);
-        let draws: Vec<u64> = (0..8).map(|_| dice.below(100)).collect();
+        let mut rng = Dice::new(1, 0);
+        let draws: Vec<u64> = (0..8).map(|_| rng.below(100)).collect();
         assert_eq!(
             draws,
             [40, 8, 59, 21, 28, 71, 46, 15],
@@ -77,13 +77,13 @@ mod tests {
 
     #[test]
     fn a_shuffle_keeps_every_item_and_both_ends_of_a_range_are_drawn() {
-        let mut dice = Dice::new(7, 0);
+        let mut rng = Dice::new(7, 0);
         let mut items: Vec<u32> = (0..50).collect();
-        dice.shuffle(&mut items);
+        rng.shuffle(&mut items);
         assert_ne!(items, (0..50).collect::<Vec<_>>());
         items.sort_unstable();
         assert_eq!(items, (0..50).collect::<Vec<_>>());
-        let seen: std::collections::BTreeSet<u64> = (0..100).map(|_| dice.between(3, 5)).collect();
+        let seen: std::collections::BTreeSet<u64> = (0..100).map(|_| rng.between(3, 5)).collect();
         assert_eq!(seen.into_iter().collect::<Vec<_>>(), [3, 4, 5]);
     }
 }

@@ -45,8 +45,8 @@ pub(crate) fn git(repository: &Path, words: &[&str]) -> Result<String, String> {
     let output = command.arg("-C").arg(repository).args(words).stdin(Stdio::null()).output();
     let output = output.map_err(|error| format!("start git: {error}"))?;
     if !output.status.success() {
-        let said = String::from_utf8_lossy(&output.stderr);
-        return Err(format!("git {}: {}", words.join(" "), said.trim()));
+        let message = String::from_utf8_lossy(&output.stderr);
+        return Err(format!("git {}: {}", words.join(" "), message.trim()));
     }
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }

@@ -61,8 +61,8 @@ impl Exit {
 
     /// The most severe of several statuses. An empty list is undecided.
     pub(crate) fn worst(exits: impl IntoIterator<Item = Exit>) -> Exit {
-        let place = |exit: &Exit| Exit::ALL.iter().position(|other| other == exit);
-        exits.into_iter().min_by_key(place).unwrap_or(Exit::Undecided)
+        let rank = |exit: &Exit| Exit::ALL.iter().position(|other| other == exit);
+        exits.into_iter().min_by_key(rank).unwrap_or(Exit::Undecided)
     }
 
     pub(crate) fn of_verdict(verdict: Verdict) -> Exit {
@@ -275,8 +275,8 @@ mod tests {
         };
         // Combine each code with all less severe ones.
         let order = [1, 70, 4, 2, 5, 3, 0];
-        for (place, code) in order.into_iter().enumerate() {
-            let mut rest = order[place..].to_vec();
+        for (rank, code) in order.into_iter().enumerate() {
+            let mut rest = order[rank..].to_vec();
             rest.reverse();
             assert_eq!(worst(&rest), code);
         }

@@ -104,7 +104,7 @@ pub(crate) struct RunArguments {
     /// Execute a stored plan (a run's plan.json) instead of generating one
     #[arg(long, value_name = "FILE", conflicts_with_all = DRAWN, help_heading = "Faults")]
     pub(crate) plan: Option<PathBuf>,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Output")]
     pub(crate) store: StoreArguments,
     /// When to keep the nodes' data folders
     #[arg(

@@ -161,8 +161,8 @@ impl Progress {
     }
 
     /// Updates the counters. `done` is the time elapsed in the fault phase.
-    pub(crate) fn tick(&mut self, moment: Moment, done: Option<Duration>) {
-        let (leader, counts) = (moment.leader, moment.counts);
+    pub(crate) fn tick(&mut self, snapshot: Moment, done: Option<Duration>) {
+        let (leader, counts) = (snapshot.leader, snapshot.counts);
         let leader =
             leader.map_or_else(|| "none".into(), |(node, term)| format!("n{node} t{term}"));
         let text = format!(

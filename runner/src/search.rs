@@ -30,8 +30,8 @@ const SEED_END: u64 = 100_000_000;
 /// The candidate seeds: `seed` itself and others derived from it. Consecutive seeds get different
 /// candidates.
 pub(crate) fn candidates(seed: u64) -> impl Iterator<Item = u64> {
-    let mut dice = Dice::new(seed, PURPOSE);
-    std::iter::once(seed).chain((1..CANDIDATES).map(move |_| dice.below(SEED_END)))
+    let mut rng = Dice::new(seed, PURPOSE);
+    std::iter::once(seed).chain((1..CANDIDATES).map(move |_| rng.below(SEED_END)))
 }
 
 /// The predicted state coverage of a plan.

@@ -72,10 +72,10 @@ pub(crate) fn failed(tried: &str, cause: &io::Error) -> String {
     format!("could not {tried}: {}{}", reason(cause), advice(cause.kind()))
 }
 
-/// Formats a hint about which key to change. Empty if `place`, the location in the target file, is
+/// Formats a hint about which key to change. Empty if `location`, the position in the target file, is
 /// `None`.
-pub(crate) fn to_write(place: Option<String>, key: &str, what: &str) -> String {
-    place.map_or_else(String::new, |place| format!("; {place}, `{key}`: {what}"))
+pub(crate) fn to_write(location: Option<String>, key: &str, what: &str) -> String {
+    location.map_or_else(String::new, |location| format!("; {location}, `{key}`: {what}"))
 }
 
 /// The reworded message of an I/O error.

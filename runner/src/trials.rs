@@ -415,11 +415,11 @@ impl Trio {
     /// elapsed time.
     async fn change(
         &mut self,
-        wish: Wish,
+        request: Wish,
         is_done: impl Fn(u32, &BTreeSet<u32>) -> bool,
     ) -> Result<(u32, String), String> {
         let start = Instant::now();
-        self.caller.wish(wish, "").await.map_err(|error| error.to_string())?;
+        self.caller.wish(request, "").await.map_err(|error| error.to_string())?;
         Ok((self.leader(is_done).await?, millis(start)))
     }
 

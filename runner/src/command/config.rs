@@ -14,7 +14,7 @@ use crate::progress::print;
 #[derive(Debug, Args)]
 pub(crate) struct ConfigArguments {
     #[command(subcommand)]
-    what: ConfigCommand,
+    action: ConfigCommand,
 }
 
 /// The subcommands of `config`.
@@ -65,7 +65,7 @@ Examples:
   whitewater config show --said";
 
 pub(crate) fn run(arguments: &ConfigArguments) -> anyhow::Result<Exit> {
-    match &arguments.what {
+    match &arguments.action {
         ConfigCommand::Schema => print(&format!("{:#}\n", schema())),
         ConfigCommand::Show(arguments) => {
             let (configuration, profile) = arguments.of.read()?;

@@ -127,9 +127,9 @@ async fn tiers(bench: &Bench<'_>) -> [(&'static str, Diagnosis); 3] {
 fn namespaces() -> Seen {
     let tried = Command::new(OWN_PROGRAM).args(["doctor", "--namespaces"]).output();
     let Output { status, stdout, stderr } = tried.map_err(|error| error.to_string())?;
-    let told = String::from_utf8_lossy(if status.success() { &stdout } else { &stderr });
-    let told = told.trim().trim_start_matches("error: ").to_owned();
-    if status.success() { Ok(told) } else { Err(told) }
+    let text = String::from_utf8_lossy(if status.success() { &stdout } else { &stderr });
+    let text = text.trim().trim_start_matches("error: ").to_owned();
+    if status.success() { Ok(text) } else { Err(text) }
 }
 
 fn machine() -> Diagnosis {
@@ -364,6 +364,9 @@ mod tests {
             "{here}"
         );
         let members = format_family(&MEMBERSHIP, &*target("etcd"), None);
-        assert!(members.starts_with("membership  not available: etcd "), "{members}");
+        assert!(
+            members.starts_with("membership  not available: etcd does not support"),
+            "{members}"
+        );
     }
 }

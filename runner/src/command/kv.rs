@@ -195,12 +195,12 @@ async fn execute(caller: &mut Caller, request: Request) -> Result<Exit> {
             Ok(Exit::Pass)
         }
         Request::Member(member) => {
-            let (wish, address) = match member {
+            let (admin_request, address) = match member {
                 Member::Add { node, address } => (Wish::AddLearner(node), address),
                 Member::Promote { node } => (Wish::Promote(node), String::new()),
                 Member::Remove { node } => (Wish::Remove(node), String::new()),
             };
-            caller.wish(wish, &address).await?;
+            caller.wish(admin_request, &address).await?;
             print_error("done");
             Ok(Exit::Pass)
         }

@@ -563,12 +563,12 @@ impl Driver<'_> {
             headline: ended.record.as_ref().filter(|_| needs_headline).map(headline),
             took_ms: ended.took.as_millis() as u64,
             commits: match (verdict, &run.expect, &repository) {
-                (Verdict::Violation, None, Some(place)) => {
-                    earlier::since_last_pass(self.earlier, &run.scenario, place)
+                (Verdict::Violation, None, Some(checkout)) => {
+                    earlier::since_last_pass(self.earlier, &run.scenario, checkout)
                 }
                 _ => Vec::new(),
             },
-            revision: repository.map(|place| place.revision),
+            revision: repository.map(|checkout| checkout.revision),
             examined: None,
         };
         self.record.runs[at].ended = Some(noted);

@@ -66,7 +66,7 @@ pub(crate) struct PowerArguments {
     /// Named builds of the target's server to test. The build named `good` must have no violations
     #[arg(long, value_delimiter = ',', value_parser = build, value_name = "good=PATH,bad=PATH", help_heading = "Subjects")]
     builds: Vec<(String, PathBuf)>,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Output")]
     store: StoreArguments,
     #[command(flatten)]
     output: OutputFormat,
@@ -174,7 +174,7 @@ pub(crate) struct MutantsArguments {
     /// Only these mutants, separated by commas
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     only: Vec<Mutant>,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Output")]
     store: StoreArguments,
     /// Number of worker threads, or 0 for one per core
     #[arg(long, default_value_t = 0, value_name = "N")]
@@ -206,8 +206,8 @@ pub(crate) fn mutants(arguments: &MutantsArguments) -> anyhow::Result<Exit> {
         runs_dir: arguments.store.runs_dir.clone(),
         threads: arguments.threads,
     };
-    let cards = CATALOGUE.iter().filter(|card| only.is_empty() || only.contains(&card.mutant));
-    measurement.measure(&cards.map(Subject::of).collect::<Vec<_>>(), arguments.output)
+    let specs = CATALOGUE.iter().filter(|spec| only.is_empty() || only.contains(&spec.mutant));
+    measurement.measure(&specs.map(Subject::of).collect::<Vec<_>>(), arguments.output)
 }
 
 impl PowerArguments {
@@ -223,8 +223,8 @@ impl PowerArguments {
             ),
         ];
         // Only the bundled server has mutants.
-        let cards = CATALOGUE.iter().filter(|_| !is_all || self.target == BUNDLED);
-        let all = cards.map(Subject::of).chain(controls.clone());
+        let specs = CATALOGUE.iter().filter(|_| !is_all || self.target == BUNDLED);
+        let all = specs.map(Subject::of).chain(controls.clone());
         let named = all.filter(|it| is_all || self.mutants.contains(&it.name));
         let builds = self.builds.iter().map(|(name, path)| {
             let subject = match name == GOOD {
@@ -243,7 +243,7 @@ struct Subject {
     name: String,
     /// A description of the bug.
     broken: &'static str,
-    card: Option<&'static Card>,
+    spec: Option<&'static Card>,
     /// Another build of the server.
     program: Option<PathBuf>,
     /// For a control: `true` if every run must find a violation, `false` if none may.
@@ -252,11 +252,11 @@ struct Subject {
 
 impl Subject {
     fn new(name: &str, broken: &'static str, has_to_find: Option<bool>) -> Self {
-        Self { name: name.to_owned(), broken, card: None, program: None, has_to_find }
+        Self { name: name.to_owned(), broken, spec: None, program: None, has_to_find }
     }
 
-    fn of(card: &'static Card) -> Self {
-        Self { card: Some(card), ..Self::new(card.name, card.broken, None) }
+    fn of(spec: &'static Card) -> Self {
+        Self { spec: Some(spec), ..Self::new(spec.name, spec.broken, None) }
     }
 }
 
@@ -379,7 +379,7 @@ impl Measurement {
             families: crate::nemesis::default_families(),
             given: None,
             is_calm: false,
-            mutant: subject.card.map(|card| card.mutant),
+            mutant: subject.spec.map(|spec| spec.mutant),
             threads: threads(self.threads),
         };
         let summary = batch.run(|_| work.step(&subject.name)).map_err(Refusal::Usage)?;
@@ -443,9 +443,9 @@ impl Measurement {
 
     /// The path and content of the subject's fixed plan, if it has one.
     fn plan(&self, subject: &Subject, seed: u64) -> Option<(PathBuf, &'static str)> {
-        let card = subject.card.filter(|_| self.is_aimed)?;
-        let (_, text) = PLANS.iter().find(|(mutant, _)| *mutant == card.mutant)?;
-        Some((self.runs_dir.join(format!("{}-{seed}.{PLAN}", card.name)), text))
+        let spec = subject.spec.filter(|_| self.is_aimed)?;
+        let (_, text) = PLANS.iter().find(|(mutant, _)| *mutant == spec.mutant)?;
+        Some((self.runs_dir.join(format!("{}-{seed}.{PLAN}", spec.name)), text))
     }
 
     fn arguments(&self, subject: &Subject, seed: u64) -> Vec<String> {
@@ -462,8 +462,8 @@ impl Measurement {
             None if subject.has_to_find == Some(false) => {}
             None => words.push(format!("--mutant={}", subject.name)),
         }
-        if let Some(card) = subject.card.filter(|_| self.is_aimed && plan.is_none()) {
-            let Real { workload, faults, rate, snapshot_entries } = card.real;
+        if let Some(spec) = subject.spec.filter(|_| self.is_aimed && plan.is_none()) {
+            let Real { workload, faults, rate, snapshot_entries } = spec.real;
             words.extend([
                 format!("--workload={workload}"),
                 format!("--faults={faults}"),
@@ -518,7 +518,7 @@ impl Measured<'_> {
 
     fn row_markdown(&self) -> String {
         let Subject { name, .. } = self.subject;
-        let card = self.subject.card;
+        let spec = self.subject.spec;
         let cell = |detection: &Option<Detection>| {
             detection.as_ref().map_or("not run".to_owned(), Detection::cell)
         };
@@ -530,14 +530,14 @@ impl Measured<'_> {
         let cells = [
             format!("`{name}`"),
             self.subject.broken.to_owned(),
-            card.map(|card| card.rule.to_owned()).unwrap_or_default(),
-            card.map(|card| card.bug.seam().to_owned()).unwrap_or_default(),
-            card.map(|card| card.expose.to_owned()).unwrap_or_default(),
+            spec.map(|spec| spec.rule.to_owned()).unwrap_or_default(),
+            spec.map(|spec| spec.bug.seam().to_owned()).unwrap_or_default(),
+            spec.map(|spec| spec.expose.to_owned()).unwrap_or_default(),
             cell(&self.simulated),
             cell(&self.real),
             runs.map(|runs| runs.to_string()).unwrap_or_default(),
             checks.collect::<Vec<_>>().join(", "),
-            if card.is_some_and(|card| card.is_model_checked) { "found" } else { "" }.to_owned(),
+            if spec.is_some_and(|spec| spec.is_model_checked) { "found" } else { "" }.to_owned(),
         ];
         format!("| {} |\n", cells.join(" | "))
     }
@@ -548,7 +548,7 @@ impl Measured<'_> {
         json!({
             "mutant": self.subject.name,
             "broken": self.subject.broken,
-            "rule": self.subject.card.map(|card| card.rule),
+            "rule": self.subject.spec.map(|spec| spec.rule),
             "seeds": simulated.map(|it| it.0.len()),
             "found": simulated.map(|it| it.found().hits),
             "interval": simulated.map(|it| it.found().interval()),
@@ -566,7 +566,7 @@ impl Measured<'_> {
                 "seed": run.seed, "run": run.run, "verdict": run.verdict, "check": run.check,
                 "after_s": run.after_s, "failed": run.failed,
             })).collect::<Vec<_>>()),
-            "model_checked": self.subject.card.is_some_and(|card| card.is_model_checked),
+            "model_checked": self.subject.spec.is_some_and(|spec| spec.is_model_checked),
         })
     }
 
@@ -783,24 +783,24 @@ mod tests {
     #[test]
     fn the_page_names_every_mutant() {
         let page = include_str!("../../../docs/mutants.md");
-        for card in &CATALOGUE {
-            let cell = format!("| `{}` | {} |", card.name, card.broken);
+        for spec in &CATALOGUE {
+            let cell = format!("| `{}` | {} |", spec.name, spec.broken);
             let hint = "run: whitewater mutation-test --mutants NAME --layer both --markdown";
-            assert!(page.contains(&cell), "{} is not in docs/mutants.md; {hint}", card.name);
+            assert!(page.contains(&cell), "{} is not in docs/mutants.md; {hint}", spec.name);
         }
     }
 
     #[test]
     fn every_mutant_names_a_valid_workload_and_faults() {
-        for card in &CATALOGUE {
-            let real = card.real;
+        for spec in &CATALOGUE {
+            let real = spec.real;
             assert!(
                 workload::catalogue::names().contains(&real.workload),
                 "{}: {real:?}",
-                card.name
+                spec.name
             );
             for family in real.faults.split(',') {
-                assert!(family_names().contains(&family), "{}: {family}", card.name);
+                assert!(family_names().contains(&family), "{}: {family}", spec.name);
             }
         }
     }

@@ -402,12 +402,18 @@ mod tests {
     fn unsupported_features_are_rejected_before_the_run() {
         let bundled = by_name("bundled", &Build::default()).unwrap();
         let cases = [
-            ("--faults membership", "--faults membership: `plain` cannot be asked for this"),
+            (
+                "--faults membership",
+                "--faults membership: `plain` does not support the admin requests that this fault needs",
+            ),
             (
                 "--faults kill",
-                "--faults kill: `plain` keeps nothing on a disk, so that a kill loses data by design",
+                "--faults kill: `plain` does not persist its data, so a kill loses data by design",
             ),
-            ("--faults transfer", "--faults transfer: `plain` cannot be asked for this"),
+            (
+                "--faults transfer",
+                "--faults transfer: `plain` does not support the admin requests that this fault needs",
+            ),
             (
                 "--faults none --snapshot-entries 100",
                 "--snapshot-entries: `plain` has no such setting",

@@ -77,7 +77,7 @@ pub(crate) struct SimArguments {
     /// Write the nodes' journals into the kept run folder, for `replay-journal`
     #[arg(long, help_heading = "Output")]
     pub(crate) journal: bool,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Output")]
     pub(crate) store: StoreArguments,
     /// Expect a violation, optionally from a specific CHECK (a positive control). Exit with 0 if it
     /// is found and with 3 if not

@@ -1,4 +1,5 @@
-//! The single things that can be done to a cluster, and those that are in force.
+//! The primitive operations that faults are made of, and the set of those that are currently
+//! active.
 
 use std::collections::BTreeSet;
 
@@ -8,25 +9,25 @@ use whitewater_disk::Left;
 use crate::proxy::{Party, Rule};
 use whitewater_processes::Warp;
 
-/// What travels from the first to the second.
+/// A directed link, from the first party to the second.
 pub(crate) type Way = (Party, Party);
 
-/// One thing done to the cluster. How it is done and undone is in [`super::action`].
+/// One primitive operation on the cluster. [`super::action`] executes and undoes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Act {
     /// SIGKILL; undone by a restart.
     Kill(u32),
     /// SIGSTOP; undone by SIGCONT.
     Pause(u32),
-    /// SIGKILL; undone by a restart as the other build of the server, which it is from then on.
+    /// SIGKILL; undone by a restart with the other server build, which the node then keeps.
     Swap(u32),
-    /// Its machine loses the power, and so what was not synced; undone by a restart.
+    /// Power loss, which discards unsynced writes; undone by a restart.
     CutPower(u32, Left),
-    /// The disk fails the node; undone by a restart where the node has lost what it wrote.
+    /// A disk fault. Undoing it restarts the node if writes were lost.
     Disk(u32, DiskFault),
-    /// What travels these ways obeys a rule; undone by letting it pass.
+    /// Applies a rule to these links; undone by removing the rule.
     Rule(Vec<Way>, Rule),
-    /// The process reads another time; undone by the right one, but for what cannot be.
+    /// Changes the process's clock; undone by restoring it, except after a monotonic leap.
     Clock(u32, Warp),
     Ask(Request),
 }
@@ -43,13 +44,13 @@ impl Act {
         }
     }
 
-    /// Whether it asks the cluster itself for something. What else a fault does is then only the stage
-    /// for it, and only what came of the request counts as its effect.
+    /// Whether this is an admin request. A fault's other acts then only prepare for the request,
+    /// and only the request's outcome counts as the fault's effect.
     pub(crate) fn is_request(&self) -> bool {
         matches!(self, Act::Ask(_))
     }
 
-    /// The node whose membership it may change.
+    /// The node whose membership this act may change.
     pub(crate) fn member(&self) -> Option<u32> {
         match self {
             Act::Ask(request) => request.member(),
@@ -60,21 +61,22 @@ impl Act {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DiskFault {
-    /// The node dies while it makes a write durable, of which half reaches the disk.
+    /// The node dies during an fsync, and only half of the write reaches the disk.
     Torn,
-    /// Nothing that is written from now on reaches the disk, and whoever wants it durable hears of that.
+    /// No further writes reach the disk, and fsync returns this error.
     Fails(Errno),
-    /// What is to be durable takes long.
+    /// Each fsync is slow.
     Slow,
-    /// It lies: once the node is down, a byte of what was durable is another one.
+    /// Silent corruption: while the node is down, one byte of its synced data changes.
     Flipped,
-    /// It lies: once the node is down, the end of what was durable is gone.
+    /// Silent corruption: while the node is down, the end of its synced data is removed.
     Cut,
 }
 
-/// Below this a file may have been written at one stroke, and then nothing behind the damage shows it.
+/// A smaller file may have been written all at once. Damage in its middle would then have no later
+/// write after it, and could pass for a torn tail.
 const LONG_BYTES: usize = 16 << 10;
-/// What every file begins with is written first.
+/// The offset to damage in a small file. It is near the start, which is always written first.
 const FIRST_BYTES: usize = 75;
 
 impl DiskFault {
@@ -82,45 +84,45 @@ impl DiskFault {
         self != DiskFault::Slow
     }
 
-    /// Whether what was durable is harmed.
+    /// Whether this fault corrupts data that was already synced.
     pub(crate) fn is_lie(self) -> bool {
         matches!(self, DiskFault::Flipped | DiskFault::Cut)
     }
 
-    /// Harms what a file has. How, in words; `None`: it has too little.
+    /// Corrupts a file's content and describes the damage. Returns `None` if the file is too small.
     pub(crate) fn harm(self, bytes: &mut Vec<u8>) -> Option<String> {
         let written = bytes.iter().rposition(|byte| *byte != 0)? + 1;
         let part = written / 8;
         if self == DiskFault::Cut {
             bytes.truncate(written - part);
-            return Some(format!("the last {part} bytes are cut off"));
+            return Some(format!("the last {part} bytes were removed"));
         }
         let at = if written < LONG_BYTES { FIRST_BYTES } else { part };
         *bytes.get_mut(at)? ^= 1;
-        Some(format!("byte {at} is another one"))
+        Some(format!("byte {at} was corrupted"))
     }
 }
 
-/// What an operator asks for, and sees through.
+/// An admin operation, which the nemesis retries until it takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Request {
-    /// The leader hands over, to this node or to whom it likes. Nothing to undo.
+    /// Transfers leadership to this node, or to any node. There is nothing to undo.
     Transfer(Option<u32>),
-    /// The leader is to hand over to a node that cannot take over. Nothing to undo.
+    /// Transfers leadership to a node that cannot take over. There is nothing to undo.
     FailTransfer(u32),
-    /// The node leaves the cluster; undone by `Add`.
+    /// Removes the node from the cluster; undone by `Add`.
     Remove(u32),
-    /// The node is added again, and made a voter.
+    /// Adds the node again and promotes it to a voter.
     Add(u32),
-    /// The node leaves the cluster, loses its disk, and is started to join; undone as `Remove`.
+    /// Removes the node, wipes its disk and starts it as a joining node; undone like `Remove`.
     Replace(u32),
-    /// A leader that cannot commit is asked to remove a node. Should it get through after all, that is
-    /// undone as `Remove`.
+    /// Asks a leader that cannot commit to remove a node. If the change commits after all, it is
+    /// undone like `Remove`.
     RemoveInVain { leader: u32, node: u32 },
 }
 
 impl Request {
-    /// The node whose membership it may change.
+    /// The node whose membership this request may change.
     pub(crate) fn member(self) -> Option<u32> {
         match self {
             Request::Remove(node)
@@ -132,17 +134,17 @@ impl Request {
     }
 }
 
-/// What a node's process is seen to be.
+/// The observed state of a node's process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ProcessState {
-    /// It ended, so.
+    /// The process has exited with this status.
     Down(String),
-    /// It stands still: state `T`.
+    /// The process is stopped (state `T`).
     Stopped,
     Runs(char),
 }
 
-/// What a node's process is to be: what comes later here, whoever else wants it otherwise.
+/// The desired state of a node's process. If faults disagree, the later variant wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Wanted {
     Up,
@@ -150,20 +152,21 @@ pub(crate) enum Wanted {
     Down,
 }
 
-/// The acts in force, with the fault that each belongs to: faults may overlap, and what a node or a link is to be
-/// follows from all of them together.
+/// The active acts, each with the fault it belongs to. Faults can overlap, so the desired state of
+/// a node or link is derived from all of them.
 ///
-/// An act is entered *before* it is carried out and struck off *before* it is undone by whoever then makes the world
-/// what the rest asks for: what is entered may be in force, and what nobody asks for any more is lifted.
+/// An act is added *before* it is executed, and removed *before* it is undone. Undoing then sets
+/// the node or link to the state that the remaining acts require.
 #[derive(Debug, Default)]
 pub(crate) struct InForce {
     pub(super) acts: Vec<(u32, Act)>,
-    /// Nodes that were killed, and would have been started again had no other fault held them: whoever lifts the last one
-    /// that does starts them.
+    /// Killed nodes whose restart is deferred because another fault still holds them. They restart
+    /// when the last such fault ends.
     pub(super) owed: BTreeSet<u32>,
-    /// Nodes that were started again, and when; until it is asked.
+    /// Recent restarts as `(time, node)`. The injector drains this list.
     pub(super) started: Vec<(u64, u32)>,
-    /// The nodes whose membership was ever touched: a change may take effect long after its fault.
+    /// Every node whose membership was ever changed. A change can take effect long after its fault
+    /// has ended.
     pub(super) members: BTreeSet<u32>,
 }
 
@@ -174,9 +177,9 @@ impl InForce {
     }
 
     pub(super) fn leave(&mut self, fault: u32, act: &Act) {
-        let place = self.acts.iter().position(|(of, entry)| *of == fault && entry == act);
-        if let Some(place) = place {
-            self.acts.remove(place);
+        let index = self.acts.iter().position(|(of, entry)| *of == fault && entry == act);
+        if let Some(index) = index {
+            self.acts.remove(index);
         }
     }
 
@@ -190,7 +193,7 @@ impl InForce {
         wanted.max().unwrap_or(Wanted::Up)
     }
 
-    /// What a node's wall clock is to be: the newest of what is in force on it.
+    /// The desired state of a node's wall clock. The newest active clock fault wins.
     pub(super) fn warp(&self, node: u32) -> Warp {
         let newest = self.acts.iter().rev().find_map(|(_, act)| match act {
             Act::Clock(_, Warp::Leap(_)) => None,
@@ -200,7 +203,7 @@ impl InForce {
         newest.unwrap_or(Warp::Right)
     }
 
-    /// The rule on a way: all that are in force on it, together.
+    /// The combination of all active rules on a link.
     pub(crate) fn rule(&self, way: Way) -> Rule {
         let rules = self.acts.iter().filter_map(|(_, act)| match act {
             Act::Rule(ways, rule) if ways.contains(&way) => Some(*rule),
@@ -221,7 +224,7 @@ mod tests {
     const NARROW: Rule = Rule::narrow(20_000);
 
     #[test]
-    fn a_way_is_blocked_until_the_last_block_on_it_ends_and_then_obeys_what_is_left() {
+    fn a_link_is_blocked_until_its_last_block_ends() {
         let mut in_force = InForce::default();
         let (block, late) = (Act::block(vec![WAY]), Act::Rule(vec![WAY], LATE));
         in_force.enter(1, &block);
@@ -238,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_is_as_its_newest_fault_wants_it_until_the_last_one_ends() {
+    fn the_newest_active_clock_fault_wins() {
         let mut in_force = InForce::default();
         let acts = [Warp::Jump(9), Warp::Speed(50), Warp::Leap(7)].map(|it| Act::Clock(1, it));
         acts.iter().zip(1..).for_each(|(act, fault)| in_force.enter(fault, act));
@@ -246,11 +249,11 @@ mod tests {
         in_force.leave(2, &acts[1]);
         assert_eq!(in_force.warp(1), Warp::Jump(9));
         in_force.leave(1, &acts[0]);
-        assert_eq!(in_force.warp(1), Warp::Right, "what leapt is no wall clock");
+        assert_eq!(in_force.warp(1), Warp::Right, "a leap does not affect the wall clock");
     }
 
     #[test]
-    fn two_slow_rules_hold_together_and_each_stays_when_the_other_ends() {
+    fn slow_rules_combine_and_end_independently() {
         let mut in_force = InForce::default();
         let (late, narrow) = (Act::Rule(vec![WAY], LATE), Act::Rule(vec![WAY], NARROW));
         in_force.enter(1, &late);
@@ -261,17 +264,17 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_down_while_anybody_wants_it_down_and_stopped_while_anybody_wants_that() {
+    fn a_node_stays_down_or_stopped_while_any_fault_requires_it() {
         let mut in_force = InForce::default();
         for (fault, act) in [(1, Act::Pause(1)), (2, Act::Kill(1)), (3, Act::Kill(1))] {
             in_force.enter(fault, &act);
         }
         in_force.leave(2, &Act::Kill(1));
-        assert_eq!(in_force.wanted(1), Wanted::Down, "the other one holds it");
+        assert_eq!(in_force.wanted(1), Wanted::Down, "another fault still holds it");
         in_force.leave(3, &Act::Kill(1));
         assert_eq!(in_force.wanted(1), Wanted::Stopped);
         in_force.leave(3, &Act::Pause(1));
-        assert_eq!(in_force.wanted(1), Wanted::Stopped, "it is not that fault's to lift");
+        assert_eq!(in_force.wanted(1), Wanted::Stopped, "a fault cannot end another fault's pause");
         in_force.leave(1, &Act::Pause(1));
         assert_eq!(in_force.wanted(1), Wanted::Up);
     }

@@ -1,9 +1,9 @@
-//! Carries acts out and undoes them, here and nowhere else: what is ordered, and what is looked for until it is there or
-//! has taken too long.
+//! Executes and undoes acts. Each action issues a command, then polls until it sees the effect or
+//! times out.
 //!
-//! What is asked of the cluster itself is seen through to its effect. Answers are not trusted: they may be lost, and a
-//! change may take effect before or after them. What was achieved is read from the nodes' statuses and members, before
-//! anything is asked again.
+//! Responses to admin requests are not trusted: they can be lost, and a change can take effect
+//! before or after its response. Progress is read from the nodes' status and membership before any
+//! request is retried.
 
 use tokio::sync::oneshot;
 use whitewater_checker::MILLISECOND;
@@ -14,35 +14,36 @@ use super::act::{Act, DiskFault, InForce, ProcessState, Request, Wanted};
 use super::ground::Ground;
 use crate::observe::View;
 
-/// The kernel delivers a signal within milliseconds; a loaded machine may take longer.
+/// The kernel delivers a signal within milliseconds, but a loaded machine can take longer.
 const SIGNAL_DEADLINE_NS: u64 = 5_000 * MILLISECOND;
-/// How often a process is looked at that was sent a signal, and a node that was started.
-const PROCESS_LOOK_NS: u64 = 2 * MILLISECOND;
-/// How long a server may answer before it finds that its files are damaged.
+/// How often to poll a process after a signal or a start.
+const PROCESS_POLL_NS: u64 = 2 * MILLISECOND;
+/// How long a server may keep responding before it notices that its files are corrupt.
 const READING_NS: u64 = 2_000 * MILLISECOND;
-/// How long a sync is waited for that a disk can fail: a node with nothing to write makes none.
+/// How long to wait for an fsync to fail. A node with nothing to write does not call fsync.
 const SYNC_DEADLINE_NS: u64 = 2_000 * MILLISECOND;
-/// How often a request under way is looked after.
-const REQUEST_LOOK_NS: u64 = 20 * MILLISECOND;
-/// How long a request may take: a node that lost its disk has to be sent the whole state, and on a busy machine or in
-/// foul weather a hand-over takes several elections.
+/// How often to poll a pending admin request.
+const REQUEST_POLL_NS: u64 = 20 * MILLISECOND;
+/// The timeout for an admin request. A wiped node needs the whole state, and a leadership transfer
+/// can take several elections on a busy machine or under background faults.
 const DEADLINE_NS: u64 = 10_000 * MILLISECOND;
-/// How long one hand-over is waited for before the leader is asked again.
+/// How long to wait for a leadership transfer before asking again.
 const TRANSFER_PATIENCE_NS: u64 = 800 * MILLISECOND;
-/// How long a cut-off leader may take to put a change into its log: it leads on for an election timeout.
-const IN_VAIN_DEADLINE_NS: u64 = 1_500 * MILLISECOND;
-/// How long one answer is waited for.
+/// How long an isolated leader may take to append a membership change. It stays leader for an
+/// election timeout.
+const UNCOMMITTED_DEADLINE_NS: u64 = 1_500 * MILLISECOND;
+/// The timeout for a single response.
 pub(super) const ANSWER_DEADLINE_NS: u64 = 500 * MILLISECOND;
-/// How long what a leader says it has begun may take to be seen: some polls.
-const NEWS_DEADLINE_NS: u64 = 300 * MILLISECOND;
-/// A node whose disk was emptied is started after this: no message is on its way that long, so that none reaches the
-/// new node that was meant for the one whose promises are forgotten.
+/// How long a leader's change may take to appear in its status: a few polls.
+const STATUS_DEADLINE_NS: u64 = 300 * MILLISECOND;
+/// The delay before starting a wiped node. No message is in flight for this long, so the new node
+/// receives none that was meant for the old one, whose votes and acknowledgements are lost.
 const QUIET_NS: u64 = 1_500 * MILLISECOND;
 
-/// What was seen of an act or its undoing.
+/// The observed result of executing or undoing an act.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Seen {
-    /// When it was seen to be in force, or lifted; `None`: it was not.
+    /// When the effect was observed, or `None` if it never was.
     pub(crate) at_ns: Option<u64>,
     pub(crate) effects: Vec<String>,
 }
@@ -57,27 +58,27 @@ impl Seen {
     }
 }
 
-/// What actions work with, and for which fault.
+/// The backend and state that actions work on, and the fault they belong to.
 pub(super) struct Context<'a> {
-    pub(super) ground: &'a mut dyn Ground,
+    pub(super) backend: &'a mut dyn Ground,
     pub(super) in_force: &'a mut InForce,
     pub(super) fault: u32,
-    /// Whoever is killed is killed at once, and not when it writes next.
+    /// Kill immediately, instead of at the node's next disk write.
     pub(super) at_once: bool,
 }
 
 impl Context<'_> {
     fn start(&mut self, node: u32) -> Result<(), String> {
-        let is_down = matches!(self.ground.process(node), ProcessState::Down(_));
-        self.ground.start(node)?;
+        let is_down = matches!(self.backend.process(node), ProcessState::Down(_));
+        self.backend.start(node)?;
         if is_down {
-            self.in_force.started.push((self.ground.now_ns(), node));
+            self.in_force.started.push((self.backend.now_ns(), node));
         }
         Ok(())
     }
 }
 
-/// An act that is being carried out or undone.
+/// An act that is being executed or undone.
 #[derive(Debug)]
 pub(super) enum Action {
     Process { node: u32, goal: Becomes, since_ns: u64 },
@@ -96,35 +97,35 @@ pub(super) enum Becomes {
 }
 
 impl Action {
-    /// Enters an act and orders what it takes.
+    /// Marks an act as active and starts executing it.
     pub(super) fn carry_out(act: &Act, context: &mut Context<'_>) -> Action {
         context.in_force.enter(context.fault, act);
         let (node, goal) = match act {
-            Act::Rule(..) => return Action::obeyed(act, context),
+            Act::Rule(..) => return Action::apply_rules(act, context),
             Act::Clock(node, warp) => return Action::warped(*node, *warp, context),
             Act::Ask(request) => return Action::request(*request, context),
             Act::Kill(node) | Act::Swap(node) | Act::CutPower(node, _) => (*node, Becomes::Ended),
             Act::Pause(node) => (*node, Becomes::Stopped),
             Act::Disk(node, fault) => (*node, Becomes::FailedBy(*fault)),
         };
-        let state = context.ground.process(node);
+        let state = context.backend.process(node);
         let ordered = match (act, state) {
-            (_, ProcessState::Down(how)) => Err(format!("it had already ended with {how}")),
-            (Act::CutPower(_, left), _) => context.ground.cut_power(node, *left),
-            (Act::Disk(_, fault), _) => context.ground.fail_disk(node, *fault),
-            // Another fault stopped it: two hold it from now on.
+            (_, ProcessState::Down(how)) => Err(format!("already exited with {how}")),
+            (Act::CutPower(_, left), _) => context.backend.cut_power(node, *left),
+            (Act::Disk(_, fault), _) => context.backend.fail_disk(node, *fault),
+            // Another fault has already stopped the process. Both now hold it.
             (Act::Pause(_), ProcessState::Stopped) => Ok(()),
-            (Act::Pause(_), _) => context.ground.pause(node),
+            (Act::Pause(_), _) => context.backend.pause(node),
             (Act::Swap(_), _) => {
-                let swapped = context.ground.swap(node);
-                swapped.and_then(|()| context.ground.kill(node, context.at_once))
+                let swapped = context.backend.swap(node);
+                swapped.and_then(|()| context.backend.kill(node, context.at_once))
             }
-            _ => context.ground.kill(node, context.at_once),
+            _ => context.backend.kill(node, context.at_once),
         };
         Action::ordered(node, goal, ordered, context)
     }
 
-    /// Strikes an act off and orders what is then to be; harmless where it is not in force.
+    /// Marks an act as inactive and starts undoing it. This is harmless if the act is not active.
     pub(super) fn undo(act: &Act, context: &mut Context<'_>) -> Action {
         context.in_force.leave(context.fault, act);
         match act {
@@ -132,18 +133,18 @@ impl Action {
                 Action::release(*node, true, context)
             }
             Act::Pause(node) => Action::release(*node, false, context),
-            Act::Disk(node, _) if context.ground.mend_disk(*node) => {
+            Act::Disk(node, _) if context.backend.mend_disk(*node) => {
                 Action::release(*node, false, context)
             }
             Act::Disk(node, _) => {
-                // It may have ended by itself, which is right.
-                let _ = context.ground.kill(*node, true);
-                Action::Restart { node: *node, since_ns: context.ground.now_ns() }
+                // The node may already have exited, which is the correct reaction.
+                let _ = context.backend.kill(*node, true);
+                Action::Restart { node: *node, since_ns: context.backend.now_ns() }
             }
-            Act::Rule(..) => Action::obeyed(act, context),
-            // Who was started since then has the right time.
+            Act::Rule(..) => Action::apply_rules(act, context),
+            // A restarted process gets the correct time anyway.
             Act::Clock(node, _)
-                if matches!(context.ground.process(*node), ProcessState::Down(_)) =>
+                if matches!(context.backend.process(*node), ProcessState::Down(_)) =>
             {
                 Action::done(context, Vec::new())
             }
@@ -151,7 +152,7 @@ impl Action {
             Act::Clock(node, _) => Action::warped(*node, context.in_force.warp(*node), context),
             Act::Ask(request) => match request.member() {
                 Some(node) => {
-                    // Where it was cut short, its hold on the node ends with it.
+                    // If the request was interrupted, release its hold on the node.
                     context.in_force.leave(context.fault, &Act::Kill(node));
                     Action::bring_back(node, context)
                 }
@@ -160,7 +161,7 @@ impl Action {
         }
     }
 
-    /// A node is to be a voter, and for that it has to run.
+    /// Starts a node if necessary, and makes it a voter again.
     pub(super) fn bring_back(node: u32, context: &mut Context<'_>) -> Action {
         if context.in_force.wanted(node) == Wanted::Up
             && let Err(error) = context.start(node)
@@ -170,9 +171,10 @@ impl Action {
         Action::request(Request::Add(node), context)
     }
 
-    /// One fault less holds a process. `was_killed`: that fault had killed it, and so it is to be started.
+    /// Releases one fault's hold on a process. `was_killed` means that this fault killed it, so it
+    /// must be restarted.
     fn release(node: u32, was_killed: bool, context: &mut Context<'_>) -> Action {
-        let state = context.ground.process(node);
+        let state = context.backend.process(node);
         let is_down = matches!(state, ProcessState::Down(_));
         match context.in_force.wanted(node) {
             Wanted::Up => {}
@@ -187,37 +189,35 @@ impl Action {
                 );
             }
         }
-        let is_owed = context.in_force.owed.remove(&node);
+        let is_deferred = context.in_force.owed.remove(&node);
         match state {
             ProcessState::Stopped => {
-                let ordered = context.ground.resume(node);
+                let ordered = context.backend.resume(node);
                 Action::ordered(node, Becomes::Continued, ordered, context)
             }
-            _ if was_killed || (is_owed && is_down) => {
+            _ if was_killed || (is_deferred && is_down) => {
                 let ordered = context.start(node);
                 let ordered = ordered.map_err(|error| format!("restart failed: {error}"));
                 Action::ordered(node, Becomes::Answering, ordered, context)
             }
-            ProcessState::Down(how) => {
-                Action::in_vain(node, &format!("it had already ended with {how}"))
-            }
+            ProcessState::Down(how) => Action::in_vain(node, &format!("already exited with {how}")),
             ProcessState::Runs(_) => Action::done(context, Vec::new()),
         }
     }
 
-    /// Every way of an act obeys what is then in force on it.
-    fn obeyed(act: &Act, context: &mut Context<'_>) -> Action {
+    /// Applies the currently active rules to each of the act's links.
+    fn apply_rules(act: &Act, context: &mut Context<'_>) -> Action {
         for way in act.ways() {
-            context.ground.set_rule(*way, context.in_force.rule(*way));
+            context.backend.set_rule(*way, context.in_force.rule(*way));
         }
         Action::done(context, Vec::new())
     }
 
-    /// A process reads another time from now on, and says which.
+    /// Changes a process's clock and records the time it then reads.
     fn warped(node: u32, warp: Warp, context: &mut Context<'_>) -> Action {
-        match context.ground.warp(node, warp) {
-            Ok(told) => {
-                let effect = told.map(|told| format!("n{node}: {told}"));
+        match context.backend.warp(node, warp) {
+            Ok(reading) => {
+                let effect = reading.map(|reading| format!("n{node}: {reading}"));
                 Action::done(context, effect.into_iter().collect())
             }
             Err(reason) => Action::in_vain(node, &reason),
@@ -225,7 +225,7 @@ impl Action {
     }
 
     fn request(request: Request, context: &mut Context<'_>) -> Action {
-        Action::Request(Box::new(Underway::new(request, context.ground)))
+        Action::Request(Box::new(Underway::new(request, context.backend)))
     }
 
     fn ordered(
@@ -235,7 +235,7 @@ impl Action {
         context: &Context<'_>,
     ) -> Action {
         match ordered {
-            Ok(()) => Action::Process { node, goal, since_ns: context.ground.now_ns() },
+            Ok(()) => Action::Process { node, goal, since_ns: context.backend.now_ns() },
             Err(reason) => Action::in_vain(node, &reason),
         }
     }
@@ -245,12 +245,12 @@ impl Action {
     }
 
     fn done(context: &Context<'_>, effects: Vec<String>) -> Action {
-        Action::Done(Seen { at_ns: Some(context.ground.now_ns()), effects })
+        Action::Done(Seen { at_ns: Some(context.backend.now_ns()), effects })
     }
 
     pub(super) fn give_up(&mut self) {
         if self.seen().is_none() {
-            *self = Action::Done(Seen::nothing("it was cut short".into()));
+            *self = Action::Done(Seen::nothing("interrupted before any effect was seen".into()));
         }
     }
 
@@ -261,47 +261,49 @@ impl Action {
         }
     }
 
-    /// Looks, and does what is next. When to look again, where it is not over.
+    /// Polls and takes the next step. Returns the time of the next poll, or `None` if the action is
+    /// done.
     pub(super) fn step(&mut self, context: &mut Context<'_>) -> Option<u64> {
-        let now_ns = context.ground.now_ns();
+        let now_ns = context.backend.now_ns();
         let (seen, again_ns) = match self {
             Action::Done(_) => return None,
-            Action::Request(request) => (request.step(context), now_ns + REQUEST_LOOK_NS),
-            // It refused what a lying disk made of its files, which is right.
+            Action::Request(request) => (request.step(context), now_ns + REQUEST_POLL_NS),
+            // The node correctly refused to start with corrupt files. Restore them and start it
+            // again.
             Action::Process { node, goal: Becomes::Answering, since_ns }
-                if matches!(context.ground.process(*node), ProcessState::Down(_))
-                    && context.ground.restore_disk(*node) =>
+                if matches!(context.backend.process(*node), ProcessState::Down(_))
+                    && context.backend.restore_disk(*node) =>
             {
-                // What it said until then was another process's word.
+                // Earlier responses came from the previous process.
                 *since_ns = now_ns;
-                (context.start(*node).err().map(Seen::nothing), now_ns + PROCESS_LOOK_NS)
+                (context.start(*node).err().map(Seen::nothing), now_ns + PROCESS_POLL_NS)
             }
             Action::Process { node, goal, since_ns } => {
-                let seen = match (*goal, context.ground.process(*node)) {
-                    // No fault holds it, so nobody starts it again.
+                let seen = match (*goal, context.backend.process(*node)) {
+                    // No fault holds the node, so nothing will restart it.
                     (Becomes::Answering, ProcessState::Down(how))
                         if context.in_force.wanted(*node) == Wanted::Up =>
                     {
-                        let ended = format!("n{node}: ended with {how} after its restart");
+                        let ended = format!("n{node}: exited with {how} after its restart");
                         Some(Seen::nothing(ended))
                     }
-                    _ => looked_at(*node, *goal, *since_ns, context.ground),
+                    _ => check_process(*node, *goal, *since_ns, context.backend),
                 };
                 let has_read = now_ns >= *since_ns + READING_NS;
                 let is_sure = |seen: &Seen| {
                     let is_up = *goal == Becomes::Answering && seen.at_ns.is_some();
-                    !is_up || context.ground.accepts_disk(*node, has_read)
+                    !is_up || context.backend.accepts_disk(*node, has_read)
                 };
                 let seen = seen.filter(is_sure);
-                (seen, now_ns + PROCESS_LOOK_NS)
+                (seen, now_ns + PROCESS_POLL_NS)
             }
             Action::Restart { node, since_ns } => {
-                let seen = looked_at(*node, Becomes::Ended, *since_ns, context.ground);
+                let seen = check_process(*node, Becomes::Ended, *since_ns, context.backend);
                 if seen.as_ref().is_some_and(|seen| seen.at_ns.is_some()) {
                     *self = Action::release(*node, true, context);
                     return self.step(context);
                 }
-                (seen, now_ns + PROCESS_LOOK_NS)
+                (seen, now_ns + PROCESS_POLL_NS)
             }
         };
         match seen {
@@ -314,79 +316,79 @@ impl Action {
     }
 }
 
-/// What is seen of a process that was ordered to become something; `None`: not yet.
-fn looked_at(node: u32, goal: Becomes, since_ns: u64, ground: &dyn Ground) -> Option<Seen> {
-    let now_ns = ground.now_ns();
+/// Checks whether a process has reached `goal`. Returns `None` while still waiting.
+fn check_process(node: u32, goal: Becomes, since_ns: u64, backend: &dyn Ground) -> Option<Seen> {
+    let now_ns = backend.now_ns();
     let took = format!("{:.1} ms", (now_ns - since_ns) as f64 / MILLISECOND as f64);
     let seen = |fact: String| Some(Seen::at(now_ns, format!("n{node}: {fact}")));
-    let (failure, within_ns) = match (goal, ground.process(node)) {
+    let (failure, within_ns) = match (goal, backend.process(node)) {
         (Becomes::Ended, ProcessState::Down(how)) => {
-            return seen(format!("exit by {how} after {took}"));
+            return seen(format!("exited with {how} after {took}"));
         }
-        (Becomes::Ended, _) => ("no exit within 5 s of SIGKILL".into(), SIGNAL_DEADLINE_NS),
-        (Becomes::Stopped, ProcessState::Stopped) => return seen(format!("state T after {took}")),
-        (Becomes::Stopped, _) => {
-            ("not in state T within 5 s of SIGSTOP".into(), SIGNAL_DEADLINE_NS)
+        (Becomes::Ended, _) => ("did not exit within 5 s of SIGKILL".into(), SIGNAL_DEADLINE_NS),
+        (Becomes::Stopped, ProcessState::Stopped) => {
+            return seen(format!("stopped (state T) after {took}"));
         }
+        (Becomes::Stopped, _) => ("did not stop within 5 s of SIGSTOP".into(), SIGNAL_DEADLINE_NS),
         (Becomes::Continued, ProcessState::Runs(_)) => {
             return seen(format!("continued after {took}"));
         }
-        (Becomes::Continued, ProcessState::Down(how)) => (format!("it ended with {how}"), 0),
+        (Becomes::Continued, ProcessState::Down(how)) => (format!("exited with {how}"), 0),
         (Becomes::Continued, ProcessState::Stopped) => {
-            ("still in state T 5 s after SIGCONT".into(), SIGNAL_DEADLINE_NS)
+            ("still stopped 5 s after SIGCONT".into(), SIGNAL_DEADLINE_NS)
         }
         (Becomes::Answering, _) => {
-            let view = ground.view();
+            let view = backend.view();
             if view.answers.get(&node).is_some_and(|(at_ns, _)| *at_ns > since_ns) {
-                let build = ground.build(node).map_or("".into(), |build| format!(" as {build}"));
+                let build = backend.build(node).map_or("".into(), |build| format!(" as {build}"));
                 return seen(format!("restarted{build}, answered after {took}"));
             }
-            let within_ns = ground.tempo().restart_ms * MILLISECOND;
+            let within_ns = backend.tempo().restart_ms * MILLISECOND;
             let within_s = within_ns / (1_000 * MILLISECOND);
             (format!("no answer within {within_s} s of its restart"), within_ns)
         }
         (Becomes::FailedBy(fault), state) => {
-            let failure = match (ground.disk_seen(node), fault, state) {
+            let failure = match (backend.disk_seen(node), fault, state) {
                 (Ok(_), DiskFault::Fails(_) | DiskFault::Slow, _) => {
-                    return seen(format!("its disk failed it after {took}"));
+                    return seen(format!("the disk fault took effect after {took}"));
                 }
                 (Ok(_), _, ProcessState::Down(how)) => {
-                    return seen(format!("exit by {how} after {took}"));
+                    return seen(format!("exited with {how} after {took}"));
                 }
                 (seen, ..) => seen.err().unwrap_or_default(),
             };
-            // A large file takes its time.
+            // Corrupting a large file takes longer.
             (failure, if fault.is_lie() { SIGNAL_DEADLINE_NS } else { SYNC_DEADLINE_NS })
         }
     };
     (now_ns >= since_ns + within_ns).then(|| Seen::nothing(format!("n{node}: {failure}")))
 }
 
-/// Lifts everything, whatever became of those who did it: what is in force is undone, nodes that are down are
-/// started, and whoever's membership was touched is made a voter again.
+/// Heals everything, even if the injector has died: undoes the active acts, starts nodes that are
+/// down, and makes every node whose membership changed a voter again.
 #[derive(Debug)]
 pub(crate) struct Mender {
     actions: Vec<Action>,
     stage: u32,
-    /// What could not be undone, in words.
+    /// Descriptions of the faults that could not be undone.
     pub(crate) trouble: Vec<String>,
 }
 
 impl Mender {
-    pub(crate) fn new(ground: &mut dyn Ground, in_force: &mut InForce) -> Self {
+    pub(crate) fn new(backend: &mut dyn Ground, in_force: &mut InForce) -> Self {
         let mut actions = Vec::new();
         for (fault, act) in in_force.acts.clone() {
-            let mut context = Context { ground, in_force, fault, at_once: false };
+            let mut context = Context { backend, in_force, fault, at_once: false };
             actions.push(Action::undo(&act, &mut context));
         }
         Self { actions, stage: 0, trouble: Vec::new() }
     }
 
-    /// Goes on. When to look again; `None`: all is done that can be.
-    pub(crate) fn step(&mut self, ground: &mut dyn Ground, in_force: &mut InForce) -> Option<u64> {
+    /// Makes progress. Returns the time of the next poll, or `None` when nothing more can be done.
+    pub(crate) fn step(&mut self, backend: &mut dyn Ground, in_force: &mut InForce) -> Option<u64> {
         loop {
             let mut context = Context {
-                ground: &mut *ground,
+                backend: &mut *backend,
                 in_force: &mut *in_force,
                 fault: 0,
                 at_once: false,
@@ -401,11 +403,11 @@ impl Mender {
             self.trouble.extend(failed.flat_map(|seen| seen.effects.clone()));
             self.stage += 1;
             self.actions = match self.stage {
-                // Whatever was in force: nothing may be stopped or down from here on.
+                // No node may remain stopped or down, whatever the cause.
                 1 => {
-                    let mut nodes = context.ground.nodes();
+                    let mut nodes = context.backend.nodes();
                     let runs = |state| matches!(state, ProcessState::Runs(_));
-                    nodes.retain(|node| !runs(context.ground.process(*node)));
+                    nodes.retain(|node| !runs(context.backend.process(*node)));
                     nodes.iter().map(|node| Action::release(*node, true, &mut context)).collect()
                 }
                 2 => {
@@ -422,51 +424,55 @@ impl Mender {
 pub(super) struct Underway {
     request: Request,
     since_ns: u64,
-    /// Who led when it began.
+    /// The leader and term at the start.
     first: Option<(u32, u64)>,
-    question: Option<Question>,
-    /// What was said last, where that was not that it is done.
-    said: String,
-    /// Of a hand-over that must fail: how it began, and what was committed when it had been given up.
+    sent: Option<SentRequest>,
+    /// The most recent error response.
+    last_error: String,
+    /// For a transfer that must fail: how it started, and the commit index when the leader gave up.
     begun: Option<(String, Option<u64>)>,
-    /// Of a replacement: what was seen so far, and from when on the node may be started.
+    /// For a replacement: the effects so far, and the earliest time at which the node may start.
     emptied: Option<(Vec<String>, Option<u64>)>,
 }
 
-/// What was asked last.
+/// The most recent request.
 #[derive(Debug)]
-struct Question {
+struct SentRequest {
     node: u32,
     asked_ns: u64,
-    /// `None`: it came, or will never be waited for again.
+    /// `None` once the response has arrived or timed out.
     answer: Option<oneshot::Receiver<Result<(), String>>>,
 }
 
 impl Underway {
-    fn new(request: Request, ground: &dyn Ground) -> Self {
-        let since_ns = ground.now_ns();
-        let first = ground.view().leader(since_ns);
-        let (question, said, begun, emptied) = (None, String::new(), None, None);
-        Self { request, since_ns, first, question, said, begun, emptied }
+    fn new(request: Request, backend: &dyn Ground) -> Self {
+        let since_ns = backend.now_ns();
+        let first = backend.view().leader(since_ns);
+        let (sent, last_error, begun, emptied) = (None, String::new(), None, None);
+        Self { request, since_ns, first, sent, last_error, begun, emptied }
     }
 
-    /// Looks, and asks for what is next. What was seen, where it is over.
+    /// Polls and sends the next request. Returns the result when the operation is over.
     fn step(&mut self, context: &mut Context<'_>) -> Option<Seen> {
-        self.listen(context.ground.now_ns());
+        self.listen(context.backend.now_ns());
         match self.request {
-            Request::Transfer(target) => self.transfer(target, context.ground),
-            Request::FailTransfer(target) => self.fail_transfer(target, context.ground),
-            Request::Add(node) => self.reach(node, true, context.ground),
-            Request::Remove(node) => self.reach(node, false, context.ground),
+            Request::Transfer(target) => self.transfer(target, context.backend),
+            Request::FailTransfer(target) => self.fail_transfer(target, context.backend),
+            Request::Add(node) => self.reach(node, true, context.backend),
+            Request::Remove(node) => self.reach(node, false, context.backend),
             Request::Replace(node) => self.replace(node, context),
-            Request::RemoveInVain { leader, node } => self.in_vain(leader, node, context.ground),
+            Request::RemoveInVain { leader, node } => {
+                self.remove_uncommitted(leader, node, context.backend)
+            }
         }
     }
 
-    fn transfer(&mut self, target: Option<u32>, ground: &mut dyn Ground) -> Option<Seen> {
-        let now_ns = ground.now_ns();
-        let Some(first) = self.first else { return Some(Seen::nothing("no node led".into())) };
-        let led = ground.view().leader(now_ns);
+    fn transfer(&mut self, target: Option<u32>, backend: &mut dyn Ground) -> Option<Seen> {
+        let now_ns = backend.now_ns();
+        let Some(first) = self.first else {
+            return Some(Seen::nothing("there was no leader".into()));
+        };
+        let led = backend.view().leader(now_ns);
         if let Some((next, term)) = led.filter(|(_, term)| *term > first.1) {
             let fact = format!(
                 "n{} led term {} and n{next} led term {term} {} ms after the request",
@@ -477,42 +483,45 @@ impl Underway {
             return Some(Seen::at(now_ns, fact));
         }
         if self.is_late(now_ns, DEADLINE_NS) {
-            let reason = format!("nobody led a later term than {}{}", first.1, self.said());
+            let reason =
+                format!("no leader was elected after term {}{}", first.1, self.last_error());
             return Some(Seen::nothing(reason));
         }
         if let Some((leader, _)) = led
             && self.may_ask(now_ns, TRANSFER_PATIENCE_NS)
         {
-            self.ask(leader, Wish::Transfer(target), ground);
+            self.ask(leader, Wish::Transfer(target), backend);
         }
         None
     }
 
-    /// The leader is asked to hand over to a node that cannot take over: it has to give up, and commit again.
-    fn fail_transfer(&mut self, target: u32, ground: &mut dyn Ground) -> Option<Seen> {
-        let (now_ns, view) = (ground.now_ns(), ground.view());
+    /// Asks the leader to transfer to a node that cannot take over. The leader must give up and
+    /// resume committing.
+    fn fail_transfer(&mut self, target: u32, backend: &mut dyn Ground) -> Option<Seen> {
+        let (now_ns, view) = (backend.now_ns(), backend.view());
         let Some((leader, term)) = self.first else {
-            return Some(Seen::nothing("no node led".into()));
+            return Some(Seen::nothing("there was no leader".into()));
         };
-        if self.question.is_none() {
-            self.ask(leader, Wish::Transfer(Some(target)), ground);
+        if self.sent.is_none() {
+            self.ask(leader, Wish::Transfer(Some(target)), backend);
             return None;
         }
-        let own = self.news_of(leader, &view).filter(|it| it.is_leader() && it.term == term);
+        let own = self.fresh_status(leader, &view).filter(|it| it.is_leader() && it.term == term);
         if self.begun.is_none() {
-            let refused =
-                (!self.said.is_empty()).then(|| format!("n{leader} refused ({})", self.said));
+            let refused = (!self.last_error.is_empty())
+                .then(|| format!("n{leader} refused ({})", self.last_error));
             let tries = own.is_some_and(|status| status.transfer == Some(target));
-            let begun = tries.then(|| format!("n{leader} tried to hand over to n{target}"));
+            let begun =
+                tries.then(|| format!("n{leader} tried to transfer leadership to n{target}"));
             self.begun = begun.or(refused).map(|begun| (begun, None));
         }
         let Some((begun, since)) = &mut self.begun else {
-            let is_late = self.is_late(now_ns, ANSWER_DEADLINE_NS + NEWS_DEADLINE_NS);
-            let reason = format!("n{leader} was not seen to hand over to n{target}");
+            let is_late = self.is_late(now_ns, ANSWER_DEADLINE_NS + STATUS_DEADLINE_NS);
+            let reason = format!("n{leader} did not start a transfer to n{target}");
             return is_late.then(|| Seen::nothing(reason));
         };
         if let Some(status) = own.filter(|status| status.transfer.is_none())
-            // What it commits from here on, it commits after it gave up.
+            // Any entry committed from now on was committed after the leader gave up.
             && status.commit > *since.get_or_insert(status.commit)
         {
             let begun = begun.clone();
@@ -527,25 +536,26 @@ impl Underway {
             }
             _ => self
                 .is_late(now_ns, DEADLINE_NS)
-                .then(|| Seen::nothing(format!("{begun}, and was not seen to commit again"))),
+                .then(|| Seen::nothing(format!("{begun}, and did not commit again"))),
         }
     }
 
-    /// Members change until a node is a voter, or no member at all, and that is committed.
-    fn reach(&mut self, node: u32, is_to_vote: bool, ground: &mut dyn Ground) -> Option<Seen> {
-        let (now_ns, view) = (ground.now_ns(), ground.view());
+    /// Changes the membership until `node` is a voter, or is not a member, and that change is
+    /// committed.
+    fn reach(&mut self, node: u32, is_to_vote: bool, backend: &mut dyn Ground) -> Option<Seen> {
+        let (now_ns, view) = (backend.now_ns(), backend.view());
         let led = view.leader(now_ns);
-        // An answer from before the request, or from before the last one, may be one of what was.
-        let asked_ns = self.question.as_ref().map_or(self.since_ns, |it| it.asked_ns);
+        // A status from before the latest request may be stale.
+        let asked_ns = self.sent.as_ref().map_or(self.since_ns, |it| it.asked_ns);
         let status = led.and_then(|(leader, _)| view.answers.get(&leader));
         if let (Some((leader, _)), Some((at_ns, status))) = (led, status)
             && *at_ns > asked_ns
             && status.members.is_settled(status.commit)
         {
             let members = &status.members;
-            let Some(wish) = next_wish(node, is_to_vote, members) else {
+            let Some(admin_request) = next_request(node, is_to_vote, members) else {
                 let fact = format!(
-                    "voters are {} by index {}, committed at n{leader} after {} ms",
+                    "voters are {} as of index {}, committed at n{leader} after {} ms",
                     members.voters_words(),
                     members.index,
                     self.took_ms(now_ns)
@@ -553,37 +563,41 @@ impl Underway {
                 return Some(Seen::at(now_ns, fact));
             };
             if self.may_ask(now_ns, 0) {
-                self.ask(leader, wish, ground);
+                self.ask(leader, admin_request, backend);
             }
         }
-        let what = if is_to_vote { "not a voter again" } else { "still a member" };
-        let reason =
-            format!("n{node} is {what} after {} s{}", DEADLINE_NS / 1_000_000_000, self.said());
+        let state_text = if is_to_vote { "still not a voter" } else { "still a member" };
+        let reason = format!(
+            "n{node} is {state_text} after {} s{}",
+            DEADLINE_NS / 1_000_000_000,
+            self.last_error()
+        );
         self.is_late(now_ns, DEADLINE_NS).then(|| Seen::nothing(reason))
     }
 
-    /// Only a node that has left for good may lose its disk: what it promised counts no more.
+    /// Replaces a node. Its disk is wiped only after its removal is committed, when its votes and
+    /// acknowledgements no longer matter.
     fn replace(&mut self, node: u32, context: &mut Context<'_>) -> Option<Seen> {
-        let now_ns = context.ground.now_ns();
+        let now_ns = context.backend.now_ns();
         let hold = Act::Kill(node);
         let Some((facts, from_ns)) = &mut self.emptied else {
-            let seen = self.reach(node, false, context.ground)?;
+            let seen = self.reach(node, false, context.backend)?;
             if seen.at_ns.is_none() {
                 return Some(seen);
             }
-            // Nobody is to start it before it is empty and all is quiet.
+            // Keep the node down until it is wiped and old messages have drained.
             context.in_force.enter(context.fault, &hold);
-            let is_down = matches!(context.ground.process(node), ProcessState::Down(_));
-            let killed = if is_down { Ok(()) } else { context.ground.kill(node, false) };
+            let is_down = matches!(context.backend.process(node), ProcessState::Down(_));
+            let killed = if is_down { Ok(()) } else { context.backend.kill(node, false) };
             self.emptied = Some((seen.effects, None));
             return killed.err().map(|error| self.not_emptied(node, &error, context));
         };
         match *from_ns {
             None => {
-                if let ProcessState::Down(how) = context.ground.process(node) {
-                    facts.push(format!("n{node}: exit by {how}"));
+                if let ProcessState::Down(how) = context.backend.process(node) {
+                    facts.push(format!("n{node}: exited with {how}"));
                     *from_ns = Some(now_ns + QUIET_NS);
-                    if let Err(error) = context.ground.wipe(node) {
+                    if let Err(error) = context.backend.wipe(node) {
                         return Some(self.not_emptied(node, &error, context));
                     }
                 }
@@ -600,7 +614,7 @@ impl Underway {
                     ));
                 }
                 let mut effects = std::mem::take(facts);
-                effects.push(format!("n{node}: disk removed, started to join"));
+                effects.push(format!("n{node}: disk wiped, restarted as a joining node"));
                 Some(Seen { at_ns: Some(now_ns), effects })
             }
         }
@@ -613,62 +627,69 @@ impl Underway {
         Seen { at_ns: None, effects }
     }
 
-    /// A leader that cannot commit is asked to remove a node, and takes the change into its log.
-    fn in_vain(&mut self, leader: u32, node: u32, ground: &mut dyn Ground) -> Option<Seen> {
-        let now_ns = ground.now_ns();
-        let holds = self.news_of(leader, &ground.view()).is_some_and(|status| {
+    /// Asks a leader that cannot commit to remove a node, and waits until the change is in its log.
+    fn remove_uncommitted(
+        &mut self,
+        leader: u32,
+        node: u32,
+        backend: &mut dyn Ground,
+    ) -> Option<Seen> {
+        let now_ns = backend.now_ns();
+        let holds = self.fresh_status(leader, &backend.view()).is_some_and(|status| {
             !status.members.voters.contains(&node) && status.members.index > status.commit
         });
         if holds {
-            let fact = format!("n{leader} holds the removal of n{node}, uncommitted");
+            let fact =
+                format!("n{leader} appended the removal of n{node} but has not committed it");
             return Some(Seen::at(now_ns, fact));
         }
-        if self.is_late(now_ns, IN_VAIN_DEADLINE_NS) {
-            let said = self.said();
+        if self.is_late(now_ns, UNCOMMITTED_DEADLINE_NS) {
+            let last_error = self.last_error();
             return Some(Seen::nothing(format!(
-                "n{leader} was not seen with a change that it cannot commit{said}"
+                "n{leader} did not report an uncommitted membership change{last_error}"
             )));
         }
-        // It answers when the change is committed, which it is not going to be.
-        if self.may_ask(now_ns, NEWS_DEADLINE_NS) {
-            self.ask(leader, Wish::Remove(node), ground);
+        // The leader responds only after committing, so do not wait for a response.
+        if self.may_ask(now_ns, STATUS_DEADLINE_NS) {
+            self.ask(leader, Wish::Remove(node), backend);
         }
         None
     }
 
-    /// What a node has said of itself since this began.
-    fn news_of<'a>(&self, node: u32, view: &'a View) -> Option<&'a NodeStatus> {
+    /// A node's status, if it is newer than the start of this operation.
+    fn fresh_status<'a>(&self, node: u32, view: &'a View) -> Option<&'a NodeStatus> {
         let (at_ns, status) = view.answers.get(&node)?;
         (*at_ns > self.since_ns).then_some(status)
     }
 
-    fn ask(&mut self, node: u32, wish: Wish, ground: &mut dyn Ground) {
-        let answer = Some(ground.ask(node, wish));
-        self.question = Some(Question { node, asked_ns: ground.now_ns(), answer });
+    fn ask(&mut self, node: u32, admin_request: Wish, backend: &mut dyn Ground) {
+        let answer = Some(backend.ask(node, admin_request));
+        self.sent = Some(SentRequest { node, asked_ns: backend.now_ns(), answer });
     }
 
     fn listen(&mut self, now_ns: u64) {
-        let Some(question) = &mut self.question else { return };
-        let said = question.answer.as_mut().and_then(|answer| answer.try_recv().ok());
-        if said.is_some() || now_ns >= question.asked_ns + ANSWER_DEADLINE_NS {
-            question.answer = None;
+        let Some(sent) = &mut self.sent else { return };
+        let last_error = sent.answer.as_mut().and_then(|answer| answer.try_recv().ok());
+        if last_error.is_some() || now_ns >= sent.asked_ns + ANSWER_DEADLINE_NS {
+            sent.answer = None;
         }
-        if let Some(Err(reason)) = said {
-            self.said = reason;
+        if let Some(Err(reason)) = last_error {
+            self.last_error = reason;
         }
     }
 
-    /// Whether the next question may be asked: the last one is answered or never will be, and that long ago.
+    /// Whether the next request may be sent: the previous one was answered or timed out, and was
+    /// sent at least `patience_ns` ago.
     fn may_ask(&self, now_ns: u64, patience_ns: u64) -> bool {
-        let question = self.question.as_ref();
-        question.is_none_or(|it| it.answer.is_none() && now_ns >= it.asked_ns + patience_ns)
+        let sent = self.sent.as_ref();
+        sent.is_none_or(|it| it.answer.is_none() && now_ns >= it.asked_ns + patience_ns)
     }
 
-    /// `; n2 said …`, where somebody did.
-    fn said(&self) -> String {
-        match &self.question {
-            Some(question) if !self.said.is_empty() => {
-                format!("; n{} said {}", question.node, self.said)
+    /// Formats the last error as `; n2 responded: …`, if there was one.
+    fn last_error(&self) -> String {
+        match &self.sent {
+            Some(sent) if !self.last_error.is_empty() => {
+                format!("; n{} responded: {}", sent.node, self.last_error)
             }
             _ => String::new(),
         }
@@ -683,8 +704,9 @@ impl Underway {
     }
 }
 
-/// What to ask a leader for next, by its members, where a node is to be a voter, or no member at all; `None`: it is so.
-fn next_wish(node: u32, is_to_vote: bool, members: &Members) -> Option<Wish> {
+/// The next request needed to make `node` a voter, or a non-member. Returns `None` if it already
+/// is.
+fn next_request(node: u32, is_to_vote: bool, members: &Members) -> Option<Wish> {
     match is_to_vote {
         false => members.contains(node).then_some(Wish::Remove(node)),
         true if members.learners.contains(&node) => Some(Wish::Promote(node)),
@@ -697,22 +719,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_leaves_and_comes_back_by_what_the_members_say() {
+    fn the_next_request_follows_from_the_membership() {
         let members = |voters: &[u32], outgoing: &[u32], learners: &[u32]| {
             let [voters, outgoing, learners] =
                 [voters, outgoing, learners].map(|nodes| nodes.iter().copied().collect());
             Members { voters, outgoing, learners, index: 7 }
         };
         let all = members(&[1, 2, 3], &[], &[]);
-        assert!(!all.is_settled(6) && all.is_settled(7), "once it is committed");
-        assert!(!members(&[1, 2], &[1, 2, 3], &[]).is_settled(9), "two majorities decide");
-        assert_eq!(next_wish(3, false, &all), Some(Wish::Remove(3)));
-        assert_eq!(next_wish(3, true, &all), None, "asked twice, done once");
+        assert!(!all.is_settled(6) && all.is_settled(7), "settled only once committed");
+        assert!(!members(&[1, 2], &[1, 2, 3], &[]).is_settled(9), "joint consensus is not settled");
+        assert_eq!(next_request(3, false, &all), Some(Wish::Remove(3)));
+        assert_eq!(next_request(3, true, &all), None, "a repeated request does nothing");
         let two = members(&[1, 2], &[], &[]);
-        assert_eq!(next_wish(3, false, &two), None);
-        assert_eq!(next_wish(3, true, &two), Some(Wish::AddLearner(3)));
+        assert_eq!(next_request(3, false, &two), None);
+        assert_eq!(next_request(3, true, &two), Some(Wish::AddLearner(3)));
         let learns = members(&[1, 2], &[], &[3]);
-        assert_eq!(next_wish(3, true, &learns), Some(Wish::Promote(3)));
-        assert_eq!(next_wish(3, false, &learns), Some(Wish::Remove(3)));
+        assert_eq!(next_request(3, true, &learns), Some(Wish::Promote(3)));
+        assert_eq!(next_request(3, false, &learns), Some(Wish::Remove(3)));
     }
 }

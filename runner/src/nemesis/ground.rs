@@ -1,7 +1,7 @@
-//! What acts act on, and where their effects are seen: a real cluster or a simulated one.
+//! The backend that applies faults and observes their effects: a real cluster or a simulated one.
 //!
-//! Everything here returns at once. What is ordered takes its time, and whoever ordered it looks until its
-//! effect is there: a signal that was sent proves nothing.
+//! Every method returns immediately. Commands take effect later, so the caller must poll for the
+//! effect: sending a signal proves nothing.
 
 use tokio::sync::oneshot;
 use whitewater_disk::Left;
@@ -24,18 +24,18 @@ pub(crate) trait Ground {
 
     fn process(&self, node: u32) -> ProcessState;
 
-    /// Orders a process's end: at once, or as it writes to its disk next, if that is soon.
+    /// Kills a process, either immediately or at its next disk write if that comes soon.
     fn kill(&mut self, node: u32, at_once: bool) -> Result<(), String>;
 
-    /// The same, and what the node has not synced is lost.
+    /// Kills a process and discards its unsynced writes.
     fn cut_power(&mut self, _: u32, _: Left) -> Result<(), String> {
-        Err("nodes have no disks here that could lose anything".into())
+        Err("the nodes have no simulated disks".into())
     }
 
-    /// Orders a node's start; nothing is done where it runs.
+    /// Starts a node, unless it is already running.
     fn start(&mut self, node: u32) -> Result<(), String>;
 
-    /// How long its nodes take to start, and to have a leader.
+    /// How long nodes take to start and to elect a leader.
     fn tempo(&self) -> Tempo {
         Tempo::default()
     }
@@ -44,83 +44,87 @@ pub(crate) trait Ground {
 
     fn resume(&mut self, node: u32) -> Result<(), String>;
 
-    /// From its next start on a node is the other build of the server, or the first one again.
+    /// Switches a node to the other server build, from its next start.
     fn swap(&mut self, _: u32) -> Result<(), String> {
-        Err("there is one build of the server here".into())
+        Err("there is only one server build".into())
     }
 
-    /// The node that was swapped least often, of these the first; `None`: there is one build.
+    /// The first of the nodes that have been swapped least often. `None` if there is only one
+    /// build.
     fn turn(&self) -> Option<u32> {
         None
     }
 
-    /// As which of two builds a node is started; `None`: there is one.
+    /// The build that a node starts with. `None` if there is only one build.
     fn build(&self, _: u32) -> Option<String> {
         None
     }
 
-    /// Changes what a node's clocks tell it. What it was told then; `None`: they were right, and were to be.
+    /// Changes a node's clocks and returns its next reading. Returns `None` if the clocks were
+    /// already correct and stay so.
     fn warp(&mut self, node: u32, warp: Warp) -> Result<Option<Told>, String>;
 
-    /// Removes everything on the disk of a node that is down. From then on it is started to join.
+    /// Deletes all data of a node that is down. It then starts as a joining node.
     fn wipe(&mut self, node: u32) -> Result<(), String>;
 
     fn fail_disk(&mut self, _: u32, _: DiskFault) -> Result<(), String> {
-        Err("there is no disk here that could fail".into())
+        Err("disk faults are not supported here".into())
     }
 
-    /// The disk does as it should again. False: it has lost what the node wrote, which shows when that starts anew.
+    /// Ends a disk fault. Returns false if writes were lost, in which case the node must be
+    /// restarted.
     fn mend_disk(&mut self, _: u32) -> bool {
         true
     }
 
-    /// Undoes what a lying disk did to a node that is down; false: it has not lied.
+    /// Undoes the corruption of a stopped node's files. Returns false if they were not corrupted.
     fn restore_disk(&mut self, _: u32) -> bool {
         false
     }
 
-    /// A node answers, and has had time to read its files or not. Whether it has taken them for right: it may have answered
-    /// before it read what a lying disk made of them.
+    /// Whether a responding node has accepted its files. A node may respond before it reads corrupt
+    /// data, so `has_read` says whether it has had enough time.
     fn accepts_disk(&mut self, _: u32, _has_read: bool) -> bool {
         true
     }
 
-    /// Since when a node's disk has failed it, and how, in words; or why it has not.
+    /// When and how a disk fault took effect on a node, or the reason why it has not.
     fn disk_seen(&self, _: u32) -> Result<(u64, String), String> {
-        Err("nobody looked".into())
+        Err("the disk was not monitored".into())
     }
 
-    /// Puts a rule in force; when this returns, nothing crosses that the rule stops.
+    /// Applies a rule to a link. Once this returns, no traffic that the rule blocks gets through.
     fn set_rule(&mut self, way: Way, rule: Rule);
 
-    /// What rules did to what travelled there, since the beginning.
+    /// The link's cumulative counters of affected traffic.
     fn touched(&self, way: Way) -> Touched;
 
-    /// What is counted where rules do harm: `bytes`, `packets`, `messages`.
+    /// The unit of those counters: `bytes`, `packets` or `messages`.
     fn unit(&self) -> &'static str;
 
-    /// Asks a node for a change. What comes is an error where the node did not say that it is done, or nothing.
-    fn ask(&mut self, node: u32, wish: Wish) -> oneshot::Receiver<Result<(), String>>;
+    /// Sends an admin request to a node. The result is an error unless the node confirms it, and
+    /// may never arrive.
+    fn ask(&mut self, node: u32, request: Wish) -> oneshot::Receiver<Result<(), String>>;
 }
 
-/// The counters of the ways that a fault's rules touch.
+/// Watches the counters of the links that a fault affects.
 #[derive(Debug, Default)]
 pub(super) struct LinkWatch {
     ways: Vec<(Way, Rule, Touched)>,
-    /// When a rule was first seen to touch something.
+    /// When a rule first affected any traffic.
     pub(super) first_ns: Option<u64>,
 }
 
 impl LinkWatch {
-    /// Reads the counters before the rules are in force.
-    pub(super) fn start(acts: &[Act], ground: &dyn Ground) -> Self {
+    /// Reads the counters before the rules are applied.
+    pub(super) fn start(acts: &[Act], backend: &dyn Ground) -> Self {
         let mut ways = Vec::new();
         for act in acts {
             if let Act::Rule(touched, rule) = act {
-                ways.extend(touched.iter().map(|way| (*way, *rule, ground.touched(*way))));
+                ways.extend(touched.iter().map(|way| (*way, *rule, backend.touched(*way))));
             }
         }
-        // Where nodes are cut off from each other, what clients say to them is no evidence of it.
+        // Blocked client traffic does not prove that a partition between nodes had an effect.
         let is_between_nodes =
             |(way, ..): &(Way, Rule, Touched)| matches!(way, (Party::Node(_), Party::Node(_)));
         if ways.iter().any(is_between_nodes) {
@@ -133,47 +137,47 @@ impl LinkWatch {
         self.ways.is_empty()
     }
 
-    pub(super) fn look(&mut self, ground: &dyn Ground) {
+    pub(super) fn look(&mut self, backend: &dyn Ground) {
         if self.first_ns.is_some() {
             return;
         }
         let touched = self.ways.iter().filter_map(|(way, rule, before)| {
-            let now = ground.touched(*way);
-            let harm = harm(*rule, now, *before);
-            harm.iter().any(|count| *count > 0).then_some(now.last_ns)
+            let now = backend.touched(*way);
+            let affected = affected(*rule, now, *before);
+            affected.iter().any(|count| *count > 0).then_some(now.last_ns)
         });
         self.first_ns = touched.min();
     }
 
-    /// What was done so far, in words; `None` where nothing was.
-    pub(super) fn report(&self, ground: &dyn Ground) -> Option<String> {
+    /// Describes the affected traffic so far. Returns `None` if there was none.
+    pub(super) fn report(&self, backend: &dyn Ground) -> Option<String> {
         let mut sum = [0; 6];
         let mut directions = 0;
         for (way, rule, before) in &self.ways {
-            let done = harm(*rule, ground.touched(*way), *before);
+            let done = affected(*rule, backend.touched(*way), *before);
             directions += usize::from(done.iter().any(|count| *count > 0));
             sum.iter_mut().zip(done).for_each(|(sum, count)| *sum += count);
         }
-        let unit = ground.unit();
-        let what = [
+        let unit = backend.unit();
+        let label = [
             format!("{unit} blocked"),
             "connections blocked".into(),
             format!("{unit} delayed"),
             if unit == "messages" { "messages lost" } else { "connections reset" }.into(),
             format!("{unit} lost"),
-            if unit == "packets" { "packets doubled" } else { "messages doubled" }.into(),
+            if unit == "packets" { "packets duplicated" } else { "messages duplicated" }.into(),
         ];
-        let facts = sum.iter().zip(what).filter(|(count, _)| **count > 0);
-        let facts: Vec<String> = facts.map(|(count, what)| format!("{count} {what}")).collect();
+        let facts = sum.iter().zip(label).filter(|(count, _)| **count > 0);
+        let facts: Vec<String> = facts.map(|(count, label)| format!("{count} {label}")).collect();
         let all = self.ways.len();
         (directions > 0)
             .then(|| format!("{} in {directions} of {all} directions", facts.join(", ")))
     }
 }
 
-/// What a rule of this kind did between two readings. Several may be in force on one way, and each is told what
-/// is of its own kind.
-fn harm(rule: Rule, now: Touched, before: Touched) -> [u64; 6] {
+/// The traffic that this kind of rule affected between two readings. Several rules can be active on
+/// one link, so only the rule's own counters are used.
+fn affected(rule: Rule, now: Touched, before: Touched) -> [u64; 6] {
     let blocked =
         [now.blocked - before.blocked, now.connections_blocked - before.connections_blocked];
     match rule {

@@ -1,5 +1,5 @@
-//! Carries the faults of a plan out, each at its time or its moment, and records what was seen. It decides only; what it
-//! does is done on a [`Ground`].
+//! Injects each fault of a plan at its time or trigger, and records the observed effects. This
+//! module only makes decisions; a [`Ground`] applies them.
 
 use std::mem;
 
@@ -17,10 +17,11 @@ use super::trigger::{On, PlannedFault};
 use crate::cluster::node_name;
 use crate::dice::Dice;
 
-const LEADER_LOOK_NS: u64 = 10 * MILLISECOND;
-/// How often counters are read until they show that a rule touched something.
-const EFFECT_LOOK_NS: u64 = 5 * MILLISECOND;
-/// Heartbeats are 50 ms apart: who waits to be told of a fault on links is told so long after it at the latest.
+const LEADER_POLL_NS: u64 = 10 * MILLISECOND;
+/// How often link counters are polled until they show an effect.
+const EFFECT_POLL_NS: u64 = 5 * MILLISECOND;
+/// A link fault is announced after this long even if it has had no effect yet. Heartbeats are 50 ms
+/// apart, so it normally has one much sooner.
 const EFFECT_DEADLINE_NS: u64 = 800 * MILLISECOND;
 
 #[derive(Debug, Default)]
@@ -29,36 +30,36 @@ pub(crate) struct Injector {
     clients: u32,
     waiting: Vec<Waiting>,
     live: Vec<Live>,
-    /// When one was over last, and when that was to be by the plan, milliseconds.
+    /// When the most recent fault ended. `over_by_plan_ms` is its planned end.
     over_ns: u64,
     over_by_plan_ms: Option<u64>,
-    /// Numbers faults in the order in which they struck.
+    /// The number of faults injected so far, which gives each one a sequence number.
     struck: u32,
-    /// Whom the last of them struck.
-    struck_last: Option<u32>,
-    /// Who did not come back from a fault, and when that was given up.
+    /// The first node that the most recent fault hit.
+    last_hit: Option<u32>,
+    /// Nodes that did not recover from a fault, each with the time when the wait ended.
     given_up: Vec<(u32, u64)>,
     notes: Vec<Note>,
 }
 
-/// A planned fault that has not struck.
+/// A planned fault that has not been injected yet.
 #[derive(Debug)]
 struct Waiting {
     planned: PlannedFault,
-    /// Since when its moment is waited for.
+    /// When the wait for the trigger began.
     armed_ns: Option<u64>,
-    /// When its moment came, and what it was.
-    sprung: Option<(u64, Moment)>,
+    /// When the trigger fired, and the event that fired it.
+    fired: Option<(u64, Moment)>,
     leaderless_since_ns: Option<u64>,
 }
 
 impl Injector {
-    /// A nemesis with a plan, whose times count from `origin_ns`.
+    /// Creates an injector for faults whose times are relative to `origin_ns`.
     pub(crate) fn new(faults: &[PlannedFault], clients: u32, origin_ns: u64) -> Self {
         let waiting = |planned: &PlannedFault| Waiting {
             planned: planned.clone(),
             armed_ns: None,
-            sprung: None,
+            fired: None,
             leaderless_since_ns: None,
         };
         Self {
@@ -73,7 +74,7 @@ impl Injector {
         self.waiting.is_empty() && self.live.is_empty()
     }
 
-    /// The kinds of moments that are waited for now.
+    /// The triggers that are currently armed.
     pub(crate) fn awaited(&self) -> impl Iterator<Item = On> {
         let armed = self.waiting.iter().filter(|it| it.is_armed());
         armed.filter_map(|it| Some(it.planned.trigger?.on))
@@ -83,82 +84,86 @@ impl Injector {
         mem::take(&mut self.notes)
     }
 
-    /// Something happened in the cluster. Whether a fault waited for it, and the next step is due.
+    /// Handles a cluster event. Returns true if it fired a trigger, in which case the next step is
+    /// due.
     pub(crate) fn notice(&mut self, now_ns: u64, moment: &Moment) -> bool {
         let over_ns = self.over_ns;
         let is_met = |it: &&mut Waiting| {
             let trigger = it.planned.trigger.filter(|_| it.is_armed());
-            // Clients are served all the time: what counts is the first one after a fault that ended meanwhile.
+            // Clients succeed all the time. Only the first success after a fault that ended during
+            // the wait counts.
             let is_again = || it.armed_ns < Some(over_ns) && over_ns < moment.at_ns;
             trigger.is_some_and(|trigger| trigger.is_met_by(moment))
                 && (moment.what != What::Served || is_again())
         };
         let met = self.waiting.iter_mut().find(is_met);
-        met.map(|it| it.sprung = Some((now_ns, moment.clone()))).is_some()
+        met.map(|it| it.fired = Some((now_ns, moment.clone()))).is_some()
     }
 
-    /// Nothing strikes any more, and what is in force is lifted with the next step.
+    /// Cancels the remaining faults. Active ones are healed in the next step.
     pub(crate) fn stop(&mut self) {
         self.waiting.clear();
         self.live.iter_mut().for_each(Live::cut_short);
     }
 
-    /// Does what is due. When to look again; `None`: nothing is under way, and nothing will be by itself.
-    pub(crate) fn step(&mut self, ground: &mut dyn Ground, in_force: &mut InForce) -> Option<u64> {
-        let mut again_ns = self.advance(ground, in_force);
-        // What ended may have been in the way of what is next.
-        let mut place = 0;
-        while place < self.waiting.len() {
-            match self.when(&self.waiting[place], ground) {
+    /// Does the work that is due. Returns the time of the next step, or `None` if nothing is
+    /// pending.
+    pub(crate) fn step(&mut self, backend: &mut dyn Ground, in_force: &mut InForce) -> Option<u64> {
+        let mut again_ns = self.advance(backend, in_force);
+        // A fault that just ended may have been blocking the next one.
+        let mut index = 0;
+        while index < self.waiting.len() {
+            match self.when(&self.waiting[index], backend) {
                 When::Never => {
-                    let waiting = self.waiting.remove(place);
+                    let waiting = self.waiting.remove(index);
                     let missed = waiting.planned.trigger.map(|it| it.missed());
-                    let reason = format!("its trigger never came: {}", missed.unwrap_or_default());
+                    let reason =
+                        format!("the trigger did not fire: {}", missed.unwrap_or_default());
                     let record = self.skipped(&waiting, reason);
                     self.notes.push(Note::Over(record));
-                    again_ns = Some(ground.now_ns());
+                    again_ns = Some(backend.now_ns());
                 }
                 When::Now => {
-                    let waiting = self.waiting.remove(place);
-                    self.strike(&waiting, ground);
-                    let then_ns = self.advance(ground, in_force);
+                    let waiting = self.waiting.remove(index);
+                    self.strike(&waiting, backend);
+                    let then_ns = self.advance(backend, in_force);
                     again_ns = sooner(again_ns, then_ns);
                 }
-                // Seen again at once: from here on its wait has an end.
-                When::Armed => self.waiting[place].armed_ns = Some(ground.now_ns()),
+                // Evaluate this fault again, now that its wait has a deadline.
+                When::Armed => self.waiting[index].armed_ns = Some(backend.now_ns()),
                 When::Leaderless => {
-                    self.waiting[place].leaderless_since_ns.get_or_insert(ground.now_ns());
-                    again_ns = sooner(again_ns, Some(ground.now_ns() + LEADER_LOOK_NS));
-                    place += 1;
+                    self.waiting[index].leaderless_since_ns.get_or_insert(backend.now_ns());
+                    again_ns = sooner(again_ns, Some(backend.now_ns() + LEADER_POLL_NS));
+                    index += 1;
                 }
                 When::At(at_ns) => {
                     again_ns = sooner(again_ns, Some(at_ns));
-                    place += 1;
+                    index += 1;
                 }
-                When::Blocked => place += 1,
+                When::Blocked => index += 1,
             }
         }
         again_ns
     }
 
-    fn advance(&mut self, ground: &mut dyn Ground, in_force: &mut InForce) -> Option<u64> {
+    fn advance(&mut self, backend: &mut dyn Ground, in_force: &mut InForce) -> Option<u64> {
         let mut again_ns = None;
         for live in &mut self.live {
-            again_ns = sooner(again_ns, live.step(ground, in_force, &mut self.notes));
+            again_ns = sooner(again_ns, live.step(backend, in_force, &mut self.notes));
         }
         for over in self.live.extract_if(.., |live| live.stage == Stage::Over) {
-            (self.over_ns, self.over_by_plan_ms) = (ground.now_ns(), Some(over.plan_end_ms));
+            (self.over_ns, self.over_by_plan_ms) = (backend.now_ns(), Some(over.plan_end_ms));
             if over.record.healed_at_ns.is_none() {
-                let restart_ns = ground.tempo().restart_ms * MILLISECOND;
+                let restart_ns = backend.tempo().restart_ms * MILLISECOND;
                 let silent_ns = self.over_ns.saturating_sub(restart_ns);
-                let answers = ground.view().answers;
+                let answers = backend.view().answers;
                 let is_silent = |node: &u32| answers.get(node).is_none_or(|it| it.0 <= silent_ns);
                 let silent = over.nodes.into_iter().filter(is_silent);
                 self.given_up.extend(silent.map(|node| (node, self.over_ns)));
             }
         }
         for (at_ns, node) in mem::take(&mut in_force.started) {
-            let now_ns = ground.now_ns();
+            let now_ns = backend.now_ns();
             if self.notice(now_ns, &Moment::new(at_ns, node, What::Restarted)) {
                 again_ns = Some(now_ns);
             }
@@ -166,18 +171,18 @@ impl Injector {
         again_ns
     }
 
-    /// Who leads, as far as that is known. Where nodes are seldom asked, what one said before the last fault was over may be
-    /// long untrue.
-    fn leader(&self, ground: &dyn Ground) -> Option<(u32, u64)> {
-        let view = ground.view();
-        let leader = view.leader(ground.now_ns())?;
-        let said_ns = view.answers.get(&leader.0).map_or(0, |(time_ns, _)| *time_ns);
-        (!view.pace.is_slow() || said_ns >= self.over_ns).then_some(leader)
+    /// The leader, if it is known. With slow polling, a status from before the end of the last
+    /// fault may be stale and is ignored.
+    fn leader(&self, backend: &dyn Ground) -> Option<(u32, u64)> {
+        let view = backend.view();
+        let leader = view.leader(backend.now_ns())?;
+        let polled_ns = view.answers.get(&leader.0).map_or(0, |(time_ns, _)| *time_ns);
+        (!view.pace.is_slow() || polled_ns >= self.over_ns).then_some(leader)
     }
 
-    /// When a planned fault may strike.
-    fn when(&self, it: &Waiting, ground: &dyn Ground) -> When {
-        let now_ns = ground.now_ns();
+    /// Decides when a planned fault can be injected.
+    fn when(&self, it: &Waiting, backend: &dyn Ground) -> When {
+        let now_ns = backend.now_ns();
         let planned = &it.planned;
         let mut at_ns = it.at_ns(self.origin_ns);
         if now_ns < at_ns {
@@ -186,14 +191,14 @@ impl Injector {
         if self.is_blocked(it) {
             return When::Blocked;
         }
-        // Where a server takes longer to come back than the plan has for it, the pause after that stays.
+        // If a server recovered later than planned, still keep the planned gap after it.
         let pause_ms = self.over_by_plan_ms.and_then(|end_ms| planned.at_ms.checked_sub(end_ms));
         if self.over_ns > at_ns {
             at_ns = self.over_ns + pause_ms.unwrap_or(0) * MILLISECOND;
         }
         if let Some(trigger) = planned.trigger {
             let end_ns = |armed_ns| armed_ns + trigger.within_ms * MILLISECOND;
-            match (&it.sprung, it.armed_ns.map(end_ns)) {
+            match (&it.fired, it.armed_ns.map(end_ns)) {
                 (Some((seen_ns, _)), _) => at_ns = seen_ns + trigger.after_ms * MILLISECOND,
                 (None, Some(end_ns)) if now_ns < end_ns => return When::At(end_ns),
                 (None, Some(_)) if !trigger.strikes_anyway => return When::Never,
@@ -204,10 +209,10 @@ impl Injector {
         }
         let is_aimed =
             find(&planned.fault).is_none_or(|(_, fault)| fault.victims.aim == Aim::ByRole);
-        let is_led = || !is_aimed || self.leader(ground).is_some();
-        // A fault that is skipped costs the run its pass.
+        let is_led = || !is_aimed || self.leader(backend).is_some();
+        // Wait for a leader, because a skipped fault prevents a pass.
         let leaderless_ns = now_ns - it.leaderless_since_ns.unwrap_or(now_ns);
-        let patience_ns = ground.tempo().recovers_within_ms() * MILLISECOND;
+        let patience_ns = backend.tempo().recovers_within_ms() * MILLISECOND;
         match now_ns >= at_ns {
             false => When::At(at_ns),
             true if is_led() || leaderless_ns >= patience_ns => When::Now,
@@ -215,7 +220,7 @@ impl Injector {
         }
     }
 
-    /// Whether a fault that by the plan is over before this one begins is not.
+    /// Whether a fault that was planned to end before this one starts is still pending or active.
     fn is_blocked(&self, it: &Waiting) -> bool {
         let begins_ms = it.planned.at_ms;
         let mut waiting = self.waiting.iter().map(|other| other.planned.end_ms());
@@ -223,87 +228,88 @@ impl Injector {
         waiting.any(|end_ms| end_ms <= begins_ms) || live.any(|end_ms| end_ms <= begins_ms)
     }
 
-    fn strike(&mut self, waiting: &Waiting, ground: &dyn Ground) {
+    fn strike(&mut self, waiting: &Waiting, backend: &dyn Ground) {
         let planned = &waiting.planned;
         let Some((_, fault)) = find(&planned.fault) else {
-            let record = self.skipped(waiting, "it is not in the catalogue".into());
+            let record = self.skipped(waiting, "unknown fault".into());
             return self.notes.push(Note::Over(record));
         };
-        let moment = waiting.sprung.as_ref().map(|(_, moment)| moment);
-        let mut roster = self.roster(moment, ground);
+        let moment = waiting.fired.as_ref().map(|(_, moment)| moment);
+        let mut roster = self.roster(moment, backend);
         if planned.strikes_again {
-            roster.subject = self.struck_last.or(roster.subject);
+            roster.subject = self.last_hit.or(roster.subject);
         }
-        let strike = fault.resolve(&roster, &mut Dice::new(planned.pick, 0));
-        let strike = match strike.and_then(|strike| self.in_reach(strike, ground)) {
-            Ok(strike) => strike,
+        let resolved = fault.resolve(&roster, &mut Dice::new(planned.pick, 0));
+        let resolved = match resolved.and_then(|resolved| self.if_recoverable(resolved, backend)) {
+            Ok(resolved) => resolved,
             Err(reason) => {
                 let record = self.skipped(waiting, reason);
                 return self.notes.push(Note::Over(record));
             }
         };
-        self.struck_last = strike.nodes.first().copied();
-        let now_ns = ground.now_ns();
+        self.last_hit = resolved.nodes.first().copied();
+        let now_ns = backend.now_ns();
         let record = FaultRecord {
-            nodes: strike.nodes.iter().copied().map(node_name).collect(),
-            detail: strike.detail,
-            leader_hit: strike.leader_hit,
+            nodes: resolved.nodes.iter().copied().map(node_name).collect(),
+            detail: resolved.detail,
+            leader_hit: resolved.leader_hit,
             started_at_ns: Some(now_ns),
-            effects: waiting.moment_words(now_ns).into_iter().collect(),
+            effects: waiting.trigger_description(now_ns).into_iter().collect(),
             ..self.record(waiting)
         };
         self.notes.push(Note::Begins(record.clone()));
         self.struck += 1;
         self.live.push(Live {
             number: self.struck,
-            nodes: strike.nodes,
+            nodes: resolved.nodes,
             record,
-            watch: LinkWatch::start(&strike.acts, ground),
-            acts: strike.acts,
+            watch: LinkWatch::start(&resolved.acts, backend),
+            acts: resolved.acts,
             actions: Vec::new(),
             stage: Stage::Installing,
             until_ns: now_ns + planned.duration_ms * MILLISECOND,
             plan_end_ms: planned.end_ms(),
-            // It is at work on its files already.
+            // The node is already writing its files.
             at_once: moment.is_some_and(|moment| matches!(moment.what, What::Filed(..))),
             is_noted: false,
         });
     }
 
-    /// Nobody is struck who has not come back twice: it would be waited for once more, for as long.
-    fn in_reach(&self, strike: Strike, ground: &dyn Ground) -> Result<Strike, String> {
-        let answers = ground.view().answers;
+    /// Skips a fault if all its nodes have twice failed to recover, because it would only wait for
+    /// the same timeout again.
+    fn if_recoverable(&self, resolved: Strike, backend: &dyn Ground) -> Result<Strike, String> {
+        let answers = backend.view().answers;
         let is_missing = |node: &u32| {
             let answered_ns = answers.get(node).map_or(0, |(time_ns, _)| *time_ns);
             let since = self.given_up.iter().filter(|it| it.0 == *node && it.1 > answered_ns);
-            // One that ended by itself is started again by the next fault.
-            matches!(ground.process(*node), ProcessState::Runs(_)) && since.count() > 1
+            // A node that exited on its own is restarted by the next fault.
+            matches!(backend.process(*node), ProcessState::Runs(_)) && since.count() > 1
         };
-        match strike.nodes.iter().all(is_missing) {
-            true => Err(format!("{} had not come back from earlier faults", strike.detail)),
-            false => Ok(strike),
+        match resolved.nodes.iter().all(is_missing) {
+            true => Err(format!("{} did not recover from earlier faults", resolved.detail)),
+            false => Ok(resolved),
         }
     }
 
-    fn roster(&self, moment: Option<&Moment>, ground: &dyn Ground) -> Roster {
-        let view = ground.view();
-        // Who has just begun to lead was asked last before that, as the one before it was.
+    fn roster(&self, moment: Option<&Moment>, backend: &dyn Ground) -> Roster {
+        let view = backend.view();
+        // A leader that was just elected may not appear in the polled status yet.
         let new_leader = moment.and_then(|moment| match moment.what {
             What::Led { term } => Some((moment.node, term)),
             _ => None,
         });
-        let leader = self.leader(ground).into_iter().chain(new_leader).max_by_key(|it| it.1);
+        let leader = self.leader(backend).into_iter().chain(new_leader).max_by_key(|it| it.1);
         let led = leader.and_then(|(leader, _)| view.answers.get(&leader));
-        // Only a voter is worth striking. A target that does not tell its voters has all of them.
+        // Only voters are worth hitting. If the target does not report its voters, all nodes count.
         let nodes = match led.map(|(_, status)| &status.members.voters) {
             Some(voters) if !voters.is_empty() => voters.iter().copied().collect(),
-            _ => ground.nodes(),
+            _ => backend.nodes(),
         };
-        let is_struck = |node: &u32| self.live.iter().any(|live| live.nodes.contains(node));
-        let struck = nodes.iter().copied().filter(is_struck).collect();
+        let is_faulted = |node: &u32| self.live.iter().any(|live| live.nodes.contains(node));
+        let struck = nodes.iter().copied().filter(is_faulted).collect();
         let subject = moment.map(|moment| moment.node);
-        let (size, clients) = (ground.nodes().len() as u32, self.clients);
-        Roster { nodes, size, clients, leader, subject, struck, turn: ground.turn() }
+        let (size, clients) = (backend.nodes().len() as u32, self.clients);
+        Roster { nodes, size, clients, leader, subject, struck, turn: backend.turn() }
     }
 
     fn record(&self, waiting: &Waiting) -> FaultRecord {
@@ -324,17 +330,17 @@ impl Injector {
     }
 }
 
-/// When a planned fault may strike.
+/// When a planned fault can be injected.
 enum When {
     Now,
     At(u64),
-    /// As soon as somebody leads.
+    /// As soon as there is a leader.
     Leaderless,
-    /// When another one is over.
+    /// When another fault has ended.
     Blocked,
-    /// When its moment comes, which is waited for from now on.
+    /// When its trigger fires. The wait starts now.
     Armed,
-    /// Its moment did not come.
+    /// Never, because its trigger did not fire.
     Never,
 }
 
@@ -343,25 +349,26 @@ impl Waiting {
         origin_ns + self.planned.at_ms * MILLISECOND
     }
 
-    /// Whether it waits for its moment, now.
+    /// Whether the fault is currently waiting for its trigger.
     fn is_armed(&self) -> bool {
-        self.armed_ns.is_some() && self.sprung.is_none()
+        self.armed_ns.is_some() && self.fired.is_none()
     }
 
-    /// Of one that waited for a moment and strikes now: how long after that, or that it did not come.
-    fn moment_words(&self, now_ns: u64) -> Option<String> {
+    /// For a triggered fault that is being injected, describes the delay since the trigger, or says
+    /// that it did not fire.
+    fn trigger_description(&self, now_ns: u64) -> Option<String> {
         let trigger = self.planned.trigger?;
-        Some(match &self.sprung {
-            None => format!("struck without its moment: {}", trigger.missed()),
+        Some(match &self.fired {
+            None => format!("injected without its trigger: {}", trigger.missed()),
             Some((_, moment)) => {
                 let late_ms = now_ns.saturating_sub(moment.at_ns) as f64 / MILLISECOND as f64;
-                format!("struck {late_ms:.1} ms after {}", moment.words())
+                format!("injected {late_ms:.1} ms after {}", moment.words())
             }
         })
     }
 }
 
-/// A fault that struck.
+/// A fault that has been injected and is not over yet.
 #[derive(Debug)]
 struct Live {
     number: u32,
@@ -371,11 +378,11 @@ struct Live {
     actions: Vec<Action>,
     watch: LinkWatch,
     stage: Stage,
-    /// When it is undone, unless it is still being put in force.
+    /// When to undo the fault, provided that injection has finished.
     until_ns: u64,
-    /// When the plan has it end at the latest, milliseconds.
+    /// The latest end according to the plan.
     plan_end_ms: u64,
-    /// Whoever is killed is killed at once, and not when it writes next.
+    /// Kill immediately, instead of at the node's next disk write.
     at_once: bool,
     is_noted: bool,
 }
@@ -389,7 +396,7 @@ enum Stage {
 }
 
 impl Live {
-    /// It ends with the next step, whatever of it is still being put in force.
+    /// Ends the fault at the next step, even if it is still being injected.
     fn cut_short(&mut self) {
         if self.stage == Stage::Installing {
             self.actions.iter_mut().for_each(Action::give_up);
@@ -397,24 +404,24 @@ impl Live {
         self.until_ns = 0;
     }
 
-    /// Does what is next. When to look again, where it is not over.
+    /// Takes the next step. Returns the time of the following one, or `None` if the fault is over.
     fn step(
         &mut self,
-        ground: &mut dyn Ground,
+        backend: &mut dyn Ground,
         in_force: &mut InForce,
         notes: &mut Vec<Note>,
     ) -> Option<u64> {
-        let mut context = Context { ground, in_force, fault: self.number, at_once: self.at_once };
+        let mut context = Context { backend, in_force, fault: self.number, at_once: self.at_once };
         loop {
             let stage = self.stage;
-            self.watch.look(context.ground);
+            self.watch.look(context.backend);
             let again_ns = match stage {
                 Stage::Installing => self.install(&mut context),
                 Stage::InForce => self.hold(&mut context, notes),
                 Stage::Healing => {
-                    let again_ns = stepped(&mut self.actions, &mut context);
+                    let again_ns = step_all(&mut self.actions, &mut context);
                     if again_ns.is_none() {
-                        self.close(context.ground, notes);
+                        self.close(context.backend, notes);
                     }
                     again_ns
                 }
@@ -426,15 +433,16 @@ impl Live {
         }
     }
 
-    /// Carries out all acts at once, so that a majority dies in one moment; requests when their stage is set.
+    /// Executes all acts together, so that a majority dies at the same instant. Admin requests
+    /// follow once the other acts are in effect.
     fn install(&mut self, context: &mut Context<'_>) -> Option<u64> {
-        // Requests come last in every strike.
+        // Admin requests are always last in the list.
         let others = self.acts.iter().filter(|act| !act.is_request()).count();
         for end in [others, self.acts.len()] {
             for act in self.acts[..end].iter().skip(self.actions.len()) {
                 self.actions.push(Action::carry_out(act, context));
             }
-            let again_ns = stepped(&mut self.actions, context);
+            let again_ns = step_all(&mut self.actions, context);
             if again_ns.is_some() {
                 return again_ns;
             }
@@ -451,7 +459,7 @@ impl Live {
             let Some(seen) = action.seen() else { continue };
             self.record.effects.extend(seen.effects.iter().cloned());
             match seen.at_ns {
-                // What rules do is seen by their counters.
+                // The effect of a link rule is read from its counters.
                 Some(_) if !act.ways().is_empty() => {}
                 Some(_) if has_request && !act.is_request() => {}
                 Some(at_ns) => {
@@ -463,17 +471,17 @@ impl Live {
         }
         self.record.effective = self.record.effective_at_ns.is_some();
         if missing > 0 {
-            let reason = format!("{missing} of {} acts had no effect", self.acts.len());
+            let reason = format!("{missing} of {} actions had no effect", self.acts.len());
             self.record.status = FaultStatus::Indeterminate { reason };
         }
     }
 
     fn hold(&mut self, context: &mut Context<'_>, notes: &mut Vec<Note>) -> Option<u64> {
-        let now_ns = context.ground.now_ns();
-        self.note_touched();
+        let now_ns = context.backend.now_ns();
+        self.note_link_effect();
         let is_seen = self.record.effective || self.watch.is_idle();
-        let tell_ns = self.record.started_at_ns.unwrap_or(now_ns) + EFFECT_DEADLINE_NS;
-        if !self.is_noted && (is_seen || now_ns >= tell_ns) {
+        let announce_ns = self.record.started_at_ns.unwrap_or(now_ns) + EFFECT_DEADLINE_NS;
+        if !self.is_noted && (is_seen || now_ns >= announce_ns) {
             self.is_noted = true;
             notes.push(Note::Struck(self.record.clone()));
         }
@@ -483,27 +491,27 @@ impl Live {
             self.stage = Stage::Healing;
             return None;
         }
-        let look_ns = (!is_seen).then_some(now_ns + EFFECT_LOOK_NS);
+        let look_ns = (!is_seen).then_some(now_ns + EFFECT_POLL_NS);
         sooner(Some(self.until_ns), look_ns)
     }
 
-    /// What rules did, where they are what counts.
-    fn note_touched(&mut self) {
+    /// For a link fault, updates the record's effect from the counters.
+    fn note_link_effect(&mut self) {
         if !self.watch.is_idle() && !self.acts.iter().any(Act::is_request) {
             self.record.effective_at_ns = self.watch.first_ns;
             self.record.effective = self.watch.first_ns.is_some();
         }
     }
 
-    /// A process that something else continued was not paused.
+    /// Detects pauses that did not last, for example because something else resumed the process.
     fn verify_pauses(&mut self, context: &Context<'_>) {
         let in_force = &context.in_force;
         for act in &self.acts {
             let Act::Pause(node) = act else { continue };
             let is_killed = in_force.owed.contains(node) || in_force.wanted(*node) == Wanted::Down;
-            let state = match context.ground.process(*node) {
+            let state = match context.backend.process(*node) {
                 ProcessState::Stopped => continue,
-                // Another fault killed it where it stood.
+                // Another fault killed the process while it was stopped.
                 ProcessState::Down(_) if is_killed => continue,
                 ProcessState::Down(how) => format!("down ({how})"),
                 ProcessState::Runs(state) => {
@@ -511,18 +519,18 @@ impl Live {
                     format!("in state {state}")
                 }
             };
-            let reason = format!("n{node} was {state} when it was to be resumed");
+            let reason = format!("n{node} was {state} instead of stopped when the pause ended");
             self.record.status = FaultStatus::Indeterminate { reason };
         }
     }
 
-    fn close(&mut self, ground: &dyn Ground, notes: &mut Vec<Note>) {
-        self.watch.look(ground);
-        self.note_touched();
-        self.record.effects.extend(self.watch.report(ground));
+    fn close(&mut self, backend: &dyn Ground, notes: &mut Vec<Note>) {
+        self.watch.look(backend);
+        self.note_link_effect();
+        self.record.effects.extend(self.watch.report(backend));
         for act in &self.acts {
             if let Act::Disk(node, _) = act
-                && let Ok((_, seen)) = ground.disk_seen(*node)
+                && let Ok((_, seen)) = backend.disk_seen(*node)
             {
                 self.record.effects.push(format!("n{node}: {seen}"));
             }
@@ -532,16 +540,16 @@ impl Live {
             self.record.effects.extend(seen.effects.iter().cloned());
             is_healed &= seen.at_ns.is_some();
         }
-        self.record.healed_at_ns = is_healed.then(|| ground.now_ns());
-        self.note_leaders(ground);
+        self.record.healed_at_ns = is_healed.then(|| backend.now_ns());
+        self.note_leaders(backend);
         self.stage = Stage::Over;
         notes.push(Note::Over(self.record.clone()));
     }
 
-    /// Elections that followed, as far as seen when the fault was lifted.
-    fn note_leaders(&mut self, ground: &dyn Ground) {
+    /// Records the leader changes between the start and the end of the fault.
+    fn note_leaders(&mut self, backend: &dyn Ground) {
         let Some(started_ns) = self.record.started_at_ns else { return };
-        for led in ground.leaders_since(started_ns) {
+        for led in backend.leaders_since(started_ns) {
             let after_s = (led.at_ns - started_ns) as f64 / 1e9;
             let fact = format!("n{} led term {} after {after_s:.2} s", led.node, led.term);
             self.record.effects.push(fact);
@@ -549,8 +557,8 @@ impl Live {
     }
 }
 
-/// Lets every action go on. When to look again; `None`: all are over.
-fn stepped(actions: &mut [Action], context: &mut Context<'_>) -> Option<u64> {
+/// Steps every action. Returns the time of the next step, or `None` if all are done.
+fn step_all(actions: &mut [Action], context: &mut Context<'_>) -> Option<u64> {
     actions.iter_mut().filter_map(|action| action.step(context)).min()
 }
 
@@ -558,13 +566,13 @@ fn sooner(one: Option<u64>, other: Option<u64>) -> Option<u64> {
     one.into_iter().chain(other).min()
 }
 
-/// What became of a fault.
+/// A change in a fault's state.
 #[derive(Clone, Debug)]
 pub(crate) enum Note {
-    /// It is going to be put in force.
+    /// The fault is about to be injected.
     Begins(FaultRecord),
     Struck(FaultRecord),
-    /// It is over, or was skipped.
+    /// The fault has ended or was skipped.
     Over(FaultRecord),
 }
 

@@ -1,11 +1,13 @@
-//! Faults: what can be done to a cluster, and doing it, on real processes and in the simulator alike.
+//! Fault injection, for both real processes and the simulator.
 //!
-//! A fault of the [`catalogue`] is planned by name and *resolved* when it strikes: who leads now, which
-//! followers are there. Resolving is a pure function from what is known of the cluster to a list of
-//! acts. The [`Injector`] carries a plan out and records what was seen; each act is carried out and undone by an
-//! [`action`]; [`InForce`] holds what is in force, so that faults may overlap and everything can
-//! be undone at any time. All of these decide only. What they do, and where they look, is a [`Ground`]: a [`Field`] of
-//! processes and proxies, or a simulated world.
+//! A plan names faults from the [`catalogue`]. Each is *resolved* at injection time, by a pure
+//! function from the cluster's state (such as the current leader) to a list of acts. The
+//! [`Injector`] executes the plan and records the effects, and an [`action`] executes or undoes
+//! each act. [`InForce`] tracks the active acts, so that faults can overlap and everything can be
+//! undone at any time.
+//!
+//! None of these do any I/O. They work through a [`Ground`], which is either a [`Field`] of real
+//! processes and proxies, or the simulator.
 
 mod act;
 mod action;

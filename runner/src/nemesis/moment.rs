@@ -1,4 +1,5 @@
-//! Moments in the cluster's life, for which faults wait, and what tells of them.
+//! The cluster events that can trigger a fault, and their detection from traces, status polls and
+//! traffic.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,12 +13,13 @@ use crate::observe::{Led, View};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Moment {
-    /// When it was; of what a poll told, when it told that.
+    /// When the event happened, or when a poll detected it.
     pub(crate) at_ns: u64,
-    /// The node that it is about: who leads, whom the snapshot goes to, who is behind.
+    /// The node concerned, such as the new leader, the receiver of a snapshot or the lagging
+    /// follower.
     pub(crate) node: u32,
     pub(crate) what: What,
-    /// A node's answer to a status poll told it, some time after it was.
+    /// The event was detected by a status poll, some time after it happened.
     pub(crate) is_polled: bool,
 }
 
@@ -42,13 +44,13 @@ impl Moment {
         Self { at_ns, node, what, is_polled: false }
     }
 
-    /// What an event of the history tells: that a client was served.
+    /// Derives a trigger event from a successful client operation.
     pub(crate) fn of_client(event: &HistoryEvent) -> Option<Self> {
         let node = event.node.as_deref()?.strip_prefix('n')?.parse().ok()?;
         (event.kind == EventType::Ok).then(|| Self::new(event.time_ns, node, What::Served))
     }
 
-    /// What a line of a trace tells.
+    /// Derives a trigger event from a trace record.
     pub(crate) fn of_trace(record: &Record) -> Option<Self> {
         let own = record.node;
         let (node, what) = match &record.event {
@@ -59,7 +61,7 @@ impl Moment {
             Event::SnapshotSent { to, .. } => {
                 (*to, What::SnapshotSent { from: own.try_into().ok()? })
             }
-            // Older builds of the server tell of nothing sooner.
+            // Older server builds do not trace the sending of a snapshot.
             Event::SnapshotInstalled { .. } => (own, What::SnapshotInstalled),
             Event::Commit { matched, .. } => {
                 let (_, most) = matched.iter().find(|(node, _)| *node == own)?;
@@ -72,7 +74,7 @@ impl Moment {
         Some(Self::new(record.time_ns, node.try_into().ok()?, what))
     }
 
-    /// `n2 led term 7`, `a status poll told that n2 led term 7`.
+    /// Describes the event, as in `n2 led term 7` or `a status poll showed that n2 led term 7`.
     pub(super) fn words(&self) -> String {
         let node = self.node;
         let what = match &self.what {
@@ -83,43 +85,44 @@ impl Moment {
             What::Behind { entries } => format!("n{node} was {entries} entries behind"),
             What::Campaigned => format!("n{node} began an election"),
             What::Voted => format!("n{node} voted"),
-            What::Unled => format!("n{node} knew no leader"),
-            What::Restarted => format!("n{node} was started again"),
-            What::Filed(FileChange::Made, name) => format!("n{node} made the file {name}"),
+            What::Unled => format!("n{node} had no leader"),
+            What::Restarted => format!("n{node} was restarted"),
+            What::Filed(FileChange::Made, name) => format!("n{node} created the file {name}"),
             What::Filed(FileChange::Renamed, name) => format!("n{node} renamed a file to {name}"),
             What::Filed(FileChange::Removed, name) => format!("n{node} removed the file {name}"),
-            What::Fed { from, bytes } => format!("n{from} sent n{node} {bytes} bytes at a stretch"),
+            What::Fed { from, bytes } => format!("n{from} sent n{node} a burst of {bytes} bytes"),
             What::Served => format!("n{node} served a client"),
         };
-        if self.is_polled { format!("a status poll told that {what}") } else { what }
+        if self.is_polled { format!("a status poll showed that {what}") } else { what }
     }
 }
 
-/// Reads moments from what nodes answer when they are asked for their status.
+/// Derives trigger events from status polls.
 #[derive(Debug)]
 pub(super) struct Polls {
-    /// What was told up to then is known.
+    /// Statuses up to this time have been processed.
     known_ns: u64,
-    /// Who led up to then is known.
+    /// Leader changes up to this time have been processed.
     pub(super) led_ns: u64,
-    /// Who led when it was asked last, and what it had committed.
+    /// The last polled leader and its commit index.
     leader: Option<(u32, u64)>,
-    /// Who named a leader when it was asked last.
+    /// The nodes that reported a leader in their last status.
     followers: BTreeSet<u32>,
 }
 
 impl Polls {
-    /// What is told from then on is news.
+    /// Starts detecting events from `now_ns`.
     pub(super) fn since(now_ns: u64) -> Self {
         Self { known_ns: now_ns, led_ns: now_ns, leader: None, followers: BTreeSet::new() }
     }
 
-    /// What is new in the answers, and in the changes of leadership, both in order of time.
+    /// Returns the new events: first the leader changes, then those from the statuses, each in time
+    /// order.
     pub(super) fn of(&mut self, view: &View, leaders: &[Led]) -> Vec<Moment> {
-        let told = |at_ns, node, what| Moment { at_ns, node, what, is_polled: true };
+        let detected = |at_ns, node, what| Moment { at_ns, node, what, is_polled: true };
         let new = leaders.iter().filter(|led| led.at_ns > self.led_ns);
         let mut moments: Vec<Moment> =
-            new.map(|led| told(led.at_ns, led.node, What::Led { term: led.term })).collect();
+            new.map(|led| detected(led.at_ns, led.node, What::Led { term: led.term })).collect();
         self.led_ns = leaders.last().map_or(self.led_ns, |led| led.at_ns.max(self.led_ns));
         let answers = view.answers.iter();
         let mut answers: Vec<(u64, u32, &NodeStatus)> =
@@ -130,9 +133,9 @@ impl Polls {
             self.known_ns = at_ns;
             let (before, commit) = (self.leader, status.commit);
             if status.role.contains("candidate") {
-                moments.push(told(at_ns, node, What::Campaigned));
+                moments.push(detected(at_ns, node, What::Campaigned));
             } else if status.leader.is_none() && self.followers.remove(&node) {
-                moments.push(told(at_ns, node, What::Unled));
+                moments.push(detected(at_ns, node, What::Unled));
             }
             if status.leader.is_some() {
                 self.followers.insert(node);
@@ -140,30 +143,32 @@ impl Polls {
             if status.is_leader() {
                 self.leader = Some((node, commit));
                 let grew = before.is_some_and(|(led, known)| led == node && known < commit);
-                moments.extend(grew.then(|| told(at_ns, node, What::Appended)));
+                moments.extend(grew.then(|| detected(at_ns, node, What::Appended)));
             } else if let Some((_, known)) = before.filter(|(_, known)| *known > commit) {
-                // The leader had that many more before this one was asked.
-                moments.push(told(at_ns, node, What::Behind { entries: known - commit }));
+                // The leader had already committed this many more entries before this node was
+                // polled.
+                moments.push(detected(at_ns, node, What::Behind { entries: known - commit }));
             }
         }
         moments
     }
 }
 
-/// So long a stretch is looked at together.
-const STRETCH_NS: u64 = 10 * MILLISECOND;
-/// What is sent at a stretch is much from so many bytes on,
-const MUCH_BYTES: u64 = 4 << 10;
-/// and from so many times the usual.
-const MUCH_TIMES: u64 = 8;
+/// The window over which traffic is summed.
+const WINDOW_NS: u64 = 10 * MILLISECOND;
+/// A burst is at least this many bytes in one window.
+const BURST_BYTES: u64 = 4 << 10;
+/// A burst is also at least this many times the usual traffic.
+const BURST_FACTOR: u64 = 8;
 
-/// Tells from what nodes send each other when one of them is brought up to date: it is sent much at a stretch.
+/// Detects that a node is catching up, from a burst in the traffic sent to it.
 #[derive(Debug, Default)]
 pub(crate) struct Traffic {
     since_ns: u64,
-    /// What was sent since, by sender and receiver.
+    /// The bytes sent in the current window, by sender and receiver.
     sent: BTreeMap<(u32, u32), u64>,
-    /// The most that each sends to one other at a stretch, as a mean of which the newest is a quarter.
+    /// Each sender's usual maximum to one peer per window, as a moving average in which the newest
+    /// window has weight 1/4.
     usual: BTreeMap<u32, u64>,
 }
 
@@ -174,7 +179,7 @@ impl Traffic {
         (from, to): (u32, u32),
         bytes: u64,
     ) -> Option<Moment> {
-        if at_ns >= self.since_ns + STRETCH_NS {
+        if at_ns >= self.since_ns + WINDOW_NS {
             self.since_ns = at_ns;
             let mut most: BTreeMap<u32, u64> = BTreeMap::new();
             for ((from, _), bytes) in std::mem::take(&mut self.sent) {
@@ -189,9 +194,9 @@ impl Traffic {
         let sent = self.sent.entry((from, to)).or_default();
         let before = *sent;
         *sent += bytes;
-        let much = MUCH_BYTES.max(MUCH_TIMES * self.usual.get(&from)?);
+        let threshold = BURST_BYTES.max(BURST_FACTOR * self.usual.get(&from)?);
         let what = What::Fed { from, bytes: *sent };
-        (before < much && *sent >= much).then(|| Moment::new(at_ns, to, what))
+        (before < threshold && *sent >= threshold).then(|| Moment::new(at_ns, to, what))
     }
 }
 
@@ -212,45 +217,49 @@ mod tests {
     }
 
     #[test]
-    fn polls_tell_who_leads_who_appends_and_who_is_behind_each_once() {
+    fn polls_detect_leaders_appends_and_lag_once_each() {
         let answer = |node: u32, at_ns, commit| {
             let role = if node == 1 { "leader" } else { "follower" }.to_owned();
             (node, (at_ns, NodeStatus { role, term: 7, commit, ..NodeStatus::default() }))
         };
         let view = |answers: [_; 3]| View { answers: answers.into(), ..View::default() };
         let words = |moments: Vec<Moment>| -> Vec<String> {
-            let told = |it: &Moment| it.words().replace("a status poll told that ", "");
-            moments.iter().map(told).collect()
+            let detected = |it: &Moment| it.words().replace("a status poll showed that ", "");
+            moments.iter().map(detected).collect()
         };
         let (old, new) =
             (Led { at_ns: 90, node: 2, term: 6 }, Led { at_ns: 110, node: 1, term: 7 });
         let mut polls = Polls::since(100);
         let first = view([answer(1, 110, 50), answer(2, 105, 10), answer(3, 120, 41)]);
-        let told = ["n1 led term 7", "n3 was 9 entries behind"];
-        assert_eq!(words(polls.of(&first, &[old, new])), told, "n2 was asked before its leader");
+        let detected = ["n1 led term 7", "n3 was 9 entries behind"];
+        assert_eq!(
+            words(polls.of(&first, &[old, new])),
+            detected,
+            "n2 was polled before its leader"
+        );
         assert_eq!(polls.of(&first, &[old, new]), [], "nothing is new");
         let then = view([answer(1, 130, 60), answer(2, 140, 60), answer(3, 120, 41)]);
         assert_eq!(words(polls.of(&then, &[old, new])), ["n1 appended as leader"]);
     }
 
     #[test]
-    fn polls_tell_of_an_election_by_who_campaigns_and_who_has_lost_its_leader() {
+    fn polls_detect_elections_from_candidates_and_lost_leaders() {
         let view = |at_ns, role: &str, leader| {
             let answer = NodeStatus { role: role.into(), leader, ..NodeStatus::default() };
             View { answers: [(3, (at_ns, answer))].into(), ..View::default() }
         };
         let mut polls = Polls::since(0);
-        let mut told =
+        let mut detected =
             |view| -> Vec<What> { polls.of(&view, &[]).into_iter().map(|it| it.what).collect() };
-        assert_eq!(told(view(1, "follower", None)), [], "perhaps it never tells");
-        assert_eq!(told(view(2, "follower", Some(1))), []);
-        assert_eq!(told(view(3, "follower", None)), [What::Unled]);
-        assert_eq!(told(view(4, "follower", None)), [], "that is known");
-        assert_eq!(told(view(5, "pre_candidate", None)), [What::Campaigned]);
+        assert_eq!(detected(view(1, "follower", None)), [], "the target may never report a leader");
+        assert_eq!(detected(view(2, "follower", Some(1))), []);
+        assert_eq!(detected(view(3, "follower", None)), [What::Unled]);
+        assert_eq!(detected(view(4, "follower", None)), [], "the event is reported only once");
+        assert_eq!(detected(view(5, "pre_candidate", None)), [What::Campaigned]);
     }
 
     #[test]
-    fn who_is_sent_much_more_than_usual_is_brought_up_to_date() {
+    fn a_traffic_burst_signals_a_catch_up() {
         let mut traffic = Traffic::default();
         let ms = |at: u64| at * MILLISECOND;
         for at in 10..100 {
@@ -261,9 +270,13 @@ mod tests {
         assert_eq!(traffic.carried(ms(100), (1, 3), 32_000), None);
         let fed = traffic.carried(ms(102), (1, 3), 17_000);
         let words = fed.map(|it| it.words());
-        assert_eq!(words, Some("n1 sent n3 49000 bytes at a stretch".into()));
-        assert_eq!(traffic.carried(ms(104), (1, 3), 90_000), None, "that is known");
-        // Where that much is sent all the time, it is usual.
+        assert_eq!(words, Some("n1 sent n3 a burst of 49000 bytes".into()));
+        assert_eq!(
+            traffic.carried(ms(104), (1, 3), 90_000),
+            None,
+            "the event is reported only once"
+        );
+        // Sustained high traffic is not a burst.
         for at in 11..30 {
             traffic.carried(ms(at * 10), (1, 3), 50_000);
         }
@@ -271,14 +284,14 @@ mod tests {
     }
 
     #[test]
-    fn a_leaders_commit_tells_who_is_behind() {
-        let told = Moment::of_trace(&committed(&[(1, 25), (2, 24), (3, 5)]));
-        assert_eq!(told, Some(Moment::new(5, 3, What::Behind { entries: 20 })));
+    fn a_leaders_commit_reveals_lagging_followers() {
+        let detected = Moment::of_trace(&committed(&[(1, 25), (2, 24), (3, 5)]));
+        assert_eq!(detected, Some(Moment::new(5, 3, What::Behind { entries: 20 })));
         assert_eq!(Moment::of_trace(&committed(&[])), None, "a follower's commit");
     }
 
     #[test]
-    fn a_snapshot_is_told_by_its_sender_and_else_by_who_has_it() {
+    fn a_snapshot_is_detected_at_its_sender_or_receiver() {
         let (last, chain) = (Position { index: 20, term: 7 }, Chain(1));
         let words =
             |node, event| Moment::of_trace(&record(node, Role::Leader, event)).unwrap().words();

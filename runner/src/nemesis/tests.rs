@@ -1,4 +1,5 @@
-//! The injector on a ground of its own: where a node does at once what it is told, and time passes when told.
+//! Tests of the injector against a fake backend, in which commands take effect immediately and the
+//! test controls time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,13 +16,13 @@ use whitewater_target::{NodeStatus, Wish};
 
 const MS: u64 = 1_000_000;
 
-/// Three nodes of which the first leads as long as it runs.
+/// Three nodes. Node 1 is the leader whenever it is running.
 #[derive(Default)]
-struct Three {
+struct FakeBackend {
     now_ns: u64,
-    /// How often they are asked who leads, milliseconds; 0: all the time.
+    /// The status poll interval, or 0 for continuous polling.
     asked_every_ms: u64,
-    /// How long a node that was started takes until it answers.
+    /// How long a node takes to respond after it is started.
     starts_ms: u64,
     down: BTreeMap<u32, String>,
     stopped: BTreeMap<u32, ()>,
@@ -30,13 +31,13 @@ struct Three {
     warps: Vec<(u32, Warp)>,
 }
 
-impl Three {
+impl FakeBackend {
     fn is_up(&self, node: u32) -> bool {
         !self.down.contains_key(&node) && !self.stopped.contains_key(&node)
     }
 }
 
-impl Ground for Three {
+impl Ground for FakeBackend {
     fn now_ns(&self) -> u64 {
         self.now_ns
     }
@@ -52,18 +53,18 @@ impl Ground for Three {
             let every_ns = self.asked_every_ms.max(1) * MS;
             (*node, (self.now_ns / every_ns * every_ns, status))
         };
-        // What a node said lately stands for a while after it was stopped.
+        // A paused node's last status stays valid for a while.
         let is_starting = |node: &u32| {
             let ends_ms = |(at_ms, it): &(u64, u32)| (it == node).then_some(at_ms + self.starts_ms);
             self.starts.iter().filter_map(ends_ms).any(|ends_ms| self.now_ns < ends_ms * MS)
         };
         let is_up = |node: &u32| !self.down.contains_key(node) && !is_starting(node);
-        let said = [1, 2, 3].into_iter().filter(is_up);
+        let reported = [1, 2, 3].into_iter().filter(is_up);
         let pace = match self.asked_every_ms {
             0 => Pace::default(),
             every_ms => Pace::every(Duration::from_millis(every_ms)),
         };
-        View { answers: said.map(|node| answer(&node)).collect(), pace }
+        View { answers: reported.map(|node| answer(&node)).collect(), pace }
     }
 
     fn leaders_since(&self, _since_ns: u64) -> Vec<Led> {
@@ -115,7 +116,7 @@ impl Ground for Three {
     }
 
     fn touched(&self, way: Way) -> Touched {
-        // One message a millisecond is blocked where ever anything was.
+        // Every link that ever had a rule blocks one message per millisecond.
         let blocked = if self.rules.contains_key(&way) { self.now_ns / MS } else { 0 };
         Touched { blocked, last_ns: self.now_ns, ..Touched::default() }
     }
@@ -124,7 +125,7 @@ impl Ground for Three {
         "messages"
     }
 
-    fn ask(&mut self, _node: u32, _wish: Wish) -> oneshot::Receiver<Result<(), String>> {
+    fn ask(&mut self, _node: u32, _request: Wish) -> oneshot::Receiver<Result<(), String>> {
         oneshot::channel().1
     }
 }
@@ -138,35 +139,35 @@ fn waits_for(on: On, within_ms: u64) -> Trigger {
     Trigger { on, entries: None, after_ms: 0, within_ms, strikes_anyway: false }
 }
 
-/// Lives through a plan; moments come at their times.
-fn live(faults: &[PlannedFault], moments: &[(u64, Moment)]) -> (Three, Vec<FaultRecord>) {
-    live_on(Three::default(), faults, moments)
+/// Executes a plan and delivers each event at its time.
+fn execute(faults: &[PlannedFault], moments: &[(u64, Moment)]) -> (FakeBackend, Vec<FaultRecord>) {
+    execute_on(FakeBackend::default(), faults, moments)
 }
 
-fn live_on(
-    mut ground: Three,
+fn execute_on(
+    mut backend: FakeBackend,
     faults: &[PlannedFault],
     moments: &[(u64, Moment)],
-) -> (Three, Vec<FaultRecord>) {
+) -> (FakeBackend, Vec<FaultRecord>) {
     let mut in_force = InForce::default();
     let mut injector = Injector::new(faults, 4, 0);
     let mut records = Vec::new();
     while !injector.is_over() {
-        for (_, moment) in moments.iter().filter(|(at_ms, _)| at_ms * MS == ground.now_ns) {
-            injector.notice(ground.now_ns, moment);
+        for (_, moment) in moments.iter().filter(|(at_ms, _)| at_ms * MS == backend.now_ns) {
+            injector.notice(backend.now_ns, moment);
         }
-        injector.step(&mut ground, &mut in_force);
+        injector.step(&mut backend, &mut in_force);
         records.extend(injector.take_notes().into_iter().filter_map(|note| match note {
             Note::Over(record) => Some(record),
             _ => None,
         }));
-        ground.now_ns += MS;
-        assert!(ground.now_ns < 60_000 * MS, "it never ends");
+        backend.now_ns += MS;
+        assert!(backend.now_ns < 60_000 * MS, "the plan never finishes");
     }
-    (ground, records)
+    (backend, records)
 }
 
-/// When a record's fault began and was over, in milliseconds.
+/// The start and end of a fault, in milliseconds.
 fn times(record: &FaultRecord) -> (u64, u64) {
     let ms = |at_ns: Option<u64>| at_ns.unwrap_or(0) / MS;
     (ms(record.started_at_ns), ms(record.healed_at_ns))
@@ -175,8 +176,8 @@ fn times(record: &FaultRecord) -> (u64, u64) {
 #[test]
 fn a_node_that_was_killed_while_it_was_paused_stays_down_until_both_faults_are_over() {
     let faults = [planned(1, "pause-leader", (0, 500)), planned(2, "kill-leader", (0, 300))];
-    let (ground, records) = live(&faults, &[]);
-    assert_eq!(ground.starts, [(500, 1)], "the pause held it");
+    let (backend, records) = execute(&faults, &[]);
+    assert_eq!(backend.starts, [(500, 1)], "the pause deferred the restart");
     assert!(records.iter().all(|record| record.effective && record.healed_at_ns.is_some()));
     let kill = records.iter().find(|record| record.id == 2).unwrap();
     assert!(kill.effects.contains(&"n1: another fault keeps it down".to_owned()), "{kill:?}");
@@ -187,10 +188,10 @@ fn a_node_that_was_killed_while_it_was_paused_stays_down_until_both_faults_are_o
 fn a_node_that_two_faults_hold_down_is_started_by_the_second_that_ends() {
     let mut both = [planned(1, "kill-follower", (0, 500)), planned(2, "kill-minority", (100, 200))];
     both[1].fault = "kill-follower".into();
-    let (ground, records) = live(&both, &[]);
-    assert_eq!(ground.starts.len(), 1);
-    assert_eq!(ground.starts[0].0, 500);
-    // The second one came too late to have an effect, and says so.
+    let (backend, records) = execute(&both, &[]);
+    assert_eq!(backend.starts.len(), 1);
+    assert_eq!(backend.starts[0].0, 500);
+    // The second fault found the node already down, and its record says so.
     let late = records.iter().find(|record| record.id == 2).unwrap();
     assert!(
         !late.effective && matches!(late.status, FaultStatus::Indeterminate { .. }),
@@ -204,15 +205,15 @@ fn two_blocks_on_one_way_are_lifted_when_the_last_one_ends() {
         planned(1, "partition-isolate-leader", (0, 200)),
         planned(2, "partition-leader-deaf", (100, 300)),
     ];
-    let (mut ground, mut in_force) = (Three::default(), InForce::default());
+    let (mut backend, mut in_force) = (FakeBackend::default(), InForce::default());
     let mut injector = Injector::new(&faults, 4, 0);
     let (to, from) = ((Party::Node(2), Party::Node(1)), (Party::Node(1), Party::Node(2)));
     let mut seen = Vec::new();
     for at_ms in 0..=450 {
-        ground.now_ns = at_ms * MS;
-        injector.step(&mut ground, &mut in_force);
+        backend.now_ns = at_ms * MS;
+        injector.step(&mut backend, &mut in_force);
         if [50, 150, 250, 450].contains(&at_ms) {
-            let rule = |way| *ground.rules.get(&way).unwrap_or(&Rule::Pass) == Rule::Block;
+            let rule = |way| *backend.rules.get(&way).unwrap_or(&Rule::Pass) == Rule::Block;
             seen.push((rule(to), rule(from)));
         }
     }
@@ -221,77 +222,78 @@ fn two_blocks_on_one_way_are_lifted_when_the_last_one_ends() {
 }
 
 #[test]
-fn nobody_is_struck_as_the_leader_by_what_he_said_before_the_last_fault_was_over() {
+fn a_stale_status_does_not_identify_the_leader() {
     let faults = [planned(1, "pause-leader", (0, 1_300)), planned(2, "kill-leader", (1_400, 100))];
-    for (asked_every_ms, struck_ms) in [(0, 1_400), (1_000, 2_000)] {
-        let ground = Three { asked_every_ms, ..Three::default() };
-        let (_, records) = live_on(ground, &faults, &[]);
+    for (asked_every_ms, injected_ms) in [(0, 1_400), (1_000, 2_000)] {
+        let backend = FakeBackend { asked_every_ms, ..FakeBackend::default() };
+        let (_, records) = execute_on(backend, &faults, &[]);
         let kill = records.iter().find(|record| record.id == 2).unwrap();
-        let late_ms = times(kill).0 - struck_ms;
+        let late_ms = times(kill).0 - injected_ms;
         assert!(late_ms < 100, "{asked_every_ms}: {kill:?}");
     }
 }
 
 #[test]
-fn a_pause_that_somebody_else_ended_had_no_effect() {
+fn a_pause_that_was_resumed_externally_had_no_effect() {
     for continued in [false, true] {
-        let (mut ground, mut in_force) = (Three::default(), InForce::default());
+        let (mut backend, mut in_force) = (FakeBackend::default(), InForce::default());
         let mut injector = Injector::new(&[planned(1, "pause-leader", (0, 200))], 4, 0);
         let mut records = Vec::new();
         for at_ms in 0..=300 {
-            ground.now_ns = at_ms * MS;
-            injector.step(&mut ground, &mut in_force);
+            backend.now_ns = at_ms * MS;
+            injector.step(&mut backend, &mut in_force);
             records.extend(injector.take_notes().into_iter().filter_map(|note| match note {
                 Note::Over(record) => Some(record),
                 _ => None,
             }));
             if continued && at_ms == 100 {
-                ground.resume(1).unwrap();
+                backend.resume(1).unwrap();
             }
         }
         let [record] = &records[..] else { panic!("{records:?}") };
         assert_eq!(record.effective, !continued, "{record:?}");
-        let reason = "n1 was in state S when it was to be resumed".to_owned();
+        let reason = "n1 was in state S instead of stopped when the pause ended".to_owned();
         let doubted = record.status == FaultStatus::Indeterminate { reason };
         assert_eq!(doubted, continued, "{record:?}");
     }
 }
 
 #[test]
-fn a_clock_is_set_right_again_but_for_one_that_leapt_ahead() {
+fn clocks_are_restored_except_after_a_leap() {
     for (fault, warps, is_undone) in [("clock-jump-leader", 2, true), ("clock-leap-all", 3, false)]
     {
-        let (ground, records) = live(&[planned(1, fault, (0, 200))], &[]);
+        let (backend, records) = execute(&[planned(1, fault, (0, 200))], &[]);
         assert_eq!(times(&records[0]), (0, 200));
-        assert!(records[0].effects[0].starts_with("n1: reads a clock"), "{:?}", records[0]);
-        assert_eq!(ground.warps.len(), warps);
-        assert_eq!(ground.warps.last() == Some(&(1, Warp::Right)), is_undone);
+        assert_eq!(records[0].effects[0], format!("n1: {}", Told { ahead_ns: 0, after_ns: 0 }));
+        assert_eq!(backend.warps.len(), warps);
+        assert_eq!(backend.warps.last() == Some(&(1, Warp::Right)), is_undone);
     }
 }
 
 #[test]
-fn a_fault_waits_for_those_that_the_plan_has_over_by_then_and_for_no_others() {
-    // A start of a simulated server is seen one look later, so the first one ends late.
+fn a_fault_waits_only_for_those_planned_to_end_before_it() {
+    // A restart is observed one poll later, so the first fault ends late.
     let faults = [
         planned(1, "kill-follower", (0, 100)),
         planned(2, "pause-follower", (100, 100)),
         planned(3, "partition-isolate-leader", (150, 100)),
     ];
-    let (_, records) = live(&faults, &[]);
+    let (_, records) = execute(&faults, &[]);
     let [one, two, three] =
         [1, 2, 3].map(|id| times(records.iter().find(|record| record.id == id).unwrap()));
     assert!(one.1 > 100 && two.0 == one.1, "{one:?} {two:?}");
-    assert_eq!(three.0, 150, "it is meant to overlap with the second one");
+    assert_eq!(three.0, 150, "the third fault is meant to overlap the second");
     assert!(two.1 > 150);
 }
 
 #[test]
-fn a_server_that_takes_long_to_come_back_is_left_alone_for_as_long_as_planned() {
+fn the_planned_gap_follows_a_slow_recovery() {
     let faults = [planned(1, "kill-leader", (0, 100)), planned(2, "pause-follower", (350, 100))];
-    for (starts_ms, struck_ms) in [(200, 350), (5_000, 5_350)] {
-        let (_, records) = live_on(Three { starts_ms, ..Three::default() }, &faults, &[]);
-        let (back, struck) = (times(&records[0]).1, times(&records[1]).0);
-        assert!((struck_ms..struck_ms + 10).contains(&struck), "{back}, {struck}");
+    for (starts_ms, injected_ms) in [(200, 350), (5_000, 5_350)] {
+        let (_, records) =
+            execute_on(FakeBackend { starts_ms, ..FakeBackend::default() }, &faults, &[]);
+        let (back, hit) = (times(&records[0]).1, times(&records[1]).0);
+        assert!((injected_ms..injected_ms + 10).contains(&hit), "{back}, {hit}");
     }
 }
 
@@ -299,117 +301,118 @@ fn a_server_that_takes_long_to_come_back_is_left_alone_for_as_long_as_planned() 
 fn a_server_that_does_not_come_back_is_waited_for_twice() {
     let fault = |id| planned(id, "kill-all", (u64::from(id) * 500, 100));
     let faults: Vec<PlannedFault> = (1..=5).map(fault).collect();
-    let ground = Three { starts_ms: 40_000, ..Three::default() };
-    let (ground, records) = live_on(ground, &faults, &[]);
-    let reason = "n1, n2, n3 had not come back from earlier faults";
+    let backend = FakeBackend { starts_ms: 40_000, ..FakeBackend::default() };
+    let (backend, records) = execute_on(backend, &faults, &[]);
+    let reason = "n1, n2, n3 did not recover from earlier faults";
     let is_skipped =
         |record: &&FaultRecord| record.status == FaultStatus::Skipped { reason: reason.to_owned() };
-    assert_eq!((records[1].healed_at_ns, ground.starts.len()), (None, 6), "{records:?}");
+    assert_eq!((records[1].healed_at_ns, backend.starts.len()), (None, 6), "{records:?}");
     assert_eq!(records.iter().filter(is_skipped).count(), 3, "{records:?}");
 }
 
 #[test]
-fn a_trigger_strikes_so_long_after_its_moment_at_whom_that_was_about() {
+fn a_triggered_fault_hits_the_events_node_after_its_delay() {
     let trigger = Some(Trigger { entries: Some(9), after_ms: 5, ..waits_for(On::Behind, 900) });
     let fault = PlannedFault { trigger, ..planned(1, "kill-follower", (100, 50)) };
     let behind = |node, entries| Moment::new(0, node, What::Behind { entries });
     let moments =
         [(50, behind(2, 99)), (150, behind(2, 8)), (200, behind(3, 9)), (210, behind(2, 9))];
-    let (ground, records) = live(&[fault], &moments);
-    assert_eq!(times(&records[0]).0, 205, "armed from 100 on, met at 200");
+    let (backend, records) = execute(&[fault], &moments);
+    assert_eq!(times(&records[0]).0, 205, "armed at 100, fired at 200");
     assert_eq!(records[0].nodes, ["n3"]);
     assert!(records[0].effects[0].ends_with("ms after n3 was 9 entries behind"));
-    assert_eq!(ground.starts.len(), 1);
+    assert_eq!(backend.starts.len(), 1);
 }
 
 #[test]
-fn a_trigger_that_strikes_anyway_says_whether_its_moment_came() {
+fn a_fault_with_an_optional_trigger_records_whether_it_fired() {
     let trigger = Trigger { strikes_anyway: true, ..waits_for(On::NewLeader, 400) };
-    // The first fault takes longer than planned, which the second one's wait begins after.
+    // The first fault overruns, which delays the start of the second one's wait.
     let fault = PlannedFault { trigger: Some(trigger), ..planned(2, "kill-leader", (200, 50)) };
     let faults = [planned(1, "kill-follower", (0, 100)), fault];
     let led = Moment { is_polled: true, ..Moment::new(999 * MS, 1, What::Led { term: 7 }) };
-    for (moments, struck_ms, said) in [
-        (vec![], 1_100 + 400, "struck without its moment: no new leader was seen within 0.4 s"),
+    for (moments, injected_ms, reported) in [
+        (vec![], 1_100 + 400, "injected without its trigger: no new leader was seen within 0.4 s"),
         (
             vec![(500, led.clone()), (1_200, led)],
             1_200,
-            "struck 201.0 ms after a status poll told that n1 led term 7",
+            "injected 201.0 ms after a status poll showed that n1 led term 7",
         ),
     ] {
-        let (_, records) = live_on(Three { starts_ms: 900, ..Three::default() }, &faults, &moments);
-        let struck = records.iter().find(|record| record.id == 2).unwrap();
-        assert!((struck_ms..struck_ms + 10).contains(&times(struck).0), "{struck:?}");
-        assert_eq!((struck.effects[0].as_str(), &struck.status), (said, &FaultStatus::Installed));
+        let (_, records) =
+            execute_on(FakeBackend { starts_ms: 900, ..FakeBackend::default() }, &faults, &moments);
+        let hit = records.iter().find(|record| record.id == 2).unwrap();
+        assert!((injected_ms..injected_ms + 10).contains(&times(hit).0), "{hit:?}");
+        assert_eq!((hit.effects[0].as_str(), &hit.status), (reported, &FaultStatus::Installed));
     }
 }
 
 #[test]
-fn a_fault_strikes_again_whom_the_one_before_it_struck() {
-    let struck_twice = |strikes_again, pick| {
+fn a_fault_can_hit_the_same_node_as_the_previous_one() {
+    let hits_same_node = |strikes_again, pick| {
         let first = PlannedFault { pick, ..planned(1, "pause-follower", (0, 100)) };
         let then = PlannedFault { strikes_again, ..planned(2, "kill-follower", (110, 50)) };
-        let (_, records) = live(&[first, then], &[]);
+        let (_, records) = execute(&[first, then], &[]);
         records[0].nodes == records[1].nodes
     };
-    assert!((0..10).all(|pick| struck_twice(true, pick)));
-    assert!(!(0..10).all(|pick| struck_twice(false, pick)));
+    assert!((0..10).all(|pick| hits_same_node(true, pick)));
+    assert!(!(0..10).all(|pick| hits_same_node(false, pick)));
 }
 
 #[test]
-fn who_has_just_begun_to_lead_is_the_leader_whatever_others_said_before() {
+fn a_new_leader_event_overrides_older_statuses() {
     let fault = PlannedFault {
         trigger: Some(waits_for(On::NewLeader, 400)),
         ..planned(1, "kill-leader", (0, 50))
     };
-    for (term, struck) in [(2, "n3"), (0, "n1")] {
+    for (term, hit) in [(2, "n3"), (0, "n1")] {
         let led = Moment::new(100 * MS, 3, What::Led { term });
-        let (_, records) = live(std::slice::from_ref(&fault), &[(100, led)]);
-        assert_eq!(records[0].nodes, [struck], "n1 says that it leads term 1");
+        let (_, records) = execute(std::slice::from_ref(&fault), &[(100, led)]);
+        assert_eq!(records[0].nodes, [hit], "n1 claims to be the leader of term 1");
     }
 }
 
 #[test]
-fn a_trigger_that_never_comes_skips_its_fault_with_the_reason() {
+fn a_fault_is_skipped_if_its_trigger_never_fires() {
     let trigger = Some(waits_for(On::NewLeader, 400));
     let fault = PlannedFault { trigger, ..planned(1, "kill-leader", (100, 50)) };
-    let (ground, records) = live(&[fault, planned(2, "pause-leader", (550, 10))], &[]);
-    let reason = "its trigger never came: no new leader was seen within 0.4 s".to_owned();
+    let (backend, records) = execute(&[fault, planned(2, "pause-leader", (550, 10))], &[]);
+    let reason = "the trigger did not fire: no new leader was seen within 0.4 s".to_owned();
     assert_eq!(records[0].status, FaultStatus::Skipped { reason });
-    assert!(ground.starts.is_empty());
+    assert!(backend.starts.is_empty());
     assert_eq!(times(&records[1]).0, 550);
 }
 
 #[test]
-fn what_is_stopped_is_lifted_and_recorded() {
-    let (mut ground, mut in_force) = (Three::default(), InForce::default());
+fn stopping_heals_and_records_active_faults() {
+    let (mut backend, mut in_force) = (FakeBackend::default(), InForce::default());
     let faults = [planned(1, "pause-leader", (0, 9_000)), planned(2, "kill-leader", (9_500, 10))];
     let mut injector = Injector::new(&faults, 4, 0);
-    injector.step(&mut ground, &mut in_force);
-    assert!(!ground.is_up(1));
+    injector.step(&mut backend, &mut in_force);
+    assert!(!backend.is_up(1));
     injector.stop();
-    injector.step(&mut ground, &mut in_force);
-    assert!(ground.is_up(1) && injector.is_over());
+    injector.step(&mut backend, &mut in_force);
+    assert!(backend.is_up(1) && injector.is_over());
     let over = injector.take_notes().into_iter().filter(|note| matches!(note, Note::Over(_)));
     assert_eq!(over.count(), 1);
 }
 
 #[test]
-fn whatever_was_left_in_force_is_mended() {
-    let (mut ground, mut in_force) = (Three::default(), InForce::default());
+fn the_healer_undoes_all_active_faults() {
+    let (mut backend, mut in_force) = (FakeBackend::default(), InForce::default());
     let faults = [
         planned(1, "pause-follower", (0, 9_000)),
         planned(2, "kill-leader", (0, 9_000)),
         planned(3, "partition-halves", (0, 9_000)),
     ];
     let mut injector = Injector::new(&faults, 4, 0);
-    injector.step(&mut ground, &mut in_force);
+    injector.step(&mut backend, &mut in_force);
     drop(injector);
-    let mut mender = Mender::new(&mut ground, &mut in_force);
-    while mender.step(&mut ground, &mut in_force).is_some() {
-        ground.now_ns += MS;
+    let mut healer = Mender::new(&mut backend, &mut in_force);
+    while healer.step(&mut backend, &mut in_force).is_some() {
+        backend.now_ns += MS;
     }
-    assert_eq!(mender.trouble, [""; 0]);
-    assert!([1, 2, 3].iter().all(|node| ground.is_up(*node)));
-    assert!(ground.rules.values().all(|rule| *rule == Rule::Pass));
+    assert_eq!(healer.trouble, [""; 0]);
+    assert!([1, 2, 3].iter().all(|node| backend.is_up(*node)));
+    assert!(backend.rules.values().all(|rule| *rule == Rule::Pass));
 }

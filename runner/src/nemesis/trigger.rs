@@ -1,4 +1,4 @@
-//! A fault as a plan has it, and what it may wait for in place of a time: a moment in the cluster's life.
+//! A fault as it appears in a plan, and the trigger that it can wait for instead of a fixed time.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,26 +8,27 @@ use crate::cluster::FileChange;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PlannedFault {
-    /// Its number, from 1.
+    /// The fault's number, starting at 1.
     pub(crate) id: u32,
-    /// The catalogue's slug: `kill-leader`.
+    /// The slug in the catalogue, such as `kill-leader`.
     pub(crate) fault: String,
-    /// When, after the fault phase began; with a trigger: from when on its moment is waited for.
+    /// The injection time, relative to the start of the fault phase. With a trigger, the time at
+    /// which the wait starts.
     pub(crate) at_ms: u64,
     pub(crate) duration_ms: u64,
-    /// Decides what the role leaves open: which follower, which side.
+    /// The seed for choices that the role leaves open, such as which follower to hit.
     pub(crate) pick: u64,
-    /// What it waits for in place of its time.
+    /// The event to wait for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) trigger: Option<Trigger>,
-    /// It strikes whom the fault before it struck, if its victims' role allows.
+    /// Hit the same node as the previous fault, if the role allows it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) strikes_again: bool,
 }
 
 impl PlannedFault {
-    /// When it is over at the latest, if all goes by the plan. Faults that begin later than that wait for it; others
-    /// are meant to overlap.
+    /// The latest end according to the plan. Faults that start later wait for this one; earlier
+    /// ones are meant to overlap it.
     pub(crate) fn end_ms(&self) -> u64 {
         let waits_ms = self.trigger.map_or(0, |it| it.within_ms.saturating_add(it.after_ms));
         self.at_ms.saturating_add(waits_ms).saturating_add(self.duration_ms.max(1))
@@ -38,79 +39,80 @@ impl PlannedFault {
 #[serde(deny_unknown_fields)]
 pub(crate) struct Trigger {
     pub(crate) on: On,
-    /// For `behind`: by how many entries.
+    /// For `behind`: the minimum lag in entries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) entries: Option<u64>,
-    /// How long after the moment the fault strikes.
+    /// The delay between the event and the injection.
     #[serde(default)]
     pub(crate) after_ms: u64,
-    /// How long the moment is waited for, from the fault's `at_ms` on.
+    /// How long to wait for the event, from the fault's `at_ms`.
     pub(crate) within_ms: u64,
-    /// Where the moment did not come by then, the fault strikes without it. Otherwise it is skipped, which costs a run
-    /// its pass.
+    /// Inject the fault even if the event does not occur in time. Otherwise it is skipped, which
+    /// prevents a pass.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) strikes_anyway: bool,
 }
 
-/// The kinds of moments, each of them one in the life of a node, which the fault strikes if its victims' role allows.
+/// The kinds of trigger event. Each concerns one node, which the fault hits if its role allows.
 ///
-/// While there is no leader a fault by role waits for one: at an `election` or a `restart`, strike by lot
-/// (`kill-random`), which then means the node that the moment is about.
+/// A fault that selects by role waits until there is a leader. For `election` and `restart`, use a
+/// random fault such as `kill-random`, which then hits the event's node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum On {
-    /// A node begins to lead.
+    /// A node becomes leader.
     NewLeader,
-    /// A snapshot is on its way to a follower.
+    /// A snapshot is being sent to a follower.
     SnapshotSent,
-    /// A follower is behind its leader.
+    /// A follower lags behind the leader.
     Behind,
-    /// A leader has put entries into its log.
+    /// A leader appends entries to its log.
     Append,
-    /// A node campaigns, or has lost its leader.
+    /// A node starts an election or loses its leader.
     Election,
-    /// A node has voted, for another one or itself.
+    /// A node votes, for itself or another node.
     Vote,
-    /// A node is being started again, at the end of another fault, and does not serve yet. That fault has to overlap with
-    /// this one.
+    /// A node is restarting at the end of another fault, and is not serving yet. That fault must
+    /// overlap this one.
     Restart,
-    /// A node is sent much more than usual at a stretch: what it missed, or a snapshot.
+    /// A node receives a burst of traffic: missed entries or a snapshot.
     CatchUp,
-    /// A client is served, for the first time since another fault ended. That fault has to overlap with this one.
+    /// The first client operation succeeds after another fault ends. That fault must overlap this
+    /// one.
     ServedAgain,
-    /// A node makes a file: a segment, a snapshot, something `.tmp`.
+    /// A node creates a file, such as a log segment, a snapshot or a temporary file.
     NewFile,
-    /// A node gives a file another name, by which what it wrote takes effect.
+    /// A node renames a file, typically to commit a write.
     RenamedFile,
-    /// A node removes a file: what a snapshot has made superfluous.
+    /// A node removes a file, typically after a snapshot.
     RemovedFile,
 }
 
 impl On {
-    /// Whether it is seen in the nodes' data folders.
+    /// Whether this event is detected by watching the nodes' data folders.
     pub(super) fn is_of_files(self) -> bool {
         matches!(self, On::NewFile | On::RenamedFile | On::RemovedFile)
     }
 }
 
 impl Trigger {
-    /// Refuses what means nothing; says what and why.
+    /// Checks that the fields are consistent.
     pub(crate) fn validate(&self) -> Result<(), String> {
         match (self.on, self.entries) {
             (On::Behind, None | Some(0)) => {
-                Err("on `behind` needs `entries`, how many entries behind (1 or more)".into())
+                Err("a `behind` trigger needs `entries`, the minimum lag (1 or more)".into())
             }
             (On::Behind, Some(_)) | (_, None) => {
                 if self.within_ms == 0 {
-                    return Err("within_ms is 0: the moment could never come".into());
+                    return Err("within_ms must be greater than 0".into());
                 }
                 Ok(())
             }
-            (_, Some(_)) => Err("`entries` is of `behind` only".into()),
+            (_, Some(_)) => Err("`entries` is only valid for a `behind` trigger".into()),
         }
     }
 
-    /// Whether this moment is one that it waits for.
+    /// Whether this event fires the trigger.
     pub(super) fn is_met_by(&self, moment: &Moment) -> bool {
         match &moment.what {
             What::Led { .. } => self.on == On::NewLeader,
@@ -130,25 +132,25 @@ impl Trigger {
         }
     }
 
-    /// Why its moment is not there: `no new leader was seen within 3 s`.
+    /// Describes a timeout, as in `no new leader was seen within 3 s`.
     pub(super) fn missed(&self) -> String {
-        let what = match self.on {
+        let absence = match self.on {
             On::NewLeader => "no new leader was seen",
-            On::SnapshotSent => "no snapshot was seen on its way",
-            On::Append => "no leader was seen to append",
+            On::SnapshotSent => "no snapshot transfer was seen",
+            On::Append => "no append by a leader was seen",
             On::Behind => {
                 &format!("no follower was seen {} entries behind", self.entries.unwrap_or(0))
             }
             On::Election => "no election was seen",
-            On::Vote => "no node was seen to vote",
-            On::Restart => "no node was started again",
-            On::CatchUp => "no node was sent much more than usual",
-            On::ServedAgain => "no client was served after another fault",
-            On::NewFile => "no node was seen to make a file",
-            On::RenamedFile => "no node was seen to rename a file",
-            On::RemovedFile => "no node was seen to remove a file",
+            On::Vote => "no vote was seen",
+            On::Restart => "no node was restarted",
+            On::CatchUp => "no catch-up traffic was seen",
+            On::ServedAgain => "no client operation succeeded after another fault",
+            On::NewFile => "no node created a file",
+            On::RenamedFile => "no node renamed a file",
+            On::RemovedFile => "no node removed a file",
         };
-        format!("{what} within {} s", self.within_ms as f64 / 1000.0)
+        format!("{absence} within {} s", self.within_ms as f64 / 1000.0)
     }
 }
 
@@ -157,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_trigger_is_met_by_its_own_kind_of_moment_only() {
+    fn a_trigger_fires_only_for_its_own_event() {
         let trigger = Trigger {
             on: On::Behind,
             entries: Some(20),
@@ -173,14 +175,16 @@ mod tests {
     }
 
     #[test]
-    fn what_means_nothing_is_refused_in_words() {
+    fn inconsistent_triggers_are_rejected() {
         let of = |text: &str| serde_json::from_str::<Trigger>(text).map_err(|it| it.to_string());
         let checked = |text| of(text).and_then(|trigger| trigger.validate());
         assert_eq!(checked(r#"{"on":"append","within_ms":900}"#), Ok(()));
         assert!(checked(r#"{"on":"behind","within_ms":900}"#).unwrap_err().contains("`entries`"));
-        let said = checked(r#"{"on":"append","entries":3,"within_ms":900}"#).unwrap_err();
-        assert_eq!(said, "`entries` is of `behind` only");
-        assert!(checked(r#"{"on":"append","within_ms":0}"#).unwrap_err().contains("never come"));
+        let message = checked(r#"{"on":"append","entries":3,"within_ms":900}"#).unwrap_err();
+        assert_eq!(message, "`entries` is only valid for a `behind` trigger");
+        assert!(
+            checked(r#"{"on":"append","within_ms":0}"#).unwrap_err().contains("greater than 0")
+        );
         assert!(checked(r#"{"on":"full-moon","within_ms":9}"#).unwrap_err().contains("new-leader"));
         assert!(checked(r#"{"on":"append","within_ms":9,"of":1}"#).unwrap_err().contains("`of`"));
     }

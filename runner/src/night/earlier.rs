@@ -1,4 +1,5 @@
-//! What earlier nights say: what failed in them and is to be tried first, and the commit at which a scenario passed last.
+//! Reads earlier campaigns for the failures to retry first, and for the commit at which each
+//! scenario last passed.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -12,28 +13,30 @@ use super::{Failure, mark};
 use crate::environment::git;
 use crate::store::Store;
 
-/// A failure that passed so often since is over: most fail in some of their runs only.
+/// A failure counts as fixed after this many passes. One is not enough, because most failures are
+/// intermittent.
 const PASSES: usize = 3;
-/// More are not tried again in one night. New seeds have to have their time.
+/// The most failures retried in one campaign, so that there is time for new seeds.
 const FAILURES_MAX: usize = 10;
 
-/// The runs of earlier nights. Where they cannot be read, or are newer than this build, nothing is tried again, which is said.
+/// The runs of earlier campaigns. If they are unreadable or from a newer build, prints a warning
+/// and returns none.
 pub(crate) fn runs(store: &Store) -> Vec<RunLine> {
     whitewater_reports::run_lines(store.root()).unwrap_or_else(|error| {
-        anstream::eprintln!("warning: failures of earlier nights are not tried again: {error}");
+        anstream::eprintln!("warning: not retrying failures from earlier campaigns: {error}");
         Vec::new()
     })
 }
 
-/// What the parts of all other nights wrote down, as far as it can be read.
+/// The readable shard records of all other campaigns.
 pub(crate) fn nights(runs_dir: &Path, this: &str) -> Vec<NightRecord> {
     let files = shards(runs_dir).unwrap_or_default().into_iter();
     let records = files.filter_map(|file| NightRecord::read(&file).ok().flatten());
     records.filter(|record| record.night != this).collect()
 }
 
-/// The failures that a part of the night tries again: each signature's newest first, so that ten seeds of one bug do not
-/// hide another one.
+/// The failures that this shard retries. The newest of each signature comes first, so that many
+/// seeds of one bug do not crowd out another.
 pub(crate) fn failures(lines: &[RunLine], scenarios: &[&str], shard: Shard) -> Vec<Failure> {
     let mut runs: BTreeMap<(&str, u64), Vec<&RunLine>> = BTreeMap::new();
     for line in lines {
@@ -67,10 +70,10 @@ pub(crate) fn failures(lines: &[RunLine], scenarios: &[&str], shard: Shard) -> V
         *rank += 1;
         ranked.push((*rank, failure));
     }
-    // Stable: what is newest stays first.
+    // The sort is stable, so newer failures stay first.
     ranked.sort_by_key(|(rank, _)| *rank);
     let chosen = ranked.into_iter().map(|(_, failure)| failure).take(FAILURES_MAX);
-    // By what it is and not by its place: parts may know of different runs.
+    // Assign by content and not by position, because shards may know of different runs.
     let is_mine = |failure: &Failure| {
         mark(&[&failure.scenario, &failure.seed.to_string()]) % u64::from(shard.of)
             == u64::from(shard.index) - 1
@@ -87,14 +90,14 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    /// Where a repository is now; `None` where git does not know.
+    /// The repository's current revision, or `None` if git cannot determine it.
     pub(crate) fn of(repository: &Path) -> Option<Place> {
         let revision = git(repository, &["rev-parse", "--verify", "HEAD"]).ok()?;
         Some(Place { repository: repository.to_owned(), revision })
     }
 }
 
-/// Newest first, as `8c1e0d2 a subject`.
+/// The commits since the scenario last passed, newest first, as in `8c1e0d2 a subject`.
 pub(crate) fn since_last_pass(earlier: &[NightRecord], scenario: &str, now: &Place) -> Vec<String> {
     let Some(passed) = last_pass(earlier, scenario) else { return Vec::new() };
     let range = format!("{passed}..{}", now.revision);
@@ -103,8 +106,8 @@ pub(crate) fn since_last_pass(earlier: &[NightRecord], scenario: &str, now: &Pla
     log.unwrap_or_default().lines().map(str::to_owned).collect()
 }
 
-/// The commit of the newest night in which a scenario passed and never failed: where it did both, that commit may have
-/// the bug already.
+/// The commit of the newest campaign in which the scenario passed and never failed. If it did both,
+/// that commit may already have the bug.
 fn last_pass<'a>(earlier: &'a [NightRecord], scenario: &str) -> Option<&'a str> {
     let nights = together(earlier.iter().map(|record| (&record.night, record))).into_iter();
     let passed = nights.filter_map(|(_, parts)| {
@@ -157,13 +160,17 @@ mod tests {
         assert_eq!(seeds(&[failed.clone(), pass(2), pass(3), pass(4)]), [0; 0]);
         let again = line(4, "kills", 7, Verdict::Violation, "a/b");
         let all = [failed.clone(), pass(2), pass(3), again, pass(5)];
-        assert_eq!(failures(&all, &["kills"], WHOLE)[0].run, "kills-7-4", "the newest that failed");
-        assert_eq!(failures(&all, &["cuts"], WHOLE), [], "of scenarios that are no more, nothing");
+        assert_eq!(failures(&all, &["kills"], WHOLE)[0].run, "kills-7-4", "the newest failed run");
+        assert_eq!(
+            failures(&all, &["cuts"], WHOLE),
+            [],
+            "failures of removed scenarios are ignored"
+        );
         let mut control = failed;
         if let Some(Part::Night { control, .. }) = &mut control.part {
             *control = true;
         }
-        assert_eq!(seeds(&[control]), [0; 0], "a control has to fail");
+        assert_eq!(seeds(&[control]), [0; 0], "a control is expected to fail");
         assert_eq!(seeds(&[line(1, "kills", 7, Verdict::Undecided, "")]), [0; 0]);
     }
 
@@ -183,7 +190,7 @@ mod tests {
         parts.sort_unstable();
         let mut seeds = seeds;
         seeds.sort_unstable();
-        assert_eq!(parts, seeds, "each by one part");
+        assert_eq!(parts, seeds, "each failure goes to exactly one shard");
     }
 
     fn night(day: u32, runs: &[(&str, Verdict, &str)]) -> NightRecord {
@@ -205,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_night_in_which_a_scenario_also_failed_is_no_pass() {
+    fn a_campaign_with_a_failure_is_not_the_last_pass() {
         let nights = [
             night(3, &[("kills", Verdict::Pass, "c"), ("kills", Verdict::Violation, "c")]),
             night(2, &[("kills", Verdict::Pass, "b"), ("cuts", Verdict::Violation, "b")]),
@@ -218,11 +225,11 @@ mod tests {
     }
 
     #[test]
-    fn git_names_what_came_since() {
+    fn git_lists_the_commits_since_the_last_pass() {
         let folder = tempfile::tempdir().unwrap();
         let run = |words: &str| git(folder.path(), &words.split(' ').collect::<Vec<_>>());
         if run("init -q").is_err() {
-            println!("skipped: there is no git to ask for commits");
+            println!("skipped: git is not installed");
             return;
         }
         let commit = |subject: &str| {

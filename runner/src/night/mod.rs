@@ -1,9 +1,10 @@
-//! A night: many scenarios under many seeds, made one after the other, with controls that say whether to believe it.
+//! Plans a nightly campaign: many scenarios with many seeds, plus controls that validate the
+//! results.
 //!
-//! Here, in plain functions of its name, its scenarios and what is done, is what it consists of, what comes next, and what it
-//! comes to. First come the controls, without which nothing else means much; then seeds that failed in earlier nights; then
-//! new ones, each scenario in turn. All seeds follow from the night's name, so parts of a night never do the same, and a night
-//! that was killed goes on with the same list.
+//! Pure functions of the campaign's name, scenarios and completed runs decide which run is next and
+//! compute the overall result. The controls run first, then seeds that failed in earlier campaigns,
+//! then new seeds for each scenario in turn. All seeds are derived from the campaign's name, so
+//! shards never overlap and a resumed campaign continues with the same list.
 
 pub(crate) mod earlier;
 pub(crate) mod shard;
@@ -22,25 +23,26 @@ use crate::exit::{Exit, Refusal};
 use crate::flags::CANARY;
 use crate::nemesis::PARTITION;
 
-/// What a run takes beside its faults: start, recovery, last reads, check and report.
-const BESIDE_FAULTS: Duration = Duration::from_secs(8);
-/// A failure is tried again at most so often for its rate.
+/// The time that a run needs outside its fault phase: startup, recovery, final reads, checking and
+/// reporting.
+const RUN_OVERHEAD: Duration = Duration::from_secs(8);
+/// The most replays used to measure a failure's reproduction rate.
 const REPLAYS_MAX: u32 = 10;
-/// So many runs of a scenario that could not be carried out are enough, where none could.
-const HOPELESS: usize = 3;
-/// Seeds stay below it, so that a person can type them.
+/// A scenario is abandoned if this many of its runs could not be executed and none could.
+const ABANDON_AFTER: usize = 3;
+/// Seeds stay below this, so that they are easy to type.
 const SEED_END: u64 = 100_000_000;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Agenda {
     pub(crate) night: String,
     pub(crate) shard: Shard,
-    /// Those of the profile, and the controls of every night.
+    /// The profile's scenarios and the built-in controls.
     pub(crate) scenarios: Vec<Scenario>,
-    /// New seeds for each scenario; `None`: as many as there is time for.
+    /// The number of new seeds per scenario, or `None` for as many as time allows.
     pub(crate) seeds: Option<u32>,
     pub(crate) time_budget: Duration,
-    /// The plans of new runs are chosen among several.
+    /// Choose new plans by coverage-guided search.
     pub(crate) searches: bool,
 }
 
@@ -61,26 +63,26 @@ pub(crate) enum Step {
     OutOfTime,
 }
 
-/// How a failure is looked into: how often it fails again, and which smallest plan still does.
+/// The budget for replaying and shrinking one failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Examination {
-    /// The run that failed, by its place in the list.
+    /// The index of the failed run.
     pub(crate) at: usize,
     pub(crate) replays: u32,
     pub(crate) shrink: Duration,
 }
 
-/// A number that stands for words, the same in every build.
+/// A hash of the words that is the same in every build.
 fn mark(words: &[&str]) -> u64 {
     crc32fast::hash(words.join("\0").as_bytes()).into()
 }
 
-/// The controls of every night: a server that is left in peace passes, a violation is told where the checker was told to
-/// find one, and a planted bug is found. The first two are runs of the server under test, as `like` has it.
+/// The built-in controls: the canary must report a violation, a fault-free run must pass, and a
+/// mutant must be detected. The first two use the server under test, configured like `like`.
 pub(crate) fn controls(like: &Scenario) -> [Scenario; 3] {
     let calm = |name: &str, expect: &str| {
         let mut scenario = like.clone();
-        // What is measured under faults is no measure of a run without.
+        // Settings meant for runs with faults do not apply to a short fault-free run.
         for key in ["slo", "mutant", "workload", "snapshot_entries"] {
             scenario.settings.remove(key);
         }
@@ -88,12 +90,12 @@ pub(crate) fn controls(like: &Scenario) -> [Scenario; 3] {
         scenario.with("faults", "none").with("time", "5s").with("expect", expect)
     };
     let [canary, clean, mutant] = CONTROLS;
-    let planted = Scenario { name: mutant.to_owned(), ..Scenario::default() };
+    let with_mutant = Scenario { name: mutant.to_owned(), ..Scenario::default() };
     [
         calm(canary, "violation:canary").with("mutant", CANARY).with("keep_data", "never"),
         calm(clean, "pass"),
-        // The one that real clusters show within a second of the first cut.
-        planted
+        // Real clusters expose this mutant within a second of the first partition.
+        with_mutant
             .with("mutant", "leader-local-read")
             .with("faults", PARTITION.name)
             .with("time", "8s")
@@ -108,7 +110,7 @@ impl Agenda {
         self.scenarios.iter().find(|scenario| scenario.name == name)
     }
 
-    /// A control is the same every night, and what failed is tried again as it was.
+    /// Whether the run's plan is chosen by search. Controls and retries keep their plans.
     pub(crate) fn is_searched(&self, run: &NightRun) -> bool {
         self.searches && is_new(run)
     }
@@ -117,24 +119,25 @@ impl Agenda {
         mark(&[&self.night, scenario]) % SEED_END + u64::from(round)
     }
 
-    /// The names of the scenarios that are no controls.
+    /// The names of the scenarios that are not controls.
     fn ordinary(&self) -> impl Iterator<Item = &str> {
         let ordinary = self.scenarios.iter().filter(|scenario| scenario.expect().is_none());
         ordinary.map(|scenario| scenario.name.as_str())
     }
 
-    /// New runs of this part, in order and without an end: in each round every scenario once, by another part each time.
+    /// The endless sequence of this shard's new runs. Each round has every scenario once, assigned
+    /// to the shards in rotation.
     fn new_runs(&self) -> impl Iterator<Item = (u32, NightRun)> + '_ {
         let ordinary: Vec<&str> = self.ordinary().collect();
         let (count, of) = (ordinary.len() as u64, u64::from(self.shard.of));
         let mine = u64::from(self.shard.index) - 1;
-        // After so many runs each part has had as many as the others; then all move on by one, or a part would never
-        // see some of the scenarios.
+        // After this many runs, all shards have had the same number. The assignment then shifts by
+        // one, or a shard would never get some of the scenarios.
         let turn = (1..=of).map(|times| times * count).find(|runs| runs % of == 0).unwrap_or(1);
         let rounds = 0..if ordinary.is_empty() { 0 } else { u32::MAX };
         rounds.flat_map(move |round| {
-            let is_mine = |(place, _): &(u64, &str)| {
-                let number = place + u64::from(round) * count;
+            let is_mine = |(offset, _): &(u64, &str)| {
+                let number = offset + u64::from(round) * count;
                 (number + number / turn.max(1)) % of == mine
             };
             let mine: Vec<_> = (0u64..).zip(ordinary.iter().copied()).filter(is_mine).collect();
@@ -148,7 +151,7 @@ impl Agenda {
     pub(crate) fn first(&self, earlier: &[Failure]) -> Vec<NightRun> {
         let controls = self.scenarios.iter().filter_map(|scenario| {
             let expect = Some(scenario.expect()?.to_owned());
-            // Each part has its own: it may run on a machine of its own.
+            // Every shard runs its own controls, because it may be on a different machine.
             let seed = self.seed(&scenario.name, self.shard.index);
             Some(NightRun { scenario: scenario.name.clone(), seed, expect, ..NightRun::default() })
         });
@@ -161,19 +164,19 @@ impl Agenda {
         });
         let mut new = self.wanted();
         if new.is_empty() && self.seeds.is_none() {
-            // More parts than scenarios: every part has something to do.
+            // There are more shards than scenarios. Give this shard at least one run.
             new.extend(self.new_runs().next().map(|(_, run)| run));
         }
         controls.chain(again).chain(new).collect()
     }
 
-    /// The new runs that were asked for; where no number was, those of the first round.
+    /// The requested new runs, or the first round if no number of seeds was given.
     fn wanted(&self) -> Vec<NightRun> {
         let rounds = self.seeds.unwrap_or(1);
         self.new_runs().take_while(|(round, _)| *round < rounds).map(|(_, run)| run).collect()
     }
 
-    /// Adds what a night that goes on is to do beyond what it was begun with.
+    /// Adds the runs that a resumed campaign needs beyond its original list.
     pub(crate) fn complete(&self, runs: &mut Vec<NightRun>) {
         let is_there = |new: &NightRun| {
             runs.iter().any(|run| (&run.scenario, run.seed) == (&new.scenario, new.seed))
@@ -182,8 +185,9 @@ impl Agenda {
         runs.extend(more);
     }
 
-    /// The failure to look into before new seeds are tried: the first of a signature that nobody knows and that was not
-    /// looked into yet. It takes half of the time that is left, so that none takes everything.
+    /// The next failure to examine before new seeds run: the first with a signature that is neither
+    /// known nor already examined. It gets half of the remaining time, so that no failure uses it
+    /// all.
     pub(crate) fn examination(
         &self,
         (runs, known): (&[NightRun], &[Known]),
@@ -207,13 +211,13 @@ impl Agenda {
         (replays > 0).then_some(Examination { at, replays, shrink: time })
     }
 
-    /// What could be added to the list: the next run of each scenario that still has a chance.
+    /// The candidates for the next new run, from scenarios that have not been abandoned.
     fn further(&self, runs: &[NightRun]) -> Vec<NightRun> {
         if self.seeds.is_some() {
             return Vec::new();
         }
         let hopeful: BTreeSet<&str> =
-            self.ordinary().filter(|name| !is_hopeless(runs, name)).collect();
+            self.ordinary().filter(|name| !is_abandoned(runs, name)).collect();
         if hopeful.is_empty() {
             return Vec::new();
         }
@@ -226,16 +230,16 @@ impl Agenda {
     }
 
     fn takes(&self, run: &NightRun) -> Duration {
-        self.scenario(&run.scenario).map(Scenario::time).unwrap_or_default() + BESIDE_FAULTS
+        self.scenario(&run.scenario).map(Scenario::time).unwrap_or_default() + RUN_OVERHEAD
     }
 
-    /// What comes next, so long after the beginning. `busy`: the runs that are under way.
+    /// Decides the next step, given the time spent so far. `busy` lists the runs in progress.
     pub(crate) fn next(&self, runs: &[NightRun], busy: &BTreeSet<usize>, spent: Duration) -> Step {
         let has_room = |run: &NightRun| spent + self.takes(run) <= self.time_budget;
         let is_open = |(at, run): &(usize, &NightRun)| run.ended.is_none() && !busy.contains(at);
         let mut open = runs.iter().enumerate().filter(is_open).peekable();
         let is_left = open.peek().is_some();
-        // One that is too long for what is left keeps no shorter one from being made.
+        // A run that no longer fits does not block a shorter one.
         if let Some((at, _)) = open.find(|(_, run)| has_room(run)) {
             return Step::Make(at);
         }
@@ -249,37 +253,39 @@ impl Agenda {
     }
 }
 
-/// Whether none of the new runs of a scenario could be carried out, and there were enough of them: a server that ends as it
-/// starts would fill the night with runs that say the same.
-fn is_hopeless(runs: &[NightRun], scenario: &str) -> bool {
+/// Whether to abandon a scenario because none of its new runs could be executed. Otherwise a server
+/// that exits at startup would fill the campaign with identical errors.
+fn is_abandoned(runs: &[NightRun], scenario: &str) -> bool {
     let own = runs.iter().filter(|run| run.scenario == scenario && is_new(run));
     let mut ended = own.filter_map(|run| run.ended.as_ref());
-    ended.clone().count() >= HOPELESS && ended.all(|ended| ended.failed.is_some())
+    ended.clone().count() >= ABANDON_AFTER && ended.all(|ended| ended.failed.is_some())
 }
 
-/// Whether a run is neither a control nor one of an earlier night made again.
+/// Whether a run is neither a control nor a retry.
 fn is_new(run: &NightRun) -> bool {
     run.expect.is_none() && run.again.is_none()
 }
 
-/// Whether a run is a further new seed of a scenario that had one tonight: before that goes on, failures are looked into.
+/// Whether a run is a second or later new seed of its scenario. Failures are examined before such
+/// runs.
 pub(crate) fn is_further(runs: &[NightRun], at: usize) -> bool {
     let own = runs.get(at).filter(|run| is_new(run));
     let is_same = |own: &NightRun, run: &NightRun| is_new(run) && run.scenario == own.scenario;
     own.is_some_and(|own| runs[..at].iter().any(|run| is_same(own, run)))
 }
 
-/// Failures that somebody knows of, and what they are worth tonight.
+/// How this campaign treats known failures.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Allowed {
-    /// They count as undecided until they expire.
+    /// Known failures count as undecided until they expire.
     pub(crate) is_on: bool,
-    /// `2026-12-17`: days in this form are in order as texts.
+    /// The date as `2026-12-17`. Dates in this form sort correctly as strings.
     pub(crate) today: String,
 }
 
 impl Allowed {
-    /// Whether all that a run found is known, and has not expired: one failure hides no other.
+    /// Whether every violation of a run is known and unexpired. A known failure must not hide
+    /// another one.
     fn covers(&self, known: &[Known], signatures: &[String]) -> bool {
         let is_known =
             |signature: &String| known.iter().any(|known| known.covers(signature, &self.today));
@@ -287,7 +293,8 @@ impl Allowed {
     }
 }
 
-/// What a run counts as. `code`: its exit code; `None`: a signal ended it. `signatures`: of everything that it found.
+/// The status that a run contributes to the campaign. `code` is its exit code, or `None` if a
+/// signal killed it. `signatures` lists all its violations.
 pub(crate) fn of_run(
     run: &NightRun,
     (verdict, code): (Verdict, Option<u8>),
@@ -295,14 +302,14 @@ pub(crate) fn of_run(
     (known, allowed): (&[Known], &Allowed),
 ) -> Exit {
     let exit = match code.and_then(Exit::of_code) {
-        // What a run found stands, also where a signal ended it, or a full disk kept it from its report.
+        // A violation counts even if a signal or a full disk prevented the report.
         _ if verdict == Verdict::Violation && run.expect.is_none() => Exit::Violation,
-        // Nobody asked the night to end: the machine ended the run, or its time was over.
+        // The campaign itself was not interrupted, so the machine killed the run or it timed out.
         None | Some(Exit::Interrupted | Exit::Terminated) => Exit::Environment,
         Some(exit) => exit,
     };
     match exit {
-        // A violation is found whenever the checker is told to find one, or the checker is blind.
+        // If the canary reports no violation, the checker is broken.
         Exit::Undecided if run.scenario == CANARY && run.expect.is_some() => Exit::Internal,
         Exit::Violation if verdict == Verdict::Violation && run.expect.is_none() => {
             match allowed.covers(known, signatures) {
@@ -316,14 +323,14 @@ pub(crate) fn of_run(
 
 pub(crate) fn of_night(runs: &[NightRun]) -> (Exit, Vec<String>) {
     let ended = runs.iter().filter_map(|run| Some((&run.scenario, run.ended.as_ref()?)));
-    let mut told: BTreeSet<&String> = ended.clone().map(|(scenario, _)| scenario).collect();
+    let mut covered: BTreeSet<&String> = ended.clone().map(|(scenario, _)| scenario).collect();
     let mut missing = Vec::new();
-    if told.is_empty() {
-        missing.push("no run was made".to_owned());
+    if covered.is_empty() {
+        missing.push("no runs were executed".to_owned());
     } else {
-        for run in runs.iter().filter(|run| told.insert(&run.scenario)) {
-            let what = if run.expect.is_some() { "the control" } else { "a run of" };
-            missing.push(format!("{what} `{}` was not made", run.scenario));
+        for run in runs.iter().filter(|run| covered.insert(&run.scenario)) {
+            let label = if run.expect.is_some() { "the control" } else { "the scenario" };
+            missing.push(format!("{label} `{}` did not run", run.scenario));
         }
     }
     let exits = ended.map(|(_, ended)| Exit::of_code(ended.exit).unwrap_or(Exit::Internal));
@@ -331,19 +338,20 @@ pub(crate) fn of_night(runs: &[NightRun]) -> (Exit, Vec<String>) {
     (Exit::worst(exits.chain(undecided)), missing)
 }
 
-/// What the name of a part's lock ends in. It stands beside the part's record, which is replaced each time that it is written.
+/// The extension of a shard's lock file. The record itself cannot be locked, because it is replaced
+/// on every write.
 pub(crate) const LOCK: &str = "held";
 
-/// Keeps others from making this part of the night, until the value is dropped.
+/// Prevents other processes from running this shard, until the file is dropped.
 pub(crate) fn lock(runs_dir: &Path, night: &str, shard: Shard) -> anyhow::Result<File> {
     let path = NightRecord::path(runs_dir, night, shard).with_extension(LOCK);
     let made = fs::create_dir_all(path.parent().unwrap_or(runs_dir))
         .and_then(|()| File::options().create(true).append(true).open(&path));
     let file = made.with_context(|| format!("write {}", path.display()))?;
-    // Where a file system has no locks, nobody can tell.
+    // If the file system has no locks, a second process cannot be detected.
     if matches!(file.try_lock(), Err(TryLockError::WouldBlock)) {
         let text = format!(
-            "part {shard} of night {night} is still going on: wait for it, or end it first"
+            "shard {shard} of campaign {night} is still running; wait for it or stop it first"
         );
         return Err(Refusal::Usage(text).into());
     }
@@ -385,12 +393,12 @@ mod tests {
         runs.iter().map(|run| run.scenario.as_str()).collect()
     }
 
-    /// What a part does where every run takes so long, and stops with.
+    /// Simulates a shard in which every run takes `each`. Returns its runs and its final step.
     fn done(agenda: &Agenda, each: Duration) -> (Vec<NightRun>, Step) {
         done_without(agenda, each, &[])
     }
 
-    /// The same, where runs of these scenarios cannot be carried out.
+    /// Like `done`, but the runs of the `broken` scenarios cannot be executed.
     fn done_without(agenda: &Agenda, each: Duration, broken: &[&str]) -> (Vec<NightRun>, Step) {
         let mut runs = agenda.first(&[]);
         let mut spent = Duration::ZERO;
@@ -409,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn a_night_begins_with_its_controls_then_failures_then_new_seeds() {
+    fn a_campaign_runs_controls_then_retries_then_new_seeds() {
         let first = agenda((1, 1), None).first(&[failure()]);
         assert_eq!(names(&first), ["canary", "clean", "mutant", "cuts", "kills", "cuts"]);
         assert_eq!((first[3].seed, first[3].again.as_deref()), (7, Some("r")));
@@ -419,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_do_together_what_one_would_do_alone_and_nothing_twice() {
+    fn shards_cover_the_campaign_without_overlap() {
         let new = |runs: Vec<NightRun>| -> Vec<(String, u64)> {
             let runs = runs.into_iter().filter(|run| run.expect.is_none());
             runs.map(|run| (run.scenario, run.seed)).collect()
@@ -431,9 +439,9 @@ mod tests {
             let parts = (1..=of).flat_map(|index| new(agenda((index, of), Some(6)).first(&[])));
             let mut parts: Vec<_> = parts.collect();
             parts.sort();
-            assert_eq!(parts, alone, "{of} parts");
+            assert_eq!(parts, alone, "{of} shards");
         }
-        // None has more than one run more than another, and each sees each scenario in the long run.
+        // The shards differ by at most one run, and each eventually gets every scenario.
         for (of, seeds) in [(4, 2), (3, 5), (8, 3)] {
             let count = |index| new(agenda((index, of), Some(seeds)).first(&[])).len();
             let counts: BTreeSet<usize> = (1..=of).map(count).collect();
@@ -441,16 +449,13 @@ mod tests {
         }
         let part = new(agenda((1, 2), Some(6)).first(&[]));
         assert_eq!(part.iter().filter(|(name, _)| name == "kills").count(), 3);
-        assert!(
-            names(&agenda((5, 7), None).first(&[])).len() > 3,
-            "every part has something to do"
-        );
+        assert!(names(&agenda((5, 7), None).first(&[])).len() > 3, "every shard has a run");
     }
 
     #[test]
-    fn a_night_fills_its_time_and_ends_with_its_seeds() {
+    fn a_campaign_ends_when_time_or_seeds_run_out() {
         let (runs, end) = done(&agenda((1, 1), None), Duration::from_secs(25));
-        // 600 s: the last begins with 28 s to go.
+        // With a budget of 600 s, the last run needs 28 s to be left.
         assert_eq!((runs.len(), end), (23, Step::Done));
         let seeds: BTreeSet<_> = runs.iter().map(|run| (&run.scenario, run.seed)).collect();
         assert_eq!(seeds.len(), runs.len(), "no seed twice");
@@ -464,20 +469,20 @@ mod tests {
     }
 
     #[test]
-    fn a_scenario_that_cannot_be_carried_out_does_not_fill_the_night() {
+    fn a_scenario_that_cannot_be_executed_is_abandoned() {
         let made = |broken: &[&str]| {
             let (runs, end) = done_without(&agenda((1, 1), None), Duration::from_secs(1), broken);
             let count = |name: &str| runs.iter().filter(|run| run.scenario == name).count();
             (count("kills"), count("cuts"), end)
         };
         let (kills, cuts, _) = made(&["kills"]);
-        assert_eq!(kills, HOPELESS);
+        assert_eq!(kills, ABANDON_AFTER);
         assert!(cuts > 500, "{cuts}");
-        assert_eq!(made(&["kills", "cuts"]), (HOPELESS, HOPELESS, Step::Done));
+        assert_eq!(made(&["kills", "cuts"]), (ABANDON_AFTER, ABANDON_AFTER, Step::Done));
     }
 
     #[test]
-    fn a_night_that_goes_on_takes_the_seeds_that_are_asked_for_now() {
+    fn a_resumed_campaign_adds_newly_requested_seeds() {
         let mut runs = agenda((1, 1), Some(1)).first(&[]);
         assert_eq!(runs.len(), 5);
         agenda((1, 1), Some(3)).complete(&mut runs);
@@ -488,7 +493,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_is_too_long_keeps_no_other_one_from_being_made() {
+    fn a_long_run_does_not_block_shorter_ones() {
         let mut agenda = agenda((1, 1), None);
         agenda.scenarios.insert(3, Scenario { name: "soak".into(), ..Scenario::default() });
         agenda.scenarios[3] = agenda.scenarios[3].clone().with("time", "15m");
@@ -501,7 +506,7 @@ mod tests {
     }
 
     #[test]
-    fn one_failure_of_a_kind_is_looked_into_while_there_is_time() {
+    fn one_failure_per_signature_is_examined_while_there_is_time() {
         let agenda = agenda((1, 1), Some(2));
         let mut runs = agenda.first(&[]);
         for (at, signature) in [(0, "canary/canary"), (3, "a/b"), (4, "a/b"), (5, "c/d")] {
@@ -512,17 +517,21 @@ mod tests {
             let examined = examined.iter().copied().collect();
             agenda.examination((&runs, known), &examined, Duration::from_secs(spent))
         };
-        // 600 s, of which a quarter is for replays of 28 s each, and as much for a smaller plan.
+        // A quarter of the 600 s is for replays of 28 s each, and another quarter for shrinking.
         let first = Examination { at: 3, replays: 5, shrink: Duration::from_secs(150) };
         assert_eq!(of(&[], &[], 0), Some(first));
-        assert_eq!(of(&[3], &[], 0).map(|it| it.at), Some(5), "the other one is the same bug");
+        assert_eq!(
+            of(&[3], &[], 0).map(|it| it.at),
+            Some(5),
+            "run 4 has the same signature as run 3"
+        );
         assert_eq!(of(&[3, 5], &[], 0), None);
         assert_eq!(of(&[], &[], 500), None, "no time for a single replay");
         assert_eq!(of(&[], &[known("a/b")], 0).map(|it| it.at), Some(5));
     }
 
     #[test]
-    fn failures_are_looked_into_once_each_scenario_had_a_new_seed() {
+    fn failures_are_examined_after_the_first_round() {
         let runs = agenda((1, 1), Some(2)).first(&[failure()]);
         assert_eq!(names(&runs)[3..], ["cuts", "kills", "cuts", "kills", "cuts"]);
         let further: Vec<usize> = (0..=runs.len()).filter(|at| is_further(&runs, *at)).collect();
@@ -530,7 +539,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_under_way_is_not_begun_again_and_is_waited_for() {
+    fn a_run_in_progress_is_awaited_and_not_restarted() {
         let agenda = agenda((1, 1), Some(1));
         let mut runs = agenda.first(&[]);
         let next = |runs: &[NightRun], busy: &[usize], spent| {
@@ -540,7 +549,7 @@ mod tests {
         assert_eq!(next(&runs, &[0], 595), Step::Wait);
         runs.iter_mut().skip(1).for_each(|run| run.ended = Some(NightRunEnd::default()));
         assert_eq!(next(&runs, &[0], 0), Step::Wait);
-        assert_eq!(next(&runs, &[], 0), Step::Make(0), "as after a night that was killed");
+        assert_eq!(next(&runs, &[], 0), Step::Make(0), "as when resuming a killed campaign");
     }
 
     fn run(scenario: &str, expect: Option<&str>, exit: Option<u8>) -> NightRun {
@@ -561,7 +570,7 @@ mod tests {
             let signatures: Vec<String> = signature.split(' ').map(str::to_owned).collect();
             of_run(&run("kills", None, None), ended, &signatures, (&known, &allowed)).code()
         };
-        assert_eq!(of("a/b c/d", true, "2026-12-17"), 1, "another failure beside the known one");
+        assert_eq!(of("a/b c/d", true, "2026-12-17"), 1, "another failure besides the known one");
         assert_eq!(of("a/b", false, "2026-12-17"), 1);
         assert_eq!(of("a/b", true, "2026-12-17"), 3);
         assert_eq!(of("a/b", true, "2026-12-18"), 1);
@@ -569,7 +578,7 @@ mod tests {
     }
 
     #[test]
-    fn controls_count_by_what_they_are_for() {
+    fn controls_count_by_their_expectation() {
         let of = |scenario, expect, verdict, code| {
             let run = run(scenario, Some(expect), None);
             of_run(&run, (verdict, code), &[], (&[], &Allowed::default())).code()
@@ -578,9 +587,13 @@ mod tests {
         assert_eq!(
             of("mutant", "violation", Verdict::Pass, Some(3)),
             3,
-            "a planted bug was missed"
+            "the mutant was not detected"
         );
-        assert_eq!(of("canary", "violation:canary", Verdict::Pass, Some(3)), 70, "a blind checker");
+        assert_eq!(
+            of("canary", "violation:canary", Verdict::Pass, Some(3)),
+            70,
+            "the checker is broken"
+        );
         assert_eq!(of("canary", "violation:canary", Verdict::Error, Some(4)), 4);
         assert_eq!(of("clean", "pass", Verdict::Violation, Some(1)), 1);
         assert_eq!(of("clean", "pass", Verdict::Undecided, None), 4);
@@ -588,44 +601,44 @@ mod tests {
             let run = run("kills", None, None);
             of_run(&run, (verdict, Some(143)), &[], (&[], &Allowed::default())).code()
         };
-        assert_eq!(cut_off(Verdict::Undecided), 4, "nobody asked the night itself to end");
-        assert_eq!(cut_off(Verdict::Violation), 1, "what it had found stands");
+        assert_eq!(cut_off(Verdict::Undecided), 4, "the campaign itself was not interrupted");
+        assert_eq!(cut_off(Verdict::Violation), 1, "a violation still counts");
     }
 
     #[test]
-    fn what_was_not_reached_makes_a_night_undecided_and_is_named() {
+    fn missing_runs_are_listed_and_make_a_campaign_undecided() {
         let night = |runs: &[NightRun]| {
             let (exit, missing) = of_night(runs);
             (exit.code(), missing.join("; "))
         };
         let canary = run("canary", Some("violation"), Some(0));
-        assert_eq!(night(&[]), (3, "no run was made".into()));
-        assert_eq!(night(&[run("kills", None, None)]), (3, "no run was made".into()));
+        assert_eq!(night(&[]), (3, "no runs were executed".into()));
+        assert_eq!(night(&[run("kills", None, None)]), (3, "no runs were executed".into()));
         let kills = run("kills", None, Some(0));
         assert_eq!(
             night(&[canary.clone(), kills.clone(), run("kills", None, None)]),
             (0, "".into())
         );
         let cut = [canary, kills, run("cuts", None, None), run("mutant", Some("violation"), None)];
-        let missing = "a run of `cuts` was not made; the control `mutant` was not made";
+        let missing = "the scenario `cuts` did not run; the control `mutant` did not run";
         assert_eq!(night(&cut), (3, missing.into()));
         let failed = [run("kills", None, Some(1)), run("kills", None, Some(70))];
         assert_eq!(night(&failed).0, 1);
     }
 
     #[test]
-    fn a_part_is_made_by_one_process_at_a_time() {
+    fn only_one_process_can_run_a_shard() {
         let runs = tempfile::tempdir().unwrap();
         let of = |index| lock(runs.path(), "n", Shard { index, of: 2 });
         let first = of(1).unwrap();
-        assert!(of(1).unwrap_err().to_string().contains("is still going on"));
+        assert!(of(1).unwrap_err().to_string().contains("is still running"));
         of(2).unwrap();
         drop(first);
         of(1).unwrap();
     }
 
     #[test]
-    fn only_new_runs_are_searched_for_and_told_by_the_seed_that_was_chosen() {
+    fn only_new_runs_are_searched_and_report_the_chosen_seed() {
         let usual = agenda((1, 1), Some(1));
         let searching = Agenda { searches: true, ..usual.clone() };
         let new = NightRun { seed: 7, ..NightRun::default() };

@@ -1,62 +1,66 @@
-//! Which part of a night this process does, and what the night is called: by a flag, or as the engine says that runs it.
+//! Determines this process's shard and the campaign's name, from flags or from the CI system or job
+//! scheduler.
 //!
-//! Engines count from 0, from 1 or from anywhere. Here it is 1 to n, and two sources that disagree are refused: a part
-//! that is done twice is another one that nobody does.
+//! Schedulers count from 0, from 1 or from an arbitrary number; shards here are 1 to n. Sources
+//! that disagree are an error, because if one shard runs twice, another does not run at all.
 
 use whitewater_checker::run_folder::night::Shard;
 
 pub(crate) type Variable<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 pub(crate) fn shard(text: &str) -> Result<Shard, String> {
-    let wrong = || "expected a part of the night such as 2/4, from 1/4 to 4/4".to_owned();
+    let wrong = || "expected a shard such as 2/4, from 1/4 to 4/4".to_owned();
     let (index, of) = text.split_once('/').ok_or_else(wrong)?;
     let shard =
         Shard { index: index.parse().map_err(|_| wrong())?, of: of.parse().map_err(|_| wrong())? };
     if (1..=shard.of).contains(&shard.index) { Ok(shard) } else { Err(wrong()) }
 }
 
-type Said = (&'static str, Shard);
+type ShardSource = (&'static str, Shard);
 
-/// The part that this process does. `given`: by `--shard`; `shards`: by `--shards`, for engines that do not say how many
-/// there are.
+/// This process's shard. `given` is `--shard`, and `shards` is `--shards`, for schedulers that do
+/// not provide the total.
 pub(crate) fn this(
     given: Option<Shard>,
     shards: Option<u32>,
     variable: Variable<'_>,
 ) -> Result<Shard, String> {
-    let engines = of_engines(shards.or(given.map(|shard| shard.of)), variable)?;
+    let schedulers = from_schedulers(shards.or(given.map(|shard| shard.of)), variable)?;
     let flag = given.map(|shard| ("--shard", shard));
-    let said: Vec<Said> = flag.into_iter().chain(engines).collect();
-    let Some((source, shard)) = said.first().copied() else {
+    let sources: Vec<ShardSource> = flag.into_iter().chain(schedulers).collect();
+    let Some((source, shard)) = sources.first().copied() else {
         return match shards {
             None | Some(1) => Ok(Shard::default()),
             Some(of) => Err(format!(
-                "--shards {of} says how many parts there are, and nobody says which one this is: use --shard 1/{of}"
+                "--shards {of} gives the number of shards, but not which one this is; use \
+                 --shard, as in --shard 1/{of}"
             )),
         };
     };
-    if let Some((other, theirs)) = said.iter().find(|(_, theirs)| *theirs != shard) {
+    if let Some((other, theirs)) = sources.iter().find(|(_, theirs)| *theirs != shard) {
         return Err(format!(
-            "{source} says that this is part {shard} of the night, and {other} that it is {theirs}"
+            "conflicting shards: {source} says {shard}, but {other} says {theirs}"
         ));
     }
     match shards {
         Some(of) if of != shard.of => {
-            Err(format!("--shards says {of} parts, and {source} that this is {shard}"))
+            Err(format!("conflicting shards: --shards is {of}, but {source} says {shard}"))
         }
         _ => Ok(shard),
     }
 }
 
-/// What engines say that run parts side by side. `told`: how many there are, for one that does not say so.
-fn of_engines(told: Option<u32>, variable: Variable<'_>) -> Result<Vec<Said>, String> {
+/// The shard according to each scheduler's variables. `total` is used for a scheduler that does not
+/// provide it.
+fn from_schedulers(total: Option<u32>, variable: Variable<'_>) -> Result<Vec<ShardSource>, String> {
     let number = |name: &str| {
         let text = variable(name).filter(|text| !text.is_empty());
-        let wrong = |text| format!("the environment's {name} is `{text}`: expected a whole number");
+        let wrong =
+            |text| format!("environment variable {name} is `{text}`; expected a whole number");
         text.map(|text| text.parse::<u32>().map_err(|_| wrong(text))).transpose()
     };
-    // Each with its index, from where on that counts and in which steps, and how many there are.
-    let engines = [
+    // For each scheduler: its index variable, the first index and the step, and its count variable.
+    let schedulers = [
         // <https://docs.gitlab.com/ci/variables/predefined_variables/>
         ("GitLab", "CI_NODE_INDEX", (Some(1), None), "CI_NODE_TOTAL"),
         // <https://buildkite.com/docs/pipelines/configure/environment-variables>
@@ -71,27 +75,29 @@ fn of_engines(told: Option<u32>, variable: Variable<'_>) -> Result<Vec<Said>, St
         // <https://kubernetes.io/docs/concepts/workloads/controllers/job/>
         ("Kubernetes", "JOB_COMPLETION_INDEX", (None, None), ""),
     ];
-    let mut said = Vec::new();
-    for (engine, index, (first, step), count) in engines {
+    let mut sources = Vec::new();
+    for (scheduler, index, (first, step), count) in schedulers {
         let Some(at) = number(index)? else { continue };
-        let of = if count.is_empty() { told } else { number(count)? };
+        let of = if count.is_empty() { total } else { number(count)? };
         let of = of.ok_or_else(|| match count {
-            "" => format!("{engine} says which part this is, and not of how many: use --shards N"),
-            _ => format!("{engine} gives {index} and no {count}: use --shard"),
+            "" => format!("{scheduler} provides the shard index but not the total; add --shards N"),
+            _ => format!("{scheduler} sets {index} but not {count}; use --shard"),
         })?;
         let (beyond, step) = (at.checked_sub(first.unwrap_or(0)), step.unwrap_or(1).max(1));
         let before = beyond.filter(|it| it % step == 0 && it / step < of).map(|it| it / step);
         let before = before.ok_or_else(|| {
             format!(
-                "{engine} gives an index that is none of {of} in a row: use --shard, as in --shard 2/{of}"
+                "the job index from {scheduler} is not one of {of} consecutive indexes; use \
+                 --shard, as in --shard 2/{of}"
             )
         })?;
-        said.push((engine, Shard { index: before + 1, of }));
+        sources.push((scheduler, Shard { index: before + 1, of }));
     }
-    Ok(said)
+    Ok(sources)
 }
 
-/// What an engine calls the work that all parts belong to; `None`: there is no engine that does.
+/// A campaign name from the scheduler's id for the whole job, which all shards share. `None` if
+/// there is no scheduler.
 pub(crate) fn night_of_engine(variable: Variable<'_>) -> Option<String> {
     const NAMES: [(&str, &str); 4] = [
         ("github", "GITHUB_RUN_ID"),
@@ -99,9 +105,9 @@ pub(crate) fn night_of_engine(variable: Variable<'_>) -> Option<String> {
         ("buildkite", "BUILDKITE_BUILD_NUMBER"),
         ("slurm", "SLURM_ARRAY_JOB_ID"),
     ];
-    let named = |(engine, name): (&str, &str)| {
+    let named = |(scheduler, name): (&str, &str)| {
         let id = variable(name).filter(|id| !id.is_empty())?;
-        night(&format!("{engine}-{id}")).ok()
+        night(&format!("{scheduler}-{id}")).ok()
     };
     NAMES.into_iter().find_map(named)
 }
@@ -124,7 +130,7 @@ mod tests {
 
     /// `--shard` and `--shards`.
     type Flags<'a> = (Option<&'a str>, Option<u32>);
-    /// Flags, variables of the environment, and what is said of them.
+    /// Flags, environment variables and the expected error.
     type Case<'a> = (Flags<'a>, &'a [(&'a str, &'a str)], &'a str);
 
     fn of(flags: Flags<'_>, variables: &[(&str, &str)]) -> Result<String, String> {
@@ -145,7 +151,7 @@ mod tests {
     ];
 
     #[test]
-    fn every_engine_counts_in_its_own_way() {
+    fn each_schedulers_numbering_is_understood() {
         let cases: [(&[&str], &[&str], &str); 12] = [
             (&GITLAB, &["1", "3"], "1/3"),
             (&GITLAB, &["3", "3"], "3/3"),
@@ -170,7 +176,7 @@ mod tests {
         assert_eq!(
             of((None, None), &[("CI_NODE_TOTAL", "1")]).as_deref(),
             Ok("1/1"),
-            "no `parallel`"
+            "GitLab without `parallel`"
         );
         assert_eq!(of((Some("2/3"), None), &[]).as_deref(), Ok("2/3"));
         assert_eq!(
@@ -180,45 +186,49 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_part_or_two_parts_at_once_is_refused() {
+    fn invalid_or_conflicting_shards_are_rejected() {
         let index = "JOB_COMPLETION_INDEX";
         let cases: [Case<'_>; 11] = [
             (
                 (None, None),
                 &[(GITLAB[0], "0"), (GITLAB[1], "3")],
-                "GitLab gives an index that is none",
+                "the job index from GitLab is not one of",
             ),
             (
                 (None, None),
                 &[(GITLAB[0], "4"), (GITLAB[1], "3")],
-                "GitLab gives an index that is none",
+                "the job index from GitLab is not one of",
             ),
-            ((None, None), &[(BUILDKITE[0], "3"), (BUILDKITE[1], "3")], "Buildkite gives an index"),
-            // --array=1,5,9 is no row.
+            (
+                (None, None),
+                &[(BUILDKITE[0], "3"), (BUILDKITE[1], "3")],
+                "the job index from Buildkite",
+            ),
+            // --array=1,5,9 is not consecutive.
             (
                 (None, None),
                 &[(SLURM[0], "5"), (SLURM[1], "3"), (SLURM[2], "1"), (SLURM[3], "1")],
                 "use --shard",
             ),
-            ((None, None), &[(index, "0")], "use --shards N"),
-            ((None, Some(3)), &[(index, "3")], "Kubernetes gives an index that is none of 3"),
-            ((None, Some(3)), &[], "nobody says which one this is: use --shard 1/3"),
+            ((None, None), &[(index, "0")], "add --shards N"),
+            ((None, Some(3)), &[(index, "3")], "the job index from Kubernetes is not one of 3"),
+            ((None, Some(3)), &[], "not which one this is; use --shard, as in --shard 1/3"),
             (
                 (Some("1/3"), None),
                 &[(GITLAB[0], "2"), (GITLAB[1], "3")],
-                "--shard says that this is part 1/3 of the night, and GitLab that it is 2/3",
+                "--shard says 1/3, but GitLab says 2/3",
             ),
-            ((Some("1/3"), None), &[(index, "1")], "and Kubernetes that it is 2/3"),
+            ((Some("1/3"), None), &[(index, "1")], "but Kubernetes says 2/3"),
             (
                 (None, Some(4)),
                 &[(GITLAB[0], "2"), (GITLAB[1], "3")],
-                "--shards says 4 parts, and GitLab that this is 2/3",
+                "--shards is 4, but GitLab says 2/3",
             ),
             ((None, None), &[(GITLAB[0], "two")], "CI_NODE_INDEX is `two`"),
         ];
-        for (flags, variables, says) in cases {
-            let told = of(flags, variables).unwrap_err();
-            assert!(told.contains(says), "{told}");
+        for (flags, variables, fragment) in cases {
+            let error = of(flags, variables).unwrap_err();
+            assert!(error.contains(fragment), "{error}");
         }
         for wrong in ["0/3", "4/3", "1", "1/0", "a/b", ""] {
             assert!(shard(wrong).is_err(), "{wrong}");
@@ -226,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn all_parts_call_their_night_the_same() {
+    fn all_shards_derive_the_same_campaign_name() {
         let name = |name: &'static str, id: &'static str| {
             night_of_engine(&move |it| (it == name).then(|| id.to_owned()))
         };

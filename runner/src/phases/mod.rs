@@ -1,8 +1,9 @@
-//! The phases of a run as a value: which one it is, what it waits for and until when, and what is noted where that
-//! does not come.
+//! The phases of a run as a state machine: the current phase, the condition it waits for, its
+//! deadline, and the notes recorded on a timeout.
 //!
-//! It has no clock, socket or task. Whoever drives it tells it what is to be seen ([`Sight`]) and does what it says
-//! ([`Step`]): [`crate::run`] on a real cluster, the simulator from its queue.
+//! It has no clock, socket or task. A driver passes in observations ([`Sight`]) and executes the
+//! returned [`Step`]. The driver is [`crate::run`] for a real cluster, or the simulator's event
+//! queue.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -21,22 +22,24 @@ use crate::workload::{Operation, Shared, Tally, Work, kinds};
 use whitewater_target::{NodeStatus, Tells};
 
 const SECOND: u64 = 1_000 * MILLISECOND;
-/// One operation of the final list may take longer than usual: nothing disturbs it any more.
+/// The timeout for each final operation. It can be longer than usual, because no more faults are
+/// injected.
 const FINAL_OPERATION_DEADLINE_NS: u64 = 3 * SECOND;
-/// How long lifting what is in force may take where a run ends early: the servers are stopped then, whatever they are.
-const RELENT_DEADLINE_NS: u64 = 5 * SECOND;
-/// Clients end within one operation's deadline, and a moment.
+/// The time allowed for healing when a run ends early. After that, the servers are stopped in any
+/// state.
+const EARLY_HEAL_DEADLINE_NS: u64 = 5 * SECOND;
+/// Clients must stop within one operation timeout plus this margin.
 const STOP_LOAD_GRACE_NS: u64 = 2 * SECOND;
 
-/// How the living part of a run ended.
+/// How the execution of a run ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Ending {
     Complete,
-    /// A violation with this signature was certain, and nobody wanted to see the rest.
+    /// The run stopped early, because a violation with this signature was certain.
     Certain(String),
-    /// A signal cut it short.
+    /// A signal interrupted the run.
     Interrupted(Exit),
-    /// The machine, or a cluster that never worked, did.
+    /// The machine failed, or the cluster never worked.
     Environment(String),
 }
 
@@ -52,20 +55,20 @@ impl Ending {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Log {
-    /// The phases and when they began.
+    /// Each phase and its start time.
     pub(crate) phases: Vec<(String, u64)>,
     pub(crate) final_status: BTreeMap<u32, NodeStatus>,
     pub(crate) server_version: String,
-    /// Faults that could not be undone, in words.
+    /// Descriptions of faults that could not be undone.
     pub(crate) unhealed: Vec<String>,
-    /// Parts of the plan that were not carried out, in words.
+    /// Descriptions of parts of the plan that were not executed.
     pub(crate) incomplete: Vec<String>,
-    /// Things that went less well than they should, in words.
+    /// Descriptions of other problems.
     pub(crate) notes: Vec<String>,
 }
 
 impl Log {
-    /// Notes the beginning of a phase, in the history as well.
+    /// Records the start of a phase, here and in the history.
     pub(crate) fn begin(
         &mut self,
         phase: &str,
@@ -76,7 +79,7 @@ impl Log {
         self.phases.push((phase.to_owned(), at_ns));
     }
 
-    /// Notes in the history how the run went and that it is over, for the checker, which judges it from there.
+    /// Writes the log and an end marker to the history, where the checker reads them.
     pub(crate) fn note(&self, ending: &Ending, history: &mut impl HistoryWriter) {
         let unhealed = self.unhealed.iter().map(|text| Fact::Unhealed { trouble: text.clone() });
         let incomplete = self.incomplete.iter();
@@ -100,42 +103,43 @@ pub(crate) struct Sight {
     pub(crate) now_ns: u64,
     pub(crate) nodes: Vec<u32>,
     pub(crate) view: View,
-    /// How a node ended that nobody ended, in words.
+    /// Describes a node that exited on its own, if any.
     pub(crate) obituary: Option<String>,
-    /// Whether so many ended that no majority is left.
+    /// Whether so many nodes have exited that no majority is left.
     pub(crate) is_lost: bool,
-    /// Whether every client found nothing left to do.
+    /// Whether all clients have run out of work.
     pub(crate) is_idle: bool,
     /// Whether every planned fault is over.
     pub(crate) is_calm: bool,
-    /// What could not be lifted, in words, once all is lifted that can be.
+    /// Set once healing has finished. Lists the faults that could not be undone.
     pub(crate) mended: Option<Vec<String>>,
-    /// The signature of a violation that is certain, where the run need not go on after it.
+    /// The signature of a certain violation that should end the run early.
     pub(crate) certain: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Order {
     Start,
-    /// Clients that are idle begin with what there is to do. Each operation may take so long, where that is new.
+    /// Idle clients start on the current work. The value is a new operation timeout, if it changes.
     Work(Option<u64>),
-    /// The nemesis carries out the plan, whose times count from now.
+    /// The nemesis starts executing the plan, with times relative to now.
     Unleash,
-    /// What the nemesis still does is cut short, and everything is lifted.
+    /// Stop the nemesis and heal everything.
     Mend,
-    /// The nemesis lifts what it has in force, and does nothing more.
+    /// The nemesis heals its active faults and injects no more.
     Relent,
-    /// Clients that are still at work are cut off: their operations have no completions, so their outcome is unknown.
+    /// Abort the clients that are still busy. Their operations get no completion, so the outcomes
+    /// are unknown.
     Dismiss,
-    /// Every node that belongs is asked once more, for the run's last word.
+    /// Poll every member once more for its final status.
     Poll,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// To do this, and then to ask again.
+    /// Execute this command, then call `step` again.
     Do(Order),
-    /// To ask again when something has changed, and then at the latest.
+    /// Call `step` again when something changes, or at this time at the latest.
     Look {
         until_ns: u64,
     },
@@ -145,27 +149,27 @@ pub(crate) enum Step {
 #[derive(Debug)]
 pub(crate) struct Phases<'a> {
     plan: &'a Plan,
-    /// Where the nodes' logs are, for people.
+    /// The folder with the nodes' logs, for error messages.
     logs: PathBuf,
-    /// What nodes say of themselves: what they do not say is not waited for.
+    /// The status fields that the target reports. Conditions on other fields are skipped.
     tells: Tells,
-    /// How long they may take for what is waited for.
+    /// The source of the timeouts.
     tempo: Tempo,
-    /// How long they are left alone between the last changes and the last reads: what may be late is to arrive first, and nodes
-    /// that differ from then on have diverged.
+    /// The quiet period between the final writes and the final reads. It lets delayed updates
+    /// arrive, so that nodes that still differ have really diverged.
     pub(crate) rest_ns: u64,
-    /// How much clients had got when they got something last, and when that was.
+    /// The number of successful operations, and the time of the latest one.
     served: (u64, u64),
     is_cut_short: bool,
     awaited: Awaited,
     until_ns: u64,
     /// The violation that ends the run early.
     certain: Option<String>,
-    /// What clients had got when nothing was in force any more.
+    /// The operation counts at the time when all faults were healed.
     since: Tally,
-    /// How far any node had committed then.
+    /// The highest commit index at that time.
     committed: Option<u64>,
-    /// The last reads, until they are begun.
+    /// The final reads, until they start.
     reads: Vec<Operation>,
     pub(crate) log: Log,
 }
@@ -176,25 +180,26 @@ enum Awaited {
     Started,
     Health,
     Service,
-    /// The plan to be carried out, whose times count from this one.
+    /// Waiting for the plan to finish. Its times are relative to this timestamp.
     Plan(u64),
-    Mending,
-    /// Health, unless it was there, and service since.
+    Healing,
+    /// Waiting for the cluster to become healthy and to serve enough operations.
     Recovery {
         was_healthy: bool,
     },
     EndOfLoad,
     LoadEnded,
-    /// Nodes to have what was committed before the recovery: one that is behind may serve nothing, and is asked at the end.
+    /// Waiting for nodes to reach the commit index from the start of recovery. A lagging node may
+    /// serve nothing, but the final reads query it.
     CatchingUp,
     Changes,
-    /// The time in which nothing is asked; so many changes were not answered.
+    /// The quiet period. The value is the number of final writes that failed.
     Rest(usize),
-    /// So many changes were not answered.
+    /// The final reads. The value is the number of final writes that failed.
     Reads(usize),
     Agreement,
-    LastWords,
-    /// Nothing to be in force any more, so that the record has every fault that struck.
+    FinalPoll,
+    /// Waiting for active faults to be healed, so that every injected fault is recorded.
     Calm,
 }
 
@@ -218,13 +223,14 @@ impl<'a> Phases<'a> {
         }
     }
 
-    /// Whether it is the nodes that are waited for: only then is looked what they say, and whether one ended.
+    /// Whether the current phase waits for the nodes. The driver must supply their statuses and
+    /// exits only then.
     pub(crate) fn awaits_nodes(&self) -> bool {
         use Awaited::{Agreement, CatchingUp, Health, LoadEnded, Recovery};
         matches!(self.awaited, Health | Recovery { .. } | LoadEnded | CatchingUp | Agreement)
     }
 
-    /// How far the fault phase has come, nanoseconds; `None`: it is another phase.
+    /// The time elapsed in the fault phase, or `None` in any other phase.
     pub(crate) fn faults_for_ns(&self, now_ns: u64) -> Option<u64> {
         match self.awaited {
             Awaited::Plan(origin_ns) => Some((now_ns - origin_ns).min(self.faults_ns())),
@@ -232,7 +238,7 @@ impl<'a> Phases<'a> {
         }
     }
 
-    /// Looks, and says what comes next.
+    /// Processes an observation and returns the next step.
     pub(crate) fn step(
         &mut self,
         sight: Sight,
@@ -244,7 +250,7 @@ impl<'a> Phases<'a> {
         if self.certain.is_none() && sight.certain.is_some() {
             self.certain = sight.certain;
             shared.work = Work::Nothing;
-            return self.order(Order::Relent, Awaited::Calm, now_ns + RELENT_DEADLINE_NS);
+            return self.order(Order::Relent, Awaited::Calm, now_ns + EARLY_HEAL_DEADLINE_NS);
         }
         let is_late = now_ns >= self.until_ns;
         let next = match self.awaited {
@@ -252,7 +258,7 @@ impl<'a> Phases<'a> {
                 self.log.begin("start", None, history);
                 Some(self.order(Order::Start, Awaited::Started, 0))
             }
-            // Starting may have deadlines of its own.
+            // Starting the nodes has its own timeouts.
             Awaited::Started => {
                 let until_ns = now_ns + self.tempo.starts_within_ms() * MILLISECOND;
                 (self.awaited, self.until_ns) = (Awaited::Health, until_ns);
@@ -260,8 +266,8 @@ impl<'a> Phases<'a> {
             }
             Awaited::Health => self.warm_up(&sight, is_late, shared, history),
             Awaited::Service => self.faults(now_ns, is_late, shared, history),
-            Awaited::Plan(origin_ns) => self.mend(&sight, origin_ns, is_late),
-            Awaited::Mending => self.recover(sight, shared, history),
+            Awaited::Plan(origin_ns) => self.heal_when_done(&sight, origin_ns, is_late),
+            Awaited::Healing => self.recover(sight, shared, history),
             Awaited::Recovery { was_healthy } => {
                 self.end_load(was_healthy, &sight, is_late, shared)
             }
@@ -271,29 +277,29 @@ impl<'a> Phases<'a> {
                 self.log.begin("final", None, history);
                 let until_ns = now_ns + self.tempo.recovers_within_ms() * MILLISECOND;
                 (self.awaited, self.until_ns) = (Awaited::CatchingUp, until_ns);
-                self.last_changes(&sight, false, shared)
+                self.final_writes(&sight, false, shared)
             }
-            Awaited::CatchingUp => self.last_changes(&sight, is_late, shared),
+            Awaited::CatchingUp => self.final_writes(&sight, is_late, shared),
             Awaited::Changes | Awaited::Reads(_) if is_late => {
                 let slow = format!(
-                    "changing and reading every key took longer than {} s",
+                    "the final writes and reads took longer than {} s",
                     self.plan.final_ms() / 1_000
                 );
                 self.log.incomplete.push(slow);
                 Some(self.quiesce(now_ns, shared, history))
             }
             Awaited::Changes | Awaited::Reads(_) if !sight.is_idle => {
-                self.hopeless(&sight).map(|reason| {
-                    self.log.incomplete.push(format!("at the end {reason}"));
+                self.give_up_reason(&sight).map(|reason| {
+                    self.log.incomplete.push(format!("in the final phase, {reason}"));
                     self.quiesce(now_ns, shared, history)
                 })
             }
             Awaited::Changes => {
                 let (unchanged, until_ns) = (unanswered(shared), now_ns + self.rest_ns);
                 (self.awaited, self.until_ns) = (Awaited::Rest(unchanged), until_ns);
-                self.last_reads(unchanged, now_ns, shared)
+                self.final_reads(unchanged, now_ns, shared)
             }
-            Awaited::Rest(unchanged) => self.last_reads(unchanged, now_ns, shared),
+            Awaited::Rest(unchanged) => self.final_reads(unchanged, now_ns, shared),
             Awaited::Reads(unchanged) => {
                 self.note_missing(unchanged, unanswered(shared));
                 Some(self.quiesce(now_ns, shared, history))
@@ -302,7 +308,7 @@ impl<'a> Phases<'a> {
                 let is_settled = sight.view.is_settled(sight.nodes.len(), now_ns);
                 self.poll(is_settled || !self.tells.applied, is_late)
             }
-            Awaited::LastWords => Some(Step::Over(Ending::Complete)),
+            Awaited::FinalPoll => Some(Step::Over(Ending::Complete)),
             Awaited::Calm => {
                 let signature = self.certain.clone().unwrap_or_default();
                 (is_late || sight.is_calm).then_some(Step::Over(Ending::Certain(signature)))
@@ -361,19 +367,19 @@ impl<'a> Phases<'a> {
             return Some(self.order(Order::Unleash, Awaited::Plan(now_ns), until_ns));
         }
         let within_s = self.tempo.starts_within_ms() / 1_000;
-        is_late.then(|| Step::Over(Ending::Environment(too_little(&shared.tally, within_s))))
+        is_late.then(|| Step::Over(Ending::Environment(warm_up_error(&shared.tally, within_s))))
     }
 
-    fn mend(&mut self, sight: &Sight, origin_ns: u64, is_late: bool) -> Option<Step> {
+    fn heal_when_done(&mut self, sight: &Sight, origin_ns: u64, is_late: bool) -> Option<Step> {
         if !self.is_cut_short
-            && let Some(reason) = self.hopeless(sight)
+            && let Some(reason) = self.give_up_reason(sight)
         {
             self.is_cut_short = true;
-            self.log.incomplete.push(format!("{reason}, so the rest of the faults was left out"));
+            self.log.incomplete.push(format!("{reason}, so the remaining faults were skipped"));
             return Some(self.order(Order::Relent, Awaited::Plan(origin_ns), self.until_ns));
         }
         if is_late && !sight.is_calm {
-            let cut = "the faults took too long and were cut short";
+            let cut = "the faults took too long and were stopped early";
             self.log.incomplete.push(cut.into());
         } else if !sight.is_calm {
             return None;
@@ -382,12 +388,12 @@ impl<'a> Phases<'a> {
         if sight.now_ns < end_ns && !self.is_cut_short {
             return Some(Step::Look { until_ns: end_ns });
         }
-        // Undoing has deadlines of its own.
-        Some(self.order(Order::Mend, Awaited::Mending, u64::MAX))
+        // Healing has its own timeouts.
+        Some(self.order(Order::Mend, Awaited::Healing, u64::MAX))
     }
 
-    /// Mostly nothing is in force any more. Where something is, undoing it may take longer than a cluster has for its
-    /// recovery, which is promised from the moment when nothing is.
+    /// Starts the recovery phase once healing has finished. Healing can take longer than the
+    /// recovery timeout, which applies only from the point when no fault is active.
     fn recover(
         &mut self,
         sight: Sight,
@@ -420,7 +426,7 @@ impl<'a> Phases<'a> {
         }
         let notes = &mut self.log.notes;
         if !is_healthy {
-            notes.push("not all nodes followed one leader after the last fault".into());
+            notes.push("the nodes did not agree on a leader after the last fault".into());
         }
         if !has_served {
             notes.push("too few operations succeeded after the last fault".into());
@@ -431,10 +437,11 @@ impl<'a> Phases<'a> {
         Some(self.order(Order::Work(None), Awaited::EndOfLoad, until_ns))
     }
 
-    fn last_changes(&mut self, sight: &Sight, is_late: bool, shared: &mut Shared) -> Option<Step> {
+    fn final_writes(&mut self, sight: &Sight, is_late: bool, shared: &mut Shared) -> Option<Step> {
         let (view, now_ns, committed) = (&sight.view, sight.now_ns, self.committed.unwrap_or(0));
         let members = view.belonging(sight.nodes.iter().copied(), now_ns);
-        // 0: it does not tell. Where nobody leads, nobody is brought up to date.
+        // A commit index of 0 means that the target does not report it. Without a leader, no node
+        // can catch up.
         let behind = view.fresh(now_ns).filter(|(node, status)| {
             let is_led = members.contains(node) && view.leader(now_ns).is_some();
             is_led && (1..committed).contains(&status.commit)
@@ -442,7 +449,8 @@ impl<'a> Phases<'a> {
         let within_s = self.tempo.recovers_within_ms() / 1_000;
         let behind = behind.map(|(node, NodeStatus { commit, .. })| {
             format!(
-                "{within_s} s after the load n{node} had committed {commit} of {committed} entries"
+                "{within_s} s after the workload stopped, n{node} had committed only {commit} of \
+                 {committed} entries"
             )
         });
         let behind: Vec<String> = behind.collect();
@@ -455,7 +463,7 @@ impl<'a> Phases<'a> {
         Some(self.sweep(changes, Awaited::Changes, now_ns, shared))
     }
 
-    /// Has all clients together perform a list of operations.
+    /// Shares a list of operations among all clients.
     fn sweep(
         &mut self,
         list: Vec<Operation>,
@@ -470,7 +478,7 @@ impl<'a> Phases<'a> {
         self.order(Order::Work(Some(FINAL_OPERATION_DEADLINE_NS)), next, until_ns)
     }
 
-    fn last_reads(&mut self, unchanged: usize, now_ns: u64, shared: &mut Shared) -> Option<Step> {
+    fn final_reads(&mut self, unchanged: usize, now_ns: u64, shared: &mut Shared) -> Option<Step> {
         if now_ns < self.until_ns {
             return None;
         }
@@ -482,14 +490,14 @@ impl<'a> Phases<'a> {
         match (unchanged, unread) {
             (0, 0) => {}
             (_, 0) => {
-                let note = format!("at the end {unchanged} keys could not be changed once more");
+                let note = format!("the final write failed for {unchanged} keys");
                 self.log.notes.push(note);
             }
             (0, _) => {
-                self.log.incomplete.push(format!("at the end {unread} keys could not be read"));
+                self.log.incomplete.push(format!("the final read failed for {unread} keys"));
             }
             _ => self.log.incomplete.push(format!(
-                "at the end {unchanged} keys could not be changed and {unread} could not be read"
+                "the final write failed for {unchanged} keys, and the final read for {unread}"
             )),
         }
     }
@@ -508,78 +516,78 @@ impl<'a> Phases<'a> {
     fn poll(&mut self, is_settled: bool, is_late: bool) -> Option<Step> {
         if is_late && !is_settled {
             self.log.notes.push(format!(
-                "the nodes had not applied the same {} s after the last operation",
+                "the nodes had not reached the same applied index {} s after the last operation",
                 self.quiesce_ns() / SECOND
             ));
         }
-        (is_late || is_settled).then(|| self.order(Order::Poll, Awaited::LastWords, 0))
+        (is_late || is_settled).then(|| self.order(Order::Poll, Awaited::FinalPoll, 0))
     }
 
-    /// Whether all nodes follow one leader, as far as they tell.
+    /// Whether all nodes follow one leader, as far as the target reports it.
     fn is_healthy(&self, sight: &Sight) -> bool {
         !self.tells.leads || sight.view.is_healthy(sight.nodes.len(), self.tells, sight.now_ns)
     }
 
-    /// Long enough to tell a follower that never catches up from one that is late.
+    /// Long enough to distinguish a stuck follower from a slow one.
     fn quiesce_ns(&self) -> u64 {
         let within_ms = self.plan.bounds.and_then(|bounds| bounds.leader_within_ms);
         let stuck_ns = within_ms.map_or(0, |within_ms| within_ms * MILLISECOND + SECOND);
         stuck_ns.max(self.tempo.settles_within_ms() * MILLISECOND)
     }
 
-    /// Why nothing more can come of the run: nobody is left who could serve, or nobody has for longer than any recovery takes.
-    fn hopeless(&self, sight: &Sight) -> Option<String> {
+    /// The reason to give up, if any: no majority is running, or nothing has succeeded for longer
+    /// than a recovery can take.
+    fn give_up_reason(&self, sight: &Sight) -> Option<String> {
         if sight.is_lost {
-            return Some(
-                "so many servers had ended by themselves that no majority was left".into(),
-            );
+            return Some("so many servers exited on their own that no majority was left".into());
         }
         let patience_ms = if matches!(self.awaited, Awaited::Plan(_)) {
             let longest_ms = self.plan.faults.iter().map(|fault| fault.duration_ms).max();
             longest_ms.unwrap_or(0) + 2 * self.tempo.recovers_within_ms()
         } else {
-            // Nothing is broken any more, and there was time to recover.
+            // All faults are healed, and the recovery time has already passed.
             self.tempo.settles_within_ms()
         };
         let silent_ms = (sight.now_ns - self.served.1) / MILLISECOND;
         (silent_ms >= patience_ms)
-            .then(|| format!("nothing was served for {} s", silent_ms / 1_000))
+            .then(|| format!("no operation succeeded for {} s", silent_ms / 1_000))
     }
 
     fn faults_ns(&self) -> u64 {
         self.plan.time_ms * MILLISECOND
     }
 
-    /// Whether every kind was ok as often since then as the plan's strength asks for.
+    /// Whether every kind of operation has succeeded as often in this phase as the plan requires.
     fn has_served(&self, shared: &Shared, minimum: impl Fn(&PhaseMinimum) -> u64) -> bool {
         let least = self.plan.requirements.operations_ok_min.values().map(minimum).max();
         shared.tally.has_served(&kinds(&self.plan.workload), &self.since, least.unwrap_or(0))
     }
 
     fn describe_unhealthy(&self, sight: &Sight) -> String {
-        let said = sight.nodes.iter().map(|node| match sight.view.answers.get(node) {
-            None => format!("n{node} never answered"),
+        let states = sight.nodes.iter().map(|node| match sight.view.answers.get(node) {
+            None => format!("n{node} never responded"),
             Some((_, status)) => format!("n{node} is {} in term {}", status.role, status.term),
         });
         format!(
-            "the cluster was not healthy within {} s: {}; see {}",
+            "the cluster did not become healthy within {} s: {}; see the node logs in {}",
             self.tempo.starts_within_ms() / 1_000,
-            said.collect::<Vec<_>>().join(", "),
+            states.collect::<Vec<_>>().join(", "),
             self.logs.display()
         )
     }
 }
 
-/// Why a run ends whose clients were not served.
-fn too_little(tally: &Tally, within_s: u64) -> String {
+/// The error for a cluster that served too few operations during warm-up.
+fn warm_up_error(tally: &Tally, within_s: u64) -> String {
     let counts = tally.counts.iter().map(|(kind, counts)| format!("{} ok {kind}", counts.ok));
     format!(
-        "the cluster did not serve enough operations of every kind within {within_s} s before the first fault: {}",
+        "too few operations succeeded in the {within_s} s before the first fault ({}); check the \
+         node logs, and the client section of the target file",
         counts.collect::<Vec<_>>().join(", ")
     )
 }
 
-/// How many operations of a list came to nothing. Where no client is left, all of it did.
+/// The number of listed operations that failed or were never started.
 fn unanswered(shared: &Shared) -> usize {
     let left = if let Work::List(list) = &shared.work { list.len() } else { 0 };
     shared.unanswered + left

@@ -1,4 +1,4 @@
-//! Runs of a cluster that is told what to be, on a clock of the test's own.
+//! Tests of the phases against a scripted cluster and a fake clock.
 
 use serde_json::Value;
 use whitewater_checker::event::Event;
@@ -8,29 +8,29 @@ use crate::plan::{PlanSettings, WorkloadPlan};
 use crate::tempo::Tempo;
 use crate::workload::Outcome;
 
-/// What a cluster is like, and what was done to it.
+/// The cluster's scripted behaviour, and the commands it received.
 struct Cluster {
     now_ns: u64,
     tells: Tells,
     never_healthy: bool,
     ended: Option<String>,
-    /// Clients get nothing from this phase on.
+    /// No operation succeeds from this phase on.
     serves_until: &'static str,
-    /// Clients do not rest in this phase.
+    /// Clients never become idle in this phase.
     busy_in: &'static str,
     is_calm: bool,
     is_lost: bool,
     trouble: Vec<String>,
-    /// In this phase a violation becomes certain.
+    /// A violation becomes certain in this phase.
     certain_in: Option<&'static str>,
     rest_ns: u64,
     tempo: Tempo,
     workload: &'static str,
     agrees: bool,
-    /// A second node has committed so much until then.
+    /// Adds a second node that stays at this commit index until this time.
     behind: Option<(u64, u64)>,
     orders: Vec<Order>,
-    told: Vec<Event>,
+    events: Vec<Event>,
 }
 
 impl Default for Cluster {
@@ -52,7 +52,7 @@ impl Default for Cluster {
             agrees: true,
             behind: None,
             orders: Vec::new(),
-            told: Vec::new(),
+            events: Vec::new(),
         }
     }
 }
@@ -61,7 +61,7 @@ struct History<'a>(&'a mut Cluster);
 
 impl HistoryWriter for History<'_> {
     fn event(&mut self, event: Event) -> u64 {
-        self.0.told.push(event);
+        self.0.events.push(event);
         self.0.now_ns
     }
 }
@@ -97,7 +97,7 @@ impl Cluster {
         }
     }
 
-    fn live(&mut self) -> (Ending, Log) {
+    fn execute(&mut self) -> (Ending, Log) {
         let plan = plan(self.workload);
         let mut shared = Shared::new(&plan.workload, plan.nodes);
         let mut phases = Phases::new(&plan, "logs".into(), self.tells, self.tempo);
@@ -118,7 +118,7 @@ impl Cluster {
             match phases.step(sight, &mut shared, &mut History(self)) {
                 Step::Do(order) => self.orders.push(order),
                 Step::Look { until_ns } => {
-                    assert!(until_ns > self.now_ns, "what is late is not waited for: {phase}");
+                    assert!(until_ns > self.now_ns, "a wait ends in the future: {phase}");
                     self.now_ns = until_ns.min(self.now_ns + 100 * MILLISECOND);
                 }
                 Step::Over(ending) => break ending,
@@ -129,7 +129,7 @@ impl Cluster {
     }
 
     fn facts(&self, f: &str) -> Vec<Value> {
-        self.told.iter().filter(|event| event.f == f).map(|event| event.value.clone()).collect()
+        self.events.iter().filter(|event| event.f == f).map(|event| event.value.clone()).collect()
     }
 }
 
@@ -157,7 +157,7 @@ fn plan(workload: &str) -> Plan {
 #[test]
 fn a_good_run_goes_through_every_phase_and_nothing_is_noted() {
     let mut cluster = Cluster::default();
-    let (ending, log) = cluster.live();
+    let (ending, log) = cluster.execute();
     assert_eq!(ending, Ending::Complete);
     let names: Vec<&str> = log.phases.iter().map(|(name, _)| name.as_str()).collect();
     assert_eq!(names, ["start", "warm-up", "faults", "recovery", "final", "quiesce"]);
@@ -168,82 +168,91 @@ fn a_good_run_goes_through_every_phase_and_nothing_is_noted() {
     let lists = [&log.unhealed, &log.incomplete, &log.notes];
     assert!(lists.iter().all(|list| list.is_empty()), "{lists:?}");
     assert_eq!(log.server_version, "9.9");
-    assert_eq!(log.phases[3].1 - log.phases[2].1, 20 * SECOND, "the faults take their time");
+    assert_eq!(
+        log.phases[3].1 - log.phases[2].1,
+        20 * SECOND,
+        "the fault phase has its planned length"
+    );
     assert_eq!(cluster.facts("end").len(), 1);
     assert_eq!(cluster.facts("phase")[3]["deadline_ms"], 10_000);
 }
 
 #[test]
-fn a_cluster_that_never_works_ends_the_run_and_the_reason_is_told() {
+fn a_cluster_that_never_works_ends_the_run_with_a_reason() {
     let mut sick = Cluster { never_healthy: true, ..Cluster::default() };
-    let (ending, log) = sick.live();
-    let reason = "the cluster was not healthy within 30 s: n1 is candidate in term 3; see logs";
+    let (ending, log) = sick.execute();
+    let reason = "the cluster did not become healthy within 30 s: n1 is candidate in term 3; see the node \
+         logs in logs";
     assert_eq!(ending, Ending::Environment(reason.into()));
     assert_eq!((log.phases.len(), sick.orders), (1, vec![Order::Start]));
     let ended = Some("n1 ended at once".to_owned());
     let mut dead = Cluster { never_healthy: true, ended, ..Cluster::default() };
-    assert_eq!(dead.live().0, Ending::Environment("n1 ended at once".into()));
-    assert_eq!(dead.now_ns, SECOND, "nobody waits for the dead");
+    assert_eq!(dead.execute().0, Ending::Environment("n1 ended at once".into()));
+    assert_eq!(dead.now_ns, SECOND, "the run does not wait for a dead node");
     let tells = Tells::default();
     let mut silent = Cluster { never_healthy: true, agrees: false, tells, ..Cluster::default() };
-    let (ending, log) = silent.live();
+    let (ending, log) = silent.execute();
     assert_eq!(
         (ending, log.notes.len()),
         (Ending::Complete, 0),
-        "nobody waits for what is not told"
+        "the run does not wait for unreported status fields"
     );
     let mut idle = Cluster { serves_until: "warm-up", ..Cluster::default() };
-    let (Ending::Environment(reason), _) = idle.live() else { panic!("it ended well") };
-    assert!(reason.contains("did not serve enough operations of every kind within 30 s"));
+    let (Ending::Environment(reason), _) = idle.execute() else { panic!("the run completed") };
+    assert!(reason.contains("too few operations succeeded in the 30 s before the first fault"));
     assert_eq!(idle.facts("environment")[0]["reason"], reason);
 }
 
 #[test]
-fn a_violation_that_is_certain_ends_the_run_once_nothing_is_in_force() {
+fn a_certain_violation_ends_the_run_after_healing() {
     let mut early = Cluster { certain_in: Some("faults"), ..Cluster::default() };
-    let (ending, log) = early.live();
+    let (ending, log) = early.execute();
     assert_eq!((&ending, ending.signal()), (&Ending::Certain("a/b".into()), None));
     assert_eq!(early.orders.last(), Some(&Order::Relent));
     assert_eq!(log.phases.last().map(|(name, _)| name.as_str()), Some("faults"));
     assert_eq!(early.facts("certain")[0]["signature"], "a/b");
     let mut stuck = Cluster { certain_in: Some("faults"), is_calm: false, ..Cluster::default() };
-    let (ending, log) = stuck.live();
-    assert_eq!(ending, Ending::Certain("a/b".into()), "what cannot be lifted holds nobody up");
-    assert_eq!(stuck.now_ns - log.phases[2].1, RELENT_DEADLINE_NS);
+    let (ending, log) = stuck.execute();
+    assert_eq!(
+        ending,
+        Ending::Certain("a/b".into()),
+        "a fault that cannot be healed does not block the run"
+    );
+    assert_eq!(stuck.now_ns - log.phases[2].1, EARLY_HEAL_DEADLINE_NS);
 }
 
 #[test]
-fn what_does_not_come_in_time_is_noted_and_the_run_goes_on() {
+fn timeouts_are_recorded_and_the_run_continues() {
     let trouble = vec!["n2: restart failed".to_owned()];
     let mut slow = Cluster { is_calm: false, agrees: false, trouble, ..Cluster::default() };
-    let (ending, log) = slow.live();
+    let (ending, log) = slow.execute();
     assert_eq!(ending, Ending::Complete);
-    assert_eq!(log.incomplete, ["the faults took too long and were cut short"]);
-    assert_eq!(log.notes, ["the nodes had not applied the same 10 s after the last operation"]);
+    assert_eq!(log.incomplete, ["the faults took too long and were stopped early"]);
+    assert_eq!(
+        log.notes,
+        ["the nodes had not reached the same applied index 10 s after the last operation"]
+    );
     assert_eq!(slow.facts("unhealed")[0]["trouble"], "n2: restart failed");
     assert_eq!(slow.facts("note").len(), 1);
 
     let mut mute = Cluster { serves_until: "recovery", ..Cluster::default() };
-    let (_, log) = mute.live();
+    let (_, log) = mute.execute();
     assert_eq!(log.notes, ["too few operations succeeded after the last fault"]);
     let missed = log.incomplete.concat();
-    assert!(
-        missed.contains("keys could not be changed and") && !missed.contains(" 0 "),
-        "{missed}"
-    );
+    assert!(missed.contains("keys, and the final read for") && !missed.contains(" 0"), "{missed}");
 
     let mut late = Cluster { busy_in: "final", ..Cluster::default() };
-    let (_, log) = late.live();
-    assert_eq!(log.incomplete, ["changing and reading every key took longer than 62 s"]);
+    let (_, log) = late.execute();
+    assert_eq!(log.incomplete, ["the final writes and reads took longer than 62 s"]);
 }
 
-/// Elections of some servers take longer than all of ours together.
+/// A single election of some servers takes longer than the bundled server's whole recovery timeout.
 #[test]
-fn a_cluster_has_as_long_to_serve_again_as_its_target_says_and_never_less_than_usual() {
+fn the_recovery_timeout_follows_the_target_and_has_a_minimum() {
     let usual = Tempo::default();
     let waited_ns = |tempo| {
         let mut mute = Cluster { serves_until: "recovery", tempo, ..Cluster::default() };
-        let (_, log) = mute.live();
+        let (_, log) = mute.execute();
         assert_eq!(log.notes, ["too few operations succeeded after the last fault"]);
         log.phases[4].1 - log.phases[3].1
     };
@@ -253,55 +262,60 @@ fn a_cluster_has_as_long_to_serve_again_as_its_target_says_and_never_less_than_u
 }
 
 #[test]
-fn a_run_that_nobody_can_serve_any_more_ends_early_and_says_why() {
+fn a_run_ends_early_if_the_cluster_cannot_serve() {
     let mut lost = Cluster { is_lost: true, ..Cluster::default() };
-    let (ending, log) = lost.live();
-    assert_eq!(ending, Ending::Complete, "it is judged");
+    let (ending, log) = lost.execute();
+    assert_eq!(ending, Ending::Complete, "the run is still checked");
+    assert!(log.incomplete[0].contains("no majority was left, so the remaining faults"), "{log:?}");
+    assert!(log.phases[3].1 - log.phases[2].1 < SECOND, "{:?}", log.phases);
+    // The limit is the longest fault plus twice the recovery timeout.
+    let mut mute = Cluster { serves_until: "faults", is_calm: false, ..Cluster::default() };
+    let (_, log) = mute.execute();
+    assert!(log.incomplete[0].starts_with("no operation succeeded for 2"), "{log:?}");
+    let mut mute = Cluster { serves_until: "recovery", busy_in: "final", ..Cluster::default() };
+    let (_, log) = mute.execute();
     assert!(
-        log.incomplete[0].contains("no majority was left, so the rest of the faults"),
+        log.incomplete[0].starts_with("in the final phase, no operation succeeded for 10"),
         "{log:?}"
     );
-    assert!(log.phases[3].1 - log.phases[2].1 < SECOND, "{:?}", log.phases);
-    // The longest fault and twice the time of a recovery.
-    let mut mute = Cluster { serves_until: "faults", is_calm: false, ..Cluster::default() };
-    let (_, log) = mute.live();
-    assert!(log.incomplete[0].starts_with("nothing was served for 2"), "{log:?}");
-    let mut mute = Cluster { serves_until: "recovery", busy_in: "final", ..Cluster::default() };
-    let (_, log) = mute.live();
-    assert!(log.incomplete[0].starts_with("at the end nothing was served for 10"), "{log:?}");
     assert!(log.phases[5].1 - log.phases[4].1 < 12 * SECOND, "{:?}", log.phases);
 }
 
-/// What a queue lost is seen by emptying it: where that cannot be done nothing was seen.
+/// Lost elements only show when the queue is drained, so an undrained queue proves nothing.
 #[test]
 fn a_queue_that_cannot_be_emptied_at_the_end_leaves_the_run_incomplete() {
     let mut mute = Cluster { serves_until: "final", workload: "queue", ..Cluster::default() };
-    let (_, log) = mute.live();
-    assert_eq!(log.incomplete, ["at the end 3 keys could not be read"]);
+    let (_, log) = mute.execute();
+    assert_eq!(log.incomplete, ["the final read failed for 3 keys"]);
     assert!(log.notes.is_empty(), "{:?}", log.notes);
 }
 
-/// Nodes that may be late are given time before what they show is compared.
+/// Lagging nodes get time to catch up before their values are compared.
 #[test]
-fn between_the_last_changes_and_the_last_reads_nodes_are_left_alone() {
+fn a_quiet_period_precedes_the_final_reads() {
     let ended_ns = |rest_ns| {
         let mut cluster = Cluster { rest_ns, ..Cluster::default() };
-        assert_eq!(cluster.live().0, Ending::Complete);
+        assert_eq!(cluster.execute().0, Ending::Complete);
         cluster.now_ns
     };
     assert_eq!(ended_ns(2 * SECOND), ended_ns(0) + 2 * SECOND);
 }
 
-/// PySyncObj finds where a follower's log differs by one entry at a time, and that follower serves nothing meanwhile.
+/// PySyncObj backtracks through a follower's log one entry at a time, and the follower serves
+/// nothing meanwhile.
 #[test]
-fn the_last_operations_wait_for_a_node_that_is_behind_as_long_as_a_recovery_may_take() {
+fn the_final_operations_wait_for_a_lagging_node() {
     let waited = |behind| {
-        let (_, log) = Cluster { behind: Some(behind), ..Cluster::default() }.live();
+        let (_, log) = Cluster { behind: Some(behind), ..Cluster::default() }.execute();
         (log.phases[4].1, log.phases[5].1 - log.phases[4].1, log.notes)
     };
     let (begun_ns, usual_ns, _) = waited((7, 0));
     assert_eq!(waited((3, begun_ns + 4 * SECOND)), (begun_ns, usual_ns + 4 * SECOND, vec![]));
-    let note = "10 s after the load n2 had committed 3 of 7 entries".to_owned();
+    let note = "10 s after the workload stopped, n2 had committed only 3 of 7 entries".to_owned();
     assert_eq!(waited((3, u64::MAX)), (begun_ns, usual_ns + 10 * SECOND, vec![note]));
-    assert_eq!(waited((0, u64::MAX)), (begun_ns, usual_ns, vec![]), "it does not tell");
+    assert_eq!(
+        waited((0, u64::MAX)),
+        (begun_ns, usual_ns, vec![]),
+        "the commit index is not reported"
+    );
 }

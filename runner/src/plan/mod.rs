@@ -1,10 +1,11 @@
-//! Everything random about a run, decided from its seed before it starts, and written to `plan.json`.
+//! The plan: every random choice of a run, derived from its seed before the run starts and saved as
+//! `plan.json`.
 //!
-//! A run executes a plan. The same seed and settings give the same plan on any machine with the same build; a
-//! plan file can be executed again with any later one. Real processes are not deterministic: two runs of one plan suffer
-//! the same faults at the same times, and interleave differently.
+//! With the same build, the same seed and settings give the same plan on any machine. Later builds
+//! can still execute a saved plan. Real processes are not deterministic, so two runs of one plan
+//! get the same faults at the same times but interleave differently.
 //!
-//! Pure: no clock, no file, no process.
+//! This module is pure: it uses no clock, file or process.
 
 pub(crate) mod requirements;
 mod scenes;
@@ -30,81 +31,79 @@ use crate::tempo::Tempo;
 pub(crate) use crate::workload::WorkloadPlan;
 pub(crate) use server_settings::{ELECTIONS, Elections, SEGMENT_BYTES, ServerSettings};
 
-/// How long a node is down in a rolling upgrade, milliseconds: less than an election takes, as an operator's restart is.
+/// How long a node is down during a rolling upgrade. Like a real restart, it is shorter than an
+/// election.
 const SWAP_DOWN_MS: u64 = 300;
-/// Time to come back and to catch up before the next thing happens, milliseconds.
+/// The time for a node to restart and catch up before the next step of the upgrade.
 const SWAPS_APART_MS: u64 = 1_500;
 
-/// A whole run, decided.
+/// The complete specification of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Plan {
-    /// [`SCHEMA_VERSION`]; plans from before versions have none.
+    /// [`SCHEMA_VERSION`], or 0 for a plan that predates versioning.
     #[serde(default)]
     pub(crate) schema_version: u32,
-    /// Where everything random comes from.
+    /// The seed for all random choices.
     pub(crate) seed: u64,
-    /// Number of nodes.
     pub(crate) nodes: u32,
-    /// Length of the fault phase, milliseconds.
+    /// The length of the fault phase.
     pub(crate) time_ms: u64,
-    /// What clients do.
     pub(crate) workload: WorkloadPlan,
-    /// The fault families asked for.
+    /// The requested fault families.
     pub(crate) families: Vec<String>,
-    /// Families that strike beside them, where nobody asked for any: what comes of them costs no pass.
+    /// Extra families, injected if the user requested none. A pass does not depend on them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) extras: Vec<String>,
-    /// What is done to the cluster, in order of time.
+    /// The faults, in time order.
     pub(crate) faults: Vec<PlannedFault>,
-    /// What must have happened for a pass to count.
+    /// The criteria that the run must meet to pass.
     pub(crate) requirements: Requirements,
-    /// Entries after which a node takes a snapshot; `None`: what is usual for the server.
+    /// The number of entries between snapshots, or `None` for the server's default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) snapshot_entries: Option<u64>,
-    /// What else the seed drew for the bundled server; `None`: what is usual.
+    /// The randomized settings of the bundled server, or `None` for its defaults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) server_settings: Option<ServerSettings>,
-    /// The server under test; `None`: the bundled one, which makes no difference to what is done.
+    /// The server under test, or `None` for the bundled one. This does not affect the faults or the
+    /// workload.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) target: Option<TargetOutline>,
-    /// Within which times the target is to work; `None`: it is not judged by that.
+    /// The target's timing guarantees. If `None`, they are not checked.
     #[serde(default, skip_serializing_if = "Option::is_none", alias = "promises")]
     pub(crate) bounds: Option<Promises>,
-    /// What the run is to come to beside being right.
+    /// The service-level objectives that the run must meet.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) objectives: Vec<Objective>,
-    /// The simulator strikes with nothing but the plan's faults. Real processes have the weather that they have.
+    /// Disables the simulator's background faults. This has no effect on real runs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_calm: bool,
 }
 
-/// What a plan is made from.
+/// The inputs from which a plan is generated.
 #[derive(Clone, Debug)]
 pub(crate) struct PlanSettings {
-    /// Where everything random comes from.
+    /// The seed for all random choices.
     pub(crate) seed: u64,
-    /// Number of nodes.
     pub(crate) nodes: u32,
-    /// Length of the fault phase, milliseconds.
+    /// The length of the fault phase.
     pub(crate) time_ms: u64,
-    /// What clients do.
     pub(crate) workload: WorkloadPlan,
-    /// The fault families asked for.
+    /// The requested fault families.
     pub(crate) families: Vec<String>,
-    /// Those that may strike beside them, as far as the cluster can have them.
+    /// Extra families to inject, if the cluster supports them.
     pub(crate) extras: Vec<String>,
-    /// Entries after which a node takes a snapshot; `None`: what is usual for the server.
+    /// The number of entries between snapshots, or `None` for the server's default.
     pub(crate) snapshot_entries: Option<u64>,
-    /// Whether it is known who leads, so that faults can be aimed at the leader and past it.
+    /// Whether the target reports its leader, so that faults can hit or spare it.
     pub(crate) is_led: bool,
-    /// How fast the server is.
+    /// The speed of the server.
     pub(crate) tempo: Tempo,
 }
 
 impl Plan {
-    /// How much longer than planned its faults may take, milliseconds: a loaded machine, faults that wait for a leader, and
-    /// servers that are down until they are back, however long that takes them.
+    /// How much longer than planned the faults may take. This allows for a loaded machine, waiting
+    /// for a leader, and slow restarts.
     pub(crate) fn overrun_ms(&self, tempo: Tempo) -> u64 {
         let is_down =
             |scope: Scope| matches!(scope, Scope::ProcessDown | Scope::Members | Scope::Disk);
@@ -113,20 +112,20 @@ impl Plan {
         20_000 + tempo.election_ms * self.faults.len() as u64 + tempo.restart_ms * restarts as u64
     }
 
-    /// How long the last reads may take, milliseconds: there are more of them after a longer run.
+    /// The time allowed for the final reads. A longer run has more keys to read.
     pub(crate) fn final_ms(&self) -> u64 {
         60_000 + self.time_ms / 10
     }
 
-    /// The same plan, which begins so much later: until then clients are served and nothing is broken.
+    /// Adds a fault-free period of `calm_ms` at the start of the plan.
     pub(crate) fn after_calm(mut self, calm_ms: u64) -> Self {
         self.time_ms += calm_ms;
         self.faults.iter_mut().for_each(|fault| fault.at_ms += calm_ms);
         self
     }
 
-    /// Decides a run. Refuses what cannot come to a pass: a time too short for every family asked for,
-    /// and a workload too small for what must succeed.
+    /// Generates a plan. Fails if the run could never pass: the time is too short for the requested
+    /// families, or the workload is too small for the required operations.
     pub(crate) fn new(settings: PlanSettings) -> Result<Self, String> {
         let PlanSettings { seed, nodes, time_ms, workload, families, snapshot_entries, .. } =
             settings;
@@ -137,10 +136,10 @@ impl Plan {
             return Err(too_short(time_ms, least_ms, cluster, &families));
         }
         let faults = schedule::faults(seed, cluster, time_ms, (&families, &settings.extras))?;
-        let strikes = |name: &String| {
+        let is_injected = |name: &String| {
             faults.iter().any(|it| find(&it.fault).is_some_and(|(family, _)| family.name == name))
         };
-        let extras = settings.extras.into_iter().filter(strikes).collect();
+        let extras = settings.extras.into_iter().filter(is_injected).collect();
         let requirements = requirements::of(&families, cluster, &workload, time_ms)?;
         requirements::reachable(&requirements, &workload, time_ms, settings.tempo)?;
         let schema_version = SCHEMA_VERSION;
@@ -165,8 +164,7 @@ impl Plan {
         Ok(plan)
     }
 
-    /// A plan of a file, judged by the families that it names: what these require is added where the file
-    /// does not say it itself.
+    /// Adds the requirements of the plan's families, unless the plan file already specifies them.
     pub(crate) fn judged_by_its_families(mut self) -> Result<Self, String> {
         let (nodes, is_led) = (self.nodes, self.is_led());
         let cluster = Known { nodes, is_led, tempo: Tempo::default() };
@@ -174,14 +172,14 @@ impl Plan {
         Ok(self)
     }
 
-    /// The same plan, which is asked for nothing beyond what its own faults and clients can show. So a plan that was
-    /// made smaller passes where the server is right.
+    /// Lowers the requirements to those that this plan's faults and clients can meet, so that a
+    /// shrunk plan passes on a correct server.
     pub(crate) fn requiring_what_it_has(self) -> Self {
         let requirements = requirements::of_itself(&self);
         Self { requirements, ..self }
     }
 
-    /// The same plan for this target: without what strikes beside it that the target cannot have.
+    /// Removes the extra families that the target does not support, and their faults.
     pub(crate) fn without_extras(mut self, is_lacking: impl Fn(&str) -> bool) -> Self {
         let dropped: Vec<String> = self.extras.extract_if(.., |name| is_lacking(name)).collect();
         let is_of = |fault: &PlannedFault, name: &String| {
@@ -191,23 +189,23 @@ impl Plan {
         self
     }
 
-    /// The same plan, for a target that is to work within these times.
+    /// Sets the timing guarantees to check.
     pub(crate) fn within(self, bounds: Option<Promises>) -> Self {
         Self { bounds, ..self }
     }
 
-    /// What its servers promise, which would promise this with their usual settings.
+    /// Adjusts the server's default timing guarantees for this plan's server settings.
     pub(crate) fn bounding(&self, usual: Promises) -> Promises {
         self.server_settings.map_or(usual, |own| own.bounding(usual))
     }
 
-    /// The same plan, for this target.
+    /// Sets the target.
     pub(crate) fn against(self, target: TargetOutline) -> Self {
         Self { target: Some(target), ..self }
     }
 
-    /// A rolling upgrade, and the way back where there is one: the same plan, in which every node in its turn is started
-    /// again as the other build so often, with the plan's own faults in between. It lasts as long as that takes.
+    /// Turns the plan into a rolling upgrade. Each node in turn switches builds `times` times, with
+    /// the plan's own faults in between. The plan's length becomes the time that this takes.
     pub(crate) fn rolling(mut self, times: u32) -> Self {
         let own = std::mem::take(&mut self.faults);
         let swaps = u64::from(self.nodes * times);
@@ -239,7 +237,6 @@ impl Plan {
         self.requiring_what_it_has()
     }
 
-    /// How big it is.
     pub(crate) fn size(&self) -> Size {
         Size {
             faults: self.faults.len(),
@@ -250,12 +247,12 @@ impl Plan {
         }
     }
 
-    /// Whether it is known who leads.
+    /// Whether the target reports its leader.
     pub(crate) fn is_led(&self) -> bool {
         self.target.as_ref().is_none_or(|target| target.tells_leader)
     }
 
-    /// The same plan with these objectives beside its own.
+    /// Adds service-level objectives.
     pub(crate) fn aiming_at(mut self, objectives: &[Objective]) -> Self {
         for objective in objectives {
             if !self.objectives.contains(objective) {
@@ -265,35 +262,36 @@ impl Plan {
         self
     }
 
-    /// The plan of a file.
+    /// Parses a plan file.
     ///
     /// # Errors
-    /// What is wrong with it, in words.
+    /// Returns a message that describes the problem.
     pub(crate) fn of_json(bytes: &[u8]) -> Result<Self, String> {
         if bytes.iter().all(u8::is_ascii_whitespace) {
-            return Err("it is empty".into());
+            return Err("the file is empty".into());
         }
-        let text = str::from_utf8(bytes).map_err(|_| "it is no text in UTF-8".to_owned())?;
+        let text = str::from_utf8(bytes).map_err(|_| "not valid UTF-8".to_owned())?;
         let text = text.trim_start_matches('\u{feff}');
         let json: Value = serde_json::from_str(text).map_err(|error| {
-            let what = if error.is_eof() { "it ends too early" } else { "it is not JSON" };
-            format!("{what}, at line {} column {}", error.line(), error.column())
+            let label = if error.is_eof() { "unexpected end of file" } else { "invalid JSON" };
+            format!("{label} at line {} column {}", error.line(), error.column())
         })?;
         if !json.is_object() {
-            return Err("it is not one JSON object".into());
+            return Err("expected a single JSON object".into());
         }
-        // The version first: a newer form need not be one that this build can read.
+        // Check the version first, because this build may be unable to parse a newer format.
         if let Some(newer) = Newer::in_json(SCHEMA_VERSION, text.as_bytes()) {
             return Err(newer.to_string());
         }
         check_numbers("", &json)?;
         let plan: Self =
-            serde_json::from_str(text).map_err(|error| in_words(&error.to_string()))?;
-        // What is older has all of today's fields or their defaults: from here on it is a plan of today.
+            serde_json::from_str(text).map_err(|error| reword_type_error(&error.to_string()))?;
+        // Missing fields of older plans have defaults, so the result is a plan of the current
+        // version.
         Ok(Self { schema_version: SCHEMA_VERSION, ..plan })
     }
 
-    /// Refuses what cannot be executed; says what and where.
+    /// Checks that the plan can be executed. The error names the invalid field.
     pub(crate) fn validate(&self) -> Result<(), String> {
         let limits = [
             ("nodes", u64::from(self.nodes), 1, NODES_MAX),
@@ -303,17 +301,22 @@ impl Plan {
         ];
         for (field, value, least, most) in limits {
             if !(least..=most).contains(&value) {
-                return Err(format!("{field} is {value}, which must be {least} to {most}"));
+                return Err(format!("{field} is {value}, but must be from {least} to {most}"));
             }
         }
         self.workload.validate()?;
         self.server_settings.map_or(Ok(()), ServerSettings::validate)?;
         self.faults.iter().enumerate().try_for_each(|(at, planned)| {
-            let (family, fault) = find(&planned.fault)
-                .ok_or_else(|| format!("faults[{at}].fault `{}` is not known", planned.fault))?;
+            let (family, fault) = find(&planned.fault).ok_or_else(|| {
+                format!(
+                    "faults[{at}].fault `{}` is unknown; `whitewater faults` lists the valid \
+                     names",
+                    planned.fault
+                )
+            })?;
             if fault.nodes_min() > self.nodes {
                 return Err(format!(
-                    "faults[{at}] `{}` needs {} nodes, the plan has {}",
+                    "faults[{at}] `{}` needs {} nodes, but the plan has {}",
                     planned.fault,
                     fault.nodes_min(),
                     self.nodes
@@ -325,7 +328,7 @@ impl Plan {
             let mut named = self.families.iter().chain(&self.extras);
             if !named.any(|name| name == family.name) {
                 return Err(format!(
-                    "faults[{at}] `{}` is of the family `{}`, which `families` does not name",
+                    "faults[{at}] `{}` belongs to the family `{}`; add that to `families`",
                     planned.fault, family.name
                 ));
             }
@@ -334,14 +337,14 @@ impl Plan {
     }
 }
 
-/// How big a plan is, in the numbers that a reader compares: `12 faults, 5 nodes, 10 clients, 20 keys, 20 s`.
+/// The size of a plan, displayed as `12 faults, 5 nodes, 10 clients, 20 keys, 20 s`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Size {
     pub(crate) faults: usize,
     pub(crate) nodes: u32,
     pub(crate) clients: u32,
     pub(crate) keys: u32,
-    /// Length of the fault phase.
+    /// The length of the fault phase.
     pub(crate) time_ms: u64,
 }
 
@@ -353,37 +356,39 @@ impl fmt::Display for Size {
             (self.clients.into(), "client"),
             (self.keys.into(), "key"),
         ];
-        for (count, what) in counts {
+        for (count, label) in counts {
             let plural = if count == 1 { "" } else { "s" };
-            write!(f, "{count} {what}{plural}, ")?;
+            write!(f, "{count} {label}{plural}, ")?;
         }
         write!(f, "{} s", self.time_ms.div_ceil(100) as f64 / 10.0)
     }
 }
 
-/// What is known of a cluster when a plan is made for it.
+/// The properties of a cluster that planning depends on.
 #[derive(Clone, Copy, Debug)]
 struct Known {
     nodes: u32,
-    /// Whether its nodes will tell who leads.
+    /// Whether the target reports its leader.
     is_led: bool,
     tempo: Tempo,
 }
 
 impl Known {
-    /// Whether its elections take longer than ours.
+    /// Whether elections take longer than the bundled server's.
     fn is_slow(self) -> bool {
         self.tempo.election_ms > Tempo::default().election_ms
     }
 
-    /// What is so long with our server's usual settings, and shorter where elections are.
+    /// Scales down a duration chosen for the bundled server's defaults, if this cluster's elections
+    /// are faster.
     fn at_its_pace_ms(self, usual_ms: u64) -> u64 {
         let usual = Tempo::default().election_ms;
         usual_ms * self.tempo.election_ms.min(usual) / usual
     }
 }
 
-/// Refuses numbers that a run cannot reckon with, by name: `faults[0].duration_ms`.
+/// Rejects numbers that are out of range. The error names the field, such as
+/// `faults[0].duration_ms`.
 fn check_numbers(name: &str, value: &Value) -> Result<(), String> {
     match value {
         Value::Object(fields) => fields.iter().try_for_each(|(field, value)| {
@@ -402,45 +407,43 @@ fn check_numbers(name: &str, value: &Value) -> Result<(), String> {
             };
             match number.as_u64().filter(|it| *it <= most) {
                 Some(_) => Ok(()),
-                None => {
-                    Err(format!("{name} is {number}, which must be a whole number up to {most}"))
-                }
+                None => Err(format!("{name} is {number}, but must be a whole number up to {most}")),
             }
         }
         Value::Null | Value::Bool(_) | Value::String(_) => Ok(()),
     }
 }
 
-/// serde's words for a value of another kind, without the names of Rust's types.
-fn in_words(error: &str) -> String {
+/// Rewords serde's type errors in JSON terms.
+fn reword_type_error(error: &str) -> String {
     let names = [
         ("expected struct ", "expected an object: "),
         ("expected u32", "expected a whole number"),
         ("expected u64", "expected a whole number"),
         ("expected a sequence", "expected an array"),
         ("expected a map", "expected an object"),
-        ("invalid type: map", "an object stands there"),
-        ("invalid type: sequence", "an array stands there"),
-        ("invalid type: ", "a value of another kind stands there: "),
+        ("invalid type: map", "found an object"),
+        ("invalid type: sequence", "found an array"),
+        ("invalid type: ", "found "),
     ];
     names.into_iter().fold(error.to_owned(), |text, (theirs, ours)| text.replace(theirs, ours))
 }
 
-/// Why a run of this length is refused, and the least length in hundredths of a second.
+/// The error for a fault phase that is too short. It gives the minimum, rounded up to 10 ms.
 fn too_short(time_ms: u64, least_ms: u64, cluster: Known, families: &[String]) -> String {
     let shown = |ms: u64| format!("{}", ms as f64 / 1000.0);
     let election = match cluster.tempo == Tempo::default() {
         true => String::new(),
         false => {
             format!(
-                ", once for as long as an election takes ({}s)",
+                ", and one fault must outlast an election ({}s)",
                 shown(cluster.tempo.election_ms)
             )
         }
     };
     format!(
-        "--time {}s is too short for {} on {} nodes: to strike with each, hitting and sparing the \
-         leader where that can be{election}, the least --time is {}s",
+        "--time {}s is too short for {} on {} nodes: each family must both hit and spare the \
+         leader, if possible{election}; use at least --time {}s",
         shown(time_ms),
         families.join(", "),
         cluster.nodes,
@@ -448,13 +451,13 @@ fn too_short(time_ms: u64, least_ms: u64, cluster: Known, families: &[String]) -
     )
 }
 
-/// More nodes than anyone runs on one machine, few enough for the proxies.
+/// More nodes than anyone needs on one machine, and few enough for the proxies.
 pub(crate) const NODES_MAX: u64 = 15;
-/// A proxy per client and node: 15 times this many listeners at most.
+/// Each pair of client and node has its own proxy, so there are up to 15 times this many listeners.
 pub(crate) const CLIENTS_MAX: u64 = 200;
-/// Thirty years: longer than any run, and some of them together are no more than a clock of nanoseconds can have.
+/// About thirty years: longer than any run, yet a sum of several still fits in a nanosecond clock.
 const MS_MAX: u64 = 1_000_000_000_000;
-/// More than a run can do of anything.
+/// Higher than any count that a run can reach.
 const COUNT_MAX: u64 = 4_000_000_000;
-/// Keys in use at a time.
+/// The maximum number of keys in use at a time.
 pub(crate) const KEYS_MAX: u64 = 100_000;

@@ -1,4 +1,5 @@
-//! What a run must have seen, derived from what was asked for: never from what happened to be planned.
+//! The pass criteria of a run. They are derived from the user's settings, never from the schedule
+//! that happened to be generated.
 
 use std::collections::BTreeMap;
 
@@ -9,22 +10,22 @@ use crate::nemesis::find;
 use crate::tempo::Tempo;
 use crate::workload::{self, Habit};
 
-/// Ok operations of each kind before the first fault and after the last: enough to know that the
-/// workload works at all.
+/// The successful operations of each kind required before the first fault and after the last. This
+/// is enough to show that the workload works.
 const EDGE_MINIMUM: u64 = 20;
-/// Of the operations asked for in the fault phase, one in this many must have succeeded: below it the
-/// cluster was down most of the time and little was tested.
+/// At least one in this many requested operations must succeed during the fault phase. Otherwise
+/// the cluster was mostly down, and little was tested.
 const DURING_SHARE: u64 = 20;
-/// The least and the most that is asked of the fault phase.
+/// The lower and upper limits on the minimum for the fault phase.
 const DURING_LIMITS: (u64, u64) = (20, 500);
-/// What `--rate 0` is taken to mean here.
+/// The rate assumed for `--rate 0`.
 const RATE_ASSUMED: u64 = 500;
 
-/// Of the changes offered, so many in a hundred can be counted on: faults take a part of the time, and of
-/// the cas some lose a race.
-const COUNTED_ON_PERCENT: u64 = 50;
+/// The percentage of attempted operations that can be expected to succeed. Faults take up some of
+/// the time, and some CAS operations lose a race.
+const EXPECTED_OK_PERCENT: u64 = 50;
 
-/// The requirements of a plan for these families.
+/// The requirements for a plan with these families.
 pub(super) fn of(
     families: &[String],
     cluster: Known,
@@ -32,10 +33,10 @@ pub(super) fn of(
     time_ms: u64,
 ) -> Result<Requirements, String> {
     let rate = if workload.rate == 0 { RATE_ASSUMED } else { u64::from(workload.rate) };
-    let asked = rate * time_ms / 1000;
+    let load = rate * time_ms / 1000;
     let mut operations_ok_min = BTreeMap::new();
     for (kind, percent) in workload::kinds(workload) {
-        let during = asked * u64::from(percent) / 100 / DURING_SHARE;
+        let during = load * u64::from(percent) / 100 / DURING_SHARE;
         let minimum = PhaseMinimum {
             before: EDGE_MINIMUM,
             during: during.clamp(DURING_LIMITS.0, DURING_LIMITS.1),
@@ -50,7 +51,8 @@ pub(super) fn of(
     Ok(requirements)
 }
 
-/// What a plan that was made smaller can show: its own faults, and a part of what its clients ask for.
+/// The requirements that a shrunk plan can meet: its own faults, and a share of its clients'
+/// operations.
 pub(super) fn of_itself(plan: &Plan) -> Requirements {
     let workload = &plan.workload;
     let rate = if workload.rate == 0 { RATE_ASSUMED } else { u64::from(workload.rate) };
@@ -65,9 +67,9 @@ pub(super) fn of_itself(plan: &Plan) -> Requirements {
     };
     let kinds = workload::kinds(workload).into_iter();
     let mut families: BTreeMap<String, FamilyMinimum> = BTreeMap::new();
-    let struck = plan.faults.iter().filter_map(|planned| find(&planned.fault));
+    let injected = plan.faults.iter().filter_map(|planned| find(&planned.fault));
     let is_extra = |name: &str| plan.extras.iter().any(|extra| extra == name);
-    for (family, fault) in struck.filter(|(family, _)| !is_extra(family.name)) {
+    for (family, fault) in injected.filter(|(family, _)| !is_extra(family.name)) {
         let own = families.entry(family.name.to_owned()).or_default();
         own.leader_hit |= fault.victims.has_leader == Some(true);
         own.leader_spared |= fault.victims.has_leader == Some(false);
@@ -82,7 +84,7 @@ pub(super) fn of_itself(plan: &Plan) -> Requirements {
     }
 }
 
-/// Adds what these families require and the requirements do not name yet.
+/// Adds any missing requirements of these families.
 pub(super) fn complete(
     requirements: &mut Requirements,
     families: &[String],
@@ -99,18 +101,18 @@ pub(super) fn complete(
     Ok(())
 }
 
-/// Refuses a workload that cannot come to what is required of it, with the numbers.
+/// Fails if the workload is too small to meet the requirements.
 pub(super) fn reachable(
     requirements: &Requirements,
     workload: &WorkloadPlan,
     time_ms: u64,
     tempo: Tempo,
 ) -> Result<(), String> {
-    // As fast as they are answered: how fast that is, nobody knows beforehand.
+    // Without a rate limit, the throughput is not known in advance.
     if workload.rate == 0 {
         return Ok(());
     }
-    let asked = Asked::of(workload);
+    let load = LoadSettings::of(workload);
     let mut needs = Vec::new();
     for (kind, percent) in workload::kinds(workload) {
         let Some(minimum) = requirements.operations_ok_min.get(kind) else { continue };
@@ -123,106 +125,108 @@ pub(super) fn reachable(
             needs.push(Need { kind, percent, when, least, within_ms });
         }
     }
-    // The one that comes to the smallest part, in thousandths, of what is needed.
-    let part = |need: &&Need| need.counted_on(asked) * 1000 / need.least.max(1);
-    match needs.iter().filter(|need| !need.is_met(asked)).min_by_key(part) {
+    // Report the need with the largest relative shortfall.
+    let part = |need: &&Need| need.expected_ok(load) * 1000 / need.least.max(1);
+    match needs.iter().filter(|need| !need.is_met(load)).min_by_key(part) {
         None => Ok(()),
-        Some(worst) => Err(worst.refusal(asked, &needs)),
+        Some(worst) => Err(worst.error_message(load, &needs)),
     }
 }
 
-/// The settings by which clients come to what is needed.
+/// The workload settings that determine how many operations are attempted.
 #[derive(Clone, Copy, Debug)]
-struct Asked {
+struct LoadSettings {
     rate: u32,
     clients: u32,
     keys: u32,
 }
 
-impl Asked {
+impl LoadSettings {
     fn of(workload: &WorkloadPlan) -> Self {
         Self { rate: workload.rate, clients: workload.clients, keys: workload.keys }
     }
 
-    /// Clients that change something; the others keep to a node and only read.
-    fn changing(&self) -> u64 {
+    /// The number of clients that write. The others are pinned to a node and only read.
+    fn writers(&self) -> u64 {
         (0..self.clients).filter(|it| !Habit::of(*it, 1).only_reads()).count() as u64
     }
 }
 
-/// What a kind of operation needs in one part of a run.
+/// The required successes of one kind of operation in one phase.
 struct Need {
     kind: &'static str,
-    /// Its share of what a client that changes something does.
+    /// This kind's share of a writing client's operations.
     percent: u32,
     when: &'static str,
     least: u64,
     within_ms: u64,
 }
 
-/// Far above what any client of ours asks in a second.
+/// Far above any rate that the clients can reach.
 const RATE_MAX: u32 = 1_000_000;
-/// A client does one thing after the other, each of them a flush of a majority's disks: so many a second are
-/// counted on.
+/// The operations per second expected from one client. A client works sequentially, and each write
+/// waits for an fsync on a majority.
 const RATE_PER_CLIENT: u64 = 100;
 
 impl Need {
-    /// Operations of the kind that clients begin within the time. Clients that keep to a node change nothing.
-    fn offered(&self, asked: Asked) -> u64 {
-        let clients = u64::from(asked.clients.max(1));
-        let changing = asked.changing();
-        let rate = u64::from(asked.rate).min(clients * RATE_PER_CLIENT);
+    /// The number of operations of this kind that clients attempt in the phase. Pinned clients only
+    /// read.
+    fn offered(&self, load: LoadSettings) -> u64 {
+        let clients = u64::from(load.clients.max(1));
+        let writers = load.writers();
+        let rate = u64::from(load.rate).min(clients * RATE_PER_CLIENT);
         let share = match self.kind {
-            "read" => changing * u64::from(self.percent) + (clients - changing) * 100,
-            _ => changing * u64::from(self.percent),
+            "read" => writers * u64::from(self.percent) + (clients - writers) * 100,
+            _ => writers * u64::from(self.percent),
         };
         rate * self.within_ms * share / clients / 100 / 1000
     }
 
-    /// Of these, so many can be counted on. A cas loses against whoever changes its key between the last value that
-    /// was seen and its own turn: one of the other clients, while it works and while its value is learned.
-    fn counted_on(&self, asked: Asked) -> u64 {
-        let counted = self.offered(asked) * COUNTED_ON_PERCENT / 100;
+    /// The number of those that can be expected to succeed. A CAS fails if another client changes
+    /// the key first, either during the CAS or while the expected value is being read.
+    fn expected_ok(&self, load: LoadSettings) -> u64 {
+        let counted = self.offered(load) * EXPECTED_OK_PERCENT / 100;
         if self.kind != "cas" {
             return counted;
         }
-        let keys = u64::from(asked.keys);
-        let rivals = 2 * asked.changing().saturating_sub(1);
+        let keys = u64::from(load.keys);
+        let rivals = 2 * load.writers().saturating_sub(1);
         counted * keys / (keys + rivals).max(1)
     }
 
-    fn is_met(&self, asked: Asked) -> bool {
-        self.counted_on(asked) >= self.least
+    fn is_met(&self, load: LoadSettings) -> bool {
+        self.expected_ok(load) >= self.least
     }
 
-    /// The numbers, and each setting that alone would do for all that is needed.
-    fn refusal(&self, asked: Asked, needs: &[Need]) -> String {
-        let are_met = |asked| needs.iter().all(|need| need.is_met(asked));
-        let rate = (1..RATE_MAX).find(|rate| are_met(Asked { rate: *rate, ..asked }));
+    /// The error message, with the numbers and each single setting that would meet all needs.
+    fn error_message(&self, load: LoadSettings, needs: &[Need]) -> String {
+        let are_met = |load| needs.iter().all(|need| need.is_met(load));
+        let rate = (1..RATE_MAX).find(|rate| are_met(LoadSettings { rate: *rate, ..load }));
         let limit = |most: u64| 1..=u32::try_from(most).unwrap_or(u32::MAX);
-        let mut clients = limit(CLIENTS_MAX).skip_while(|clients| *clients <= asked.clients);
-        let clients = clients.find(|clients| are_met(Asked { clients: *clients, ..asked }));
-        let keys = limit(KEYS_MAX).find(|keys| are_met(Asked { keys: *keys, ..asked }));
+        let mut clients = limit(CLIENTS_MAX).skip_while(|clients| *clients <= load.clients);
+        let clients = clients.find(|clients| are_met(LoadSettings { clients: *clients, ..load }));
+        let keys = limit(KEYS_MAX).find(|keys| are_met(LoadSettings { keys: *keys, ..load }));
         let ways = [("--rate", rate), ("--clients", clients), ("--keys", keys)];
         let ways: Vec<String> = ways
             .into_iter()
-            .filter_map(|(flag, least)| Some(format!("the least {flag} for this is {}", least?)))
+            .filter_map(|(flag, least)| Some(format!("at least {flag} {}", least?)))
             .collect();
         let ways = match ways.is_empty() {
-            true => "give more of each, or a longer --time".to_owned(),
+            true => "higher values for all three, or a longer --time".to_owned(),
             false => ways.join(", or "),
         };
         format!(
-            "--rate {} with {} clients on {} keys offers {} {} operations in the {} s {}, of which {} can be counted \
-             on; {} must succeed for a pass to mean something; {ways}",
-            asked.rate,
-            asked.clients,
-            asked.keys,
-            self.offered(asked),
+            "the workload is too small: --rate {} with {} clients on {} keys attempts {} {} \
+             operations in the {} s {}, and about {} can be expected to succeed, but a pass needs \
+             {}; use {ways}",
+            load.rate,
+            load.clients,
+            load.keys,
+            self.offered(load),
             self.kind,
             self.within_ms as f64 / 1000.0,
             self.when,
-            self.counted_on(asked),
+            self.expected_ok(load),
             self.least,
         )
     }

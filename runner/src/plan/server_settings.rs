@@ -1,5 +1,5 @@
-//! How the bundled server is set up where nobody says: every seed draws it, because bugs hide in what usual settings seldom
-//! do.
+//! Randomized settings for the bundled server, used unless the user specifies any. Each seed gets
+//! its own, because bugs hide in code paths that the default settings rarely reach.
 
 use std::ffi::OsString;
 
@@ -10,44 +10,47 @@ use whitewater_checker::Promises;
 use crate::dice::Dice;
 use crate::tempo::Tempo;
 
-/// Separates this part's draws from the others'.
+/// The RNG stream for server settings.
 const PURPOSE: u64 = 3;
 
-/// Settings that a seed drew.
+/// The server settings generated from a seed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ServerSettings {
-    /// Entries after which a node takes a snapshot: so few that one that was away has to be sent one.
+    /// The entries between snapshots. It is small, so that a node that was down needs a snapshot.
     snapshot_entries: u64,
-    /// The next node takes so many times more, and so on up to [`INTERVALS`]: who has a long log comes back with what a
-    /// snapshot would have covered.
+    /// Each successive node multiplies that interval by this factor, cycling after [`INTERVALS`]
+    /// nodes. A node with a long log then returns with entries that the others have compacted.
     #[serde(default = "once", skip_serializing_if = "is_once")]
     snapshot_entries_times: u64,
-    /// Bytes of a chunk of it: one that is sent comes in many.
+    /// The snapshot chunk size. It is small, so that a snapshot takes many chunks.
     pub(crate) snapshot_chunk_bytes: u64,
-    /// Bytes of a file of the log: so few that another one is begun within seconds; `None`: as many as usual.
+    /// The log segment size. It is small, so that a new segment starts within seconds. `None` means
+    /// the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) segment_bytes: Option<u64>,
-    /// The shortest time without a leader before a node campaigns, milliseconds.
+    /// The minimum election timeout.
     #[serde(default = "usual_min_ms", skip_serializing_if = "is_usual_min")]
     pub(crate) election_timeout_min_ms: u64,
-    /// The longest: the closer to the shortest, the more votes are split.
+    /// The maximum election timeout. The closer it is to the minimum, the more often votes are
+    /// split.
     pub(crate) election_timeout_max_ms: u64,
     #[serde(default, skip_serializing_if = "Elections::is_usual")]
     pub(crate) elections: Elections,
 }
 
-/// What keeps elections from disturbing a leader. Safety needs none of it, and it hides bugs of voting: few candidates get as
-/// far as to be voted for.
+/// The protections against disruptive elections. Safety does not depend on them, but they hide
+/// voting bugs, because few candidates get as far as a real vote.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Elections {
-    /// A trial comes first, nobody votes within a leader's lease, and a leader without a quorum steps down
+    /// Pre-vote and CheckQuorum: no node votes during a leader's lease, and a leader without a
+    /// quorum steps down
     #[default]
     PreVote,
-    /// The same without trials
+    /// CheckQuorum and leases, without pre-vote
     CheckQuorum,
-    /// None of it: Figure 2 of the Raft paper
+    /// Neither, as in Figure 2 of the Raft paper
     Plain,
 }
 
@@ -65,15 +68,15 @@ impl Elections {
     }
 }
 
-/// Names the kind of [`Elections`].
+/// The environment variable that selects [`Elections`].
 pub(crate) const ELECTIONS: &str = "WHITEWATER_ELECTIONS";
-/// Names the bytes of a file of the log.
+/// The environment variable that sets the log segment size.
 pub(crate) const SEGMENT_BYTES: &str = "WHITEWATER_SEGMENT_BYTES";
-/// So many intervals between snapshots there are in one cluster.
+/// The number of different snapshot intervals in one cluster.
 const INTERVALS: u32 = 4;
-/// The timeouts of plans that do not say the shortest.
+/// The minimum election timeout for plans that do not specify one.
 const USUAL_MIN_MS: u64 = 300;
-/// The least that is drawn: three heartbeats.
+/// The minimum election timeout in generated settings: three heartbeats.
 const TIMEOUT_MIN_MS: u64 = 150;
 
 const fn once() -> u64 {
@@ -93,20 +96,21 @@ fn is_usual_min(ms: &u64) -> bool {
 }
 
 impl ServerSettings {
-    /// The server's own, whatever is drawn.
+    /// The server's heartbeat interval, which is not randomized.
     pub(crate) const HEARTBEAT_MS: u64 = 50;
 
-    /// Those of a seed. Elections take half of the usual time, so that twice as much happens in a run.
+    /// Generates settings from a seed. Elections take half the default time, so twice as much
+    /// happens in a run.
     pub(crate) fn of(seed: u64) -> Self {
-        let mut dice = Dice::new(seed, PURPOSE);
+        let mut rng = Dice::new(seed, PURPOSE);
         Self {
-            snapshot_entries: 50 << dice.below(3),
+            snapshot_entries: 50 << rng.below(3),
             snapshot_entries_times: 4,
-            snapshot_chunk_bytes: 64 << dice.below(5),
-            segment_bytes: Some(32 << 10 << dice.below(3)),
+            snapshot_chunk_bytes: 64 << rng.below(5),
+            segment_bytes: Some(32 << 10 << rng.below(3)),
             election_timeout_min_ms: TIMEOUT_MIN_MS,
-            election_timeout_max_ms: TIMEOUT_MIN_MS * [4, 4, 3][dice.index(3)] / 2,
-            elections: match dice.below(8) {
+            election_timeout_max_ms: TIMEOUT_MIN_MS * [4, 4, 3][rng.index(3)] / 2,
+            elections: match rng.below(8) {
                 0 => Elections::Plain,
                 1 => Elections::CheckQuorum,
                 _ => Elections::PreVote,
@@ -114,7 +118,7 @@ impl ServerSettings {
         }
     }
 
-    /// Refuses what no server starts with; a simulated one has nobody else to do so.
+    /// Rejects settings that a server would not start with. The simulator has no other validation.
     pub(super) fn validate(self) -> Result<(), String> {
         let (min_ms, max_ms) = (self.election_timeout_min_ms, self.election_timeout_max_ms);
         let limits = [
@@ -125,26 +129,26 @@ impl ServerSettings {
         ];
         limits.into_iter().try_for_each(|(field, value, least)| match value {
             Some(value) if value < least => {
-                Err(format!("server_settings.{field} is {value}, which must be {least} at least"))
+                Err(format!("server_settings.{field} is {value}, but must be at least {least}"))
             }
             _ => Ok(()),
         })
     }
 
-    /// Entries after which a node takes a snapshot; the first node is 1.
+    /// The snapshot interval of a node. Nodes are numbered from 1.
     pub(crate) fn snapshot_entries(self, node: u32) -> u64 {
         let times = self.snapshot_entries_times.saturating_pow((node - 1) % INTERVALS);
         self.snapshot_entries.saturating_mul(times)
     }
 
-    /// The pace of a server with these settings that would have this one with the usual ones.
+    /// Adjusts the default timing for these settings.
     pub(crate) fn pace(self, usual: Tempo) -> Tempo {
         let scaled = |ms: u64| ms * self.election_timeout_min_ms / USUAL_MIN_MS;
         let (election_ms, away_ms) = (scaled(usual.election_ms), scaled(usual.away_ms));
         Tempo { election_ms, away_ms, ..usual }
     }
 
-    /// What a server with these settings promises that would promise this with the usual ones.
+    /// Adjusts the default timing guarantees for these settings.
     pub(crate) fn bounding(self, usual: Promises) -> Promises {
         let timeouts_ms = Some((self.election_timeout_min_ms, self.election_timeout_max_ms));
         let undisturbed_ms = usual.undisturbed_ms.map(|it| it.min(self.election_timeout_min_ms));
@@ -152,7 +156,7 @@ impl ServerSettings {
         Promises { timeouts_ms, undisturbed_ms, ..usual }
     }
 
-    /// The arguments of each node in turn.
+    /// The server arguments for each node. Larger clusters cycle through them.
     pub(crate) fn arguments(self) -> Vec<Vec<OsString>> {
         let of_node = |node: u32| {
             let entries = self.snapshot_entries(node);
@@ -167,7 +171,8 @@ impl ServerSettings {
         (1..=INTERVALS).map(of_node).collect()
     }
 
-    /// What is set in the environment of every node: a build from before there was a flag for it takes no notice.
+    /// The environment variables for every node. These settings are not passed as flags, so that
+    /// older builds can ignore them.
     pub(crate) fn environment(self) -> Vec<(OsString, OsString)> {
         let segments =
             self.segment_bytes.map(|bytes| (SEGMENT_BYTES.into(), bytes.to_string().into()));
@@ -184,19 +189,19 @@ mod tests {
     #[test]
     fn nodes_of_one_cluster_take_snapshots_at_different_times_and_elections_are_quick() {
         for seed in 0..20 {
-            let drawn = ServerSettings::of(seed);
-            let arguments = drawn.arguments();
+            let settings = ServerSettings::of(seed);
+            let arguments = settings.arguments();
             let entries: std::collections::BTreeSet<_> =
                 arguments.iter().map(|it| &it[0]).collect();
-            let variables = 1 + usize::from(!drawn.elections.is_usual());
-            assert_eq!((entries.len(), drawn.environment().len()), (4, variables));
-            assert_eq!(drawn.validate(), Ok(()));
+            let variables = 1 + usize::from(!settings.elections.is_usual());
+            assert_eq!((entries.len(), settings.environment().len()), (4, variables));
+            assert_eq!(settings.validate(), Ok(()));
             let usual = Tempo::default();
-            assert_eq!(drawn.pace(usual).election_ms * 2, usual.election_ms);
+            assert_eq!(settings.pace(usual).election_ms * 2, usual.election_ms);
         }
     }
 
-    /// What a plan of before says means what it meant.
+    /// Older plans keep their meaning.
     #[test]
     fn settings_without_the_newer_fields_are_those_of_every_node() {
         let text =
@@ -215,17 +220,18 @@ mod tests {
     }
 
     #[test]
-    fn some_seeds_have_no_trials_and_then_no_leader_is_promised_peace() {
+    fn some_seeds_disable_pre_vote_and_its_guarantee() {
         let usual = Promises { undisturbed_ms: Some(300), ..Promises::default() };
         for kind in Elections::value_variants() {
-            let drawn = (0..40).map(ServerSettings::of).find(|it| it.elections == *kind).unwrap();
-            let is_promised = drawn.bounding(usual).undisturbed_ms.is_some();
-            assert_eq!(is_promised, *kind == Elections::PreVote);
+            let settings =
+                (0..40).map(ServerSettings::of).find(|it| it.elections == *kind).unwrap();
+            let is_guaranteed = settings.bounding(usual).undisturbed_ms.is_some();
+            assert_eq!(is_guaranteed, *kind == Elections::PreVote);
         }
     }
 
     #[test]
-    fn what_no_server_starts_with_is_refused_by_its_name() {
+    fn invalid_settings_are_rejected_by_name() {
         let good = ServerSettings::of(1);
         for (wrong, field) in [
             (ServerSettings { snapshot_chunk_bytes: 0, ..good }, "snapshot_chunk_bytes is 0"),

@@ -1,4 +1,4 @@
-//! The schedule is complete for every seed and length, and stable for a seed.
+//! Tests that schedules are complete for every seed and length, and stable for a given seed.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +23,7 @@ fn a_seed_gives_the_same_plan_on_every_machine() {
         .collect();
     assert_eq!(
         faults, GOLDEN,
-        "a seed that is noted down keeps its meaning until schedules are drawn in another way"
+        "a seed must give the same schedule unless the generator is changed on purpose"
     );
 }
 
@@ -46,12 +46,12 @@ fn twenty_seconds_hit_and_spare_the_leader_with_every_family() {
         for nodes in [3, 5] {
             let plan = plan(seed, nodes, 20_000);
             for family in default_families() {
-                for strikes in [true, false] {
+                for hits_leader in [true, false] {
                     let is_there = plan.faults.iter().any(|planned| {
                         let (of, fault) = find(&planned.fault).unwrap();
-                        of.name == family && fault.victims.has_leader == Some(strikes)
+                        of.name == family && fault.victims.has_leader == Some(hits_leader)
                     });
-                    assert!(is_there, "seed {seed}, {nodes} nodes: {family}, leader {strikes}");
+                    assert!(is_there, "seed {seed}, {nodes} nodes: {family}, leader {hits_leader}");
                 }
             }
             assert_eq!(plan.requirements.fault_kinds, ["kill", "partition", "pause"]);
@@ -80,7 +80,7 @@ fn known(nodes: u32) -> Known {
     Known { nodes, is_led: true, tempo: Tempo::default() }
 }
 
-/// Every set of up to three families, and all of them: more add up as these do.
+/// Every set of up to three families, and the set of all. Larger sets combine in the same way.
 fn all_sets() -> impl Iterator<Item = Vec<String>> {
     let names = family_names();
     let all = (1u32 << names.len()) - 1;
@@ -90,7 +90,7 @@ fn all_sets() -> impl Iterator<Item = Vec<String>> {
     })
 }
 
-/// What the requirements ask of families and the plan does not hold.
+/// The required family and role combinations that the plan lacks.
 fn missing(plan: &Plan) -> Vec<String> {
     let mut missing = Vec::new();
     for (family, minimum) in &plan.requirements.families {
@@ -108,9 +108,9 @@ fn missing(plan: &Plan) -> Vec<String> {
 }
 
 #[test]
-fn the_least_time_holds_everything_asked_for_whatever_the_seed() {
+fn the_minimum_time_fits_all_required_faults_for_every_seed() {
     for families in all_sets() {
-        // No fault needs more than five.
+        // No fault needs more than five nodes.
         for nodes in [1, 2, 3, 4, 5, 15] {
             let Ok(least_ms) = schedule::least_ms(known(nodes), &families) else {
                 let refused = Plan::new(settings(nodes, 600_000, families.clone())).unwrap_err();
@@ -130,16 +130,16 @@ fn the_least_time_holds_everything_asked_for_whatever_the_seed() {
             }
             if least_ms > 0 {
                 let refused = Plan::new(settings(nodes, least_ms - 1, families.clone()));
-                let said = refused.unwrap_err();
-                assert!(said.contains("is too short for"), "{said}");
+                let message = refused.unwrap_err();
+                assert!(message.contains("is too short for"), "{message}");
             }
         }
     }
 }
 
-/// The bound is no more than it has to be: with a tenth less, some seed lacks something.
+/// The minimum is tight: with 10% less time, some seed misses a required fault.
 #[test]
-fn less_than_the_least_time_lacks_something_for_some_seed() {
+fn less_than_the_minimum_time_misses_a_fault_for_some_seed() {
     let families = default_families();
     for nodes in [3, 4, 5] {
         let short_ms = schedule::least_ms(known(nodes), &families).unwrap() * 9 / 10;
@@ -152,37 +152,37 @@ fn less_than_the_least_time_lacks_something_for_some_seed() {
 }
 
 #[test]
-fn a_time_too_short_is_refused_with_the_least_that_does() {
+fn a_short_time_is_rejected_with_the_minimum() {
     for (nodes, time_ms) in [(5, 2_000), (4, 3_000), (5, 5_000)] {
         let families = default_families();
-        let said = Plan::new(settings(nodes, time_ms, families)).unwrap_err();
-        assert!(said.contains("the least --time is 7.1s"), "{said}");
+        let message = Plan::new(settings(nodes, time_ms, families)).unwrap_err();
+        assert!(message.contains("use at least --time 7.1s"), "{message}");
     }
     let kill = vec!["kill".to_owned()];
-    let said = Plan::new(settings(5, 1_000, kill.clone())).unwrap_err();
-    assert!(said.contains("the least --time is 2.3s"), "{said}");
-    // Alone, a leader cannot be spared.
+    let message = Plan::new(settings(5, 1_000, kill.clone())).unwrap_err();
+    assert!(message.contains("use at least --time 2.3s"), "{message}");
+    // In a single-node cluster, no fault can spare the leader.
     let alone = Plan::new(settings(1, 2_000, kill)).unwrap().requirements;
     assert_eq!(alone.families["kill"], FamilyMinimum { leader_hit: true, leader_spared: false });
 }
 
 #[test]
-fn a_plan_of_a_file_is_judged_by_its_own_families() {
+fn a_plan_file_gets_the_requirements_of_its_families() {
     let mut short = plan(1, 5, 20_000);
     short.faults.truncate(1);
     short.requirements = Requirements::default();
-    let judged = short.clone().judged_by_its_families().unwrap();
-    assert_eq!(judged.requirements.fault_kinds, ["kill", "partition", "pause"]);
-    assert_eq!(judged.requirements.families.len(), 3);
-    // What the file says of a family itself stands.
+    let completed = short.clone().judged_by_its_families().unwrap();
+    assert_eq!(completed.requirements.fault_kinds, ["kill", "partition", "pause"]);
+    assert_eq!(completed.requirements.families.len(), 3);
+    // Requirements in the file take precedence.
     let hits = FamilyMinimum { leader_hit: true, leader_spared: false };
     short.requirements.families.insert("kill".into(), hits);
-    let judged = short.clone().judged_by_its_families().unwrap();
-    assert_eq!(judged.requirements.families["kill"], hits);
-    assert!(judged.requirements.families["pause"].leader_spared);
-    // What is done without having been asked for cannot be judged.
+    let completed = short.clone().judged_by_its_families().unwrap();
+    assert_eq!(completed.requirements.families["kill"], hits);
+    assert!(completed.requirements.families["pause"].leader_spared);
+    // A fault must belong to a listed family.
     let quiet = Plan { families: Vec::new(), ..short };
-    assert!(quiet.validate().unwrap_err().contains("which `families` does not name"));
+    assert!(quiet.validate().unwrap_err().contains("add that to `families`"));
 }
 
 #[test]
@@ -193,41 +193,36 @@ fn a_workload_too_small_for_what_is_required_is_refused_with_the_numbers() {
             WorkloadPlan { rate, clients, name: name.into(), ..WorkloadPlan::of_tests() };
         Plan::new(PlanSettings { workload, ..settings(3, time_ms, families.clone()) })
     };
-    let said = with(5, 10, "register", 20_000).unwrap_err();
-    let expected = "--rate 5 with 10 clients on 20 keys offers 5 cas operations in the 10 s after the \
-                    faults, of which 1 can be counted on; 20 must succeed for a pass to mean \
-                    something; the least --rate for this is 56";
-    assert_eq!(said, expected);
+    let message = with(5, 10, "register", 20_000).unwrap_err();
+    let expected = "the workload is too small: --rate 5 with 10 clients on 20 keys attempts 5 cas \
+         operations in the 10 s after the faults, and about 1 can be expected to succeed, but a \
+         pass needs 20; use at least --rate 56";
+    assert_eq!(message, expected);
     assert!(with(55, 10, "register", 20_000).is_err() && with(56, 10, "register", 20_000).is_ok());
-    // Half of ten clients read only; a single one does everything.
+    // Five of ten clients only read, but a single client does everything.
     assert!(with(20, 1, "register", 20_000).is_ok());
     assert!(with(20, 10, "append", 20_000).is_ok());
     assert!(with(40, 10, "register", 3_000).unwrap_err().contains("in the 3 s during the faults"));
     assert!(with(0, 1, "register", 3_000).is_ok());
-    // On one key every other client's change is in the way of a cas, and a faster rate does not help.
+    // On a single key, every CAS competes with all other writers, so a higher rate does not help.
     let one_key = |keys| {
         let workload = WorkloadPlan { rate: 1_000, clients: 10, keys, ..WorkloadPlan::of_tests() };
         Plan::new(PlanSettings { workload, ..settings(3, 20_000, families.clone()) })
     };
-    let said = one_key(1).unwrap_err();
-    assert!(
-        said.ends_with(
-            "200 must succeed for a pass to mean something; the least --keys for this is 2"
-        ),
-        "{said}"
-    );
+    let message = one_key(1).unwrap_err();
+    assert!(message.ends_with("a pass needs 200; use at least --keys 2"), "{message}");
     assert!(one_key(2).is_ok());
-    // A single client does one thing after the other.
-    let said = with(2_000, 1, "register", 3_000).unwrap_err();
-    assert!(said.contains("the least --clients for this is 5"), "{said}");
+    // A single client works sequentially.
+    let message = with(2_000, 1, "register", 3_000).unwrap_err();
+    assert!(message.contains("at least --clients 5"), "{message}");
 }
 
-/// When a fault is in force by the plan, milliseconds.
+/// The planned interval in which a fault is active, in milliseconds.
 fn span(planned: &PlannedFault) -> std::ops::Range<u64> {
     planned.at_ms..planned.at_ms + planned.duration_ms
 }
 
-/// For how long of a plan's time what `is_it` says of the faults in force holds, milliseconds.
+/// The total time for which `is_it` holds for the set of active faults.
 fn holds_for_ms(plan: &Plan, is_it: impl Fn(&[&PlannedFault]) -> bool) -> u64 {
     let in_force = |at_ms: u64| -> Vec<&PlannedFault> {
         plan.faults.iter().filter(|fault| span(fault).contains(&at_ms)).collect()
@@ -236,7 +231,7 @@ fn holds_for_ms(plan: &Plan, is_it: impl Fn(&[&PlannedFault]) -> bool) -> u64 {
 }
 
 #[test]
-fn what_must_be_seen_strikes_alone_and_everything_ends_within_the_phase() {
+fn required_faults_do_not_overlap_and_all_end_within_the_phase() {
     for seed in 0..200 {
         for time_ms in [7_250, 8_000, 20_000, 60_000] {
             let plan = plan(seed, 5, time_ms);
@@ -249,28 +244,29 @@ fn what_must_be_seen_strikes_alone_and_everything_ends_within_the_phase() {
     }
 }
 
-/// One to three faults are in force, a majority can work most of the time, and there is something new about every second.
+/// At most three faults are active at once, a majority can work most of the time, and a new fault
+/// starts about every second.
 #[test]
 fn a_minute_is_dense_and_leaves_a_majority_most_of_the_time() {
     let keeps = |planned: &&PlannedFault| find(&planned.fault).unwrap().1.victims.keeps_quorum;
     let plans: Vec<Plan> = (0..50).map(|seed| plan(seed, 5, 60_000)).collect();
-    let (mut faults, mut struck_ms) = (0, 0);
+    let (mut faults, mut faulted_ms) = (0, 0);
     for plan in &plans {
         let seed = plan.seed;
         assert_eq!(holds_for_ms(plan, |in_force| in_force.len() > 3), 0, "seed {seed}");
         let broken_ms = holds_for_ms(plan, |in_force| !in_force.iter().all(keeps));
         assert!(broken_ms * 3 < plan.time_ms, "seed {seed}: {broken_ms} ms without a majority");
-        struck_ms += holds_for_ms(plan, |in_force| !in_force.is_empty());
+        faulted_ms += holds_for_ms(plan, |in_force| !in_force.is_empty());
         faults += plan.faults.len();
     }
     let plans = plans.len();
     assert!(faults / plans >= 45, "{} faults in a minute", faults / plans);
-    assert!(struck_ms / plans as u64 >= 30_000, "{} ms of a minute", struck_ms / plans as u64);
+    assert!(faulted_ms / plans as u64 >= 30_000, "{} ms of a minute", faulted_ms / plans as u64);
 }
 
-/// Whoever asks for nothing in particular is struck by everything, and a pass needs what it always needed.
+/// A default run injects extra families, but its pass criteria stay the same.
 #[test]
-fn extras_change_neither_what_must_be_seen_nor_the_least_time() {
+fn extras_change_neither_the_requirements_nor_the_minimum_time() {
     let extras = ["link", "membership", "transfer"].map(str::to_owned).to_vec();
     for (time_ms, seed) in [7_100, 10_000, 120_000].into_iter().flat_map(|it| [(it, 1), (it, 2)]) {
         let settings = PlanSettings { seed, ..settings(5, time_ms, default_families()) };
@@ -289,7 +285,7 @@ fn extras_change_neither_what_must_be_seen_nor_the_least_time() {
 }
 
 #[test]
-fn every_scene_comes_up_where_its_families_are_asked_for() {
+fn every_sequence_is_usable_with_its_families() {
     let scenes = |is_led, nodes, families: &[String]| {
         let cluster = Known { is_led, ..known(nodes) };
         let usable = schedule::scenes(&schedule::pools(families, cluster).unwrap(), cluster);
@@ -300,9 +296,9 @@ fn every_scene_comes_up_where_its_families_are_asked_for() {
     let others = ["clock", "disk", "link", "membership", "transfer"].map(str::to_owned);
     let all = [&usual[..], &others].concat();
     assert_eq!(scenes(true, 5, &all), every);
-    assert_eq!(scenes(true, 3, &all), every - 1, "a ring of three is whole");
+    assert_eq!(scenes(true, 3, &all), every - 1, "a ring of three nodes cuts no link");
     assert_eq!(scenes(false, 3, &usual), scenes(true, 5, &usual));
-    assert_eq!(scenes(true, 2, &["kill".to_owned()]), 0, "of two nodes both are needed");
+    assert_eq!(scenes(true, 2, &["kill".to_owned()]), 0, "a two-node cluster cannot spare a node");
     assert_eq!(scenes(true, 5, &["kill".to_owned()]), 5);
 }
 
@@ -338,14 +334,23 @@ fn slow_servers_begin_with_a_volley_of_kills_where_there_is_time() {
             assert!((18..=28).contains(&kills), "seed {seed}: {kills}");
         }
         assert_eq!(volley(3_000, 3, 15_000, "kill,pause,partition", seed), 0, "no time");
-        assert_eq!(volley(3_000, 3, 60_000, "pause,partition", seed), 0, "not asked for");
-        assert_eq!(volley(3_000, 2, 60_000, "kill", seed), 0, "both are needed");
-        assert_eq!(volley(700, 3, 60_000, "kill", seed), 0, "killed often enough");
+        assert_eq!(
+            volley(3_000, 3, 60_000, "pause,partition", seed),
+            0,
+            "kills were not requested"
+        );
+        assert_eq!(volley(3_000, 2, 60_000, "kill", seed), 0, "no node to spare");
+        assert_eq!(
+            volley(700, 3, 60_000, "kill", seed),
+            0,
+            "a fast server gets enough kills anyway"
+        );
     }
 }
 
-/// How long the faults of a plan last that strike the leader and leave a majority, and which of them are kills.
-fn strikes(plan: &Plan) -> impl Iterator<Item = (u64, bool)> {
+/// For each fault that hits the leader and keeps a majority: its duration, and whether it is a
+/// kill.
+fn leader_hits(plan: &Plan) -> impl Iterator<Item = (u64, bool)> {
     plan.faults.iter().filter_map(|planned| {
         let (family, fault) = find(&planned.fault).unwrap();
         let is_it = fault.victims.has_leader == Some(true) && fault.victims.keeps_quorum;
@@ -353,7 +358,7 @@ fn strikes(plan: &Plan) -> impl Iterator<Item = (u64, bool)> {
     })
 }
 
-/// By its elections, in milliseconds, with the least time of a run of three families.
+/// Election times, each with the shortest possible run of three families, in milliseconds.
 const SERVERS: [(u64, u64); 4] = [(300, 3_270), (1_000, 7_400), (3_000, 9_400), (8_000, 14_400)];
 
 #[test]
@@ -365,9 +370,9 @@ fn every_run_keeps_a_leader_away_for_an_election_and_has_one_back_at_once() {
             Plan::new(PlanSettings { seed, tempo, ..settings })
         };
         let refused = with(1, least_ms - 1).unwrap_err();
-        let told = format!("the least --time is {}s", least_ms as f64 / 1_000.0);
+        let expected_end = format!("use at least --time {}s", least_ms as f64 / 1_000.0);
         assert!(
-            refused.ends_with(&told) && refused.contains("as long as an election"),
+            refused.ends_with(&expected_end) && refused.contains("must outlast an election"),
             "{refused}"
         );
         let mut kills = [0; 3];
@@ -377,13 +382,14 @@ fn every_run_keeps_a_leader_away_for_an_election_and_has_one_back_at_once() {
                 assert!(plan.requirements.leader_replaced);
                 assert_eq!(missing(&plan), [""; 0], "{election_ms}, seed {seed}");
                 let away_ms = if time_ms < 30_000 { election_ms } else { tempo.away_ms * 2 / 3 };
-                let is_replaced = strikes(&plan).any(|(lasts_ms, _)| lasts_ms >= away_ms);
+                let is_replaced = leader_hits(&plan).any(|(lasts_ms, _)| lasts_ms >= away_ms);
                 assert!(is_replaced, "{election_ms}, seed {seed}, {time_ms}");
-                let is_back = strikes(&plan).any(|(lasts_ms, is_kill)| is_kill && lasts_ms <= 200);
+                let is_back =
+                    leader_hits(&plan).any(|(lasts_ms, is_kill)| is_kill && lasts_ms <= 200);
                 assert!(is_back || time_ms == least_ms, "{election_ms}, seed {seed}, {time_ms}");
             }
             for (lasts_ms, _) in
-                strikes(&with(seed, 60_000).unwrap()).filter(|(_, is_kill)| *is_kill)
+                leader_hits(&with(seed, 60_000).unwrap()).filter(|(_, is_kill)| *is_kill)
             {
                 let kind = [lasts_ms <= 200, lasts_ms < election_ms, true];
                 kills[kind.iter().position(|is_it| *is_it).unwrap()] += 1;
@@ -394,16 +400,16 @@ fn every_run_keeps_a_leader_away_for_an_election_and_has_one_back_at_once() {
 }
 
 #[test]
-fn nobody_has_to_be_replaced_where_nobody_can_be() {
+fn a_leader_change_is_required_only_if_it_is_possible() {
     let replaced = |nodes, families: &str, is_led| {
         let families = families.split(',').map(str::to_owned).collect();
         let settings = PlanSettings { is_led, ..settings(nodes, 20_000, families) };
         Plan::new(settings).unwrap().requirements.leader_replaced
     };
     assert!(replaced(3, "kill", true) && replaced(3, "link,partition", true));
-    assert!(!replaced(2, "kill", true), "of two nodes both are needed");
-    assert!(!replaced(5, "link,transfer", true), "slow links need not cost a leader its office");
-    assert!(!replaced(5, "kill", false), "nobody tells");
+    assert!(!replaced(2, "kill", true), "a two-node cluster cannot spare a node");
+    assert!(!replaced(5, "link,transfer", true), "slow links need not depose a leader");
+    assert!(!replaced(5, "kill", false), "the leader is not reported");
 }
 
 #[test]
@@ -420,7 +426,7 @@ fn a_plan_survives_its_file() {
     assert_eq!(serde_json::from_str::<Plan>(&text).unwrap(), plan);
 }
 
-/// A report of a run whose runner was killed has its settings from the plan alone.
+/// If the runner was killed, the report takes its settings from the plan alone.
 #[test]
 fn a_plans_settings_are_read_without_the_rest_of_it() {
     let plan = Plan { snapshot_entries: Some(100), ..plan(7, 5, 20_000) };
@@ -436,9 +442,9 @@ fn a_plans_settings_are_read_without_the_rest_of_it() {
     );
 }
 
-/// A plan.json as it was when plans got versions, and the same from before.
+/// Uses a plan.json of the first versioned format, with and without its version field.
 #[test]
-fn a_plan_of_every_older_version_can_be_carried_out_and_a_newer_one_is_refused() {
+fn older_plans_can_be_executed_and_newer_ones_are_rejected() {
     let kept = include_str!("../../tests/plans/version_1.json");
     let before = kept.replace("\"schema_version\": 1,", "");
     assert_ne!(before, kept);
@@ -454,15 +460,13 @@ fn a_plan_of_every_older_version_can_be_carried_out_and_a_newer_one_is_refused()
     }
     let next = SCHEMA_VERSION + 1;
     let newer = kept.replace("\"schema_version\": 1", &format!("\"schema_version\": {next}"));
-    let said = format!(
-        "schema_version {next} is newer than {SCHEMA_VERSION}, the newest that this build knows: use a newer \
-         whitewater"
-    );
-    assert_eq!(Plan::of_json(newer.as_bytes()).unwrap_err(), said);
+    let message = Newer::in_json(SCHEMA_VERSION, newer.as_bytes()).unwrap().to_string();
+    assert!(message.contains(&format!("schema_version {next}")), "{message}");
+    assert_eq!(Plan::of_json(newer.as_bytes()).unwrap_err(), message);
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join(PLAN), newer).unwrap();
     let error = PlanOutline::read(folder.path()).unwrap_err().to_string();
-    assert!(error.ends_with(&said) && error.contains(PLAN), "{error}");
+    assert!(error.ends_with(&message) && error.contains(PLAN), "{error}");
 }
 
 /// Notepad writes a byte order mark.
@@ -474,7 +478,7 @@ fn a_plan_may_begin_with_a_byte_order_mark() {
 }
 
 #[test]
-fn numbers_that_nobody_can_reckon_with_are_refused_by_name() {
+fn out_of_range_numbers_are_rejected_by_name() {
     let trigger = r#"{"on":"append","after_ms":5,"within_ms":6}"#;
     let text = serde_json::to_string(&plan(7, 5, 20_000)).unwrap();
     let text = text.replacen("\"pick\"", &format!("\"trigger\":{trigger},\"pick\""), 1);
@@ -496,14 +500,14 @@ fn numbers_that_nobody_can_reckon_with_are_refused_by_name() {
             let (before, after) = text.split_once(&format!("\"{field}\":")).unwrap();
             let rest = after.trim_start_matches(|letter: char| letter.is_ascii_digit());
             let text = format!("{before}\"{field}\":{number}{rest}");
-            let said = Plan::of_json(text.as_bytes()).unwrap_err();
-            assert!(said.starts_with(&format!("{name} is ")), "{said}");
+            let message = Plan::of_json(text.as_bytes()).unwrap_err();
+            assert!(message.starts_with(&format!("{name} is ")), "{message}");
         }
     }
 }
 
 #[test]
-fn what_cannot_be_executed_is_refused_with_the_place() {
+fn invalid_plans_are_rejected_with_the_field() {
     let mut unknown = plan(1, 5, 20_000);
     unknown.faults[1].fault = "kil-leader".into();
     assert!(unknown.validate().unwrap_err().contains("faults[1].fault `kil-leader`"));
@@ -521,9 +525,9 @@ fn one_node_cannot_be_partitioned() {
     assert!(Plan::new(settings).unwrap_err().contains("needs more nodes"));
 }
 
-/// Plans that are aimed at what is known of a release.
+/// These plans target known bugs in specific releases.
 #[test]
-fn every_plan_that_comes_with_a_target_can_be_carried_out_whoever_leads() {
+fn the_built_in_target_plans_are_valid_and_need_no_leader() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/target/targets");
     let mut found = 0;
     for entry in std::fs::read_dir(folder).unwrap() {
@@ -542,7 +546,7 @@ fn every_plan_that_comes_with_a_target_can_be_carried_out_whoever_leads() {
 }
 
 #[test]
-fn one_of_a_kind_stands_alone() {
+fn sizes_use_singular_and_plural() {
     let size = Size { faults: 12, nodes: 5, clients: 10, keys: 1, time_ms: 20_000 };
     assert_eq!(size.to_string(), "12 faults, 5 nodes, 10 clients, 1 key, 20 s");
     let small = Size { faults: 1, time_ms: 2_310, ..size };
@@ -550,7 +554,7 @@ fn one_of_a_kind_stands_alone() {
 }
 
 #[test]
-fn every_node_is_swapped_there_and_back_between_the_plans_own_faults_and_after_the_calm() {
+fn a_rolling_plan_swaps_every_node_between_its_own_faults() {
     let own = plan(1, 5, 12_000);
     let rolled = own.clone().rolling(2).after_calm(5_000);
     let (swaps, others): (Vec<_>, Vec<_>) =
@@ -571,8 +575,8 @@ fn every_node_is_swapped_there_and_back_between_the_plans_own_faults_and_after_t
 }
 
 #[test]
-fn in_some_runs_a_member_stays_away_for_half_of_the_time_while_the_others_are_struck() {
-    let struck_meanwhile = |nodes, seed| {
+fn some_runs_remove_a_member_for_half_of_the_time() {
+    let faults_meanwhile = |nodes, seed| {
         let (extras, usual) =
             (vec!["membership".into()], settings(nodes, 60_000, default_families()));
         let faults = Plan::new(PlanSettings { seed, extras, ..usual }).unwrap().faults;
@@ -580,7 +584,10 @@ fn in_some_runs_a_member_stays_away_for_half_of_the_time_while_the_others_are_st
         assert!(away.fault == "membership-remove-follower" && away.end_ms() < 60_000);
         Some(faults.iter().filter(|it| span(away).contains(&it.at_ms)).count())
     };
-    let struck: Vec<usize> = (0..100).filter_map(|seed| struck_meanwhile(5, seed)).collect();
-    assert!((15..=35).contains(&struck.len()) && struck.iter().all(|it| *it > 15), "{struck:?}");
-    assert!((0..100).all(|seed| struck_meanwhile(3, seed).is_none()), "two can spare nobody");
+    let counts: Vec<usize> = (0..100).filter_map(|seed| faults_meanwhile(5, seed)).collect();
+    assert!((15..=35).contains(&counts.len()) && counts.iter().all(|it| *it > 15), "{counts:?}");
+    assert!(
+        (0..100).all(|seed| faults_meanwhile(3, seed).is_none()),
+        "the remaining two nodes cannot spare one"
+    );
 }

@@ -1,9 +1,10 @@
-//! A run in one file, to be attached to an issue: what is in it, how it is written, and how it is read where nobody
-//! knows who wrote it.
+//! Packs a run into one file for a bug report, and safely unpacks such a file from an untrusted
+//! source.
 //!
-//! It is a gzipped tar with one folder, the run's, and only files that the list here has, none of them compressed: so
-//! its limit holds for all that comes out of it. Whatever else a file of that kind holds (a link, a way out of its folder,
-//! a name that no run has) is refused, and nothing is left of it.
+//! The format is a gzipped tar with a single folder that contains only allow-listed files. None of
+//! them is compressed, so the size limit covers all data that is later read. An archive with
+//! anything else, such as a link, a path outside the folder or an unknown name, is rejected and
+//! leaves nothing behind.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
@@ -23,15 +24,15 @@ use whitewater_checker::run_folder::{
 use crate::exit::Refusal;
 
 const BYTES_MAX: u64 = 4 << 30;
-/// How many files a run has at most: some, and two for each node.
+/// The most files in an archive. A run has a few, plus two per node.
 const FILES_MAX: usize = 1_000;
 pub(crate) const EXTENSION: &str = "tgz";
 const GZIP: [u8; 2] = [0x1f, 0x8b];
-/// Where a tar has its magic, and what that is.
+/// The offset and value of the tar magic.
 const MAGIC: (usize, &[u8]) = (257, b"ustar");
 
-/// Whether an archive of a run may hold a file, by its name in the run's folder. The nodes' disks and journals are not in
-/// one: they are large, and nobody can say what a server writes there.
+/// Whether an archive may contain this file, given its path in the run folder. The nodes' data and
+/// journals are excluded, because they are large and could contain anything.
 pub(crate) fn is_listed(name: &str) -> bool {
     let streams = [
         HISTORY.to_string(),
@@ -65,12 +66,13 @@ pub(crate) fn node_of(name: &str) -> Option<&str> {
     (is_node && (trace(node).to_string() == name || log(node) == name)).then_some(node)
 }
 
-/// What an archive is called until it is whole.
+/// The temporary name of an archive while it is being written.
 pub(crate) fn partial(target: &Path) -> PathBuf {
     target.with_extension(format!("{}.partial", std::process::id()))
 }
 
-/// Packs the listed files of a folder, under the folder's own name. `modified`: seconds since 1970, for all of them.
+/// Packs a folder's allowed files under the folder's name. `modified` is the Unix time to set on
+/// all of them.
 pub(crate) fn pack(folder: &Path, modified: u64, target: &Path) -> anyhow::Result<()> {
     let id = folder.file_name().context("a run's folder has a name")?;
     let partial = partial(target);
@@ -84,10 +86,10 @@ pub(crate) fn pack(folder: &Path, modified: u64, target: &Path) -> anyhow::Resul
             bytes += length;
             if bytes > BYTES_MAX {
                 let limit = BYTES_MAX >> 30;
-                let message = format!("this run has more than {limit} GiB, and no archive may");
+                let message = format!("the run is larger than the archive limit of {limit} GiB");
                 return Err(io::Error::new(io::ErrorKind::FileTooLarge, message));
             }
-            // Nothing of the file's owner is in it.
+            // A fresh header has no information about the file's owner.
             let mut header = Header::new_ustar();
             header.set_size(length);
             header.set_mode(0o644);
@@ -104,7 +106,8 @@ pub(crate) fn pack(folder: &Path, modified: u64, target: &Path) -> anyhow::Resul
         .with_context(|| format!("write {}", target.display()))
 }
 
-/// The files of a run that an archive may hold: where each is, and its name there, by which they are sorted.
+/// The files of a run that an archive may contain, as `(path, name in the archive)`, sorted by
+/// name.
 pub(crate) fn files(folder: &Path) -> io::Result<Vec<(PathBuf, String)>> {
     let (mut files, mut folders) = (Vec::new(), vec![PathBuf::new()]);
     while let Some(inside) = folders.pop() {
@@ -123,7 +126,8 @@ pub(crate) fn files(folder: &Path) -> io::Result<Vec<(PathBuf, String)>> {
     Ok(files)
 }
 
-/// Whether a file is a gzipped tar, by its content. A pipe is not asked: what is read of it is gone.
+/// Whether a file's content is a gzipped tar. Pipes are not tested, because reading would consume
+/// their data.
 pub(crate) fn is_archive(path: &Path) -> bool {
     if !path.is_file() {
         return false;
@@ -142,65 +146,71 @@ pub(crate) fn unpack(path: &Path, into: &Path) -> anyhow::Result<PathBuf> {
         .map_err(|reason| Refusal::Usage(format!("{}: {reason}", path.display())).into())
 }
 
-/// The same, with a limit in bytes. `Err`: what is the matter with it, in words.
+/// Unpacks at most `bytes_max` bytes. The error describes the problem with the archive.
 fn unpack_from(input: impl BufRead, into: &Path, bytes_max: u64) -> Result<PathBuf, String> {
-    let damaged = |error: io::Error| format!("this archive is damaged or cut short: {error}");
+    let damaged = |error: io::Error| format!("the archive is damaged or truncated: {error}");
     let mut archive = Archive::new(GzDecoder::new(input));
     let (mut run, mut bytes, mut files) = (None, 0, 0);
-    // Raw: long names and links are entries of their own then, which no run's archive has.
+    // In raw mode, long names and long link names are separate entries, which are then rejected.
     for entry in archive.entries().map_err(damaged)?.raw(true) {
         let mut entry = entry.map_err(damaged)?;
         let kind = entry.header().entry_type();
         let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
-        let (id, inside) = place(&name, kind)?;
+        let (id, inside) = split_entry(&name, kind)?;
         if run.get_or_insert_with(|| id.to_owned()) != id {
-            return Err(format!("it holds {name:?}, and an archive of a run has one folder"));
+            return Err(format!(
+                "the archive must have a single folder, but also contains {name:?}"
+            ));
         }
         files += 1;
         if files > FILES_MAX {
-            return Err(format!("it holds more than {FILES_MAX} files, and no run has so many"));
+            return Err(format!(
+                "the archive has more than {FILES_MAX} files, which is too many for a run"
+            ));
         }
         let target = into.join(id).join(inside);
         let mut write = |left: u64| {
             fs::create_dir_all(target.parent().unwrap_or(into))?;
-            // Twice the same name would replace what was judged to be harmless.
+            // A duplicate name must not replace a file that was already validated.
             io::copy(&mut (&mut entry).take(left + 1), &mut File::create_new(&target)?)
         };
         bytes += write(bytes_max - bytes).map_err(damaged)?;
         if starts_with_gzip(&target).map_err(damaged)? {
-            return Err(format!("it holds {name:?} compressed, and no archive of a run does"));
+            return Err(format!(
+                "the archive contains the compressed file {name:?}, which is not allowed"
+            ));
         }
         if bytes > bytes_max {
             let limit = bytes_max >> 20;
-            return Err(format!(
-                "it unpacks to more than {limit} MiB, which no run's archive does"
-            ));
+            return Err(format!("the archive unpacks to more than the limit of {limit} MiB"));
         }
     }
-    run.map(|id| into.join(id)).ok_or_else(|| "there is nothing in this archive".to_owned())
+    run.map(|id| into.join(id)).ok_or_else(|| "the archive is empty".to_owned())
 }
 
-/// Readers undo gzip by a file's content, whatever its name: then the limit would not hold for what they read.
+/// Readers decompress any file with gzip content, whatever its name, which would bypass the size
+/// limit.
 fn starts_with_gzip(path: &Path) -> io::Result<bool> {
     let mut start = Vec::new();
     File::open(path)?.take(GZIP.len() as u64).read_to_end(&mut start)?;
     Ok(start == GZIP)
 }
 
-/// The run's folder that an entry names, and the file's name in it.
-fn place(name: &str, kind: EntryType) -> Result<(&str, &str), String> {
+/// Validates an entry and splits its name into the run folder and the path inside it.
+fn split_entry(name: &str, kind: EntryType) -> Result<(&str, &str), String> {
     if kind.is_symlink() || kind.is_hard_link() {
-        return Err(format!("it holds a link, {name:?}, and no archive of a run has one"));
+        return Err(format!("the archive contains the link {name:?}, which is not allowed"));
     }
     let is_plain = |part: Component| matches!(part, Component::Normal(_));
     if !Path::new(name).components().all(is_plain) {
-        return Err(format!("it holds {name:?}, which leads out of its folder"));
+        return Err(format!("the archive contains {name:?}, which points outside its folder"));
     }
     match name.split_once('/') {
         Some((id, inside)) if kind.is_file() && is_listed(inside) => Ok((id, inside)),
-        _ => {
-            Err(format!("it holds {name:?}, and no archive of a run has that; `export` writes one"))
-        }
+        _ => Err(format!(
+            "the archive contains {name:?}, which is not a file of a run; create archives \
+                 with `whitewater export`"
+        )),
     }
 }
 
@@ -210,12 +220,12 @@ mod tests {
 
     const ID: &str = "2026-12-18T00-20-24Z-723f";
 
-    /// An archive of entries: name, kind, content.
+    /// Builds an archive from `(name, kind, content)` entries.
     fn archive(entries: &[(&str, EntryType, &[u8])]) -> Vec<u8> {
         let mut builder = Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
         for (name, kind, content) in entries {
             let mut header = Header::new_ustar();
-            // What the writer refuses too goes in by hand.
+            // Set the name directly, because the tar writer rejects some of these.
             header.as_old_mut().name[..name.len()].copy_from_slice(name.as_bytes());
             header.set_entry_type(*kind);
             header.set_size(content.len() as u64);
@@ -270,30 +280,30 @@ mod tests {
     }
 
     #[test]
-    fn a_hostile_archive_is_refused_with_what_it_holds() {
+    fn a_hostile_archive_is_rejected_with_the_reason() {
         let file = EntryType::Regular;
         let cases: [(&str, EntryType, &str); 8] = [
-            ("x/../../plan.json", file, "leads out of its folder"),
-            ("../plan.json", file, "leads out of its folder"),
-            ("/tmp/plan.json", file, "leads out of its folder"),
-            ("x/plan.json", EntryType::Symlink, "holds a link"),
-            ("x/plan.json", EntryType::Link, "holds a link"),
-            ("x/plan.json", EntryType::Fifo, "no archive of a run has that"),
-            ("x/.bashrc", file, "no archive of a run has that"),
-            ("x/history.jsonl.gz", file, "no archive of a run has that"),
+            ("x/../../plan.json", file, "points outside its folder"),
+            ("../plan.json", file, "points outside its folder"),
+            ("/tmp/plan.json", file, "points outside its folder"),
+            ("x/plan.json", EntryType::Symlink, "contains the link"),
+            ("x/plan.json", EntryType::Link, "contains the link"),
+            ("x/plan.json", EntryType::Fifo, "is not a file of a run"),
+            ("x/.bashrc", file, "is not a file of a run"),
+            ("x/history.jsonl.gz", file, "is not a file of a run"),
         ];
         for (name, kind, expected) in cases {
             let reason = refused(&archive(&[(name, kind, b"")]));
             assert!(reason.contains(expected), "{name}: {reason}");
         }
         let two = archive(&[("x/plan.json", file, b"1"), ("y/plan.json", file, b"1")]);
-        assert!(refused(&two).contains("has one folder"));
+        assert!(refused(&two).contains("must have a single folder"));
         let twice = archive(&[("x/plan.json", file, b"1"), ("x/plan.json", file, b"2")]);
         assert!(refused(&twice).contains("damaged"));
-        // Readers would undo it, beyond every limit.
+        // Readers would decompress this without any limit.
         let packed = archive(&[("x/history.jsonl", file, &[0x1f, 0x8b, 8])]);
         assert!(refused(&packed).contains("compressed"));
-        assert!(refused(&archive(&[])).contains("nothing in this archive"));
+        assert!(refused(&archive(&[])).contains("the archive is empty"));
     }
 
     #[test]
@@ -302,8 +312,8 @@ mod tests {
         let file = EntryType::Regular;
         let both = archive(&[("x/plan.json", file, &zeros), ("x/history.jsonl", file, &zeros)]);
         assert!(both.len() < 20_000, "{} bytes", both.len());
-        assert_eq!(refused(&both), "it unpacks to more than 1 MiB, which no run's archive does");
+        assert_eq!(refused(&both), "the archive unpacks to more than the limit of 1 MiB");
         let cut = &archive(&[("x/plan.json", file, &zeros)])[..500];
-        assert!(refused(cut).contains("damaged or cut short"));
+        assert!(refused(cut).contains("damaged or truncated"));
     }
 }

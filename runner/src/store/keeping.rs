@@ -1,9 +1,9 @@
-//! What is kept of a run once it was judged, its reports are written and its verdict is told: the same, smaller.
+//! Reduces the size of a run folder after the run has been checked and reported.
 //!
-//! The streams are compressed. The nodes' disks, which are kept where a run did not pass, take no room for their zeros, and
-//! together not more than [`DATA_BYTES_MAX`]: what was written longest ago is left out, and the folder says what that is.
-//! They can be uploaded and unpacked anywhere: no name has a letter that some file system has not, and nothing is there but
-//! files.
+//! Streams are compressed. The nodes' data, which is kept if the run did not pass, is made sparse
+//! and limited to [`DATA_BYTES_MAX`] in total; the oldest files are dropped and listed in the
+//! folder. The data is also made portable for upload: special files are removed, and names that
+//! some file systems reject are escaped.
 
 use std::fmt::Write as _;
 use std::fs::{self, File};
@@ -22,27 +22,27 @@ const DATA_BYTES_MAX: u64 = 64 << 20;
 
 const BLOCK_BYTES: usize = 4 << 10;
 const PIECE_BYTES: u64 = 1 << 20;
-/// In no name of a file on Windows, for which GitHub's `upload-artifact` refuses all that has one: `127.0.0.1:7100` becomes
-/// `127.0.0.1%3A7100`.
-const LETTERS_REFUSED: &str = "\":<>|*?\r\n";
+/// Characters that Windows does not allow in file names, and that GitHub's `upload-artifact`
+/// therefore rejects. They are escaped: `127.0.0.1:7100` becomes `127.0.0.1%3A7100`.
+const UNPORTABLE_CHARS: &str = "\":<>|*?\r\n";
 static ZEROS: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
 
-/// Makes the folder of a run that was judged small. Where that cannot be, it stays as large as it is: what there is to
-/// know of the run is told already.
+/// Compresses a checked run's streams. A failure is only a warning, because the results have
+/// already been reported.
 pub(crate) fn settle(folder: &RunFolder) {
     if let Err(error) = compress(&folder.path) {
-        print_error(&format!("warning: this run's files stay as large as they are: {error}"));
+        print_error(&format!("warning: could not compress this run's files: {error}"));
     }
 }
 
-/// Makes the nodes' disks small. No server may run any more.
+/// Reduces the size of the nodes' data. All servers must have stopped.
 pub(crate) fn settle_data(folder: &RunFolder) {
     if let Err(error) = shrink_data(folder, DATA_BYTES_MAX) {
-        print_error(&format!("warning: the nodes' data stays as large as it is: {error}"));
+        print_error(&format!("warning: could not reduce the size of the nodes' data: {error}"));
     }
 }
 
-/// A file: when it was written, where it is, and how many bytes it takes on disk.
+/// A file's modification time, path and size on disk.
 type Kept = (SystemTime, PathBuf, u64);
 
 fn shrink_data(folder: &RunFolder, bytes_max: u64) -> io::Result<()> {
@@ -60,22 +60,22 @@ fn shrink_data(folder: &RunFolder, bytes_max: u64) -> io::Result<()> {
         return Ok(());
     }
     let mut text = format!(
-        "The nodes' data is kept up to {} MiB. These files were written longest ago and are left out; \
-         `--keep-data always` keeps everything.\n\n",
+        "Only up to {} MiB of node data is kept, so these oldest files were deleted. Use \
+         `--keep-data always` to keep everything.\n\n",
         bytes_max >> 20
     );
     for (_, path, bytes) in &left_out {
         let name = path.strip_prefix(&folder.path).unwrap_or(path);
         let _ = writeln!(text, "{}  {bytes} bytes on disk", name.display());
     }
-    // First, for what is gone must be told whatever comes in between.
+    // Write the list first, so that no file is deleted without a record.
     write_whole(&folder.join(DATA_LEFT_OUT), text.as_bytes())?;
     left_out.iter().try_for_each(|(_, path, _)| fs::remove_file(path))
 }
 
-/// Collects the files below a folder, without the room that their zeros take. Links are followed by nobody.
+/// Collects the files under a folder and makes them sparse. Does not follow links.
 fn collect(folder: &Path, files: &mut Vec<Kept>) -> io::Result<()> {
-    // All at once: some get another name, and would be met again.
+    // Read all entries first, or a renamed one could be visited twice.
     let entries: Vec<_> = match fs::read_dir(folder) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         entries => entries?.collect(),
@@ -86,12 +86,13 @@ fn collect(folder: &Path, files: &mut Vec<Kept>) -> io::Result<()> {
         if kind.is_dir() {
             collect(&path, files)?;
         } else if !kind.is_file() && !kind.is_symlink() {
-            // A socket or a pipe of a server that has ended: it holds nothing, and cannot be read.
+            // A leftover socket or pipe has no content and cannot be archived.
             fs::remove_file(&path)?;
         } else if kind.is_file() {
             let modified = fs::metadata(&path)?.modified()?;
-            // Where a file system knows no holes, or a file may not be written, it stays as it is.
-            let _ = dig(&path);
+            // The file stays unchanged if it is read-only or the file system does not support
+            // holes.
+            let _ = punch_holes(&path);
             let bytes = fs::metadata(&path)?.blocks() * 512;
             files.push((modified, path, bytes));
         }
@@ -99,13 +100,13 @@ fn collect(folder: &Path, files: &mut Vec<Kept>) -> io::Result<()> {
     Ok(())
 }
 
-/// Gives a file or a folder a name that it can have everywhere.
+/// Renames a file or folder if its name is not portable.
 fn renamed(path: PathBuf) -> io::Result<PathBuf> {
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-    if !name.contains(|letter| LETTERS_REFUSED.contains(letter)) {
+    if !name.contains(|letter| UNPORTABLE_CHARS.contains(letter)) {
         return Ok(path);
     }
-    let plain = |letter: char| match LETTERS_REFUSED.contains(letter) {
+    let plain = |letter: char| match UNPORTABLE_CHARS.contains(letter) {
         true => format!("%{:02X}", u32::from(letter)),
         false => letter.to_string(),
     };
@@ -114,8 +115,8 @@ fn renamed(path: PathBuf) -> io::Result<PathBuf> {
     Ok(new)
 }
 
-/// Gives back the room of blocks that hold nothing but zeros; they read as before.
-fn dig(path: &Path) -> io::Result<()> {
+/// Punches holes for blocks of zeros. The file's content does not change.
+fn punch_holes(path: &Path) -> io::Result<()> {
     let mut file = File::options().read(true).write(true).open(path)?;
     let (mut at, mut piece) = (0, Vec::new());
     while file.by_ref().take(PIECE_BYTES).read_to_end(&mut piece)? > 0 {
@@ -148,7 +149,7 @@ mod tests {
         (run, folder)
     }
 
-    /// A file of so many blocks, written so many seconds after the beginning of time.
+    /// Writes a file of `blocks` blocks with the modification time `second`.
     fn write(run: &RunFolder, name: &str, blocks: usize, second: u64) {
         fs::write(run.join(name), vec![7; blocks * BLOCK_BYTES]).unwrap();
         let file = File::options().write(true).open(run.join(name)).unwrap();
@@ -156,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn zeros_take_no_room_and_everything_reads_as_before() {
+    fn zeros_become_holes_without_changing_the_content() {
         let (run, _folder) = run();
         let path = run.join("data/n1/1.wal");
         let mut content = vec![0; 2 << 20];
@@ -167,14 +168,14 @@ mod tests {
         let blocks = || fs::metadata(&path).unwrap().blocks();
         let before = blocks();
         shrink_data(&run, 1 << 30).unwrap();
-        assert!(fs::read(&path).unwrap() == content, "what is in it changed");
-        // Not every file system of a test machine has holes; none takes more than before.
+        assert!(fs::read(&path).unwrap() == content, "the content changed");
+        // Not every file system supports holes, but the file must never grow.
         assert!(blocks() <= before && (blocks() < 64 || blocks() == before), "{}", blocks());
         assert!(!run.join(DATA_LEFT_OUT).exists());
     }
 
     #[test]
-    fn what_was_written_longest_ago_is_left_out_and_told() {
+    fn the_oldest_files_are_deleted_and_listed() {
         let (run, _folder) = run();
         write(&run, "data/n1/1.wal", 300, 1);
         write(&run, "data/n1/3.wal", 100, 3);
@@ -182,13 +183,13 @@ mod tests {
         shrink_data(&run, 1 << 20).unwrap();
         let left = |name: &str| run.join("data/n1").join(name).exists();
         assert_eq!(["1.wal", "2.wal", "3.wal"].map(left), [false, true, true]);
-        let told = fs::read_to_string(run.join(DATA_LEFT_OUT)).unwrap();
-        assert!(told.contains("up to 1 MiB") && told.contains("data/n1/1.wal"), "{told}");
-        assert!(!told.contains("2.wal"), "{told}");
+        let listing = fs::read_to_string(run.join(DATA_LEFT_OUT)).unwrap();
+        assert!(listing.contains("up to 1 MiB") && listing.contains("data/n1/1.wal"), "{listing}");
+        assert!(!listing.contains("2.wal"), "{listing}");
     }
 
     #[test]
-    fn what_no_archive_takes_has_another_name_or_is_left_out() {
+    fn unportable_files_are_renamed_or_removed() {
         let (run, _folder) = run();
         fs::create_dir_all(run.join("data/n1/127.0.0.1:7100:0/log")).unwrap();
         write(&run, "data/n1/127.0.0.1:7100:0/log/a\"<b>|c*?\r\n$G", 1, 1);

@@ -1,9 +1,9 @@
-//! Joins folders of runs, such as those of a night's shards, into one.
+//! Merges several runs folders, such as those of a campaign's shards, into one.
 //!
-//! What comes out opens from wherever it is copied to: it holds files, and no links into other folders. Within one file
-//! system a file is not copied, but has a second name; nothing here changes a file in place, so that is as good. Doing it
-//! again changes nothing, and what a merge that was killed left is finished by the next one: a run's record comes last.
-//! Symbolic links are passed over, as they may lead anywhere.
+//! The result is self-contained. Files are hard-linked if possible, which is safe because none is
+//! ever modified in place. Symbolic links are skipped, because they could point anywhere. Merging
+//! is idempotent, and the next merge completes an interrupted one, because each run's record is
+//! copied last.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, Metadata};
@@ -21,14 +21,14 @@ use crate::night::LOCK;
 #[derive(Debug, Default)]
 pub(crate) struct Merged {
     pub(crate) runs: usize,
-    /// What is not there that should be, in words: with any of it nothing is a pass.
+    /// Descriptions of missing data. Any entry prevents a pass.
     pub(crate) missing: Vec<String>,
     pub(crate) nights: BTreeSet<String>,
-    /// Parts whose name another one has, which came further; what they found counts as well.
+    /// Shard records that lost to another with the same name. Their violations still count.
     pub(crate) left_out: Vec<NightRecord>,
 }
 
-/// Joins `folders` into `into`, which may have runs already, and may be one of them.
+/// Merges `folders` into `into`, which may already contain runs and may be one of `folders`.
 pub(crate) fn merge(folders: &[PathBuf], into: &Path) -> anyhow::Result<Merged> {
     fs::create_dir_all(into).with_context(|| format!("create {}", into.display()))?;
     let mut merged = Merged::default();
@@ -44,13 +44,14 @@ pub(crate) fn merge(folders: &[PathBuf], into: &Path) -> anyhow::Result<Merged> 
                 continue;
             }
         };
-        // Beside what it was told of earlier nights, every part has a run of its own: else it never came to one.
+        // Every shard that started has at least one run, besides the data it was given from earlier
+        // campaigns.
         if found.is_empty() && !is_own {
-            merged.missing.push(format!("{} holds no run", folder.display()));
+            merged.missing.push(format!("{} contains no runs", folder.display()));
         }
         let mut remarks = Vec::new();
         for line in RunLine::read_all(folder, &mut remarks)? {
-            // Of two lines of one run the one of later files.
+            // If a run has two index lines, keep the one made from newer files.
             let is_later = |old: &RunLine| old.changed_ms < line.changed_ms;
             if lines.get(&line.id).is_none_or(is_later) {
                 lines.insert(line.id.clone(), line);
@@ -75,7 +76,7 @@ pub(crate) fn merge(folders: &[PathBuf], into: &Path) -> anyhow::Result<Merged> 
     Ok(merged)
 }
 
-/// The runs of a folder; or why it is no folder of runs.
+/// The names of the runs in a folder, or the reason why it cannot be read.
 fn list(folder: &Path) -> Result<Vec<String>, String> {
     let entries = folder.read_dir().map_err(|error| {
         let why = crate::sentence::reason(&error);
@@ -89,14 +90,14 @@ fn list(folder: &Path) -> Result<Vec<String>, String> {
     Ok(names)
 }
 
-/// Takes a run's folder; the inner error says why it was left out.
+/// Copies a run folder. The inner error says why it was skipped.
 fn take_run(from: &Path, into: &Path) -> anyhow::Result<Result<(), String>> {
     if let (Ok(theirs), Ok(ours)) = (fs::metadata(from.join(RUN)), fs::metadata(into.join(RUN)))
         && !is_same(&theirs, &ours)
-        && are_two(from, into)
+        && are_different_runs(from, into)
     {
         return Ok(Err(format!(
-            "{} has the name of another run that is in {} already, and was left out",
+            "{} was skipped, because a different run with the same name is already in {}",
             from.display(),
             into.parent().unwrap_or(into).display()
         )));
@@ -108,16 +109,17 @@ fn take_run(from: &Path, into: &Path) -> anyhow::Result<Result<(), String>> {
     Ok(Ok(()))
 }
 
-/// Whether two folders of one name are of two runs: machines that begin at the same second may call them the same.
-fn are_two(one: &Path, other: &Path) -> bool {
-    let what = |folder: &Path| {
+/// Whether two folders with the same name are different runs. Machines that start in the same
+/// second can choose the same name.
+fn are_different_runs(one: &Path, other: &Path) -> bool {
+    let identity = |folder: &Path| {
         let record = RunRecord::read(folder).ok().flatten()?;
         Some((record.started_at, record.seed, record.environment.host))
     };
-    what(one).zip(what(other)).is_some_and(|(one, other)| one != other)
+    identity(one).zip(identity(other)).is_some_and(|(one, other)| one != other)
 }
 
-/// Takes what is in a folder, but for a run's record.
+/// Copies a folder's content, except the run's record.
 fn take_folder(from: &Path, into: &Path) -> anyhow::Result<()> {
     fs::create_dir_all(into).with_context(|| format!("create {}", into.display()))?;
     let entries = from.read_dir().with_context(|| format!("read {}", from.display()))?;
@@ -129,21 +131,23 @@ fn take_folder(from: &Path, into: &Path) -> anyhow::Result<()> {
             take_folder(&from, &into)?;
         } else if kind.is_file() && entry.file_name() != RUN {
             take_file(&from, &into)?;
-            forget_beginning(&from, &into)
-                .with_context(|| format!("remove what was there before {}", into.display()))?;
+            remove_partial_stream(&from, &into).with_context(|| {
+                format!("remove the outdated uncompressed copy of {}", into.display())
+            })?;
         }
     }
     Ok(())
 }
 
-/// What was taken of a run that went on then was not compressed, and would be read in the place of the whole.
-fn forget_beginning(from: &Path, into: &Path) -> io::Result<()> {
+/// Removes an uncompressed partial stream that was copied while the run was in progress. Readers
+/// would prefer it to the complete compressed one.
+fn remove_partial_stream(from: &Path, into: &Path) -> io::Result<()> {
     let is_compressed = from.extension().is_some_and(|extension| extension == "gz");
     let (theirs, ours) = (from.with_extension(""), into.with_extension(""));
     if is_compressed && !theirs.exists() && ours.is_file() { fs::remove_file(ours) } else { Ok(()) }
 }
 
-/// Takes a file, unless the one that is there is the same or newer.
+/// Copies a file, unless the destination is the same or newer.
 fn take_file(from: &Path, into: &Path) -> anyhow::Result<()> {
     let is_due = || -> io::Result<bool> {
         let theirs = fs::metadata(from)?;
@@ -157,15 +161,15 @@ fn take_file(from: &Path, into: &Path) -> anyhow::Result<()> {
     take().with_context(|| format!("copy {} to {}", from.display(), into.display()))
 }
 
-/// Puts a file in the place of whatever is there. It is not synced: thousands of them would take minutes, and a merge
-/// that the machine did not survive is made again.
+/// Links or copies a file, replacing the destination. It is not synced: that would take minutes for
+/// thousands of files, and a merge can be repeated after a crash.
 fn put(from: &Path, into: &Path) -> io::Result<()> {
     if fs::hard_link(from, into).is_ok() {
         return Ok(());
     }
     let fresh = NamedTempFile::new_in(into.parent().unwrap_or(into))?;
     fs::copy(from, fresh.path())?;
-    // Its time says whether it changed since it was read.
+    // Keep the modification time, which is used to detect changes.
     fresh.as_file().set_modified(fs::metadata(from)?.modified()?)?;
     fresh.persist(into)?;
     Ok(())
@@ -175,8 +179,9 @@ fn is_same(one: &Metadata, other: &Metadata) -> bool {
     one.len() == other.len() && one.modified().ok() == other.modified().ok()
 }
 
-/// Takes the files of nights. Of two of one shard one counts ([`standing`]): a shard that was killed may have gone on
-/// elsewhere, or was made again. Where the two were begun by different flags they are two nights with one name.
+/// Copies the campaign files. A shard can have two records if it was resumed elsewhere or repeated;
+/// [`precedence`] decides which one counts. If they were started with different flags, they are
+/// different campaigns with the same name.
 fn take_nights(from: &Path, into: &Path, merged: &mut Merged) -> anyhow::Result<()> {
     for name in Night::names(from) {
         let (theirs, ours) = (from.join(NIGHTS).join(&name), into.join(NIGHTS).join(&name));
@@ -191,18 +196,19 @@ fn take_nights(from: &Path, into: &Path, merged: &mut Merged) -> anyhow::Result<
                 continue;
             }
             if file.extension().is_none_or(|extension| extension != "json") {
-                // What was written for people and for CI goes with the newest.
+                // For summaries and JUnit files, the newest wins.
                 take_file(&entry.path(), &file)?;
                 continue;
             }
             let (theirs, ours) = (read(&entry.path()), read(&file));
-            let is_further = standing(theirs.as_ref()) > standing(ours.as_ref());
+            let is_further = precedence(theirs.as_ref()) > precedence(ours.as_ref());
             if let (Some(theirs), Some(ours)) = (&theirs, &ours)
                 && theirs.given != ours.given
             {
                 let left_out = if is_further { ours } else { theirs };
                 merged.missing.push(format!(
-                    "part {} of night {name} is there twice, begun by `{}` and by `{}`: give each a --night of its own",
+                    "shard {} of campaign {name} exists twice, started by `{}` and by `{}`; give \
+                     each a different --night",
                     ours.shard, ours.command, theirs.command
                 ));
                 merged.left_out.push(left_out.clone());
@@ -220,9 +226,9 @@ fn read(file: &Path) -> Option<NightRecord> {
     NightRecord::read(file).ok().flatten()
 }
 
-/// What of a shard counts: whether it found something, which nobody takes back by making it again, and whether it came to its end;
-/// then when it was begun, and how far it is. Less than nothing where its file cannot be read.
-fn standing(record: Option<&NightRecord>) -> Option<(bool, bool, &str, usize, Option<&str>)> {
+/// The precedence of a shard record. A violation ranks first, because a repeat must not erase it;
+/// then completion, start time and progress. An unreadable record ranks lowest.
+fn precedence(record: Option<&NightRecord>) -> Option<(bool, bool, &str, usize, Option<&str>)> {
     let record = record?;
     let ended = || record.runs.iter().filter_map(|run| run.ended.as_ref());
     let has_found = ended().any(|run| run.exit == Exit::Violation.code());
@@ -248,7 +254,7 @@ mod tests {
         folder
     }
 
-    /// Every file below a folder, with its content.
+    /// Every file under a folder, with its content.
     fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
         let mut found = BTreeMap::new();
         for entry in folder.read_dir().unwrap().map(Result::unwrap) {
@@ -269,20 +275,19 @@ mod tests {
         run(&two, "c", 3);
         symlink("/etc", b.join("away")).unwrap();
         symlink("b", one.join("latest")).unwrap();
-        // The same run, as an artifact brings it: another file with other times.
+        // The same run as a CI artifact delivers it: separate files with different times.
         run(&two, "a", 1);
         let merged = merge(&[one.clone(), two.clone()], &all).unwrap();
         assert_eq!((merged.runs, merged.missing.len()), (3, 0), "{merged:?}");
         let first = files(&all);
-        assert_eq!(first.len(), 7, "two files of each run, and the lines: {first:?}");
+        assert_eq!(first.len(), 7, "two files per run, and the index lines: {first:?}");
         assert!(!all.join("b/away").exists());
         merge(&[two, one, all.clone()], &all).unwrap();
         assert_eq!(files(&all), first);
     }
 
-    /// What uploads a folder follows its links.
     #[test]
-    fn what_was_taken_of_a_run_that_went_on_gives_way_to_the_whole() {
+    fn a_partial_stream_is_replaced_by_the_complete_one() {
         let folder = tempfile::tempdir().unwrap();
         let (from, into) = (folder.path().join("from"), folder.path().join("into"));
         fs::create_dir(&from).unwrap();
@@ -294,8 +299,9 @@ mod tests {
         assert_eq!(files(&into).into_keys().collect::<Vec<_>>(), [into.join("history.jsonl.gz")]);
     }
 
+    /// Artifact uploads follow links, which turns `latest` into a copy.
     #[test]
-    fn a_copy_in_the_place_of_a_link_is_no_run_of_its_own() {
+    fn a_copy_that_replaced_a_link_is_not_a_separate_run() {
         let root = tempfile::tempdir().unwrap();
         let [one, two, all] = ["one", "two", "all"].map(|name| root.path().join(name));
         for (part, seed) in [(&one, 1), (&two, 2)] {
@@ -307,7 +313,7 @@ mod tests {
         assert!(!all.join("latest").exists());
     }
 
-    /// The record of a night of one part, which made so many runs.
+    /// The record of a single-shard campaign with `made` runs.
     fn night(given: &str, made: usize, ended_at: Option<&str>) -> NightRecord {
         let ended = Some(NightRunEnd { exit: 1, ..NightRunEnd::default() });
         NightRecord {
@@ -323,7 +329,7 @@ mod tests {
     const END: Option<&str> = Some("2026-12-17T04:40:00Z");
 
     #[test]
-    fn of_two_files_of_a_shard_the_one_that_came_further_counts() {
+    fn the_more_advanced_shard_record_wins() {
         let root = tempfile::tempdir().unwrap();
         let [killed, resumed, torn, all] =
             ["killed", "resumed", "torn", "all"].map(|name| root.path().join(name));
@@ -340,22 +346,22 @@ mod tests {
     }
 
     #[test]
-    fn two_nights_with_one_name_are_told_and_both_count() {
+    fn two_campaigns_with_one_name_are_reported_and_both_count() {
         let root = tempfile::tempdir().unwrap();
         let [all, other] = ["all", "other"].map(|name| root.path().join(name));
         night("--profile=a", 2, END).write(&all).unwrap();
         night("--profile=b", 1, END).write(&other).unwrap();
         let merged = merge(std::slice::from_ref(&other), &all).unwrap();
-        assert!(merged.missing.iter().any(|it| it.contains("is there twice")), "{merged:?}");
+        assert!(merged.missing.iter().any(|it| it.contains("exists twice")), "{merged:?}");
         assert_eq!(merged.left_out.len(), 1);
         assert_eq!(merged.left_out[0].given, ["--profile=b"]);
-        // The same part, made again, is no other night.
+        // A repeat of the same shard is not a different campaign.
         night("--profile=a", 3, END).write(&other).unwrap();
         assert!(merge(&[other], &all).unwrap().left_out.is_empty());
     }
 
     #[test]
-    fn what_is_missing_is_named_and_hides_nothing() {
+    fn missing_folders_are_reported_and_the_rest_is_merged() {
         let root = tempfile::tempdir().unwrap();
         let [one, two, all] = ["one", "two", "all"].map(|name| root.path().join(name));
         run(&one, "a", 1);
@@ -364,19 +370,23 @@ mod tests {
         let merged = merge(&folders, &all).unwrap();
         assert_eq!(merged.runs, 1);
         assert!(merged.missing[0].contains("none is missing: "), "{merged:?}");
-        assert!(merged.missing[1].contains("empty holds no run"), "{merged:?}");
-        // A part that ended before its first run has what it was told of earlier nights, and nothing else.
-        let told = root.path().join("told");
-        fs::create_dir_all(told.join(NIGHTS).join("yesterday")).unwrap();
-        fs::write(told.join("index.jsonl"), "").unwrap();
-        let merged = merge(&[told], &root.path().join("all")).unwrap();
-        assert!(merged.missing[0].contains("told holds no run"), "{merged:?}");
+        assert!(merged.missing[1].contains("empty contains no runs"), "{merged:?}");
+        // A shard that died before its first run has only the data from earlier campaigns.
+        let seeded = root.path().join("seeded");
+        fs::create_dir_all(seeded.join(NIGHTS).join("yesterday")).unwrap();
+        fs::write(seeded.join("index.jsonl"), "").unwrap();
+        let merged = merge(&[seeded], &root.path().join("all")).unwrap();
+        assert!(merged.missing[0].contains("seeded contains no runs"), "{merged:?}");
         let nothing = merge(&folders[..1], &root.path().join("new")).unwrap();
-        assert_eq!(nothing.missing.len(), 1, "a folder that is new lacks nothing: {nothing:?}");
-        // Another run of the same name, which another machine began in the same second.
+        assert_eq!(
+            nothing.missing.len(),
+            1,
+            "a new destination is not reported as missing: {nothing:?}"
+        );
+        // A different run with the same name, started on another machine in the same second.
         run(&two, "a", 7);
         let merged = merge(&[two], &all).unwrap();
-        assert!(merged.missing[0].contains("has the name of another run"), "{merged:?}");
+        assert!(merged.missing[0].contains("a different run with the same name"), "{merged:?}");
         assert_eq!(fs::read_to_string(all.join("a/logs/n1.log")).unwrap(), "1");
     }
 }

@@ -1,7 +1,8 @@
-//! The folder of runs: making a run's folder, finding one by what a person calls it, and removing one.
+//! The runs folder: creates, finds and removes run folders.
 //!
-//! The process that makes a run holds a lock on its folder, and the kernel lets go of it whatever ends the process: so
-//! others know which runs are still going on. The links `latest` and `last-failed` lead to some of them.
+//! The process that executes a run holds a lock on its folder. The kernel releases the lock however
+//! the process ends, so other processes can see which runs are in progress. The links `latest` and
+//! `last-failed` point to the newest run and the newest violation.
 
 pub(crate) mod archive;
 pub(crate) mod keeping;
@@ -29,7 +30,7 @@ use crate::exit::Refusal;
 use crate::invocation;
 use crate::scratch::Scratch;
 
-/// What the name of a run ends in that is being removed.
+/// The suffix of a run folder that is being removed.
 const REMOVED: &str = "-removed";
 
 #[derive(Clone, Debug)]
@@ -43,11 +44,12 @@ pub(crate) struct RunFolder {
     pub(crate) path: PathBuf,
 }
 
-/// A run that was asked for by name. Where it came out of an archive, its folder goes with this value.
+/// A run that was opened by name. If it was unpacked from an archive, dropping this deletes the
+/// folder.
 #[derive(Debug)]
 pub(crate) struct Opened {
     pub(crate) folder: RunFolder,
-    /// The archive, and where it was unpacked to.
+    /// The archive, and the folder it was unpacked into.
     unpacked: Option<(PathBuf, Scratch)>,
 }
 
@@ -60,34 +62,35 @@ impl Opened {
 const ID_TIME: &str = "%Y-%m-%dT%H-%M-%SZ";
 
 impl RunFolder {
-    /// Marks the run as going on, until the value is dropped or the process ends, however it ends.
+    /// Marks the run as in progress, until the file is dropped or the process ends.
     pub(crate) fn hold(&self) -> Option<File> {
         File::open(&self.path).ok().filter(|folder| folder.lock().is_ok())
     }
 
-    /// Keeps the run from being removed, until the value is dropped or the process ends. It does not count as going on.
+    /// Protects the run from removal, until the file is dropped or the process ends. It does not
+    /// count as in progress.
     pub(crate) fn shield(&self) -> Option<File> {
         File::open(&self.path).ok().filter(|folder| folder.lock_shared().is_ok())
     }
 
-    /// Whether a process makes the run, or uses it.
+    /// Whether any process is executing or using the run.
     pub(crate) fn is_in_use(&self) -> bool {
         File::open(&self.path)
             .is_ok_and(|folder| matches!(folder.try_lock(), Err(TryLockError::WouldBlock)))
     }
 
-    /// When the run began, by its id; `None` where it has another name than this tool gives.
+    /// The start time encoded in the id. Returns `None` if the folder was not named by this tool.
     pub(crate) fn started(&self) -> Option<Timestamp> {
-        let (time, mark) = self.id.rsplit_once('-')?;
-        let is_mark = mark.len() == 4 && mark.chars().all(|c| c.is_ascii_hexdigit());
-        let time = DateTime::strptime(ID_TIME, time).ok().filter(|_| is_mark)?;
+        let (time, suffix) = self.id.rsplit_once('-')?;
+        let is_suffix = suffix.len() == 4 && suffix.chars().all(|c| c.is_ascii_hexdigit());
+        let time = DateTime::strptime(ID_TIME, time).ok().filter(|_| is_suffix)?;
         TimeZone::UTC.to_timestamp(time).ok()
     }
 
-    /// Whether the process that makes the run lives.
+    /// Whether the process that executes the run is still alive.
     pub(crate) fn is_running(&self) -> bool {
-        // Shared, so that those who look do not take each other for it. Where a file system has no locks nobody holds
-        // one: such a run has no record until its end.
+        // Use a shared lock, so that two observers do not mistake each other for the runner. On a
+        // file system without locks, a run in progress is recognizable only by its missing record.
         File::open(&self.path)
             .is_ok_and(|folder| matches!(folder.try_lock_shared(), Err(TryLockError::WouldBlock)))
     }
@@ -103,7 +106,7 @@ impl RunFolder {
 }
 
 impl Store {
-    /// The runs in `root`, which need not exist yet.
+    /// Opens the runs folder `root`, which need not exist yet.
     pub(crate) fn new(root: PathBuf) -> Self {
         Self { root }
     }
@@ -112,24 +115,24 @@ impl Store {
         &self.root
     }
 
-    /// Makes the folder of a new run of `nodes` nodes and points `latest` at it.
+    /// Creates the folder for a new run and points `latest` at it.
     pub(crate) fn create(&self, started: jiff::Timestamp, nodes: u32) -> anyhow::Result<RunFolder> {
         fs::create_dir_all(&self.root)
-            .with_context(|| format!("create the folder of runs {}", self.root.display()))?;
+            .with_context(|| format!("create the runs folder {}", self.root.display()))?;
         for name in [LATEST, LAST_FAILED] {
-            self.make_way(&self.root.join(name))?;
+            self.clear_link_path(&self.root.join(name))?;
         }
-        let root = self.root.canonicalize().context("resolve the folder of runs")?;
+        let root = self.root.canonicalize().context("resolve the runs folder")?;
         let time = started.strftime(ID_TIME);
-        // Not the process's number: in containers that is the same small one on every machine, and their runs may be
-        // joined.
-        let mut mark = RandomState::new().hash_one(std::process::id());
+        // Use a random suffix, not the PID. Containers on different machines have the same small
+        // PIDs, and their runs may be merged.
+        let mut suffix = RandomState::new().hash_one(std::process::id());
         let folder = loop {
-            let id = format!("{time}-{:04x}", mark & 0xffff);
+            let id = format!("{time}-{:04x}", suffix & 0xffff);
             let path = root.join(&id);
             match fs::create_dir(&path) {
                 Ok(()) => break RunFolder { id, path },
-                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => mark += 1,
+                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => suffix += 1,
                 Err(error) => {
                     return Err(error).with_context(|| format!("create {}", path.display()));
                 }
@@ -174,11 +177,12 @@ impl Store {
         Ok(runs)
     }
 
-    /// Removes a run, unless somebody uses it: whether it did. It first gets a name that no run has: whatever ends this, half a run is never taken for one.
+    /// Removes a run unless it is in use, and returns whether it did. The folder is renamed first,
+    /// so a half-removed run is never mistaken for a run.
     pub(crate) fn remove(&self, folder: &RunFolder) -> anyhow::Result<bool> {
         let context = || format!("remove {}", folder.path.display());
         let claimed = File::open(&folder.path).with_context(context)?;
-        // Where a file system has no locks nobody holds one.
+        // On a file system without locks, the run counts as unused.
         if matches!(claimed.try_lock(), Err(TryLockError::WouldBlock)) {
             return Ok(false);
         }
@@ -187,7 +191,7 @@ impl Store {
         removed.with_context(context).map(|()| true)
     }
 
-    /// Removes what a kill left of runs that were being removed.
+    /// Finishes any removals that were interrupted.
     pub(crate) fn finish_removals(&self) {
         for entry in fs::read_dir(&self.root).into_iter().flatten().flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();
@@ -199,7 +203,7 @@ impl Store {
         }
     }
 
-    /// Finds a run as [`Store::find`] does, or in an archive that `export` made of one.
+    /// Finds a run like [`Store::find`], and also accepts an archive from `export`.
     pub(crate) fn open(&self, name: &str) -> anyhow::Result<Opened> {
         let archive = Path::new(name);
         if !archive::is_archive(archive) {
@@ -210,7 +214,7 @@ impl Store {
         Ok(Opened { folder, unpacked: Some((archive.to_owned(), into)) })
     }
 
-    /// Finds a run by folder, `latest`, `last-failed`, or the beginning of its id or of the id's
+    /// Finds a run by its folder, `latest`, `last-failed`, or a prefix of its id or of the id's
     /// last part.
     pub(crate) fn find(&self, name: &str) -> anyhow::Result<RunFolder> {
         let as_folder = Path::new(name);
@@ -226,14 +230,14 @@ impl Store {
             return Err(Refusal::Usage(none).into());
         }
         let matches = |run: &RunFolder| {
-            let mark = run.id.rsplit('-').next().unwrap_or_default();
-            run.id.starts_with(name) || mark.starts_with(name)
+            let suffix = run.id.rsplit('-').next().unwrap_or_default();
+            run.id.starts_with(name) || suffix.starts_with(name)
         };
         let mut found: Vec<RunFolder> = self.list()?.into_iter().filter(matches).collect();
         match (found.len(), name.is_empty()) {
             (1, false) => Ok(found.remove(0)),
             (0, _) | (_, true) => Err(Refusal::Usage(format!(
-                "no run `{name}` in {}: give a folder, the beginning of an id (see `{}`), {LATEST} or \
+                "no run `{name}` in {}; pass a folder, an id prefix (see `{}`), {LATEST} or \
                  {LAST_FAILED}",
                 self.root.display(),
                 invocation::command(["ls"])
@@ -241,66 +245,67 @@ impl Store {
             .into()),
             _ => {
                 let ids: Vec<&str> = found.iter().map(|run| run.id.as_str()).collect();
-                let many = format!("`{name}` is the beginning of several runs: {}", ids.join(", "));
+                let many = format!("`{name}` matches several runs: {}", ids.join(", "));
                 Err(Refusal::Usage(many).into())
             }
         }
     }
 
-    /// Points `latest` or `last-failed` at a run, in one step.
+    /// Atomically points `latest` or `last-failed` at a run.
     fn link(&self, name: &str, folder: &RunFolder) -> anyhow::Result<()> {
-        let place = self.root.join(name);
-        self.make_way(&place)?;
+        let link_path = self.root.join(name);
+        self.clear_link_path(&link_path)?;
         let fresh = self.root.join(format!(".{name}-{}", std::process::id()));
         let _ = fs::remove_file(&fresh);
         symlink(&folder.id, &fresh)
-            .and_then(|()| fs::rename(&fresh, &place))
-            .with_context(|| format!("point {} at {}", place.display(), folder.id))
+            .and_then(|()| fs::rename(&fresh, &link_path))
+            .with_context(|| format!("point {} at {}", link_path.display(), folder.id))
     }
 
-    /// Puts away a folder that lies where a link belongs. An archive that was packed through the links has a copy of a run
-    /// there; where the run itself is missing, the copy becomes it.
-    fn make_way(&self, place: &Path) -> anyhow::Result<()> {
-        if !place.symlink_metadata().is_ok_and(|it| it.is_dir()) {
+    /// Clears a folder that is in the way of a link. Archivers that follow links leave a copy of a
+    /// run there. The copy is deleted, or becomes the run if the original is missing.
+    fn clear_link_path(&self, link_path: &Path) -> anyhow::Result<()> {
+        if !link_path.symlink_metadata().is_ok_and(|it| it.is_dir()) {
             return Ok(());
         }
-        let moved = if is_run(place) && self.list()?.iter().any(|run| is_copy(place, &run.path)) {
-            fs::remove_dir_all(place)
-        } else if let Some(own) = self.own_place(place).filter(|own| !own.exists()) {
-            fs::rename(place, own)
-        } else {
-            let text = format!(
-                "{} is a folder, and a link to a run belongs there: move it away",
-                place.display()
-            );
-            return Err(Refusal::Environment(text).into());
-        };
-        moved.with_context(|| format!("put {} away", place.display()))
+        let moved =
+            if is_run(link_path) && self.list()?.iter().any(|run| is_copy(link_path, &run.path)) {
+                fs::remove_dir_all(link_path)
+            } else if let Some(own) = self.proper_path(link_path).filter(|own| !own.exists()) {
+                fs::rename(link_path, own)
+            } else {
+                let text = format!(
+                    "{} should be a link to a run, but is a folder; move it away",
+                    link_path.display()
+                );
+                return Err(Refusal::Environment(text).into());
+            };
+        moved.with_context(|| format!("move {} out of the way", link_path.display()))
     }
 
-    /// Where a run belongs that lies in another place: its record tells, and where its runner was killed before there was one,
-    /// the time at which its plan was written.
-    fn own_place(&self, place: &Path) -> Option<PathBuf> {
+    /// The proper path for a misplaced run. The id comes from its record, or from its plan's
+    /// modification time if the runner was killed before writing one.
+    fn proper_path(&self, link_path: &Path) -> Option<PathBuf> {
         let named = |id: String| RunFolder { path: self.root.join(&id), id };
-        let record = RunRecord::read(place).ok()?;
+        let record = RunRecord::read(link_path).ok()?;
         let recorded = record.map(|it| named(it.id)).filter(|own| own.started().is_some());
         if let Some(own) = recorded {
             return Some(own.path);
         }
-        let planned = place.join(PLAN).metadata().and_then(|plan| plan.modified()).ok()?;
+        let planned = link_path.join(PLAN).metadata().and_then(|plan| plan.modified()).ok()?;
         let time = Timestamp::try_from(planned).ok()?.strftime(ID_TIME).to_string();
-        let mark = RandomState::new().hash_one(time.as_str()) & 0xffff;
-        Some(named(format!("{time}-{mark:04x}")).path)
+        let suffix = RandomState::new().hash_one(time.as_str()) & 0xffff;
+        Some(named(format!("{time}-{suffix:04x}")).path)
     }
 
-    /// Brings `last-failed` up to date when a run was judged anew.
+    /// Updates `last-failed` after a run has been checked again.
     pub(crate) fn rejudged(&self, folder: &RunFolder, record: &RunRecord) -> anyhow::Result<()> {
-        let place = self.root.join(LAST_FAILED);
-        // Not every folder with a run in it is one of runs.
+        let link_path = self.root.join(LAST_FAILED);
+        // The run's parent folder may not be a runs folder.
         if !self.root.join(LATEST).is_symlink() {
             return Ok(());
         }
-        let linked = fs::read_link(&place).ok().map(|to| to.to_string_lossy().into_owned());
+        let linked = fs::read_link(&link_path).ok().map(|to| to.to_string_lossy().into_owned());
         if is_failure(record) {
             let is_newest = linked.is_none_or(|linked| linked < folder.id);
             return if is_newest { self.link(LAST_FAILED, folder) } else { Ok(()) };
@@ -312,21 +317,22 @@ impl Store {
             |run: &RunFolder| read_record(run).ok().flatten().is_some_and(|it| is_failure(&it));
         match self.list()?.into_iter().rev().find(has_failed) {
             Some(run) => self.link(LAST_FAILED, &run),
-            None => fs::remove_file(&place)
-                .with_context(|| format!("remove the link {}", place.display())),
+            None => fs::remove_file(&link_path)
+                .with_context(|| format!("remove the link {}", link_path.display())),
         }
     }
 }
 
-/// The run in a folder; a folder of another kind is refused, so that nothing is written into it.
+/// Opens the run at `path`. Any other folder is rejected, so that nothing is written into it.
 fn run_at(path: &Path) -> anyhow::Result<RunFolder> {
     if is_run(path) {
         return folder_of(path);
     }
     let inside = Store::new(path.to_owned()).list().unwrap_or_default();
-    let what = match inside.iter().rev().find(|run| is_run(&run.path)) {
+    let reason = match inside.iter().rev().find(|run| is_run(&run.path)) {
         Some(run) => format!(
-            "it holds runs, the newest of which is {}; or name one with --runs-dir {}",
+            "it is a folder of several runs; pass one of them, such as the newest, {}, or use \
+             --runs-dir {}",
             run.path.display(),
             invocation::quoted(&path.display().to_string())
         ),
@@ -335,7 +341,7 @@ fn run_at(path: &Path) -> anyhow::Result<RunFolder> {
             invocation::command(["ls"])
         ),
     };
-    Err(Refusal::Usage(format!("{} is not a run: {what}", path.display())).into())
+    Err(Refusal::Usage(format!("{} is not a run: {reason}", path.display())).into())
 }
 
 fn folder_of(path: &Path) -> anyhow::Result<RunFolder> {
@@ -344,12 +350,12 @@ fn folder_of(path: &Path) -> anyhow::Result<RunFolder> {
     Ok(RunFolder { id, path })
 }
 
-/// Reads a run's record; `None` where the run is incomplete.
+/// Reads a run's record. Returns `None` if the run is incomplete.
 pub(crate) fn read_record(folder: &RunFolder) -> anyhow::Result<Option<RunRecord>> {
     RunRecord::read(&folder.path).map_err(|error| refused(folder, error))
 }
 
-/// Reads a run's record, or puts one together from what a run without one left.
+/// Reads a run's record, or reconstructs one from the files of an incomplete run.
 pub(crate) fn any_record(folder: &RunFolder) -> anyhow::Result<RunRecord> {
     whitewater_reports::record(&folder.path).map_err(|error| refused(folder, error))
 }
@@ -358,27 +364,29 @@ fn refused(folder: &RunFolder, error: CheckError) -> anyhow::Error {
     match error {
         CheckError::Malformed { .. } => {
             let again = invocation::command(["check", &folder.id]);
-            Refusal::Usage(format!("{error}; `{again}` judges the run anew")).into()
+            Refusal::Usage(format!("{error}; run `{again}` to check the run again")).into()
         }
         other => other.into(),
     }
 }
 
-/// Whether somebody looks for a run by the name `last-failed`. A night's control has to fail.
+/// Whether the run qualifies as `last-failed`. Campaign controls do not, because they are expected
+/// to fail.
 fn is_failure(record: &RunRecord) -> bool {
     let is_control = matches!(record.settings.part, Some(Part::Night { control: true, .. }));
     record.verdict == Verdict::Violation && !is_control
 }
 
-/// Whether a folder has a copy of a run: no two runs have the same record, or the same times and numbers of processes.
+/// Whether `folder` is a copy of `run`. No two runs have the same record, or the same process ids
+/// and times.
 fn is_copy(folder: &Path, run: &Path) -> bool {
     let are_alike =
         |path: fn(&Path) -> PathBuf| fs::read(path(folder)).ok() == fs::read(path(run)).ok();
-    // One of the two may have been judged since, where the runner was killed.
-    let is_one_judged = folder.join(RUN).exists() != run.join(RUN).exists();
+    // If the runner was killed, only one of the two may have been checked since.
+    let is_one_checked = folder.join(RUN).exists() != run.join(RUN).exists();
     are_alike(|it| it.join(PLAN))
         && are_alike(|it| PROCESSES.path(it))
-        && (is_one_judged || are_alike(|it| it.join(RUN)))
+        && (is_one_checked || are_alike(|it| it.join(RUN)))
 }
 
 #[cfg(test)]
@@ -387,7 +395,7 @@ mod tests {
 
     use super::*;
 
-    /// Runs in a folder that is gone when this is dropped.
+    /// A store in a temporary folder.
     pub(super) fn store() -> (Store, tempfile::TempDir) {
         let folder = tempfile::tempdir().unwrap();
         (Store::new(folder.path().join("runs")), folder)
@@ -400,9 +408,9 @@ mod tests {
         let run = store.create(time, 3).unwrap();
         fs::write(run.join("plan.json"), "{}").unwrap();
         assert!(run.id.starts_with("2026-11-24T06-40-00Z-"));
-        let mark = run.id.rsplit('-').next().unwrap();
+        let suffix = run.id.rsplit('-').next().unwrap();
         let path = run.path.to_str().unwrap();
-        for name in [path, "latest", mark, &run.id[..20], &run.id] {
+        for name in [path, "latest", suffix, &run.id[..20], &run.id] {
             assert_eq!(store.find(name).unwrap().id, run.id, "{name}");
         }
         assert!(run.join("data/n3").is_dir());
@@ -415,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_is_going_on_as_long_as_its_process_has_it_and_leaves_nothing_when_it_is_removed() {
+    fn a_run_is_locked_while_in_use_and_removed_completely() {
         let (store, _folder) = store();
         let time: Timestamp = "2026-11-24T06:40:00Z".parse().unwrap();
         let run = store.create(time, 1).unwrap();
@@ -427,9 +435,12 @@ mod tests {
         drop(held);
         assert!(!listed.is_running() && !listed.is_in_use());
         let shielded = run.shield();
-        assert!(listed.is_in_use() && !listed.is_running(), "it is made again, and does not go on");
+        assert!(
+            listed.is_in_use() && !listed.is_running(),
+            "a replayed run is in use, but not running"
+        );
         drop(shielded);
-        // A kill came between.
+        // A removal was interrupted.
         let half = store.root().join(format!(".{}-removed", listed.id));
         fs::create_dir_all(half.join("data")).unwrap();
         fs::create_dir(store.root().join(".notes-removed")).unwrap();
@@ -439,7 +450,10 @@ mod tests {
         drop(shielded);
         assert!(store.remove(&listed).unwrap());
         assert!(!half.exists() && !listed.path.exists());
-        assert!(store.root().join(".notes-removed").exists(), "that is somebody else's");
+        assert!(
+            store.root().join(".notes-removed").exists(),
+            "this folder does not belong to the store"
+        );
         for name in ["2026-11-24T06-40-00Z", "2026-11-24T06-40-00Z-copy", "2026-notes", "20"] {
             assert_eq!(RunFolder { id: name.into(), path: "x".into() }.started(), None, "{name}");
         }
@@ -461,7 +475,7 @@ mod tests {
         complete(1, Verdict::Pass);
         for verdict in [Verdict::Undecided, Verdict::Error] {
             complete(2, verdict);
-            assert!(store.find("last-failed").is_err(), "{verdict:?} is no violation");
+            assert!(store.find("last-failed").is_err(), "{verdict:?} is not a violation");
         }
         let first = complete(3, Verdict::Violation);
         for verdict in [Verdict::Undecided, Verdict::Error, Verdict::Pass] {
@@ -476,22 +490,29 @@ mod tests {
         let (night, scenario) = ("n".to_owned(), "canary".to_owned());
         record.settings.part = Some(Part::Night { night, scenario, control: true });
         store.complete(&control, &record).unwrap();
-        assert_eq!(store.find("last-failed").unwrap().id, second, "a control has to fail");
+        assert_eq!(store.find("last-failed").unwrap().id, second, "a control is expected to fail");
     }
 
     #[test]
-    fn a_folder_that_is_no_run_is_refused_with_what_it_is() {
+    fn a_folder_that_is_not_a_run_is_rejected_with_the_reason() {
         let (store, folder) = store();
         let path = folder.path().to_str().unwrap();
-        let told = |path: &str| {
+        let error_for = |path: &str| {
             let error = store.find(path).unwrap_err();
             assert_eq!(crate::exit::Exit::of_error(&error), crate::exit::Exit::Usage);
             error.to_string()
         };
-        assert!(told(path).contains("is not a run: it has none of run.json"), "{}", told(path));
+        assert!(
+            error_for(path).contains("is not a run: it has none of run.json"),
+            "{}",
+            error_for(path)
+        );
         let run = store.create(jiff::Timestamp::UNIX_EPOCH, 1).unwrap();
         let root = store.root().to_str().unwrap().to_owned();
-        assert!(told(&root).contains("is not a run"), "an empty folder of a run is none either");
+        assert!(
+            error_for(&root).contains("is not a run"),
+            "an empty run folder is not a run either"
+        );
         for file in ["history.jsonl", "trace/n1.jsonl", "plan.json", RUN] {
             fs::write(run.join(file), "").unwrap();
             assert_eq!(store.find(run.path.to_str().unwrap()).unwrap().id, run.id, "{file}");
@@ -500,7 +521,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_no_run_are_refused_with_what_to_do() {
+    fn unknown_run_names_are_usage_errors() {
         let (store, _folder) = store();
         for name in ["latest", "last-failed", "7f3a", ""] {
             let error = store.find(name).unwrap_err();
@@ -509,7 +530,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_is_no_json_names_the_file_and_the_place() {
+    fn a_malformed_record_names_the_file_and_line() {
         let (store, _folder) = store();
         let run = store.create(jiff::Timestamp::UNIX_EPOCH, 1).unwrap();
         assert!(read_record(&run).unwrap().is_none(), "an incomplete run");
@@ -529,13 +550,10 @@ mod tests {
         fs::write(folder.path().join("file"), "").unwrap();
         let store = Store::new(folder.path().join("file/runs"));
         let error = format!("{:#}", store.create(jiff::Timestamp::UNIX_EPOCH, 1).unwrap_err());
-        assert!(
-            error.contains("create the folder of runs") && error.contains("file/runs"),
-            "{error}"
-        );
+        assert!(error.contains("create the runs folder") && error.contains("file/runs"), "{error}");
     }
 
-    /// Archives of a folder of runs may have been packed through its links.
+    /// An archiver may have replaced the links with copies.
     #[test]
     fn a_copy_in_the_place_of_a_link_makes_way_and_no_run_is_lost() {
         let (store, _folder) = store();
@@ -555,17 +573,18 @@ mod tests {
         as_folder();
         fs::remove_dir_all(&run.path).unwrap();
         store.link(LATEST, &run).unwrap();
-        assert!(latest.is_symlink() && run.join(RUN).is_file(), "the copy was all there was");
+        assert!(latest.is_symlink() && run.join(RUN).is_file(), "the copy became the run");
         fs::remove_file(&latest).unwrap();
         fs::create_dir(&latest).unwrap();
         let error = store.link(LATEST, &run).unwrap_err().to_string();
         assert!(error.contains("move it away"), "{error}");
     }
 
-    /// A job that was killed at its time limit leaves a run without a record, and its archive has that run twice.
+    /// A job that is killed at its time limit leaves a run without a record, and its archive
+    /// contains that run twice.
     #[test]
     fn a_copy_of_a_run_whose_runner_was_killed_makes_way_too() {
-        // A long run's processes are compressed.
+        // A long run's process log is compressed.
         for processes in ["processes.jsonl", "processes.jsonl.gz"] {
             a_copy_makes_way(processes);
         }
@@ -589,7 +608,7 @@ mod tests {
         as_folder();
         store.link(LATEST, &other).unwrap();
         assert!(latest.is_symlink());
-        assert_eq!(store.list().unwrap().len(), 2, "there was a run of which it was the copy");
+        assert_eq!(store.list().unwrap().len(), 2, "the copy of an existing run was deleted");
         as_folder();
         fs::remove_dir_all(&killed.path).unwrap();
         store.link(LATEST, &other).unwrap();
@@ -600,10 +619,10 @@ mod tests {
     }
 
     #[test]
-    fn last_failed_follows_a_run_that_was_judged_anew() {
+    fn last_failed_follows_a_run_that_was_checked_again() {
         let (store, _folder) = store();
         let failed = || store.find(LAST_FAILED).ok().map(|run| run.id);
-        let judged = |run: &RunFolder, verdict| {
+        let check_as = |run: &RunFolder, verdict| {
             let record = RunRecord { id: run.id.clone(), verdict, ..RunRecord::default() };
             run.write_json(RUN, &record).unwrap();
             store.rejudged(run, &record).unwrap();
@@ -612,17 +631,17 @@ mod tests {
         let runs = [0, 1, 2].map(|second| {
             let time = time + Duration::from_secs(second);
             let run = store.create(time, 1).unwrap();
-            judged(&run, Verdict::Pass);
+            check_as(&run, Verdict::Pass);
             run
         });
         assert_eq!(failed(), None);
-        judged(&runs[1], Verdict::Violation);
-        judged(&runs[0], Verdict::Violation);
+        check_as(&runs[1], Verdict::Violation);
+        check_as(&runs[0], Verdict::Violation);
         assert_eq!(failed().as_ref(), Some(&runs[1].id), "the newest");
-        judged(&runs[2], Verdict::Pass);
-        judged(&runs[1], Verdict::Pass);
+        check_as(&runs[2], Verdict::Pass);
+        check_as(&runs[1], Verdict::Pass);
         assert_eq!(failed().as_ref(), Some(&runs[0].id));
-        judged(&runs[0], Verdict::Undecided);
+        check_as(&runs[0], Verdict::Undecided);
         assert_eq!(failed(), None);
     }
 }

@@ -1,8 +1,9 @@
-//! Every workload there is: what `--workload` takes, and what a plan may name. Each is a card with the kinds of operation
-//! it is made of, and how each is drawn and read.
+//! The catalogue of workloads that `--workload` and plans can name. Each lists its kinds of
+//! operation, how they are generated, and how values are read back.
 //!
-//! What clients write where they make an operation of a cas was never there before: words and elements are put in once, and
-//! a sum only grows. So a cas that comes late or twice finds another value, and changes nothing.
+//! If an operation is emulated with CAS, the new value has never been stored before: words and
+//! elements are unique, and a sum only grows. A late or duplicated CAS therefore finds a different
+//! value and has no effect.
 
 use bytes::Bytes;
 use serde_json::Value;
@@ -14,57 +15,61 @@ use crate::dice::Dice;
 #[derive(Debug)]
 pub(crate) struct Card {
     pub(crate) name: &'static str,
-    /// What clients do, with the shares.
+    /// The kinds of operation and their shares.
     pub(crate) kinds: &'static [Kind],
-    /// What to do next with a key of which this value was seen last. The number was never used, and the flag says whether
-    /// there is a cas.
+    /// Generates the next operation on a key. The arguments are its last observed value, an unused
+    /// number, whether the target supports CAS, and the RNG.
     pub(crate) next: fn(Option<Bytes>, u64, bool, &mut Dice) -> Action,
-    /// The change by which a key in use ends; `None`: there is none.
+    /// The final write to each key in use, if the workload has one.
     pub(crate) last: Option<fn(u64) -> Action>,
-    /// How is looked at the end at what every key holds; `None`: that cannot be seen.
+    /// The operation that observes each key at the end, if there is one.
     pub(crate) look: Option<Action>,
-    /// A stored value as the history writes it. What no client wrote is written as it is, and the checker will say so.
+    /// Converts a stored value to its form in the history. A value that no client could have
+    /// written is kept as is, for the checker to report.
     pub(crate) shown: fn(Option<&Bytes>) -> Value,
-    /// A key is left for a new one after so many operations, so that each stays cheap to check and to show.
+    /// A key is retired after this many operations, so that its history stays cheap to check and
+    /// display.
     pub(crate) operations_per_key: u32,
-    /// The same, after so many whose outcome nobody knows: a general search doubles with each.
+    /// A key is also retired after this many operations with an unknown outcome, because each can
+    /// double the checker's search.
     pub(crate) unknown_per_key: u32,
-    /// Whether many clients can be at one key and it is still decided without a search.
+    /// Whether a key with many concurrent clients can still be checked without a search.
     pub(crate) stands_contention: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Kind {
-    /// The history's word.
+    /// The operation's name in the history.
     pub(crate) word: &'static str,
-    /// Its share of what a client does that changes something, in percent.
+    /// Its share of a writing client's operations.
     pub(crate) percent: u32,
-    /// What it takes of a target.
+    /// The support that it needs from the target.
     pub(crate) needs: Need,
 }
 
-/// What a kind of operation takes of a target.
+/// The support that a kind of operation needs from the target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Need {
     Nothing,
-    /// This, without which the workload goes on with its other kinds.
+    /// Optional: without it, the workload uses only its other operations.
     Wish(Offer),
-    /// This, or a cas, of which it is made then.
+    /// Required, but it can be emulated with CAS.
     OrCas(Offer),
-    /// This, and nothing else will do.
+    /// Required.
     Must(Offer),
 }
 
 impl Card {
-    /// Whether clients can look without changing anything.
+    /// Whether the workload has a read-only operation.
     pub(crate) fn has_reads(&self) -> bool {
         self.look == Some(Action::Read)
     }
 }
 
-/// `register`: read, write and compare-and-set on many independent registers.
+/// `register`: reads, writes and compare-and-set on many independent registers.
 ///
-/// Every value is written once per key, so a read names the write it saw: checking is near-linear.
+/// Each value is written only once per key, so a read identifies its write and checking is nearly
+/// linear.
 static REGISTER: Card = Card {
     name: "register",
     kinds: &[
@@ -77,17 +82,18 @@ static REGISTER: Card = Card {
     look: Some(Action::Read),
     shown: number,
     operations_per_key: 300,
-    // Unique values do not mind.
+    // With unique values, unknown outcomes are cheap to check.
     unknown_per_key: 20,
     stands_contention: true,
 };
 
-fn next(expected: Option<Bytes>, fresh: u64, has_cas: bool, dice: &mut Dice) -> Action {
-    match dice.below(100) {
+fn next(expected: Option<Bytes>, fresh: u64, has_cas: bool, rng: &mut Dice) -> Action {
+    match rng.below(100) {
         0..50 => Action::Read,
         50..80 => change(Change::Put, fresh),
         _ if !has_cas => change(Change::Put, fresh),
-        // From the newest value any client saw: most of these succeed, and those that race do not.
+        // Expect the newest value that any client has seen, so that the CAS succeeds unless it
+        // loses a race.
         _ => Action::Change(Change::Cas { expected, new: bytes(fresh) }),
     }
 }
@@ -96,17 +102,17 @@ fn change(kind: fn(Bytes) -> Change, number: u64) -> Action {
     Action::Change(kind(bytes(number)))
 }
 
-/// `append`: append a word to a string, and read the whole string.
+/// `append`: appends a word to a string, and reads the whole string.
 ///
-/// A read tells the order of everything before it, so checking is linear; a command applied twice is
-/// seen as a word that stands there twice.
+/// A read reveals the order of all earlier appends, so checking is linear. A command that was
+/// applied twice shows as a duplicate word.
 static APPEND: Card = Card {
     name: "append",
     kinds: &[
         Kind { word: "read", percent: 50, needs: Need::Nothing },
         Kind { word: "append", percent: 50, needs: Need::OrCas(Offer::Append) },
     ],
-    next: |_, fresh, _, dice| match dice.once_in(2) {
+    next: |_, fresh, _, rng| match rng.once_in(2) {
         true => Action::Read,
         false => append(fresh),
     },
@@ -118,16 +124,17 @@ static APPEND: Card = Card {
     stands_contention: true,
 };
 
-/// `set`: put an element into a set, and read the whole set.
+/// `set`: adds an element to a set, and reads the whole set.
 ///
-/// Every element is put in once, so that one that is missing, or comes and goes, has one operation to explain it.
+/// Each element is added only once, so an element that is lost or reappears maps to a single
+/// operation.
 static SET: Card = Card {
     name: "set",
     kinds: &[
         Kind { word: "read", percent: 50, needs: Need::Nothing },
         Kind { word: "add", percent: 50, needs: Need::OrCas(Offer::Add) },
     ],
-    next: |_, fresh, _, dice| match dice.once_in(2) {
+    next: |_, fresh, _, rng| match rng.once_in(2) {
         true => Action::Read,
         false => change(Change::Add, fresh),
     },
@@ -139,16 +146,16 @@ static SET: Card = Card {
     stands_contention: true,
 };
 
-/// `counter`: count one up, and read the sum.
+/// `counter`: increments a counter, and reads it.
 ///
-/// A sum names nobody, so that checking is a search: keys are left early.
+/// A sum does not identify its increments, so checking needs a search and keys are retired early.
 static COUNTER: Card = Card {
     name: "counter",
     kinds: &[
         Kind { word: "read", percent: 50, needs: Need::Nothing },
         Kind { word: "add", percent: 50, needs: Need::OrCas(Offer::Increment) },
     ],
-    next: |_, _, _, dice| match dice.once_in(2) {
+    next: |_, _, _, rng| match rng.once_in(2) {
         true => Action::Read,
         false => change(Change::Increment, 1),
     },
@@ -160,16 +167,17 @@ static COUNTER: Card = Card {
     stands_contention: false,
 };
 
-/// `queue`: put elements in at the back, and take them out at the front.
+/// `queue`: enqueues and dequeues elements.
 ///
-/// Every element is put in once. At the end every queue is emptied, so that what was lost has a witness.
+/// Each element is enqueued only once. All queues are drained at the end, so that a lost element
+/// has a witness.
 static QUEUE: Card = Card {
     name: "queue",
     kinds: &[
         Kind { word: "enqueue", percent: 50, needs: Need::Must(Offer::Enqueue) },
         Kind { word: "dequeue", percent: 50, needs: Need::Must(Offer::Dequeue) },
     ],
-    next: |_, fresh, _, dice| match dice.once_in(2) {
+    next: |_, fresh, _, rng| match rng.once_in(2) {
         true => Action::Change(Change::Dequeue),
         false => change(Change::Enqueue, fresh),
     },
@@ -181,9 +189,10 @@ static QUEUE: Card = Card {
     stands_contention: false,
 };
 
-/// `lock`: take a lock, and give it back.
+/// `lock`: acquires and releases a lock.
 ///
-/// Who has taken one gives it back with its next operation. Where nobody knows whether a lock is taken, it is left.
+/// A client that acquires a lock releases it in its next operation. A lock whose state is unknown
+/// is retired.
 static LOCK: Card = Card {
     name: "lock",
     kinds: &[
@@ -199,47 +208,48 @@ static LOCK: Card = Card {
     stands_contention: false,
 };
 
-/// The workload of whoever asks for none in particular.
+/// The default workload.
 pub(crate) const DEFAULT: &str = "register";
 
-/// The workloads; the first is the usual one.
+/// All workloads. The default is first.
 static CARDS: [&Card; 6] = [&REGISTER, &APPEND, &SET, &COUNTER, &QUEUE, &LOCK];
 
 pub(crate) fn names() -> Vec<&'static str> {
-    CARDS.iter().map(|card| card.name).collect()
+    CARDS.iter().map(|spec| spec.name).collect()
 }
 
-/// The workloads that a plan names, with commas between them.
+/// Looks up a comma-separated list of workloads, skipping unknown names.
 pub(crate) fn cards(names: &str) -> Vec<&'static Card> {
-    let card = |name: &str| CARDS.iter().copied().find(|card| card.name == name);
-    names.split(',').filter_map(card).collect()
+    let spec = |name: &str| CARDS.iter().copied().find(|spec| spec.name == name);
+    names.split(',').filter_map(spec).collect()
 }
 
 fn text(stored: &Bytes) -> String {
     String::from_utf8_lossy(stored).into_owned()
 }
 
-/// A whole number where a client wrote one, text otherwise.
+/// The stored value as a number if possible, otherwise as text.
 pub(super) fn number(stored: Option<&Bytes>) -> Value {
     let Some(text) = stored.map(text) else { return Value::Null };
     text.parse::<u64>().map_or_else(|_| text.into(), Value::from)
 }
 
-/// As it is stored.
+/// The stored form of a number.
 pub(super) fn bytes(number: u64) -> Bytes {
     number.to_string().into()
 }
 
-/// A number as a word of a string; no word is a part of another one.
+/// Appends a number as a word. The terminator keeps adjacent words distinct.
 fn append(number: u64) -> Action {
     Action::Change(Change::Append(format!("{number};").into()))
 }
 
-/// The elements of a set, ascending: words, or what a server of sets says, a JSON array.
+/// The elements of a set in ascending order. The stored form is either a list of words, or a JSON
+/// array from a server with native sets.
 fn elements(stored: &Bytes) -> Vec<Value> {
     let text = text(stored);
     if let Ok(Value::Array(elements)) = serde_json::from_str(&text) {
-        // Numbers and texts are the same.
+        // Treat `7` and `"7"` as the same element.
         let element = |element: Value| match element.as_str().and_then(|it| it.parse::<u64>().ok())
         {
             Some(number) => number.into(),
@@ -249,25 +259,25 @@ fn elements(stored: &Bytes) -> Vec<Value> {
     }
     let element = |word: &str| match word.strip_suffix(';').and_then(|it| it.parse::<u64>().ok()) {
         Some(number) => number.into(),
-        // Half a word, or what no client put in.
+        // A partial word, or one that no client added.
         None => word.into(),
     };
     ascending(text.split_inclusive(';').map(element).collect())
 }
 
-/// In whatever order a node tells them, they are the same set.
+/// Sorts the elements, because nodes may return them in any order.
 fn ascending(mut elements: Vec<Value>) -> Vec<Value> {
     elements.sort_by_cached_key(|element| (element.as_u64(), element.to_string()));
     elements
 }
 
-/// A sum; of a key that is absent, nothing was counted.
+/// The value of a counter. An absent key counts as 0.
 fn sum(stored: Option<&Bytes>) -> Value {
     let Some(text) = stored.map(text) else { return 0.into() };
     text.parse::<i64>().map_or_else(|_| text.into(), Value::from)
 }
 
-/// What is to be stored after one more; `None`: what is there is no sum.
+/// The stored value after one increment. Returns `None` if the current value is not a number.
 pub(super) fn counted(stored: Option<&Bytes>) -> Option<Bytes> {
     let sum = sum(stored).as_i64()?.checked_add(1)?;
     Some(sum.to_string().into())
@@ -280,26 +290,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_workload_has_a_name_of_its_own_and_shares_of_the_whole() {
-        for card in CARDS {
-            assert_eq!(CARDS.iter().filter(|other| other.name == card.name).count(), 1);
-            let shares: u32 = card.kinds.iter().map(|kind| kind.percent).sum();
-            assert_eq!(shares, 100, "{}", card.name);
+    fn workload_names_are_unique_and_shares_sum_to_100() {
+        for spec in CARDS {
+            assert_eq!(CARDS.iter().filter(|other| other.name == spec.name).count(), 1);
+            let shares: u32 = spec.kinds.iter().map(|kind| kind.percent).sum();
+            assert_eq!(shares, 100, "{}", spec.name);
         }
     }
 
     #[test]
-    fn a_set_is_the_same_in_whatever_order_and_form_it_is_told() {
+    fn sets_are_normalized() {
         let of = |text: &'static str| Value::from(elements(&Bytes::from(text)));
         assert_eq!(of("7;12;3;"), json!([3, 7, 12]));
         assert_eq!(of("[7, 12, 3]"), json!([3, 7, 12]));
-        assert_eq!(of(r#"["7", "12", 3]"#), json!([3, 7, 12]), "as it is with values");
+        assert_eq!(
+            of(r#"["7", "12", 3]"#),
+            json!([3, 7, 12]),
+            "numbers and strings are equivalent"
+        );
         assert_eq!(of(""), json!([]));
-        assert_eq!(of("7;12"), json!(["12", 7]), "half a word is no element that was put in");
+        assert_eq!(of("7;12"), json!(["12", 7]), "a partial word does not match an added element");
     }
 
     #[test]
-    fn a_sum_grows_by_one_and_what_is_none_is_left_alone() {
+    fn only_numbers_are_incremented() {
         let after = |text: &'static str| counted(Some(&Bytes::from(text)));
         assert_eq!(counted(None), Some("1".into()));
         assert_eq!(after("41"), Some("42".into()));

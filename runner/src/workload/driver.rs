@@ -1,4 +1,5 @@
-//! Does on a real cluster what clients want: asks over the target's connections, sleeps, and feeds back.
+//! Drives clients against a real cluster: sends their requests, sleeps, and passes back the
+//! results.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -10,14 +11,14 @@ use whitewater_server::clock::monotonic_ns;
 use super::{Client, Input, Shared, Step};
 use crate::record::Recorder;
 
-/// A client with what it acts through.
+/// A client with its connections and recorder.
 pub(crate) struct Worker {
     pub(crate) client: Client,
     pub(crate) connections: Box<dyn whitewater_target::Client>,
     pub(crate) recorder: Recorder,
 }
 
-/// The clients of a run and what they share. Those at work end when this is dropped.
+/// The clients of a run and their shared state. Dropping this aborts the busy ones.
 pub(crate) struct Crew {
     shared: Arc<Mutex<Shared>>,
     idle: Vec<Worker>,
@@ -29,21 +30,21 @@ impl Crew {
         Self { shared: Arc::new(Mutex::new(shared)), idle: workers, busy: JoinSet::new() }
     }
 
-    /// Has somebody look at what clients share, and decide what there is to do.
+    /// Gives `decide` exclusive access to the shared state, for example to set the next work.
     pub(crate) fn decide<R>(&self, decide: impl FnOnce(&mut Shared) -> R) -> R {
         decide(&mut locked(&self.shared))
     }
 
-    /// Whether every client found nothing left to do.
+    /// Whether all clients have run out of work.
     pub(crate) fn is_idle(&mut self) -> bool {
         while let Some(worker) = self.busy.try_join_next() {
-            // A client that panicked is told by the panic hook and missed from then on.
+            // A client that panicked is reported by the panic hook and is not used again.
             self.idle.extend(worker.ok());
         }
         self.busy.is_empty()
     }
 
-    /// Sets every client to work on what there is to do, each operation within `each_ns` where that is new.
+    /// Starts all idle clients on the current work. `each_ns` sets a new operation timeout.
     pub(crate) fn work(&mut self, each_ns: Option<u64>) {
         for mut worker in self.idle.drain(..) {
             each_ns.into_iter().for_each(|each_ns| worker.client.setup.deadline_ns = each_ns);
@@ -61,7 +62,7 @@ fn locked(shared: &Mutex<Shared>) -> MutexGuard<'_, Shared> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Does what a client wants until it wants nothing.
+/// Drives a client until it runs out of work.
 async fn drive(mut worker: Worker, shared: Arc<Mutex<Shared>>) -> Worker {
     let mut input = Input::Woken;
     loop {

@@ -1,5 +1,5 @@
-//! What the clients of a run share: the keys in use, what to do with them next, what there is to do at all, and what came
-//! of it.
+//! The state that a run's clients share: the keys in use, the operation generator, the current work
+//! and the outcome counts.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;
@@ -11,23 +11,23 @@ use super::catalogue::{self, Card};
 use super::{Action, Operation, Outcome, Scrutiny, Way, WorkloadPlan};
 use crate::dice::Dice;
 
-/// What clients share. A value: whoever drives them sees to it that one at a time has it.
+/// The clients' shared state. The driver must give it to one client at a time.
 #[derive(Clone, Debug)]
 pub(crate) struct Shared {
     pub(crate) generator: Generator,
     pub(crate) tally: Tally,
     pub(crate) work: Work,
-    /// Operations of lists that came to nothing, however often they were tried.
+    /// The number of listed operations that did not succeed in any attempt.
     pub(crate) unanswered: usize,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Work {
-    /// Nothing more, once the current operation has ended.
+    /// Stop after the current operation.
     Nothing,
-    /// Whatever the generator says, at the plan's rate.
+    /// Generated operations, at the plan's rate.
     Load,
-    /// What is left of a list.
+    /// The remaining operations of a fixed list.
     List(VecDeque<Task>),
 }
 
@@ -38,7 +38,7 @@ pub(crate) struct Task {
 }
 
 impl Shared {
-    /// For clients that have done nothing yet, and have nothing to do yet.
+    /// The initial state, with no work.
     pub(crate) fn new(plan: &WorkloadPlan, nodes: u32) -> Self {
         let read_at = if plan.reads_at_every_node { (1..=nodes).collect() } else { Vec::new() };
         let generator = Generator { read_at, ..Generator::new(plan) };
@@ -53,36 +53,37 @@ impl Work {
     }
 }
 
-/// Who only reads takes another key than the one that was acknowledged last once in so many times.
+/// A read-only client reads the most recently written key, except once in this many reads.
 const OTHER_KEY_ONCE_IN: u64 = 4;
 
-/// A key that could not be changed so many times in a row, while others could, may be locked for good.
+/// A key may be stuck if this many consecutive writes to it fail while writes to other keys
+/// succeed.
 const REFUSALS_SUSPECT: u32 = 4;
 
-/// Says what to do next, and learns from what came of it: pure, so that a simulation can use it as well.
+/// Generates operations and learns from their outcomes. It is pure, so the simulator uses it too.
 #[derive(Clone, Debug)]
 pub(crate) struct Generator {
     keys: Keys,
     values: u64,
     has_cas: bool,
-    /// Kinds of changes that are made of a read and a cas.
+    /// The kinds of operation that are emulated with a read and a CAS.
     by_cas: Vec<String>,
-    /// The nodes through each of which every key is read at the end; empty: through any.
+    /// The nodes through which every key is read at the end. If empty, any one node is used.
     read_at: Vec<u32>,
     scrutiny: Scrutiny,
     acknowledged: Acknowledged,
-    /// Changes that succeeded.
+    /// The number of successful writes.
     changes: u64,
 }
 
-/// Where a stale answer would show.
+/// The latest acknowledged write, which is where a stale read would show.
 #[derive(Clone, Copy, Debug, Default)]
 struct Acknowledged {
-    /// The place of the key that was changed last.
-    place: Option<usize>,
-    /// The node that said so.
+    /// The slot of the most recently written key.
+    slot_index: Option<usize>,
+    /// The node that acknowledged that write.
     node: Option<u32>,
-    /// The node that acknowledged changes before that one did.
+    /// The node that acknowledged writes before `node` did.
     node_before: Option<u32>,
 }
 
@@ -100,30 +101,30 @@ impl Generator {
         }
     }
 
-    /// The workload of a key.
+    /// The workload that a key belongs to.
     pub(super) fn card(&self, key: &str) -> &'static Card {
-        let cards = &self.keys.cards;
-        cards.iter().find(|card| key.starts_with(card.name)).unwrap_or(&cards[0])
+        let specs = &self.keys.specs;
+        specs.iter().find(|spec| key.starts_with(spec.name)).unwrap_or(&specs[0])
     }
 
     pub(super) fn has_reads(&self) -> bool {
-        self.keys.cards.iter().all(|card| card.has_reads())
+        self.keys.specs.iter().all(|spec| spec.has_reads())
     }
 
-    fn is_by_cas(&self, card: &Card) -> bool {
-        card.kinds.iter().any(|kind| self.by_cas.iter().any(|word| word == kind.word))
+    fn is_by_cas(&self, spec: &Card) -> bool {
+        spec.kinds.iter().any(|kind| self.by_cas.iter().any(|word| word == kind.word))
     }
 
-    /// The next operation. A client without a session only reads, because a change that is retried
-    /// must be recognised; so does a client that is pinned to a node.
-    pub(crate) fn next(&mut self, may_change: bool, dice: &mut Dice) -> Operation {
-        let place = self.place(may_change, dice);
+    /// Generates the next operation. `may_change` is false for pinned clients, and for clients
+    /// without a session, whose retried writes could not be deduplicated.
+    pub(crate) fn next(&mut self, may_change: bool, rng: &mut Dice) -> Operation {
+        let slot_index = self.choose_slot(may_change, rng);
         let fresh = self.values + 1;
-        let card = self.keys.card(place);
-        let (is_by_cas, has_cas) = (self.is_by_cas(card), self.has_cas);
-        let slot = self.keys.take(place);
+        let spec = self.keys.card(slot_index);
+        let (is_by_cas, has_cas) = (self.is_by_cas(spec), self.has_cas);
+        let slot = self.keys.take(slot_index);
         let drawn = match may_change {
-            true => (card.next)(slot.last_value.clone(), fresh, has_cas, dice),
+            true => (spec.next)(slot.last_value.clone(), fresh, has_cas, rng),
             false => Action::Read,
         };
         let way = if is_by_cas { way(slot) } else { Some(Way::Asked) };
@@ -132,49 +133,51 @@ impl Generator {
             _ => (Action::Read, Way::Asked),
         };
         if way == Way::First {
-            slot.beginning = Beginning::Open;
+            slot.first_write = FirstWrite::Open;
         }
-        let operation = Operation { key: slot.key.clone(), slot: place, action, way, node: None };
+        let operation =
+            Operation { key: slot.key.clone(), slot: slot_index, action, way, node: None };
         self.values = fresh;
         operation
     }
 
-    fn place(&self, may_change: bool, dice: &mut Dice) -> usize {
+    fn choose_slot(&self, may_change: bool, rng: &mut Dice) -> usize {
         let Scrutiny { hot_keys, reads_back_once_in, .. } = self.scrutiny;
         let all = self.keys.slots.len();
-        if let Some(place) = self.acknowledged.place
+        if let Some(slot_index) = self.acknowledged.slot_index
             && !may_change
             && reads_back_once_in > 0
-            && !dice.once_in(OTHER_KEY_ONCE_IN)
+            && !rng.once_in(OTHER_KEY_ONCE_IN)
         {
-            return place;
+            return slot_index;
         }
-        // What is made of a read and a cas would be at it for ever where many are, and a search would take as long.
-        let cards = &self.keys.cards;
-        let stands_it = |card: &&Card| card.stands_contention && !self.is_by_cas(card);
-        let is_hot = hot_keys > 0 && cards.iter().all(stands_it);
-        match is_hot && dice.once_in(2) {
-            true => dice.index(all.min(hot_keys as usize * cards.len())),
-            false => dice.index(all),
+        // Do not use hot keys if contention would starve CAS loops or make the checker's search too
+        // slow.
+        let specs = &self.keys.specs;
+        let tolerates_it = |spec: &&Card| spec.stands_contention && !self.is_by_cas(spec);
+        let is_hot = hot_keys > 0 && specs.iter().all(tolerates_it);
+        match is_hot && rng.once_in(2) {
+            true => rng.index(all.min(hot_keys as usize * specs.len())),
+            false => rng.index(all),
         }
     }
 
     pub(crate) fn acknowledged(&mut self, operation: &Operation, node: u32) {
         let known = &mut self.acknowledged;
-        known.place = Some(operation.slot);
+        known.slot_index = Some(operation.slot);
         if known.node != Some(node) {
             known.node_before = known.node.replace(node);
         }
     }
 
-    /// What to read of the node that acknowledged changes last, or before that one did: so a leader that is paused has connections
-    /// on which it was asked before others were elected, and is asked on them for what it cannot know. `None`: there is no
-    /// such node.
-    pub(crate) fn watched(&mut self, dice: &mut Dice) -> Option<Operation> {
+    /// A watcher's next read, sent to the node that most recently acknowledged a write or to its
+    /// predecessor. A paused leader thus has connections from before the election, and is asked on
+    /// them for values that it cannot know. Returns `None` if there is no such node.
+    pub(crate) fn watched(&mut self, rng: &mut Dice) -> Option<Operation> {
         let Acknowledged { node, node_before, .. } = self.acknowledged;
-        let node = node_before.filter(|_| dice.once_in(2)).or(node);
+        let node = node_before.filter(|_| rng.once_in(2)).or(node);
         let node = node.filter(|_| self.has_reads())?;
-        Some(Operation { node: Some(node), ..self.next(false, dice) })
+        Some(Operation { node: Some(node), ..self.next(false, rng) })
     }
 
     pub(crate) fn learn(&mut self, operation: &Operation, outcome: &Outcome) {
@@ -189,10 +192,10 @@ impl Generator {
         }
         if operation.way == Way::First {
             match outcome {
-                Outcome::Ok(_) => slot.beginning = Beginning::Done,
-                Outcome::Fail | Outcome::Mismatch(_) => slot.beginning = Beginning::Ahead,
-                // It may come yet, and would undo what others have done by then.
-                Outcome::Info => slot.leave(),
+                Outcome::Ok(_) => slot.first_write = FirstWrite::Done,
+                Outcome::Fail | Outcome::Mismatch(_) => slot.first_write = FirstWrite::NotStarted,
+                // The write may still take effect, and would overwrite later updates.
+                Outcome::Info => slot.retire(),
             }
         }
         match (outcome, &operation.action) {
@@ -200,9 +203,9 @@ impl Generator {
                 slot.last_value = seen.as_u64().map(catalogue::bytes);
             }
             (_, Action::Read) => {}
-            // It may be taken for ever.
+            // The lock may stay held forever.
             (Outcome::Info, Action::Change(Change::Acquire(_) | Change::Release(_))) => {
-                slot.leave();
+                slot.retire();
             }
             (Outcome::Info, Action::Change(_)) => slot.unknown = slot.unknown.saturating_add(1),
             (
@@ -215,20 +218,21 @@ impl Generator {
         }
     }
 
-    /// The operations that end a run: each key in use and each suspect is changed once more, and then every key ever used is
-    /// looked at, which takes from a queue what it has, so that a lost write has a witness.
+    /// The final writes and reads. Each key in use, and each key that may be stuck, is written once
+    /// more. Then every key ever used is read, or drained if it is a queue, so that a lost write
+    /// has a witness.
     pub(crate) fn final_operations(&mut self) -> (Vec<Operation>, Vec<Operation>) {
         let (mut changes, mut looks) = (Vec::new(), Vec::new());
         for slot in self.keys.slots.iter().chain(&self.keys.suspects) {
-            let card = self.card(&slot.key);
-            let way = if self.is_by_cas(card) { way(slot) } else { Some(Way::Asked) };
-            let (Some(way), Some(last)) = (way, card.last) else { continue };
+            let spec = self.card(&slot.key);
+            let way = if self.is_by_cas(spec) { way(slot) } else { Some(Way::Asked) };
+            let (Some(way), Some(last)) = (way, spec.last) else { continue };
             self.values += 1;
             let (key, action) = (slot.key.clone(), last(self.values));
             changes.push(Operation { key, slot: 0, action, way, node: None });
         }
-        // Workloads that share a run are all read.
-        let Some(look) = &self.keys.cards[0].look else { return (changes, looks) };
+        // All workloads that can share a run use the same final read.
+        let Some(look) = &self.keys.specs[0].look else { return (changes, looks) };
         let nodes: Vec<Option<u32>> = match self.read_at.is_empty() || !self.has_reads() {
             true => vec![None],
             false => self.read_at.iter().copied().map(Some).collect(),
@@ -242,12 +246,12 @@ impl Generator {
     }
 }
 
-/// How a key is changed where that takes a cas; `None`: not now, as its first change is under way.
+/// How to update a key with an emulated operation. Returns `None` while its first write is pending.
 fn way(slot: &Slot) -> Option<Way> {
-    match slot.beginning {
-        Beginning::Ahead => Some(Way::First),
-        Beginning::Open => None,
-        Beginning::Done => Some(Way::ByCas),
+    match slot.first_write {
+        FirstWrite::NotStarted => Some(Way::First),
+        FirstWrite::Open => None,
+        FirstWrite::Done => Some(Way::ByCas),
     }
 }
 
@@ -255,23 +259,24 @@ fn way(slot: &Slot) -> Option<Way> {
 struct Slot {
     key: String,
     last_value: Option<Bytes>,
-    /// Whether it can be changed by a cas, which needs something to start from.
-    beginning: Beginning,
+    /// The state of the first write, which a CAS needs as its starting value.
+    first_write: FirstWrite,
     operations: u32,
     unknown: u32,
-    /// Changes in a row that came to nothing, each after one of another key had succeeded: an outage counts once.
+    /// Consecutive failed writes. Each counts only if a write to another key succeeded since the
+    /// previous one, so an outage counts once.
     refusals: u32,
-    /// How many had succeeded by the last of them.
+    /// The total number of successful writes at the last such failure.
     refused_at: u64,
 }
 
-/// What has become of a key's first change.
+/// The state of a key's first write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Beginning {
-    /// Nobody has tried it.
+enum FirstWrite {
+    /// Not attempted yet.
     #[default]
-    Ahead,
-    /// Somebody is at it, or has given up without knowing its end.
+    NotStarted,
+    /// In progress, or its outcome is unknown.
     Open,
     /// It took effect.
     Done,
@@ -279,12 +284,12 @@ enum Beginning {
 
 #[derive(Clone, Debug)]
 struct Keys {
-    /// The workloads, which have the slots in turn.
-    cards: Vec<&'static Card>,
+    /// The workloads, which are assigned to the slots in turn.
+    specs: Vec<&'static Card>,
     slots: Vec<Slot>,
-    /// Every key that there was.
+    /// Every key ever used.
     used: Vec<String>,
-    /// The first keys that had served enough while nobody could change them; as many as there are slots.
+    /// Retired keys that may be stuck, up to the number of slots.
     suspects: Vec<Slot>,
     operations_max: u32,
     unknown_max: u32,
@@ -293,28 +298,29 @@ struct Keys {
 impl Keys {
     fn new(plan: &WorkloadPlan) -> Self {
         let mut keys = Self {
-            cards: catalogue::cards(&plan.name),
+            specs: catalogue::cards(&plan.name),
             slots: Vec::new(),
             used: Vec::new(),
             suspects: Vec::new(),
             operations_max: plan.operations_per_key,
             unknown_max: plan.unknown_per_key,
         };
-        for place in 0..plan.keys as usize {
-            let slot = keys.fresh(place);
+        for slot_index in 0..plan.keys as usize {
+            let slot = keys.fresh(slot_index);
             keys.slots.push(slot);
         }
         keys
     }
 
     fn card(&self, slot: usize) -> &'static Card {
-        self.cards[slot % self.cards.len()]
+        self.specs[slot % self.specs.len()]
     }
 
-    /// Among several workloads a key is named after its own, by which the checker knows its model.
+    /// Creates a key. With several workloads, its name includes the workload, from which the
+    /// checker derives the model.
     fn fresh(&mut self, slot: usize) -> Slot {
         let number = self.used.len() + 1;
-        let key = match self.cards.len() {
+        let key = match self.specs.len() {
             1 => format!("k{number}"),
             _ => format!("{}-k{number}", self.card(slot).name),
         };
@@ -322,7 +328,7 @@ impl Keys {
         Slot { key, ..Slot::default() }
     }
 
-    /// Takes a key for one operation; changes it first where it has served enough.
+    /// Takes a slot for one operation, and first retires its key if that has reached a limit.
     fn take(&mut self, slot: usize) -> &mut Slot {
         let is_worn = {
             let slot = &self.slots[slot];
@@ -339,15 +345,15 @@ impl Keys {
         &mut self.slots[slot]
     }
 
-    /// The slot, while it still holds this key.
+    /// The slot, if it still holds this key.
     fn holding(&mut self, slot: usize, key: &str) -> Option<&mut Slot> {
         self.slots.get_mut(slot).filter(|slot| slot.key == key)
     }
 }
 
 impl Slot {
-    /// It is not used any more: what may still happen to it would undo what others do.
-    fn leave(&mut self) {
+    /// Retires the key, because a pending operation could interfere with later ones.
+    fn retire(&mut self) {
         self.unknown = u32::MAX;
     }
 }
@@ -359,9 +365,9 @@ pub(crate) struct Tally {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
-    /// Took effect, or was read.
+    /// Successful operations.
     pub(crate) ok: u64,
-    /// Took no effect; rejected cas operations among them.
+    /// Operations that had no effect, including rejected CAS operations.
     pub(crate) fail: u64,
     pub(crate) info: u64,
 }
@@ -384,7 +390,7 @@ impl Tally {
         })
     }
 
-    /// Whether each of `kinds` was ok `least` times more than at `since`.
+    /// Whether each of `kinds` has succeeded at least `least` times since `since`.
     pub(crate) fn has_served(
         &self,
         kinds: &[(&'static str, u32)],
@@ -415,31 +421,36 @@ mod tests {
     }
 
     #[test]
-    fn written_values_are_unique_and_the_mix_is_as_told() {
-        let (mut generator, mut dice) = (generator("register"), Dice::new(1, 0));
+    fn written_values_are_unique_and_half_of_the_operations_are_reads() {
+        let (mut generator, mut rng) = (generator("register"), Dice::new(1, 0));
         let (mut values, mut reads) = (BTreeSet::new(), 0);
         for _ in 0..2000 {
-            match generator.next(true, &mut dice).action {
+            match generator.next(true, &mut rng).action {
                 Action::Read => reads += 1,
                 Action::Change(Change::Put(value) | Change::Cas { new: value, .. }) => {
                     assert!(values.insert(value));
                 }
-                other => panic!("{other:?} is nothing that is done to a register"),
+                other => panic!("{other:?} is not a register operation"),
             }
         }
         assert!((900..1100).contains(&reads), "{reads} of 2000 are reads");
     }
 
     #[test]
-    fn a_cas_starts_from_what_was_seen_last() {
-        let (mut generator, mut dice) = (generator("register"), Dice::new(2, 0));
-        for place in 0..3 {
-            let key = format!("k{}", place + 1);
-            let read =
-                Operation { key, slot: place, action: Action::Read, way: Way::Asked, node: None };
+    fn a_cas_expects_the_last_observed_value() {
+        let (mut generator, mut rng) = (generator("register"), Dice::new(2, 0));
+        for slot_index in 0..3 {
+            let key = format!("k{}", slot_index + 1);
+            let read = Operation {
+                key,
+                slot: slot_index,
+                action: Action::Read,
+                way: Way::Asked,
+                node: None,
+            };
             generator.learn(&read, &Outcome::Ok(Some(77.into())));
         }
-        let cas = (0..100).map(|_| generator.next(true, &mut dice).action);
+        let cas = (0..100).map(|_| generator.next(true, &mut rng).action);
         let from = cas.filter_map(|action| match action {
             Action::Change(Change::Cas { expected, .. }) => Some(expected),
             _ => None,
@@ -450,25 +461,29 @@ mod tests {
 
     #[test]
     fn without_a_session_clients_only_read() {
-        let (mut generator, mut dice) = (generator("append"), Dice::new(1, 0));
-        assert!((0..50).all(|_| generator.next(false, &mut dice).action == Action::Read));
+        let (mut generator, mut rng) = (generator("append"), Dice::new(1, 0));
+        assert!((0..50).all(|_| generator.next(false, &mut rng).action == Action::Read));
     }
 
     #[test]
-    fn a_key_that_is_changed_by_cas_has_one_first_change_and_is_left_where_that_is_unknown() {
+    fn an_emulated_key_has_one_first_write_and_is_retired_if_that_is_unknown() {
         let plan = WorkloadPlan { keys: 1, by_cas: vec!["add".into()], ..WorkloadPlan::of("set") };
         let new = || Generator::new(&plan);
-        let mut dice = Dice::new(3, 0);
+        let mut rng = Dice::new(3, 0);
         let mut changes = |generator: &mut Generator| {
-            let drawn = (0..50).map(|_| generator.next(true, &mut dice));
+            let drawn = (0..50).map(|_| generator.next(true, &mut rng));
             drawn.filter(|it| it.action != Action::Read).collect::<Vec<_>>()
         };
         let mut keys = new();
         let first = changes(&mut keys);
-        assert_eq!((first.len(), first[0].way), (1, Way::First), "others wait for its end");
+        assert_eq!((first.len(), first[0].way), (1, Way::First), "other writes wait for the first");
         keys.learn(&first[0], &Outcome::Fail);
         let again = changes(&mut keys);
-        assert_eq!((again.len(), again[0].way), (1, Way::First), "it has no effect, now or ever");
+        assert_eq!(
+            (again.len(), again[0].way),
+            (1, Way::First),
+            "a failed write never takes effect"
+        );
         keys.learn(&again[0], &Outcome::Ok(None));
         let others = changes(&mut keys);
         assert!(others.len() > 9 && others.iter().all(|it| it.way == Way::ByCas), "{others:?}");
@@ -480,10 +495,10 @@ mod tests {
     }
 
     #[test]
-    fn the_end_changes_keys_in_use_and_reads_every_key() {
-        let (mut generator, mut dice) = (generator("append"), Dice::new(1, 0));
+    fn the_final_phase_writes_active_keys_and_reads_all_keys() {
+        let (mut generator, mut rng) = (generator("append"), Dice::new(1, 0));
         for _ in 0..400 {
-            generator.next(true, &mut dice);
+            generator.next(true, &mut rng);
         }
         let (changes, reads) = generator.final_operations();
         assert!(reads.len() >= 8, "{} keys were used", reads.len());
@@ -491,12 +506,12 @@ mod tests {
     }
 
     #[test]
-    fn the_end_also_changes_keys_that_were_left_while_nobody_could_change_them() {
-        // `fails` is asked of each change with its key and its number.
+    fn the_final_phase_also_writes_retired_keys_that_may_be_stuck() {
+        // `fails` decides from the key and the operation's number whether a write fails.
         let left_and_changed = |fails: fn(&str, u32) -> bool| {
-            let (mut generator, mut dice) = (generator("register"), Dice::new(1, 0));
+            let (mut generator, mut rng) = (generator("register"), Dice::new(1, 0));
             for number in 0..1_000 {
-                let operation = generator.next(true, &mut dice);
+                let operation = generator.next(true, &mut rng);
                 let has_failed = operation.action != Action::Read && fails(&operation.key, number);
                 let outcome = if has_failed { Outcome::Fail } else { Outcome::Ok(None) };
                 generator.learn(&operation, &outcome);
@@ -511,7 +526,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_left_after_its_operations_or_its_unknown_outcomes() {
+    fn a_key_is_retired_at_either_limit() {
         let mut keys = Keys::new(&WorkloadPlan {
             keys: 2,
             operations_per_key: 3,
@@ -522,7 +537,7 @@ mod tests {
             assert_eq!(keys.take(0).key, "k1");
         }
         assert_eq!(keys.take(0).key, "k3");
-        assert!(keys.holding(0, "k1").is_none(), "an answer for a key that was left");
+        assert!(keys.holding(0, "k1").is_none(), "a response for a retired key");
         for _ in 0..2 {
             keys.holding(1, "k2").unwrap().unknown += 1;
         }
@@ -540,7 +555,7 @@ mod tests {
         let kinds = [("read", 50), ("write", 50)];
         tally.count("read", &Outcome::Ok(None));
         tally.count("write", &Outcome::Fail);
-        assert!(!tally.has_served(&kinds, &since, 1), "no write was ok");
+        assert!(!tally.has_served(&kinds, &since, 1), "no write succeeded");
         tally.count("write", &Outcome::Ok(None));
         assert!(tally.has_served(&kinds, &since, 1));
         assert_eq!(tally.total(), Counts { ok: 3, fail: 1, info: 0 });

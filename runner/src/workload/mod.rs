@@ -1,8 +1,8 @@
-//! What clients ask of the cluster.
+//! Workloads: the operations that clients send to the cluster.
 //!
-//! Everything but the [`driver`] is pure. The [`generator`] says what to do next and learns from
-//! answers; who asks, when, and of which node is a [`Client`]'s business. The driver does what clients want
-//! on a real cluster, the simulator's queue on a virtual one.
+//! Everything except the [`driver`] is pure. The [`generator`] chooses operations and learns from
+//! the responses. A [`Client`] decides when to send them and to which node. Clients are run by the
+//! driver on a real cluster, and by the event queue in the simulator.
 
 pub(crate) mod catalogue;
 mod client;
@@ -25,49 +25,50 @@ pub(crate) use driver::{Crew, Worker};
 pub(crate) use generator::{Counts, Shared, Tally, Task, Work};
 pub(crate) use scrutiny::Scrutiny;
 
-/// What clients do, as a plan says it.
+/// The workload section of a plan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct WorkloadPlan {
-    /// One workload, or several with commas between them: then each has its share of the keys.
+    /// One workload, or a comma-separated list of workloads that divide the keys among them.
     pub(crate) name: String,
     pub(crate) clients: u32,
     pub(crate) keys: u32,
-    /// Operations a second, all clients together; 0: as fast as they are answered.
+    /// Total operations per second, or 0 for no limit.
     pub(crate) rate: u32,
-    /// How long one operation may take, milliseconds.
+    /// The timeout for one operation.
     pub(crate) operation_deadline_ms: u64,
-    /// A key is left for a new one after this many operations, so that each stays cheap to check.
+    /// A key is retired after this many operations, so that its history stays cheap to check.
     pub(crate) operations_per_key: u32,
-    /// A key is left for a new one after this many operations with an unknown outcome, which are what
-    /// makes checking dear.
+    /// A key is also retired after this many operations with an unknown outcome, which make
+    /// checking expensive.
     pub(crate) unknown_per_key: u32,
-    /// Kinds of operation of the workload that the target does not offer.
+    /// The workload's kinds of operation that the target does not support.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) without: Vec<String>,
-    /// Kinds of operation that are made of a read and a cas, as the target has no such request.
+    /// The kinds of operation that the target lacks and that are emulated with a read and a CAS.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) by_cas: Vec<String>,
-    /// At the end every key is read through every node, where nothing else tells whether they hold the same.
+    /// Read every key through every node at the end. This is needed if nothing else shows whether
+    /// the nodes agree.
     #[serde(default, skip_serializing_if = "is_false")]
     pub(crate) reads_at_every_node: bool,
-    /// What clients do beside that, so that wrong answers show.
+    /// Extra client behaviours that expose wrong responses.
     #[serde(default, skip_serializing_if = "Scrutiny::is_none")]
     pub(crate) scrutiny: Scrutiny,
 }
 
 impl WorkloadPlan {
     pub(crate) fn of(name: &str) -> Self {
-        let cards = catalogue::cards(name);
-        let least = |of: fn(&&Card) -> u32| cards.iter().map(of).min().unwrap_or(1);
+        let specs = catalogue::cards(name);
+        let least = |of: fn(&&Card) -> u32| specs.iter().map(of).min().unwrap_or(1);
         Self {
             name: name.into(),
             clients: 10,
             keys: 20,
             rate: 1_000,
             operation_deadline_ms: 1_000,
-            operations_per_key: least(|card| card.operations_per_key),
-            unknown_per_key: least(|card| card.unknown_per_key),
+            operations_per_key: least(|spec| spec.operations_per_key),
+            unknown_per_key: least(|spec| spec.unknown_per_key),
             without: Vec::new(),
             by_cas: Vec::new(),
             reads_at_every_node: false,
@@ -75,25 +76,28 @@ impl WorkloadPlan {
         }
     }
 
-    /// Refuses workloads that there are not, or that do not go together.
+    /// Rejects unknown workloads and invalid combinations.
     pub(crate) fn validate(&self) -> Result<(), String> {
         let Self { name, keys, .. } = self;
-        let cards = catalogue::cards(name);
+        let specs = catalogue::cards(name);
         let count = name.split(',').count();
-        if cards.len() < count {
+        if specs.len() < count {
             let known = catalogue::names().join(", ");
-            return Err(format!("workload.name is `{name}`, known are {known}"));
+            return Err(format!("workload.name `{name}` is unknown; expected one of {known}"));
         }
         let distinct: BTreeSet<&str> = name.split(',').collect();
-        match cards.iter().find(|card| !card.has_reads()) {
+        match specs.iter().find(|spec| !spec.has_reads()) {
             _ if count == 1 => Ok(()),
-            _ if distinct.len() < count => Err(format!("--workload {name}: name each one once")),
-            Some(Card { name: alone, .. }) => Err(format!(
-                "--workload {name}: `{alone}` has no reads, which half of the clients of the others do; give it a run of its own"
-            )),
-            None if (*keys as usize) < count => {
-                Err(format!("--workload {name}: each needs a key, so the least --keys is {count}"))
+            _ if distinct.len() < count => {
+                Err(format!("--workload {name}: list each workload only once"))
             }
+            Some(Card { name: alone, .. }) => Err(format!(
+                "--workload {name}: `{alone}` cannot be combined with other workloads, because \
+                 it has no reads and half of the clients only read; run it separately"
+            )),
+            None if (*keys as usize) < count => Err(format!(
+                "--workload {name}: each workload needs a key; use at least --keys {count}"
+            )),
             None => Ok(()),
         }
     }
@@ -104,28 +108,28 @@ impl WorkloadPlan {
     }
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde hands out references")]
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
 fn is_false(flag: &bool) -> bool {
     !flag
 }
 
-/// The kinds of operation of a workload, with their shares in percent: those that its target offers.
+/// The workload's kinds of operation that the target supports, with their shares in percent.
 pub(crate) fn kinds(workload: &WorkloadPlan) -> Vec<(&'static str, u32)> {
-    let cards = catalogue::cards(&workload.name);
-    let all = cards.iter().flat_map(|card| card.kinds);
+    let specs = catalogue::cards(&workload.name);
+    let all = specs.iter().flat_map(|spec| spec.kinds);
     let is_there = |kind: &&Kind| !workload.without.iter().any(|missing| missing == kind.word);
     let shares = together(all.filter(is_there).map(|kind| (kind.word, kind.percent)));
-    let mean = |percents: Vec<u32>| percents.iter().sum::<u32>() / cards.len() as u32;
+    let mean = |percents: Vec<u32>| percents.iter().sum::<u32>() / specs.len() as u32;
     shares.into_iter().map(|(word, percents)| (word, mean(percents))).collect()
 }
 
-/// Fits a workload to what clients of a target can ask for: what it has not is made of a cas, or left out.
+/// Adapts a workload to a target. Unsupported operations are emulated with CAS or left out.
 ///
 /// # Errors
-/// Where the workload is nothing without it; in words.
+/// Fails if the workload needs an operation that the target cannot provide.
 pub(crate) fn offered(workload: WorkloadPlan, offers: &Offers) -> Result<WorkloadPlan, String> {
     let (mut without, mut by_cas) = (Vec::new(), Vec::new());
-    for kind in catalogue::cards(&workload.name).iter().flat_map(|card| card.kinds) {
+    for kind in catalogue::cards(&workload.name).iter().flat_map(|spec| spec.kinds) {
         match kind.needs {
             Need::Nothing => {}
             Need::Wish(offer) | Need::OrCas(offer) | Need::Must(offer) if offers.has(offer) => {}
@@ -134,56 +138,57 @@ pub(crate) fn offered(workload: WorkloadPlan, offers: &Offers) -> Result<Workloa
             Need::OrCas(offer) | Need::Must(offer) => {
                 let or = if kind.needs == Need::Must(offer) { "" } else { ", or cas" };
                 return Err(format!(
-                    "--workload {} needs a target whose clients can {}{or}: describe how they do, or take \
-                     --workload register",
+                    "--workload {} needs a target whose clients can {}{or}; add that request to \
+                     the target file, or use --workload register",
                     workload.name,
                     offer.name(),
                 ));
             }
         }
     }
-    // Sets and counters both add.
+    // Both sets and counters have an `add` operation.
     by_cas.sort_unstable();
     by_cas.dedup();
     Ok(WorkloadPlan { without, by_cas, ..workload })
 }
 
-/// What a run has to say of how a workload was fitted to its target; `None`: it is as it stands in the book.
+/// Describes how the workload was adapted to the target, or returns `None` if it is unchanged.
 pub(crate) fn fitting(workload: &WorkloadPlan) -> Option<String> {
     let WorkloadPlan { name, without, by_cas, .. } = workload;
-    let has_none = |words: &[String], what: &str| {
-        let says = format!("{} {what}, as the target has no such request", words.join(", "));
-        (!words.is_empty()).then_some(says)
+    let has_none = |words: &[String], treatment: &str| {
+        let sentence =
+            format!("{} {treatment}, because the target has no such request", words.join(", "));
+        (!words.is_empty()).then_some(sentence)
     };
-    let made = has_none(by_cas, "is made of a read and a cas");
+    let made = has_none(by_cas, "is emulated with a read and a cas");
     let left_out = has_none(without, "is left out");
-    let said: Vec<String> = made.into_iter().chain(left_out).collect();
-    (!said.is_empty()).then(|| format!("workload {name}: {}", said.join("; ")))
+    let sentences: Vec<String> = made.into_iter().chain(left_out).collect();
+    (!sentences.is_empty()).then(|| format!("workload {name}: {}", sentences.join("; ")))
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Operation {
     pub(crate) key: String,
-    /// The place among the keys in use that the key held.
+    /// The key's slot among the keys in use.
     pub(crate) slot: usize,
     pub(crate) action: Action,
     pub(crate) way: Way,
-    /// The node that is asked first; `None`: whichever the client asks.
+    /// The node to try first, or `None` to let the client choose.
     pub(crate) node: Option<u32>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Way {
-    /// As what it is.
+    /// With the target's native request.
     Asked,
-    /// By a write: nobody else has changed the key, or does meanwhile.
+    /// With a plain write, because this is the key's first update and no other client is writing
+    /// it.
     First,
-    /// By reading the key and setting it where nobody came between, until that was so.
+    /// With a loop of read and CAS, until the CAS succeeds.
     ByCas,
 }
 
-/// What is done to a key. Values, words and elements that clients write, and the names that they take locks under, were never
-/// used before.
+/// An operation on a key. Written values, words, elements and lock holder names are all unique.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
     Read,
@@ -191,7 +196,7 @@ pub(crate) enum Action {
 }
 
 impl Action {
-    /// The history's word.
+    /// The operation's name in the history.
     pub(crate) fn f(&self) -> &'static str {
         let Action::Change(change) = self else { return "read" };
         match change {
@@ -207,7 +212,7 @@ impl Action {
         }
     }
 
-    /// The history's value at the beginning.
+    /// The value of the invocation in the history.
     pub(crate) fn value(&self) -> Value {
         let Action::Change(change) = self else { return Value::Null };
         match change {
@@ -222,7 +227,8 @@ impl Action {
         }
     }
 
-    /// What a key is to hold that held this; `None`: it held something that this cannot be done to.
+    /// The key's value after applying this operation to `held`. Returns `None` if it cannot be
+    /// applied.
     fn grown(&self, held: Option<&Bytes>) -> Option<Bytes> {
         let Action::Change(change) = self else { return None };
         let held_bytes = held.map_or(&[][..], |it| it);
@@ -236,20 +242,20 @@ impl Action {
     }
 }
 
-/// Whom a client asks: clients differ in this, and faults and plans count on it.
+/// How a client chooses its node. Faults and plans rely on this assignment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Habit {
-    /// Follows redirects and leaves nodes that do not answer.
+    /// Follows redirects, and moves on from nodes that do not respond.
     Roaming,
-    /// Always asks this node first, and waits for it: what it says while it is cut off, or after a
-    /// pause, is what must be checked. It only reads: a change would hold it up until its deadline at
-    /// a leader that has lost its majority, and nobody would be there to see a stale answer.
+    /// Always tries this node first and waits for it, to observe its responses during a partition
+    /// or after a pause. It only reads: a write would block it until the timeout on a leader
+    /// without a majority, and it would miss stale reads.
     Pinned(u32),
 }
 
 impl Habit {
-    /// Every other client is pinned, to each node in turn. The first one roams, so that a single
-    /// client does everything.
+    /// Every second client is pinned, to each node in turn. The first client roams, so that a
+    /// single client performs all operations.
     pub(crate) fn of(client: u32, nodes: u32) -> Self {
         if client.is_multiple_of(2) {
             Habit::Roaming
@@ -258,8 +264,8 @@ impl Habit {
         }
     }
 
-    /// The client whose connection a watcher shares to a node: the one that is pinned to it, where there is one, so that who cuts
-    /// clients off together with their node leaves it somebody who sees what it says.
+    /// The client whose connection to `node` a watcher shares: the one pinned to that node, if any.
+    /// A node that is isolated with its clients is then still observed.
     pub(crate) fn beside(node: u32, clients: u32) -> u32 {
         let pinned = 2 * node - 1;
         if pinned < clients { pinned } else { 0 }
@@ -272,11 +278,11 @@ impl Habit {
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Outcome {
-    /// It took effect; a read says what it saw.
+    /// The operation took effect. A read includes its value.
     Ok(Option<Value>),
-    /// A cas that found this instead.
+    /// A CAS found this value instead of the expected one.
     Mismatch(Value),
     Fail,
-    /// Nobody knows.
+    /// The outcome is unknown.
     Info,
 }

@@ -1,38 +1,42 @@
-//! What clients do beside the plain load, so that wrong answers show: a server that lies is found out only by whoever asks
-//! the right node for the right key at the right time.
+//! Extra client behaviours that expose wrong responses. A stale read is only found by reading the
+//! right key from the right node at the right time.
 
 use serde::{Deserialize, Serialize};
 
 use crate::dice::Dice;
 
-/// Separates these draws from the plan's others.
+/// The RNG stream for these settings.
 const PURPOSE: u64 = 3;
 
-/// What clients do beside the plain load. Nothing of it is what plans did that do not say it.
+/// Client behaviours in addition to the plain load. The default disables all of them, as in older
+/// plans.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Scrutiny {
-    /// Keys that half of all operations are done to; 0: all are the same.
+    /// The number of hot keys, which get half of all operations. 0 means a uniform distribution.
     pub(crate) hot_keys: u32,
-    /// Readers beside the clients, who ask the node that acknowledged changes last, and the one that did before it.
+    /// The number of extra readers that query the node that last acknowledged a write, and its
+    /// predecessor.
     pub(crate) watchers: u32,
-    /// One acknowledged change in so many is read back at once, of another node; 0: none. Who only reads, reads what was
-    /// acknowledged last.
+    /// One acknowledged write in this many is immediately read back from another node, and
+    /// read-only clients prefer the most recently written key. 0 disables both.
     pub(crate) reads_back_once_in: u32,
-    /// Clients that take a definite error at its word, and wait for one: they do not try again, so that the history says that the
-    /// change never took effect.
+    /// The number of clients that wait for a response and do not retry after a definite error. The
+    /// history then states that the write never took effect.
     pub(crate) trusting: u32,
-    /// One acknowledged change in so many is sent again later, as the same command of the same session; 0: none.
+    /// One acknowledged write in this many is resent later with the same session and sequence
+    /// number. 0 disables this.
     pub(crate) repeats_once_in: u32,
-    /// Clients that open no session: no table of the server hides it where their change is applied twice.
+    /// The number of clients without a session. The server's deduplication cannot hide it if their
+    /// writes are applied twice.
     pub(crate) sessionless: u32,
 }
 
 impl Scrutiny {
-    /// That of a seed, for so many clients: whoever wants few of them has no crowd of watchers beside.
+    /// Generates the settings from a seed. A run with few clients also gets few watchers.
     pub(crate) fn drawn(seed: u64, clients: u32) -> Self {
-        let mut dice = Dice::new(seed, PURPOSE);
-        let mut between = |from, to| u32::try_from(dice.between(from, to)).unwrap_or(u32::MAX);
+        let mut rng = Dice::new(seed, PURPOSE);
+        let mut between = |from, to| u32::try_from(rng.between(from, to)).unwrap_or(u32::MAX);
         Self {
             hot_keys: between(1, 4),
             watchers: between(3, 5).min(clients / 2),

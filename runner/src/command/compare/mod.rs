@@ -87,7 +87,7 @@ pub(crate) struct CompareArguments {
     /// Execute this plan in every run instead of generating plans
     #[arg(long, value_name = "FILE", conflicts_with_all = DRAWN, help_heading = "Faults")]
     plan: Option<PathBuf>,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Output")]
     store: StoreArguments,
     /// Print only the result
     #[arg(long, short, help_heading = "Output")]
@@ -246,11 +246,11 @@ fn begin(arguments: CompareArguments) -> anyhow::Result<Comparison> {
     let CompareArguments { given, runs, margin, .. } = &arguments;
     let runs_dir = std::path::absolute(&arguments.store.runs_dir).context("resolve --runs-dir")?;
     let spawner = Spawner::new().context("start a thread")?;
-    let place = side::Place::new(given.get("target").unwrap_or(BUNDLED), &runs_dir, spawner);
+    let cache = side::Place::new(given.get("target").unwrap_or(BUNDLED), &runs_dir, spawner);
     // Resolve both names first, so that a typo in the second is reported before the first is built.
-    let (a, b) = (place.find("--a", &arguments.a)?, place.find("--b", &arguments.b)?);
+    let (a, b) = (cache.find("--a", &arguments.a)?, cache.find("--b", &arguments.b)?);
     let build = |found, name: &String, own: &Vec<String>| -> anyhow::Result<_> {
-        let side::Side { program, revision, description } = place.side(found, arguments.quiet)?;
+        let side::Side { program, revision, description } = cache.side(found, arguments.quiet)?;
         let arguments = own.clone();
         Ok((ComparedBuild { name: name.clone(), program, revision, arguments }, description))
     };
@@ -262,7 +262,7 @@ fn begin(arguments: CompareArguments) -> anyhow::Result<Comparison> {
         Some(_) => Plans::One(Box::new(plan_of(given.clone(), &server)?)),
         None => Plans::Drawn { from: arguments.drawn_from(), seed, server },
     };
-    let swaps = if arguments.rolling { place.swaps(&a.program, &b.program)? } else { 0 };
+    let swaps = if arguments.rolling { cache.swaps(&a.program, &b.program)? } else { 0 };
     // Report invalid flags before anything runs.
     let first = plans.of(1, swaps)?;
     let measures = measures(&arguments.measures, first.workload.rate)?;

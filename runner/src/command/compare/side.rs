@@ -114,13 +114,13 @@ impl Place {
         let below = git(&self.here, &["rev-parse", "--show-prefix"]).map_err(|why| {
             Refusal::Usage(format!("could not find the server's git repository: {why}"))
         })?;
-        let place = folder.join(SOURCE).join(below);
+        let work_dir = folder.join(SOURCE).join(below);
         let name = Path::new(&self.target).file_name().filter(|_| self.target != BUNDLED);
-        let description = name.map(|name| place.join(name));
+        let description = name.map(|name| work_dir.join(name));
         let program = match cached_program(&folder) {
             Some(program) => program,
             None => {
-                let built = self.build(&folder, &revision, &place);
+                let built = self.build(&folder, &revision, &work_dir);
                 let program = built.map_err(|why| {
                     Refusal::Usage(format!("could not build revision {short}: {why}"))
                 })?;
@@ -131,8 +131,8 @@ impl Place {
         };
         // Link only after the build, so that the build cannot write into the user's working copy.
         if description.is_some() {
-            link_missing_files(&self.here, &place)
-                .with_context(|| format!("link into {}", place.display()))?;
+            link_missing_files(&self.here, &work_dir)
+                .with_context(|| format!("link into {}", work_dir.display()))?;
         }
         drop(work);
         Ok(Side { program, revision: Some(revision), description })
@@ -171,7 +171,7 @@ impl Place {
         )
     }
 
-    fn build(&self, folder: &Path, revision: &str, place: &Path) -> Result<PathBuf, String> {
+    fn build(&self, folder: &Path, revision: &str, work_dir: &Path) -> Result<PathBuf, String> {
         let source = folder.join(SOURCE);
         let shown = source.display().to_string();
         // Remove the remains of an interrupted build.
@@ -181,11 +181,11 @@ impl Place {
         if self.target != BUNDLED {
             // The target file, and even its folder, may not exist in this revision.
             let name = Path::new(&self.target).file_name().unwrap_or_default();
-            let described = fs::create_dir_all(place)
-                .and_then(|()| fs::copy(&self.target, place.join(name)))
+            let described = fs::create_dir_all(work_dir)
+                .and_then(|()| fs::copy(&self.target, work_dir.join(name)))
                 .map_err(|error| format!("copy the target file into the worktree: {error}"));
             // Keep the worktree, because the executable may need other files in it.
-            return described.and_then(|_| built_in(&self.spawner, &self.target, place));
+            return described.and_then(|_| built_in(&self.spawner, &self.target, work_dir));
         }
         // Builds share one Cargo target directory. Only the executables are cached.
         let shared = self.builds.join("target");
@@ -216,10 +216,10 @@ impl Place {
 
 /// Symlinks into the worktree the files next to the target file that the revision lacks, such as a
 /// virtual environment or a newer shim.
-fn link_missing_files(here: &Path, place: &Path) -> io::Result<()> {
+fn link_missing_files(here: &Path, work_dir: &Path) -> io::Result<()> {
     for entry in here.read_dir()? {
         let entry = entry?;
-        let own = place.join(entry.file_name());
+        let own = work_dir.join(entry.file_name());
         // Sharing these would make one side use the other's repository state or compiled modules.
         let is_own = [".git", "__pycache__"].iter().any(|name| entry.file_name() == *name);
         if !is_own && own.symlink_metadata().is_err() {

@@ -205,10 +205,10 @@ fn a_revision_is_built_once_in_a_worktree_of_its_own() {
     // The target file, its folder and the shim are not in any revision.
     fs::write(&target, &text).unwrap();
     fs::write(top.join("deploy/shim"), "today's").unwrap();
-    let place = Place::with_builds(target.to_str().unwrap(), builds, shell());
+    let cache = Place::with_builds(target.to_str().unwrap(), builds, shell());
     let output_of = |name: &str| {
-        let found = place.find("--a", name).unwrap();
-        let side = place.side(found, true).unwrap();
+        let found = cache.find("--a", name).unwrap();
+        let side = cache.side(found, true).unwrap();
         assert_eq!(side.revision.unwrap().len(), 40);
         // A script named in the target file also comes from the revision.
         let description = side.description.unwrap();
@@ -232,16 +232,16 @@ fn a_revision_is_built_once_in_a_worktree_of_its_own() {
 #[test]
 fn a_name_that_is_neither_a_program_nor_a_revision_is_refused_in_one_sentence() {
     let folder = tempfile::tempdir().unwrap();
-    let place = Place::with_builds("bundled", folder.path().to_owned(), shell());
-    let error = place.find("--b", "no/such thing").unwrap_err().to_string();
+    let cache = Place::with_builds("bundled", folder.path().to_owned(), shell());
+    let error = cache.find("--b", "no/such thing").unwrap_err().to_string();
     assert!(error.starts_with("--b no/such thing: not an executable, and not a git"), "{error}");
     let file = folder.path().join("plain");
     fs::write(&file, "").unwrap();
-    let error = place.find("--a", file.to_str().unwrap()).unwrap_err().to_string();
+    let error = cache.find("--a", file.to_str().unwrap()).unwrap_err().to_string();
     assert!(error.contains("--a") && error.contains("chmod +x"), "{error}");
     fs::set_permissions(&file, fs::Permissions::from_mode(0o755)).unwrap();
-    assert_eq!(place.find("--a", file.to_str().unwrap()), Ok(Found::Program(file)));
-    assert!(matches!(place.find("--a", "sh"), Ok(Found::Program(_))), "on the PATH");
+    assert_eq!(cache.find("--a", file.to_str().unwrap()), Ok(Found::Program(file)));
+    assert!(matches!(cache.find("--a", "sh"), Ok(Found::Program(_))), "on the PATH");
 }
 
 /// etcd does not start in a cluster whose members all had a newer minor version.
@@ -259,8 +259,8 @@ fn etcd_is_upgraded_but_not_downgraded() {
         path
     };
     let swaps = |target: &str, a: &str, b: &str| {
-        let place = Place::with_builds(target, folder.path().to_owned(), shell());
-        place.swaps(&program(a), &program(b)).map_err(|refusal| refusal.to_string())
+        let cache = Place::with_builds(target, folder.path().to_owned(), shell());
+        cache.swaps(&program(a), &program(b)).map_err(|refusal| refusal.to_string())
     };
     assert_eq!(swaps("etcd", "3.4.23", "3.5.9"), Ok(1));
     assert_eq!(swaps("etcd", "3.5.1", "3.5.9"), Ok(2));

@@ -1,69 +1,69 @@
-//! Parties that do not hear each other.
+//! Network partitions.
 
 use super::*;
 use crate::proxy::Party;
 use crate::workload::Habit;
 
-/// Parties that cannot hear each other. Clients keep reaching every node unless the fault says otherwise: a client on each
-/// side of a cut is what makes a stale answer visible.
+/// Network partitions. Unless a fault says otherwise, clients can still reach every node, because
+/// clients on both sides are what reveals stale reads.
 pub(crate) static PARTITION: Family = Family {
     name: "partition",
     is_default: true,
     scope: Scope::LinksCut,
     needs: Needs::Proxies,
     faults: &[
-        Fault { slug: "partition-isolate-leader", victims: LEADER, harm: ISOLATED },
-        Fault { slug: "partition-isolate-follower", victims: FOLLOWER, harm: ISOLATED },
+        Fault { slug: "partition-isolate-leader", victims: LEADER, effect: ISOLATED },
+        Fault { slug: "partition-isolate-follower", victims: FOLLOWER, effect: ISOLATED },
         Fault {
             slug: "partition-halves",
             victims: Victims {
                 words: "a minority of followers",
-                choose: |roster, dice| roster.followers(roster.minority(), dice),
+                choose: |roster, rng| roster.followers(roster.minority(), rng),
                 ..FOLLOWER
             },
-            harm: cuts("halves, leader in majority", Cut::BothWays),
+            effect: cuts("halves, leader in majority", Cut::BothWays),
         },
         Fault {
             slug: "partition-leader-in-minority",
             victims: LEADER_AND_FOLLOWERS,
-            harm: cuts("halves, leader in minority", Cut::BothWays),
+            effect: cuts("halves, leader in minority", Cut::BothWays),
         },
         Fault {
             slug: "partition-leader-deaf",
-            // As long as it does not step down by itself, the others have no reason to elect another one.
+            // The others do not elect a new leader unless this one steps down.
             victims: Victims { keeps_quorum: false, ..LEADER },
-            harm: cuts("one-way, leader hears nobody", Cut::From),
+            effect: cuts("one-way, leader receives nothing", Cut::From),
         },
         Fault {
             slug: "partition-leader-mute",
             victims: LEADER,
-            harm: cuts("one-way, nobody hears leader", Cut::To),
+            effect: cuts("one-way, leader's messages are dropped", Cut::To),
         },
         Fault {
             slug: "partition-leader-with-clients",
             victims: LEADER,
-            harm: cuts("isolate leader with its clients", Cut::WithClients),
+            effect: cuts("isolate leader with its clients", Cut::WithClients),
         },
         Fault {
             slug: "partition-minority-with-clients",
             victims: LEADER_AND_FOLLOWERS,
-            harm: cuts("isolate leader's minority with its clients", Cut::WithClients),
+            effect: cuts("isolate leader's minority with its clients", Cut::WithClients),
         },
-        Fault { slug: "partition-ring", victims: ALL_BUT_ONE, harm: IN_A_RING },
-        Fault { slug: "partition-bridge", victims: ALL_BUT_ONE, harm: BRIDGED },
+        Fault { slug: "partition-ring", victims: ALL_BUT_ONE, effect: IN_A_RING },
+        Fault { slug: "partition-bridge", victims: ALL_BUT_ONE, effect: BRIDGED },
         Fault {
             slug: "partition-isolate-random",
-            victims: Victims { choose: |roster, dice| Ok(roster.drawn(1, dice)), ..ANYBODY },
-            harm: ISOLATED,
+            victims: Victims { choose: |roster, rng| Ok(roster.drawn(1, rng)), ..ANYBODY },
+            effect: ISOLATED,
         },
         Fault {
             slug: "partition-random-halves",
             victims: Victims {
                 words: "a minority",
-                choose: |roster, dice| Ok(roster.drawn(roster.minority(), dice)),
+                choose: |roster, rng| Ok(roster.drawn(roster.minority(), rng)),
                 ..ANYBODY
             },
-            harm: cuts("halves", Cut::BothWays),
+            effect: cuts("halves", Cut::BothWays),
         },
     ],
 };
@@ -71,44 +71,47 @@ pub(crate) static PARTITION: Family = Family {
 const LEADER_AND_FOLLOWERS: Victims = Victims {
     words: "a minority with the leader",
     nodes_min: 5,
-    choose: |roster, dice| {
-        let followers = roster.followers(roster.minority() - 1, dice)?;
+    choose: |roster, rng| {
+        let followers = roster.followers(roster.minority() - 1, rng)?;
         Ok([followers, vec![roster.leader()?]].concat())
     },
     ..LEADER
 };
 
-/// Of nodes that hear only some of the others nobody can say who goes on. At least one end of each link is named so.
+/// For partial partitions, where it is not known in advance whether a majority can work. The list
+/// includes at least one end of every cut link.
 const ALL_BUT_ONE: Victims = Victims {
     words: "all but one node",
     keeps_quorum: false,
     nodes_min: 3,
-    choose: |roster, dice| {
-        let followers = roster.followers(roster.nodes.len().saturating_sub(2), dice)?;
+    choose: |roster, rng| {
+        let followers = roster.followers(roster.nodes.len().saturating_sub(2), rng)?;
         Ok([followers, vec![roster.leader()?]].concat())
     },
     ..LEADER
 };
 
-/// Each hears as many on either side as make a majority with it, and every node another one.
-const IN_A_RING: Harm =
-    whole(4, "a ring, each hears its neighbours only", |roster, nodes, dice| {
-        let ring = roster.drawn(roster.nodes.len(), dice);
+/// Each node reaches just enough neighbours on both sides to form a majority, and every node's
+/// majority is different.
+const IN_A_RING: Effect =
+    whole(4, "ring, each node reaches only its neighbours", |roster, nodes, rng| {
+        let ring = roster.drawn(roster.nodes.len(), rng);
         let reach = (ring.len() / 2).div_ceil(2);
         let is_cut = |one: usize, other: usize| (other - one).min(one + ring.len() - other) > reach;
         cut_pairs(roster, nodes, &ring, "in a ring", is_cut)
     });
 
-const BRIDGED: Harm = whole(3, "halves that share one node", |roster, nodes, dice| {
-    let line = roster.drawn(roster.nodes.len(), dice);
+const BRIDGED: Effect = whole(3, "bridge, two halves share one node", |roster, nodes, rng| {
+    let line = roster.drawn(roster.nodes.len(), rng);
     let bridge = line.len().saturating_sub(1) / 2;
     let is_cut = |one, other| one < bridge && bridge < other;
-    cut_pairs(roster, nodes, &line, &format!("over n{}", line[bridge]), is_cut)
+    cut_pairs(roster, nodes, &line, &format!("bridged by n{}", line[bridge]), is_cut)
 });
 
-const ISOLATED: Harm = cuts("isolate {}", Cut::BothWays);
+const ISOLATED: Effect = cuts("isolate {}", Cut::BothWays);
 
-/// Cuts those pairs that are told by their places in a row, of which the first comes first.
+/// Cuts each pair of nodes for which `is_cut` returns true, given their positions in `row` in
+/// ascending order.
 fn cut_pairs(
     roster: &Roster,
     nodes: Vec<u32>,
@@ -116,14 +119,14 @@ fn cut_pairs(
     how: &str,
     is_cut: impl Fn(usize, usize) -> bool,
 ) -> Result<Strike, String> {
-    let places = (0..row.len()).flat_map(|one| (one + 1..row.len()).map(move |it| (one, it)));
-    let mut cut: Vec<_> = places.filter(|(one, other)| is_cut(*one, *other)).collect();
-    // Members leave, and a few would all hear each other.
+    let pairs_in_row = (0..row.len()).flat_map(|one| (one + 1..row.len()).map(move |it| (one, it)));
+    let mut cut: Vec<_> = pairs_in_row.filter(|(one, other)| is_cut(*one, *other)).collect();
+    // After membership changes, the cluster may be too small for the pattern to cut any link.
     if cut.is_empty() && row.len() > 1 {
         cut.push((0, row.len() - 1));
     }
     if cut.is_empty() {
-        return Err("there is nobody on the other side".into());
+        return Err("there are no nodes on the other side".into());
     }
     let cut = cut.into_iter();
     let ways = cut.flat_map(|(one, other)| both_ways(row[one], [row[other]].into_iter()));
@@ -133,19 +136,19 @@ fn cut_pairs(
     Ok(Strike { detail, ..roster.strike(nodes, vec![Act::block(ways)]) })
 }
 
-/// What is cut between some nodes and the others.
+/// The directions that are cut between a group of nodes and the rest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cut {
     BothWays,
-    /// Both ways, and clients are cut off with them: those pinned to them, and every third.
+    /// Both directions. Clients pinned to the group, and every third client, are isolated with it.
     WithClients,
-    /// What they send.
+    /// Only messages that the group sends.
     To,
-    /// What they are sent.
+    /// Only messages that the group receives.
     From,
 }
 
-/// Cuts some nodes off. The detail is `n3 (leader, term 7), c0 c3 | n1 n2 n4 n5`.
+/// Isolates a group of nodes. The detail looks like `n3 (leader, term 7) c0 c3 | n1 n2 n4 n5`.
 pub(super) fn cut(roster: &Roster, nodes: Vec<u32>, cut: Cut) -> Result<Strike, String> {
     let is_inside = |client: &u32| match Habit::of(*client, roster.size) {
         Habit::Pinned(home) if nodes.contains(&home) => true,
@@ -156,7 +159,7 @@ pub(super) fn cut(roster: &Roster, nodes: Vec<u32>, cut: Cut) -> Result<Strike, 
     let far = roster.nodes.iter().copied().filter(|node| !nodes.contains(node));
     let far: Vec<Party> = far.map(Party::Node).collect();
     if far.is_empty() {
-        return Err("there is nobody on the other side".into());
+        return Err("there are no nodes on the other side".into());
     }
     let near: Vec<Party> = nodes.iter().copied().map(Party::Node).collect();
     let mut ways = between(&near, &far, cut);
@@ -167,8 +170,8 @@ pub(super) fn cut(roster: &Roster, nodes: Vec<u32>, cut: Cut) -> Result<Strike, 
         ways.extend(between(&near, &without, cut));
     }
     let relation = match cut {
-        Cut::To => "hears, is not heard by",
-        Cut::From => "does not hear, is heard by",
+        Cut::To => "cannot send to",
+        Cut::From => "cannot receive from",
         Cut::BothWays | Cut::WithClients => "|",
     };
     let near = nodes.iter().map(|node| roster.describe(*node));

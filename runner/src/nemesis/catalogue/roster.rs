@@ -1,46 +1,47 @@
-//! Whom faults find in a cluster, and faults that have found them.
+//! The cluster state from which a fault selects its nodes, and the resulting resolved fault.
 
 use super::super::act::{Act, Way};
 use crate::dice::Dice;
 use crate::proxy::Party;
 
-/// What is known of the cluster when a fault strikes.
+/// The known state of the cluster when a fault is injected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Roster {
     /// The voters' numbers.
     pub(crate) nodes: Vec<u32>,
-    /// How many nodes the run has, voters or not: clients are pinned to all of them.
+    /// The number of nodes, including non-voters. Clients are pinned to all of them.
     pub(crate) size: u32,
     pub(crate) clients: u32,
-    /// The leader and its term, where there is one.
+    /// The leader and its term, if there is one.
     pub(crate) leader: Option<(u32, u64)>,
-    /// The node that the fault's trigger was about, or the one that is to be struck again.
+    /// The preferred node: the one that the trigger concerns, or the one that the previous fault
+    /// hit.
     pub(crate) subject: Option<u32>,
     pub(crate) struck: Vec<u32>,
-    /// Where there are two builds of the server: the node that is next to become the other one.
+    /// If there are two server builds, the next node to switch.
     pub(crate) turn: Option<u32>,
 }
 
-/// A fault, aimed.
+/// A fault resolved to specific nodes and acts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Strike {
     pub(crate) nodes: Vec<u32>,
-    /// The aim, in words.
+    /// A description of the affected nodes.
     pub(crate) detail: String,
-    /// Whether the leader is among the struck; `None` where nobody leads.
+    /// Whether the leader is affected. `None` if there is no leader.
     pub(crate) leader_hit: Option<bool>,
     pub(crate) acts: Vec<Act>,
 }
 
 impl Roster {
-    /// The leader, or why the fault cannot be aimed.
+    /// The leader, or the reason for skipping the fault.
     pub(super) fn leader(&self) -> Result<u32, String> {
-        self.leader.map(|(node, _)| node).ok_or_else(|| "no node led".to_owned())
+        self.leader.map(|(node, _)| node).ok_or_else(|| "there was no leader".to_owned())
     }
 
-    pub(super) fn followers(&self, count: usize, dice: &mut Dice) -> Result<Vec<u32>, String> {
+    pub(super) fn followers(&self, count: usize, rng: &mut Dice) -> Result<Vec<u32>, String> {
         let leader = self.leader()?;
-        let mut nodes = self.drawn(self.nodes.len(), dice);
+        let mut nodes = self.drawn(self.nodes.len(), rng);
         nodes.retain(|node| *node != leader);
         if nodes.is_empty() {
             return Err("there is no follower".into());
@@ -49,26 +50,28 @@ impl Roster {
         Ok(nodes)
     }
 
-    /// So many by lot; the subject comes first, and last who has a fault in force, as long as a majority has none.
-    pub(super) fn drawn(&self, count: usize, dice: &mut Dice) -> Vec<u32> {
+    /// Picks `count` random nodes. The preferred node comes first. Nodes that already have a fault
+    /// come last, as long as a majority can be kept fault-free.
+    pub(super) fn drawn(&self, count: usize, rng: &mut Dice) -> Vec<u32> {
         let mut nodes = self.nodes.clone();
-        dice.shuffle(&mut nodes);
+        rng.shuffle(&mut nodes);
         if self.struck.len() < self.minority() {
             nodes.sort_by_key(|node| self.struck.contains(node));
         }
-        if let Some(place) = nodes.iter().position(|node| Some(*node) == self.subject) {
-            nodes.swap(0, place);
+        if let Some(index) = nodes.iter().position(|node| Some(*node) == self.subject) {
+            nodes.swap(0, index);
         }
         nodes.truncate(count);
         nodes
     }
 
-    /// The most nodes that are not a majority. Of two voters none is to spare; members may be that few for a while.
+    /// The size of the largest minority, but at least 1, because membership changes can temporarily
+    /// leave two voters.
     pub(super) fn minority(&self) -> usize {
         (self.nodes.len().saturating_sub(1) / 2).max(1)
     }
 
-    /// `n3 (leader, term 7)`.
+    /// Formats a node, as in `n3 (leader, term 7)`.
     pub(super) fn describe(&self, node: u32) -> String {
         match self.leader {
             Some((leader, term)) if leader == node => format!("n{node} (leader, term {term})"),
@@ -87,7 +90,7 @@ impl Roster {
         self.strike(nodes, acts)
     }
 
-    /// One node hears no other node, and none hears it.
+    /// Cuts all links between a node and its peers.
     pub(super) fn isolate(&self, node: u32) -> Act {
         Act::block(self.links(node))
     }
@@ -97,7 +100,7 @@ impl Roster {
     }
 }
 
-/// What travels between a node and others.
+/// The links in both directions between `node` and each of `others`.
 pub(crate) fn both_ways(node: u32, others: impl Iterator<Item = u32>) -> Vec<Way> {
     let own = Party::Node(node);
     others.map(Party::Node).flat_map(|other| [(own, other), (other, own)]).collect()

@@ -1,7 +1,8 @@
-//! The nemesis of a real run: signals, proxies and requests, and the loop that lets the injector look and act.
+//! The nemesis for real runs: the backend that uses signals, proxies and admin requests, and the
+//! loop that drives the injector.
 //!
-//! The moments that faults wait for are looked for in traces, or status polls where there are none, in the history, in what
-//! proxies carried, and in the nodes' folders.
+//! Trigger events come from traces (or status polls if there are no traces), the history, proxy
+//! traffic and the nodes' data folders.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -30,13 +31,14 @@ use crate::tempo::Tempo;
 use whitewater_processes::{Told, Warp};
 use whitewater_target::{Operator, Wish};
 
-const LOOK_LEAST: Duration = Duration::from_millis(1);
-/// How often it is looked for a moment while a fault waits for one.
+const SLEEP_MIN: Duration = Duration::from_millis(1);
+/// How often to poll for events while a trigger is armed.
 const WATCH_NS: u64 = 2_000_000;
-/// How often it is looked whether there is anything to do, where nothing says when.
+/// How often to poll if nothing is scheduled.
 const IDLE_NS: u64 = 1_000_000_000;
 
-/// The real cluster, with everything that is in force on it. Dropping it lifts what can be lifted without waiting.
+/// The real cluster and its active faults. Dropping it heals everything that can be healed without
+/// waiting.
 pub(crate) struct Field {
     cluster: Arc<Cluster>,
     network: Arc<Network>,
@@ -44,8 +46,8 @@ pub(crate) struct Field {
     observer: Arc<Observer>,
     tempo: Tempo,
     in_force: Mutex<InForce>,
-    /// The nemesis is to lift everything, and to do nothing more.
-    relents: Notify,
+    /// Signals the nemesis to heal its faults and stop.
+    stop_requested: Notify,
 }
 
 impl Field {
@@ -56,12 +58,12 @@ impl Field {
         observer: Arc<Observer>,
         tempo: Tempo,
     ) -> Self {
-        let (in_force, relents) = (Mutex::default(), Notify::new());
-        Self { cluster, network, operator, observer, tempo, in_force, relents }
+        let (in_force, stop_requested) = (Mutex::default(), Notify::new());
+        Self { cluster, network, operator, observer, tempo, in_force, stop_requested }
     }
 
-    /// Lets the nemesis work until nothing is left to do. Cancelling this leaves faults in force, which [`Field::heal`]
-    /// and dropping it lift.
+    /// Runs the nemesis until the plan is finished. If this is cancelled, faults stay active until
+    /// [`Field::heal`] is called or the value is dropped.
     pub(crate) async fn work(
         &self,
         mut injector: Injector,
@@ -69,26 +71,26 @@ impl Field {
         traces: &Path,
         news: &mpsc::UnboundedSender<Note>,
     ) {
-        let mut ground = self;
-        let mut witnesses: Option<Witnesses<'_>> = None;
+        let mut backend = self;
+        let mut sources: Option<EventSources<'_>> = None;
         let mut files: Option<mpsc::UnboundedReceiver<Changed>> = None;
-        let mut told: Option<Moment> = None;
+        let mut file_event: Option<Moment> = None;
         while !injector.is_over() {
-            // What happened to a file is struck at once: everything else can wait.
-            let moments = match told.take() {
+            // Handle a file event immediately, without polling the other sources first.
+            let moments = match file_event.take() {
                 Some(moment) => vec![moment],
-                None => witnesses.as_mut().map_or_else(Vec::new, Witnesses::news),
+                None => sources.as_mut().map_or_else(Vec::new, EventSources::news),
             };
             for moment in moments {
                 injector.notice(monotonic_ns(), &moment);
             }
-            let step_ns = injector.step(&mut ground, &mut self.in_force());
+            let step_ns = injector.step(&mut backend, &mut self.in_force());
             let mut again_ns = IDLE_NS + monotonic_ns();
             let awaited: Vec<On> = injector.awaited().collect();
             if awaited.is_empty() {
-                (witnesses, files) = (None, None);
+                (sources, files) = (None, None);
             } else {
-                witnesses.get_or_insert_with(|| Witnesses::from_now(self, recorder, traces));
+                sources.get_or_insert_with(|| EventSources::from_now(self, recorder, traces));
                 if files.is_none() && awaited.iter().any(|on| on.is_of_files()) {
                     files = self.cluster.watch_files().ok();
                 }
@@ -101,38 +103,39 @@ impl Field {
                 if let Note::Over(record) = &note {
                     recorder.fault(record);
                 }
-                // Whoever listened may be gone.
+                // The receiver may be gone.
                 let _ = news.send(note);
             }
             again_ns = step_ns.map_or(again_ns, |step_ns| step_ns.min(again_ns));
             tokio::select! {
                 () = sleep_until(again_ns) => {}
-                () = self.relents.notified() => injector.stop(),
-                moment = filed(&mut files) => told = Some(moment),
+                () = self.stop_requested.notified() => injector.stop(),
+                moment = next_file_event(&mut files) => file_event = Some(moment),
             }
         }
     }
 
-    /// Has [`Field::work`] lift what it has in force, record it, and end.
+    /// Makes [`Field::work`] heal and record its active faults, and return.
     pub(crate) fn relent(&self) {
-        self.relents.notify_one();
+        self.stop_requested.notify_one();
     }
 
-    /// Undoes everything in force, starts every node that is down, and makes every node a voter again
-    /// whose membership was touched. Returns what could not be undone, in words.
+    /// Undoes all active faults, starts every node that is down, and makes every node whose
+    /// membership changed a voter again. Returns descriptions of anything that could not be undone.
     pub(crate) async fn heal(&self) -> Vec<String> {
-        let mut ground = self;
-        let mut mender = Mender::new(&mut ground, &mut self.in_force());
-        // Whatever is noted: nothing may be blocked or stopped from here on.
+        let mut backend = self;
+        let mut healer = Mender::new(&mut backend, &mut self.in_force());
+        // Unblock and resume everything, even if it is not tracked as an active fault.
         self.heal_now();
         loop {
-            let again_ns = mender.step(&mut ground, &mut self.in_force());
-            let Some(again_ns) = again_ns else { return mender.trouble };
+            let again_ns = healer.step(&mut backend, &mut self.in_force());
+            let Some(again_ns) = again_ns else { return healer.trouble };
             sleep_until(again_ns).await;
         }
     }
 
-    /// Whether so many servers ended by themselves that no majority is left. A fault that had ended them would start them again.
+    /// Whether so many servers have exited on their own that no majority is left. Nodes that a
+    /// fault killed do not count, because they will be restarted.
     pub(crate) fn is_lost(&self) -> bool {
         let in_force = self.in_force();
         let has_ended = |node: &u32| {
@@ -143,7 +146,7 @@ impl Field {
         ended * 2 >= self.cluster.numbers().count()
     }
 
-    /// Lifts what can be lifted without waiting.
+    /// Heals everything that can be healed without waiting.
     pub(crate) fn heal_now(&self) {
         self.network.heal();
         self.cluster.resume_all_now();
@@ -162,7 +165,7 @@ impl Drop for Field {
 
 async fn sleep_until(time_ns: u64) {
     let left = Duration::from_nanos(time_ns.saturating_sub(monotonic_ns()));
-    tokio::time::sleep(left.max(LOOK_LEAST)).await;
+    tokio::time::sleep(left.max(SLEEP_MIN)).await;
 }
 
 impl Ground for &Field {
@@ -268,34 +271,34 @@ impl Ground for &Field {
         self.network.unit()
     }
 
-    fn ask(&mut self, node: u32, wish: Wish) -> oneshot::Receiver<Result<(), String>> {
+    fn ask(&mut self, node: u32, request: Wish) -> oneshot::Receiver<Result<(), String>> {
         let (waiting, answer) = oneshot::channel();
         let operator = self.operator.clone();
         tokio::spawn(async move {
             let deadline = Duration::from_nanos(ANSWER_DEADLINE_NS);
-            // Who asked may have given up.
+            // The caller may have stopped waiting.
             let _ = waiting.send(match operator {
-                Some(operator) => operator.ask(node, wish, deadline).await,
-                None => Err("this target cannot be asked".into()),
+                Some(operator) => operator.ask(node, request, deadline).await,
+                None => Err("this target does not support admin requests".into()),
             });
         });
         answer
     }
 }
 
-/// What tells of moments, from some time on.
-struct Witnesses<'a> {
+/// The sources of trigger events.
+struct EventSources<'a> {
     field: &'a Field,
     recorder: &'a Recorder,
     traces: TraceTail,
     polls: Polls,
     traffic: Traffic,
-    /// What nodes had sent each other when that was looked at last.
+    /// The bytes sent between each pair of nodes as of the last poll.
     sent: BTreeMap<(u32, u32), u64>,
 }
 
-impl<'a> Witnesses<'a> {
-    /// What happens from now on is news.
+impl<'a> EventSources<'a> {
+    /// Starts collecting events from now on.
     fn from_now(field: &'a Field, recorder: &'a Recorder, traces: &Path) -> Self {
         recorder.take_served();
         Self {
@@ -308,10 +311,10 @@ impl<'a> Witnesses<'a> {
         }
     }
 
-    /// What happened since, but for what happened to files.
+    /// The events since the last call, except file events.
     fn news(&mut self) -> Vec<Moment> {
         let observer = &self.field.observer;
-        // Of nodes that write traces, polls tell the same later.
+        // If nodes write traces, polls would only report the same events later.
         let mut moments = match self.traces.files.is_empty() {
             false => self.traces.read(),
             true => self.polls.of(&observer.view(), &observer.leaders_since(self.polls.led_ns)),
@@ -326,13 +329,13 @@ impl<'a> Witnesses<'a> {
     }
 }
 
-/// Waits until something happens to a file, where they can be watched.
-async fn filed(files: &mut Option<mpsc::UnboundedReceiver<Changed>>) -> Moment {
-    let told = match files {
+/// Waits for a file event. Never returns if files are not being watched.
+async fn next_file_event(files: &mut Option<mpsc::UnboundedReceiver<Changed>>) -> Moment {
+    let file_event = match files {
         Some(files) => files.recv().await,
         None => None,
     };
-    match told {
+    match file_event {
         Some(Changed { at_ns, node, change: Some(change), name }) => {
             Moment::new(at_ns, node, What::Filed(change, name))
         }
@@ -340,14 +343,14 @@ async fn filed(files: &mut Option<mpsc::UnboundedReceiver<Changed>>) -> Moment {
     }
 }
 
-/// The trace files of a run, from some moment on.
+/// Follows the trace files of a run.
 #[derive(Debug)]
 struct TraceTail {
     files: Vec<Tail>,
 }
 
 impl TraceTail {
-    /// The files of a folder as they are now: what they tell from here on is news.
+    /// Starts at the current end of each file in the folder.
     fn from_now(folder: &Path) -> Self {
         let entries = fs::read_dir(folder).into_iter().flatten().flatten();
         let files = entries
@@ -355,7 +358,8 @@ impl TraceTail {
         Self { files: files.collect() }
     }
 
-    /// The moments in what was written since, in order of time. What cannot be read now is read the next time.
+    /// The events written since the last call, in time order. A file that cannot be read is retried
+    /// next time.
     fn read(&mut self) -> Vec<Moment> {
         let mut records: Vec<Record> = Vec::new();
         for file in &mut self.files {

@@ -1,4 +1,4 @@
-//! Nothing stays in force, whatever becomes of those who put it there: on real processes and proxies.
+//! Tests with real processes and proxies that faults are healed even if the nemesis dies.
 
 use std::fs;
 use std::io::Write;
@@ -20,13 +20,13 @@ use crate::observe::{Pace, Watch};
 use crate::proxy::Party;
 
 const DEADLINE: Duration = Duration::from_secs(10);
-/// As long as nobody ends it.
+/// A duration longer than any test.
 const LONG_MS: u64 = 600_000;
 
-/// Nodes that sleep, of which the first says that it leads.
+/// A target whose nodes only sleep. Node 1 reports that it is the leader.
 struct Sleepers {
     bundled: Arc<dyn Target>,
-    /// The next start panics.
+    /// Makes the next start panic.
     panics: AtomicBool,
 }
 
@@ -40,7 +40,7 @@ impl Target for Sleepers {
     }
 
     fn launch(&self, node: &NodeSetup) -> Launch {
-        assert!(!self.panics.swap(false, Ordering::SeqCst), "a bug, for this test");
+        assert!(!self.panics.swap(false, Ordering::SeqCst), "deliberate panic for this test");
         let arguments = vec!["600".into()];
         Launch { program: "sleep".into(), arguments, ..Launch::into_log(&node.log) }
     }
@@ -63,7 +63,7 @@ impl Probe for FirstLeads {
     }
 }
 
-struct Bench {
+struct Fixture {
     target: Arc<Sleepers>,
     cluster: Arc<Cluster>,
     network: Arc<Network>,
@@ -71,7 +71,7 @@ struct Bench {
     folder: tempfile::TempDir,
 }
 
-impl Drop for Bench {
+impl Drop for Fixture {
     fn drop(&mut self) {
         for node in self.cluster.numbers() {
             let _ = self.cluster.kill(node);
@@ -79,7 +79,7 @@ impl Drop for Bench {
     }
 }
 
-impl Bench {
+impl Fixture {
     async fn new() -> (Self, Arc<Field>) {
         let folder = tempfile::tempdir().unwrap();
         let recorder = Recorder::create(folder.path()).unwrap();
@@ -92,7 +92,7 @@ impl Bench {
             NodeSetup { is_first_start: false, ..first }
         };
         let setups = (1..=3).map(setup).collect();
-        // This program is a test: a shell becomes the node in its place.
+        // The test binary has no `exec-node` command, so a shell takes its place.
         let spawner = Spawner::through(&["sh", "-c", "shift 3; exec \"$@\""]).unwrap();
         let cluster = Cluster::new(spawner, setups, target.clone(), recorder.clone());
         let cluster = Arc::new(cluster);
@@ -110,8 +110,8 @@ impl Bench {
         (Self { target, cluster, network, recorder, folder }, field)
     }
 
-    /// Lets the nemesis carry these out, all at once, each for so long.
-    fn unleash(&self, field: &Arc<Field>, faults: &[(&str, u64)]) -> JoinHandle<()> {
+    /// Injects these faults all at once, each for the given duration.
+    fn inject(&self, field: &Arc<Field>, faults: &[(&str, u64)]) -> JoinHandle<()> {
         let planned = faults.iter().zip(1..).map(|((fault, duration_ms), id)| PlannedFault {
             id,
             fault: (*fault).to_owned(),
@@ -119,10 +119,10 @@ impl Bench {
             pick: 1,
             ..PlannedFault::default()
         });
-        self.carry_out(field, &planned.collect::<Vec<_>>())
+        self.execute(field, &planned.collect::<Vec<_>>())
     }
 
-    fn carry_out(&self, field: &Arc<Field>, planned: &[PlannedFault]) -> JoinHandle<()> {
+    fn execute(&self, field: &Arc<Field>, planned: &[PlannedFault]) -> JoinHandle<()> {
         let injector = Injector::new(planned, 1, monotonic_ns());
         let (field, recorder) = (field.clone(), self.recorder.clone());
         let traces = self.folder.path().to_owned();
@@ -138,89 +138,90 @@ impl Bench {
         self.cluster.process(1) == ProcessState::Stopped
     }
 
-    async fn until(&self, what: &str, fact: impl Fn(&Self) -> bool) {
+    async fn until(&self, condition: &str, fact: impl Fn(&Self) -> bool) {
         let waiting = async {
             while !fact(self) {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
         };
         let seen = tokio::time::timeout(DEADLINE, waiting).await;
-        assert!(seen.is_ok(), "{what}: n1 {:?}, {:?}", self.cluster.process(1), self.rule());
+        assert!(seen.is_ok(), "{condition}: n1 {:?}, {:?}", self.cluster.process(1), self.rule());
     }
 
-    /// A leader that stands still, and nobody who hears of it; whoever did that is gone.
-    async fn struck_and_left_alone(&self, field: &Arc<Field>) {
+    /// Pauses and isolates the leader, then aborts the nemesis.
+    async fn inject_and_abort(&self, field: &Arc<Field>) {
         let faults = [("pause-leader", LONG_MS), ("partition-isolate-leader", LONG_MS)];
-        let work = self.unleash(field, &faults);
-        self.until("both in force", |it| it.is_stopped() && it.rule() == Rule::Block).await;
+        let work = self.inject(field, &faults);
+        self.until("both faults are active", |it| it.is_stopped() && it.rule() == Rule::Block)
+            .await;
         work.abort();
         assert!(work.await.unwrap_err().is_cancelled());
     }
 }
 
 #[tokio::test]
-async fn a_node_is_killed_for_the_file_that_it_makes() {
-    let (bench, field) = Bench::new().await;
-    let data = bench.folder.path().join("data2");
+async fn a_new_file_triggers_a_kill() {
+    let (fixture, field) = Fixture::new().await;
+    let data = fixture.folder.path().join("data2");
     fs::create_dir(&data).unwrap();
     let waits = json!({
         "id": 1, "fault": "kill-random", "at_ms": 0, "duration_ms": 50, "pick": 1,
         "trigger": {"on": "new-file", "within_ms": LONG_MS},
     });
-    let work = bench.carry_out(&field, &[serde_json::from_value(waits).unwrap()]);
-    bench
+    let work = fixture.execute(&field, &[serde_json::from_value(waits).unwrap()]);
+    fixture
         .until("the fault is over", |_| {
             fs::write(data.join(format!("{}.tmp", monotonic_ns())), "x").unwrap();
             work.is_finished()
         })
         .await;
-    bench.recorder.flush().unwrap();
-    let records = fs::read_to_string(bench.folder.path().join("faults.jsonl")).unwrap();
-    assert!(records.contains(" ms after n2 made the file "), "{records}");
-    assert!(records.contains("n2: exit by signal 9 after "), "{records}");
+    fixture.recorder.flush().unwrap();
+    let records = fs::read_to_string(fixture.folder.path().join("faults.jsonl")).unwrap();
+    assert!(records.contains(" ms after n2 created the file "), "{records}");
+    assert!(records.contains("n2: exited with signal 9 after "), "{records}");
 }
 
 #[tokio::test]
-async fn what_a_dropped_nemesis_left_in_force_is_lifted_by_healing() {
-    let (bench, field) = Bench::new().await;
-    bench.struck_and_left_alone(&field).await;
-    assert!(bench.is_stopped() && bench.rule() == Rule::Block, "nobody lifted it yet");
+async fn healing_undoes_the_faults_of_an_aborted_nemesis() {
+    let (fixture, field) = Fixture::new().await;
+    fixture.inject_and_abort(&field).await;
+    assert!(fixture.is_stopped() && fixture.rule() == Rule::Block, "the faults are still active");
     assert_eq!(field.heal().await, Vec::<String>::new());
-    assert!(!bench.is_stopped());
-    assert_eq!(bench.rule(), Rule::Pass);
+    assert!(!fixture.is_stopped());
+    assert_eq!(fixture.rule(), Rule::Pass);
     assert!(field.in_force().acts.is_empty());
-    assert_eq!(field.heal().await, Vec::<String>::new(), "a second time is harmless");
+    assert_eq!(field.heal().await, Vec::<String>::new(), "healing twice is harmless");
 }
 
 #[tokio::test]
-async fn what_is_in_force_is_lifted_when_the_field_is_dropped() {
-    let (bench, field) = Bench::new().await;
-    bench.struck_and_left_alone(&field).await;
+async fn dropping_the_backend_heals_active_faults() {
+    let (fixture, field) = Fixture::new().await;
+    fixture.inject_and_abort(&field).await;
     drop(field);
-    assert_eq!(bench.rule(), Rule::Pass);
-    bench.until("the leader runs", |it| !it.is_stopped()).await;
+    assert_eq!(fixture.rule(), Rule::Pass);
+    fixture.until("the leader runs", |it| !it.is_stopped()).await;
 }
 
 #[tokio::test]
-async fn a_panic_in_the_midst_of_a_deed_leaves_nothing_in_force_after_healing() {
-    let (bench, field) = Bench::new().await;
+async fn healing_undoes_all_faults_after_a_panic() {
+    let (fixture, field) = Fixture::new().await;
     let work =
-        bench.unleash(&field, &[("kill-leader", 300), ("partition-isolate-leader", LONG_MS)]);
-    bench.until("the links are cut", |it| it.rule() == Rule::Block).await;
-    // The killed node is started again at its fault's end.
-    bench.target.panics.store(true, Ordering::SeqCst);
+        fixture.inject(&field, &[("kill-leader", 300), ("partition-isolate-leader", LONG_MS)]);
+    fixture.until("the links are cut", |it| it.rule() == Rule::Block).await;
+    // The killed node is restarted when its fault ends.
+    fixture.target.panics.store(true, Ordering::SeqCst);
     assert!(work.await.unwrap_err().is_panic());
-    assert!(matches!(bench.cluster.process(1), ProcessState::Down(_)));
+    assert!(matches!(fixture.cluster.process(1), ProcessState::Down(_)));
     assert_eq!(field.heal().await, Vec::<String>::new());
-    bench
+    fixture
         .until("the leader runs", |it| matches!(it.cluster.process(1), ProcessState::Runs(_)))
         .await;
-    assert_eq!(bench.rule(), Rule::Pass);
+    assert_eq!(fixture.rule(), Rule::Pass);
     assert!(field.in_force().acts.is_empty());
 }
 
 #[test]
-fn only_what_is_written_later_is_news_and_a_line_counts_once_it_is_whole() {
+fn only_new_and_complete_trace_lines_are_read() {
     let folder = tempfile::tempdir().unwrap();
     let mut file = fs::File::create(folder.path().join("n2.jsonl")).unwrap();
     let line = |term: u64, time_ns: u64| {
@@ -236,7 +237,7 @@ fn only_what_is_written_later_is_news_and_a_line_counts_once_it_is_whole() {
     write!(file, "{head}").unwrap();
     assert_eq!(tail.read(), []);
     writeln!(file, "{rest}").unwrap();
-    let told: Vec<String> = tail.read().iter().map(Moment::words).collect();
-    assert_eq!(told, ["n2 led term 4"]);
+    let events: Vec<String> = tail.read().iter().map(Moment::words).collect();
+    assert_eq!(events, ["n2 led term 4"]);
     assert_eq!(tail.read(), []);
 }

@@ -1,13 +1,13 @@
-//! One client: performs operations, through retries and redirects, and records what came of each.
+//! A client: executes operations with retries and redirects, and records their outcomes.
 //!
-//! A value without clock, socket or task. Whoever drives it tells it the time and what ended its wait
-//! ([`Input`]), and does for it what it wants next ([`Step`]): [`super::driver`] on a real cluster, the
-//! simulator's queue on a virtual one.
+//! This is a state machine without a clock, socket or task. A driver passes in the time and an
+//! [`Input`], and executes the returned [`Step`]. The driver is [`super::driver`] for a real
+//! cluster, or the simulator's event queue.
 //!
-//! The outcome recorded is cautious. `ok` and a rejected cas are the server's own definite answers.
-//! `fail` needs every attempt to have been definitely refused. Anything else is `info`: the process
-//! number is retired, and so is the session. An operation in the midst of which a client is dropped has no
-//! completion, which says as little as `info`.
+//! Outcomes are recorded conservatively. `ok` and a rejected CAS are definite responses from the
+//! server. `fail` requires that every attempt was definitely refused. Anything else is `info`,
+//! which retires the process number and the session. If a client is dropped during an operation,
+//! there is no completion, which is equivalent to `info`.
 
 use std::mem;
 
@@ -22,57 +22,58 @@ use crate::plan::Plan;
 use crate::record::HistoryWriter;
 use whitewater_target::{Answer, Answered, Change, Next, Request, Setback};
 
-/// How long a client waits for a node it is not pinned to before it tries another. Shorter than an
-/// election, so that clients are at work on the new leader while the old one still thinks it leads.
+/// How long an unpinned client waits for a node before it tries another. It is shorter than an
+/// election, so that clients reach the new leader while the old one still considers itself leader.
 const PATIENCE_NS: u64 = 200 * MILLISECOND;
-/// Pause before asking again a cluster that has no leader: a small part of an election.
+/// The delay before retrying when there is no leader: a small fraction of an election.
 const RETRY_PAUSE_NS: u64 = 20 * MILLISECOND;
-/// Less than this left is not worth another attempt.
+/// Do not start another attempt with less time left than this.
 const ATTEMPT_LEAST_NS: u64 = 5 * MILLISECOND;
-/// How long opening a session may take, and how often it is tried while the cluster has none to give.
+/// The timeout for opening a session, and the delay before trying again after a failure.
 const SESSION_DEADLINE_NS: u64 = 400 * MILLISECOND;
-/// Attempts at opening a session: one redirect, and one for a leader that just changed.
+/// The attempts at opening a session: the first, one after a redirect, and one after a leader
+/// change.
 const SESSION_ATTEMPTS: u32 = 3;
-/// One read in so many asks only the leader itself, which is how a client with its own idea of who
-/// leads asks.
+/// One read in this many is leader-only, as from a client that tracks the leader itself.
 const LEADER_ONLY_ONCE_IN: u64 = 2;
-/// A change that is sent again is so after so many operations, on average.
+/// The average number of operations before an acknowledged write is sent again.
 const REPEATED_AFTER: u64 = 20;
-/// A watcher asks so many times less often than a client, and no more often than this: most of what it sees is as it
-/// should be.
+/// A watcher sends requests this many times less often than a client, and never more often than the
+/// minimum pause below. Most of its reads reveal nothing.
 const WATCHER_TIMES: u64 = 5;
 const WATCHER_PAUSE_LEAST_NS: u64 = 50 * MILLISECOND;
-/// A client that fell further behind than this does not make up for it: the rate is a limit, and a
-/// burst after every fault would be a load of its own.
+/// A client that falls further behind schedule than this does not catch up. The rate is an upper
+/// limit, and a burst after each fault would be an extra load.
 const LAG_MAX_NS: u64 = 100 * MILLISECOND;
-/// Attempts at one operation of the final list. Each is an operation of its own.
+/// The attempts at each final operation. Each attempt is a separate operation in the history.
 const FINAL_ATTEMPTS: u32 = 3;
-/// The session of servers that have none: a change is applied each time that it is sent.
+/// The session id for servers without sessions, which apply a write each time it is sent.
 const NO_SESSION: u64 = 0;
-/// Separate the draws of client number 0, 1, … from all others, and those of when it dozes from its others.
+/// The base RNG streams for each client's operations and for its idle periods. The client's number
+/// is added.
 const CLIENT_PURPOSE: u64 = 1_000;
-const DOZE_PURPOSE: u64 = 1_000_000;
+const IDLE_PURPOSE: u64 = 1_000_000;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ClientSetup {
-    /// Its number, from 0.
+    /// The client's number, starting at 0.
     pub(crate) number: u32,
     pub(crate) clients: u32,
-    /// Number of nodes, which are numbered from 1.
+    /// The number of nodes, which are numbered from 1.
     pub(crate) nodes: u32,
     pub(crate) seed: u64,
     pub(crate) deadline_ns: u64,
-    /// Time between the beginnings of two operations; 0: no limit to the rate.
+    /// The interval between the starts of two operations, or 0 for no rate limit.
     pub(crate) pause_ns: u64,
-    /// What clients do beside the plain load. Watchers have the numbers after those of the clients.
+    /// Extra client behaviours. Watchers are numbered after the ordinary clients.
     pub(crate) scrutiny: Scrutiny,
-    /// How it lets its session expire, where it does.
+    /// Idle periods that let the session expire, if any.
     pub(crate) doze: Option<Doze>,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Doze {
-    /// After so many operations in a million.
+    /// The probability of an idle period after an operation, per million.
     pub(crate) in_a_million: u32,
     pub(crate) for_ns: u64,
 }
@@ -101,36 +102,37 @@ impl ClientSetup {
     }
 }
 
-/// What ended a wait.
+/// The event that ended a wait.
 #[derive(Debug)]
 pub(crate) enum Input {
-    /// The time of a [`Step::Wait`] is over.
+    /// A [`Step::Wait`] has elapsed.
     Woken,
-    /// What came of a [`Step::Ask`].
+    /// The result of a [`Step::Ask`].
     Settled(Result<Answer, Setback>),
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// Asks a node, which may take until then.
+    /// Send a request to a node, with this deadline.
     Ask { node: u32, request: Request, deadline_ns: u64 },
-    /// Waits until then.
+    /// Wait until this time.
     Wait { until_ns: u64 },
-    /// Nothing: there is no work. Woken again, it looks for new work.
+    /// There is no work. The client looks for new work when it is woken.
     Rest,
 }
 
-/// What a client waits for.
+/// The event that a client is waiting for.
 #[derive(Debug, Default)]
 enum State {
     New,
     #[default]
     Resting,
     Opening(Opening),
-    /// Until an operation is worth another attempt.
+    /// Waiting to retry an operation.
     Pausing(Attempt),
     Trying(Attempt),
-    /// For the end of a change that was acknowledged long ago and is sent again, whatever is said to it.
+    /// Waiting for the response to a resent write that was already acknowledged. The response is
+    /// ignored.
     Repeating,
 }
 
@@ -139,7 +141,7 @@ struct Opening {
     node: u32,
     end_ns: u64,
     attempts: u32,
-    /// What the session is for; `None`: whatever the generator says next.
+    /// The operation that needs the session, or `None` for the generator's next one.
     task: Option<Task>,
 }
 
@@ -147,26 +149,27 @@ struct Opening {
 struct Attempt {
     operation: Operation,
     course: Course,
-    /// What is asked for; `None`: a read.
+    /// The write to send, or `None` for a read.
     change: Option<Change>,
     leader_only: bool,
-    /// It is asked of one node, once: what others say is of no interest.
+    /// The operation is sent once to one specific node, because only that node's response matters.
     is_aimed: bool,
-    /// It is a change whose definite error is taken at its word.
+    /// The operation is a write that is not retried after a definite error.
     believes: bool,
-    /// A change's session, and its number in it.
+    /// A write's session id and sequence number.
     command: Option<(u64, u64)>,
     end_ns: u64,
     node: u32,
-    /// Some attempt may have taken effect.
+    /// At least one attempt may have taken effect.
     is_unknown: bool,
     attempts: u32,
-    /// As an operation of the final list: how often it was tried before.
+    /// For a final operation, the number of earlier tries.
     tried: Option<u32>,
 }
 
 impl Attempt {
-    /// Whether what may have been applied must not be asked for again: a change without a session.
+    /// Whether this is a write without a session, which must not be retried if it may have been
+    /// applied.
     fn has_one_try(&self) -> bool {
         self.command.is_some_and(|(session, _)| session == NO_SESSION)
     }
@@ -179,27 +182,28 @@ pub(crate) struct Client {
     process_step: u64,
     habit: Habit,
     node: u32,
-    dice: Dice,
-    /// It reads what was just acknowledged, of who acknowledges changes, and goes on where another one does: there is a leader that
-    /// was deposed and may not know it.
+    rng: Dice,
+    /// A watcher reads recently written keys from the node that acknowledges writes. It keeps
+    /// reading from that node after another takes over, because a deposed leader may not know it
+    /// yet.
     is_watcher: bool,
-    /// It waits until it is told what came of a change, and takes a definite error at its word: what failed is not tried
-    /// again, and must never take effect.
+    /// This client waits for each write's response and does not retry after a definite error. The
+    /// failed write must then never take effect.
     is_trusting: bool,
-    /// It asks as if the server had no sessions.
+    /// This client behaves as if the server had no sessions.
     is_sessionless: bool,
-    /// Says when it dozes.
-    doze_dice: Dice,
-    /// When the next operation is due; at first, how long after the beginning.
+    /// The RNG for idle periods.
+    idle_rng: Dice,
+    /// When the next operation is due. Initially this is an offset from the start.
     due_ns: u64,
-    /// The session's id and the number of its last command.
+    /// The session id and its last sequence number.
     session: Option<(u64, u64)>,
     session_tried_ns: Option<u64>,
-    /// What it has to give back before it does anything else.
-    owed: Option<Operation>,
-    /// A change that was acknowledged, to be sent again under its old number.
+    /// A lock release that must come before any other operation.
+    pending_release: Option<Operation>,
+    /// An acknowledged write to resend with its original sequence number.
     past: Option<Request>,
-    /// The node that acknowledged its last change.
+    /// The node that acknowledged this client's last write.
     served_by: Option<u32>,
     state: State,
 }
@@ -214,7 +218,8 @@ impl Client {
     pub(crate) fn new(setup: ClientSetup) -> Self {
         let number = u64::from(setup.number);
         let habit = Habit::of(setup.number, setup.nodes);
-        // Clients and watchers go on under new numbers that none of them has had.
+        // The step between process numbers, chosen so that no two clients or watchers ever share
+        // one.
         let processes = setup.clients + setup.scrutiny.watchers;
         let node = match habit {
             Habit::Pinned(node) => node,
@@ -225,20 +230,20 @@ impl Client {
             process_step: u64::from(processes),
             habit,
             node,
-            dice: Dice::new(setup.seed, CLIENT_PURPOSE + number),
+            rng: Dice::new(setup.seed, CLIENT_PURPOSE + number),
             is_watcher: setup.number >= setup.clients,
             is_trusting: habit == Habit::Roaming
                 && (1..=setup.scrutiny.trusting).contains(&(setup.number / 2)),
-            // Those behind the trusting ones.
+            // These are the roaming clients that follow the trusting ones.
             is_sessionless: habit == Habit::Roaming
                 && (1..=setup.scrutiny.sessionless)
                     .contains(&(setup.number / 2).saturating_sub(setup.scrutiny.trusting)),
-            doze_dice: Dice::new(setup.seed, DOZE_PURPOSE + number),
-            // Spread over one pause, so that clients do not march in step.
+            idle_rng: Dice::new(setup.seed, IDLE_PURPOSE + number),
+            // Stagger the clients over one interval, so that they do not send in lockstep.
             due_ns: setup.pause_ns * number / u64::from(processes),
             session: None,
             session_tried_ns: None,
-            owed: None,
+            pending_release: None,
             past: None,
             served_by: None,
             state: State::New,
@@ -246,7 +251,7 @@ impl Client {
         }
     }
 
-    /// What the end of a wait leads to.
+    /// Handles an input and returns the next step.
     pub(crate) fn step(
         &mut self,
         now_ns: u64,
@@ -269,13 +274,13 @@ impl Client {
                 self.settle(&mut turn, attempt, result)
             }
             (State::Repeating, Input::Settled(_)) => self.rest(&turn),
-            (state, input) => unreachable!("{input:?} is not what {state:?} waits for"),
+            (state, input) => unreachable!("unexpected {input:?} in state {state:?}"),
         }
     }
 
     fn begin(&mut self, turn: &mut Turn<'_>) -> Step {
         match &mut turn.shared.work {
-            Work::Load if self.is_watcher => match turn.shared.generator.watched(&mut self.dice) {
+            Work::Load if self.is_watcher => match turn.shared.generator.watched(&mut self.rng) {
                 Some(operation) => self.invoke(turn, operation, None),
                 None => self.rest(turn),
             },
@@ -283,9 +288,10 @@ impl Client {
             Work::Load if self.habit.only_reads() && turn.shared.generator.has_reads() => {
                 self.draw(turn, false)
             }
-            Work::Load => match self.past.take_if(|_| self.dice.once_in(REPEATED_AFTER)) {
+            Work::Load => match self.past.take_if(|_| self.rng.once_in(REPEATED_AFTER)) {
                 Some(request) => {
-                    // It is no operation of the history: it has had its effect, and must have no other.
+                    // The duplicate is not recorded in the history, because it must have no further
+                    // effect.
                     self.state = State::Repeating;
                     let deadline_ns = turn.now_ns + PATIENCE_NS;
                     Step::Ask { node: self.node, request, deadline_ns }
@@ -303,7 +309,7 @@ impl Client {
         }
     }
 
-    /// Opens a session first, where there is none and it was not just tried in vain.
+    /// Opens a session first, unless there is one or an attempt has just failed.
     fn with_session(&mut self, turn: &mut Turn<'_>, task: Option<Task>) -> Step {
         if self.is_sessionless {
             self.session = Some((NO_SESSION, 0));
@@ -345,12 +351,12 @@ impl Client {
         self.choose(turn, opening.task)
     }
 
-    /// The operation, now that there is a session or will be none.
+    /// Starts the operation, once a session has been opened or could not be.
     fn choose(&mut self, turn: &mut Turn<'_>, task: Option<Task>) -> Step {
         match (task, self.session) {
             (None, session) => self.draw(turn, session.is_some()),
             (Some(task), Some(_)) => self.invoke(turn, task.operation, Some(task.tried)),
-            // Without a session each attempt at a change would be applied, so there is none.
+            // Do not send the write, because every retry would be applied again without a session.
             (Some(task), None) => self.put_back(turn, task, SESSION_DEADLINE_NS),
         }
     }
@@ -359,22 +365,22 @@ impl Client {
         if !may_change && !turn.shared.generator.has_reads() {
             return self.rest(turn);
         }
-        if let Some(owed) = self.owed.take() {
-            return self.invoke(turn, owed, None);
+        if let Some(pending_release) = self.pending_release.take() {
+            return self.invoke(turn, pending_release, None);
         }
-        let operation = turn.shared.generator.next(may_change, &mut self.dice);
+        let operation = turn.shared.generator.next(may_change, &mut self.rng);
         self.invoke(turn, operation, None)
     }
 
     fn invoke(&mut self, turn: &mut Turn<'_>, operation: Operation, tried: Option<u32>) -> Step {
         let is_read = operation.action == Action::Read;
-        let leader_only = is_read && self.dice.once_in(LEADER_ONLY_ONCE_IN);
+        let leader_only = is_read && self.rng.once_in(LEADER_ONLY_ONCE_IN);
         let is_aimed = operation.node.is_some() && tried.is_none();
         let leader_only = leader_only && operation.node.is_none();
-        // Who has other things to do does not wait for a node that is paused. Of the watchers there is always one who does, and
-        // one who has just asked for what is new.
-        let is_glance = is_aimed && (!self.is_watcher || self.dice.once_in(2));
-        let patience_ns = if is_glance { PATIENCE_NS } else { u64::MAX };
+        // Ordinary clients do not wait long for a node that may be paused. Half of the watchers'
+        // reads do, so that some are pending when the node resumes and others are recent.
+        let is_impatient = is_aimed && (!self.is_watcher || self.rng.once_in(2));
+        let patience_ns = if is_impatient { PATIENCE_NS } else { u64::MAX };
         let course = Course::of(&operation.action, operation.way);
         let change = course.change(&operation.action).unwrap_or_default();
         let command = change.as_ref().and_then(|_| self.next_command());
@@ -402,7 +408,8 @@ impl Client {
         Some((*session, *sequence))
     }
 
-    /// The next request of an operation that takes several; what was asked for before is known to be over.
+    /// Sends the next request of a multi-request operation. The previous request has a definite
+    /// outcome.
     fn go_on(&mut self, turn: &mut Turn<'_>, attempt: Attempt, course: Course) -> Step {
         let over = |reason: &str| Setback {
             is_indefinite: false,
@@ -411,7 +418,7 @@ impl Client {
         };
         let attempt = Attempt { course, is_unknown: false, change: None, command: None, ..attempt };
         if attempt.end_ns < turn.now_ns + ATTEMPT_LEAST_NS {
-            let reason = "others changed the key each time, until there was no time left";
+            let reason = "the CAS loop timed out because other clients kept changing the key";
             return self.unanswered(turn, attempt, over(reason));
         }
         match attempt.course.change(&attempt.operation.action) {
@@ -427,7 +434,7 @@ impl Client {
     fn attempt(&mut self, now_ns: u64, mut attempt: Attempt) -> Step {
         attempt.attempts += 1;
         let node = attempt.node;
-        // What cannot be asked for twice is worth waiting for.
+        // Wait for the full timeout if the request cannot be sent elsewhere or again.
         let is_bound = self.habit == Habit::Pinned(node) || attempt.operation.node == Some(node);
         let is_patient = is_bound || attempt.has_one_try() || attempt.believes;
         let patience_ns = if is_patient { u64::MAX } else { PATIENCE_NS };
@@ -441,14 +448,14 @@ impl Client {
         Step::Ask { node, request, deadline_ns }
     }
 
-    /// What an attempt came to: the end of its operation, or another one.
+    /// Handles the result of an attempt: completes the operation or retries it.
     fn settle(
         &mut self,
         turn: &mut Turn<'_>,
         mut attempt: Attempt,
         result: Result<Answer, Setback>,
     ) -> Step {
-        let setback = match result {
+        let client_error = match result {
             Ok(answer) => {
                 self.stay_at(&attempt, attempt.node);
                 return match attempt.course.after(&answer.result) {
@@ -459,30 +466,30 @@ impl Client {
             Err(Setback { next: Next::Reread, .. }) if attempt.course.is_loop() => {
                 return self.go_on(turn, attempt, Course::Reading);
             }
-            Err(setback) => setback,
+            Err(client_error) => client_error,
         };
-        attempt.is_unknown |= setback.is_indefinite;
+        attempt.is_unknown |= client_error.is_indefinite;
         let is_believed = attempt.believes && attempt.command.is_some() && !attempt.is_unknown;
-        let is_final = matches!(setback.next, Next::NewSession | Next::GiveUp | Next::Reread)
-            || attempt.has_one_try() && setback.is_indefinite
+        let is_final = matches!(client_error.next, Next::NewSession | Next::GiveUp | Next::Reread)
+            || attempt.has_one_try() && client_error.is_indefinite
             || attempt.is_aimed
             || is_believed;
-        let next = self.next_node(&attempt, &setback.next);
-        let pause_ns = match setback.next {
+        let next = self.next_node(&attempt, &client_error.next);
+        let pause_ns = match client_error.next {
             Next::Leader { .. } if attempt.attempts == 1 => 0,
             _ => RETRY_PAUSE_NS,
         };
         if is_final || attempt.end_ns < turn.now_ns + pause_ns + ATTEMPT_LEAST_NS {
             self.stay_at(&attempt, next);
             if is_believed {
-                // Where nobody leads, the next one is refused as fast.
+                // Without a leader, the next write would be refused just as quickly.
                 self.due_ns = self.due_ns.max(turn.now_ns + RETRY_PAUSE_NS);
             }
-            return self.unanswered(turn, attempt, setback);
+            return self.unanswered(turn, attempt, client_error);
         }
         attempt.node = next;
         if attempt.leader_only && matches!(self.habit, Habit::Pinned(_)) {
-            // Its own node does not lead; asked plainly, it can answer all the same.
+            // The pinned node is not the leader, but it can still answer an ordinary read.
             attempt.leader_only = false;
             attempt.node = self.node;
         }
@@ -493,7 +500,7 @@ impl Client {
     fn next_node(&self, attempt: &Attempt, next: &Next) -> u32 {
         let node = attempt.node;
         match (next, self.habit) {
-            // The last reads are the cluster's, and not those of this client's own node.
+            // Final reads test the cluster, not this client's pinned node.
             (Next::NotLeading, _) if attempt.tried.is_some() => self.after(node),
             (Next::Leader { node: leader, .. }, _) if self.knows(*leader) => *leader,
             (Next::Elsewhere | Next::NotLeading, Habit::Roaming) => self.after(node),
@@ -510,7 +517,7 @@ impl Client {
         node % self.setup.nodes + 1
     }
 
-    /// A roaming client stays where it was answered.
+    /// A roaming client stays with the node that responded.
     fn stay_at(&mut self, attempt: &Attempt, node: u32) {
         if self.habit == Habit::Roaming && !attempt.is_aimed {
             self.node = node;
@@ -540,19 +547,19 @@ impl Client {
         self.conclude(turn, attempt, &outcome)
     }
 
-    fn unanswered(&mut self, turn: &mut Turn<'_>, attempt: Attempt, setback: Setback) -> Step {
-        // A read that was not answered changed nothing and saw nothing.
+    fn unanswered(&mut self, turn: &mut Turn<'_>, attempt: Attempt, client_error: Setback) -> Step {
+        // A read without a response had no effect and observed nothing, so it counts as failed.
         let is_info = attempt.is_unknown && attempt.operation.action != Action::Read;
         let (kind, outcome) = match is_info {
             true => (EventType::Info, Outcome::Info),
             false => (EventType::Fail, Outcome::Fail),
         };
-        let event = Event { error: Some(setback.reason), ..self.event(&attempt, kind) };
+        let event = Event { error: Some(client_error.reason), ..self.event(&attempt, kind) };
         turn.history.event(event);
         if is_info {
             self.process += self.process_step;
         }
-        if is_info || setback.next == Next::NewSession {
+        if is_info || client_error.next == Next::NewSession {
             self.session = None;
         }
         self.conclude(turn, attempt, &outcome)
@@ -573,18 +580,19 @@ impl Client {
                     return self.invoke(turn, read, None);
                 }
             }
-            self.owed = owed(operation, outcome);
+            self.pending_release = pending_release(operation, outcome);
             return self.rest(turn);
         };
         match outcome {
-            // There may be more in it.
+            // The queue may have more elements.
             Outcome::Ok(Some(element))
                 if operation.action == Action::Change(Change::Dequeue) && !element.is_null() =>
             {
                 return self.put_back(turn, Task { operation, tried: 0 }, 0);
             }
             Outcome::Ok(_) => {}
-            // A change may not be repeated as a new operation: its value would not be unique.
+            // The write cannot be repeated as a new operation, because its value would no longer be
+            // unique.
             Outcome::Info => turn.shared.unanswered += 1,
             Outcome::Fail | Outcome::Mismatch(_) => {
                 return self.put_back(turn, Task { operation, tried }, RETRY_PAUSE_NS);
@@ -593,22 +601,22 @@ impl Client {
         self.rest(turn)
     }
 
-    /// Keeps a change that was acknowledged, now and then, to send it again.
+    /// Occasionally saves an acknowledged write, to resend it later.
     fn keep(&mut self, operation: &Operation, change: Option<Change>, command: Option<(u64, u64)>) {
         let command = command.filter(|(session, _)| *session != NO_SESSION);
         let once_in = u64::from(self.setup.scrutiny.repeats_once_in);
         if let Some((change, command)) = change.zip(command)
             && self.past.is_none()
             && once_in > 0
-            && self.dice.once_in(once_in)
+            && self.rng.once_in(once_in)
         {
             let key = operation.key.clone();
             self.past = Some(Request::Write { key, change, command });
         }
     }
 
-    /// Of which other node to read at once what this one acknowledged; `None`: of none. First of all of the one that did so before:
-    /// it may not know that it was deposed.
+    /// Chooses another node from which to read back a write immediately, if any. Prefers the node
+    /// that acknowledged the previous write, which may not know that it was deposed.
     fn read_back_at(&mut self, turn: &Turn<'_>, node: u32) -> Option<u32> {
         let before = self.served_by.replace(node).filter(|before| *before != node);
         let once_in = u64::from(self.setup.scrutiny.reads_back_once_in);
@@ -616,14 +624,14 @@ impl Client {
         if once_in == 0 || self.setup.nodes == 1 || !has_reads || turn.shared.work != Work::Load {
             return None;
         }
-        if before.is_none() && !self.dice.once_in(once_in) {
+        if before.is_none() && !self.rng.once_in(once_in) {
             return None;
         }
         let others: Vec<u32> = (1..=self.setup.nodes).filter(|other| *other != node).collect();
-        before.or_else(|| Some(others[self.dice.index(others.len())]))
+        before.or_else(|| Some(others[self.rng.index(others.len())]))
     }
 
-    /// An operation of the final list that came to nothing is tried again, by whoever is the next to have time.
+    /// Requeues a failed final operation for the next free client.
     fn put_back(&mut self, turn: &mut Turn<'_>, task: Task, pause_ns: u64) -> Step {
         let tried = task.tried + 1;
         match &mut turn.shared.work {
@@ -633,7 +641,7 @@ impl Client {
         Step::Wait { until_ns: turn.now_ns + pause_ns }
     }
 
-    /// Until the next operation is due.
+    /// Waits until the next operation is due.
     fn rest(&mut self, turn: &Turn<'_>) -> Step {
         let now_ns = turn.now_ns;
         let is_load = turn.shared.work == Work::Load;
@@ -643,17 +651,17 @@ impl Client {
         }
         if let Some(doze) = self.setup.doze
             && is_load
-            && self.doze_dice.below(1_000_000) < doze.in_a_million.into()
+            && self.idle_rng.below(1_000_000) < doze.in_a_million.into()
         {
             self.due_ns = now_ns + doze.for_ns;
         }
         Step::Wait { until_ns: self.due_ns.max(now_ns) }
     }
 
-    /// An event of an attempt's operation, with what is known of it already.
+    /// Builds a history event for the operation, with the fields known so far.
     fn event(&self, attempt: &Attempt, kind: EventType) -> Event {
         let action = &attempt.operation.action;
-        // Of the commands of a loop only the last one did what the operation stands for.
+        // In a CAS loop, only the last command performs the operation.
         let is_own = |_: &(u64, u64)| !attempt.course.is_loop() || kind == EventType::Ok;
         Event {
             key: Some(attempt.operation.key.clone()),
@@ -664,8 +672,8 @@ impl Client {
     }
 }
 
-/// What is to be given back after an operation: a lock that was taken, or that is still held.
-fn owed(operation: Operation, outcome: &Outcome) -> Option<Operation> {
+/// The lock release that must follow this operation, if the client now holds the lock.
+fn pending_release(operation: Operation, outcome: &Outcome) -> Option<Operation> {
     let Action::Change(change) = &operation.action else { return None };
     let holder = match (change, outcome) {
         (Change::Acquire(holder), Outcome::Ok(_)) => holder,
@@ -675,18 +683,18 @@ fn owed(operation: Operation, outcome: &Outcome) -> Option<Operation> {
     Some(Operation { action: Action::Change(Change::Release(holder.clone())), ..operation })
 }
 
-/// How far an operation has come on its way through its requests: one, or the rounds of a loop that reads a key and then
-/// sets it where it still holds what was read.
+/// The progress of an operation: either a single request, or a loop of reads and CAS requests.
 ///
-/// A loop is recorded as the operation that it stands for, so it must be one: a cas of unknown outcome is the end of it,
-/// and only one that is known to have changed nothing is followed by another.
+/// A loop is recorded as one operation, so it must take effect at most once. A CAS with an unknown
+/// outcome therefore ends the loop, and only a CAS that definitely failed is followed by another.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Course {
-    /// It is one request; `None`: a read.
+    /// A single request: this write, or a read if `None`.
     Single(Option<Change>),
-    /// A round begins with a read.
+    /// The read that starts a round of the loop.
     Reading,
-    /// And ends with a cas from what was read; `None`: the key was absent.
+    /// The CAS that ends a round, with the value that was read. `None` means that the key was
+    /// absent.
     Swapping(Option<Bytes>),
 }
 
@@ -702,17 +710,17 @@ impl Course {
         }
     }
 
-    /// What is asked for next; `None`: a read.
+    /// The next write to send, or `None` for a read.
     ///
     /// # Errors
-    /// Where the key holds what the operation cannot be done to.
+    /// Fails if the operation cannot be applied to the key's value.
     fn change(&self, action: &Action) -> Result<Option<Change>, &'static str> {
         match self {
             Course::Single(change) => Ok(change.clone()),
             Course::Reading => Ok(None),
             Course::Swapping(held) => match action.grown(held.as_ref()) {
                 Some(new) => Ok(Some(Change::Cas { expected: held.clone(), new })),
-                None => Err("the key holds what this cannot be done to"),
+                None => Err("the operation cannot be applied to the key's current value"),
             },
         }
     }
@@ -721,11 +729,11 @@ impl Course {
         !matches!(self, Course::Single(_))
     }
 
-    /// What an answer leads to; `None`: it is the operation's own.
+    /// The next state after a response, or `None` if the response completes the operation.
     fn after(&self, answered: &Answered) -> Option<Self> {
         match (self, answered) {
             (Course::Reading, Answered::Value(held)) => Some(Course::Swapping(held.clone())),
-            // What it found instead is as good as another read.
+            // The value in the mismatch response replaces another read.
             (Course::Swapping(_), Answered::Mismatch(held)) => Some(Course::Swapping(held.clone())),
             _ => None,
         }

@@ -1,7 +1,8 @@
-//! Golden scripts: what one client asks, waits for and records, told in what ends its waits.
+//! Golden scripts for a single client: the requests it sends, its waits and the events it records.
 //!
-//! A script begins with `client NUMBER`, of three nodes unless it says otherwise. Each command prints what is
-//! recorded and what the client does next. `UPDATE_GOLDENFILES=1` writes the outcomes anew, for review.
+//! A script starts with `client NUMBER`, in a three-node cluster by default. Each command prints
+//! the recorded events and the client's next step. Set `UPDATE_GOLDENFILES=1` to regenerate the
+//! expected output for review.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::error::Error;
@@ -12,10 +13,10 @@ use crate::plan::WorkloadPlan;
 use crate::workload::Scrutiny;
 use crate::workload::catalogue::bytes;
 
-/// What a script can say. Times are in milliseconds.
+/// The script commands. Times are in milliseconds.
 #[derive(Debug, goldenscript::Command)]
 enum Line {
-    /// A client that has done nothing yet.
+    /// Creates a new client.
     Client {
         number: u32,
         #[arg(key)]
@@ -33,49 +34,49 @@ enum Line {
         #[arg(key)]
         sessionless: Option<u32>,
     },
-    /// A node acknowledged a change of the second key to somebody else.
+    /// A node acknowledged another client's write to the second key.
     Acknowledged(u32),
-    /// Work as the generator says.
+    /// Starts the generated workload.
     Load,
-    /// No more work.
+    /// Stops all work.
     Stop,
-    /// One more operation of a list.
+    /// Adds a read to the final operations.
     Read(String),
-    /// One more operation of a list.
+    /// Adds a write to the final operations.
     Write { key: String, value: u64 },
-    /// One more operation of a list.
+    /// Adds a CAS to the final operations.
     Cas { key: String, from: u64, to: u64 },
-    /// One more operation of a list, made of a read and a cas.
+    /// Adds a set insertion, emulated with a CAS loop, to the final operations.
     Add { key: String, element: u64 },
-    /// How many operations of the list came to nothing.
+    /// Prints the number of final operations that failed.
     Unanswered,
-    /// Time passes.
+    /// Advances the clock.
     Pass(u64),
-    /// The wait is over.
+    /// Ends the current wait.
     Wake,
-    /// A session is open.
+    /// Response: a session was opened.
     Opened(u64),
-    /// The change is made.
+    /// Response: the write succeeded.
     Written,
-    /// The value that was read.
+    /// Response: the value that was read.
     Value(#[arg(optional)] String),
-    /// The value that the cas found instead.
+    /// Response: the CAS found this value instead.
     Mismatch(String),
-    /// The cas found another value, and does not say which.
+    /// Response: the CAS found another value, without saying which.
     Another,
-    /// Another node leads.
+    /// Response: another node is the leader.
     Redirect(u32),
-    /// There is no leader.
+    /// Response: there is no leader.
     Later,
-    /// Nothing listens there.
+    /// The connection is refused.
     Refused,
-    /// The connection breaks.
+    /// The connection is reset.
     Reset,
-    /// No answer comes until the deadline.
+    /// The request times out.
     Silent,
-    /// The session is unknown.
+    /// Response: the session is unknown.
     Lost,
-    /// The request is wrong.
+    /// Response: the request is invalid.
     Wrong,
 }
 
@@ -84,7 +85,7 @@ struct Script {
     client: Client,
     shared: Shared,
     now_ns: u64,
-    /// What the client waits for.
+    /// The client's current step.
     step: Step,
 }
 
@@ -125,7 +126,7 @@ impl goldenscript::Runner for Script {
             Line::Reset => Input::Settled(Err(Setback::unreachable(true, "connection reset"))),
             Line::Silent => {
                 let Step::Ask { deadline_ns, .. } = self.step else {
-                    return Err("nothing is asked")?;
+                    return Err("no request is pending")?;
                 };
                 let patience = Duration::from_nanos(deadline_ns - self.now_ns);
                 self.now_ns = deadline_ns;
@@ -149,7 +150,7 @@ impl Script {
         Self { client: client(0, 3), shared, now_ns: 0, step: Step::Rest }
     }
 
-    /// What is no input of the client.
+    /// Handles the commands that are not inputs to the client.
     fn arrange(&mut self, line: &Line) -> String {
         match line {
             Line::Client {
@@ -215,9 +216,9 @@ impl Script {
         }
     }
 
-    /// The asked node, in term 7.
+    /// A response from the requested node, in term 7.
     fn answer(&self, result: Answered) -> Input {
-        let Step::Ask { node, .. } = self.step else { panic!("nothing is asked") };
+        let Step::Ask { node, .. } = self.step else { panic!("no request is pending") };
         Input::Settled(Ok(Answer { result, node, term: Some(7) }))
     }
 
@@ -250,7 +251,7 @@ impl Script {
 
 fn recorded(event: &Event) -> String {
     let Event { process: Process::Client(process), kind, f, key, value, .. } = event else {
-        panic!("{event:?} is no client's")
+        panic!("{event:?} is not a client event")
     };
     let mut line = format!("  {process} {kind:?} {f} {} {value}", key.as_deref().unwrap_or("-"));
     let mut add = |name: &str, text: Option<String>| {
@@ -292,7 +293,7 @@ fn pinned_clients_cover_every_node() {
     assert_eq!(homes, (1..=5).collect());
 }
 
-/// One test for each script, and one that no script is forgotten.
+/// Defines one test per script, and the list used to check that none is missing.
 macro_rules! scripts {
     ($($name:ident)*) => {
         const LISTED: &[&str] = &[$(stringify!($name)),*];
@@ -317,31 +318,31 @@ fn every_script_in_the_folder_is_run() {
 }
 
 scripts! {
-    a_change_follows_the_redirect_and_repeats_its_command
-    a_change_is_read_back_of_the_node_that_acknowledged_before
-    a_change_made_of_a_cas_is_one_operation_whose_last_cas_decides
-    a_change_nobody_answers_is_unknown_and_retires_process_and_session
-    a_change_of_the_final_list_without_a_session_is_never_sent
-    a_change_refused_for_certain_fails_with_its_reason
-    a_change_that_may_have_taken_effect_stays_unknown_after_definite_refusals
-    a_change_that_was_acknowledged_is_sent_again_and_recorded_once
+    a_cas_loop_is_one_operation_decided_by_its_last_cas
     a_client_keeps_its_rate_and_does_not_make_up_for_a_long_wait
-    a_client_that_believes_an_error_does_not_try_again
-    a_client_that_dozes_outlasts_its_session
+    a_failed_session_is_not_retried_immediately
+    a_final_operation_is_tried_three_times
+    a_final_write_is_never_sent_without_a_session
     a_pinned_client_only_reads_and_waits_for_its_node
     a_pinned_client_returns_to_its_node
-    a_read_nobody_answers_fails_and_keeps_the_process
-    a_rejected_cas_tells_what_it_saw
+    a_refused_write_fails_with_its_reason
+    a_rejected_cas_records_the_value_it_saw
     a_roaming_client_stays_with_the_leader
-    a_server_without_sessions_is_not_sent_an_unknown_change_again
-    a_session_that_cannot_be_had_is_not_asked_for_again_at_once
     a_sessionless_client_opens_none_and_sends_nothing_twice
-    a_watcher_asks_who_was_deposed_and_nobody_else
-    an_operation_of_the_final_list_is_tried_three_times
+    a_trusting_client_does_not_retry_after_an_error
+    a_watcher_reads_from_the_current_and_previous_leader
+    a_write_follows_a_redirect_with_the_same_command
+    a_write_is_read_back_from_the_previous_leader
+    an_acknowledged_write_is_resent_and_recorded_once
+    an_idle_client_outlasts_its_session
+    an_unanswered_read_fails_and_keeps_the_process
+    an_unanswered_write_is_unknown_and_retires_process_and_session
+    an_unknown_write_is_not_resent_without_sessions
+    an_unknown_write_stays_unknown_after_definite_refusals
 }
 
 #[test]
-fn a_loop_reads_and_sets_until_nobody_came_between() {
+fn a_cas_loop_retries_until_there_is_no_conflict() {
     let add = Action::Change(Change::Add("7".into()));
     let cas = |expected: Option<&str>, new: &str| {
         let expected = expected.map(|it| Bytes::from(it.to_owned()));
@@ -359,7 +360,7 @@ fn a_loop_reads_and_sets_until_nobody_came_between() {
 }
 
 #[test]
-fn the_first_change_of_a_key_is_a_write() {
+fn the_first_update_of_a_key_is_a_plain_write() {
     let first = |change| {
         let action = Action::Change(change);
         Course::of(&action, Way::First).change(&action)
@@ -369,7 +370,7 @@ fn the_first_change_of_a_key_is_a_write() {
 }
 
 #[test]
-fn what_is_no_sum_is_not_counted_up() {
+fn a_non_numeric_value_is_not_incremented() {
     let count = Action::Change(Change::Increment("1".into()));
     assert!(Course::Swapping(Some("x".into())).change(&count).is_err());
 }
