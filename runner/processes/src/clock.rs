@@ -49,6 +49,16 @@ impl Skew {
     pub fn at(self, host_ns: i64) -> i64 {
         host_ns + (((host_ns - self.since_ns) * self.faster) >> 16) + self.ahead_ns
     }
+
+    /// The inverse of [`Skew::at`]: the host time at which this clock reaches `skewed_ns`.
+    #[cfg(target_arch = "x86_64")]
+    pub(crate) fn host_time(self, skewed_ns: i128) -> i128 {
+        let since = i128::from(self.since_ns);
+        let speed = i128::from(65_536 + self.faster).max(1);
+        let scaled = (skewed_ns - i128::from(self.ahead_ns) - since) * 65_536;
+        // Round up, so that a wait never ends before its deadline.
+        since + (scaled + speed - 1).div_euclid(speed)
+    }
 }
 
 /// The clocks of a process.
@@ -104,6 +114,19 @@ mod tests {
             clocks = clocks.after(warp, 0);
             let told = (clocks.wall.at(SECOND), clocks.monotonic.at(SECOND));
             assert_eq!(told, after_1_s, "{warp:?}");
+        }
+    }
+
+    #[cfg(target_arch = "x86_64")]
+    #[test]
+    fn a_deadline_maps_to_the_first_host_time_at_which_the_skewed_clock_reaches_it() {
+        let start = 1_000 * SECOND;
+        for warp in [Warp::Jump(-5_000), Warp::Jump(7), Warp::Speed(90), Warp::Speed(200)] {
+            let skew = Clocks::default().after(warp, start).wall;
+            for deadline in [start - SECOND, start, start + 1, start + 7 * SECOND + 3] {
+                let host = i64::try_from(skew.host_time(deadline.into())).unwrap();
+                assert!(skew.at(host) >= deadline && skew.at(host - 1) < deadline, "{warp:?}");
+            }
         }
     }
 

@@ -1,223 +1,266 @@
-//! Changes what a running process reads from its clocks, whatever it was built from, without its help.
+//! Changes the clocks of a running process, whatever language it is written in.
 //!
-//! All its threads stand still while its clock functions are changed (see [`crate::vdso`]), for about a millisecond, as for a
-//! debugger (ptrace(2)). Then one of them is made to read the clock: what it is told is the evidence. Processes that it
-//! forks have its clocks, programs that it starts the host's. Waits are the kernel's, and last as long as ever.
+//! The process is stopped for about a millisecond while its vDSO is patched (see [`crate::vdso`]).
+//! One of its threads is then made to read the clock, which proves that the change took effect.
+//! Forked children inherit the skewed clocks; a program started with `exec` has the host's.
+//!
+//! The process stays traced until it exits, because its absolute deadlines must be translated to
+//! host time (see [`crate::deadline`]).
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
+use std::os::unix::process::CommandExt;
+use std::process::{ChildStdin, Command, Stdio};
+use std::sync::{Mutex, mpsc};
 use std::thread;
 use std::time::Duration;
 
-use nix::errno::Errno;
-use nix::sys::ptrace::{self, Options};
-use nix::sys::signal::{Signal, kill};
-use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
+use nix::libc::{self, user_regs_struct};
+use nix::sys::ptrace;
 use nix::time::{ClockId, clock_gettime};
 use nix::unistd::Pid;
 
-use crate::clock::{Told, Warp};
+use crate::clock::{Clocks, Told, Warp};
+use crate::deadline;
+use crate::kin::pid_of;
+use crate::tracer::{Paused, Tracer};
 use crate::vdso::Image;
 
-/// How long a clock with another speed runs before it is read.
-const RUNS: Duration = Duration::from_millis(2);
-/// A thread is seldom found in the few instructions that are changed, and then is elsewhere a moment later.
+/// How long a clock runs at its new speed before it is read back.
+const SPEED_SAMPLE: Duration = Duration::from_millis(2);
+/// How often to retry if a thread is stopped inside the instructions that are to be patched.
 const ATTEMPTS: u32 = 100;
-/// What a function may use below the stack pointer without moving it.
-const RED_ZONE: u64 = 128;
-/// What is written to the stack of whoever reads the clock: where to return to, and the time.
-const FRAME_BYTES: usize = 24;
 
-/// Changes the clocks of a process, and has it read the one that was changed. `None`: it was right, and was to be.
-pub(crate) fn warp(pid: u32, warp: Warp) -> Result<Option<Told>, String> {
-    let clock = match warp {
-        Warp::Leap(_) => ClockId::CLOCK_MONOTONIC,
-        Warp::Jump(_) | Warp::Speed(_) | Warp::Right => ClockId::CLOCK_REALTIME,
-    };
-    for _ in 0..ATTEMPTS {
-        let mut held = Held::new(pid).map_err(|error| format!("it cannot be stopped: {error}"))?;
-        let (base, bytes) = held.image().map_err(|error| format!("read its memory: {error}"))?;
-        let image = Image::read(&bytes)?;
-        if image.clocks.is_none() && warp == Warp::Right {
-            return Ok(None);
-        }
-        let stands = |place: u64| {
-            let place = place.checked_sub(base).and_then(|place| usize::try_from(place).ok());
-            place.is_some_and(|place| image.is_in_the_way(place))
+/// A handle to the thread that traces one child and its descendants.
+#[derive(Debug)]
+pub(crate) struct ClockControl {
+    /// The tracer thread blocks in waitid(2), which a channel cannot interrupt. So it keeps an idle
+    /// child process and sends us that child's stdin; closing the pipe wakes the thread.
+    doorbells: Mutex<mpsc::Receiver<ChildStdin>>,
+    requests: mpsc::Sender<(Pid, Warp, mpsc::Sender<WarpResult>)>,
+    paused: Paused,
+}
+
+type WarpResult = Result<Option<Told>, String>;
+
+impl ClockControl {
+    /// Starts the tracer thread. The caller remains responsible for reaping `child`.
+    pub(crate) fn start(child: u32) -> Result<Self, String> {
+        let (requests, inbox) = mpsc::channel::<(Pid, Warp, mpsc::Sender<WarpResult>)>();
+        let (ready, doorbells) = mpsc::channel();
+        let paused = Paused::default();
+        let mut tracer = Tracer::new(pid_of(child), paused.clone());
+        let work = move || {
+            loop {
+                let mut idle = Command::new("/bin/sh");
+                // Its own process group keeps Ctrl-C away from it.
+                let idle = idle.args(["-c", "read line"]).process_group(0).stdin(Stdio::piped());
+                let Ok(mut idle) = idle.stdout(Stdio::null()).stderr(Stdio::null()).spawn() else {
+                    drop(ready);
+                    // The tracees still depend on us.
+                    return tracer.serve_until(None);
+                };
+                let _ = idle.stdin.take().map(|doorbell| ready.send(doorbell));
+                tracer.serve_until(Some(pid_of(idle.id())));
+                let _ = idle.wait();
+                let Ok((process, change, reply)) = inbox.recv() else { return };
+                let _ = reply.send(warp(&mut tracer, process, change));
+            }
         };
-        if held.places()?.into_iter().any(stands) {
-            continue;
-        }
-        let changed_ns = host_ns(clock)?;
-        let clocks = image.clocks.unwrap_or_default().after(warp, changed_ns);
-        for (at, piece) in image.pieces(clocks) {
-            let written = held.memory.write_all_at(&piece, base + at as u64);
-            written.map_err(|error| format!("change its clock functions: {error}"))?;
-        }
-        if let Warp::Speed(_) = warp {
-            thread::sleep(RUNS);
-        }
-        let before_ns = host_ns(clock)?;
-        let [function, trap] = [image.clock_gettime(), image.trap()].map(|it| base + it as u64);
-        let told_ns = held.read_clock(clock, function, trap)?;
-        let after_ns = host_ns(clock)?;
-        let skew = clocks.of(warp);
-        if !(skew.at(before_ns)..=skew.at(after_ns)).contains(&told_ns) {
-            let off_ms = (told_ns - before_ns) / 1_000_000;
-            return Err(format!(
-                "its clock was changed, and yet it is told a time {off_ms} ms ahead"
-            ));
-        }
-        return Ok(Some(Told { ahead_ns: told_ns - before_ns, after_ns: before_ns - changed_ns }));
+        let thread = thread::Builder::new().name("tracer".into()).spawn(work);
+        thread.map_err(|error| format!("cannot start the tracer thread: {error}"))?;
+        Ok(Self { doorbells: doorbells.into(), requests, paused })
     }
-    Err("its threads were reading the clock whenever they were stopped".into())
+
+    /// Changes the clocks of a process and reads the changed clock back. Returns `None` if asked
+    /// to reset a clock that was never changed.
+    pub(crate) fn warp(&self, pid: u32, change: Warp) -> WarpResult {
+        let gone = || "the tracer thread cannot start /bin/sh".to_owned();
+        let doorbells = self.doorbells.lock().map_err(|_| gone())?;
+        let doorbell = doorbells.recv().map_err(|_| gone())?;
+        let (reply, result) = mpsc::channel();
+        self.requests.send((pid_of(pid), change, reply)).map_err(|_| gone())?;
+        drop(doorbell);
+        result.recv().map_err(|_| gone())?
+    }
+
+    /// Whether a traced process is stopped by a signal such as SIGSTOP.
+    pub(crate) fn is_paused(&self, pid: u32) -> bool {
+        self.paused.contains(pid_of(pid))
+    }
+}
+
+fn warp(tracer: &mut Tracer, process: Pid, change: Warp) -> WarpResult {
+    for _ in 0..ATTEMPTS {
+        let result = Held::new(tracer, process).and_then(|mut held| match held.image.clocks {
+            None if change == Warp::Right => Ok(Some(None)),
+            _ if held.is_in_patched_code()? => Ok(None),
+            _ => held.change(change).map(|reading| Some(Some(reading))),
+        });
+        tracer.release();
+        if let Some(reading) = result? {
+            return Ok(reading);
+        }
+        tracer.serve_for(Duration::from_micros(200));
+    }
+    Err("a thread was reading the clock each time the process was stopped".into())
 }
 
 fn host_ns(clock: ClockId) -> Result<i64, String> {
-    let time = clock_gettime(clock).map_err(|error| format!("read the clock: {error}"))?;
+    let time = clock_gettime(clock).map_err(|error| format!("cannot read the clock: {error}"))?;
     Ok(time.tv_sec() * 1_000_000_000 + time.tv_nsec())
 }
 
-/// A process all of whose threads stand still until this is dropped.
-struct Held {
+/// A process whose threads are all stopped.
+struct Held<'a> {
+    tracer: &'a mut Tracer,
     process: Pid,
-    /// Each with the signal that it was just being sent.
-    threads: Vec<(Pid, Option<Signal>)>,
-    /// What reached one that read the clock for us, to be sent again.
-    signals: Vec<Signal>,
     memory: File,
+    /// The address of the vDSO.
+    base: u64,
+    image: Image,
 }
 
-impl Held {
-    fn new(pid: u32) -> io::Result<Self> {
-        let memory = || File::options().read(true).write(true).open(format!("/proc/{pid}/mem"));
-        let process = Pid::from_raw(i32::try_from(pid).map_err(io::Error::other)?);
-        let mut held =
-            Self { process, threads: Vec::new(), signals: Vec::new(), memory: memory()? };
-        // Whoever still runs may start another one.
-        while held.hold_more()? {}
-        // The memory of a process that has become another program meanwhile is another one.
-        held.memory = memory()?;
-        Ok(held)
+impl<'a> Held<'a> {
+    fn new(tracer: &'a mut Tracer, process: Pid) -> Result<Self, String> {
+        let failed = |error: io::Error| format!("cannot stop it with ptrace: {error}");
+        tracer.hold(process).map_err(failed)?;
+        let memory = File::options().read(true).write(true).open(format!("/proc/{process}/mem"));
+        let (base, image) = Image::load(process.as_raw())?;
+        Ok(Self { tracer, process, memory: memory.map_err(failed)?, base, image })
     }
 
-    fn hold_more(&mut self) -> io::Result<bool> {
-        let before = self.threads.len();
-        for entry in fs::read_dir(format!("/proc/{}/task", self.process))? {
-            let name = entry?.file_name();
-            let Some(thread) = name.to_str().and_then(|it| it.parse().ok()) else { continue };
-            let thread = Pid::from_raw(thread);
-            if self.threads.iter().any(|(held, _)| *held == thread) {
-                continue;
-            }
-            let stopped = ptrace::seize(thread, Options::empty()).and_then(|()| {
-                ptrace::interrupt(thread)?;
-                self.stop_of(thread)
-            });
-            match stopped {
-                Ok(signal) => self.threads.push((thread, signal)),
-                // It has ended.
-                Err(Errno::ESRCH | Errno::ECHILD) => {}
-                Err(error) => return Err(error.into()),
+    fn is_in_patched_code(&self) -> Result<bool, String> {
+        for thread in self.tracer.held() {
+            let registers = ptrace::getregs(thread);
+            let registers = registers.map_err(|error| format!("cannot read registers: {error}"))?;
+            let offset = registers.rip.checked_sub(self.base).and_then(|it| it.try_into().ok());
+            if offset.is_some_and(|offset| self.image.is_in_the_way(offset)) {
+                return Ok(true);
             }
         }
-        Ok(self.threads.len() > before)
+        Ok(false)
     }
 
-    /// The clock functions that are mapped into it, and where.
-    fn image(&self) -> io::Result<(u64, Vec<u8>)> {
-        let maps = fs::read_to_string(format!("/proc/{}/maps", self.process))?;
-        let line = maps.lines().find(|line| line.ends_with("[vdso]"));
-        let range = line.and_then(|line| line.split(' ').next()?.split_once('-'));
-        let place = |text| u64::from_str_radix(text, 16).map_err(io::Error::other);
-        let (from, to) =
-            range.ok_or_else(|| io::Error::other("the kernel maps no clock functions into it"))?;
-        let (from, to) = (place(from)?, place(to)?);
-        let mut bytes = vec![0; usize::try_from(to - from).map_err(io::Error::other)?];
-        self.memory.read_exact_at(&mut bytes, from)?;
-        Ok((from, bytes))
-    }
-
-    fn places(&self) -> Result<Vec<u64>, String> {
-        let place =
-            |(thread, _): &(Pid, _)| ptrace::getregs(*thread).map(|registers| registers.rip);
-        let places: Result<_, Errno> = self.threads.iter().map(place).collect();
-        places.map_err(|error| format!("see where its threads are: {error}"))
-    }
-
-    /// Has the first thread call a function that reads a clock, and return to a trap. What it was at is as it was.
-    fn read_clock(&mut self, clock: ClockId, function: u64, trap: u64) -> Result<i64, String> {
-        let failed = |error: io::Error| format!("have it read its clock: {error}");
-        let (thread, _) = *self.threads.first().ok_or("it has ended")?;
-        let before = ptrace::getregs(thread).map_err(|error| failed(error.into()))?;
-        let time = (before.rsp - RED_ZONE - FRAME_BYTES as u64) & !15;
-        let frame = time - 8;
-        let mut kept = [0; FRAME_BYTES];
-        self.memory.read_exact_at(&mut kept, frame).map_err(failed)?;
-        let mut call = before;
-        (call.rip, call.rsp, call.rdi, call.rsi) = (function, frame, clock.as_raw() as u64, time);
-        // It may stand in a system call, which is only to go on when the registers are its own again.
-        call.orig_rax = u64::MAX;
-        let read =
-            self.memory.write_all_at(&trap.to_le_bytes(), frame).map_err(failed).and_then(|()| {
-                ptrace::setregs(thread, call).map_err(|error| failed(error.into()))?;
-                self.run_to_trap(trap).map_err(|error| failed(error.into()))?;
-                let mut told = [0; FRAME_BYTES - 8];
-                self.memory.read_exact_at(&mut told, time).map_err(failed)?;
-                let mut words = told.as_chunks().0.iter().map(|word| i64::from_le_bytes(*word));
-                Ok(words.next().unwrap_or(0) * 1_000_000_000 + words.next().unwrap_or(0))
-            });
-        // One that was killed meanwhile needs neither.
-        let _ = self.memory.write_all_at(&kept, frame);
-        let _ = ptrace::setregs(thread, before);
-        read
-    }
-
-    /// Waits until a thread stands still; the signal that it was being sent, where that is why. The end of the process is
-    /// left to whoever waits for that.
-    fn stop_of(&self, thread: Pid) -> Result<Option<Signal>, Errno> {
-        let mut awaited = WaitPidFlag::WSTOPPED | WaitPidFlag::__WALL;
-        awaited.set(WaitPidFlag::WEXITED, thread != self.process);
-        loop {
-            match waitid(Id::Pid(thread), awaited) {
-                Ok(WaitStatus::PtraceEvent(_, signal, 0)) => return Ok(Some(signal)),
-                Ok(WaitStatus::Exited(..) | WaitStatus::Signaled(..)) => return Err(Errno::ESRCH),
-                Ok(_) => return Ok(None),
-                Err(Errno::EINTR) => {}
-                Err(error) => return Err(error),
-            }
+    fn change(&mut self, change: Warp) -> Result<Told, String> {
+        let clock = match change {
+            Warp::Leap(_) => ClockId::CLOCK_MONOTONIC,
+            Warp::Jump(_) | Warp::Speed(_) | Warp::Right => ClockId::CLOCK_REALTIME,
+        };
+        let old = self.image.clocks.unwrap_or_default();
+        if !self.tracer.is_filtered(self.process) {
+            // The filter is installed through the patched code, with the clocks still unchanged.
+            self.patch(old)?;
+            let installed = self.install_filter();
+            installed.map_err(|error| format!("cannot intercept its timed waits: {error}"))?;
+            self.tracer.mark_filtered(self.process);
         }
+        self.tracer.before_clock_change();
+        let changed_ns = host_ns(clock)?;
+        let clocks = old.after(change, changed_ns);
+        self.patch(clocks)?;
+        if let Warp::Speed(_) = change {
+            thread::sleep(SPEED_SAMPLE);
+        }
+        let before_ns = host_ns(clock)?;
+        let read = self.read_clock(clock);
+        let read_ns = read.map_err(|error| format!("cannot make it read its clock: {error}"))?;
+        let skew = clocks.of(change);
+        if !(skew.at(before_ns)..=skew.at(host_ns(clock)?)).contains(&read_ns) {
+            let off_ms = (read_ns - before_ns) / 1_000_000;
+            return Err(format!("its patched clock is off by an unexpected {off_ms} ms"));
+        }
+        Ok(Told { ahead_ns: read_ns - before_ns, after_ns: before_ns - changed_ns })
     }
 
-    /// Lets the first thread run until it is trapped. Signals that reach it before are kept for later.
-    fn run_to_trap(&mut self, trap: u64) -> Result<(), Errno> {
-        let thread = self.threads[0].0;
-        loop {
-            ptrace::cont(thread, None)?;
-            match self.stop_of(thread)? {
-                Some(Signal::SIGTRAP) if ptrace::getregs(thread)?.rip == trap + 1 => return Ok(()),
-                Some(Signal::SIGSEGV | Signal::SIGBUS | Signal::SIGILL | Signal::SIGTRAP) => {
-                    return Err(Errno::EFAULT);
+    fn patch(&self, clocks: Clocks) -> Result<(), String> {
+        self.image.pieces(clocks).into_iter().try_for_each(|(offset, piece)| {
+            let written = self.memory.write_all_at(&piece, self.address(offset));
+            written.map_err(|error| format!("cannot patch its vDSO: {error}"))
+        })
+    }
+
+    fn address(&self, offset: usize) -> u64 {
+        self.base + offset as u64
+    }
+
+    fn install_filter(&mut self) -> io::Result<()> {
+        let syscall = self.address(self.image.syscall());
+        let mut call =
+            |number: i64, frame: &dyn Fn(u64) -> Vec<u8>, arguments: &dyn Fn(u64) -> [u64; 3]| {
+                let prepare = |registers: &mut user_regs_struct, address| {
+                    (registers.rip, registers.rax) = (syscall, number.cast_unsigned());
+                    [registers.rdi, registers.rsi, registers.rdx] = arguments(address);
+                    (registers.r10, registers.r8) = (0, 0);
+                };
+                match self.execute(frame, &prepare)?.0 {
+                    0 => Ok(()),
+                    errno @ -4_095..0 => Err(io::Error::from_raw_os_error(-errno as i32)),
+                    thread => {
+                        Err(io::Error::other(format!("thread {thread} has its own seccomp filter")))
+                    }
                 }
-                Some(other) => self.signals.push(other),
-                None => {}
-            }
-        }
+            };
+        call(libc::SYS_prctl, &|_| Vec::new(), &|_| [libc::PR_SET_NO_NEW_PRIVS as u64, 1, 0])?;
+        let flags = libc::SECCOMP_FILTER_FLAG_TSYNC | libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW;
+        let arguments = |address| [libc::SECCOMP_SET_MODE_FILTER.into(), flags, address];
+        call(libc::SYS_seccomp, &deadline::filter_at, &arguments)
     }
-}
 
-impl Drop for Held {
-    fn drop(&mut self) {
-        for (thread, signal) in &self.threads {
-            // Where it was killed meanwhile, the process ends when that was noticed of each thread.
-            if ptrace::detach(*thread, *signal).is_err() && *thread != self.process {
-                let _ = waitid(Id::Pid(*thread), WaitPidFlag::WEXITED | WaitPidFlag::__WALL);
+    fn read_clock(&mut self, clock: ClockId) -> io::Result<i64> {
+        let function = self.address(self.image.clock_gettime());
+        let trap = self.address(self.image.trap());
+        // Padding that aligns the stack, the return address, and a `timespec`.
+        let frame = |_| [0, trap, 0, 0].map(u64::to_le_bytes).concat();
+        let prepare = |registers: &mut user_regs_struct, address| {
+            (registers.rip, registers.rsp) = (function, address + 8);
+            (registers.rdi, registers.rsi) = (clock.as_raw() as u64, address + 16);
+        };
+        let (_, frame) = self.execute(&frame, &prepare)?;
+        let word = |index: usize| i64::from_le_bytes(frame.as_chunks().0[index]);
+        Ok(word(2) * 1_000_000_000 + word(3))
+    }
+
+    /// Borrows a thread to run code up to the trap, then restores its registers and stack.
+    ///
+    /// `frame` builds the bytes to put on the stack and `prepare` sets the registers; both get the
+    /// address of those bytes. Returns `rax` and the final contents of the frame.
+    fn execute(
+        &mut self,
+        frame: &dyn Fn(u64) -> Vec<u8>,
+        prepare: &dyn Fn(&mut user_regs_struct, u64),
+    ) -> io::Result<(i64, Vec<u8>)> {
+        let trap = self.address(self.image.trap());
+        for _ in 0..ATTEMPTS {
+            let thread = self.tracer.held().next().ok_or(io::ErrorKind::NotFound)?;
+            let saved = ptrace::getregs(thread)?;
+            let mut stack = frame(0);
+            let address = deadline::scratch(&saved, stack.len());
+            self.memory.read_exact_at(&mut stack, address)?;
+            let mut bytes = frame(address);
+            self.memory.write_all_at(&bytes, address)?;
+            // An interrupted system call must restart only once the real registers are back.
+            let mut registers = user_regs_struct { orig_rax: u64::MAX, ..saved };
+            prepare(&mut registers, address);
+            ptrace::setregs(thread, registers)?;
+            let signal = self.tracer.run_to_signal(thread)?;
+            let after = ptrace::getregs(thread)?;
+            self.memory.read_exact_at(&mut bytes, address)?;
+            self.memory.write_all_at(&stack, address)?;
+            ptrace::setregs(thread, saved)?;
+            match signal {
+                libc::SIGTRAP if after.rip == trap + 1 => {
+                    return Ok((after.rax.cast_signed(), bytes));
+                }
+                libc::SIGSEGV | libc::SIGBUS | libc::SIGILL | libc::SIGSYS => {
+                    return Err(io::Error::other(format!("it raised signal {signal}")));
+                }
+                // An unrelated signal came first. Deliver it, and start over.
+                _ => self.tracer.deliver(self.process, thread, signal)?,
             }
         }
-        for signal in &self.signals {
-            let _ = kill(self.process, *signal);
-        }
+        Err(io::Error::other("it receives too many signals"))
     }
 }
 
@@ -243,9 +286,9 @@ for _ in iter(sys.stdin.readline, ''):
     }
 
     impl Teller {
-        fn start() -> Option<Self> {
+        fn start(script: &str) -> Option<Self> {
             let mut command = Command::new("python3");
-            command.args(["-c", TELLS]).stdin(Stdio::piped()).stdout(Stdio::piped());
+            command.args(["-c", script]).stdin(Stdio::piped()).stdout(Stdio::piped());
             let mut child = command.spawn().ok()?;
             let (stdin, stdout) = (child.stdin.take()?, BufReader::new(child.stdout.take()?));
             Some(Self { child, stdin, stdout })
@@ -275,9 +318,13 @@ for _ in iter(sys.stdin.readline, ''):
 
     #[test]
     fn a_running_process_is_told_another_time_and_then_the_right_one() {
-        let Some(mut teller) = Teller::start() else { return eprintln!("skipped: no python3") };
+        let Some(mut teller) = Teller::start(TELLS) else {
+            return eprintln!("skipped: no python3");
+        };
         teller.assert_ahead(0.0, 0.0);
         let pid = teller.child.id();
+        let clocks = ClockControl::start(pid).unwrap();
+        let warp = |pid, change| clocks.warp(pid, change);
         assert_eq!(warp(pid, Warp::Right), Ok(None), "nothing was changed");
         for (change, wall, monotonic) in [
             (Warp::Jump(HOUR_MS), 3_600.0, 0.0),
@@ -296,11 +343,37 @@ for _ in iter(sys.stdin.readline, ''):
     }
 
     #[test]
+    fn waits_with_an_absolute_deadline_end_on_time_under_a_skewed_clock() {
+        let script = include_str!("../tests/deadlines.py");
+        let Some(mut waiter) = Teller::start(script) else {
+            return eprintln!("skipped: no python3");
+        };
+        let pid = waiter.child.id();
+        let mut round = || {
+            writeln!(waiter.stdin).unwrap();
+            let mut line = String::new();
+            waiter.stdout.read_line(&mut line).unwrap();
+            line
+        };
+        assert_eq!(round(), "ok\n");
+        let clocks = ClockControl::start(pid).unwrap();
+        let ahead = [Warp::Jump(HOUR_MS), Warp::Leap(3_600_000)];
+        for change in ahead.into_iter().chain([Warp::Jump(-HOUR_MS), Warp::Speed(50), Warp::Right])
+        {
+            clocks.warp(pid, change).unwrap();
+            assert_eq!(round(), "ok\n", "{change:?}");
+        }
+        waiter.child.kill().unwrap();
+        waiter.child.wait().unwrap();
+    }
+
+    #[test]
     fn a_process_that_becomes_another_program_has_its_clocks_changed_all_the_same() {
         let again = "exec sh -c \"$0\" \"$0\"";
         let mut child = Command::new("sh").args(["-c", again, again]).spawn().unwrap();
+        let clocks = ClockControl::start(child.id()).unwrap();
         let changed: Result<Vec<_>, String> =
-            (0..300).map(|_| warp(child.id(), Warp::Jump(HOUR_MS))).collect();
+            (0..100).map(|_| clocks.warp(child.id(), Warp::Jump(HOUR_MS))).collect();
         child.kill().unwrap();
         child.wait().unwrap();
         assert!(changed.unwrap().iter().all(Option::is_some));

@@ -7,11 +7,15 @@
 mod addresses;
 mod clock;
 #[cfg(target_arch = "x86_64")]
+mod deadline;
+#[cfg(target_arch = "x86_64")]
 mod held;
 mod kin;
 mod netlink;
 mod network;
 mod process;
+#[cfg(target_arch = "x86_64")]
+mod tracer;
 #[cfg(target_arch = "x86_64")]
 mod vdso;
 

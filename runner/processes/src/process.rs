@@ -23,15 +23,15 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{ChildStdin, Command, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, OnceLock, PoisonError, mpsc};
 use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use nix::errno::Errno;
 use nix::sys::signal::Signal;
-use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid};
+use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use tokio::sync::watch;
-use whitewater_redirect::Answers;
+use whitewater_redirect::{Answers, wait_event};
 
 use crate::clock::{Told, Warp};
 use crate::kin::{self, Kin, MARK, pid_of};
@@ -43,6 +43,8 @@ pub const OWN_PROGRAM: &str = "/proc/self/exe";
 /// A script that is told to stop ends before the server that it started, which has work to finish.
 const STOP_GRACE: Duration = Duration::from_secs(3);
 
+/// How long the waiter thread backs off while a traced child is stopped.
+const TRACER_TURN: Duration = Duration::from_millis(1);
 /// What `ps` calls a child.
 const NAME: &str = "whitewater";
 
@@ -305,6 +307,8 @@ pub struct Child {
 struct Shared {
     life: Mutex<Life>,
     exit: watch::Sender<Option<String>>,
+    /// Started at the first clock change.
+    clocks: OnceLock<ClockControl>,
 }
 
 #[derive(Debug, Default)]
@@ -315,7 +319,11 @@ struct Life {
 
 impl Child {
     fn watch(kin: Kin, on_exit: impl FnOnce(&str, bool) + Send + 'static) -> io::Result<Self> {
-        let shared = Arc::new(Shared { life: Mutex::default(), exit: watch::Sender::new(None) });
+        let shared = Arc::new(Shared {
+            life: Mutex::default(),
+            exit: watch::Sender::new(None),
+            clocks: OnceLock::new(),
+        });
         let child = Self { kin: kin.clone(), shared: shared.clone() };
         thread::Builder::new().name(format!("waiter-{}", kin.first)).spawn(move || {
             let (mut how, is_expected) = reap(kin.first, &shared);
@@ -382,9 +390,17 @@ impl Child {
         if life.is_reaped {
             return Err("it has ended".into());
         }
+        let clocks = match self.shared.clocks.get() {
+            Some(clocks) => clocks,
+            None if warp == Warp::Right => return Ok(None),
+            None => {
+                let started = ClockControl::start(self.kin.first)?;
+                self.shared.clocks.get_or_init(|| started)
+            }
+        };
         let mut told = None;
         for pid in self.kin.living(false).into_keys() {
-            match warped(pid, warp) {
+            match clocks.warp(pid, warp) {
                 // One that it had started has ended meanwhile.
                 Err(_) if pid != self.kin.first && kin::state(pid).is_none_or(|it| it == 'Z') => {}
                 answer => told = answer?.or(told),
@@ -404,12 +420,20 @@ impl Child {
     /// The process state letter of /proc: `R`, `S`, `T` (stopped), `Z`, …; `None` once it is gone. Stopped is who is so with all
     /// his kin; where one of them is not, it is that one's state.
     pub fn state(&self) -> Option<char> {
-        let own = kin::state(self.kin.first)?;
+        // /proc shows `t` for every stop of a traced process. Only the tracer knows which are SIGSTOP.
+        let is_paused = |pid| self.shared.clocks.get().is_some_and(|clocks| clocks.is_paused(pid));
+        let untraced = |pid, state| if state == 't' && is_paused(pid) { 'T' } else { state };
+        let own = untraced(self.kin.first, kin::state(self.kin.first)?);
         if own != 'T' {
             return Some(own);
         }
-        let others = self.kin.living(false).into_values();
-        Some(others.into_iter().find(|state| *state != 'T').unwrap_or(own))
+        let others = self.kin.living(false).into_iter();
+        Some(
+            others
+                .map(|(pid, state)| untraced(pid, state))
+                .find(|state| *state != 'T')
+                .unwrap_or(own),
+        )
     }
 
     /// Waits until it is stopped (`T`), or is no longer.
@@ -441,11 +465,11 @@ impl Child {
 fn reap(pid: u32, shared: &Shared) -> (String, bool) {
     let watch_only = WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT;
     loop {
-        match waitid(Id::Pid(pid_of(pid)), watch_only) {
-            Ok(WaitStatus::Exited(..) | WaitStatus::Signaled(..)) => break,
-            // While its clocks are changed it stands still, which whoever waits is told over and over: until that is done.
-            Ok(_) | Err(Errno::EINTR) => drop(shared.life.lock()),
-            Err(_) => break,
+        match wait_event(Some(pid_of(pid).as_raw()), watch_only.bits()) {
+            Ok(Some(event)) if event.has_exited => break,
+            Err(error) if error.kind() != io::ErrorKind::Interrupted => break,
+            // A ptrace stop is reported here too, again and again until the tracer has taken it.
+            _ => thread::sleep(TRACER_TURN),
         }
     }
     let mut life = shared.life.lock().unwrap_or_else(PoisonError::into_inner);
@@ -460,14 +484,26 @@ fn reap(pid: u32, shared: &Shared) -> (String, bool) {
 }
 
 #[cfg(target_arch = "x86_64")]
-use crate::held::warp as warped;
+use crate::held::ClockControl;
+
+/// Clock faults are not available on this architecture, so this type has no values.
+#[cfg(not(target_arch = "x86_64"))]
+#[derive(Debug)]
+enum ClockControl {}
 
 #[cfg(not(target_arch = "x86_64"))]
-fn warped(_: u32, _: Warp) -> Result<Option<Told>, String> {
-    Err(format!(
-        "clocks are changed by machine code, and there is none for {}",
-        std::env::consts::ARCH
-    ))
+impl ClockControl {
+    fn start(_: u32) -> Result<Self, String> {
+        Err(format!("clock faults need x86-64, but this machine is {}", std::env::consts::ARCH))
+    }
+
+    fn warp(&self, _: u32, _: Warp) -> Result<Option<Told>, String> {
+        match *self {}
+    }
+
+    fn is_paused(&self, _: u32) -> bool {
+        match *self {}
+    }
 }
 
 // Errors that say whose they are.
@@ -557,7 +593,15 @@ mod tests {
         let (child, exits, _folder) = spawn(&["sleep", "60"]);
         for warp in [Warp::Jump(5_000), Warp::Jump(-5_000), Warp::Speed(50), Warp::Right] {
             assert!(child.warp(warp).unwrap().is_some());
-            assert!(child.is_alive());
+            child.signal(Signal::SIGSTOP).unwrap();
+            assert!(child.wait_stopped(true, DEADLINE).await);
+            assert!(child.warp(warp).unwrap().is_some());
+            assert!(
+                child.wait_stopped(true, DEADLINE).await,
+                "a clock change must not end a pause"
+            );
+            child.signal(Signal::SIGCONT).unwrap();
+            assert!(child.wait_stopped(false, DEADLINE).await);
         }
         child.signal(Signal::SIGKILL).unwrap();
         assert_eq!(child.wait_exit(DEADLINE).await.as_deref(), Some("signal 9"));

@@ -3,6 +3,10 @@
 //! No program enters the kernel to read a clock: the C library, Go and everybody else call these functions. Ours ask the
 //! kernel and then shift what it said. A process has the image for itself from the first write on.
 
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::FileExt;
+
 use object::read::elf::ElfFile64;
 use object::{Architecture, Object, ObjectSegment, ObjectSymbol};
 
@@ -19,11 +23,11 @@ const CODE: [u8; CODE_BYTES] = [
     0x75, 0x5b,                               // 09      jne    66
     0x83, 0xff, 0x0b,                         // 0b      cmp    $11, %edi
     0x77, 0x56,                               // 0e      ja     66
-    0x4c, 0x8d, 0x05, 0xa1, 0x00, 0x00, 0x00, // 10      lea    b8(%rip), %r8      the wall clock's
+    0x4c, 0x8d, 0x05, 0xa9, 0x00, 0x00, 0x00, // 10      lea    c0(%rip), %r8      wall clock skew
     0xb9, 0x21, 0x09, 0x00, 0x00,             // 17      mov    $0x921, %ecx       REALTIME, its COARSE and ALARM, TAI
     0x0f, 0xa3, 0xf9,                         // 1c      bt     %edi, %ecx
     0x72, 0x11,                               // 1f      jb     32
-    0x4c, 0x8d, 0x05, 0xa8, 0x00, 0x00, 0x00, // 21      lea    d0(%rip), %r8      the monotonic clock's
+    0x4c, 0x8d, 0x05, 0xb0, 0x00, 0x00, 0x00, // 21      lea    d8(%rip), %r8      monotonic clock skew
     0xb9, 0xd2, 0x02, 0x00, 0x00,             // 28      mov    $0x2d2, %ecx       MONOTONIC, its RAW and COARSE, BOOTTIME
     0x0f, 0xa3, 0xf9,                         // 2d      bt     %edi, %ecx
     0x73, 0x34,                               // 30      jae    66
@@ -73,16 +77,19 @@ const CODE: [u8; CODE_BYTES] = [
     0x74, 0x03,                               // b1      je     b6
     0x48, 0x89, 0x07,                         // b3      mov    %rax, (%rdi)
     0xc3,                                     // b6      ret
-    // Whoever is made to read the clock comes back to here.
-    0xcc,                                     // b7      int3
+    // The tracer jumps here to make a system call. Functions that it calls return to the trap.
+    0x0f, 0x05,                               // b7      syscall
+    0xcc,                                     // b9      int3
+    0xcc, 0xcc, 0xcc, 0xcc, 0xcc, 0xcc,       // ba      padding
 ];
-const CODE_BYTES: usize = 0xb8;
+const CODE_BYTES: usize = 0xc0;
 /// Two clocks of three numbers each.
 const CLOCKS_BYTES: usize = 48;
 /// The kernel's functions, and where ours begin. The first one every image has.
 const FUNCTIONS: [(&str, usize); 3] =
     [("__vdso_clock_gettime", 0), ("__vdso_gettimeofday", 0x67), ("__vdso_time", 0x99)];
-const TRAP: usize = 0xb7;
+const SYSCALL: usize = 0xb7;
+const TRAP: usize = 0xb9;
 /// A jump over a distance of 32 bits.
 const JUMP_BYTES: usize = 5;
 
@@ -146,6 +153,31 @@ impl Image {
     pub(crate) fn trap(&self) -> usize {
         self.code + TRAP
     }
+
+    /// The offset of a `syscall` instruction that is followed by the trap.
+    pub(crate) fn syscall(&self) -> usize {
+        self.code + SYSCALL
+    }
+
+    /// Reads the vDSO of a process or thread. Returns its address and the parsed image.
+    pub(crate) fn load(pid: i32) -> Result<(u64, Self), String> {
+        let (base, bytes) =
+            mapped(pid).map_err(|error| format!("cannot read its vDSO: {error}"))?;
+        Ok((base, Self::read(&bytes)?))
+    }
+}
+
+/// The address and the contents of the vDSO mapping.
+fn mapped(pid: i32) -> io::Result<(u64, Vec<u8>)> {
+    let maps = fs::read_to_string(format!("/proc/{pid}/maps"))?;
+    let line = maps.lines().find(|line| line.ends_with("[vdso]"));
+    let range = line.and_then(|line| line.split(' ').next()?.split_once('-'));
+    let address = |text| u64::from_str_radix(text, 16).map_err(io::Error::other);
+    let (from, to) = range.ok_or_else(|| io::Error::other("none is mapped"))?;
+    let (from, to) = (address(from)?, address(to)?);
+    let mut bytes = vec![0; usize::try_from(to - from).map_err(io::Error::other)?];
+    File::open(format!("/proc/{pid}/mem"))?.read_exact_at(&mut bytes, from)?;
+    Ok((from, bytes))
 }
 
 fn jump(from: usize, to: usize) -> [u8; JUMP_BYTES] {
@@ -168,24 +200,11 @@ fn read(bytes: &[u8]) -> Clocks {
 
 #[cfg(test)]
 mod tests {
-    use std::fs::{self, File};
-    use std::os::unix::fs::FileExt;
-
     use super::*;
 
     /// The image of this process, which is that of every process here.
     fn image() -> Vec<u8> {
-        let maps = fs::read_to_string("/proc/self/maps").unwrap();
-        let line = maps.lines().find(|line| line.ends_with("[vdso]")).unwrap();
-        let range = line.split(' ').next().unwrap().split('-');
-        let [from, to] =
-            range.map(|it| u64::from_str_radix(it, 16).unwrap()).collect::<Vec<_>>()[..]
-        else {
-            panic!("{line}")
-        };
-        let mut image = vec![0; (to - from) as usize];
-        File::open("/proc/self/mem").unwrap().read_exact_at(&mut image, from).unwrap();
-        image
+        mapped(nix::unistd::getpid().as_raw()).unwrap().1
     }
 
     #[test]
