@@ -12,15 +12,15 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 45
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with: { fetch-depth: 0, ref: "${{ github.event.pull_request.head.sha }}" }
       - id: tool
-        uses: actions/cache/restore@v4
+        uses: actions/cache/restore@v6
         with: { path: ~/.cargo/bin/whitewater, key: "whitewater-${{ runner.os }}-${{ env.WHITEWATER_REV }}" }
       - if: steps.tool.outputs.cache-hit != 'true'
         run: cargo install --locked --git "$WHITEWATER_GIT" --rev "$WHITEWATER_REV" whitewater
       - if: steps.tool.outputs.cache-hit != 'true' # now: a job that fails saves nothing at its end
-        uses: actions/cache/save@v4
+        uses: actions/cache/save@v6
         with: { path: ~/.cargo/bin/whitewater, key: "whitewater-${{ runner.os }}-${{ env.WHITEWATER_REV }}" }
       # 3: can't tell, or the base is broken as well. It is a warning, as ten minutes of a shared machine often leave something open.
       - run: whitewater compare --a "$BASE" --b "$HEAD" --target my-server.toml --time-budget 10m || [ $? = 3 ]
@@ -28,5 +28,5 @@ jobs:
           BASE: ${{ github.event.pull_request.base.sha }}
           HEAD: ${{ github.event.pull_request.head.sha }}
       - if: always()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with: { name: compare, path: runs/, retention-days: 14 }

@@ -17,17 +17,17 @@ jobs:
       fail-fast: false
       matrix: { part: [1, 2, 3, 4] }
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with: { fetch-depth: 0 } # a failure names the commits since the last pass
       - id: tool
-        uses: actions/cache/restore@v4
+        uses: actions/cache/restore@v6
         with: { path: ~/.cargo/bin/whitewater, key: "whitewater-${{ runner.os }}-${{ env.WHITEWATER_REV }}" }
       - if: steps.tool.outputs.cache-hit != 'true'
         run: cargo install --locked --git "$WHITEWATER_GIT" --rev "$WHITEWATER_REV" whitewater
       - if: steps.tool.outputs.cache-hit != 'true' # now: a job that fails saves nothing at its end
-        uses: actions/cache/save@v4
+        uses: actions/cache/save@v6
         with: { path: ~/.cargo/bin/whitewater, key: "whitewater-${{ runner.os }}-${{ env.WHITEWATER_REV }}" }
-      - uses: actions/cache/restore@v4 # what earlier nights found: it is tried again first
+      - uses: actions/cache/restore@v6 # what earlier nights found: it is tried again first
         with:
           path: |
             runs/index.jsonl
@@ -40,7 +40,7 @@ jobs:
           PART: ${{ strategy.job-index }} # from 0
           PARTS: ${{ strategy.job-total }}
       - if: always()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with: { name: "runs-${{ matrix.part }}", path: runs/, retention-days: 30 }
 
   index:
@@ -49,26 +49,26 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 15
     steps:
-      - uses: actions/cache/restore@v4
+      - uses: actions/cache/restore@v6
         with:
           path: ~/.cargo/bin/whitewater
           key: whitewater-${{ runner.os }}-${{ env.WHITEWATER_REV }}
           fail-on-cache-miss: true
-      - uses: actions/cache/restore@v4 # a night whose parts were cancelled must not make the next one forget the others
+      - uses: actions/cache/restore@v6 # a night whose parts were cancelled must not make the next one forget the others
         with:
           path: |
             runs/index.jsonl
             runs/nights
           key: whitewater-runs-${{ github.run_id }}-${{ github.run_attempt }}
           restore-keys: whitewater-runs-
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with: { path: parts, pattern: "runs-*" }
       - run: whitewater report --merge parts/* --runs-dir runs --night "github-$GITHUB_RUN_ID"
       - if: always()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with: { name: index, path: runs/, retention-days: 30 }
       - if: always()
-        uses: actions/cache/save@v4
+        uses: actions/cache/save@v6
         with:
           path: |
             runs/index.jsonl

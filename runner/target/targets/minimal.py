@@ -9,6 +9,7 @@ import http.client
 import http.server
 import json
 import os
+import socketserver
 import sys
 import threading
 
@@ -83,13 +84,17 @@ class Handler(http.server.BaseHTTPRequestHandler):
         pass
 
 
+class Server(http.server.ThreadingHTTPServer):
+    server_bind = socketserver.TCPServer.server_bind  # skip HTTPServer's reverse DNS look-up
+
+
 def main():
     number, folder, nodes = int(sys.argv[1]), sys.argv[2], sys.argv[3].split(",")
     Handler.first = nodes[0]
     if number == 1:
         Handler.store = Store(folder)
     host, port = nodes[number - 1].rsplit(":", 1)
-    http.server.ThreadingHTTPServer((host, int(port)), Handler).serve_forever()
+    Server((host, int(port)), Handler).serve_forever()
 
 
 if __name__ == "__main__":

@@ -75,7 +75,7 @@ def main():
     else:
         Handler.ask = staticmethod(lambda request: ask((host, int(port)), request))
     own = nodes[number - 1].rsplit(":", 1)[0]
-    http.server.ThreadingHTTPServer((own, int(sys.argv[4])), Handler).serve_forever()
+    minimal.Server((own, int(sys.argv[4])), Handler).serve_forever()
 
 
 if __name__ == "__main__":
