@@ -6,6 +6,7 @@
 //! as the run lasts, so that runs side by side never meet. Servers that may bind every address have ports of which nobody
 //! on this machine has one, on whichever address.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
@@ -28,6 +29,10 @@ const BLOCKS_TRIED_MAX: u32 = 50;
 const NODES_MAX: u16 = 16;
 /// From here on the kernel picks ports for outgoing connections, unless told otherwise.
 const KERNELS_PORTS: u16 = 32_768;
+/// The maximum number of derived ports per node.
+const DERIVED_MAX: usize = 8;
+/// The largest distance between the ports of two nodes that is tried.
+const STRIDE_MAX: u16 = 256;
 /// The address whose listener reserves a block.
 const RESERVATION: u8 = 254;
 /// The address on which the proxies listen.
@@ -77,43 +82,100 @@ pub struct Ports {
     first: u16,
     of_each: u16,
     are_apart: bool,
+    /// Further ports of each node, each as the index of one of its own ports and an offset from it.
+    derived: [Option<(u16, i32)>; DERIVED_MAX],
+    /// The distance between the ports of two consecutive nodes.
+    stride: u16,
 }
 
 impl Ports {
-    /// One for each node, the same for all: for servers that bind their own address and no other.
+    /// One port per node, the same for all nodes. For servers that bind only their own address.
     pub fn same(port: u16) -> Self {
-        Self { first: port, of_each: 1, are_apart: false }
+        Self { are_apart: false, ..Self::apart(port, 1) }
     }
 
-    /// So many for each node, from `first` on, none used twice: for servers that may bind every address.
+    /// `of_each` ports per node, starting at `first`, with no number used twice. For servers that may bind 0.0.0.0.
     pub fn apart(first: u16, of_each: u16) -> Self {
-        Self { first, of_each, are_apart: true }
+        Self { first, of_each, are_apart: true, derived: [None; DERIVED_MAX], stride: 1 }
     }
 
-    /// Those of node `number`; `None`: they are beyond the last port there is.
-    fn of(self, number: u32) -> Option<Vec<u16>> {
-        let number = u16::try_from(number).ok()?.checked_sub(1)?;
-        let nth = |nth: u16| match self.are_apart {
-            false => self.first.checked_add(nth.checked_mul(NODES_MAX)?),
-            true => self.first.checked_add(nth.checked_mul(NODES_MAX)?)?.checked_add(number),
+    /// Gives each node one more port, at `offset` from its port number `index`. The nodes' ports are
+    /// spread out as far as needed to keep all numbers distinct.
+    ///
+    /// # Panics
+    /// Panics if there are already 8 derived ports.
+    #[must_use]
+    pub fn with_derived(mut self, index: u16, offset: i32) -> Self {
+        let slot = self.derived.iter_mut().find(|slot| slot.is_none());
+        *slot.expect("at most 8 derived ports") = Some((index, offset));
+        let mut spread = self;
+        spread.are_apart = true;
+        for stride in 1..=STRIDE_MAX {
+            spread.stride = stride;
+            let mut seen = BTreeSet::new();
+            if (0..NODES_MAX).flat_map(|slot| spread.numbers(slot)).all(|port| seen.insert(port)) {
+                self.stride = stride;
+                break;
+            }
+        }
+        self
+    }
+
+    /// Checks that the derived ports of `nodes` nodes can be bound without privileges and cannot be
+    /// taken by an outgoing connection.
+    ///
+    /// # Errors
+    /// Returns a message that names the port and says what to change.
+    pub fn check_derived(self, nodes: u32) -> Result<(), String> {
+        for slot in (0..NODES_MAX).take(nodes as usize) {
+            let derived = self.numbers(slot).into_iter().skip(self.of_each.into());
+            for (port, (_, offset)) in derived.zip(self.derived.into_iter().flatten()) {
+                if !(1_024..KERNELS_PORTS.into()).contains(&port) {
+                    return Err(format!(
+                        "n{} would need port {port} ({}{offset:+}), but a derived port must be between 1024 and {}; \
+                         choose another --port or a smaller offset",
+                        slot + 1,
+                        port - i64::from(offset),
+                        KERNELS_PORTS - 1
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The port numbers of the node in `slot` (from 0), which may be out of range. Derived ports come last.
+    fn numbers(self, slot: u16) -> Vec<i64> {
+        let slot = if self.are_apart { i64::from(slot) } else { 0 };
+        let own = |index: u16| {
+            i64::from(self.first)
+                + i64::from(self.stride) * (i64::from(index) * i64::from(NODES_MAX) + slot)
         };
-        (0..self.of_each).map(nth).collect()
+        let derived = self.derived.into_iter().flatten();
+        let derived = derived.map(|(index, offset)| own(index) + i64::from(offset));
+        (0..self.of_each).map(own).chain(derived).collect()
     }
 
-    /// That of the listener that reserves a block, which no node may need on every address.
+    /// The ports of node `number`, or `None` if one of them is out of range.
+    fn of(self, number: u32) -> Option<Vec<u16>> {
+        let slot = u16::try_from(number).ok()?.checked_sub(1)?;
+        self.numbers(slot).into_iter().map(|port| u16::try_from(port).ok()).collect()
+    }
+
+    /// The port of the listener that reserves a block. No node needs it on 0.0.0.0.
     fn of_reservation(self) -> u16 {
         match self.are_apart {
             false => self.first,
-            true => self.first.saturating_add(NODES_MAX - 1),
+            true => self.first.saturating_add((NODES_MAX - 1) * self.stride),
         }
     }
 
-    /// Those of another run beside; the same where there are none below the kernel's own.
+    /// The same layout, moved up to make room for `runs` other runs. It is not moved if that would reach the ephemeral range.
     fn beside(self, runs: u16) -> Self {
-        let distance = self.of_each.saturating_mul(NODES_MAX).saturating_mul(runs);
-        let first = self.first.saturating_add(distance);
-        let is_below = first.saturating_add(self.of_each.saturating_mul(NODES_MAX)) < KERNELS_PORTS;
-        if self.are_apart && is_below { Self { first, ..self } } else { self }
+        let distance = self.of_each.saturating_mul(NODES_MAX * self.stride).saturating_mul(runs);
+        let moved = Self { first: self.first.saturating_add(distance), ..self };
+        let is_below = moved.numbers(NODES_MAX).iter().all(|port| *port < KERNELS_PORTS.into());
+        if self.are_apart && is_below { moved } else { self }
     }
 }
 
@@ -150,6 +212,7 @@ impl Reservation {
         ports: Ports,
         nodes: u32,
     ) -> Result<Self, Refusal> {
+        ports.check_derived(nodes).map_err(Refusal::Usage)?;
         if let Some(block) = asked {
             return Self::try_take(block, ports, nodes, false).map_err(|error| {
                 Refusal::Environment(format!(
@@ -327,6 +390,34 @@ mod tests {
         assert_eq!(Ports::same(7411).of(2), Some(vec![7411]));
         let error = Reservation::take(None, 4712, Ports::apart(65_530, 2), 3).unwrap_err();
         assert!(error.to_string().contains("above 65535"), "{error}");
+    }
+
+    #[test]
+    fn derived_ports_keep_their_offset_and_collide_with_no_other_port() {
+        for offsets in [&[10_000][..], &[1], &[1, 2], &[-1, 16], &[100, 1_000]] {
+            let derive = |ports: Ports, offset: &i32| ports.with_derived(0, *offset);
+            let ports = offsets.iter().fold(Ports::apart(7_100, 2), derive);
+            let mut seen = BTreeSet::from([ports.of_reservation()]);
+            for own in (1..=15).map(|node| ports.of(node).unwrap()) {
+                let actual: Vec<i32> =
+                    own[2..].iter().map(|it| i32::from(*it) - i32::from(own[0])).collect();
+                assert_eq!(actual, offsets);
+                assert!(own.iter().all(|port| seen.insert(*port)), "{offsets:?}: {own:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_derived_port_that_is_taken_or_out_of_range_is_refused() {
+        let block: Block = "127.219.4".parse().unwrap();
+        let _squatter = TcpListener::bind("127.219.4.2:17612").unwrap();
+        let take = |offset| {
+            let ports = Ports::apart(7_611, 1).with_derived(0, offset);
+            Reservation::take(Some(block), 0, ports, 3).unwrap_err().to_string()
+        };
+        assert!(take(10_000).contains("127.219.4.2:17612"), "{}", take(10_000));
+        assert!(take(30_000).contains("port 37611 (7611+30000)"), "{}", take(30_000));
+        assert!(take(-7_000).contains("port 611 (7611-7000)"), "{}", take(-7_000));
     }
 
     #[test]

@@ -200,8 +200,8 @@ impl Reader<'_> {
 
     /// Paths are seen from the file's folder.
     fn resolved(&self, key: &str, text: String) -> String {
-        let is_path =
-            matches!(key, "server" | "other_server") || key == "target" && text.ends_with(".toml");
+        let is_path = matches!(key, "server" | "other_server")
+            || key == "target" && text.to_ascii_lowercase().ends_with(".toml");
         if is_path { self.beside(&text).display().to_string() } else { text }
     }
 

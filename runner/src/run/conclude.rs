@@ -204,6 +204,7 @@ fn tell(order: &Order, stage: &Stage, record: &RunRecord) {
     let loudness = order.arguments.loudness();
     let style = terminal::style(loudness.json);
     let mut text = whitewater_reports::terminal(record, &statistics, style);
+    text.extend(stage.target.warnings().iter().map(|warning| format!("  warning: {warning}\n")));
     text += &footer(record, &stage.folder.join(REPORT));
     if loudness.json {
         if !loudness.quiet {

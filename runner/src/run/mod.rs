@@ -111,6 +111,7 @@ pub(crate) async fn execute(mut order: Order) -> anyhow::Result<Exit> {
         log.incomplete.extend(uncut(&order.plan, &dialled.undeclared(), &dialled.unread()));
     }
     log.notes.extend(fitting);
+    log.notes.extend(stage.target.warnings());
     log.notes.extend(stage.router.iter().flat_map(|router| router.notes()));
     log.note(&ending, &mut stage.recorder.clone());
     let noted = stage.recorder.flush();

@@ -194,6 +194,7 @@ fn equip(cluster: &mut Cluster, order: &Order, folder: &RunFolder) -> Result<(),
         cluster.have_other(other.clone()).map_err(Refusal::Usage)?;
     }
     if let Some(power) = power(order, &folder.path)? {
+        order.target.use_namespaces(power.namespaces().collect());
         cluster.have_power(power);
     }
     Ok(())
@@ -402,6 +403,7 @@ fn node_setup(number: u32, folder: &RunFolder, places: &Arc<BTreeMap<u32, Place>
 fn reserve(order: &Order, profile: &Profile) -> Result<Reservation, Refusal> {
     let ports = profile.ports_from(order.arguments.port);
     if order.arguments.tier == Tier::Namespaces {
+        ports.check_derived(1).map_err(Refusal::Usage)?;
         return Ok(Reservation::alone(ports));
     }
     let start = std::process::id().wrapping_mul(7);

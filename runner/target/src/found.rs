@@ -79,7 +79,7 @@ pub(super) fn find(name: &str, build: &Build) -> Result<Foreign, String> {
         return Ok(Foreign::new(name, description, programs, build.clone()));
     }
     let path = Path::new(name);
-    if path.extension().is_none_or(|extension| extension != "toml") {
+    if path.extension().is_none_or(|extension| !extension.eq_ignore_ascii_case("toml")) {
         let known: Vec<&str> = super::names().collect();
         return Err(format!(
             "no target `{name}`: known are {}, and files FILE.toml",
@@ -186,6 +186,14 @@ mod tests {
             let fits = |pattern: &String| regex::Regex::new(pattern).unwrap().is_match(line);
             assert_eq!(panics.iter().any(fits), is_panic, "{name}: {line}");
         }
+    }
+
+    #[test]
+    fn the_extension_of_a_target_file_may_be_upper_case() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("Store.TOML");
+        std::fs::write(&file, beginning("http").unwrap()).unwrap();
+        assert_eq!(find(file.to_str().unwrap(), &Build::default()).unwrap().name(), "Store");
     }
 
     #[test]

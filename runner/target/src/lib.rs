@@ -127,6 +127,15 @@ pub trait Target: Send + Sync {
         None
     }
 
+    /// Makes the target's client, shim, status and state programs enter these namespaces, so that
+    /// they see the same data folders as the nodes.
+    fn use_namespaces(&self, _namespaces: Vec<PathBuf>) {}
+
+    /// Assumptions that its clients made and responses that they ignored, to be shown with the verdict.
+    fn warnings(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Asks nodes about themselves; `None` where they do not tell.
     fn probe(&self, nodes: &BTreeMap<u32, NodeSetup>) -> Option<Arc<dyn Probe>>;
 

@@ -8,6 +8,7 @@ use whitewater_checker::target::Promised;
 use whitewater_processes::{Ports, Reservation};
 
 use crate::node::Place;
+use crate::template::split_offset;
 
 /// What is known of a target before it is started.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,10 +34,16 @@ pub struct Profile {
 impl Profile {
     /// The ports of its nodes, from this one on. Who binds one port of its own address shares its number with all others.
     pub fn ports_from(&self, first: u16) -> Ports {
-        match (self.ports_apart, u16::try_from(self.ports.len())) {
-            (false, _) => Ports::same(first),
-            (true, count) => Ports::apart(first, count.unwrap_or(u16::MAX)),
+        if !self.ports_apart {
+            return Ports::same(first);
         }
+        let index = |base| self.ports.iter().position(|port| port == base)?.try_into().ok();
+        let derived = self.ports.iter().filter_map(|port| split_offset(port));
+        let derived: Vec<_> =
+            derived.filter_map(|(base, offset)| Some((index(base)?, offset))).collect();
+        let own = u16::try_from(self.ports.len() - derived.len()).unwrap_or(u16::MAX);
+        let derive = |ports: Ports, (index, offset)| ports.with_derived(index, offset);
+        derived.into_iter().fold(Ports::apart(first, own), derive)
     }
 
     /// Where a node of it lives.

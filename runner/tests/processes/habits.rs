@@ -189,6 +189,9 @@ fn answers() -> Vec<Case> {
         case("stale", 2, &["absent, and `1001` was written and acknowledged", "reads = \"stale\""]),
         running(case("forgets", 1, &["linearizability"])),
         running(case("stale", 1, &["linearizability", "stale read"])),
+        case("404", 0, &["A run would be sound"]),
+        running(case("404", 0, &["PASS"])),
+        running(case("404-sometimes", 1, &["linearizability", "got a 404 were recorded as"])),
         running(case("done-unsaid", 0, &["PASS"])),
         running(case("refuses", 4, &["0 ok write"])),
     ]

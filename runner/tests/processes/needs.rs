@@ -143,6 +143,21 @@ fn dials_that_nobody_may_read_are_no_reason_to_change_the_description() {
 }
 
 #[test]
+fn a_status_command_reaches_a_socket_in_the_data_folder_under_power_faults() {
+    let (_turn, bench) = (turn(), Bench::new());
+    let families = bench.call("faults --json").expect(0).stdout;
+    let power = families.lines().find(|line| line.contains(r#""family":"power""#)).unwrap();
+    if !python_is_there() || !power.contains(r#""lacking":null"#) {
+        return eprintln!("skipped: {power}");
+    }
+    let keys = "[status.command]\nrun = 'python3 needy.py status {dir}'\nleads = 'leader'\n";
+    let line = "run --target t.toml --nodes 1 --time 4s --seed 1 --faults power --rate 100";
+    let outcome = tried(&bench, "socket", "socket", keys, line);
+    // The run starts only once the status command has found a leader.
+    assert!(matches!(outcome.exit, 0 | 3), "{outcome:?}");
+}
+
+#[test]
 fn the_server_of_the_tutorial_is_sound() {
     if python_is_there() {
         let (_turn, bench) = (turn(), Bench::new());

@@ -20,7 +20,7 @@ class Store(minimal.Store):
     """Knows what its values were before."""
 
     def __init__(self, folder):
-        self.before, self.last, self.writes = {}, None, 0
+        self.before, self.last, self.writes, self.reads = {}, None, 0, 0
         super().__init__(folder)
 
     def set(self, key, value):
@@ -73,6 +73,10 @@ class Handler(minimal.Handler):
             content["value"] = self.store.before.get(key)
         if self.habit == "other-key" and is_read and content["value"] is not None:
             content["value"] = self.store.last
+        if self.habit in ("404", "404-sometimes") and is_read:
+            self.store.reads += 1
+            if content["value"] is None or self.habit == "404-sometimes" and self.store.reads % 10 == 0:
+                return self.answer(404, b"no such key")
         text = json.dumps(content).encode()
         if self.habit == "half" and is_read:
             return self.answer(200, text[: len(text) // 2])
@@ -128,7 +132,7 @@ def serve(habit, number, folder, nodes):
         port = nodes[0].rsplit(":", 1)[1]
     if number == 1:
         Handler.store = Store(folder)
-    minimal.http.server.ThreadingHTTPServer((host, int(port)), Handler).serve_forever()
+    minimal.Server((host, int(port)), Handler).serve_forever()
 
 
 if __name__ == "__main__":

@@ -16,7 +16,7 @@ use super::reader::{Reader, Value, at};
 use super::status::Status;
 use crate::node::Step;
 use crate::profile::{Manner, Offer, Profile, Readiness, Tells};
-use crate::template::{List, Scope, Template, Vocabulary, is_identifier};
+use crate::template::{List, Scope, Template, Vocabulary, canonical, is_identifier, split_offset};
 
 /// The JSON schema of a description, for editors; `tests/descriptions.rs` holds it to what is read here.
 pub const SCHEMA: &str = include_str!("schema.json");
@@ -133,11 +133,35 @@ pub fn read(
     reader.description(table, is_wired)
 }
 
+/// Collects the placeholders with an offset, such as `http+10000`, from all strings in a value.
+fn collect_offset_names(value: &Value<'_>, names: &mut BTreeSet<String>) {
+    match value.get_ref() {
+        DeValue::String(text) => {
+            names.extend(Template::parse(text).offset_names().map(str::to_owned))
+        }
+        DeValue::Array(list) => list.iter().for_each(|value| collect_offset_names(value, names)),
+        DeValue::Table(table) => {
+            table.values().for_each(|value| collect_offset_names(value, names))
+        }
+        _ => {}
+    }
+}
+
 impl Reader<'_> {
     /// What places may name: ports, and lists.
     fn names(&self, table: &DeTable<'_>) -> Result<[Vec<String>; 2], Flaw> {
         let port = |port| Ok((self.word(port, "a string")?, port.span()));
         let ports = at(table, "ports", |ports| self.list(ports, port))?.unwrap_or_default();
+        let is_derived = |name: &str, ports: &[(&str, _)]| {
+            split_offset(name).is_some_and(|(base, _)| ports.iter().any(|(port, _)| *port == base))
+        };
+        // The first port is the clients', and is never derived.
+        let is_own = |(name, _): &(&str, _)| *name == ports[0].0 || !is_derived(name, &ports);
+        let (ports, declared): (Vec<_>, Vec<_>) = ports.iter().cloned().partition(is_own);
+        let mut derived: BTreeSet<String> =
+            declared.iter().map(|(name, _)| canonical(name)).collect();
+        table.values().for_each(|value| collect_offset_names(value, &mut derived));
+        derived.retain(|name| is_derived(name, &ports));
         let lists = at(table, "lists", |lists| self.entries(lists))?.into_iter().flatten();
         let lists: Vec<_> = lists.map(|(name, _)| (&**name.get_ref(), name.span())).collect();
         let mut seen = BTreeSet::new();
@@ -161,13 +185,17 @@ impl Reader<'_> {
             _ => 0,
         };
         let counted = ["lists", "files", "errors", "panics", "env"];
-        if ports.len() > PORTS_MAX || counted.iter().any(|key| count(key) > ENTRIES_MAX) {
+        if ports.len() + derived.len() > PORTS_MAX
+            || counted.iter().any(|key| count(key) > ENTRIES_MAX)
+        {
             let says = format!(
                 "more than {PORTS_MAX} ports, or {ENTRIES_MAX} lists, files, variables, errors or panics"
             );
             return Err(Flaw::whole(self.file, says, None));
         }
-        Ok([ports, lists].map(|all| all.into_iter().map(|(name, _)| name.to_owned()).collect()))
+        let [ports, lists] =
+            [ports, lists].map(|all| all.into_iter().map(|(name, _)| name.to_owned()));
+        Ok([ports.chain(derived).collect(), lists.collect()])
     }
 
     /// What nodes that speak on standard input and output have no use for.
@@ -382,6 +410,27 @@ impl Reader<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_port_with_an_offset_becomes_a_port_of_its_own() {
+        let text = |request: &str| {
+            format!(
+                "ports = ['http', 'http+1', 'raft']\ncommand = 'x {{http + 10000}} {{all.raft-1}} {{id-1}}'\n\
+                 [client.http]\nread = {{ get = '/{{key}}{request}' }}\nwrite = {{ get = '/{{key}}/{{value}}' }}\n"
+            )
+        };
+        let description =
+            read("x.toml", &text(""), &|_| None).unwrap_or_else(|flaw| panic!("{flaw}"));
+        let profile = &description.profile;
+        assert_eq!(profile.ports, ["http", "raft", "http+1", "http+10000", "raft-1"]);
+        let reservation = whitewater_processes::Reservation::alone(profile.ports_from(7_100));
+        let places = BTreeMap::from([(1, profile.place(&reservation, 1))]);
+        let words = description.command.fill(&Scope { places: &places, node: 1, ..Scope::NOWHERE });
+        let below_raft = format!("10.0.0.1:{}", places[&1].port("raft").unwrap() - 1);
+        assert_eq!(words, ["x", "17100", &below_raft, "0"]);
+        let flaw = read("x.toml", &text("{http+1}"), &|_| None).unwrap_err();
+        assert!(flaw.says.contains("cannot have an offset here"), "{flaw}");
+    }
 
     #[test]
     fn a_key_is_found_at_the_top_in_a_header_and_in_its_client() {

@@ -69,6 +69,13 @@ pub(super) fn split(text: &str) -> Result<Vec<String>, String> {
                 }
             }
             '\\' => word.get_or_insert_default().extend(chars.next()),
+            // A placeholder is one word even if it contains spaces, as `{http + 1}` does.
+            '{' if arithmetic_end(chars.as_str()).is_some() => {
+                let rest = chars.as_str();
+                let (inner, behind) = rest.split_at(arithmetic_end(rest).unwrap_or(0));
+                word.get_or_insert_default().extend(["{", inner]);
+                chars = behind.chars();
+            }
             c => {
                 let begins = word.is_none();
                 if "|&;<>`".contains(c) && begins || c == '$' {
@@ -82,6 +89,17 @@ pub(super) fn split(text: &str) -> Result<Vec<String>, String> {
     }
     words.extend(word);
     Ok(words)
+}
+
+/// The position of the closing brace, if `text` starts with an arithmetic expression.
+fn arithmetic_end(text: &str) -> Option<usize> {
+    let (inner, _) = text.split_once('}')?;
+    let operands: Vec<&str> = inner.split(['+', '-', '*', '/', '%']).collect();
+    let is_operand = |operand: &&str| {
+        let name = operand.trim_matches([' ', '(', ')']);
+        !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "_.|".contains(c))
+    };
+    (operands.len() > 1 && operands.iter().all(is_operand)).then_some(inner.len())
 }
 
 pub(super) const TIME: &str = "a time, such as \"500ms\", \"10s\" or \"2min\"";

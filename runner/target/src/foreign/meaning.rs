@@ -267,7 +267,7 @@ impl At<'_> {
     }
 
     /// What the first rule for errors that fits says of a reply.
-    fn ruled(&self, reply: &Reply) -> Option<Means> {
+    pub(super) fn ruled(&self, reply: &Reply) -> Option<Means> {
         let fits = |rule: &&ErrorRule| {
             (rule.status.is_empty() || rule.status.contains(&reply.status))
                 && rule.body.as_ref().is_none_or(|body| body.is_match(&reply.text))

@@ -5,6 +5,7 @@ mod http;
 mod json;
 mod maelstrom;
 mod meaning;
+mod missing_key;
 mod overheard;
 mod program;
 mod resp;
@@ -22,6 +23,7 @@ use whitewater_processes::{Launch, Spawner};
 
 use client::{ForeignClient, OwnPlaces};
 use maelstrom::{KeyNumbers, MaelstromClient};
+use missing_key::MissingKeys;
 use overheard::Overheard;
 pub(crate) use program::Programs;
 use status::ForeignProbe;
@@ -40,6 +42,7 @@ pub(crate) struct Foreign {
     build: Build,
     keys: Arc<KeyNumbers>,
     own: OwnPlaces,
+    missing: Arc<MissingKeys>,
 }
 
 impl Foreign {
@@ -50,7 +53,15 @@ impl Foreign {
         build: Build,
     ) -> Self {
         let (name, description) = (name.to_owned(), Arc::new(description));
-        Self { name, description, programs, build, keys: Arc::default(), own: Arc::default() }
+        Self {
+            name,
+            description,
+            programs,
+            build,
+            keys: Arc::default(),
+            own: Arc::default(),
+            missing: Arc::default(),
+        }
     }
 
     /// Runs with a node's places filled in.
@@ -123,6 +134,7 @@ impl Target for Foreign {
     fn launch(&self, node: &NodeSetup) -> Launch {
         // They stay the same throughout a run.
         let _ = self.own.set(node.places.clone());
+        self.missing.node_starts(node.number);
         let mut words = self.filled(&self.description.command, node);
         let join = self.description.join.as_ref();
         if let Some(join) = join.filter(|_| node.is_first_start && !is_first(node)) {
@@ -153,13 +165,23 @@ impl Target for Foreign {
 
     fn client(&self, addresses: BTreeMap<u32, SocketAddr>, leader: LeaderSeen) -> Box<dyn Asks> {
         let (description, programs) = (self.description.clone(), self.programs.clone());
-        Box::new(ForeignClient::new(description, programs, &addresses, self.own.clone(), leader))
+        let client =
+            ForeignClient::new(description, programs, &addresses, self.own.clone(), leader);
+        Box::new(client.watching(self.missing.clone()))
     }
 
     fn wired_client(&self, wire: Box<dyn Wire>, leader: LeaderSeen) -> Option<Box<dyn Asks>> {
         let (description, keys) = (self.description.clone(), self.keys.clone());
         let is_wired = description.profile.manner.is_wired;
         is_wired.then(|| Box::new(MaelstromClient::new(description, wire, keys, leader)) as _)
+    }
+
+    fn use_namespaces(&self, namespaces: Vec<PathBuf>) {
+        self.programs.use_namespaces(namespaces);
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        self.missing.warnings(&self.place_of("read").unwrap_or_default())
     }
 
     fn listener(&self) -> Option<Arc<dyn Listener>> {

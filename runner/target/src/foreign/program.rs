@@ -4,7 +4,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use nix::sys::signal::{Signal, killpg};
@@ -27,19 +27,30 @@ pub(crate) struct Programs {
     pub(super) here: PathBuf,
     /// Whether they are tied to this process's life, by its own subcommand for that, which a test has not.
     are_tied: bool,
+    /// The namespaces that they enter. All clones share the list.
+    namespaces: Arc<Mutex<Vec<PathBuf>>>,
     /// A folder that is gone when nobody needs it any more.
     _kept: Option<Arc<TempDir>>,
 }
 
 impl Programs {
     pub(crate) fn beside(folder: &Path) -> Self {
-        Self { here: folder.to_owned(), are_tied: !cfg!(test), _kept: None }
+        Self {
+            here: folder.to_owned(),
+            are_tied: !cfg!(test),
+            namespaces: Arc::default(),
+            _kept: None,
+        }
     }
 
     /// In a folder of their own, which goes with them.
     pub(crate) fn own(folder: TempDir) -> Self {
         let beside = Self::beside(folder.path());
         Self { _kept: Some(Arc::new(folder)), ..beside }
+    }
+
+    pub(super) fn use_namespaces(&self, namespaces: Vec<PathBuf>) {
+        *self.namespaces.lock().unwrap_or_else(PoisonError::into_inner) = namespaces;
     }
 
     /// What `{here}` stands for.
@@ -54,8 +65,13 @@ impl Programs {
         let mut command = match self.are_tied {
             true => {
                 let mut command = Command::new(OWN_PROGRAM);
-                command.args(["exec-node", "--parent", &std::process::id().to_string(), "--"]);
-                command.arg(program);
+                command.args(["exec-node", "--parent", &std::process::id().to_string()]);
+                for namespace in
+                    self.namespaces.lock().unwrap_or_else(PoisonError::into_inner).iter()
+                {
+                    command.arg("--enter").arg(namespace);
+                }
+                command.arg("--").arg(program);
                 let tied = whitewater_processes::tie(command.as_std_mut());
                 tied.map_err(|error| format!("tie `{name}` to this process: {error}"))?;
                 command

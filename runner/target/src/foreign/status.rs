@@ -61,7 +61,17 @@ impl ForeignProbe {
         let node = |(number, setup): (&u32, &NodeSetup)| {
             let node = Node {
                 places: setup.places.clone(),
-                words: [("dir", setup.data_dir.display().to_string()), programs.here()],
+                words: [
+                    (
+                        "dir",
+                        std::path::absolute(&setup.data_dir)
+                            .as_ref()
+                            .unwrap_or(&setup.data_dir)
+                            .display()
+                            .to_string(),
+                    ),
+                    programs.here(),
+                ],
                 log: setup.log.clone(),
                 kept: Mutex::new((Transport::new(programs), LogSeen::default())),
             };

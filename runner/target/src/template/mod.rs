@@ -24,6 +24,8 @@ use crate::node::Place;
 
 /// Places of the node itself that every node has.
 const OF_NODES: [&str; 3] = ["id", "name", "host"];
+const OFFSET_HELP: &str =
+    "only a port or `id` can have a number added or subtracted, as in `{http+10000}` or `{id-1}`";
 
 /// A text with places.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -171,7 +173,13 @@ impl Template {
         let quoted: Vec<bool> = (0..self.parts.len()).map(|at| self.is_in_quotes(at)).collect();
         let mut seen: Vec<String> = Vec::new();
         for (at, part) in self.parts.iter_mut().enumerate() {
-            let Part::Hole(hole) = part else { continue };
+            let hole = match part {
+                Part::Hole(hole) => hole,
+                Part::Text(text) => {
+                    reject_arithmetic(text, known)?;
+                    continue;
+                }
+            };
             let wrong = match hole.of {
                 Of::Environment => match environment(&hole.name) {
                     Some(value) => {
@@ -234,6 +242,16 @@ impl Template {
         }
     }
 
+    /// The names with an offset that it uses, such as `http+10000`.
+    pub(crate) fn offset_names(&self) -> impl Iterator<Item = &str> {
+        self.parts.iter().filter_map(|part| match part {
+            Part::Hole(hole) if hole.of != Of::Environment => {
+                split_offset(&hole.name).map(|_| hole.name.as_str())
+            }
+            _ => None,
+        })
+    }
+
     /// Whether it names something of this request.
     pub(crate) fn names(&self, word: &str) -> bool {
         let is_it = |part: &Part| matches!(part, Part::Hole(hole) if hole.of == Of::Own && hole.name == word);
@@ -253,19 +271,64 @@ pub(crate) fn is_identifier(text: &str) -> bool {
     text.starts_with(is_begin) && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
 }
 
+/// Splits `http+10000` or `id - 1` into the name and the offset.
+pub(crate) fn split_offset(text: &str) -> Option<(&str, i32)> {
+    let (name, rest) = text.split_at(text.rfind(['+', '-'])?);
+    let distance = i32::from(rest[1..].trim_start().parse::<u16>().ok()?);
+    let name = name.trim_end();
+    is_identifier(name).then_some((name, if rest.starts_with('-') { -distance } else { distance }))
+}
+
+/// The one spelling by which a name with an offset is known: `http + 01` is `http+1`.
+pub(crate) fn canonical(name: &str) -> String {
+    match split_offset(name) {
+        Some((name, 0)) => name.to_owned(),
+        Some((name, offset)) => format!("{name}{offset:+}"),
+        None => name.to_owned(),
+    }
+}
+
+/// Rejects unsupported arithmetic on a placeholder, such as `{id*2}`, instead of passing it on as text.
+fn reject_arithmetic(text: &str, known: &Vocabulary<'_>) -> Result<(), Trouble> {
+    let is_placeholder = |operand: &str| {
+        let name = operand.rsplit('.').next().unwrap_or_default();
+        let mut declared = known.ports.iter().chain(known.lists);
+        OF_NODES.contains(&name) || known.words.contains(&name) || declared.any(|it| it == name)
+    };
+    for (at, _) in text.match_indices('{').filter(|(at, _)| !text[..*at].ends_with('$')) {
+        let Some((inner, _)) = text[at + 1..].split_once('}') else { break };
+        let expression = inner.split('|').next().unwrap_or_default();
+        let operands = expression.split(['+', '-', '*', '/', '%']);
+        let operands: Vec<&str> = operands.map(|it| it.trim_matches([' ', '(', ')'])).collect();
+        let is_operand =
+            |it: &&str| it.chars().all(|c| c.is_ascii_alphanumeric() || "_.".contains(c));
+        if operands.len() > 1
+            && operands.iter().all(is_operand)
+            && operands.into_iter().any(is_placeholder)
+        {
+            let source = format!("{{{inner}}}");
+            let says = format!("unsupported arithmetic in `{source}`");
+            return Err(Trouble { source, before: 0, says, help: OFFSET_HELP.into() });
+        }
+    }
+    Ok(())
+}
+
 impl Hole {
     /// What begins here, where it is a place: `{`, a name, perhaps `.` and a name, filters behind `|`, `}`.
     fn read(rest: &str) -> Option<Self> {
         let end = rest.strip_prefix('{')?.find('}')? + 1;
         let inner = &rest[1..end];
         let is_like = |c: char| c.is_ascii_alphanumeric() || "_.|-".contains(c);
+        let mut words = inner.split('|');
+        let path = words.next().unwrap_or_default();
+        let has_offset =
+            split_offset(path.split_once('.').map_or(path, |(_, name)| name)).is_some();
         if !inner.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
-            || !inner.chars().all(is_like)
+            || !inner.chars().all(|c| is_like(c) || has_offset && "+ ".contains(c))
         {
             return None;
         }
-        let mut words = inner.split('|');
-        let path = words.next().unwrap_or_default();
         let filter = |word: &str| match word {
             "base64" => Ok(Filter::Base64),
             "json" => Ok(Filter::Json),
@@ -280,8 +343,8 @@ impl Hole {
             Some((other, name)) => (Of::Unknown(other.to_owned()), name),
         };
         Some(Self {
+            name: if of == Of::Environment { name.to_owned() } else { canonical(name) },
             of,
-            name: name.to_owned(),
             filters: words.map(filter).collect(),
             source: rest[..=end].to_owned(),
             fixed: None,
@@ -313,8 +376,18 @@ impl Hole {
             }
             (Of::Environment, true) => return None,
         }
-        if is_identifier(&self.name) && names.contains(&self.name) {
+        let base = split_offset(&self.name).map(|(base, _)| base.to_owned());
+        if names.contains(&self.name) || known.node && base.as_deref() == Some("id") {
             return None;
+        }
+        if let Some(base) = base.filter(|base| names.contains(base)) {
+            let help = match known.ports.contains(&base) {
+                true => {
+                    "clients reach only the first port, through a proxy; put the port that clients use first in `ports`"
+                }
+                false => OFFSET_HELP,
+            };
+            return Some((format!("`{}` cannot have an offset here", self.source), help.into()));
         }
         let before = self.inner().strip_suffix(self.name.as_str()).unwrap_or_default().to_owned();
         let named: Vec<String> = names.iter().map(|name| format!("{before}{name}")).collect();
@@ -368,6 +441,9 @@ impl Hole {
             return value.clone();
         }
         let Some(place) = scope.places.get(&scope.node) else { return String::new() };
+        if let Some(("id", offset)) = split_offset(&self.name) {
+            return (i64::from(scope.node) + i64::from(offset)).to_string();
+        }
         match self.name.as_str() {
             "id" => scope.node.to_string(),
             "name" => format!("n{}", scope.node),

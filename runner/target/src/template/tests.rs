@@ -129,6 +129,42 @@ fn a_list_alone_is_an_argument_for_each_node_and_inside_text_it_is_joined() {
 }
 
 #[test]
+fn node_numbers_can_be_zero_based() {
+    for (text, expected) in
+        [("{id-1}", "1"), ("{id + 10}", "12"), ("{all.id-1}", "0,1,2"), ("{http+0}", "8000")]
+    {
+        assert_eq!(
+            (filled(text, 2, 3, Escape::Plain).as_str(), trouble(text, false)),
+            (expected, None)
+        );
+    }
+}
+
+#[test]
+fn arithmetic_on_a_placeholder_is_never_passed_on_as_text() {
+    let unsupported = [
+        "{id*2}",
+        "{10000+http}",
+        "{http+id}",
+        "{(id - 1) % 3}",
+        "{http+1+1}",
+        "{first.http+99999}",
+    ];
+    for text in unsupported.into_iter().chain(["{host+1}", "{htpp+1}", "{dir + 1}"]) {
+        assert_eq!(
+            trouble(&format!("x {text} y"), false).map(|it| it.source).as_deref(),
+            Some(text)
+        );
+    }
+    for text in ["{print a+b}", "{a*b}", "${dir%.*}", "${dir/a/b}"] {
+        assert_eq!(
+            (filled(text, 1, 1, Escape::Plain).as_str(), trouble(text, false)),
+            (text, None)
+        );
+    }
+}
+
+#[test]
 fn a_cluster_of_one_has_no_others() {
     let (places, lists) = (places(1), lists());
     let scope = Scope { places: &places, node: 1, lists: &lists, words: &[] };

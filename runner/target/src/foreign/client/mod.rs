@@ -3,18 +3,20 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tonic::transport::Channel;
 use whitewater_client::EtcdMember;
 
 use super::meaning::{Asked, At, refused, understood};
+use super::missing_key::{MissingKeys, NEVER_WRITTEN, Response};
 use super::program::Programs;
 use super::shim::Shim;
 use super::transport::Transport;
 use crate::bundled::lazy;
-use crate::description::{Client, Description, EtcdReads};
+use crate::description::{Client, Description, EtcdReads, Exchange};
 use crate::node::Place;
+use crate::profile::Offer;
 use crate::template::Scope;
 use crate::{Answer, Answered, LeaderSeen, Next, Pending, Request, Setback};
 
@@ -30,6 +32,7 @@ pub(super) struct ForeignClient {
     shim: Option<Shim>,
     nodes: BTreeMap<u32, Transport>,
     etcd: BTreeMap<u32, EtcdMember<Channel>>,
+    missing: Option<Arc<MissingKeys>>,
 }
 
 impl ForeignClient {
@@ -56,7 +59,12 @@ impl ForeignClient {
             _ => None,
         };
         let (nodes, etcd) = (BTreeMap::new(), BTreeMap::new());
-        Self { description, programs, places, own, leader, shim, nodes, etcd }
+        Self { description, programs, places, own, leader, shim, nodes, etcd, missing: None }
+    }
+
+    /// Reports the responses to reads to `missing`, and learns from it which of them mean "absent".
+    pub(super) fn watching(self, missing: Arc<MissingKeys>) -> Self {
+        Self { missing: Some(missing), ..self }
     }
 
     async fn asked(
@@ -107,9 +115,66 @@ impl ForeignClient {
         let Some(exchange) = exchange else {
             return Err(refused(Next::GiveUp, format!("there is no `{}`", asked.offer.name())));
         };
-        let node = self.nodes.entry(node).or_insert_with(|| Transport::new(&self.programs));
-        let reply = node.ask(exchange, asked.is_change(), &scope, time).await;
-        understood(&reply.map_err(|lost| lost.of(&asked))?, exchange, &asked, at)
+        let transport = self.nodes.entry(node).or_insert_with(|| Transport::new(&self.programs));
+        exchanged(transport, exchange, &asked, at, self.missing.as_deref(), time).await
+    }
+}
+
+/// Sends a request of the target file and interprets the response.
+async fn exchanged(
+    transport: &mut Transport,
+    exchange: &Exchange,
+    asked: &Asked,
+    at: At<'_>,
+    missing: Option<&MissingKeys>,
+    time: Duration,
+) -> Result<Answer, Setback> {
+    let (start, node, key) = (Instant::now(), at.scope.node, asked.word("key"));
+    let watch = missing.map(|missing| (missing, missing.before(node, key)));
+    let reply = transport.ask(exchange, asked.is_change(), &at.scope, time).await;
+    let reply = reply.map_err(|lost| lost.of(asked))?;
+    let result = understood(&reply, exchange, asked, at);
+    let Some((missing, before)) = watch else { return result };
+    match (&result, asked.offer) {
+        (Ok(Answer { result: Answered::Written, .. }), _) => missing.key_written(key),
+        (Ok(_), Offer::Read | Offer::Dequeue) => {
+            missing.node_served(before);
+            if asked.offer == Offer::Read && missing.wants_probe() {
+                probe(transport, exchange, at, missing, time.saturating_sub(start.elapsed())).await;
+            }
+        }
+        (Err(_), Offer::Read | Offer::Dequeue)
+            if at.ruled(&reply).is_none()
+                && missing.means_absent(
+                    before,
+                    asked.offer,
+                    &Response::new(exchange, &reply, key),
+                ) =>
+        {
+            return Ok(Answer { result: Answered::Value(None), node, term: None });
+        }
+        _ => {}
+    }
+    result
+}
+
+/// Reads a key that was never written, from a node that has just served a read.
+async fn probe(
+    transport: &mut Transport,
+    exchange: &Exchange,
+    at: At<'_>,
+    missing: &MissingKeys,
+    time: Duration,
+) {
+    let asked = Asked { offer: Offer::Read, words: vec![("key", NEVER_WRITTEN.to_owned())] };
+    let others = at.scope.words.iter().filter(|(name, _)| *name != "key");
+    let words: Vec<_> = others.cloned().chain([("key", NEVER_WRITTEN.to_owned())]).collect();
+    let at = At { scope: Scope { words: &words, ..at.scope }, ..at };
+    let Ok(reply) = transport.ask(exchange, false, &at.scope, time).await else { return };
+    match understood(&reply, exchange, &asked, at) {
+        Ok(_) => missing.learn(None),
+        Err(_) if at.ruled(&reply).is_some() => {}
+        Err(_) => missing.learn(Some(Response::new(exchange, &reply, NEVER_WRITTEN))),
     }
 }
 

@@ -252,6 +252,53 @@ async fn a_status_that_no_rule_names_means_what_it_usually_does() {
     assert!(lost.is_err(), "that is no key: {lost:?}");
 }
 
+/// A client that has written `k`, read it, and probed a missing key, which got `missing`.
+async fn after_probe(missing: Does, then: Does) -> (ForeignClient, Arc<MissingKeys>) {
+    let value = || says("200 OK", r#"{"value": 7}"#);
+    let (address, _) = served([value(), value(), missing, then]).await;
+    let keys = Arc::<MissingKeys>::default();
+    let mut client = client(HTTP, &[address]).watching(keys.clone());
+    client.ask(1, put(), TIME).await.unwrap();
+    client.ask(1, get(), TIME).await.unwrap();
+    (client, keys)
+}
+
+#[tokio::test]
+async fn the_404_of_a_missing_key_means_absent_except_from_a_node_that_is_starting() {
+    let missing = says("404 Not Found", "no key never-written at 12:01");
+    let (mut client, keys) = after_probe(missing, says("404 Not Found", "no k at 12:02")).await;
+    assert!(client.ask(1, get(), TIME).await.is_err(), "the body differs");
+
+    let missing = says("404 Not Found", "never-written is absent at 12:01");
+    let (mut client, inferred) =
+        after_probe(missing, says("404 Not Found", "k is absent at 12:02")).await;
+    assert_eq!(client.ask(1, get(), TIME).await.unwrap().result, Answered::Value(None));
+    assert!(!client.ask(1, cas(), TIME).await.unwrap_err().is_indefinite, "a cas saw nothing");
+    assert!(
+        matches!(&inferred.warnings("")[..], [one] if one.starts_with("1 read(s) that got a 404"))
+    );
+    inferred.node_starts(1);
+    assert!(client.ask(1, get(), TIME).await.is_err(), "it may have no routes yet");
+    for keys in [keys, inferred] {
+        assert!(keys.warnings("").last().unwrap().contains("could hide lost writes"));
+    }
+}
+
+#[tokio::test]
+async fn other_responses_that_may_hide_a_lost_write_are_reported() {
+    for (missing, then, warnings) in [
+        (says("200 OK", "{}"), says("404 Not Found", ""), 1),
+        (says("204 No Content", ""), says("204 No Content", ""), 1),
+        (says("500 Oops", "KeyError"), says("500 Oops", "KeyError"), 1),
+        (says("404 Not Found", ""), says("503 Unavailable", ""), 0),
+        (says("503 Unavailable", ""), says("503 Unavailable", ""), 0),
+    ] {
+        let (mut client, keys) = after_probe(missing, then).await;
+        client.ask(1, get(), TIME).await.unwrap_err();
+        assert_eq!(keys.warnings("").len(), warnings, "{keys:?}");
+    }
+}
+
 #[tokio::test]
 async fn a_change_is_asked_for_once_whatever_its_method() {
     // The second request is read on the kept connection, which then breaks.
