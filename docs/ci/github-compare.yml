@@ -1,11 +1,11 @@
-# .github/workflows/chaos-compare.yml: ten minutes on every pull request, the change against what it would change.
+# .github/workflows/chaos-compare.yml: compares each pull request with its base for ten minutes.
 name: chaos compare
 on: pull_request
 permissions: { contents: read }
 concurrency: { group: "chaos-compare-${{ github.ref }}", cancel-in-progress: true }
 env:
-  WHITEWATER_GIT: https://git.example.com/whitewater.git # where you have it from
-  WHITEWATER_REV: 0123456789abcdef0123456789abcdef01234567 # the commit that you use
+  WHITEWATER_GIT: https://git.example.com/whitewater.git # the Whitewater repository
+  WHITEWATER_REV: 0123456789abcdef0123456789abcdef01234567 # the Whitewater commit to install
 
 jobs:
   compare:
@@ -19,10 +19,11 @@ jobs:
         with: { path: ~/.cargo/bin/whitewater, key: "whitewater-${{ runner.os }}-${{ env.WHITEWATER_REV }}" }
       - if: steps.tool.outputs.cache-hit != 'true'
         run: cargo install --locked --git "$WHITEWATER_GIT" --rev "$WHITEWATER_REV" whitewater
-      - if: steps.tool.outputs.cache-hit != 'true' # now: a job that fails saves nothing at its end
+      - if: steps.tool.outputs.cache-hit != 'true' # save now, because a failed job does not save its cache
         uses: actions/cache/save@v6
         with: { path: ~/.cargo/bin/whitewater, key: "whitewater-${{ runner.os }}-${{ env.WHITEWATER_REV }}" }
-      # 3: can't tell, or the base is broken as well. It is a warning, as ten minutes of a shared machine often leave something open.
+      # Exit code 3 means undecided, or that the base fails too. It is allowed here, because ten minutes on a shared
+      # runner are often not enough to decide.
       - run: whitewater compare --a "$BASE" --b "$HEAD" --target my-server.toml --time-budget 10m || [ $? = 3 ]
         env:
           BASE: ${{ github.event.pull_request.base.sha }}

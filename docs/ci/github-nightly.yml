@@ -1,4 +1,5 @@
-# .github/workflows/chaos-nightly.yml: every night in four parts, each on a machine of its own, and one index over them.
+# .github/workflows/chaos-nightly.yml: a nightly campaign in four shards on separate runners, with a merged
+# index.
 name: chaos nightly
 on:
   schedule: [{ cron: "40 3 * * *" }]
@@ -6,8 +7,8 @@ on:
 permissions: { contents: read }
 concurrency: { group: chaos-nightly, cancel-in-progress: false }
 env:
-  WHITEWATER_GIT: https://git.example.com/whitewater.git # where you have it from
-  WHITEWATER_REV: 0123456789abcdef0123456789abcdef01234567 # the commit that you use
+  WHITEWATER_GIT: https://git.example.com/whitewater.git # the Whitewater repository
+  WHITEWATER_REV: 0123456789abcdef0123456789abcdef01234567 # the Whitewater commit to install
 
 jobs:
   part:
@@ -18,16 +19,16 @@ jobs:
       matrix: { part: [1, 2, 3, 4] }
     steps:
       - uses: actions/checkout@v7
-        with: { fetch-depth: 0 } # a failure names the commits since the last pass
+        with: { fetch-depth: 0 } # lets a failure report list the commits since the last pass
       - id: tool
         uses: actions/cache/restore@v6
         with: { path: ~/.cargo/bin/whitewater, key: "whitewater-${{ runner.os }}-${{ env.WHITEWATER_REV }}" }
       - if: steps.tool.outputs.cache-hit != 'true'
         run: cargo install --locked --git "$WHITEWATER_GIT" --rev "$WHITEWATER_REV" whitewater
-      - if: steps.tool.outputs.cache-hit != 'true' # now: a job that fails saves nothing at its end
+      - if: steps.tool.outputs.cache-hit != 'true' # save now, because a failed job does not save its cache
         uses: actions/cache/save@v6
         with: { path: ~/.cargo/bin/whitewater, key: "whitewater-${{ runner.os }}-${{ env.WHITEWATER_REV }}" }
-      - uses: actions/cache/restore@v6 # what earlier nights found: it is tried again first
+      - uses: actions/cache/restore@v6 # failures from earlier campaigns, which are retried first
         with:
           path: |
             runs/index.jsonl
@@ -54,7 +55,7 @@ jobs:
           path: ~/.cargo/bin/whitewater
           key: whitewater-${{ runner.os }}-${{ env.WHITEWATER_REV }}
           fail-on-cache-miss: true
-      - uses: actions/cache/restore@v6 # a night whose parts were cancelled must not make the next one forget the others
+      - uses: actions/cache/restore@v6 # keeps earlier campaigns' results even if tonight's shards were cancelled
         with:
           path: |
             runs/index.jsonl

@@ -1,14 +1,14 @@
-# .gitlab-ci.yml: every scheduled pipeline in four parts, and one index over them.
-# GitLab says which part a job is (CI_NODE_INDEX, from 1): no flag is needed.
+# .gitlab-ci.yml: a scheduled campaign in four shards, with a merged index.
+# No --shard flag is needed: Whitewater reads the shard number from CI_NODE_INDEX, which starts at 1.
 stages: [chaos, index]
 
 .whitewater:
   image: rust:1.95
   rules: [{ if: '$CI_PIPELINE_SOURCE == "schedule"' }]
   variables:
-    WHITEWATER_GIT: https://git.example.com/whitewater.git # where you have it from
-    WHITEWATER_REV: 0123456789abcdef0123456789abcdef01234567 # the commit that you use
-    GIT_DEPTH: "0" # a failure names the commits since the last pass
+    WHITEWATER_GIT: https://git.example.com/whitewater.git # the Whitewater repository
+    WHITEWATER_REV: 0123456789abcdef0123456789abcdef01234567 # the Whitewater commit to install
+    GIT_DEPTH: "0" # lets a failure report list the commits since the last pass
   before_script:
     - export PATH="$CI_PROJECT_DIR/tool/bin:$PATH"
     - test -x tool/bin/whitewater || cargo install --locked --root tool --git "$WHITEWATER_GIT" --rev "$WHITEWATER_REV" whitewater
@@ -21,15 +21,15 @@ chaos:
   cache:
     - key: "whitewater-$WHITEWATER_REV"
       paths: [tool/bin]
-      when: always # a job that found something has built it, too
-    - key: whitewater-runs # what earlier nights found: it is tried again first
+      when: always # also cache the binary if the job found a failure
+    - key: whitewater-runs # failures from earlier campaigns, which are retried first
       paths: [runs/index.jsonl, runs/nights]
       policy: pull
   script:
     - cargo build --release --locked # your server
     - mkdir -p runs && mv runs "runs-$CI_NODE_INDEX"
     - whitewater nightly --time-budget 60m --runs-dir "runs-$CI_NODE_INDEX"
-  allow_failure: { exit_codes: [3] } # undecided: amber, and never green
+  allow_failure: { exit_codes: [3] } # an undecided campaign shows as a warning
   artifacts:
     when: always
     expire_in: 30 days

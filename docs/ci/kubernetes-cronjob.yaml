@@ -1,6 +1,7 @@
-# kubectl apply -f kubernetes-cronjob.yaml: every night in four parts, as an Indexed Job. Kubernetes says which part a pod is
-# (JOB_COMPLETION_INDEX, from 0) and not of how many, so --shards does. All parts write to one volume, each below a folder
-# of its own, and a second job joins them: the index is /runs/index.html of that volume.
+# kubectl apply -f kubernetes-cronjob.yaml: a nightly campaign in four shards, as an Indexed Job.
+# Kubernetes provides the shard number (JOB_COMPLETION_INDEX, from 0) but not the total, so --shards is
+# needed. Each shard writes to its own folder on a shared volume. A second job merges them into
+# /runs/index.html.
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -18,9 +19,9 @@ spec:
       activeDeadlineSeconds: 7200
       podFailurePolicy:
         rules:
-          - action: Ignore # the node went away: another pod goes on with the night (--resume)
+          - action: Ignore # the pod was evicted; its replacement continues the shard (--resume)
             onPodConditions: [{ type: DisruptionTarget }]
-          - action: FailIndex # a verdict: to try again would change nothing
+          - action: FailIndex # these exit codes are final, so do not retry
             onExitCodes: { containerName: whitewater, operator: In, values: [1, 2, 3, 4, 5, 70] }
       template:
         spec:
@@ -34,17 +35,17 @@ spec:
                 - -c
                 - |
                   mkdir -p "$WHITEWATER_RUNS_DIR"
-                  # What earlier nights found is tried again first.
+                  # Copy the failures from earlier campaigns, which are retried first.
                   cp -r /runs/index.jsonl /runs/nights "$WHITEWATER_RUNS_DIR" 2>/dev/null
                   exec whitewater nightly --resume --shards 4 --time-budget 60m
               env:
-                - name: WHITEWATER_NIGHT # the same in all parts
+                - name: WHITEWATER_NIGHT # the same in all shards
                   valueFrom: { fieldRef: { fieldPath: "metadata.labels['batch.kubernetes.io/job-name']" } }
                 - name: PART
                   valueFrom: { fieldRef: { fieldPath: "metadata.annotations['batch.kubernetes.io/job-completion-index']" } }
                 - name: WHITEWATER_RUNS_DIR
                   value: /runs/$(WHITEWATER_NIGHT)/part-$(PART)
-              resources: # a part that waits for a core finds faults that are none
+              resources: # a shard that is starved of CPU gives unreliable results
                 requests: { cpu: "4", memory: 4Gi }
                 limits: { cpu: "4", memory: 4Gi }
               volumeMounts: [{ name: runs, mountPath: /runs }]
@@ -57,11 +58,11 @@ kind: CronJob
 metadata:
   name: chaos-index
 spec:
-  schedule: "50 5 * * *" # when the night has ended, whatever became of it (activeDeadlineSeconds)
+  schedule: "50 5 * * *" # after the campaign's activeDeadlineSeconds have passed
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
-      backoffLimit: 0 # its exit code is the night's
+      backoffLimit: 0 # its exit code is the campaign's verdict
       template:
         spec:
           restartPolicy: Never
@@ -72,9 +73,9 @@ spec:
                 - sh
                 - -c
                 - |
-                  # Of tonight: where no part began, yesterday's result is none.
+                  # Use only tonight's results, so that yesterday's are not reported again.
                   night=$(find /runs -maxdepth 1 -name 'chaos-nightly-*' -mmin -240 | sort | tail -n 1)
-                  test -n "$night" || { echo "no part of tonight left anything"; exit 3; }
+                  test -n "$night" || { echo "no shard produced results tonight"; exit 3; }
                   exec whitewater report --merge "$night"/part-* --runs-dir /runs --night "$(basename "$night")"
               volumeMounts: [{ name: runs, mountPath: /runs }]
           volumes:

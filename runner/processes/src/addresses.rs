@@ -1,10 +1,9 @@
-//! Which loopback addresses a run uses.
+//! Allocates loopback addresses and ports for a run.
 //!
-//! Every node gets an address of its own, and its ports are below the range from which the kernel picks those
-//! for outgoing connections: a node that is down for a while finds its ports free.
-//! A run holds a *block* 127.x.y.0/24, reserved by a listener on the block's last address for as long
-//! as the run lasts, so that runs side by side never meet. Servers that may bind every address have ports of which nobody
-//! on this machine has one, on whichever address.
+//! Each node gets its own address. Its ports are below the ephemeral range, so they are still free
+//! when the node restarts. A run holds a *block*, 127.x.y.0/24, by listening on the block's last
+//! address, which keeps concurrent runs apart. Servers that may bind 0.0.0.0 get ports that are
+//! free on every address of the machine.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -21,34 +20,34 @@ use crate::netlink::{ask, number};
 use crate::network::enter;
 use crate::process::Refusal;
 
-/// The port of every node, unless told otherwise.
+/// The default for the first port.
 pub const PORT_DEFAULT: u16 = 7100;
-/// Blocks tried before giving up. Each try costs a handful of system calls.
+/// The number of blocks to try. Each attempt costs a few system calls.
 const BLOCKS_TRIED_MAX: u32 = 50;
-/// Ports of one name are so far from those of the next: there are never more nodes.
+/// The number of slots reserved for each port name, which exceeds the maximum number of nodes.
 const NODES_MAX: u16 = 16;
-/// From here on the kernel picks ports for outgoing connections, unless told otherwise.
+/// The start of Linux's default ephemeral port range.
 const KERNELS_PORTS: u16 = 32_768;
 /// The maximum number of derived ports per node.
 const DERIVED_MAX: usize = 8;
 /// The largest distance between the ports of two nodes that is tried.
 const STRIDE_MAX: u16 = 256;
-/// The address whose listener reserves a block.
+/// The last byte of the address whose listener reserves a block.
 const RESERVATION: u8 = 254;
-/// The address on which the proxies listen.
+/// The last byte of the proxies' address.
 const PROXIES: u8 = 253;
 
-/// The first three bytes of a block of addresses: of loopback, or in networks of the nodes' own.
+/// The first three bytes of a block of addresses, on loopback or in the nodes' network namespaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Block([u8; 3]);
 
 impl Block {
-    /// Node `number`'s address.
+    /// The address of node `number`.
     pub fn node(self, number: u32) -> IpAddr {
         self.ip(u8::try_from(number).expect("far fewer than 200 nodes"))
     }
 
-    /// Where the proxies listen.
+    /// The address on which the proxies listen.
     pub fn proxies(self) -> IpAddr {
         self.ip(PROXIES)
     }
@@ -63,9 +62,8 @@ impl FromStr for Block {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let wrong = || {
-            "expected the first three numbers of loopback addresses, which begin with 127: such as 127.7.1".to_owned()
-        };
+        let wrong =
+            || "expected the first three numbers of a loopback address, such as 127.7.1".to_owned();
         let mut parts = text.split('.').map(str::parse::<u8>);
         match (parts.next(), parts.next(), parts.next(), parts.next()) {
             (Some(Ok(127)), Some(Ok(second)), Some(Ok(third)), None) => {
@@ -76,7 +74,7 @@ impl FromStr for Block {
     }
 }
 
-/// The ports of a cluster's nodes.
+/// The port layout of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ports {
     first: u16,
@@ -179,33 +177,35 @@ impl Ports {
     }
 }
 
-/// A block that is this run's until it is dropped.
+/// A block of addresses that is reserved until this value is dropped.
 #[derive(Debug)]
 pub struct Reservation {
-    /// The block.
+    /// The reserved block.
     pub block: Block,
     ports: Ports,
     _listener: Option<TcpListener>,
 }
 
 impl Reservation {
-    /// Where node `number` listens first.
+    /// The address and first port of node `number`.
     pub fn node(&self, number: u32) -> SocketAddr {
         SocketAddr::new(self.block.node(number), self.ports(number)[0])
     }
 
     /// The ports of node `number`.
     pub fn ports(&self, number: u32) -> Vec<u16> {
-        self.ports.of(number).expect("the ports of every node were tried")
+        self.ports.of(number).expect("all ports were checked when the block was reserved")
     }
 
-    /// Of nodes that have networks of their own, where nobody else is: each has the same ports.
+    /// Addresses for nodes in their own network namespaces. Nothing needs to be reserved, and all
+    /// nodes use the same ports.
     pub fn alone(ports: Ports) -> Self {
         let ports = Ports { are_apart: false, ..ports };
         Self { block: Block([10, 0, 0]), ports, _listener: None }
     }
 
-    /// Takes the block asked for, or a free one found from `start`, for `nodes` nodes.
+    /// Reserves the block `asked`, or else the first free block from number `start`, for `nodes`
+    /// nodes.
     pub fn take(
         asked: Option<Block>,
         start: u32,
@@ -216,8 +216,8 @@ impl Reservation {
         if let Some(block) = asked {
             return Self::try_take(block, ports, nodes, false).map_err(|error| {
                 Refusal::Environment(format!(
-                    "the addresses asked for are not free: {error}; choose another \
-                     --address-block or --port, or leave both out"
+                    "the requested addresses are not free: {error}; choose another \
+                     --address-block or --port, or omit both"
                 ))
             });
         }
@@ -231,12 +231,12 @@ impl Reservation {
             }
         }
         Err(Refusal::Environment(format!(
-            "no block of loopback addresses is free: {BLOCKS_TRIED_MAX} were tried, the last one \
-             said: {last}; choose another --port, or look for left-over listeners with `ss -ltn`"
+            "found no free block of loopback addresses in {BLOCKS_TRIED_MAX} attempts (last \
+             error: {last}); choose another --port, or look for leftover listeners with `ss -ltn`"
         )))
     }
 
-    /// `on_every`: whether the ports have to be free on every address of this machine.
+    /// If `on_every` is set, the ports must be free on every address of this machine.
     fn try_take(block: Block, ports: Ports, nodes: u32, on_every: bool) -> io::Result<Self> {
         let everywhere = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
         let beyond = |number| io::Error::other(format!("n{number} would need a port above 65535"));
@@ -261,48 +261,51 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
         .map_err(|error| io::Error::new(error.kind(), format!("listen on {address}: {error}")))
 }
 
-/// Blocks 127.16.0 to 127.215.249: clear of 127.0.x.x, where resolvers and desktops listen.
+/// Blocks 127.16.0 to 127.215.249. They avoid 127.0.x.x, where resolvers and desktop services
+/// listen.
 fn nth_block(number: u32) -> Block {
     let number = number % (200 * 250);
     let byte = |value: u32| u8::try_from(value).expect("within the ranges above");
     Block([127, byte(16 + number / 250), byte(number % 250)])
 }
 
-// Who listens where on this machine: asked of the kernel as `ss` does (sock_diag(7)). That takes microseconds, where the
-// tables of /proc/net may take ten milliseconds.
+// Listening sockets are found with sock_diag(7), as `ss` does. That takes microseconds, while
+// reading /proc/net can take 10 ms.
 
-/// `SOCK_DIAG_BY_FAMILY` of linux/sock_diag.h.
+/// `SOCK_DIAG_BY_FAMILY` in linux/sock_diag.h.
 const BY_FAMILY: u16 = 20;
-/// The states that are asked for, a bit each: that of `TCP_LISTEN`.
+/// The state mask that selects `TCP_LISTEN`.
 const LISTEN: u32 = 1 << 10;
 
-/// A TCP socket that listens.
+/// A listening TCP socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Listener {
-    /// Where.
+    /// The local address.
     pub address: SocketAddr,
-    /// By which it is known among a process's descriptors.
+    /// Identifies the socket among a process's file descriptors.
     inode: u64,
 }
 
-/// All there are.
+/// Lists the listening TCP sockets in the current network namespace.
 ///
 /// # Errors
-/// Where the kernel does not tell.
+/// Fails if the kernel does not support sock_diag.
 pub fn listeners() -> io::Result<Vec<Listener>> {
     let mut all = of_family(AF_INET)?;
-    // Not every kernel has IPv6.
+    // The kernel may lack IPv6.
     all.extend(of_family(AF_INET6).unwrap_or_default());
     Ok(all)
 }
 
-/// Where the processes of a group listen.
+/// Lists the addresses on which a process group listens.
 ///
 /// # Errors
-/// Where the kernel does not tell, or the processes let nobody look at their sockets.
+/// Fails if the kernel does not support sock_diag, or the processes' file descriptors cannot be
+/// read.
 pub fn listening_in(group: u32) -> io::Result<Vec<SocketAddr>> {
     let all = thread::spawn(move || {
-        // Its network may be one of its own; where it is not, nobody has to go there, or may.
+        // The group may have its own network namespace. If it does not, entering may fail, which is
+        // harmless.
         let _ = File::open(format!("/proc/{group}/ns/net")).and_then(|it| enter(&it));
         listeners()
     });
@@ -332,9 +335,9 @@ fn sockets(pid: u32) -> io::Result<Vec<u64>> {
 }
 
 fn of_family(family: i32) -> io::Result<Vec<Listener>> {
-    // An `inet_diag_req_v2`, which asks for no address in particular.
-    let [family, protocol] =
-        [family, IPPROTO_TCP].map(|number| u8::try_from(number).expect("it is a byte here"));
+    // An `inet_diag_req_v2` that matches any address.
+    let [family, protocol] = [family, IPPROTO_TCP]
+        .map(|number| u8::try_from(number).expect("these constants fit in a byte"));
     let request = [&[family, protocol, 0, 0][..], &LISTEN.to_ne_bytes(), &[0; 48]].concat();
     let mut found = Vec::new();
     let hear = |body: &[u8]| found.extend(listener(body));
@@ -342,7 +345,7 @@ fn of_family(family: i32) -> io::Result<Vec<Listener>> {
     Ok(found)
 }
 
-/// An `inet_diag_msg`.
+/// Parses an `inet_diag_msg`.
 fn listener(body: &[u8]) -> Option<Listener> {
     let port = u16::from_be_bytes(body.get(4..6)?.try_into().ok()?);
     let ip = match i32::from(*body.first()?) {
@@ -431,7 +434,7 @@ mod tests {
         }
         assert!(second.ports(1)[0] >= first.ports(1)[0] + 32, "{first:?} {second:?}");
         let last = Ports::apart(32_736, 2);
-        assert_eq!(last.beside(1), last.beside(0), "above are the kernel's own");
+        assert_eq!(last.beside(1), last.beside(0), "higher ports are ephemeral");
     }
 
     #[test]
@@ -445,10 +448,10 @@ mod tests {
     #[test]
     fn our_own_listeners_are_found_and_closed_ones_are_not() {
         let group = u32::try_from(nix::unistd::getpgrp().as_raw()).unwrap();
-        // Nobody else is there.
+        // No other test uses this address.
         let closed = TcpListener::bind("127.219.5.1:0").unwrap().local_addr().unwrap();
         let all = ["127.0.0.1:0", "0.0.0.0:0", "[::1]:0", "[::ffff:127.0.0.1]:0"];
-        // Not every machine has IPv6.
+        // The machine may lack IPv6.
         let open: Vec<TcpListener> =
             all.iter().filter_map(|it| TcpListener::bind(it).ok()).collect();
         let found = listening_in(group).unwrap();

@@ -1,28 +1,30 @@
-//! What becomes of the clocks of a process, as values.
+//! Clock skew as plain values.
 
 use std::fmt;
 
 const MILLISECOND: i64 = 1_000_000;
 
-/// What is done to the clocks of a process.
+/// A change to the clocks of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Warp {
-    /// The wall clock (CLOCK_REALTIME) is so many milliseconds ahead, or behind.
+    /// Sets the wall clock (`CLOCK_REALTIME`) this many milliseconds ahead of the host's, or behind
+    /// if negative.
     Jump(i64),
-    /// From now on the wall clock runs at so many percent of its speed.
+    /// Makes the wall clock run at this percentage of normal speed.
     Speed(u32),
-    /// The monotonic clock is so many milliseconds further ahead. As it never goes back, that lasts as long as the process.
+    /// Advances the monotonic clock by this many milliseconds. It can never go back, so this lasts
+    /// until the process exits.
     Leap(u32),
-    /// The wall clock is the host's again.
+    /// Resets the wall clock to the host's.
     Right,
 }
 
-/// What a process was told when it read the clock that was changed.
+/// The result of making a process read its changed clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Told {
-    /// How far that is ahead of the host's.
+    /// How far the reading was ahead of the host's clock.
     pub ahead_ns: i64,
-    /// How long after the change.
+    /// The time between the change and the reading.
     pub after_ns: i64,
 }
 
@@ -35,17 +37,17 @@ impl fmt::Display for Told {
     }
 }
 
-/// How a clock differs from the host's, at a host's time t: by `ahead_ns` + (t − `since_ns`) · `faster` / 2¹⁶.
+/// The offset of a clock at host time t: `ahead_ns` + (t − `since_ns`) · `faster` / 2¹⁶.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Skew {
     pub(crate) ahead_ns: i64,
-    /// In 65,536ths; a clock that is twice as fast overflows after 39 hours.
+    /// In units of 1/65,536. At double speed, the computation overflows after 39 hours.
     pub(crate) faster: i64,
     pub(crate) since_ns: i64,
 }
 
 impl Skew {
-    /// What it says when the host's says that.
+    /// The clock's reading at the given host time.
     pub fn at(self, host_ns: i64) -> i64 {
         host_ns + (((host_ns - self.since_ns) * self.faster) >> 16) + self.ahead_ns
     }
@@ -64,14 +66,14 @@ impl Skew {
 /// The clocks of a process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Clocks {
-    /// CLOCK_REALTIME.
+    /// `CLOCK_REALTIME`.
     pub wall: Skew,
-    /// CLOCK_MONOTONIC.
+    /// `CLOCK_MONOTONIC`.
     pub monotonic: Skew,
 }
 
 impl Clocks {
-    /// The same after a change, made when the host's wall clock says that.
+    /// The clocks after applying `warp` at the host's wall time `host_ns`.
     pub fn after(self, warp: Warp, host_ns: i64) -> Self {
         let right = Skew { since_ns: host_ns, ..Skew::default() };
         let wall = match warp {
@@ -88,7 +90,7 @@ impl Clocks {
         Self { wall, ..self }
     }
 
-    /// The clock that a change is about.
+    /// The clock that `warp` affects.
     pub fn of(self, warp: Warp) -> Skew {
         if let Warp::Leap(_) = warp { self.monotonic } else { self.wall }
     }

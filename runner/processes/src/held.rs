@@ -272,7 +272,8 @@ mod tests {
     use super::*;
 
     const HOUR_MS: i64 = 3_600_000;
-    /// Reads its clocks whenever it is asked: by clock_gettime, by time, and the monotonic one.
+    /// For each input line, prints the wall clock from clock_gettime and from time, and the
+    /// monotonic clock.
     const TELLS: &str = "\
 import calendar, sys, time
 for _ in iter(sys.stdin.readline, ''):
@@ -294,7 +295,8 @@ for _ in iter(sys.stdin.readline, ''):
             Some(Self { child, stdin, stdout })
         }
 
-        /// Its clocks are so many seconds ahead, as far as can be told by when it was asked and had answered.
+        /// Asserts that its clocks are ahead by these numbers of seconds, within the round-trip
+        /// time.
         fn assert_ahead(&mut self, wall: f64, monotonic: f64) {
             let host = || {
                 let seconds = |clock| host_ns(clock).unwrap() as f64 / 1e9;
@@ -307,7 +309,7 @@ for _ in iter(sys.stdin.readline, ''):
             let after = host();
             let told: Vec<f64> = line.split_whitespace().map(|it| it.parse().unwrap()).collect();
             let is_told = |told: f64, ahead: f64, before: f64, after: f64| {
-                // What is printed is rounded.
+                // The printed values are rounded.
                 (before + ahead - 1e-5..=after + ahead + 1e-5).contains(&told)
             };
             assert!(is_told(told[0], wall, before.0, after.0), "{line} {before:?} {wall}");

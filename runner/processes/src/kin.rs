@@ -1,9 +1,9 @@
-//! All processes of a child: itself, and whatever it started, in whichever way.
+//! Finds and signals all processes that belong to a child.
 //!
-//! A wrapper script, a worker, a server that went into the background: what befalls a node befalls all of them, or
-//! one of them is a hiding place. They are found in /proc: the child's process group, everybody's descendants, and whoever carries the
-//! child's mark in its environment, which survives double forks and `setsid`. Out of reach is a process that did all
-//! of it: left the group, lost its parent, and was started with an environment of its own.
+//! A fault must affect every process of a node, including wrapper scripts, workers and daemonized
+//! servers. They are found in /proc: the child's process group, all descendants, and any process
+//! with the child's marker in its environment, which survives double forks and `setsid`. A process
+//! escapes only if it leaves the group, loses its parent and also clears its environment.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -16,24 +16,25 @@ use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 
 pub(crate) const MARK: &str = "WHITEWATER_KIN";
-/// Scans in a row that have to find nobody: one that is being forked is in none of its parent's scans.
+/// The number of consecutive empty scans required, because one scan can miss a process that is
+/// being forked.
 const EMPTY_SCANS: u32 = 2;
-/// Between two scans.
+/// The pause between scans.
 const SCAN_EVERY: Duration = Duration::from_millis(2);
-/// Killed processes are gone within milliseconds, unless the kernel holds them in a call that cannot be interrupted.
+/// Killed processes exit within milliseconds, unless they are in uninterruptible sleep.
 const KILL_WITHIN: Duration = Duration::from_secs(5);
-/// New ones that start while others are signalled are looked for so often.
+/// The number of scans for processes that start while others are being signalled.
 const ROUNDS_MAX: u32 = 4;
 
-/// What /proc/PID/stat says of a process.
+/// Selected fields of /proc/PID/stat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Stat {
     state: char,
     parent: u32,
     group: u32,
-    /// How long it has worked, with what it started and waited for, in clock ticks.
+    /// CPU time in clock ticks, including reaped children.
     worked: u64,
-    /// In clock ticks since the machine started.
+    /// The start time, in clock ticks since boot.
     started: u64,
 }
 
@@ -42,12 +43,12 @@ impl Stat {
         Self::parse(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
     }
 
-    /// The name in brackets may itself hold brackets and blanks, so the last one counts.
+    /// The command name may contain spaces and parentheses, so split at the last `)`.
     fn parse(stat: &str) -> Option<Self> {
         let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
         let state = fields.next()?.chars().next()?;
         let (parent, group) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
-        // Behind the 5th field: the 14th to the 17th are times of work, the 22nd is that of the start.
+        // Five fields are consumed. Fields 14 to 17 are CPU times, and field 22 is the start time.
         let worked = fields.by_ref().skip(8).take(4).map(|field| field.parse::<u64>().ok());
         let worked = worked.sum::<Option<u64>>()?;
         let started = fields.nth(4)?.parse().ok()?;
@@ -59,39 +60,41 @@ impl Stat {
     }
 }
 
-/// The state letter of a process, as /proc tells it.
+/// The state letter of a process in /proc.
 pub(crate) fn state(pid: u32) -> Option<char> {
     Stat::read(pid).map(|stat| stat.state)
 }
 
-/// Who lives in a process group.
+/// The live processes in a process group.
 pub fn members(group: u32) -> Vec<u32> {
     let all = processes().into_iter().filter(|(_, stat)| stat.group == group);
     all.map(|(pid, _)| pid).collect()
 }
 
-/// How long a process has worked, with what it started and waited for, in clock ticks; `None`: there is none.
+/// The CPU time of a process and its reaped children in clock ticks, or `None` if it does not
+/// exist.
 pub fn worked_by(pid: u32) -> Option<u64> {
     Stat::read(pid).map(|stat| stat.worked)
 }
 
-/// How long a process group has worked, in clock ticks, of which a second has 100.
+/// The CPU time of a process group in clock ticks (100 per second).
 pub fn worked(group: u32) -> u64 {
     let all = processes().into_values().filter(|stat| stat.group == group);
     all.map(|stat| stat.worked).sum()
 }
 
-/// Whose kin is looked for.
+/// Identifies a child and its descendants.
 #[derive(Clone, Debug)]
 pub(crate) struct Kin {
-    /// The child, which leads a process group of its own.
+    /// The child, which leads its own process group.
     pub(crate) first: u32,
-    /// What it and its kin carry.
+    /// The value of the marker variable that its descendants inherit.
     pub(crate) mark: String,
 }
 
 impl Kin {
-    /// Who lives, with his state; `is_reaped`: the child itself is gone, and its number may be another's by now.
+    /// The live processes and their state letters. If `is_reaped`, the child's ID may have been
+    /// reused and is ignored.
     pub(crate) fn living(&self, is_reaped: bool) -> BTreeMap<u32, char> {
         let all = processes();
         let first = all.get(&self.first).filter(|_| !is_reaped);
@@ -119,7 +122,7 @@ impl Kin {
         }
     }
 
-    /// Signals all of them: the group at one stroke, and then whoever left it.
+    /// Signals the whole process group at once, and then the processes that left it.
     pub(crate) fn signal(&self, signal: Signal) -> io::Result<()> {
         let group = killpg(pid_of(self.first), signal);
         let mut seen = BTreeSet::new();
@@ -131,7 +134,7 @@ impl Kin {
             }
             for pid in fresh {
                 if Stat::read(pid).is_some_and(|stat| stat.group != self.first) {
-                    // It may have ended meanwhile, which is as good.
+                    // The process may have exited in the meantime.
                     let _ = kill(pid_of(pid), signal);
                 }
             }
@@ -139,7 +142,8 @@ impl Kin {
         Ok(group?)
     }
 
-    /// Kills whoever is left of a child that is gone, once `grace` is over; how many there were.
+    /// Waits up to `grace` for the descendants of an exited child to exit, then kills the rest.
+    /// Returns the number killed.
     pub(crate) fn kill_survivors(&self, grace: Duration) -> usize {
         let end = Instant::now() + grace;
         while Instant::now() < end && !self.living(true).is_empty() {
@@ -149,8 +153,8 @@ impl Kin {
     }
 }
 
-/// Waits until standard input ends, which it does when the process at its other end does, however that ends; then kills
-/// every process whose mark begins so. For a process of its own, which outlives the one that it watches.
+/// Waits until stdin closes, then kills every process whose marker starts with `marks`. This runs
+/// in a separate process, so it works even if the runner is killed with SIGKILL.
 pub fn guard(marks: &str) {
     let mut sink = [0; 64];
     let mut input = io::stdin();
@@ -161,7 +165,7 @@ pub fn guard(marks: &str) {
     kill_all(|| processes().into_keys().filter(is_marked).collect());
 }
 
-/// Kills whom `find` finds until it finds nobody any more; how many there were.
+/// Kills the processes that `find` returns until it returns none. Returns the number killed.
 fn kill_all(find: impl Fn() -> Vec<u32>) -> usize {
     let end = Instant::now() + KILL_WITHIN;
     let mut killed = BTreeSet::new();
@@ -189,7 +193,8 @@ fn processes() -> BTreeMap<u32, Stat> {
     all.filter(|(_, stat)| stat.is_alive()).collect()
 }
 
-/// Whether a process was started with such a mark. Of others' processes nothing is told, and they are nobody's kin.
+/// Whether a process has a matching marker. Other users' environments are unreadable, so their
+/// processes never match.
 fn carries(pid: u32, is_such: impl Fn(&[u8]) -> bool) -> bool {
     let environment = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
     let mut variables = environment.split(|byte| *byte == 0);

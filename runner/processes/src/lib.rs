@@ -1,8 +1,7 @@
-//! Processes of one machine: started so that none outlives its parent, signalled with all
-//! that they started, watched, on loopback addresses
-//! of their own.
+//! Starts, signals and watches local processes, gives them their own addresses, and skews their
+//! clocks. No process outlives its parent, and signals reach all descendants.
 //!
-//! What this does not know: what a node does, why a process is killed, and when it is healthy.
+//! This crate does not know what a node does, why it is killed, or when it is healthy.
 
 mod addresses;
 mod clock;

@@ -1,4 +1,4 @@
-//! Asks the kernel by netlink(7).
+//! A minimal netlink(7) client.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Write};
@@ -7,14 +7,14 @@ use nix::libc::NLM_F_REQUEST;
 use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, socket};
 
 const HEADER_BYTES: usize = 16;
-/// Types of messages: an error, and the end of a list.
+/// The message types `NLMSG_ERROR` and `NLMSG_DONE`.
 const ERROR: u16 = 2;
 const DONE: u16 = 3;
-/// The kernel fills at most so much at a time.
+/// The kernel sends at most this much in one datagram.
 const ANSWER_BYTES: usize = 32 << 10;
 
-/// Sends a request, and hands what it is answered to `hear`, message by message: to the end of a list, or until it is said how
-/// it went.
+/// Sends a request and passes each response message to `hear`, until the end of a dump or an
+/// acknowledgement.
 pub(crate) fn ask(
     protocol: SockProtocol,
     (kind, flags): (u16, i32),
@@ -36,7 +36,7 @@ pub(crate) fn ask(
         let mut rest = &answer[..length];
         while let Some((kind, body, behind)) = message(rest) {
             match (kind, number(body, 0)) {
-                // An `nlmsgerr` begins with a negative number, or 0.
+                // An `nlmsgerr` starts with a negative errno, or 0 for success.
                 (DONE, _) | (ERROR, 0) => return Ok(()),
                 (ERROR, negative) => {
                     return Err(io::Error::from_raw_os_error(negative.wrapping_neg() as i32));
@@ -51,7 +51,7 @@ pub(crate) fn ask(
     }
 }
 
-/// The first message: its type, what it says, and what comes behind it.
+/// Splits off the first message. Returns its type, its payload and the remaining bytes.
 fn message(bytes: &[u8]) -> Option<(u16, &[u8], &[u8])> {
     let kind = u16::from_ne_bytes(bytes.get(4..6)?.try_into().ok()?);
     let length = usize::try_from(number(bytes, 0)).ok()?;
@@ -59,7 +59,7 @@ fn message(bytes: &[u8]) -> Option<(u16, &[u8], &[u8])> {
     Some((kind, body, bytes.get(length.next_multiple_of(4)..).unwrap_or_default()))
 }
 
-/// The number at a place; 0 where there is none.
+/// The `u32` at offset `at`, or 0 if that is out of bounds.
 pub(crate) fn number(bytes: &[u8], at: usize) -> u32 {
     let bytes = bytes.get(at..at + 4).and_then(|bytes| bytes.try_into().ok());
     bytes.map_or(0, u32::from_ne_bytes)

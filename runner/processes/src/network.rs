@@ -1,10 +1,10 @@
-//! Networks of processes' own: namespaces with an address each, and a wire out of each that ends in the caller's hands.
+//! Creates a network namespace for each node, with a veth link whose other end the caller controls.
 //!
-//! Nothing of the machine's network is touched, and nothing is left behind: a network ends with the last process, thread and
-//! descriptor in it, and its wire with it.
+//! The host's network is not changed and nothing is left behind: a namespace and its link disappear
+//! with the last process, thread or descriptor that uses it.
 //!
-//! All interfaces have one hardware address and ask nobody for others', so that a frame of one is taken by any other as it
-//! is. Interfaces and addresses are asked for by rtnetlink(7).
+//! All interfaces have the same MAC address and ARP is off, so a frame from one can be delivered to
+//! any other unchanged. Interfaces and addresses are configured with rtnetlink(7).
 
 use std::fs::{self, File};
 use std::io;
@@ -19,23 +19,24 @@ use whitewater_redirect::packets;
 
 use crate::netlink;
 
-/// Of capabilities(7): `CAP_NET_ADMIN`, `CAP_NET_RAW` and `CAP_SYS_ADMIN`, a bit each.
+/// The bits of `CAP_NET_ADMIN`, `CAP_NET_RAW` and `CAP_SYS_ADMIN`; see capabilities(7).
 const RIGHTS: u64 = 1 << 12 | 1 << 13 | 1 << 21;
-/// The network of the thread that looks.
+/// The network namespace of the calling thread.
 const OWN_NETWORK: &str = "/proc/thread-self/ns/net";
-/// Everybody's: of a kind that nobody is given (IEEE 802, "locally administered").
+/// The MAC address of all interfaces, from the locally administered range.
 const HARDWARE: [u8; 6] = [2, 0, 0, 0, 0, 1];
-/// Every network has the loopback interface under this number.
+/// The index of the loopback interface in every namespace.
 const LOOPBACK: u16 = 1;
-/// The number of the interface in each network, clear of those that the kernel makes by itself.
+/// The index of the veth interface in each namespace, above those that the kernel assigns itself.
 const INTERFACE: u16 = 100;
-/// Of an interface on such a wire.
+/// The flags of an active veth interface.
 const UP: i32 = IFF_UP | IFF_NOARP;
-/// TCP waits no longer than this before it repeats what was lost, so that a healed network is soon used again. Of Linux 6.15;
-/// without it, a connection rests after a block as long as the block was.
+/// Caps TCP's retransmission timeout, so that connections resume soon after a partition heals.
+/// Needs Linux 6.15; on older kernels a connection can stay idle for as long as the partition
+/// lasted.
 const REPEATS_WITHIN: (&str, &str) = ("/proc/sys/net/ipv4/tcp_rto_max_ms", "1000");
 
-/// Attributes of linux/if_link.h, linux/veth.h and linux/if_addr.h.
+/// Attributes from linux/if_link.h, linux/veth.h and linux/if_addr.h.
 const IFLA_ADDRESS: u16 = 1;
 const IFLA_IFNAME: u16 = 3;
 const IFLA_LINKINFO: u16 = 18;
@@ -46,21 +47,21 @@ const VETH_INFO_PEER: u16 = 1;
 const IFA_ADDRESS: u16 = 1;
 const IFA_LOCAL: u16 = 2;
 
-/// Networks, and the wires out of them, in the same order.
+/// Network namespaces and their links, in the same order.
 #[derive(Debug)]
 pub struct Networks {
-    /// Each holds its network.
+    /// Each descriptor keeps one namespace alive.
     pub networks: Vec<File>,
-    /// The far ends: what is read is a frame that somebody there sends, what is written arrives there. An error when the
-    /// network has ended.
+    /// The outer end of each link. Reading returns a frame sent from the namespace, and writing
+    /// delivers a frame to it. Both fail once the namespace is gone.
     pub wires: Vec<File>,
 }
 
-/// Sees to it that this process may make networks: where it may not, it becomes master of a user namespace, in which it and
-/// its children are who they were. It must have one thread.
+/// Ensures that this process can create network namespaces, by entering a new user namespace if
+/// necessary. The user and group IDs stay the same. The process must be single-threaded.
 ///
 /// # Errors
-/// Where the kernel, or a container, does not allow that.
+/// Fails if the kernel or the container forbids user namespaces.
 pub fn claim() -> io::Result<()> {
     let status = fs::read_to_string("/proc/self/status")?;
     let rights = status.lines().find_map(|line| line.strip_prefix("CapEff:"));
@@ -71,11 +72,11 @@ pub fn claim() -> io::Result<()> {
     }
 }
 
-/// Leaves for a user namespace of one's own, and for other namespaces in it: this process, which has one thread, is their
-/// master, and it and its children are who they were.
+/// Enters a new user namespace, and the other new namespaces in `and`, with full capabilities and
+/// unchanged user and group IDs. The process must be single-threaded.
 ///
 /// # Errors
-/// Where the kernel, or a container, does not allow that.
+/// Fails if the kernel or the container forbids it.
 pub fn own_users(and: CloneFlags) -> io::Result<()> {
     let (user, group) = (geteuid(), getegid());
     unshare(CloneFlags::CLONE_NEWUSER | and)?;
@@ -84,45 +85,48 @@ pub fn own_users(and: CloneFlags) -> io::Result<()> {
     fs::write("/proc/self/gid_map", format!("{group} {group} 1"))
 }
 
-/// Leaves the machine's network for an empty one: this thread, and all that it starts.
+/// Moves this thread, and everything it starts later, into a new and empty network namespace.
 ///
 /// # Errors
-/// Where this process has not the right to.
+/// Fails if the process lacks the capability.
 pub fn leave() -> io::Result<()> {
     unshare(CloneFlags::CLONE_NEWNET)?;
     let up = interface(LOOPBACK, IFF_UP);
     ask(RTM_NEWLINK, 0, &up)?;
-    // An older kernel, or a container that lets nobody write there.
+    // This fails on older kernels, and in containers with a read-only /proc/sys.
     let _ = fs::write(REPEATS_WITHIN.0, REPEATS_WITHIN.1);
     Ok(())
 }
 
-/// Has this thread, and what it starts from now on, live in that network.
+/// Moves this thread, and everything it starts later, into `network`.
 ///
 /// # Errors
-/// Where this process has not the right to.
+/// Fails if the process lacks the capability.
 pub fn enter(network: &File) -> io::Result<()> {
     Ok(setns(network, CloneFlags::CLONE_NEWNET)?)
 }
 
-/// Wires the caller's own network, where he has the first of these addresses, and a new one for each of the others. All reach
-/// each other as neighbours: every address that begins like theirs is said to be at the end of the wire.
+/// Gives the caller's namespace the first address, creates a namespace for each other address, and
+/// attaches a link to each. Every address with the same first byte is routed over that link.
 ///
 /// # Errors
-/// Where the caller may not do so, or the kernel has no such interfaces (veth(4)).
+/// Fails if the process lacks the capability, or the kernel has no veth(4) support.
 pub fn wire(addresses: &[IpAddr]) -> io::Result<Networks> {
     let made = thread::scope(|scope| scope.spawn(|| made(addresses)).join());
-    made.unwrap_or_else(|_| Err(io::Error::other("a thread has panicked")))
+    made.unwrap_or_else(|_| {
+        Err(io::Error::other("the thread that creates the network namespaces panicked"))
+    })
 }
 
-/// Moves through all these networks, and ends in one of them.
+/// Leaves the calling thread in one of the new namespaces.
 fn made(addresses: &[IpAddr]) -> io::Result<Networks> {
     let mut networks = vec![File::open(OWN_NETWORK)?];
     for _ in addresses.iter().skip(1) {
         leave()?;
         networks.push(File::open(OWN_NETWORK)?);
     }
-    // Here all wires end. Nobody has an address, so that nothing is heard but by who reads the frames.
+    // All links end in this namespace. It has no addresses, so only the packet sockets receive
+    // frames.
     leave()?;
     let mut wires = Vec::new();
     for (number, network) in (INTERFACE..).zip(&networks) {
@@ -137,8 +141,8 @@ fn made(addresses: &[IpAddr]) -> io::Result<Networks> {
     Ok(Networks { networks, wires })
 }
 
-/// Two interfaces with a wire between them: `number` here, the other one there, which the kernel lets nobody use before there are
-/// both.
+/// The request for a veth pair: interface `number` here and its peer in the namespace `there`. The
+/// peer cannot be brought up until both exist.
 fn pair(number: u16, there: &File) -> Vec<u8> {
     use std::os::fd::AsRawFd;
     let peer = [
@@ -152,21 +156,21 @@ fn pair(number: u16, there: &File) -> Vec<u8> {
     [interface(number, UP), attribute(IFLA_LINKINFO, &[kind, data].concat())].concat()
 }
 
-/// An `ifinfomsg`: these flags are to be set.
+/// An `ifinfomsg` that sets `flags`.
 fn interface(number: u16, flags: i32) -> Vec<u8> {
     [[0; 4], i32::from(number).to_ne_bytes(), flags.to_ne_bytes(), flags.to_ne_bytes()].concat()
 }
 
-/// An `ifaddrmsg` and what belongs to it: the address, and that all of its first byte are neighbours.
+/// An `ifaddrmsg` with attributes that assign `address` with a /8 prefix.
 fn own(address: IpAddr) -> Vec<u8> {
-    let family = u8::try_from(AF_INET).expect("a family is a byte here");
+    let family = u8::try_from(AF_INET).expect("an address family fits in a byte");
     let head = [[family, 8, 0, 0], i32::from(INTERFACE).to_ne_bytes()].concat();
-    let IpAddr::V4(address) = address else { panic!("nodes have addresses of IPv4") };
+    let IpAddr::V4(address) = address else { panic!("nodes have IPv4 addresses") };
     let octets = address.octets();
     [head, attribute(IFA_LOCAL, &octets), attribute(IFA_ADDRESS, &octets)].concat()
 }
 
-/// An `rtattr`, with room behind it up to the next.
+/// An `rtattr`, padded to four bytes.
 fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
     let length = u16::try_from(4 + value.len()).expect("attributes are short");
     let mut bytes = [length.to_ne_bytes(), kind.to_ne_bytes()].concat();
@@ -175,7 +179,7 @@ fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// Has the kernel change something in this thread's network.
+/// Sends a request that changes this thread's network namespace.
 fn ask(kind: u16, flags: i32, body: &[u8]) -> io::Result<()> {
     netlink::ask(SockProtocol::NetlinkRoute, (kind, flags | NLM_F_ACK), body, |_| {})
 }

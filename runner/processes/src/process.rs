@@ -1,17 +1,16 @@
 //! Child processes that never outlive the runner.
 //!
-//! One [`Spawner`] thread starts every child, because the parent-death signal fires when the
-//! *thread* that spawned ends, not when the process does: a child of a pool thread would die with
-//! that thread. A waiter thread per child records the exit. Signals are sent under the lock that
-//! reaping takes, so that a recycled process id is never hit.
+//! One [`Spawner`] thread starts all children, because the parent-death signal fires when the
+//! spawning *thread* exits: a child of a pool thread would die with that thread. Each child has a
+//! waiter thread that records its exit. Signals are sent under the same lock as reaping, so they
+//! never reach a reused process ID.
 //!
-//! What is done to a child is done to all of its kin, and it has ended when the last of them has:
-//! whoever is left when the child itself ends is killed. Should this process be killed, the parent-death
-//! signal ends the children, and a guard, a process of its own, ends what they had started.
+//! Signals go to all descendants of a child. When the child exits, its remaining descendants are
+//! killed, and only then does it count as exited. If the runner is killed, the parent-death signal
+//! kills the children, and a separate guard process kills their descendants.
 //!
-//! Output goes to files and not to pipes, as a full pipe would block the server under test; only where a node speaks on its
-//! standard output is that a pipe, which whoever asked for it reads until its end.
-//! What this module does not know: what a node is, why a process is killed, and when it is healthy.
+//! Output goes to files, because a full pipe would block the server. The exception is a node that
+//! communicates over stdout; the caller must read that pipe to the end.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -37,45 +36,45 @@ use crate::clock::{Told, Warp};
 use crate::kin::{self, Kin, MARK, pid_of};
 use crate::network::enter;
 
-/// Names this very executable even after the file was replaced by a new build.
+/// The path of the running executable. It stays valid if a new build replaces the file.
 pub const OWN_PROGRAM: &str = "/proc/self/exe";
 
-/// A script that is told to stop ends before the server that it started, which has work to finish.
+/// A wrapper script may exit before its server has finished shutting down.
 const STOP_GRACE: Duration = Duration::from_secs(3);
 
 /// How long the waiter thread backs off while a traced child is stopped.
 const TRACER_TURN: Duration = Duration::from_millis(1);
-/// What `ps` calls a child.
+/// The name that `ps` shows for helper processes.
 const NAME: &str = "whitewater";
 
-/// What to start.
+/// A command to start.
 #[derive(Clone, Debug, Default)]
 pub struct Launch {
     /// The executable.
     pub program: PathBuf,
-    /// Its arguments.
+    /// The arguments.
     pub arguments: Vec<OsString>,
-    /// What is set in its environment beside what there is.
+    /// Additional environment variables.
     pub environment: Vec<(OsString, OsString)>,
-    /// Its working folder; `None`: this process's.
+    /// The working directory, or `None` to inherit it.
     pub folder: Option<PathBuf>,
-    /// Where stdout and stderr go; appended to.
+    /// The file to which stdout and stderr are appended.
     pub log: PathBuf,
 }
 
 impl Launch {
-    /// One whose output goes there, of which nothing else is said yet.
+    /// An otherwise empty command that logs to `log`.
     pub fn into_log(log: &Path) -> Self {
         Self { log: log.to_owned(), ..Self::default() }
     }
 }
 
-/// Our ends of a child's pipes.
+/// The parent's ends of a child's pipes.
 #[derive(Debug)]
 pub struct Pipes {
-    /// What is written here, it reads.
+    /// The child's stdin.
     pub stdin: PipeWriter,
-    /// What it prints; to be read until its end.
+    /// The child's stdout, which must be read to the end.
     pub stdout: PipeReader,
 }
 
@@ -83,20 +82,20 @@ pub struct Pipes {
 #[derive(Clone, Debug)]
 pub struct Spawner {
     own: Vec<OsString>,
-    /// What its children enter first, in this order.
+    /// The namespaces that children enter, in order.
     namespaces: Vec<PathBuf>,
     requests: mpsc::Sender<Request>,
 }
 
-/// What ties everything that this process starts to its life.
+/// The state that ties all descendants to this process's lifetime.
 static TIES: LazyLock<Ties> = LazyLock::new(Ties::new);
 
 #[derive(Debug)]
 struct Ties {
-    /// How the marks of all children begin: those of no other process do.
+    /// The marker prefix, unique to this process.
     marks: String,
     spawned: AtomicU64,
-    /// Closed when this process ends.
+    /// The guard's stdin, which closes when this process exits.
     guarded: Mutex<Option<ChildStdin>>,
 }
 
@@ -107,7 +106,8 @@ impl Ties {
         Self { marks, spawned: AtomicU64::new(0), guarded: Mutex::default() }
     }
 
-    /// A mark that no other child has, and somebody who kills its kin where this process cannot.
+    /// Returns a unique marker for a new child, and starts the guard process if it is not running
+    /// yet.
     fn mark(&self, own: &[OsString]) -> io::Result<String> {
         let mut guarded = self.guarded.lock().unwrap_or_else(PoisonError::into_inner);
         if guarded.is_none() {
@@ -122,10 +122,10 @@ impl Ties {
     }
 }
 
-/// Marks a command that somebody else starts, so that nothing of what it starts in turn outlives this process.
+/// Marks a command that the caller will start, so that its descendants do not outlive this process.
 ///
 /// # Errors
-/// Where nobody can be started who would see to it.
+/// Fails if the guard process cannot be started.
 pub fn tie(command: &mut Command) -> io::Result<()> {
     command.env(MARK, TIES.mark(&[OWN_PROGRAM.into()])?);
     Ok(())
@@ -147,20 +147,22 @@ impl Spawner {
     /// Starts the spawning thread.
     ///
     /// # Errors
-    /// Where there is no thread to be had.
+    /// Fails if the thread cannot be created.
     pub fn new() -> io::Result<Self> {
         Self::through(&[OWN_PROGRAM])
     }
 
-    /// The same, in another network.
+    /// Like [`Spawner::new`], but children start in the given network namespace.
     ///
     /// # Errors
-    /// Where there is no thread to be had; one that may not go there starts nothing.
+    /// Fails if the thread cannot be created. If it cannot enter the namespace, every spawn fails
+    /// instead.
     pub fn in_network(network: File) -> io::Result<Self> {
         Self::start(&[OWN_PROGRAM], Some(network))
     }
 
-    /// The same, with another command in the place of this program: it is given what `exec-node` is.
+    /// Like [`Spawner::new`], but runs `own` instead of this executable, with the arguments of
+    /// `exec-node`.
     ///
     /// # Errors
     /// See [`Spawner::new`].
@@ -173,7 +175,7 @@ impl Spawner {
         thread::Builder::new().name("spawner".into()).spawn(move || {
             let place = network.map_or(Ok(()), |network| enter(&network));
             for mut request in inbox {
-                // The child is waited for by its id, so the handle is not kept.
+                // The child is reaped by its ID, so the handle can be dropped.
                 let result = match &place {
                     Ok(()) => request.command.spawn().map(|child| child.id()),
                     Err(error) => Err(io::Error::new(error.kind(), error.to_string())),
@@ -185,14 +187,14 @@ impl Spawner {
         Ok(Self { own, namespaces: Vec::new(), requests })
     }
 
-    /// The same thread, whose children enter these namespaces before they become what they are to be.
+    /// A spawner on the same thread whose children enter these namespaces before exec.
     #[must_use]
     pub fn inside(&self, namespaces: impl IntoIterator<Item = PathBuf>) -> Self {
         Self { namespaces: namespaces.into_iter().collect(), ..self.clone() }
     }
 
-    /// Starts a process that dies with the runner. `on_exit` is called once, from the waiter's
-    /// thread, after the process was reaped.
+    /// Starts a process that dies with the runner. The waiter thread calls `on_exit` once, after
+    /// reaping it.
     pub fn spawn(
         &self,
         launch: &Launch,
@@ -201,20 +203,22 @@ impl Spawner {
         self.spawn_answered(launch, Answers::default(), on_exit)
     }
 
-    /// Runs a program to its end, or kills it after so long. How it ended: `exit code 0`.
+    /// Runs a program to completion, or kills it after `within`. Returns how it ended, such as
+    /// `exit code 0`.
     pub fn run(&self, launch: &Launch, within: Duration) -> io::Result<String> {
         let (ended, end) = mpsc::channel();
         let child = self.spawn(launch, move |how, _| {
-            // Where nobody waits any more it took too long.
+            // The receiver is gone after a timeout.
             let _ = ended.send(how.to_owned());
         })?;
         end.recv_timeout(within).or_else(|_| {
             child.signal(Signal::SIGKILL)?;
-            Ok(format!("nothing within {} s", within.as_secs_f32()))
+            Ok(format!("a timeout after {} s", within.as_secs_f32()))
         })
     }
 
-    /// Starts a process whose calls, and those of all it starts, are answered by `answers`.
+    /// Starts a process whose intercepted system calls, and those of its descendants, are handled
+    /// by `answers`.
     pub fn spawn_answered(
         &self,
         launch: &Launch,
@@ -234,7 +238,7 @@ impl Spawner {
         self.spawn_command(command, &launch.log, None, on_exit)
     }
 
-    /// The same, with pipes in the place of its standard input and output; the log has what it prints to stderr.
+    /// Starts a process with pipes for stdin and stdout. Only its stderr goes to the log.
     pub fn spawn_piped(
         &self,
         launch: &Launch,
@@ -249,7 +253,7 @@ impl Spawner {
         Ok((child, Pipes { stdin, stdout }))
     }
 
-    /// What ties a program to this process's life, as far as to its name.
+    /// The `exec-node` command line, up to the program name.
     fn tied_command(&self) -> Command {
         let mut command = own_command(&self.own);
         command.args(["exec-node", "--parent", &std::process::id().to_string()]);
@@ -272,14 +276,14 @@ impl Spawner {
         let mark = TIES.mark(&self.own)?;
         command.env(MARK, &mark);
         let (reply, answer) = mpsc::channel();
-        let gone = || io::Error::other("the spawning thread has ended");
+        let gone = || io::Error::other("the spawning thread has exited");
         self.requests.send(Request { command, reply }).map_err(|_| gone())?;
         let pid = answer.recv().map_err(|_| gone())??;
         Child::watch(Kin { first: pid, mark }, on_exit)
     }
 }
 
-/// Names the program behind what ties it.
+/// Appends the program, its arguments and its environment to an `exec-node` command.
 fn fill(command: &mut Command, launch: &Launch) {
     command.arg("--").arg(&launch.program).args(&launch.arguments);
     command.envs(launch.environment.iter().map(|(name, value)| (name, value)));
@@ -296,7 +300,7 @@ fn open_log(path: &Path) -> io::Result<File> {
         .map_err(|error| io::Error::new(error.kind(), format!("open {}: {error}", path.display())))
 }
 
-/// A running or ended child.
+/// A child process that is running or has exited.
 #[derive(Clone, Debug)]
 pub struct Child {
     kin: Kin,
@@ -330,7 +334,7 @@ impl Child {
             let is_stopping = is_expected && how != "signal 9";
             let left = kin.kill_survivors(if is_stopping { STOP_GRACE } else { Duration::ZERO });
             if left > 0 && !is_expected {
-                how += &format!(", and {left} of its processes that were left were killed");
+                how += &format!(", and {left} leftover process(es) were killed");
             }
             on_exit(&how, is_expected);
             shared.exit.send_replace(Some(how));
@@ -338,27 +342,27 @@ impl Child {
         Ok(child)
     }
 
-    /// The process id.
+    /// The process ID.
     pub fn pid(&self) -> u32 {
         self.kin.first
     }
 
-    /// Whether it, or any of its kin, has not ended, as far as known.
+    /// Whether the child or any of its descendants is still running, as far as is known.
     pub fn is_alive(&self) -> bool {
         self.shared.exit.borrow().is_none()
     }
 
-    /// How it ended: `exit code 0`, `signal 9`.
+    /// How it ended, such as `exit code 0` or `signal 9`.
     pub fn exit(&self) -> Option<String> {
         self.shared.exit.borrow().clone()
     }
 
-    /// From now on its end is the runner's doing.
+    /// Marks its coming exit as caused by the runner.
     pub fn expect_exit(&self) {
         self.life().is_exit_expected = true;
     }
 
-    /// Sends a signal to it and its kin; `false` where the process has ended.
+    /// Sends a signal to the child and its descendants. Returns `false` if it has exited.
     pub fn signal(&self, signal: Signal) -> io::Result<bool> {
         let life = self.life();
         if life.is_reaped {
@@ -368,10 +372,10 @@ impl Child {
         Ok(true)
     }
 
-    /// Has the kernel kill it and its process group the moment that there is something new to read here.
+    /// Makes the kernel kill the child's process group as soon as `descriptor` has new input.
     ///
     /// # Errors
-    /// Where it has ended, or the descriptor cannot signal.
+    /// Fails if the child has exited, or the descriptor does not support signal-driven I/O.
     pub fn kill_on_input(&self, descriptor: impl AsFd) -> io::Result<()> {
         let life = self.life();
         if life.is_reaped {
@@ -380,15 +384,15 @@ impl Child {
         whitewater_redirect::kill_on_input(descriptor, self.kin.first)
     }
 
-    /// Changes what it and its kin read from their clocks. What they were told then; `None`: nothing had been changed, and
-    /// nothing was to be.
+    /// Changes the clocks of the child and its descendants, and returns a reading of the changed
+    /// clock. Returns `None` if asked to reset a clock that was never changed.
     ///
     /// # Errors
-    /// Where one of them has its old clock, and why.
+    /// Returns the reason if the clock of any of these processes could not be changed.
     pub fn warp(&self, warp: Warp) -> Result<Option<Told>, String> {
         let life = self.life();
         if life.is_reaped {
-            return Err("it has ended".into());
+            return Err("it has exited".into());
         }
         let clocks = match self.shared.clocks.get() {
             Some(clocks) => clocks,
@@ -401,7 +405,7 @@ impl Child {
         let mut told = None;
         for pid in self.kin.living(false).into_keys() {
             match clocks.warp(pid, warp) {
-                // One that it had started has ended meanwhile.
+                // A descendant has exited in the meantime.
                 Err(_) if pid != self.kin.first && kin::state(pid).is_none_or(|it| it == 'Z') => {}
                 answer => told = answer?.or(told),
             }
@@ -409,7 +413,7 @@ impl Child {
         Ok(told)
     }
 
-    /// Waits for the end; `None` where the deadline passed first.
+    /// Waits for the exit. Returns `None` if the deadline passes first.
     pub async fn wait_exit(&self, deadline: Duration) -> Option<String> {
         let mut exit = self.shared.exit.subscribe();
         let ended = exit.wait_for(Option::is_some);
@@ -417,8 +421,9 @@ impl Child {
         ended.clone()
     }
 
-    /// The process state letter of /proc: `R`, `S`, `T` (stopped), `Z`, …; `None` once it is gone. Stopped is who is so with all
-    /// his kin; where one of them is not, it is that one's state.
+    /// The state letter from /proc, such as `R`, `S`, `T` (stopped) or `Z`, or `None` if the
+    /// process is gone. It is `T` only if all descendants are stopped too; otherwise it is the
+    /// state of one that is not.
     pub fn state(&self) -> Option<char> {
         // /proc shows `t` for every stop of a traced process. Only the tracer knows which are SIGSTOP.
         let is_paused = |pid| self.shared.clocks.get().is_some_and(|clocks| clocks.is_paused(pid));
@@ -436,7 +441,7 @@ impl Child {
         )
     }
 
-    /// Waits until it is stopped (`T`), or is no longer.
+    /// Waits until the child is stopped (`T`), or until it is running again.
     pub async fn wait_stopped(&self, is_stopped: bool, deadline: Duration) -> bool {
         let end = tokio::time::Instant::now() + deadline;
         loop {
@@ -451,7 +456,7 @@ impl Child {
             if tokio::time::Instant::now() >= end {
                 return false;
             }
-            // Signals arrive within a millisecond; /proc offers nothing to wait on.
+            // Signals arrive within a millisecond, and /proc can only be polled.
             tokio::time::sleep(Duration::from_micros(200)).await;
         }
     }
@@ -461,7 +466,7 @@ impl Child {
     }
 }
 
-/// Blocks until the process ends, and reaps it under the lock that signals take.
+/// Blocks until the process exits, then reaps it under the lock that `signal` takes.
 fn reap(pid: u32, shared: &Shared) -> (String, bool) {
     let watch_only = WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT;
     loop {
@@ -506,26 +511,22 @@ impl ClockControl {
     }
 }
 
-// Errors that say whose they are.
-
-/// An error that says whose it is.
+/// An error that says whether the invocation or the environment is at fault.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// The caller can mend it by calling differently.
+    /// The user can fix it by changing the arguments.
     #[error("{0}")]
     Usage(String),
-    /// The machine, or the server under test before the first fault, does not allow the run.
+    /// The run is impossible on this machine, or the server failed before the first fault.
     #[error("{0}")]
     Environment(String),
 }
 
-// The command line of a node of the bundled server: what every caller has to say, said once.
-
-/// What follows the program's name for node `number` of a cluster that lives at `addresses`, its own among them. What
-/// else it is to be told goes behind.
+/// The arguments that start node `number` of the bundled server. `addresses` lists all nodes.
+/// Callers may append further flags.
 ///
 /// # Panics
-/// Where the node is not among the addresses.
+/// Panics if `addresses` does not contain the node.
 pub fn server_arguments(
     number: u32,
     cluster_id: &str,
@@ -552,7 +553,7 @@ mod tests {
 
     const DEADLINE: Duration = Duration::from_secs(5);
 
-    /// Without the parent-death wrapper: in unit tests this executable is the test harness.
+    /// Spawns without `exec-node`, because in unit tests this executable is the test harness.
     fn spawn(arguments: &[&str]) -> (Child, mpsc::Receiver<(String, bool)>, tempfile::TempDir) {
         let folder = tempfile::tempdir().unwrap();
         let (sender, exits) = mpsc::channel();
@@ -573,14 +574,14 @@ mod tests {
         assert_eq!(child.wait_exit(DEADLINE).await.as_deref(), Some("exit code 3"));
         assert_eq!(exits.recv_timeout(DEADLINE).unwrap(), ("exit code 3".into(), false));
         assert_eq!(fs::read_to_string(folder.path().join("log")).unwrap(), "hello\n");
-        assert!(!child.signal(Signal::SIGKILL).unwrap(), "nothing is left to be signalled");
+        assert!(!child.signal(Signal::SIGKILL).unwrap(), "an exited child cannot be signalled");
     }
 
     #[tokio::test]
     async fn a_killed_process_ends_as_expected_even_while_stopped() {
         let (child, exits, _folder) = spawn(&["sleep", "60"]);
         assert!(child.signal(Signal::SIGSTOP).unwrap());
-        assert!(child.wait_stopped(true, DEADLINE).await, "state T was awaited");
+        assert!(child.wait_stopped(true, DEADLINE).await, "it should reach state T");
         child.expect_exit();
         child.signal(Signal::SIGKILL).unwrap();
         assert_eq!(child.wait_exit(DEADLINE).await.as_deref(), Some("signal 9"));
@@ -619,8 +620,7 @@ mod tests {
         assert!(child.wait_exit(DEADLINE).await.is_some());
     }
 
-    /// Where each process of a family writes that it lives: the wrapper, its child, one that left the group, and one that
-    /// was orphaned as well.
+    /// A wrapper with descendants in its group, outside its group, and orphaned.
     const FAMILY: &str =
         "setsid sleep 60 & (sleep 60 & setsid sh -c 'sleep 60 & wait' & sleep 60); true";
 
@@ -634,7 +634,7 @@ mod tests {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         };
-        tokio::time::timeout(DEADLINE, waiting).await.expect("all processes were awaited")
+        tokio::time::timeout(DEADLINE, waiting).await.expect("all processes should start")
     }
 
     #[tokio::test]
@@ -647,7 +647,7 @@ mod tests {
         };
         child.signal(Signal::SIGSTOP).unwrap();
         assert!(child.wait_stopped(true, DEADLINE).await);
-        assert_eq!(states('T'), kin.len(), "stopped is who is so with all his kin");
+        assert_eq!(states('T'), kin.len(), "all descendants should be stopped");
         child.signal(Signal::SIGCONT).unwrap();
         assert!(child.wait_stopped(false, DEADLINE).await);
         assert_eq!(states('T'), 0);
@@ -670,8 +670,8 @@ mod tests {
             }
         };
         tokio::time::timeout(DEADLINE, own).await.unwrap();
-        // It sleeps, or is about to.
-        assert!(child.state().is_some_and(|state| state != 'T'), "the other one goes on");
+        // It is sleeping, or about to.
+        assert!(child.state().is_some_and(|state| state != 'T'), "the other process still runs");
         child.signal(Signal::SIGKILL).unwrap();
         assert!(child.wait_exit(DEADLINE).await.is_some());
     }
@@ -679,7 +679,7 @@ mod tests {
     #[tokio::test]
     async fn whoever_is_left_behind_is_killed_and_told_of() {
         let (child, exits, _folder) = spawn(&["sh", "-c", "setsid sleep 60 & exit 0"]);
-        let how = "exit code 0, and 1 of its processes that were left were killed";
+        let how = "exit code 0, and 1 leftover process(es) were killed";
         assert_eq!(child.wait_exit(DEADLINE).await.as_deref(), Some(how));
         assert_eq!(exits.recv_timeout(DEADLINE).unwrap(), (how.into(), false));
     }

@@ -1,7 +1,8 @@
-//! The clock functions that the kernel maps into every process (vdso(7)), and ours, which take their place.
+//! Replaces the clock functions in a process's vDSO; see vdso(7).
 //!
-//! No program enters the kernel to read a clock: the C library, Go and everybody else call these functions. Ours ask the
-//! kernel and then shift what it said. A process has the image for itself from the first write on.
+//! libc, Go and other runtimes read the clock through these functions instead of making a system
+//! call. The replacements make the system call and add the skew to its result. The mapping is
+//! copy-on-write, so other processes are not affected.
 
 use std::fs::{self, File};
 use std::io;
@@ -12,11 +13,11 @@ use object::{Architecture, Object, ObjectSegment, ObjectSymbol};
 
 use crate::clock::{Clocks, Skew};
 
-/// Ours, for x86-64, and two [`Skew`] behind them. Of the registers they leave those alone that a C function has to.
+/// The replacement functions for x86-64, which follow the C calling convention. In memory, two
+/// [`Skew`] values follow them.
 #[rustfmt::skip]
 const CODE: [u8; CODE_BYTES] = [
-    // clock_gettime(edi: which clock, rsi: where to). An error of the kernel, and the time that a process or thread
-    // has worked, are handed on as they are.
+    // clock_gettime(edi: clock, rsi: result). Errors and CPU-time clocks are returned unchanged.
     0xb8, 0xe4, 0x00, 0x00, 0x00,             // 00      mov    $228, %eax
     0x0f, 0x05,                               // 05      syscall
     0x85, 0xc0,                               // 07      test   %eax, %eax
@@ -34,11 +35,11 @@ const CODE: [u8; CODE_BYTES] = [
     0x48, 0x69, 0x06, 0x00, 0xca, 0x9a, 0x3b, // 32      imul   $1000000000, (%rsi), %rax
     0x48, 0x03, 0x46, 0x08,                   // 39      add    8(%rsi), %rax
     0x48, 0x89, 0xc2,                         // 3d      mov    %rax, %rdx
-    0x49, 0x2b, 0x50, 0x10,                   // 40      sub    16(%r8), %rdx      since when
-    0x49, 0x0f, 0xaf, 0x50, 0x08,             // 44      imul   8(%r8), %rdx       how much faster
+    0x49, 0x2b, 0x50, 0x10,                   // 40      sub    16(%r8), %rdx      since_ns
+    0x49, 0x0f, 0xaf, 0x50, 0x08,             // 44      imul   8(%r8), %rdx       faster
     0x48, 0xc1, 0xfa, 0x10,                   // 49      sar    $16, %rdx
     0x48, 0x01, 0xd0,                         // 4d      add    %rdx, %rax
-    0x49, 0x03, 0x00,                         // 50      add    (%r8), %rax        how far ahead
+    0x49, 0x03, 0x00,                         // 50      add    (%r8), %rax        ahead_ns
     0x31, 0xd2,                               // 53      xor    %edx, %edx
     0xb9, 0x00, 0xca, 0x9a, 0x3b,             // 55      mov    $1000000000, %ecx
     0x48, 0xf7, 0xf1,                         // 5a      div    %rcx
@@ -46,7 +47,7 @@ const CODE: [u8; CODE_BYTES] = [
     0x48, 0x89, 0x56, 0x08,                   // 60      mov    %rdx, 8(%rsi)
     0x31, 0xc0,                               // 64      xor    %eax, %eax
     0xc3,                                     // 66      ret
-    // gettimeofday(rdi: where to, rsi: where the time zone goes, which is long out of use).
+    // gettimeofday(rdi: result, rsi: obsolete time zone).
     0x48, 0x85, 0xf6,                         // 67      test   %rsi, %rsi
     0x74, 0x07,                               // 6a      je     73
     0x48, 0xc7, 0x06, 0x00, 0x00, 0x00, 0x00, // 6c      movq   $0, (%rsi)
@@ -64,7 +65,7 @@ const CODE: [u8; CODE_BYTES] = [
     0x48, 0x89, 0x47, 0x08,                   // 92      mov    %rax, 8(%rdi)
     0x31, 0xc0,                               // 96      xor    %eax, %eax
     0xc3,                                     // 98      ret
-    // time(rdi: where to, or nowhere), by the clock that the kernel's own goes by.
+    // time(rdi: result or null). Like the kernel's version, it uses CLOCK_REALTIME_COARSE.
     0x57,                                     // 99      push   %rdi
     0x48, 0x83, 0xec, 0x10,                   // 9a      sub    $16, %rsp
     0x48, 0x89, 0xe6,                         // 9e      mov    %rsp, %rsi
@@ -83,39 +84,43 @@ const CODE: [u8; CODE_BYTES] = [
     0xcc, 0xcc, 0xcc, 0xcc, 0xcc, 0xcc,       // ba      padding
 ];
 const CODE_BYTES: usize = 0xc0;
-/// Two clocks of three numbers each.
+/// Two clocks of three 64-bit numbers each.
 const CLOCKS_BYTES: usize = 48;
-/// The kernel's functions, and where ours begin. The first one every image has.
+/// The vDSO symbols and the offsets of their replacements. Only the first is required.
 const FUNCTIONS: [(&str, usize); 3] =
     [("__vdso_clock_gettime", 0), ("__vdso_gettimeofday", 0x67), ("__vdso_time", 0x99)];
 const SYSCALL: usize = 0xb7;
 const TRAP: usize = 0xb9;
-/// A jump over a distance of 32 bits.
+/// The length of a `jmp rel32`.
 const JUMP_BYTES: usize = 5;
 
-/// An image, and what has to be written into it. Places count from its beginning.
+/// A parsed vDSO image and its patches. Offsets are relative to the start of the image.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Image {
-    /// What its clocks are set to; `None`: they are the kernel's.
+    /// The current clock settings, or `None` if the image is not patched.
     pub(crate) clocks: Option<Clocks>,
-    /// Where ours go.
+    /// The offset of the replacement code.
     pub(crate) code: usize,
-    /// The jumps to ours, at the beginning of the kernel's.
+    /// The jumps that overwrite the start of each original function.
     pub(crate) jumps: Vec<(usize, [u8; JUMP_BYTES])>,
 }
 
 impl Image {
-    /// Finds the functions in an image, and room for ours: it is padded to whole pages.
+    /// Finds the clock functions in an image. The replacement code goes into the padding of its
+    /// last page.
     pub(crate) fn read(image: &[u8]) -> Result<Self, String> {
         let elf = ElfFile64::<object::Endianness>::parse(image);
-        let elf = elf.map_err(|error| format!("its clock functions cannot be found: {error}"))?;
+        let elf = elf.map_err(|error| format!("its vDSO cannot be parsed: {error}"))?;
         if elf.architecture() != Architecture::X86_64 {
-            return Err(format!("there are none for {:?}, only for x86-64", elf.architecture()));
+            return Err(format!(
+                "clock faults need an x86-64 process, but this one is {:?}",
+                elf.architecture()
+            ));
         }
         let used = elf.segments().map(|it| it.address() + it.size()).max().unwrap_or(0);
         let code = image.len().saturating_sub(CODE_BYTES + CLOCKS_BYTES);
         if (code as u64) < used {
-            return Err("there is no room for others beside its clock functions".into());
+            return Err("its vDSO has no room for the replacement clock functions".into());
         }
         let place = |name: &str| {
             let symbol = elf.dynamic_symbols().find(|it| it.name() == Ok(name))?;
@@ -124,32 +129,32 @@ impl Image {
         let found = FUNCTIONS.iter().filter_map(|(name, ours)| Some((place(name)?, code + ours)));
         let jumps: Vec<_> = found.map(|(at, to)| (at, jump(at, to))).collect();
         if place(FUNCTIONS[0].0).is_none() {
-            return Err(format!("it has no {}", FUNCTIONS[0].0));
+            return Err(format!("its vDSO has no {}", FUNCTIONS[0].0));
         }
         let is_ours = image[code..].starts_with(&CODE);
         let clocks = is_ours.then(|| read(&image[code + CODE_BYTES..]));
         Ok(Self { clocks, code, jumps })
     }
 
-    /// What is written for these clocks, each piece with its place.
+    /// The patches for these clock settings, as offset and bytes.
     pub(crate) fn pieces(&self, clocks: Clocks) -> Vec<(usize, Vec<u8>)> {
         let mut pieces = vec![(self.code, [CODE.to_vec(), bytes(clocks)].concat())];
         pieces.extend(self.jumps.iter().map(|(at, jump)| (*at, jump.to_vec())));
         pieces
     }
 
-    /// Whether a thread that stands here would go on in the midst of something else.
+    /// Whether a thread that is stopped at this offset would resume in the middle of patched code.
     pub(crate) fn is_in_the_way(&self, place: usize) -> bool {
         let is_within = |(at, _): &(usize, _)| (at + 1..at + JUMP_BYTES).contains(&place);
         (self.code..self.code + TRAP).contains(&place) || self.jumps.iter().any(is_within)
     }
 
-    /// The kernel's function that reads any clock.
+    /// The offset of `__vdso_clock_gettime`.
     pub(crate) fn clock_gettime(&self) -> usize {
         self.jumps[0].0
     }
 
-    /// Where a thread that read the clock for us comes back to.
+    /// The offset of the breakpoint that returns control to the tracer.
     pub(crate) fn trap(&self) -> usize {
         self.code + TRAP
     }
@@ -202,7 +207,7 @@ fn read(bytes: &[u8]) -> Clocks {
 mod tests {
     use super::*;
 
-    /// The image of this process, which is that of every process here.
+    /// This process's vDSO, which is the same for all processes on this machine.
     fn image() -> Vec<u8> {
         mapped(nix::unistd::getpid().as_raw()).unwrap().1
     }
@@ -238,13 +243,13 @@ mod tests {
     #[test]
     fn an_image_without_clocks_or_without_room_is_refused_with_the_reason() {
         let mut bytes = image();
-        assert!(Image::read(&[7; 64]).unwrap_err().contains("cannot be found"));
-        // The first segment, which is loaded, is as long as all pages.
+        assert!(Image::read(&[7; 64]).unwrap_err().contains("cannot be parsed"));
+        // Make the first loadable segment fill the whole image.
         let length = (bytes.len() as u64).to_le_bytes();
         bytes[0x68..0x70].copy_from_slice(&length);
         assert_eq!(
             Image::read(&bytes).unwrap_err(),
-            "there is no room for others beside its clock functions"
+            "its vDSO has no room for the replacement clock functions"
         );
     }
 }

@@ -1,13 +1,14 @@
-//! What child processes of ours become. `exec-node` ties a server's life to its parent's, then becomes that server.
+//! Hidden subcommands that the runner starts as helper processes.
 //!
-//! A process can ask the kernel to be killed when its parent dies, but only for itself, so the
-//! request has to be made between fork and exec. Doing that in this hidden subcommand needs no
-//! `unsafe` and leaves the server's own program untouched: the request survives exec. So does the filter that
-//! stops the server's dials, where they are to be redirected: its listener goes to the parent over standard input,
-//! which is a socket then.
+//! `exec-node` asks the kernel to kill it when its parent dies, and then executes the server. A
+//! process can request that only for itself, between fork and exec. Doing it in a subcommand needs
+//! no `unsafe` and no change to the server, because the request survives exec. So does the seccomp
+//! filter that intercepts the server's connections; its listener is passed to the parent over
+//! stdin, which is then a socket.
 //!
-//! `guard` outlives the process that started it, and kills what that process's children had started: the kernel does not pass
-//! the request on to them. Standard input leads to the runner, so that its end, however it comes, is seen here.
+//! `guard` outlives the runner and kills the servers' descendants, which do not inherit the
+//! parent-death signal. Its stdin is a pipe from the runner, so it notices the runner's exit, even
+//! after SIGKILL.
 
 use std::ffi::OsString;
 use std::os::fd::AsFd;
@@ -25,49 +26,50 @@ use crate::exit::{Exit, Refusal};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ExecNodeArguments {
-    /// Process id of the parent whose death ends this process.
+    /// ID of the parent process; this process dies with it
     #[arg(long)]
     parent: i32,
-    /// Have this process's dials, and those of all it starts, answered by the parent, to which standard input leads
+    /// Let the parent, connected to stdin, intercept outgoing connections of this process and its
+    /// descendants
     #[arg(long)]
     redirect: bool,
-    /// A namespace to enter first; several are entered one after the other
+    /// Namespace to enter first; can be repeated
     #[arg(long)]
     enter: Vec<PathBuf>,
-    /// Have the parent answer calls that make files durable in the same way
+    /// Let the parent intercept fsync and similar calls
     #[arg(long)]
     answer_syncs: bool,
-    /// Have the parent's death ask it to end (SIGTERM), and not kill it
+    /// Receive SIGTERM instead of SIGKILL when the parent dies
     #[arg(long)]
     gently: bool,
-    /// The program to become, and its arguments.
+    /// Program to execute, and its arguments
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, required = true, num_args = 1..)]
     program: Vec<OsString>,
 }
 
-/// Becomes the program; returns only where that failed.
+/// Executes the program. Returns only on failure.
 pub(crate) fn run(arguments: &ExecNodeArguments) -> anyhow::Result<Exit> {
-    // Another user namespace would make it forget its parent.
+    // This comes first, because entering a user namespace clears the parent-death signal.
     if !arguments.enter.is_empty() {
         whitewater_disk::enter(&arguments.enter).context("enter the node's namespaces")?;
     }
     let signal = if arguments.gently { Signal::SIGTERM } else { Signal::SIGKILL };
-    prctl::set_pdeathsig(signal).context("ask to die with the parent")?;
-    // The parent may have died before the request was made; then nobody will send the signal.
+    prctl::set_pdeathsig(signal).context("set the parent-death signal")?;
+    // If the parent died before the request, the signal will never come.
     let parent = getppid().as_raw();
     anyhow::ensure!(
         parent == arguments.parent,
-        "the parent {} is gone (now {parent}): not starting",
+        "not starting, because the parent process {} has exited (the parent is now {parent})",
         arguments.parent
     );
     let (program, rest) =
-        arguments.program.split_first().context("exec-node needs a program to become")?;
+        arguments.program.split_first().context("exec-node needs a program to execute")?;
     let mut command = Command::new(program);
     command.args(rest);
     let calls = Calls { dials: arguments.redirect, syncs: arguments.answer_syncs };
     if calls.dials || calls.syncs {
         hand_over(std::io::stdin().as_fd(), calls)
-            .context("let the parent answer this process's calls")?;
+            .context("let the parent intercept system calls")?;
         command.stdin(Stdio::null());
     }
     if program == whitewater_processes::OWN_PROGRAM {
@@ -79,11 +81,11 @@ pub(crate) fn run(arguments: &ExecNodeArguments) -> anyhow::Result<Exit> {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct GuardArguments {
-    /// How the marks of those begin that are to be killed
+    /// Kill the processes whose marker variable starts with this prefix
     marks: String,
 }
 
-/// Waits for the end of standard input.
+/// Waits until stdin closes, then kills the marked processes.
 pub(crate) fn guard(arguments: &GuardArguments) -> anyhow::Result<Exit> {
     whitewater_processes::guard(&arguments.marks);
     Ok(Exit::Pass)
@@ -91,11 +93,11 @@ pub(crate) fn guard(arguments: &GuardArguments) -> anyhow::Result<Exit> {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct MountArguments {
-    /// The folders that are to lose what was not synced
+    /// Folders that lose unsynced data in a power loss
     folders: Vec<PathBuf>,
 }
 
-/// Puts folders on disks that the parent answers for, to which standard input leads.
+/// Mounts the emulated disks over the folders and passes them to the parent over stdin.
 pub(crate) fn mount(arguments: &MountArguments) -> anyhow::Result<Exit> {
     let mounted = whitewater_disk::mount_over(&arguments.folders, std::io::stdin());
     mounted.map_err(|error| Refusal::Environment(error.to_string()))?;

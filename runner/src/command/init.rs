@@ -1,5 +1,5 @@
-//! `whitewater init`: writes a file to begin with: whitewater.toml, the description of a server, or the schema of all
-//! descriptions for an editor. Nothing that exists is written over.
+//! `whitewater init`: writes a starter file, which is whitewater.toml, a target file, or the JSON
+//! schema for target files. It never overwrites a file.
 
 use std::fs::OpenOptions;
 use std::io::{ErrorKind, Write};
@@ -14,44 +14,44 @@ use crate::invocation::command;
 use crate::progress::print;
 use crate::sentence::failed;
 
-/// Where the schema is written, unless another file is named.
+/// The default file name of the schema.
 const SCHEMA: &str = "target.schema.json";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct InitArguments {
-    /// Write the description of a server, by how clients talk to it; without it, a whitewater.toml for
+    /// Write a target file for a server with this kind of client, instead of a whitewater.toml for
     /// `whitewater nightly`
     #[arg(long, value_parser = PossibleValuesParser::new(whitewater_target::kinds()), value_name = "KIND")]
     target: Option<String>,
-    /// Write the JSON schema of descriptions instead, by which an editor completes and checks them
+    /// Write the JSON schema of target files, for completion and validation in an editor
     #[arg(long, conflicts_with = "target")]
     schema: bool,
-    /// Where it is written [default: KIND.toml, target.schema.json or whitewater.toml]
+    /// File to create [default: KIND.toml, target.schema.json or whitewater.toml]
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
 }
 
 const EXAMPLES: &str = "\
 Examples:
-  whitewater init                      whitewater.toml: what is tested every night
-  whitewater init --target http        http.toml: how to start a server of yours, and how to talk to it
-  whitewater init --schema             target.schema.json, by which an editor checks such a file";
+  whitewater init                  create whitewater.toml, for nightly campaigns
+  whitewater init --target http    create http.toml, a target file for an HTTP server
+  whitewater init --schema         create target.schema.json, for your editor";
 
 pub(crate) fn run(arguments: &InitArguments) -> anyhow::Result<Exit> {
     let named = |usual: &str| arguments.file.clone().unwrap_or_else(|| usual.into());
     let (file, text, next) = match &arguments.target {
         Some(kind) => {
             let text = whitewater_target::beginning(kind);
-            let text = text.expect("the parser lets only kinds through").to_owned();
+            let text = text.expect("clap accepts only known kinds").to_owned();
             let file = named(&format!("{kind}.toml"));
             let again = command(["try", &file.to_string_lossy()]);
-            (file, text, format!("change what is marked in it, then `{again}`"))
+            (file, text, format!("edit the lines marked CHANGE, then run `{again}`"))
         }
         None if arguments.schema => {
             let file = named(SCHEMA);
             let next = format!(
-                "begin a description beside it with the line `#:schema ./{}`",
+                "to use it, start a target file in the same folder with the line `#:schema ./{}`",
                 file.file_name().unwrap_or_default().display()
             );
             (file, whitewater_target::description::SCHEMA.to_owned(), next)
@@ -63,7 +63,7 @@ pub(crate) fn run(arguments: &InitArguments) -> anyhow::Result<Exit> {
                 true => command(["nightly"]),
                 false => command(["nightly", "--config", &name]),
             };
-            (file, BEGINNING.to_owned(), format!("`{again}` runs it"))
+            (file, BEGINNING.to_owned(), format!("run it with `{again}`"))
         }
     };
     write_new(&file, &text)?;
@@ -77,7 +77,7 @@ fn write_new(file: &Path, text: &str) -> Result<(), Refusal> {
     created.and_then(|mut file| file.write_all(text.as_bytes())).map_err(|error| {
         match error.kind() {
             ErrorKind::AlreadyExists => Refusal::Usage(format!(
-                "{shown} is there already, and nothing is written over; name another file"
+                "{shown} already exists and was not overwritten; give another file name"
             )),
             _ => Refusal::Environment(failed(&format!("write {shown}"), &error)),
         }
@@ -104,7 +104,7 @@ mod tests {
             assert_eq!(run(&arguments).unwrap(), Exit::Pass);
             std::fs::write(&file, "mine").unwrap();
             let refused = run(&arguments).unwrap_err().to_string();
-            assert!(refused.contains("nothing is written over"), "{refused}");
+            assert!(refused.contains("was not overwritten"), "{refused}");
             assert_eq!(std::fs::read_to_string(&file).unwrap(), "mine");
         }
     }

@@ -1,6 +1,7 @@
-//! `whitewater try`: starts a target once and tries everything that its description may have wrong.
+//! `whitewater try`: starts a cluster once and smoke-tests its target file.
 //!
-//! The exit code is 0 where a run would be sound, 2 where the description is wrong, 4 where the cluster does not start.
+//! Exits with 0 if the target is ready for a run, 2 if the target file is wrong, and 4 if the
+//! cluster does not start.
 
 use std::path::{Path, PathBuf};
 
@@ -22,34 +23,34 @@ use crate::tier::Tier;
 pub(crate) struct TryArguments {
     #[command(flatten)]
     given: Given,
-    /// A description, FILE.toml, or the name of a target that comes with us
+    /// A target file (FILE.toml) or the name of a built-in target
     #[arg(value_name = "TARGET")]
     target: String,
     /// Number of nodes
     #[arg(long, env = "WHITEWATER_NODES", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=NODES_MAX as i64))]
     nodes: u32,
-    /// Another build of the server, instead of the program that its description names
+    /// Server executable to use instead of the one in the target file
     #[arg(long, env = "WHITEWATER_SERVER", value_name = "PATH")]
     server: Option<PathBuf>,
-    /// How partitions reach what nodes dial
+    /// How traffic between nodes is intercepted for network faults
     #[arg(long, env = "WHITEWATER_TIER", default_value = "auto", value_name = "TIER")]
     tier: Tier,
     /// First three numbers of the loopback addresses to use, such as 127.7.1
     #[arg(long, env = "WHITEWATER_ADDRESS_BLOCK", value_name = "127.X.Y")]
     address_block: Option<Block>,
-    /// The first port of the nodes
+    /// Lowest port number to give to the nodes
     #[arg(long, env = "WHITEWATER_PORT", default_value_t = PORT_DEFAULT, value_parser = clap::value_parser!(u16).range(1..))]
     port: u16,
-    /// Print one JSON object a line
+    /// Print one JSON object per line
     #[arg(long)]
     json: bool,
 }
 
 const EXAMPLES: &str = "\
 Examples:
-  whitewater try my-server.toml             what a description has wrong, and what to write
-  whitewater try etcd --server ./etcd       a target that comes with us
-  whitewater run --target my-server.toml    the run that it is for";
+  whitewater try my-server.toml             test a target file and suggest fixes
+  whitewater try etcd --server ./etcd       test a built-in target with your own binary
+  whitewater run --target my-server.toml    then run it with faults";
 
 pub(crate) fn run(arguments: &TryArguments) -> anyhow::Result<Exit> {
     arguments.tier.claim()?;
@@ -69,12 +70,12 @@ pub(crate) fn run(arguments: &TryArguments) -> anyhow::Result<Exit> {
     };
     if exit != Exit::Pass {
         let kept = folder.keep();
-        print_error(&format!("the nodes' logs and data are in {}", kept.display()));
+        print_error(&format!("the nodes' logs and data were kept in {}", kept.display()));
     }
     Ok(exit)
 }
 
-/// That of a calm run with one client, whose plan nobody carries out.
+/// Builds the options of a fault-free run with one client. Only its setup is used, not its plan.
 fn order(arguments: &TryArguments, folder: &Path) -> anyhow::Result<Order> {
     let mut given = arguments.given.clone();
     given.or_defaults(&Flag::all::<TryArguments>(), &["nodes"]);
@@ -114,7 +115,7 @@ fn tell(
     }
     let advice = facts.advice();
     if !advice.is_empty() {
-        print(&format!("\nTo change in {}, or to know:\n", arguments.target));
+        print(&format!("\nSuggestions for {}:\n", arguments.target));
         for advice in advice {
             let place = place_of(key_of(advice)).map(|place| format!("{place}, "));
             print(&format!("  - {}{advice}\n", place.unwrap_or_default()));
@@ -124,11 +125,12 @@ fn tell(
         let words = ["run", "--target", &arguments.target, "--time", "20s"];
         let faults = facts.faults.iter().flat_map(|faults| ["--faults", faults]);
         let again = command(words.into_iter().chain(faults));
-        print(&format!("\nA run would be sound: {again}\n"));
+        print(&format!("\nThe target is ready. Next: {again}\n"));
     }
 }
 
-/// The key that an advice begins with: `write: …`, `[times] restart …`, `stop = …`.
+/// The target file key at the start of a suggestion, as in `write: …`, `[times] restart …` or `stop
+/// = …`.
 fn key_of(advice: &str) -> &str {
     let advice = advice.trim_start_matches('[');
     advice

@@ -1,6 +1,7 @@
-//! After a run: judge it, write what is known of it, and say so.
+//! Finishes a run: checks it, writes its record and reports, and prints the verdict.
 //!
-//! A report is wanted most when things went wrong, so every step here is made whatever came before.
+//! Reports matter most when something went wrong, so each step is attempted even if earlier ones
+//! failed.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -30,11 +31,11 @@ use crate::store::keeping;
 use crate::terminal;
 use whitewater_server::clock::monotonic_ns;
 
-/// A run cut short is judged quickly: somebody wants the terminal back.
+/// The check budget after an interrupt, when the user is waiting for the terminal.
 const INTERRUPTED_BUDGET: Duration = Duration::from_secs(5);
 
-/// Judges the run from its folder, writes record and reports, and prints the verdict. `noted`: whether the
-/// folder has it all.
+/// Checks the run folder, writes the record and the reports, and prints the verdict. `noted` is the
+/// result of flushing the history.
 pub(super) async fn conclude(
     order: &Order,
     stage: &Stage,
@@ -45,13 +46,13 @@ pub(super) async fn conclude(
     let options = options(order, &ending);
     let analysis = match noted {
         Ok(()) => judge(order, stage, &ending, options.clone()).await?,
-        // Nothing can be judged by what is not on disk; the reason is all that is known.
+        // The history is incomplete, so it cannot be checked. Report only the reason.
         Err(error) => {
             let reason = match &ending {
                 Ending::Environment(reason) => reason.clone(),
                 _ => error.to_string(),
             };
-            Analysis::of(vec![error_check("run", "the run could be recorded", reason)])
+            Analysis::of(vec![error_check("run", "the run was recorded", reason)])
         }
     };
     let account = Account {
@@ -102,7 +103,8 @@ pub(super) async fn conclude(
     })
 }
 
-/// What kept a run from having a fault family: its target, its machine, or that nobody gave what it takes.
+/// Explains why a fault family was unavailable: because of the target, the machine, or a missing
+/// option.
 fn hindrance(order: &Order, stage: &Stage, family: &Family) -> Option<String> {
     let name = stage.target.name();
     if let Some(why) = lacking(family.name, &*stage.target, order.arguments.tier) {
@@ -110,17 +112,17 @@ fn hindrance(order: &Order, stage: &Stage, family: &Family) -> Option<String> {
     }
     match family.needs {
         Needs::OtherBuild if order.build.other.is_none() => {
-            Some("it takes a second build, --other-server".to_owned())
+            Some("it needs a second build; pass --other-server".to_owned())
         }
-        Needs::Proxies if stage.is_uncut() => {
-            Some(format!("nothing cuts the nodes of `{name}` apart on this machine"))
-        }
+        Needs::Proxies if stage.is_uncut() => Some(format!(
+            "traffic between the nodes of `{name}` cannot be intercepted on this machine"
+        )),
         Needs::Syncs => stage.no_disks.clone(),
         _ => None,
     }
 }
 
-/// A page that could not be written is an error, and takes no violation back.
+/// Failing to write a report is an error, but it must not replace the exit code of a violation.
 fn missed(written: anyhow::Result<()>, verdict: Verdict) -> anyhow::Result<()> {
     match written {
         Err(error) if verdict == Verdict::Violation => {
@@ -159,10 +161,11 @@ async fn judge(
     Ok(match tokio::task::spawn_blocking(check).await.context("check the run")? {
         Ok(analysis) => analysis,
         Err(error) => {
-            let unread = error_check("check", "the record can be judged", format!("{error:#}"));
+            let unread =
+                error_check("check", "the recorded run can be checked", format!("{error:#}"));
             let environment = match ending {
                 Ending::Environment(reason) => {
-                    Some(error_check("run", "the run was carried out to its end", reason.clone()))
+                    Some(error_check("run", "the run completed", reason.clone()))
                 }
                 Ending::Complete | Ending::Certain(_) | Ending::Interrupted(_) => None,
             };
@@ -178,7 +181,7 @@ fn error_check(name: &str, title: &str, explanation: String) -> CheckResult {
         state: CheckState::Error,
         findings: vec![Finding {
             anomaly: "environment".into(),
-            headline: "The run could not be carried out.".into(),
+            headline: "The run could not be executed.".into(),
             explanation,
             ..Finding::default()
         }],
@@ -186,7 +189,7 @@ fn error_check(name: &str, title: &str, explanation: String) -> CheckResult {
     }
 }
 
-/// Removes the nodes' data where it is not wanted. What cannot be removed is left.
+/// Removes the nodes' data unless it is to be kept. Errors are ignored.
 fn drop_data(order: &Order, stage: &Stage, verdict: Verdict) {
     let keeps = match order.arguments.keep_data {
         KeepData::Always => true,
@@ -200,7 +203,7 @@ fn drop_data(order: &Order, stage: &Stage, verdict: Verdict) {
 
 fn tell(order: &Order, stage: &Stage, record: &RunRecord) {
     let statistics = Statistics::of_run(&stage.folder.path).unwrap_or_default();
-    // People are told on stderr where stdout is for machines.
+    // With --json, the text for people goes to stderr.
     let loudness = order.arguments.loudness();
     let style = terminal::style(loudness.json);
     let mut text = whitewater_reports::terminal(record, &statistics, style);
@@ -216,7 +219,7 @@ fn tell(order: &Order, stage: &Stage, record: &RunRecord) {
     }
 }
 
-/// What CI is told beside the verdict. Trouble with it must not change what the run came to.
+/// Writes the GitHub Actions summary and annotation. A failure here does not change the exit code.
 fn tell_ci(order: &Order, stage: &Stage, record: &RunRecord) {
     let github = Github::of_environment();
     if let Err(error) = github.summarise(&stage.folder.path) {
@@ -230,13 +233,13 @@ fn tell_ci(order: &Order, stage: &Stage, record: &RunRecord) {
     }
 }
 
-/// What a person needs to go on from here, below the verdict of a run.
+/// The lines below the verdict: the seed and the path of the report.
 pub(crate) fn footer(record: &RunRecord, report: &Path) -> String {
     let seed = record.known_seed().map(|seed| format!("  seed    {seed}\n")).unwrap_or_default();
     format!("{seed}  report  {}\n", seen_from_here(report).display())
 }
 
-/// The last line of `--json`.
+/// The last line of `--json` output.
 fn verdict_event(stage: &Stage, record: &RunRecord, statistics: &Statistics) -> serde_json::Value {
     let mut effective: BTreeMap<String, u64> =
         record.settings.faults.iter().map(|family| (family.clone(), 0)).collect();

@@ -1,4 +1,5 @@
-//! Lives through a run on real processes: sees what there is to see, and does what the phases say.
+//! Drives a run on real processes: observes the cluster and executes the steps that the phases
+//! request.
 
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -28,12 +29,13 @@ use crate::progress::{Moment, Progress};
 use crate::sentence::{failed, to_write};
 use crate::workload::Crew;
 
-/// How often it is looked whether what is awaited has come.
+/// The polling interval while waiting for a condition.
 const LOOK: Duration = Duration::from_millis(10);
-/// How often a person is told.
+/// The interval between progress updates.
 const TICK: Duration = Duration::from_millis(200);
 
-/// Lives through the run, to its end or until there was `enough`. Cancelling this leaves faults in force, in the field.
+/// Drives the run to its end, or until a violation with the signature `enough` is certain. If this
+/// future is cancelled, faults stay active.
 pub(super) async fn live(
     plan: &Plan,
     stage: &Stage,
@@ -81,16 +83,18 @@ pub(super) async fn live(
     }
 }
 
-/// Lifts every fault and stops every server. What their logs say only where they are broken, with the node's name.
+/// Heals all faults and stops all servers. Returns the log lines that match a panic pattern, each
+/// with its node's name.
 pub(super) async fn tear_down(stage: &Stage, log: &mut Log) -> Vec<String> {
     log.begin("end", None, &mut stage.recorder.clone());
     stage.field.heal_now();
     let stubborn = stage.cluster.stop().await;
-    let told =
-        stubborn.iter().map(|node| format!("n{node} had to be killed: it did not stop when asked"));
+    let told = stubborn
+        .iter()
+        .map(|node| format!("n{node} had to be killed, because it did not shut down in time"));
     log.notes.extend(told);
     let (cluster, patterns) = (stage.cluster.clone(), stage.profile.panics.clone());
-    // Long logs take a while to read.
+    // Reading long logs can block for a while.
     let complaints = tokio::task::spawn_blocking(move || cluster.note_complaints(&patterns)).await;
     if let Some(dialled) = &stage.dialled {
         stage.recorder.event(dialled.fact().event());
@@ -98,22 +102,24 @@ pub(super) async fn tear_down(stage: &Stage, log: &mut Log) -> Vec<String> {
     complaints.unwrap_or_default()
 }
 
-/// Starts every node, in the manner of the target, and waits for those that do not tell who leads.
+/// Starts all nodes as the target specifies, and waits until they are ready if their status would
+/// not show that.
 pub(super) async fn bring_up(stage: &Stage) -> Result<(), String> {
     let (cluster, manner) = (&stage.cluster, &stage.profile.manner);
     for node in cluster.numbers() {
         let started = cluster.start(node);
         started.map_err(|error| {
             let place = stage.target.place_of("command");
-            let what = "the program, by its path or by a name on PATH; `prepare`, if it is that";
+            let what =
+                "check the program's path, or that it is on PATH; also check `prepare`, if set";
             failed(&format!("start n{node}"), &error) + &to_write(place, "command", what)
         })?;
         if manner.one_by_one {
             ready(cluster, node).await?;
         }
     }
-    // Who leads is told when the cluster works; what nodes on stdin and stdout say does not tell that all have begun, and what makes
-    // a cluster of them needs all of them.
+    // Normally a reported leader shows that the cluster is up. That is not enough for Maelstrom
+    // nodes, which may not all have started, nor for setup commands, which need every node.
     let is_asked_for = ["ready", "setup", "join_after"];
     let is_asked_for = is_asked_for.iter().any(|key| stage.target.place_of(key).is_some());
     if (!stage.profile.tells.leads || manner.is_wired || is_asked_for) && !manner.one_by_one {
@@ -123,8 +129,9 @@ pub(super) async fn bring_up(stage: &Stage) -> Result<(), String> {
     }
     cluster.introduce().await.map_err(|error| {
         let place = stage.target.place_of("setup").or_else(|| stage.target.place_of("join_after"));
-        let what = "with `join_after`, what makes a cluster of nodes that are up";
-        failed("set the cluster up", &error) + &to_write(place, "setup", what)
+        let what = "check this and `join_after`, the commands that form the cluster once the nodes are \
+             up";
+        failed("set up the cluster", &error) + &to_write(place, "setup", what)
     })
 }
 
@@ -133,7 +140,7 @@ async fn ready(cluster: &Cluster, node: u32) -> Result<(), String> {
     Err(cluster.unready().await.unwrap_or(seen))
 }
 
-/// Until a node ends, which none should.
+/// Waits until a node exits unexpectedly, and describes the exit.
 pub(super) async fn early_end(cluster: &Cluster) -> String {
     loop {
         if let Some(obituary) = cluster.obituary() {
@@ -148,10 +155,11 @@ struct Run<'a> {
     stage: &'a Stage,
     progress: &'a mut Progress,
     crew: Crew,
-    /// A task of its own: a bug in there must not keep the rest from healing. It ends with the set.
+    /// The nemesis runs in its own task, so that a panic in it cannot prevent healing. Dropping the
+    /// set cancels it.
     nemesis: JoinSet<()>,
     mended: Option<Vec<String>>,
-    /// The signature of the violation after which the run need not go on.
+    /// The signature of a certain violation that ends the run early.
     certain: Arc<OnceLock<String>>,
     news: mpsc::UnboundedSender<Note>,
     inbox: mpsc::UnboundedReceiver<Note>,
@@ -205,15 +213,15 @@ impl Run<'_> {
                 self.mended = Some(stage.field.heal().await);
             }
             Order::Relent => {
-                self.progress.say("nothing more is done to the cluster: the run ends early");
+                self.progress.say("ending the run early: no more faults will be injected");
                 stage.field.relent();
             }
             Order::Poll => {
                 log.final_status = stage.observer.final_poll().await;
                 let tells_state = stage.profile.traces || stage.target.place_of("state").is_some();
                 if tells_state && log.final_status.values().all(|it| it.state_hash.is_none()) {
-                    let reason =
-                        "at the end no node told what it has, so that nothing was compared";
+                    let reason = "no node reported a state hash at the end, so the final states were not \
+                         compared";
                     log.incomplete.push(reason.to_owned());
                 }
             }
@@ -228,21 +236,22 @@ impl Run<'_> {
     }
 }
 
-// Judges a run while it goes on, so that it ends as soon as a violation is certain (`--fail-fast`).
+// For `--fail-fast`, the run is checked while it is in progress.
 //
-// It reads the run's folder as everybody does, and [`Certainty`] says what a beginning proves. The verdict is not
-// made here: the run is judged from its whole record when it has ended.
+// The check reads the run folder, and [`Certainty`] decides what a partial history proves. The
+// final verdict still comes from the complete history.
 
-/// The shortest time between two looks: what the nodes tell must have had time to come together.
+/// The minimum time between two checks, which lets the nodes' traces catch up with each other.
 const PAUSE_LEAST: Duration = Duration::from_secs(1);
-/// A look is followed by a pause so many times as long: the machine is there for the cluster.
+/// The pause after a check, as a multiple of its duration, so that most CPU time goes to the
+/// cluster.
 const PAUSE_TIMES: u32 = 9;
-/// A look may search and keep less than a verdict: what it does not decide, the next one or the end will.
+/// An interim check has a smaller budget than the final one, which decides anything left open.
 const SEARCH: Duration = Duration::from_secs(2);
 const MEMORY_BYTES: u64 = 512 << 20;
 
-/// Looks at a run's folder until it has a violation of this signature, or [`ANY`], and tells that one's. It ends where looking is
-/// not possible any more.
+/// Checks the run folder repeatedly until a violation with the signature `enough` (or [`ANY`]) is
+/// certain, and stores its signature. Stops if a check panics.
 async fn watch_over(
     folder: PathBuf,
     enough: String,
@@ -262,7 +271,7 @@ async fn watch_over(
         let path = folder.clone();
         let judged = tokio::task::spawn_blocking(move || check_run(&path, &options)).await;
         let Ok(judged) = judged else { return };
-        // What cannot be read now (a file that is just being made) is read the next time.
+        // A file that is just being created may be unreadable; the next check will read it.
         let look = judged.map_or(Look::Nothing, |analysis| certainty.look(&analysis));
         pause = pause_after(&look, begun.elapsed());
         if let Look::Certain(signature) = look
@@ -273,22 +282,23 @@ async fn watch_over(
     }
 }
 
-/// How long the cluster is left alone after a look that took so long.
+/// The pause after a check that lasted `took`.
 fn pause_after(look: &Look, took: Duration) -> Duration {
     match look {
-        // The run is nearly over: what is wrong is to be told soon.
+        // A violation is likely, so confirm it soon.
         Look::Perhaps => PAUSE_LEAST,
         Look::Nothing | Look::Certain(_) => PAUSE_LEAST.max(took * PAUSE_TIMES),
     }
 }
 
-// What ends a run from outside: SIGINT, SIGTERM, and the limit of its time.
+// A run can be ended from outside by SIGINT, SIGTERM or its time limit.
 //
-// The first signal ends the run in good order, one that comes later at once. Several within a second are
-// one request: `timeout` signals the process and then its whole group, a terminal and a supervisor may both
-// pass one on. This has a thread of its own, so that it works even where everything else hangs.
+// The first signal starts an orderly shutdown, and a later one exits at once. Signals within one
+// second count as one: `timeout` signals both the process and its group, and a terminal and a
+// supervisor may each forward a signal. The listener has its own thread, so it works even if
+// everything else hangs.
 
-/// Signals that come within this are one request.
+/// Signals within this interval count as one.
 const ONE_REQUEST: Duration = Duration::from_secs(1);
 
 pub(super) struct Interrupt {
@@ -296,14 +306,14 @@ pub(super) struct Interrupt {
 }
 
 impl Interrupt {
-    /// Starts to listen. From here on the signals no longer end the process by themselves.
+    /// Installs the signal handlers. From now on, the signals no longer kill the process.
     pub(super) fn listen(limit: Duration) -> anyhow::Result<Self> {
         let (sender, seen) = watch::channel(None);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let listen = move || {
             if let Err(error) = runtime.block_on(relay(&sender, limit)) {
                 anstream::eprintln!(
-                    "error: {error:#}: the run cannot be interrupted in good order"
+                    "error: {error:#}; an interrupt will not shut the run down cleanly"
                 );
             }
         };
@@ -315,7 +325,7 @@ impl Interrupt {
         let mut seen = self.seen.clone();
         match seen.wait_for(Option::is_some).await.map(|exit| *exit) {
             Ok(Some(exit)) => exit,
-            // Nobody listens any more, and has said so.
+            // The listener has failed and has already reported that.
             Ok(None) | Err(_) => std::future::pending().await,
         }
     }
@@ -329,18 +339,20 @@ async fn relay(seen: &watch::Sender<Option<Exit>>, limit: Duration) -> anyhow::R
     let mut first: Option<Instant> = None;
     loop {
         let exit = tokio::select! {
-            // The run is over. Who goes on in this process listens for itself, and takes the time that it needs.
+            // The run is over. Any later work in this process has its own handlers and no time
+            // limit.
             () = seen.closed() => return Ok(()),
             _ = interrupts.recv() => Exit::Interrupted,
             _ = terminations.recv() => Exit::Terminated,
             () = &mut limit_reached => {
-                anstream::eprintln!("error: the run hangs: this is a bug of whitewater");
+                anstream::eprintln!("error: the run is stuck and was aborted; this is a bug in whitewater, \
+                     please report it");
                 Exit::Internal
             }
         };
         let since_first = first.map(|first| first.elapsed());
         match (exit, answer(since_first)) {
-            // No more good order. The servers die with this process.
+            // Exit immediately. The servers die with this process.
             (Exit::Internal, _) | (_, Answer::EndAtOnce) => std::process::exit(exit.code().into()),
             (_, Answer::EndInOrder) => {
                 first = Some(Instant::now());
@@ -354,12 +366,12 @@ async fn relay(seen: &watch::Sender<Option<Exit>>, limit: Duration) -> anyhow::R
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Answer {
     EndInOrder,
-    /// It belongs to the request before.
+    /// A duplicate of the previous signal.
     Ignore,
     EndAtOnce,
 }
 
-/// What a signal means that comes so long after the first one; `None`: it is the first.
+/// The reaction to a signal that arrives this long after the first; `None` for the first signal.
 fn answer(since_first: Option<Duration>) -> Answer {
     match since_first {
         None => Answer::EndInOrder,
@@ -385,7 +397,7 @@ mod tests {
         let (sender, seen) = watch::channel(None);
         drop(seen);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        // With a limit that was reached long ago it would end this process.
+        // If the relay kept running, it would end this process when the limit expires.
         let relayed = relay(&sender, Duration::from_secs(600));
         runtime.block_on(relayed).unwrap();
     }

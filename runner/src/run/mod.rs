@@ -1,9 +1,9 @@
-//! One run: start, warm-up, faults, recovery, final reads, quiesce, stop, check, report.
+//! Executes one run: start, warm-up, faults, recovery, final reads, quiesce, stop, check and
+//! report.
 //!
-//! [`setup`] makes the folder, addresses, proxies and servers; [`live`] lives through the run;
-//! [`conclude`] judges and writes what is left of it. Whatever ends a run early (a signal, a full disk,
-//! a deadline) ends [`live`] only: faults are lifted, servers are stopped, and what was recorded is
-//! judged all the same.
+//! [`setup`] creates the folder, addresses, proxies and cluster. [`live`] drives the run.
+//! [`conclude`] checks it and writes the reports. A signal, a full disk or a deadline ends only
+//! [`live`]: faults are still healed, servers are stopped, and the recorded part is checked.
 
 mod conclude;
 mod live;
@@ -35,32 +35,32 @@ use whitewater_checker::starvation::Starvation;
 use whitewater_server::clock::monotonic_ns;
 use whitewater_target::{Build, Reads, Target};
 
-/// Dials of undeclared ports that are named.
+/// The maximum number of connections to undeclared ports that a message lists.
 const UNDECLARED_SHOWN_MAX: usize = 3;
 
-/// Where the run is that is going on, for the last words of a panic.
+/// The folder of the current run, for the panic message.
 pub(crate) static CURRENT_RUN: OnceLock<PathBuf> = OnceLock::new();
 
 pub(crate) struct Order {
-    /// What was asked for, and is not settled by what follows.
+    /// The command-line options. The other fields take precedence.
     pub(crate) arguments: RunArguments,
     pub(crate) plan: Plan,
     pub(crate) target: Arc<dyn Target>,
-    /// Which build of it, and how it is started.
+    /// The build of the target, and extra settings for its nodes.
     pub(crate) build: Build,
     /// The command line that repeats the run.
     pub(crate) command: String,
-    /// The flags of it that say which server is tested, and how.
+    /// The flags of that command that select and configure the server.
     pub(crate) setup: Vec<String>,
 }
 
-/// A path as a person would type it: from the current folder where it is inside.
+/// Makes a path relative to the current directory if it is inside it.
 pub(crate) fn seen_from_here(path: &Path) -> PathBuf {
     let here = std::env::current_dir().unwrap_or_default();
     path.strip_prefix(&here).unwrap_or(path).to_owned()
 }
 
-/// Executes a run to its end and says what it came to.
+/// Executes a run and returns its exit status.
 pub(crate) async fn execute(mut order: Order) -> anyhow::Result<Exit> {
     let interrupt = Interrupt::listen(limit(&order))?;
     let time = Duration::from_millis(order.plan.time_ms);
@@ -127,7 +127,8 @@ fn takes(plan: &Plan, needs: Needs) -> bool {
     plan.faults.iter().any(takes)
 }
 
-/// Why a run with partitions proves less than it seems to, where nodes talk on ports that no partition cuts.
+/// Explains why a run with partitions is incomplete, if some traffic between nodes bypassed the
+/// proxies.
 fn uncut(plan: &Plan, undeclared: &[String], unread: &[String]) -> Option<String> {
     if !takes(plan, Needs::Proxies) {
         return None;
@@ -135,23 +136,26 @@ fn uncut(plan: &Plan, undeclared: &[String], unread: &[String]) -> Option<String
     let shown = |all: &[String]| all[..all.len().min(UNDECLARED_SHOWN_MAX)].join(", ");
     match (undeclared, unread) {
         ([], []) => None,
-        ([], unread) => Some(format!("{}: no partition cut that", shown(unread))),
+        ([], unread) => {
+            Some(format!("{}, so partitions did not block that traffic", shown(unread)))
+        }
         (undeclared, _) => Some(format!(
-            "{}, which `ports` does not declare: no partition cut that",
+            "{}, which is not in `ports`, so partitions did not block that traffic",
             shown(undeclared)
         )),
     }
 }
 
-/// No run lasts longer than this, whatever goes wrong: every phase has a deadline of its own, so this
-/// is only reached by a bug. Nodes may take their time to start and to stop, one after the other.
+/// The hard time limit of a run. Every phase has its own deadline, so only a bug reaches it. It
+/// allows for starting and stopping the nodes one by one.
 fn limit(order: &Order) -> Duration {
     const PHASES: Duration = Duration::from_secs(300);
     let manner = order.target.profile().manner;
     let nodes = (manner.ready_within + manner.stop_within) * order.plan.nodes;
     let (plan, tempo) = (&order.plan, Tempo::of(&*order.target));
     let own = Duration::from_millis(plan.time_ms + plan.overrun_ms(tempo) + plan.final_ms());
-    // For a first leader, the first operations, whatever is still down after the faults, and the recovery.
+    // Four waits: for the first leader, the first operations, nodes still down after the faults,
+    // and recovery.
     let phases = PHASES + Duration::from_millis(4 * tempo.starts_within_ms());
     own + order.arguments.check_budget + phases + nodes
 }

@@ -1,4 +1,4 @@
-//! Makes everything a run needs, in the order in which each part needs the one before.
+//! Creates everything that a run needs, in dependency order.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -35,10 +35,10 @@ use whitewater_processes::{Reservation, Spawner, wire};
 use whitewater_server::clock::monotonic_ns;
 use whitewater_target::{BUNDLED, LeaderSeen, NodeSetup, Place, Probe, Profile, Target};
 
-/// Separates the draws of the proxies from the plan's.
+/// Keeps the proxies' random stream separate from the plan's.
 const PROXY_PURPOSE: u64 = 2;
 
-/// A run that is ready to begin. Dropping it lifts all faults; the servers die with this process.
+/// A run that is ready to start. Dropping it heals all faults; the servers die with this process.
 pub(super) struct Stage {
     pub(super) folder: RunFolder,
     pub(super) started: jiff::Timestamp,
@@ -51,22 +51,22 @@ pub(super) struct Stage {
     pub(super) observer: Arc<Observer>,
     pub(super) target: Arc<dyn Target>,
     pub(super) profile: Profile,
-    /// Who carries messages, where nodes speak on their standard input and output.
+    /// Routes messages for nodes that communicate over stdin and stdout.
     pub(super) router: Option<Arc<Router>>,
-    /// Who dialled whom, where dials are redirected.
+    /// The connections between nodes, if they are redirected.
     pub(super) dialled: Option<Arc<Dialled>>,
-    /// Who notes when the machine holds the run up.
+    /// Detects when an overloaded machine delays the run.
     pub(super) lookout: Lookout,
     leader: LeaderSeen,
     nodes: Vec<u32>,
-    /// Why no disk could be made to fail, where that would have been tried.
+    /// The reason that disk faults were dropped from the plan, if they were.
     pub(super) no_disks: Option<String>,
     _reservation: Reservation,
-    /// Says to others that the run goes on.
+    /// A lock that shows other processes that the run is in progress.
     _held: Option<File>,
 }
 
-/// Begins the run's record, and to watch whether the machine lets it be carried out.
+/// Starts recording the history and monitoring the machine's load.
 fn recording(folder: &RunFolder, canary: bool) -> anyhow::Result<(Recorder, Lookout)> {
     let recorder = Recorder::create(&folder.path).context("create the history")?;
     recorder.event(Fact::Recording { schema_version: SCHEMA_VERSION, canary }.event());
@@ -74,7 +74,7 @@ fn recording(folder: &RunFolder, canary: bool) -> anyhow::Result<(Recorder, Look
     Ok((recorder, lookout))
 }
 
-/// Where the run takes place, and which build of the server is tested.
+/// Describes the machine and the server build for the run's record.
 fn surroundings(
     order: &Order,
     node: &NodeSetup,
@@ -86,32 +86,32 @@ fn surroundings(
     Environment { fault_tier, ..environment::collect(&folder.path, files) }
 }
 
-/// Refuses faults that would have no effect: a description has no word for the addresses of proxies, so that only redirected dials
-/// of its nodes can be cut.
+/// Rejects network faults that would have no effect. A target file cannot refer to proxy addresses,
+/// so its nodes can be partitioned only if their connections are intercepted.
 fn refuse_uncut(order: &Order, (tier, description): &Chosen) -> Result<(), Refusal> {
     let name = order.target.name();
     if *tier != Tier::Proxy || name == BUNDLED || !takes(&order.plan, Needs::Proxies) {
         return Ok(());
     }
     Err(Refusal::Environment(format!(
-        "nothing would cut the nodes of {name} apart, for their dials are not redirected here: leave partition and link out, as \
-         --faults {} does ({})",
+        "network faults would have no effect on {name}, because its connections are not \
+         intercepted; remove partition and link, for example with --faults {} ({})",
         uncut_argument(&*order.target),
         description
     )))
 }
 
-/// Why no disk can be made to fail here, where that was tried. Such faults are dropped from the plan, unless somebody asked
-/// for them.
+/// Checks that disk faults work on this machine. If they do not, fails if the user requested them,
+/// and otherwise drops them from the plan and returns the reason.
 async fn settle_disks(plan: &mut Plan, bench: &Bench<'_>) -> Result<Option<String>, Refusal> {
     let is_of_disks = |name: &str| family(name).is_some_and(|it| it.needs == Needs::Syncs);
     if !takes(plan, Needs::Syncs) {
         return Ok(None);
     }
     let Err(why) = bench.syncs().await else { return Ok(None) };
-    let why = format!("no disk can be made to fail here: {why}");
+    let why = format!("disk faults do not work on this machine: {why}");
     if plan.families.iter().any(|name| is_of_disks(name)) {
-        return Err(Refusal::Environment(format!("{why}; leave disk out of --faults")));
+        return Err(Refusal::Environment(format!("{why}; remove disk from --faults")));
     }
     *plan = plan.clone().without_extras(is_of_disks);
     Ok(Some(why))
@@ -119,18 +119,21 @@ async fn settle_disks(plan: &mut Plan, bench: &Bench<'_>) -> Result<Option<Strin
 
 async fn refuse_clocks(order: &Order, bench: &Bench<'_>) -> Result<(), Refusal> {
     if takes(&order.plan, Needs::Clocks) {
-        let refused =
-            |why| Refusal::Environment(format!("--faults clock does not work here: {why}"));
+        let refused = |why| {
+            Refusal::Environment(format!(
+                "clock faults do not work on this machine: {why}; remove clock from --faults"
+            ))
+        };
         bench.clocks().await.map_err(refused)?;
     }
     Ok(())
 }
 
-/// How dials of nodes come to the proxies, never `auto`, and in words what that is, what it cannot do and, where it was not asked
-/// for, why it was chosen.
+/// The selected tier, never `auto`, and a text that describes it, its limits, and the reason for
+/// any fallback.
 type Chosen = (Tier, String);
 
-/// `None`: nodes dial nobody.
+/// Selects the tier. Returns `None` for nodes that do not use the network.
 async fn tier(order: &Order, bench: &Bench<'_>) -> anyhow::Result<Option<Chosen>> {
     if order.target.profile().manner.is_wired {
         return Ok(None);
@@ -144,11 +147,12 @@ async fn tier(order: &Order, bench: &Bench<'_>) -> anyhow::Result<Option<Chosen>
         (None, _) => (asked, String::new()),
         (Some(Ok(_)), _) => (Tier::Redirect, String::new()),
         (Some(Err(why)), Tier::Auto) => {
-            (Tier::Proxy, format!(" (redirect does not work here: {why})"))
+            (Tier::Proxy, format!(" (redirect does not work on this machine: {why})"))
         }
         (Some(Err(why)), _) => {
             return Err(Refusal::Environment(format!(
-                "--tier redirect does not work here: {why}; --tier proxy needs nothing of the kernel"
+                "--tier redirect does not work on this machine: {why}; use --tier proxy, which \
+                 needs no kernel support"
             ))
             .into());
         }
@@ -158,10 +162,10 @@ async fn tier(order: &Order, bench: &Bench<'_>) -> anyhow::Result<Option<Chosen>
     Ok(Some(chosen))
 }
 
-/// Refuses what this machine cannot do, before there is a folder of a run that cannot be. What is left: why no disk can be
-/// made to fail, and how dials come to the proxies.
+/// Tests the machine's capabilities before the run folder is created. Returns the reason that disk
+/// faults were dropped, if any, and the selected tier.
 async fn try_machine(order: &mut Order) -> anyhow::Result<(Option<String>, Option<Chosen>)> {
-    let scratch = tempfile::tempdir().context("make a folder for a trial")?;
+    let scratch = tempfile::tempdir().context("create a temporary folder")?;
     let bench = Bench::new(scratch.path()).map_err(Refusal::Environment)?;
     let no_disks = settle_disks(&mut order.plan, &bench).await?;
     let tier = tier(order, &bench).await?;
@@ -170,7 +174,7 @@ async fn try_machine(order: &mut Order) -> anyhow::Result<(Option<String>, Optio
     Ok((no_disks, tier))
 }
 
-/// Who takes the power of the nodes whose data are in this folder, where the plan has that.
+/// Mounts emulated disks for the nodes' data under `folder`, if the plan has power faults.
 fn power(order: &Order, folder: &Path) -> Result<Option<Disks>, Refusal> {
     let plan = &order.plan;
     if !takes(plan, Needs::Disks) {
@@ -181,14 +185,14 @@ fn power(order: &Order, folder: &Path) -> Result<Option<Disks>, Refusal> {
     let names = if is_strict { Names::Strict } else { Names::Journaled };
     supply_power(&folders.collect(), names).map(Some).map_err(|error| {
         Refusal::Environment(format!(
-            "no power can be lost here: {error}; leave `power` out of --faults, or run where /dev/fuse can be opened, as \
-             root or in a user namespace"
+            "power faults do not work on this machine: {error}; remove `power` from --faults, or \
+             run with access to /dev/fuse, as root or with user namespaces enabled"
         ))
     })
 }
 
 fn equip(cluster: &mut Cluster, order: &Order, folder: &RunFolder) -> Result<(), Refusal> {
-    // That costs each of them time.
+    // Intercepting syncs slows each of them down, so do it only if needed.
     cluster.are_syncs_answered = takes(&order.plan, Needs::Syncs);
     if let Some(other) = &order.build.other {
         cluster.have_other(other.clone()).map_err(Refusal::Usage)?;
@@ -203,7 +207,7 @@ fn equip(cluster: &mut Cluster, order: &Order, folder: &RunFolder) -> Result<(),
 fn journals(order: &Order, folder: &RunFolder) -> anyhow::Result<Option<PathBuf>> {
     let journals = order.arguments.journal.then(|| folder.join(JOURNALS));
     if let Some(journals) = &journals {
-        std::fs::create_dir(journals).context("make the folder of journals")?;
+        std::fs::create_dir(journals).context("create the journal folder")?;
     }
     Ok(journals)
 }
@@ -241,7 +245,7 @@ impl Stage {
         let dialled = (told == Tier::Redirect).then(Arc::<Dialled>::default);
         let spawner = Spawner::new().context("start the spawning thread")?;
         let mut cluster = Cluster::new(spawner, setups, target.clone(), recorder.clone());
-        cluster.isolate(networks).context("start nodes in networks of their own")?;
+        cluster.isolate(networks).context("start the nodes in their network namespaces")?;
         if let Some(dialled) = &dialled {
             cluster.dials = nodes.iter().map(|node| (*node, dialled.of(*node, &network))).collect();
         }
@@ -279,19 +283,20 @@ impl Stage {
         })
     }
 
-    /// Whether nothing here can cut its nodes apart.
+    /// Whether the nodes cannot be partitioned on this machine.
     pub(super) fn is_uncut(&self) -> bool {
         let is_carried =
             self.dialled.is_some() || self.router.is_some() || self.network.has_packets;
         !is_carried && self.target.name() != BUNDLED
     }
 
-    /// A client's connections to the nodes, under the rules of its number.
+    /// Creates the connections of client `number`, which are subject to that client's network
+    /// faults.
     pub(super) fn connections(&self, number: u32) -> Box<dyn whitewater_target::Client> {
         self.connections_by(number, |_| number)
     }
 
-    /// The same, through the proxy of whichever client it is for each node.
+    /// Like `connections`, but `client` selects whose proxy to use for each node.
     fn connections_by(
         &self,
         number: u32,
@@ -311,7 +316,8 @@ impl Stage {
 
     pub(super) fn crew(&self, plan: &Plan) -> Crew {
         let clients = plan.workload.clients;
-        // On standard input and output everybody who asks is a client with a name of its own, and there is one for each client.
+        // With stdin/stdout nodes, every caller needs its own client name and only regular clients
+        // have one, so there are no watchers.
         let watchers = if self.router.is_some() { 0 } else { plan.workload.scrutiny.watchers };
         let workers = (0..clients + watchers).map(|number| Worker {
             client: Client::new(ClientSetup::of(plan, number)),
@@ -325,7 +331,8 @@ impl Stage {
     }
 }
 
-/// Who knows what nodes say of themselves: whoever hears them, or whoever asks them.
+/// The source of node status: the message listener if there is one, and otherwise the target's
+/// probe.
 fn probe(
     target: &dyn Target,
     cluster: &Cluster,
@@ -337,8 +344,8 @@ fn probe(
     }
 }
 
-/// How what nodes say comes to other nodes, the networks of nodes that have their own, and in words what it is and what it cannot
-/// do.
+/// Creates the network for the selected tier. Also returns the message router and the nodes'
+/// network namespaces, if any, and a description of the tier.
 async fn ways(
     order: &Order,
     tier: Option<Chosen>,
@@ -359,10 +366,10 @@ async fn ways(
     let network = if tier == Tier::Namespaces {
         let own = nodes.iter().map(|node| block.node(*node));
         let hosts: Vec<_> = [block.proxies()].into_iter().chain(own).collect();
-        let wired = wire(&hosts).context("make networks for the nodes")?;
+        let wired = wire(&hosts).context("create network namespaces for the nodes")?;
         networks = nodes.iter().copied().zip(wired.networks.into_iter().skip(1)).collect();
         Network::of_packets(addresses, clients, wired.wires, dice)
-            .context("carry packets between nodes")?
+            .context("start forwarding packets between the nodes")?
     } else {
         let opened = Network::open(block.proxies(), &addresses, clients, dice).await;
         opened.context("open the proxies")?
@@ -378,8 +385,8 @@ fn addresses(reservation: &Reservation, nodes: &[u32]) -> BTreeMap<u32, Vec<Sock
     nodes.iter().map(|node| (*node, all(*node))).collect()
 }
 
-/// Where a node is told to reach the others: at their own addresses, or at those of its proxies where there is nobody to
-/// redirect what it dials.
+/// The peer addresses to give to a node: the real ones, or those of its proxies if connections are
+/// not redirected.
 fn peers(
     number: u32,
     addresses: &BTreeMap<u32, SocketAddr>,
@@ -410,7 +417,7 @@ fn reserve(order: &Order, profile: &Profile) -> Result<Reservation, Refusal> {
     Reservation::take(order.arguments.address_block, start, ports, order.plan.nodes)
 }
 
-/// Every proxied connection takes two descriptors here. What cannot be raised is left as it is.
+/// Each proxied connection needs two file descriptors. A failure to raise the limit is ignored.
 fn raise_file_limit() {
     if let Ok((_, hard)) = getrlimit(Resource::RLIMIT_NOFILE) {
         let _ = setrlimit(Resource::RLIMIT_NOFILE, hard, hard);

@@ -1,4 +1,4 @@
-//! Builds the program of a description, where it says how.
+//! Runs the `[build]` command of a target file.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -12,23 +12,23 @@ use whitewater_processes::{Launch, Spawner};
 use super::description::Build;
 use super::template::Scope;
 
-/// A program that says its version and no more has done so by then.
+/// The time limit for `--version`.
 const VERSION_WITHIN: Duration = Duration::from_secs(10);
-/// So many lines of a failed build are shown.
+/// The number of output lines shown when a build fails.
 const LINES_SHOWN: usize = 8;
 
-/// Runs the build in the folder of the description; the program that it made.
+/// Runs the build in the target file's folder and returns the path of the built program.
 pub(super) fn build(spawner: &Spawner, build: &Build, here: &Path) -> Result<PathBuf, String> {
     let words = [("here", here.display().to_string())];
     let words = build.command.fill(&Scope { words: &words, ..Scope::NOWHERE });
     built_by(spawner, &words, &build.program, build.within, here)
 }
 
-/// Runs a build in a folder; the program that it made, which is named from there. What it started ends with this process,
-/// however that ends.
+/// Runs a build command in the folder `here` and returns the path of `program`, which is relative
+/// to that folder. The build's processes never outlive this process.
 ///
 /// # Errors
-/// Where it fails, takes too long, or makes no such program; in words.
+/// Returns a message if the build fails, times out, or does not produce the program.
 pub fn built_by(
     spawner: &Spawner,
     words: &[String],
@@ -37,15 +37,17 @@ pub fn built_by(
     here: &Path,
 ) -> Result<PathBuf, String> {
     let failed = |why: String| format!("[build] `{}` {why}", words.join(" "));
-    // It has no name, so that nothing is left of it.
-    let mut output =
-        tempfile::tempfile().map_err(|error| failed(format!("has no log: {error}")))?;
+    // An unnamed file, so that nothing is left behind.
+    let mut output = tempfile::tempfile()
+        .map_err(|error| failed(format!("could not create its log file: {error}")))?;
     let how = run(spawner, words, here, &output, within)
-        .map_err(|error| failed(format!("did not start: {error}")))?;
+        .map_err(|error| failed(format!("could not be started: {error}")))?;
     if !how.starts_with("exit code 0") {
         let mut said = Vec::new();
         let read = output.rewind().and_then(|()| output.read_to_end(&mut said));
-        read.map_err(|error| failed(format!("ended with {how}; its log: {error}")))?;
+        read.map_err(|error| {
+            failed(format!("ended with {how}, and its log could not be read: {error}"))
+        })?;
         let said = String::from_utf8_lossy(&said).into_owned();
         let lines: Vec<&str> = said.lines().collect();
         let last = lines[lines.len().saturating_sub(LINES_SHOWN)..].join("\n  ");
@@ -54,11 +56,14 @@ pub fn built_by(
     let program = here.join(program);
     match program.is_file() {
         true => Ok(program),
-        false => Err(failed(format!("made no {}", program.display()))),
+        false => Err(failed(format!(
+            "succeeded, but did not produce {}; check `program` under [build]",
+            program.display()
+        ))),
     }
 }
 
-/// How it ended.
+/// Runs a command and returns how it ended, such as `exit code 0`.
 fn run(
     spawner: &Spawner,
     words: &[String],
@@ -76,7 +81,8 @@ fn run(
     spawner.run(&launch, within)
 }
 
-/// The minor version of etcd that a program is, 3.4 as `(3, 4)`; `None`: it is another one, or does not say.
+/// The major and minor version of an etcd binary, such as `(3, 4)`, or `None` if the program is not
+/// etcd.
 pub(super) fn etcd_version(spawner: &Spawner, program: &Path) -> Option<(u32, u32)> {
     let mut output = tempfile::tempfile().ok()?;
     let words = [program.display().to_string(), "--version".to_owned()];
@@ -101,7 +107,7 @@ mod tests {
         let description = read("x.toml", &text, &|_| None).unwrap_or_else(|flaw| panic!("{flaw}"));
         let folder = tempfile::tempdir().unwrap();
         let written = description.build.unwrap();
-        // A shell becomes the program, in the place of this tool.
+        // A shell stands in for `whitewater exec-node`.
         let spawner = Spawner::through(&["sh", "-c", "shift 3; exec \"$@\""]).unwrap();
         build(&spawner, &written, folder.path())
     }
@@ -126,9 +132,9 @@ mod tests {
                 "command = ['sh', '-c', 'echo no such header >&2; exit 2']\nprogram = 'out'",
                 "exit code 2:\n  no such header",
             ),
-            ("command = 'true'\nprogram = 'out'", "made no /"),
+            ("command = 'true'\nprogram = 'out'", "did not produce /"),
             ("command = 'no-such-make'\nprogram = 'out'", "not found"),
-            ("command = 'sleep 60'\nprogram = 'out'\ntimeout = '50ms'", "nothing within 0.05 s"),
+            ("command = 'sleep 60'\nprogram = 'out'\ntimeout = '50ms'", "a timeout after 0.05 s"),
         ] {
             let error = built(rest).unwrap_err();
             assert!(error.contains(says), "{error}");

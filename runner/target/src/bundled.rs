@@ -1,4 +1,4 @@
-//! The bundled server as a target: `whitewater server`, of this executable or of another build.
+//! The bundled server as a target: `whitewater server`, from this executable or another build.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -17,22 +17,21 @@ use super::{
 };
 use whitewater_processes::{Launch, OWN_PROGRAM, server_arguments};
 
-/// A connection that is not made by then is not going to be; short, so that a client of a dead node
-/// moves on.
+/// Short, so that a client of a dead node moves on quickly.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How long a node may take to stop when asked politely.
+/// How long a node may take to shut down after SIGTERM.
 const STOP_WITHIN: Duration = Duration::from_secs(5);
 
-/// Votes on loopback are in within a tick; what a busy machine adds is `LOAD`'s to cover.
+/// On loopback, votes arrive within one tick. Delays on a busy machine are covered by `LOAD`.
 const VOTES_MS: u64 = 10;
-/// A machine that runs other things beside a cluster is at worst so many times slower: a bound that load
-/// alone can break would make a violation out of a slow machine.
+/// The slowdown factor allowed for a busy machine. Without it, machine load alone could cause a
+/// violation.
 const LOAD: u64 = 2;
-/// A client's operation deadline, twice: one to find the leader, one to be answered.
+/// Two operation deadlines: one to find the leader and one to get a response.
 const CLIENT_MS: u64 = 2_000;
 
-/// What the server promises with its default settings.
+/// The server's liveness guarantees with its default settings.
 pub(super) fn promises(nodes: u32) -> Promises {
     let any = std::net::SocketAddr::from(([127, 0, 0, 1], 0));
     let config = whitewater_server::Config::new(1, "", any, std::path::PathBuf::new());
@@ -55,7 +54,7 @@ pub(crate) struct Bundled {
 }
 
 impl Bundled {
-    /// A build of it; this executable where none is named.
+    /// Uses this executable unless `build` names another program.
     pub(crate) fn new(build: Build) -> Self {
         Self { build }
     }
@@ -105,7 +104,7 @@ impl Target for Bundled {
         Launch { program, arguments, environment, ..Launch::into_log(&node.log) }
     }
 
-    /// Its nodes tell clients who leads.
+    /// The nodes redirect clients to the leader, so the client needs no hint.
     fn client(&self, addresses: BTreeMap<u32, SocketAddr>, _leader: LeaderSeen) -> Box<dyn Client> {
         Box::new(BundledClient { addresses, nodes: BTreeMap::new() })
     }
@@ -124,7 +123,7 @@ impl Target for Bundled {
     }
 }
 
-/// A connection that is made when it is first used.
+/// Creates a channel that connects on first use.
 pub(crate) fn lazy(address: SocketAddr) -> Channel {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .expect("a socket address makes a valid URI")
@@ -133,7 +132,7 @@ pub(crate) fn lazy(address: SocketAddr) -> Channel {
     endpoint.connect_lazy()
 }
 
-/// A client's connections, one for each node.
+/// A client with one connection per node.
 struct BundledClient {
     addresses: BTreeMap<u32, SocketAddr>,
     nodes: BTreeMap<u32, Node<Channel>>,
@@ -154,7 +153,7 @@ impl Client for BundledClient {
             let connection = self.nodes.entry(node).or_insert_with(|| Node::new(lazy(*address)));
             let result = connection.ask(request, Some(deadline)).await;
             if let Err(Setback { next: Next::Elsewhere, .. }) = &result {
-                // What stalls a connection may last longer than the fault.
+                // Reconnect, because a connection can stay stalled after the fault has ended.
                 self.nodes.remove(&node);
             }
             result.map(|answer| Answer {
@@ -165,7 +164,7 @@ impl Client for BundledClient {
     }
 }
 
-/// What is asked of every node past the proxies.
+/// Sends status and admin requests directly to the nodes, bypassing the proxies.
 struct BundledAdmin {
     nodes: BTreeMap<u32, Node<Channel>>,
 }
@@ -184,8 +183,8 @@ impl BundledAdmin {
 impl Operator for BundledAdmin {
     fn ask(&self, node: u32, wish: Wish, deadline: Duration) -> Pending<'_, Result<(), String>> {
         Box::pin(async move {
-            // No address: every node was told at its start how it reaches each other one, which is
-            // through its own proxies.
+            // No address is needed: each node was given the proxy addresses of its peers at
+            // startup.
             let done = self.node(node)?.wish(wish, "", Some(deadline)).await;
             done.map_err(|setback| setback.reason)
         })

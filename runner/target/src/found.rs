@@ -1,4 +1,5 @@
-//! The descriptions that come with us, finished ones and those to begin with, and those that a user names by their path.
+//! Finds target files: the built-in targets, the templates for `whitewater init`, and files given
+//! by path.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,11 +10,11 @@ use super::{Build, built};
 use whitewater_checker::text_of;
 use whitewater_processes::Spawner;
 
-/// One that comes with us.
+/// A built-in target.
 struct Finished {
     name: &'static str,
     text: &'static str,
-    /// Programs that it names as files beside it.
+    /// The files that the target file refers to, as name and contents.
     programs: &'static [(&'static str, &'static str)],
 }
 
@@ -49,7 +50,7 @@ pub(super) fn names() -> impl Iterator<Item = &'static str> {
     FINISHED.iter().map(|finished| finished.name)
 }
 
-/// The kinds there are, each with its commented description.
+/// The commented template for each kind of client.
 const KINDS: [(&str, &str); 6] = [
     ("http", include_str!("../kinds/http.toml")),
     ("resp", include_str!("../kinds/resp.toml")),
@@ -59,59 +60,67 @@ const KINDS: [(&str, &str); 6] = [
     ("maelstrom", include_str!("../kinds/maelstrom.toml")),
 ];
 
-/// The names of the kinds.
+/// The kinds of target file for which there is a template.
 pub fn kinds() -> impl Iterator<Item = &'static str> {
     KINDS.iter().map(|(name, _)| *name)
 }
 
-/// The commented description of a kind.
+/// The commented template for one kind of target file.
 pub fn beginning(kind: &str) -> Option<&'static str> {
     KINDS.iter().find(|(name, _)| *name == kind).map(|(_, text)| *text)
 }
 
-/// The description of a name, or of a path that ends in `.toml`.
+/// Loads a built-in target by name, or a target file by a path that ends in `.toml`.
 pub(super) fn find(name: &str, build: &Build) -> Result<Foreign, String> {
     if let Some(finished) = FINISHED.iter().find(|finished| finished.name == name) {
         let file = format!("{name}.toml");
         let description = parsed(&file, finished.text, build)?;
-        let programs =
-            unpacked(finished).map_err(|error| format!("write the programs of {name}: {error}"))?;
+        let programs = unpacked(finished)
+            .map_err(|error| format!("could not unpack the files of target {name}: {error}"))?;
         return Ok(Foreign::new(name, description, programs, build.clone()));
     }
     let path = Path::new(name);
     if path.extension().is_none_or(|extension| !extension.eq_ignore_ascii_case("toml")) {
         let known: Vec<&str> = super::names().collect();
         return Err(format!(
-            "no target `{name}`: known are {}, and files FILE.toml",
+            "unknown target `{name}`: use one of {}, or the path of a .toml target file",
             known.join(", ")
         ));
     }
-    let text = text_of(path).map_err(|error| format!("read {name}: {error}"))?;
+    let text = text_of(path).map_err(|error| format!("could not read {name}: {error}"))?;
     let description = parsed(name, &text, build)?;
-    let path = std::path::absolute(path).map_err(|error| format!("find {name}: {error}"))?;
+    let path = std::path::absolute(path)
+        .map_err(|error| format!("could not resolve the path {name}: {error}"))?;
     let folder = path.parent().unwrap_or(Path::new("/")).to_owned();
     let stem = path.file_stem().map(|stem| stem.to_string_lossy().into_owned()).unwrap_or_default();
     let mut build = build.clone();
     if let (Some(wanted), None) = (&description.build, &build.program) {
-        let spawner = Spawner::new().map_err(|error| format!("start a thread: {error}"))?;
+        let spawner =
+            Spawner::new().map_err(|error| format!("could not start a thread: {error}"))?;
         build.program = Some(built::build(&spawner, wanted, &folder)?);
     }
     Ok(Foreign::new(&stem, description, Programs::beside(&folder), build))
 }
 
-/// Builds the program of a description in a folder that stands for its own: that of another revision.
+/// Runs the `[build]` command of the target file `name` in the folder `here`, typically a checkout
+/// of another revision.
 ///
 /// # Errors
-/// Where it says of no build, or that fails; in words.
+/// Returns a message if the file has no `[build]` section or the build fails.
 pub fn built_in(spawner: &Spawner, name: &str, here: &Path) -> Result<PathBuf, String> {
-    let text = text_of(Path::new(name)).map_err(|error| format!("read {name}: {error}"))?;
+    let text =
+        text_of(Path::new(name)).map_err(|error| format!("could not read {name}: {error}"))?;
     match parsed(name, &text, &Build::default())?.build {
         Some(wanted) if wanted.program.is_absolute() => Err(format!(
-            "[build] program {} is the same file for every revision: name it below the folder of {name}",
+            "[build] program {} is an absolute path, so every revision would use the same file; \
+             make it relative to the folder of {name}",
             wanted.program.display()
         )),
         Some(wanted) => built::build(spawner, &wanted, here),
-        None => Err(format!("{name} has no [build], which says how a revision becomes a program")),
+        None => Err(format!(
+            "{name} has no [build] section; add one with `command` and `program` so that each \
+             revision can be built"
+        )),
     }
 }
 
@@ -121,14 +130,17 @@ fn parsed(name: &str, text: &str, build: &Build) -> Result<Description, String> 
     match (&mut description.client, build.etcd_reads) {
         (Some(Client::Etcd(own)), Some(reads)) => *own = reads,
         (_, Some(_)) => {
-            return Err(format!("--etcd-reads needs [client.etcd], which {name} has not"));
+            return Err(format!(
+                "--etcd-reads applies only to targets with [client.etcd], and {name} has none"
+            ));
         }
         (_, None) => {}
     }
     Ok(description)
 }
 
-/// A folder with the programs, which lives as long as the target and its clients.
+/// Writes the target's files to a temporary folder that lives as long as the target and its
+/// clients.
 fn unpacked(finished: &Finished) -> io::Result<Programs> {
     let folder = tempfile::Builder::new().prefix("whitewater-target-").tempdir()?;
     for (name, text) in finished.programs {
@@ -152,7 +164,7 @@ mod tests {
         }
     }
 
-    /// Lines as the servers write them: what breaks them, and what they mend after a kill.
+    /// Real log lines: some report corruption, others a routine repair after a crash.
     #[test]
     fn a_damage_is_told_from_a_repair() {
         for (name, line, is_panic) in [
@@ -199,12 +211,12 @@ mod tests {
     #[test]
     fn a_name_that_is_none_is_answered_with_those_that_are() {
         let error = find("etdc", &Build::default()).unwrap_err();
-        assert!(error.contains("no target `etdc`: known are bundled, etcd"), "{error}");
+        assert!(error.contains("unknown target `etdc`: use one of bundled, etcd"), "{error}");
         let error = find("/nowhere/x.toml", &Build::default()).unwrap_err();
         assert!(error.contains("read /nowhere/x.toml"), "{error}");
     }
 
-    /// A line that is commented out, and is no prose.
+    /// Uncomments the TOML lines of a template and leaves its prose alone.
     fn uncommented(text: &str) -> String {
         let is_key = |line: &str| {
             let word = line.split(['=', ' ']).next().unwrap_or_default();

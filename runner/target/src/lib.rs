@@ -1,8 +1,9 @@
-//! What can be tested: how to start a node of it, and how to talk to it.
+//! Servers under test: how to start their nodes and how to talk to them.
 //!
-//! Nothing outside this module asks which target it is. A target says what an answer *means* (did the
-//! command take effect, can it still?); retrying, redirecting and recording are the client's work.
-//! The words for requests and answers are those of the bundled server's client library.
+//! Code outside this crate does not need to know which target it is testing. A target classifies
+//! each response: did the operation take effect, and can it still do so? Retries, redirects and
+//! recording are left to the workload's client. The request and response types come from the
+//! bundled server's client library.
 
 mod built;
 mod bundled;
@@ -24,7 +25,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use whitewater_checker::Promises;
-/// The one target that writes journals.
+/// The name of the bundled server, the only target that writes journals.
 pub use whitewater_checker::target::BUNDLED;
 pub use whitewater_checker::target::{Promised, Reads};
 pub use whitewater_client::{
@@ -40,34 +41,34 @@ pub use node::{NodeSetup, Place, Preparation, Step};
 pub use profile::{Manner, Offer, Offers, Profile, Readiness, Tells};
 use whitewater_processes::{Launch, Spawner};
 
-/// The names a user may ask for, beside the path of a description.
+/// The names of the built-in targets.
 pub fn names() -> impl Iterator<Item = &'static str> {
     std::iter::once(BUNDLED).chain(found::names())
 }
 
-/// Which build of a server is tested, and how it is started.
+/// Selects the build of a server to test, and extra settings for its nodes.
 #[derive(Clone, Debug, Default)]
 pub struct Build {
-    /// The executable; `None`: the one that belongs to the target.
+    /// The executable, or `None` for the target's default.
     pub program: Option<PathBuf>,
-    /// Another executable, as which nodes are started that a fault has swapped.
+    /// A second executable, which nodes run after a `swap` fault.
     pub other: Option<PathBuf>,
-    /// The bug seeded into it.
+    /// The mutant to enable.
     pub mutant: Option<String>,
-    /// Arguments passed on to every node.
+    /// Extra arguments for every node.
     pub arguments: Vec<OsString>,
-    /// Those of one node each, in turn.
+    /// Extra arguments per node, assigned round-robin.
     pub arguments_each: Vec<Vec<OsString>>,
-    /// What is set in the environment of every node.
+    /// Extra environment variables for every node.
     pub environment: Vec<(OsString, OsString)>,
-    /// What reads over etcd's own protocol ask for, instead of what a description says.
+    /// Overrides the `reads` setting of `[client.etcd]`.
     pub etcd_reads: Option<EtcdReads>,
 }
 
-/// The target a user asks for.
+/// Loads a built-in target by name, or a target file by path.
 ///
 /// # Errors
-/// Where there is none of that name; in words.
+/// Returns a message if there is no such target, or its file is invalid.
 pub fn by_name(name: &str, build: &Build) -> Result<Arc<dyn Target>, String> {
     match name {
         BUNDLED => Ok(Arc::new(Bundled::new(build.clone()))),
@@ -75,54 +76,59 @@ pub fn by_name(name: &str, build: &Build) -> Result<Arc<dyn Target>, String> {
     }
 }
 
-/// What a target promises beyond safety, where that is known.
+/// The liveness guarantees of a target, if they are known.
 pub fn promises(name: &str, nodes: u32) -> Option<Promises> {
     (name == BUNDLED).then(|| bundled::promises(nodes))
 }
 
-/// A future behind a trait object.
+/// A boxed future, as returned by trait objects.
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// A kind of server under test.
 pub trait Target: Send + Sync {
-    /// The name a user asks for.
+    /// The name shown in reports.
     fn name(&self) -> &str;
 
-    /// What it can do, and what it promises.
+    /// Its capabilities and guarantees.
     fn profile(&self) -> Profile;
 
-    /// Where a key of its description stands, `store.toml, line 3`; `None` where it is not written, or nothing is.
+    /// The location of a key in the target file, such as `store.toml, line 3`. Returns `None` if
+    /// the key is not set or the target has no file.
     fn place_of(&self, _key: &str) -> Option<String> {
         None
     }
 
-    /// The minor version that a program is, where a cluster whose members all had one takes no older one back.
+    /// The major and minor version of `program`, for servers that cannot be downgraded once all
+    /// members were upgraded.
     fn minor_version(&self, _spawner: &Spawner, _program: &Path) -> Option<(u32, u32)> {
         None
     }
 
-    /// The command line of a node.
+    /// The command that starts a node.
     fn launch(&self, node: &NodeSetup) -> Launch;
 
-    /// What is done before a node's first start.
+    /// The files to write and commands to run before a node's first start.
     fn prepare(&self, _node: &NodeSetup) -> Preparation {
         Preparation::default()
     }
 
-    /// Commands to run for a node then, one after the other.
+    /// The commands to run for a node at `step`, in order.
     fn step(&self, _step: Step, _node: &NodeSetup) -> Vec<Launch> {
         Vec::new()
     }
 
-    /// A client of its own, with its own connections and session. `addresses`: how it reaches each node's first port.
+    /// Creates a client with its own connections and session. `addresses` says where it reaches
+    /// each node's client port.
     fn client(&self, addresses: BTreeMap<u32, SocketAddr>, leader: LeaderSeen) -> Box<dyn Client>;
 
-    /// The same, of nodes that speak on their standard input and output; `None`: they do not.
+    /// Creates a client for nodes that communicate over stdin and stdout. Returns `None` for other
+    /// targets.
     fn wired_client(&self, _wire: Box<dyn Wire>, _leader: LeaderSeen) -> Option<Box<dyn Client>> {
         None
     }
 
-    /// Makes a status of what nodes on standard input and output tell each other; `None`: nothing is said of how.
+    /// Derives node status from the messages between stdin/stdout nodes. Returns `None` unless the
+    /// target file has `[status.wire]`.
     fn listener(&self) -> Option<Arc<dyn Listener>> {
         None
     }
@@ -136,33 +142,33 @@ pub trait Target: Send + Sync {
         Vec::new()
     }
 
-    /// Asks nodes about themselves; `None` where they do not tell.
+    /// Creates the status probe. Returns `None` if the nodes do not report their status.
     fn probe(&self, nodes: &BTreeMap<u32, NodeSetup>) -> Option<Arc<dyn Probe>>;
 
-    /// The arguments that make a node take a snapshot every so many entries; `None` where that cannot
-    /// be set.
+    /// The arguments that make a node take a snapshot every `entries` entries, if the server has
+    /// such a setting.
     fn snapshot_arguments(&self, _entries: u64) -> Option<Vec<OsString>> {
         None
     }
 
-    /// Asks nodes for changes of who leads and who belongs; `None` where the target has no such
-    /// requests, so that faults made of them cannot be asked for.
+    /// Creates the admin client for leadership transfers and membership changes. Returns `None` if
+    /// the target does not support them, which rules out the faults that need them.
     fn operator(&self, _addresses: BTreeMap<u32, SocketAddr>) -> Option<Arc<dyn Operator>> {
         None
     }
 }
 
-/// Who leads, as far as it was seen last: for clients that cannot be told by the node they ask.
+/// The last known leader, shared with clients of servers that do not redirect.
 #[derive(Clone, Debug, Default)]
 pub struct LeaderSeen(Arc<AtomicU32>);
 
 impl LeaderSeen {
-    /// The node that was seen to lead last; `None`: nobody was.
+    /// The node last seen as leader, if any.
     pub fn node(&self) -> Option<u32> {
         Some(self.0.load(Ordering::Relaxed)).filter(|node| *node != 0)
     }
 
-    /// Notes who leads.
+    /// Records the current leader.
     pub fn note(&self, node: u32) {
         self.0.store(node, Ordering::Relaxed);
     }
@@ -170,7 +176,7 @@ impl LeaderSeen {
 
 /// A client's connections to the cluster.
 pub trait Client: Send {
-    /// Sends a request to a node, which may take that long, and waits for its answer.
+    /// Sends a request to a node and waits up to `deadline` for the response.
     fn ask(
         &mut self,
         node: u32,
@@ -179,11 +185,11 @@ pub trait Client: Send {
     ) -> Pending<'_, Result<Answer, Setback>>;
 }
 
-/// The way to nodes that speak on their standard input and output, which is not an address: carries the bodies of Maelstrom's
-/// messages between a client and nodes.
+/// Carries Maelstrom message bodies between a client and nodes that communicate over stdin and
+/// stdout.
 pub trait Wire: Send {
-    /// Sends a body to a node and waits for the one that answers it. `msg_id` and `in_reply_to` are not the caller's
-    /// business.
+    /// Sends a message body to a node and waits for the reply. The implementation handles `msg_id`
+    /// and `in_reply_to`.
     fn ask(
         &mut self,
         node: u32,
@@ -192,49 +198,49 @@ pub trait Wire: Send {
     ) -> Pending<'_, Result<serde_json::Value, Unanswered>>;
 }
 
-/// Why there is no answer.
+/// A request that got no response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unanswered {
-    /// Whether the node may have read what was sent.
+    /// Whether the node may have received the request.
     pub is_sent: bool,
-    /// In words.
+    /// The reason, for people.
     pub reason: String,
 }
 
-/// Asks nodes about themselves, past every proxy.
+/// Queries nodes directly, bypassing the proxies.
 pub trait Probe: Send + Sync {
-    /// One node's status; an error in words where it gives none.
+    /// Returns a node's status, or a message that says why it is unavailable.
     fn status(&self, node: u32, deadline: Duration) -> Pending<'_, Result<NodeStatus, String>>;
 
-    /// What a node has, where that is no part of its status; `None`: nobody tells.
+    /// Returns a node's state hash if that needs a separate request, and `None` otherwise.
     fn state(&self, _: u32, _: Duration) -> Pending<'_, Result<Option<StateSeen>, String>> {
         Box::pin(std::future::ready(Ok(None)))
     }
 
-    /// Whether nodes are not asked, but heard when they speak: one that has ended may still seem to answer then.
+    /// Whether the status is derived from observed messages. If so, a node that has just exited may
+    /// still appear to respond.
     fn is_overheard(&self) -> bool {
         false
     }
 }
 
-/// What a node has.
+/// A summary of a node's state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StateSeen {
-    /// Stands for it.
+    /// A hash of the state.
     pub hash: String,
-    /// How much it has applied; 0: that is not told.
+    /// The applied index, or 0 if the node does not report it.
     pub at: u64,
 }
 
-/// Hears what nodes tell each other, and makes their status of it.
+/// Derives node status from the messages between nodes.
 pub trait Listener: Probe + std::fmt::Debug {
-    /// A node sent this to another one.
+    /// Called for each message that node `from` sends to another node.
     fn heard(&self, from: u32, body: &serde_json::Value);
 }
 
-/// Asks nodes for changes, past every proxy.
+/// Sends admin requests directly to the nodes, bypassing the proxies.
 pub trait Operator: Send + Sync {
-    /// Asks a node; the reason in words where it did not say that it is done, which then may still
-    /// happen.
+    /// Sends an admin request to a node. After an error, the request may still take effect.
     fn ask(&self, node: u32, wish: Wish, deadline: Duration) -> Pending<'_, Result<(), String>>;
 }

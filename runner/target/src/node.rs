@@ -1,4 +1,4 @@
-//! What a node has to know to start, and what must be done before its first start.
+//! The addresses, paths and setup steps that a node needs in order to start.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -7,28 +7,28 @@ use std::sync::Arc;
 
 use whitewater_processes::Launch;
 
-/// Where a node lives.
+/// A node's IP address and ports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
-    /// Its address.
+    /// The IP address.
     pub host: IpAddr,
-    /// Its ports, by name, in the order in which its target declares them: the first is the clients'.
+    /// The named ports, in the order of the target file. Clients use the first.
     pub ports: Vec<(String, u16)>,
 }
 
 impl Place {
-    /// Where clients reach it.
+    /// The address that clients connect to.
     pub fn clients(&self) -> SocketAddr {
         SocketAddr::new(self.host, self.ports.first().map_or(0, |(_, port)| *port))
     }
 
-    /// The port of a name.
+    /// Looks up a port by name.
     pub fn port(&self, name: &str) -> Option<u16> {
         self.ports.iter().find(|(own, _)| own == name).map(|(_, port)| *port)
     }
 }
 
-/// For tests: nodes from 1 on, at addresses that begin so, each with these ports.
+/// Test nodes numbered from 1, at addresses that start with `net`, all with the same ports.
 #[cfg(test)]
 pub(crate) fn places(net: &str, nodes: u32, ports: &[(&str, u16)]) -> BTreeMap<u32, Place> {
     let ports: Vec<_> = ports.iter().map(|(name, port)| ((*name).to_owned(), *port)).collect();
@@ -36,33 +36,35 @@ pub(crate) fn places(net: &str, nodes: u32, ports: &[(&str, u16)]) -> BTreeMap<u
     (1..=nodes).map(|node| (node, Place { host: host(node), ports: ports.clone() })).collect()
 }
 
-/// Everything a node has to know to start.
+/// Everything needed to start a node.
 #[derive(Clone, Debug)]
 pub struct NodeSetup {
-    /// Its number, from 1.
+    /// The node number, from 1.
     pub number: u32,
-    /// The cluster's name, one per run: a stray node of another run is refused.
+    /// A cluster name that is unique to the run, so that stray nodes of other runs are rejected.
     pub cluster_id: String,
-    /// Where every node lives, this one as well.
+    /// The addresses of all nodes, including this one.
     pub places: Arc<BTreeMap<u32, Place>>,
-    /// Where it reaches each other node's first port.
+    /// The address at which this node reaches the first port of each other node.
     pub peers: BTreeMap<u32, SocketAddr>,
-    /// Its data folder.
+    /// The data folder.
     pub data_dir: PathBuf,
-    /// Its trace file, where one is wanted and the server writes such.
+    /// The trace file, for servers that write one.
     pub trace: Option<PathBuf>,
-    /// Its log file.
+    /// The log file.
     pub log: PathBuf,
-    /// Its journals' file, where they are wanted and the server writes such; each start gets its own.
+    /// The journal path, if journals are enabled and the server writes them. Each start gets its
+    /// own file.
     pub journal: Option<PathBuf>,
-    /// Start with no members, to be added to a running cluster: its disk was emptied.
+    /// Whether the node's disk was wiped, so that it must start without members and be added to the
+    /// running cluster.
     pub joins: bool,
-    /// It never ran before.
+    /// Whether the node has never run before.
     pub is_first_start: bool,
 }
 
 impl NodeSetup {
-    /// Of a node that never ran, and reaches the others where they live.
+    /// The setup for a node's first start, with direct connections to its peers.
     pub fn first(
         number: u32,
         cluster_id: &str,
@@ -85,39 +87,40 @@ impl NodeSetup {
         }
     }
 
-    /// Where it lives itself.
+    /// This node's own address and ports.
     pub fn place(&self) -> &Place {
-        self.places.get(&self.number).expect("every node of a cluster has its place")
+        self.places.get(&self.number).expect("every node of a cluster has an address")
     }
 }
 
-/// What is done before a node's first start.
+/// The work to do before a node's first start.
 #[derive(Clone, Debug, Default)]
 pub struct Preparation {
-    /// Files to write, each with what is in it.
+    /// The files to write, as path and contents.
     pub files: Vec<(PathBuf, String)>,
-    /// Commands to run one after the other, each to its end.
+    /// The commands to run, one after the other.
     pub commands: Vec<Launch>,
 }
 
-/// When commands of a target are run, beside those of [`Preparation`].
+/// The points at which a target's setup commands run, in addition to [`Preparation`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Step {
-    /// Once all nodes are ready for the first time, for the first of them.
+    /// For the first node, when all nodes are ready for the first time.
     Setup,
-    /// After that for every other node, in turn.
+    /// For each other node in turn, after `Setup`.
     JoinAfter,
-    /// After every start of a node, once it is ready; at first when it has been set up or has joined.
+    /// After every start of a node, once it is ready. At the first start, this follows `Setup` or
+    /// `JoinAfter`.
     AfterStart,
-    /// When all have joined, for the first node.
+    /// For the first node, after all nodes have joined.
     SetupLast,
 }
 
 impl Step {
-    /// All there are.
+    /// All steps.
     pub const ALL: [Step; 4] = [Step::Setup, Step::JoinAfter, Step::AfterStart, Step::SetupLast];
 
-    /// Its key in a description.
+    /// The step's key in a target file.
     pub fn key(self) -> &'static str {
         match self {
             Step::Setup => "setup",

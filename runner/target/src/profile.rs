@@ -1,4 +1,4 @@
-//! What a target can do and what it promises, as far as a run has to know it beforehand.
+//! The capabilities and guarantees of a target, which a run needs to know before it starts.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,29 +10,30 @@ use whitewater_processes::{Ports, Reservation};
 use crate::node::Place;
 use crate::template::split_offset;
 
-/// What is known of a target before it is started.
+/// The static properties of a target.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Profile {
-    /// Its ports, by name; clients use the first.
+    /// The port names. Clients use the first. Derived ports, such as `http+10000`, come last.
     pub ports: Vec<String>,
-    /// Whether no port number may be used by two nodes: where a node may bind every address.
+    /// Whether each node needs its own port numbers, because it may bind 0.0.0.0.
     pub ports_apart: bool,
-    /// The changes that its clients can ask for.
+    /// The operations that its clients support.
     pub offers: Offers,
-    /// What its nodes say of themselves.
+    /// The fields that its nodes report in their status.
     pub tells: Tells,
-    /// What may be held against it.
+    /// The guarantees that it is checked against.
     pub promised: Promised,
-    /// How its nodes are started, awaited and stopped.
+    /// How its nodes are started and stopped.
     pub manner: Manner,
-    /// Whether its nodes write traces, by which the rules of the protocol are checked.
+    /// Whether its nodes write traces, from which the Raft invariants are checked.
     pub traces: bool,
-    /// Regular expressions of what a node logs only where it is broken.
+    /// Regular expressions for log lines that indicate a bug in the server.
     pub panics: Vec<String>,
 }
 
 impl Profile {
-    /// The ports of its nodes, from this one on. Who binds one port of its own address shares its number with all others.
+    /// The port layout for its nodes, starting at `first`. Nodes that bind only their own address
+    /// all use the same number.
     pub fn ports_from(&self, first: u16) -> Ports {
         if !self.ports_apart {
             return Ports::same(first);
@@ -46,40 +47,40 @@ impl Profile {
         derived.into_iter().fold(Ports::apart(first, own), derive)
     }
 
-    /// Where a node of it lives.
+    /// The address and ports of a node within a reservation.
     pub fn place(&self, reservation: &Reservation, node: u32) -> Place {
         let ports = self.ports.iter().cloned().zip(reservation.ports(node)).collect();
         Place { host: reservation.block.node(node), ports }
     }
 }
 
-/// An operation that a client may offer.
+/// An operation that a client may support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Offer {
     /// Reads a key.
     Read,
     /// Sets a key.
     Write,
-    /// Sets a key where it holds a value.
+    /// Sets a key if it holds an expected value.
     Cas,
     /// Appends to a key.
     Append,
-    /// Puts an element into a set.
+    /// Adds an element to a set.
     Add,
-    /// Adds a number to a sum.
+    /// Adds a number to a counter.
     Increment,
-    /// Puts an element into a queue.
+    /// Adds an element to a queue.
     Enqueue,
-    /// Takes an element out of a queue.
+    /// Removes an element from a queue.
     Dequeue,
-    /// Takes a lock.
+    /// Acquires a lock.
     Acquire,
-    /// Gives a lock back.
+    /// Releases a lock.
     Release,
 }
 
 impl Offer {
-    /// All there are, as they stand in a file and in a shim's requests.
+    /// All operations, with their names in target files and shim requests.
     pub(crate) const ALL: [(&'static str, Offer); 10] = [
         ("read", Offer::Read),
         ("write", Offer::Write),
@@ -93,80 +94,82 @@ impl Offer {
         ("release", Offer::Release),
     ];
 
-    /// As it stands in a file.
+    /// The name used in target files.
     pub fn name(self) -> &'static str {
         Self::ALL.iter().find(|(_, offer)| *offer == self).map_or("", |(name, _)| name)
     }
 
-    /// Whether its answer is a value, or that there is none.
+    /// Whether the operation returns a value, which may be absent.
     pub(crate) fn has_value(self) -> bool {
         matches!(self, Offer::Read | Offer::Dequeue)
     }
 }
 
-/// What clients can ask for, beside a write and a read, which every target has.
+/// The operations that clients support in addition to read and write.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Offers(BTreeSet<Offer>);
 
-/// What a node's status tells. Nothing of it: nodes have none, or are not asked.
+/// The fields that a node's status contains. The default, none, means that nodes are not polled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tells {
-    /// Whether it leads.
+    /// Whether the node is the leader.
     pub leads: bool,
-    /// Which node it takes for the leader.
+    /// Which node it believes is the leader.
     pub leader: bool,
-    /// Its term.
+    /// The current term.
     pub term: bool,
-    /// Terms and leaders of several Raft groups, so that there is no one term.
+    /// The terms and leaders of several Raft groups, instead of a single term.
     pub groups: bool,
-    /// All that in its log, which may name a term before that is on disk.
+    /// The status comes from the node's log file, which may show a term before it is durable.
     pub in_log: bool,
-    /// How far it has committed and applied its log.
+    /// The commit index and the applied index.
     pub applied: bool,
-    /// Where, as a table of its description is called: `http` is `[status.http]`. Empty: by a protocol of its own.
+    /// The source, named as in the target file: `http` means `[status.http]`. Empty for the bundled
+    /// server's own protocol.
     pub source: &'static str,
 }
 
-/// How nodes are started, awaited and stopped.
+/// How nodes are started, polled and stopped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manner {
-    /// Nodes speak Maelstrom's protocol on their standard input and output: whoever starts them carries their messages,
-    /// and they have no ports.
+    /// Nodes speak the Maelstrom protocol over stdin and stdout. They have no ports, and the runner
+    /// routes their messages.
     pub is_wired: bool,
-    /// Each node is started once the one before is ready.
+    /// Each node is started only after the previous one is ready.
     pub one_by_one: bool,
-    /// When a node counts as ready.
+    /// The readiness check.
     pub ready: Readiness,
-    /// How long a node may take until then, and the cluster until it serves.
+    /// The time limit for a node to become ready, and for the cluster to start serving.
     pub ready_within: Duration,
-    /// The signal by which a node is asked to stop.
+    /// The signal that asks a node to shut down.
     pub stop: Signal,
-    /// How long it may take to stop.
+    /// The time limit for shutting down.
     pub stop_within: Duration,
-    /// How long the cluster usually takes to have a leader again.
+    /// The typical time to elect a new leader.
     pub election: Duration,
-    /// How often a node is asked for its status.
+    /// The interval between status polls.
     pub poll_every: Duration,
 }
 
-/// When a node counts as ready. Whatever it is, a run begins with a first acknowledged write.
+/// How to detect that a node is ready. In addition, a run always waits for a first acknowledged
+/// write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Readiness {
-    /// When its clients' port takes a connection.
+    /// Its client port accepts a connection.
     Listens,
-    /// When its log has a line that this regular expression finds.
+    /// A line of its log matches this regular expression.
     Logs(String),
-    /// When a request by HTTP for this path is answered with this status.
+    /// An HTTP GET returns the expected status.
     Answers {
-        /// `/health`.
+        /// The path, such as `/health`.
         path: String,
-        /// `200`.
+        /// The expected status, such as 200.
         status: u16,
     },
 }
 
 impl Offers {
-    /// Whether clients can ask for this.
+    /// Whether clients support an operation.
     pub fn has(&self, offer: Offer) -> bool {
         matches!(offer, Offer::Read | Offer::Write) || self.0.contains(&offer)
     }
@@ -179,7 +182,7 @@ impl FromIterator<Offer> for Offers {
 }
 
 impl Tells {
-    /// Nodes that tell all of it.
+    /// A status with all fields of a single Raft group.
     pub const ALL: Tells = Tells {
         leads: true,
         leader: true,
@@ -190,7 +193,7 @@ impl Tells {
         source: "",
     };
 
-    /// Whether nodes tell anything.
+    /// Whether nodes report any status at all.
     pub fn anything(self) -> bool {
         self != Tells::default()
     }

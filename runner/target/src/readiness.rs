@@ -1,4 +1,4 @@
-//! Whether a node is ready, as its target says that this is seen.
+//! Checks whether a node is ready.
 
 use std::time::Duration;
 
@@ -9,16 +9,16 @@ use tokio::time::timeout;
 
 use super::{NodeSetup, Readiness};
 
-/// One look takes at most this.
+/// The time limit for one check.
 const LOOK: Duration = Duration::from_millis(500);
-/// The beginning of an answer by HTTP, which has its status.
+/// Enough of an HTTP response to include the status code.
 const STATUS_LINE_BYTES: u64 = 64;
 
 impl Readiness {
-    /// Looks once.
+    /// Checks once whether the node is ready.
     ///
     /// # Errors
-    /// What was seen instead, in words.
+    /// Returns a message that describes why it is not.
     pub async fn look(&self, node: &NodeSetup) -> Result<(), String> {
         match self {
             Readiness::Listens => listens(node).await.map(|_| ()),
@@ -33,7 +33,7 @@ async fn listens(node: &NodeSetup) -> Result<TcpStream, String> {
     match timeout(LOOK, TcpStream::connect(address)).await {
         Ok(Ok(stream)) => Ok(stream),
         Ok(Err(error)) => Err(format!("connect to {address}: {error}")),
-        Err(_) => Err(format!("connect to {address}: no answer within {LOOK:?}")),
+        Err(_) => Err(format!("connect to {address}: no response within {LOOK:?}")),
     }
 }
 
@@ -42,7 +42,7 @@ async fn logs(wanted: &str, node: &NodeSetup) -> Result<(), String> {
     let text = tokio::fs::read(&node.log).await.unwrap_or_default();
     match String::from_utf8_lossy(&text).lines().any(|line| regex.is_match(line)) {
         true => Ok(()),
-        false => Err(format!("no line of {} is like `{wanted}`", node.log.display())),
+        false => Err(format!("no line of {} matches `{wanted}`", node.log.display())),
     }
 }
 
@@ -59,11 +59,11 @@ async fn answers(path: &str, status: u16, node: &NodeSetup) -> Result<(), String
     let line = match timeout(LOOK, exchange).await {
         Ok(Ok(text)) => text.lines().next().unwrap_or_default().to_owned(),
         Ok(Err(error)) => return Err(format!("GET {path}: {error}")),
-        Err(_) => return Err(format!("GET {path}: no answer within {LOOK:?}")),
+        Err(_) => return Err(format!("GET {path}: no response within {LOOK:?}")),
     };
     match line.split_whitespace().nth(1) == Some(status.to_string().as_str()) {
         true => Ok(()),
-        false => Err(format!("GET {path} was answered with “{line}”, not with {status}")),
+        false => Err(format!("GET {path} returned “{line}”, expected status {status}")),
     }
 }
 

@@ -1,8 +1,8 @@
-"""A key-value server over HTTP that is as small as one can be: the first node keeps everything, on disk.
+"""A minimal key-value server over HTTP. The first node stores all data on disk.
 
     minimal.py NUMBER FOLDER HOST:PORT,HOST:PORT,...
 
-Other nodes pass requests on to it. There is no election: while the first node is away, nothing is answered.
+The other nodes forward requests to it. There are no elections, so it is unavailable while the first node is down.
 """
 
 import http.client
@@ -13,11 +13,11 @@ import socketserver
 import sys
 import threading
 
-WITHIN = 2  # seconds for the first node to answer another
+WITHIN = 2  # timeout in seconds for a forwarded request
 
 
 class Store:
-    """Values, and a file of all changes that is on disk before a change is answered."""
+    """The values, backed by a log file that is synced before each write is acknowledged."""
 
     def __init__(self, folder):
         os.makedirs(folder, exist_ok=True)
@@ -27,7 +27,7 @@ class Store:
             with open(path, "rb") as changes:
                 for line in changes:
                     if not line.endswith(b"\n"):
-                        break  # cut off by a crash, and never answered
+                        break  # torn by a crash, so it was never acknowledged
                     self.values.update(json.loads(line))
                     whole += len(line)
         self.changes = open(path, "ab")
@@ -55,7 +55,7 @@ class Store:
 
 class Handler(http.server.BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
-    store = None  # on the first node
+    store = None  # set only on the first node
     first = None
 
     def handle_any(self):

@@ -1,10 +1,10 @@
-"""Between Whitewater and a NATS key-value bucket: requests on stdin, answers on stdout, a JSON object a line.
+"""The shim for a NATS key-value bucket. Reads requests from stdin and writes responses to stdout, as JSON lines.
 
-    nats_shim.py BUCKET               answers requests
-    nats_shim.py BUCKET HOST:PORT...  makes the bucket, once the servers can, with a replica on each of them
+    nats_shim.py BUCKET               serves requests
+    nats_shim.py BUCKET HOST:PORT...  creates the bucket with one replica per server, retrying until they are ready
 
-One connection for each node, opened when it is first needed and again after an error. What was not sent is told with
-error 11, what may have been with 13: the difference is all that a shim has to be careful about.
+There is one connection per node, opened on first use and reopened after an error. Error 11 means that a request was not
+sent, and 13 that it may have been. Getting this distinction right is the main job of a shim.
 """
 
 import base64
@@ -14,13 +14,13 @@ import socket
 import sys
 import time
 
-WITHIN = 1.5  # seconds for the server to answer
-# Another value is there; or another write is under way, whose outcome is not waited for (2.11.10, 2.12 and later).
+WITHIN = 1.5  # request timeout in seconds
+# The key has another value, or (since 2.11.10 and 2.12) another write to it is still in progress.
 WRONG_LAST_SEQUENCE = 10071, 10164
 NO_MESSAGE = 10037
 REPLICAS_MAX = 5
-OTHER_WITHIN = 0.2  # seconds for another server that takes itself for the leader
-MADE_WITHIN = 25  # seconds for the servers to find each other
+OTHER_WITHIN = 0.2  # seconds to wait for a response from a second leader
+MADE_WITHIN = 25  # seconds to wait for the cluster to form
 NOT_SENT, UNKNOWN, MISMATCH = 11, 13, 22
 
 
@@ -31,7 +31,7 @@ class Failed(Exception):
 
 
 class Connection:
-    """NATS' text protocol, as far as requests with replies need it."""
+    """The part of the NATS text protocol that request-reply needs."""
 
     def __init__(self, address):
         host, port = address.rsplit(":", 1)
@@ -39,7 +39,7 @@ class Connection:
         self.file = self.socket.makefile("rb")
         self.inbox, self.count = "_INBOX." + os.urandom(8).hex(), 0
         if not self.file.readline().startswith(b"INFO"):
-            raise OSError("this is not NATS")
+            raise OSError("the server does not speak the NATS protocol")
         options = {"verbose": False, "pedantic": False, "headers": True, "no_responders": True}
         self.send(f"CONNECT {json.dumps(options)}\r\nSUB {self.inbox}.* 1\r\nPING\r\n".encode())
         while True:
@@ -54,7 +54,7 @@ class Connection:
         self.socket.sendall(data)
 
     def request(self, subject, content, headers=()):
-        """Sends, and returns the headers and the content of the reply."""
+        """Sends a request and returns the headers and the body of the reply."""
         self.count += 1
         reply = f"{self.inbox}.{self.count}"
         if headers:
@@ -69,7 +69,7 @@ class Connection:
                 return got[1], got[2]
 
     def other(self):
-        """Another answer to the last request; None: there is none in time, and nothing more can be read."""
+        """Returns a second reply to the last request, or None after a timeout, which makes the connection unusable."""
         self.socket.settimeout(OTHER_WITHIN)
         try:
             while True:
@@ -114,7 +114,7 @@ class Bucket:
             self.connections.pop(asked["node"]).socket.close()
             raise Failed(UNKNOWN, str(error) or repr(error))
         if head.startswith(b"NATS/1.0 503"):
-            raise Failed(NOT_SENT, "nobody listens to this subject: there is no leader")
+            raise Failed(NOT_SENT, "no responders: the bucket has no leader")
         return json.loads(reply or b"{}")
 
     def make(self, asked, replicas):
@@ -130,7 +130,7 @@ class Bucket:
         return f"$KV.{self.name}.{key.encode().hex()}"
 
     def get(self, asked):
-        """The value and its sequence; None and 0 where it is absent."""
+        """Returns the value and its sequence number, or None and 0 if the key is absent."""
         last = json.dumps({"last_by_subj": self.subject(asked["key"])}).encode()
         reply = self.ask(asked, f"$JS.API.STREAM.MSG.GET.KV_{self.name}", last)
         error = reply.get("error")
@@ -144,12 +144,12 @@ class Bucket:
         reply = self.ask(asked, self.subject(asked["key"]), value.encode(), headers)
         error = reply.get("error")
         if error and error.get("err_code") in WRONG_LAST_SEQUENCE:
-            # A message reaches every server that takes itself for the leader: one that was deposed refuses what the other stores.
+            # Every server that believes it is the leader gets the message. A deposed one may reject it while the real one stores it.
             other = self.connections[asked["node"]].other()
             if other is None:
                 self.connections.pop(asked["node"]).socket.close()
             if other is None or "error" in other:
-                raise Failed(MISMATCH, "the sequence has moved on")
+                raise Failed(MISMATCH, "the key's sequence number has changed")
             return
         if error or "seq" not in reply:
             raise Failed(UNKNOWN, f"write: {reply}")
@@ -162,10 +162,10 @@ class Bucket:
             return {"ok": True}
         try:
             held, sequence = self.get(asked)
-        except Failed as failed:  # nothing was changed yet
+        except Failed as failed:  # nothing has been written yet
             raise Failed(NOT_SENT, failed.text)
         if held != asked["old"]:
-            # Neither a value nor its absence is told as seen: a deposed leader may have said so.
+            # Do not report the value as observed, because a deposed leader may have served the read.
             return {"error": MISMATCH, "text": f"it held {held or 'nothing'}"}
         self.put(asked, asked["new"], [f"Nats-Expected-Last-Subject-Sequence: {sequence}"])
         return {"ok": True}
@@ -173,14 +173,14 @@ class Bucket:
 
 def make(bucket, addresses):
     if len(addresses) > REPLICAS_MAX:
-        sys.exit(f"NATS keeps a bucket on {REPLICAS_MAX} servers at most, and here are {len(addresses)}: give --nodes 5")
+        sys.exit(f"a NATS bucket has at most {REPLICAS_MAX} replicas, but there are {len(addresses)} nodes; use --nodes 5")
     until = time.monotonic() + MADE_WITHIN
     while True:
         try:
             return bucket.make({"node": "first", "address": addresses[0]}, len(addresses))
         except Failed as failed:
             if time.monotonic() > until:
-                sys.exit(f"no bucket: {failed.text}")
+                sys.exit(f"could not create the bucket: {failed.text}")
             time.sleep(0.2)
 
 

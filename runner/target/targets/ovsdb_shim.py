@@ -1,15 +1,16 @@
-"""Between Whitewater and ovsdb-server: requests on stdin, answers on stdout, a JSON object a line.
+"""The shim for ovsdb-server. Reads requests from stdin and writes responses to stdout, as JSON lines.
 
-A write takes the old row of a key away and puts a new one there, in one transaction; a cas first waits, for no time at all, for
-the row to be as expected (RFC 7047, section 5.2). One connection for each node, opened when it is first needed and again
-after an error. What was not sent is told with error 11, what may have been with 13.
+A write deletes the key's row and inserts a new one in a single transaction. A cas starts with a `wait` operation with a
+zero timeout, which aborts unless the row has the expected value (RFC 7047, section 5.2). There is one connection per
+node, opened on first use and reopened after an error. Error 11 means that a request was not sent, and 13 that it may
+have been.
 """
 
 import json
 import socket
 import sys
 
-WITHIN = 1.5  # seconds for the server to answer
+WITHIN = 1.5  # request timeout in seconds
 NOT_SENT, UNKNOWN, MISMATCH = 11, 13, 22
 
 
@@ -20,7 +21,7 @@ class Failed(Exception):
 
 
 class Connection:
-    """JSON-RPC 1.0 without anything between two messages."""
+    """JSON-RPC 1.0 with no delimiter between messages."""
 
     def __init__(self, address):
         host, port = address.rsplit(":", 1)
@@ -73,7 +74,7 @@ def transact(asked, *operations):
         raise Failed(UNKNOWN, json.dumps(reply["error"]))
     for result in reply["result"]:
         if result and result.get("error") == "timed out":
-            raise Failed(MISMATCH, "it holds something else, or nothing")
+            raise Failed(MISMATCH, "the key holds another value or is absent")
         if result and "error" in result:
             raise Failed(UNKNOWN, json.dumps(result))
     return reply["result"]

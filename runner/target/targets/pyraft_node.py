@@ -1,6 +1,8 @@
-"""PyRaft's own server, with its clients on a port of their own: pyraft_node.py ID HOST:CLIENTS HOST:RAFT PEER...
+"""Starts PyRaft's example server with a separate client port.
 
-A peer is ID/HOST:RAFT. PyRaft listens to its peers one port above the address that it is given.
+    pyraft_node.py ID HOST:CLIENTS HOST:RAFT PEER...
+
+A peer is ID/HOST:RAFT. PyRaft listens for its peers one port above the address that it is given.
 """
 
 import logging

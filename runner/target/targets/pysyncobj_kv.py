@@ -1,10 +1,10 @@
-"""A key-value server over HTTP whose state PySyncObj replicates.
+"""A key-value server over HTTP, replicated with PySyncObj.
 
     pysyncobj_kv.py HOST:HTTP HOST:RAFT PEER,PEER,... FOLDER
 
-GET, PUT and POST of /keys/KEY read, set, and compare and set or append; GET /status says who leads, GET /state what
-this node has. Every operation, a read as well, goes through the log. What was not put there for want of a leader is
-answered with 421, what is not known to be done with 503.
+On /keys/KEY, GET reads, PUT writes, and POST does a compare-and-set or an append. GET /status returns the leader and
+the term, and GET /state a hash of the data. Every operation goes through the log, including reads. Status 421 means
+that there was no leader and nothing was done; 503 means that the outcome is unknown.
 """
 
 import hashlib
@@ -17,9 +17,9 @@ import sys
 import pysyncobj
 from pysyncobj import FAIL_REASON, SyncObj, SyncObjConf, SyncObjException, replicated_sync
 
-# Seconds for an operation to be committed and applied. It goes with each call: the decorator takes one and forgets it.
+# Seconds for an operation to be committed and applied. Passed with each call, because the decorator ignores its own.
 WITHIN = {"timeout": 2}
-LEADER = 2  # what getStatus() calls a leader
+LEADER = 2  # a leader's state in getStatus()
 
 
 class Store(SyncObj):
@@ -65,7 +65,7 @@ class Store(SyncObj):
         }
 
     def state(self):
-        """Read while it may change: whoever compares states asks until nothing does."""
+        """Not an atomic snapshot. Whitewater repeats the request until the state stops changing."""
         held = json.dumps(sorted(self.values.copy().items()))
         applied = self.getStatus()["last_applied"]
         return {"hash": hashlib.sha256(held.encode()).hexdigest()[:16], "applied": applied}
@@ -101,7 +101,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
     def attempt(self, operation):
         try:
             self.answer(200, operation(self.path.removeprefix("/keys/")))
-        except SyncObjException as error:  # time-outs and lost leaders: nobody knows
+        except SyncObjException as error:  # after a timeout or a leader change, the outcome is unknown
             is_led = error.errorCode != FAIL_REASON.MISSING_LEADER
             self.answer(503 if is_led else 421, {"error": repr(error)})
 
@@ -121,7 +121,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 
 class Server(http.server.ThreadingHTTPServer):
-    server_bind = socketserver.TCPServer.server_bind  # that of HTTP asks the DNS what the address is called
+    server_bind = socketserver.TCPServer.server_bind  # skip HTTPServer's reverse DNS look-up
 
 
 def main():

@@ -1,8 +1,10 @@
-//! Descriptions of servers, right ones and wrong ones: every wrong one has its message beside it.
+//! Parses valid and invalid target files. Each invalid file has its expected error message in a
+//! `.txt` file next to it.
 //!
-//! `UPDATE_GOLDENFILES=1 cargo test -p whitewater-target --test descriptions` writes the messages anew.
+//! To regenerate the messages, run `UPDATE_GOLDENFILES=1 cargo test -p whitewater-target --test
+//! descriptions`.
 
-#![expect(clippy::unwrap_used, reason = "what is missing here fails the test")]
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::collections::BTreeSet;
 use std::env;
@@ -47,7 +49,7 @@ fn every_wrong_file_is_told_by_its_line_what_was_seen_and_what_to_write() {
     let is_update = env::var_os("UPDATE_GOLDENFILES").is_some();
     let mut differing = Vec::new();
     for (name, path) in files {
-        let Err(flaw) = described(&name, &path) else { panic!("{name} is taken") };
+        let Err(flaw) = described(&name, &path) else { panic!("{name} was accepted") };
         let message = format!("{flaw}\n");
         let golden = path.with_extension("txt");
         if is_update {
@@ -55,20 +57,21 @@ fn every_wrong_file_is_told_by_its_line_what_was_seen_and_what_to_write() {
         }
         let expected = fs::read_to_string(&golden).unwrap_or_default();
         if message != expected {
-            differing.push(format!("--- {name}: expected\n{expected}--- seen\n{message}"));
+            differing.push(format!("--- {name}: expected\n{expected}--- actual\n{message}"));
         }
     }
     assert!(differing.is_empty(), "{}", differing.join("\n"));
 }
 
-/// The keys or names that the reader says there are.
+/// The valid keys or values that the parser lists in its error for `document`.
 fn known(document: &str) -> BTreeSet<String> {
     let flaw = read("it.toml", document, &|_| None).unwrap_err();
     let help = flaw.help.unwrap_or_else(|| panic!("{document}: {}", flaw.says));
     help.split('`').skip(1).step_by(2).map(str::to_owned).collect()
 }
 
-/// Holds what the schema says of a place to what is read there. `document` is one with this value at the place.
+/// Compares one node of the schema with the parser. `document` builds a file that has a given value
+/// at that node.
 fn compare(schema: &Value, place: &Value, document: &dyn Fn(&str) -> String) {
     if let Some(name) = place["$ref"].as_str() {
         let name = name.strip_prefix("#/$defs/").unwrap();
@@ -107,7 +110,7 @@ fn compare_keys(schema: &Value, place: &Value, document: &dyn Fn(&str) -> String
 #[test]
 fn the_schema_has_the_keys_that_are_read_and_says_what_they_are_for() {
     let schema: Value = serde_json::from_str(SCHEMA).unwrap();
-    // The file is a table without its braces, and says how a node is started in any case.
+    // Strip the braces of the inline table, and add the required keys.
     let file =
         |table: &str| format!("ports = ['port']\ncommand = 'x'\n{}", &table[1..table.len() - 1]);
     compare(&schema, &schema, &file);

@@ -1,4 +1,4 @@
-//! What our programs beside descriptions make of answers, each against a stand-in that answers as its server does.
+//! Tests the Python programs of the built-in targets against mock servers.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,7 +10,7 @@ fn answers_of_servers_are_understood() {
         let mut python = Command::new("python3");
         python.env("PYTHONPATH", here.join("targets")).env("PYTHONDONTWRITEBYTECODE", "1");
         let Ok(output) = python.arg(here.join("tests/shims").join(name)).output() else {
-            println!("skipped: no `python3` runs here");
+            println!("skipped: python3 is not installed");
             return;
         };
         let said = String::from_utf8(output.stderr).unwrap();

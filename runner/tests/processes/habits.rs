@@ -1,6 +1,8 @@
-//! A server with every bad habit there is, and a shim with every one: what is told of each, and that nothing is left.
+//! Runs misbehaving servers and shims, and checks the messages, the exit code, and that no process
+//! is left.
 //!
-//! The servers are scripts of tests/targets/; a case is one habit, tried by `try` or by a run.
+//! The servers are the scripts in tests/targets/. Each case is one misbehaviour under `try` or
+//! `run`.
 
 use std::fs;
 use std::iter;
@@ -11,7 +13,7 @@ use std::thread;
 
 use crate::harness::{ATTEMPTS, Bench, Outcome, finish, processes, prolonged, text, turn};
 
-/// Cases at a time: each of them mostly waits.
+/// The number of cases that run in parallel. They mostly wait.
 const AT_A_TIME: usize = 4;
 pub(crate) const FILES: [(&str, &str); 3] = [
     ("habits.py", include_str!("../targets/habits.py")),
@@ -29,7 +31,7 @@ const RUN: &str = "run --target t.toml --nodes 1 --faults none --seed 1 --client
 const TRY_OF_TWO: &str = "try t.toml --nodes 2";
 const CUT: &str =
     "run --target t.toml --nodes 3 --time 6s --faults partition --seed 1 --clients 4 --rate 100";
-/// What a server has beside keys.
+/// The requests for queues and locks.
 const OTHERS: &str = r#"
 enqueue = { put = "/queues/{key}", body = "{value}" }
 dequeue = { post = "/queues/{key}", value = "/value" }
@@ -38,17 +40,16 @@ release = { delete = "/locks/{key}" }
 "#;
 const BY_CAS: &str = "add is made of a read and a cas";
 
-/// One habit.
 struct Case {
     name: &'static str,
-    /// The second line of the description.
+    /// The `command` of the target file, on its line 2.
     command: String,
     client: String,
     line: String,
     exit: i32,
-    /// All of it is told.
+    /// Strings that the output must contain.
     told: &'static [&'static str],
-    /// Seconds that a node may take to be ready, and to acknowledge a first write.
+    /// The time limit in seconds for a node to become ready and acknowledge a first write.
     restart: u32,
 }
 
@@ -63,13 +64,13 @@ fn shim(name: &'static str, exit: i32, told: &'static [&'static str]) -> Case {
     Case { command, client, ..case(name, exit, told) }
 }
 
-/// A run, which ends with the first stale read where there is to be one.
+/// Turns a case into a run. If a violation is expected, the run stops at the first stale read.
 fn running(case: Case) -> Case {
     let first = if case.exit == 1 { " --fail-fast=linearizability/stale-read" } else { "" };
     Case { line: format!("{RUN} --time 5s --rate 100 --json{first}"), ..case }
 }
 
-/// Descriptions and processes that are wrong before anything is asked.
+/// Failures before the first request.
 fn starts() -> Vec<Case> {
     let started = |name, command: &str, exit, told| Case {
         command: command.into(),
@@ -109,7 +110,7 @@ fn starts() -> Vec<Case> {
             4,
             &[
                 "n1 ended at once with exit code 0",
-                "processes that were left were killed",
+                "leftover process(es) were killed",
                 "line 2, `command`: the flag that keeps it in the foreground",
             ],
         ),
@@ -127,69 +128,80 @@ fn starts() -> Vec<Case> {
         },
         Case {
             line: "try t.toml --nodes 1 --port 7600".into(),
-            ..case("wildcard", 0, &["n1 on port 7", "of every address", "A run would be sound"])
+            ..case("wildcard", 0, &["n1 on port 7", "of every address", "The target is ready"])
         },
         case(
             "ignores-term",
             0,
-            &["limited  the end: n1 had to be killed", "t.toml, line 3, stop_within", "no process"],
+            &[
+                "limited  shutdown: n1 had to be killed",
+                "t.toml, line 3, stop_within",
+                "leftover processes: none",
+            ],
         ),
     ]
 }
 
-/// Answers that are wrong.
+/// Wrong responses.
 fn answers() -> Vec<Case> {
     vec![
-        case("none", 0, &["A run would be sound"]),
+        case("none", 0, &["The target is ready"]),
         case(
             "html",
             2,
             &[
                 "WRONG    a read through n1",
                 "<!DOCTYPE html>",
-                "the answer is not JSON",
+                "the response is not JSON",
                 "t.toml, line 6, read",
             ],
         ),
         case(
             "half",
             2,
-            &["WRONG    a read through n1", "the answer is not JSON", "t.toml, line 6, read"],
+            &["WRONG    a read through n1", "the response is not JSON", "t.toml, line 6, read"],
         ),
         case(
             "error-text",
             2,
-            &["absent, and `1001` was written and acknowledged", "t.toml, line 7, write: `ok`"],
+            &[
+                "absent, although a write of `1001` was acknowledged",
+                "t.toml, line 7, write: if the write failed, add an `ok` rule",
+            ],
         ),
         case(
             "other-key",
             2,
             &[
-                "once another key was written: the value `2000`, and `1001` was written",
+                "after a write to another key: the value `2000`, but `1001` was written",
                 "t.toml, line 6, read",
-                "{key} in the request",
+                "uses {key}",
             ],
         ),
         case(
             "refuses",
             2,
             &[
-                "a first acknowledged write: none within {restart} s",
-                "answered 500",
+                "first acknowledged write: none within {restart} s",
+                "returned 500",
                 "no quorum",
-                "may have happened",
+                "outcome unknown",
                 "t.toml, line 7, write",
             ],
         ),
         case(
             "forgets",
             2,
-            &["absent, and `1001` was written and acknowledged", "t.toml, line 7, write"],
+            &["absent, although a write of `1001` was acknowledged", "t.toml, line 7, write"],
         ),
-        case("stale", 2, &["absent, and `1001` was written and acknowledged", "reads = \"stale\""]),
+        case(
+            "stale",
+            2,
+            &["absent, although a write of `1001` was acknowledged", "reads = \"stale\""],
+        ),
         running(case("forgets", 1, &["linearizability"])),
         running(case("stale", 1, &["linearizability", "stale read"])),
-        case("404", 0, &["A run would be sound"]),
+        case("404", 0, &["The target is ready"]),
         running(case("404", 0, &["PASS"])),
         running(case("404-sometimes", 1, &["linearizability", "got a 404 were recorded as"])),
         running(case("done-unsaid", 0, &["PASS"])),
@@ -197,10 +209,10 @@ fn answers() -> Vec<Case> {
     ]
 }
 
-/// Nodes that talk to each other where no partition cuts them apart.
+/// Nodes that communicate over an undeclared port, which partitions cannot block.
 fn talkers() -> Vec<Case> {
-    let told: &[&str] = &["on port 7999: partitions would not cut that", "declare that port"];
-    let cut: &[&str] = &["on port 7999", "which `ports` does not declare: no partition cut that"];
+    let told: &[&str] = &["on port 7999: partitions would not block", "add that port"];
+    let cut: &[&str] = &["on port 7999", "which is not in `ports`, so partitions did not block"];
     vec![
         Case { line: TRY_OF_TWO.into(), ..case("talks-aside", 2, told) },
         Case { line: CUT.into(), ..case("talks-aside", 3, cut) },
@@ -208,16 +220,16 @@ fn talkers() -> Vec<Case> {
     ]
 }
 
-/// Shims.
 fn shims() -> Vec<Case> {
     vec![
         shim(
             "dies",
             2,
             &[
-                "the shim ended in the midst of a request (exit status: 1), and said on stderr “cannot reach the server”",
-                "may have happened",
-                "t.toml, line 5, [client.…]: the program",
+                "the shim exited during a request (exit status: 1); its stderr: “cannot reach \
+                 the server”",
+                "outcome unknown",
+                "t.toml, line 5, [client.…]: check the program",
             ],
         ),
         Case {
@@ -225,38 +237,42 @@ fn shims() -> Vec<Case> {
             ..shim(
                 "no-such-shim",
                 2,
-                &["no program `no-such-shim`", "did not happen", "line 5, [client.…]: the program"],
+                &[
+                    "program `no-such-shim` not found",
+                    "definitely failed",
+                    "line 5, [client.…]: check the program",
+                ],
             )
         },
         shim(
             "hangs",
             2,
             &[
-                "the shim gave no answer within 1000 ms",
-                "may have happened",
-                "line 5, [client.…]: the program",
+                "the shim did not respond within 1000 ms",
+                "outcome unknown",
+                "line 5, [client.…]: check the program",
             ],
         ),
         shim(
             "floods",
             2,
             &[
-                "lines that answer nothing, at last “INFO still connecting”",
-                "line 5, [client.…]: the program",
+                "lines that are not responses (last: “INFO still connecting”)",
+                "line 5, [client.…]: check the program",
             ],
         ),
         shim(
             "stderr",
             2,
             &[
-                "the shim gave no answer within 1000 ms, and said on stderr “",
+                "the shim did not respond within 1000 ms; its stderr: “",
                 "\"ok\": true",
-                "on stdout",
+                "to stdout",
             ],
         ),
-        shim("chats", 0, &["A run would be sound"]),
-        shim("out-of-order", 0, &["A run would be sound"]),
-        // A client whose shim ended waits for the next one, and so comes to less.
+        shim("chats", 0, &["The target is ready"]),
+        shim("out-of-order", 0, &["The target is ready"]),
+        // This needs more time, because clients wait while their shims restart.
         Case {
             line: format!("{RUN} --time 12s --rate 100"),
             ..shim("dies-sometimes", 0, &["PASS"])
@@ -264,8 +280,8 @@ fn shims() -> Vec<Case> {
     ]
 }
 
-/// Servers that say that a cas was done, and have done nothing: operations that are made of one are lost. Queues that are
-/// none, and locks.
+/// Servers that acknowledge a cas without applying it, which loses the operations built on cas.
+/// Also broken queues and locks.
 fn workloads() -> Vec<Case> {
     let of = |name, habit, workload, exit, told| {
         let first = if exit == 1 { " --fail-fast" } else { "" };
@@ -297,7 +313,7 @@ fn whatever_a_server_does_wrong_is_told_with_the_line_and_nothing_is_left_of_it(
         return;
     }
     let (_turn, bench) = (turn(), Bench::new());
-    // Those that take long begin first.
+    // Start the slow cases first.
     let mut cases: Vec<Case> =
         [answers(), talkers(), shims(), starts(), workloads()].into_iter().flatten().collect();
     cases.sort_by_key(|case| (case.line.starts_with("run"), case.name == "refuses"));
@@ -314,7 +330,7 @@ fn whatever_a_server_does_wrong_is_told_with_the_line_and_nothing_is_left_of_it(
             });
         }
     });
-    // A busy machine spoils one now and then: those have it to themselves, and longer.
+    // A busy machine can fail a case, so retry failed cases alone and with more time.
     let is_wrong = |(case, told): (Case, String)| {
         let again = (2..=ATTEMPTS).map(|attempt| carried_out(&bench, &case, attempt));
         let told: Vec<String> = iter::once(Err(told)).chain(again).map_while(Result::err).collect();
@@ -334,7 +350,7 @@ pub(crate) fn python_is_there() -> bool {
     is_there
 }
 
-/// Carries a case out in a folder of its own; what is amiss.
+/// Runs a case in its own folder. Returns the unmet expectations as an error.
 fn carried_out(bench: &Bench, case: &Case, attempt: u32) -> Result<(), String> {
     let way = case.line.split(' ').next().unwrap();
     let folder = bench.path(&format!("{way}-{}-{attempt}", case.name));
@@ -370,24 +386,26 @@ fn carried_out(bench: &Bench, case: &Case, attempt: u32) -> Result<(), String> {
 
 fn amiss(case: &Case, restart: &str, folder: &Path, outcome: &Outcome) -> Vec<String> {
     let told = format!("{}\n{}", outcome.stdout, outcome.stderr);
-    // What is told for people is wrapped.
+    // Output for people is wrapped, so also compare with normalized whitespace.
     let words: Vec<&str> = told.split_whitespace().collect();
     let words = words.join(" ");
     let is_missing = |text: &String| !told.contains(text) && !words.contains(text);
     let expected = case.told.iter().map(|text| text.replace("{restart}", restart));
-    let missing = expected.filter(is_missing).map(|text| format!("`{text}` is not told"));
+    let missing =
+        expected.filter(is_missing).map(|text| format!("`{text}` is missing from the output"));
     let exit = (outcome.exit != case.exit).then(|| format!("exit code {} was expected", case.exit));
     let left = processes(&folder.display().to_string());
     let left = (!left.is_empty()).then(|| format!("processes {left:?} are left"));
     missing.chain(exit).chain(left).chain(failed_for_nothing(folder)).collect()
 }
 
-/// Changes that a run has down as failed though they were sent: none of these servers refuses one. A cas may miss.
+/// Writes that were sent and recorded as failed. These servers never refuse a write, although a cas
+/// may mismatch.
 fn failed_for_nothing(folder: &Path) -> Vec<String> {
     let history = text(&folder.join("runs/latest/history.jsonl")).unwrap_or_default();
     let is_sent = |line: &&str| {
         let is_change = line.contains(r#""f":"write""#) || line.contains(r#""f":"cas""#);
-        let is_known = ["connect to", "it holds", "another value", "cannot be compared"];
+        let is_known = ["connect to", "the key holds", "another value", "cas on an absent key"];
         line.contains(r#""type":"fail""#)
             && is_change
             && line.contains(r#""error""#)

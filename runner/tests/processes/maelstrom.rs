@@ -1,4 +1,4 @@
-//! Nodes that speak Maelstrom's protocol on their standard input and output, written in Python.
+//! Tests with Python nodes that speak the Maelstrom protocol over stdin and stdout.
 
 use std::fs;
 use std::path::Path;
@@ -6,7 +6,8 @@ use std::path::Path;
 use crate::habits::python_is_there;
 use crate::harness::{Bench, Outcome, turn};
 
-/// A description of the node beside this test, and a folder for its runs; `None`: there is no Python here, which is said.
+/// Writes a target file for the test node into a new folder. Returns `None` if Python is not
+/// installed.
 fn described(switch: &str) -> Option<(Bench, String)> {
     if !python_is_there() {
         return None;
@@ -20,7 +21,7 @@ fn described(switch: &str) -> Option<(Bench, String)> {
     Some((bench, file.display().to_string()))
 }
 
-/// How the messages of these nodes name their term, and who leads.
+/// Extracts the term and the leader from these nodes' messages.
 const WIRE: &str =
     "[status.wire]\nterm = \"/term\"\nleads = { path = \"/type\", equals = \"append\" }\n";
 
@@ -35,12 +36,15 @@ fn a_right_node_on_stdin_and_stdout_passes_with_partitions_and_pauses_that_were_
     for family in ["pause", "partition"] {
         assert!(verdict["faults_effective"][family].as_u64().unwrap() >= 1, "{verdict}");
     }
-    assert!(verdict["faults_effective"].get("kill").is_none(), "it keeps nothing: {verdict}");
+    assert!(
+        verdict["faults_effective"].get("kill").is_none(),
+        "its state is not persistent: {verdict}"
+    );
     assert_eq!(bench.servers(), [0; 0]);
     assert_eq!(
         bench.read("logs/n2.log"),
         "starting n2\n",
-        "what it prints to stderr, and nothing else"
+        "the log should contain only its stderr"
     );
 }
 
@@ -49,7 +53,7 @@ fn a_node_that_answers_reads_from_its_own_copy_is_caught() {
     let Some((bench, file)) = described("--stale") else { return };
     run(&bench, &file, "15s --fail-fast").expect(1);
     let summary = bench.read("summary.md");
-    // Where nobody looked again before the run ended, a stale read is told as a write that was lost.
+    // If no later read saw the value, a stale read is reported as a lost write.
     assert!(summary.contains("broken: linearizability"), "{summary}");
 }
 
@@ -74,11 +78,11 @@ fn a_trial_tells_who_sent_to_whom_and_what_was_printed_that_is_no_message() {
     let told = bench.call(&format!("try {file}")).expect(0).stdout;
     for line in [
         "a read through n3: the value that was written",
-        "who sent to whom: messages on 4 of 6 ordered pairs; never linked: n2-n3",
+        "traffic between nodes: messages on 4 of 6 ordered pairs; never connected: n2-n3",
         "n1 printed 2 lines that are no messages, at last",
         "which is for `lin-kv`, and here are only nodes n1 to n3 and clients",
-        "kill -9: nobody is killed",
-        "what is left: no process",
+        "kill -9: skipped",
+        "leftover processes: none",
     ] {
         assert!(told.contains(line), "no “{line}” in\n{told}");
     }

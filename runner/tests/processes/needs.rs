@@ -1,5 +1,5 @@
-//! Servers that need something: a step after every start, more time, to be left alone. What `try` says of them, and that it is
-//! the likeliest thing that it says first.
+//! Servers with special needs, such as a command after every start or a long startup. Checks that
+//! `try` suggests the most likely fix first.
 
 use std::fs;
 use std::thread;
@@ -22,12 +22,12 @@ restart = "10s"
 "#;
 const UNSEAL: &str = r#"["python3", "{here}/needy.py", "unseal", "{host}:{http}"]"#;
 const RUN: &str = "run --target t.toml --nodes 1 --time 8s --seed 1 --faults kill --clients 12 --keys 100 --rate 300";
-/// Every restart is waited for in vain.
+/// A shorter run for the case in which every restart times out.
 const RUN_IN_VAIN: &str = "run --target t.toml --nodes 1 --time 3s --seed 1 --faults kill --clients 12 --keys 100 --rate 300";
-/// Writes down that it was done for a node.
+/// A command that logs the step and the node it ran for.
 const NOTE: &str = r#"["sh", "-c", "echo STEP {id} >> {here}/steps"]"#;
 
-/// Tries a server with this need, in a folder of its own.
+/// Runs `line` against needy.py with the given need and extra target file keys, in its own folder.
 fn tried(bench: &Bench, name: &str, need: &str, keys: &str, line: &str) -> Outcome {
     let folder = bench.path(name);
     fs::create_dir(&folder).unwrap();
@@ -67,15 +67,15 @@ fn what_a_server_needs_after_a_start_is_told_by_its_answer_and_done_where_it_is_
         begun.map(|case| case.join().unwrap())
     });
     let told = never.expect(2).stdout;
-    assert!(told.contains("  - after_start: what has to be done"), "{told}");
+    assert!(told.contains("  - after_start: add the command"), "{told}");
 
     let told = once.expect(2).stdout;
-    let line = told.lines().find(|line| line.contains("a write after n1 was started again"));
+    let line = told.lines().find(|line| line.contains("a write after restarting n1"));
     let answer = "n1: PUT /keys/try-";
     let is_quoted = |line: &str| line.contains(answer) && line.contains("sealed since its start");
     assert!(line.is_some_and(is_quoted), "{told}");
     let first = told.lines().find(|line| line.starts_with("  - ")).unwrap_or_default();
-    assert!(first.contains("after_start: what has to be done"), "{told}");
+    assert!(first.contains("after_start: add the command"), "{told}");
     assert!(!told.contains("[times]") && !told.contains("  - read"), "{told}");
 
     always.expect(0);
@@ -108,7 +108,7 @@ fn steps_are_taken_in_their_order_and_one_after_every_start() {
         "setup_last 1",
     ];
     assert_eq!(taken[..first.len()], first);
-    // n1 was killed by itself, and then all were.
+    // n1 was killed alone, and then all nodes were killed.
     let mut again = taken[first.len()..].to_vec();
     again.sort_unstable();
     assert_eq!(again, ["after_start 1", "after_start 1", "after_start 2", "after_start 3"]);
@@ -131,7 +131,7 @@ fn a_server_that_is_still_starting_is_given_more_time_by_the_first_advice() {
 #[test]
 fn dials_that_nobody_may_read_are_no_reason_to_change_the_description() {
     if nix::unistd::geteuid().is_root() {
-        return eprintln!("skipped: root may look into every process");
+        return eprintln!("skipped: root can inspect every process");
     }
     if python_is_there() {
         let (_turn, bench) = (turn(), Bench::new());
@@ -162,6 +162,6 @@ fn the_server_of_the_tutorial_is_sound() {
     if python_is_there() {
         let (_turn, bench) = (turn(), Bench::new());
         let told = bench.call("try minimal").expect(0).stdout;
-        assert!(told.contains("n1 keeps everything alone") && !told.contains("WRONG"), "{told}");
+        assert!(told.contains("n1 alone stores all data") && !told.contains("WRONG"), "{told}");
     }
 }

@@ -1,10 +1,10 @@
-//! Servers behind a script: what befalls a node befalls all of its processes.
+//! Servers started by a wrapper script. Faults must affect all processes of a node.
 
 use serde_json::Value;
 
 use crate::harness::{Bench, WHITEWATER, lines, turn};
 
-/// Two builds of it, the second of which runs beside the first where a fault has a node started as that.
+/// Uses two copies of the script, so that `swap` can restart a node with the second one.
 #[test]
 fn servers_behind_a_wrapper_are_killed_paused_cut_off_and_swapped_like_any_other() {
     let bench = Bench::new();
@@ -33,7 +33,7 @@ fn a_server_that_goes_into_the_background_is_told_and_not_left_there() {
     let script = bench.script(&format!("setsid {WHITEWATER} \"$@\" &"));
     let line = "run --nodes 3 --time 8s --seed 3 --faults kill --rate 100 --json --server";
     let outcome = bench.call(&format!("{line} {}", script.display())).expect(4);
-    let told = "ended at once with exit code 0, and 1 of its processes that were left were killed";
+    let told = "ended at once with exit code 0, and 1 leftover process(es) were killed";
     assert!(bench.record().to_string().contains(told), "{}", outcome.stdout);
     assert_eq!(bench.servers(), [0; 0]);
 }

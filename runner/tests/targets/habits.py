@@ -1,4 +1,4 @@
-"""A server with one bad habit: minimal.py, which lies beside it, with switches.
+"""minimal.py with one selectable misbehaviour. minimal.py must be in the same folder.
 
     habits.py HABIT NUMBER FOLDER HOST:PORT,HOST:PORT,...
 """
@@ -17,7 +17,7 @@ HTML = b"<!DOCTYPE html><html><body>Welcome to nginx!</body></html>"
 
 
 class Store(minimal.Store):
-    """Knows what its values were before."""
+    """Also remembers the previous value of each key."""
 
     def __init__(self, folder):
         self.before, self.last, self.writes, self.reads = {}, None, 0, 0
@@ -32,7 +32,7 @@ class Handler(minimal.Handler):
     habit, queues, locks = None, {}, {}
 
     def handle_other(self, kind, key, body):
-        """Queues and locks, which minimal.py has not. They are in memory alone."""
+        """In-memory queues and locks, which minimal.py lacks."""
         with self.store.lock:
             if kind == "queues":
                 queue = self.queues.setdefault(key, [])
@@ -92,11 +92,11 @@ class Handler(minimal.Handler):
     do_GET = do_PUT = do_POST = do_DELETE = handle_any
 
 
-SIDE_PORT = 7999  # nobody declares it
+SIDE_PORT = 7999  # not listed in the target file
 
 
 def talk_aside(number, hosts):
-    """Dials the other nodes on a port that the description does not name, and answers them there."""
+    """Connects to the other nodes on an undeclared port, and accepts their connections."""
     listener = socket.create_server((hosts[number - 1], SIDE_PORT))
     while True:
         for host in hosts[:number - 1] + hosts[number:]:
@@ -105,7 +105,7 @@ def talk_aside(number, hosts):
                 listener.settimeout(0.2)
                 listener.accept()[0].close()
             except OSError:
-                pass  # not there yet, or nobody called
+                pass  # the peer is not up yet, or has not connected
 
 
 def serve(habit, number, folder, nodes):

@@ -1,4 +1,4 @@
-"""A program between clients and a server of minimal.py, with one bad habit.
+"""A shim for minimal.py with one selectable misbehaviour.
 
     habits_shim.py HABIT
 """
@@ -9,8 +9,8 @@ import time
 
 
 def asked(request):
-    """What the server says, as an answer of a shim."""
-    import http.client  # it takes long, and not every habit comes to this
+    """Sends a request to the server and returns the shim's response."""
+    import http.client  # slow to import, and not every case needs it
 
     connection = http.client.HTTPConnection(request["address"], timeout=5)
     path, op = "/keys/" + request["key"], request["op"]

@@ -1,4 +1,4 @@
-"""A server that wants to be looked after: minimal.py, which lies beside it, with one need.
+"""minimal.py with one special need, such as unsealing. minimal.py must be in the same folder.
 
     needy.py NEED NUMBER FOLDER HOST:PORT,HOST:PORT,...
     needy.py unseal HOST:PORT

@@ -1,14 +1,16 @@
-"""A database with transactions on a Raft of its own, into which three bugs that toyDB has can be planted.
+"""A transactional database with its own Raft implementation, which can reproduce three bugs of toyDB.
 
     transactions.py BUG ID FOLDER HOST:HTTP HOST:RAFT,HOST:RAFT,...
 
-It stands in for toyDB, which no registry has, and is built alike: followers pass requests on to their leader, elections
-take 1 to 2 s and have no trial, there are no snapshots, and a change is three commands: begin, set, commit.
+It replaces toyDB, which is not in any package registry, and has the same design: followers forward requests to the
+leader, elections take 1 to 2 s and have no pre-vote, there are no snapshots, and a write is three commands: begin, set
+and commit.
 
-none             nothing is wrong
-forwarded-panic  a node that is passed a request and does not lead panics, and its process lives on
-rollback-lost    a transaction that nobody ended keeps its key for good
-applied-twice    a change and the applied index are stored in two steps; who begins twice numbers transactions on its own
+none             no bug
+forwarded-panic  a non-leader that receives a forwarded request panics, but its process keeps running
+rollback-lost    an abandoned transaction locks its key forever
+applied-twice    a write and the applied index are not stored atomically, so a node that applies `begin` twice assigns
+                 different transaction IDs than the others
 """
 
 import asyncio
@@ -28,7 +30,7 @@ Message = dict[str, Any]
 
 
 class Table(dict[str, Any]):
-    """A dictionary in a file that only grows, by a line for each `put`."""
+    """A dictionary backed by an append-only file, with one line per `put`."""
 
     def __init__(self, name: str) -> None:
         self.file = open(os.path.join(FOLDER, name), "ab+", buffering=0)
@@ -48,7 +50,7 @@ class Table(dict[str, Any]):
 
 
 def decide(state: Table, command: list[Any]) -> tuple[Message, Any]:
-    """What a command changes, and its answer. `open N` is what transaction N will write, `lock K` who has set K."""
+    """Returns a command's writes and result. `open N` holds transaction N's pending writes, `lock K` the owner of K."""
     match command:
         case ["read", key]:
             return {}, [state.get(f"value {key}")]
@@ -102,7 +104,7 @@ class Node:
             queue.put_nowait({"kind": kind, "from": self.id, "term": self.log["term"], **fields})
 
     async def ask(self, *command: Any) -> Any:
-        """The answer to a command; `None`: nobody knows what became of it."""
+        """Returns the result of a command, or None if its outcome is unknown."""
         request = next(self.requests)
         self.asked[request] = asyncio.get_running_loop().create_future()
         self.send(self.id, "request", request=request, command=command)
@@ -121,7 +123,7 @@ class Node:
                     self.enter(message["term"], None)
                 if message["term"] == self.log["term"]:
                     getattr(self, "on_" + message["kind"])(message)
-        except Exception:  # as when a thread panics: the others go on
+        except Exception:  # like a thread panic, this leaves the other tasks running
             traceback.print_exc()
 
     def enter(self, term: int, vote: int | None) -> None:
@@ -187,7 +189,7 @@ class Node:
     def on_refused(self, message: Message) -> None:
         peer = message["from"]
         if self.leader == self.id:
-            # The next heartbeat goes on there: every append that was under way is refused.
+            # The next heartbeat retries from there, because all appends in flight will be rejected too.
             self.next[peer] = max(self.matched[peer], message["commit"]) + 1
 
     def on_appended(self, message: Message) -> None:
@@ -232,7 +234,7 @@ class Node:
 
 
 async def change(node: Node, key: str, *new_and_old: str) -> tuple[int, Any]:
-    """One transaction. What fails before its commit did not happen."""
+    """One transaction. A failure before the commit is definite."""
     number = await node.ask("begin")
     if not isinstance(number, int):
         return 409, number

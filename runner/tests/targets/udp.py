@@ -1,8 +1,8 @@
-"""The smallest server, whose nodes speak UDP with each other: the first one keeps everything, on disk.
+"""A variant of minimal.py whose nodes communicate over UDP. The first node stores all data on disk.
 
     udp.py NUMBER FOLDER HOST:PORT,HOST:PORT,... PORT
 
-Others ask it again until it answers, and it answers a repeated question with what it said before.
+The other nodes retransmit until it responds, and it answers a duplicate request from its cache.
 """
 
 import http.server
@@ -14,7 +14,7 @@ import uuid
 
 import minimal
 
-AGAIN = 0.05  # seconds until a question is asked again
+AGAIN = 0.05  # seconds between retransmissions
 TRIES = 20
 
 
@@ -38,7 +38,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 
 def serve(store, address):
-    """Answers other nodes."""
+    """Serves requests from the other nodes."""
     own, answered = socket.socket(socket.AF_INET, socket.SOCK_DGRAM), {}
     own.bind(address)
     while True:
@@ -50,7 +50,7 @@ def serve(store, address):
 
 
 def ask(address, request):
-    """Asks the first node; `None`: it does not answer."""
+    """Sends a request to the first node. Returns None if it does not respond."""
     number = uuid.uuid4().hex
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as own:
         own.settimeout(AGAIN)

@@ -1,6 +1,7 @@
-//! A trial of a target: starts its cluster once and tries everything that a description may have wrong.
+//! The smoke test behind `whitewater try`: starts a cluster once and tests each part of its target
+//! file.
 //!
-//! What comes back is judged beside them; here it is done.
+//! This file has the sequence of tests. `requests` sends the requests and evaluates the responses.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -25,15 +26,15 @@ use crate::sentence::reason;
 mod requests;
 mod status;
 
-/// How long one request may take, as an operation of a run.
+/// The deadline for one request, the same as in a run.
 const REQUEST: Duration = Duration::from_secs(1);
-/// Times the usual duration of an election: what takes longer does not come any more.
+/// How many typical election times to wait before giving up.
 const ELECTIONS_MAX: u32 = 10;
-/// Between two tries at what has to work sooner or later.
+/// The pause between retries.
 const AGAIN: Duration = Duration::from_millis(50);
 
-/// Tries the target of an order, whose plan is not carried out. Beside what was found: why the cluster did not start, or
-/// ended.
+/// Smoke-tests the target without executing the plan. Returns the results and, if the cluster
+/// failed to start or exited, the reason.
 pub(crate) async fn try_out(order: &mut Order) -> anyhow::Result<(Facts, Option<String>)> {
     let stage = Stage::set(order).await?;
     Ok(on_stage(&stage).await)
@@ -45,7 +46,7 @@ async fn on_stage(stage: &Stage) -> (Facts, Option<String>) {
     let start = Instant::now();
     let brought_up = tokio::select! {
         brought_up = bring_up(stage) => match brought_up {
-            // Whoever was waited for in vain is looked at.
+            // After a timeout, describe the node that is not ready.
             Err(reason) if start.elapsed() >= stage.profile.manner.ready_within => {
                 Err(stage.cluster.unready().await.unwrap_or(reason))
             }
@@ -69,20 +70,22 @@ async fn on_stage(stage: &Stage) -> (Facts, Option<String>) {
     (facts, tried.err())
 }
 
-/// What to write where nobody dials, and where not all dial each other.
+/// The suggestions if no nodes connect to each other, and if only some do.
 const DIALS: [&str; 2] = [
-    "ports: declare the one that nodes dial each other on, and give it by {others.X}; UDP and Unix sockets cannot be cut",
-    "nothing, if nodes only dial the leader; partitions between these have no effect until they do",
+    "ports: list the port on which nodes connect to each other, and pass it with {others.PORT}; \
+     UDP and Unix sockets cannot be partitioned",
+    "no change is needed if nodes connect only to the leader; a partition has no effect on two \
+     nodes until they connect",
 ];
 
 struct Bench<'a> {
     stage: &'a Stage,
     nodes: Vec<u32>,
     client: Box<dyn Client>,
-    /// The client's session and the number of its last command.
+    /// The client's session ID and last sequence number.
     session: Option<(u64, u64)>,
     keys: u32,
-    /// The node that keeps everything alone: nothing is acknowledged without it.
+    /// The node that alone stores all data, if no write succeeds without it.
     keeper: Option<u32>,
     facts: Facts,
 }
@@ -98,7 +101,7 @@ impl<'a> Bench<'a> {
     fn tell_commands(&mut self) {
         for (node, setup) in self.stage.cluster.setups() {
             let command = cluster::in_words(&self.stage.target.launch(&setup));
-            self.facts.good(format!("n{node} is started as"), command);
+            self.facts.good(format!("command of n{node}"), command);
         }
     }
 
@@ -113,8 +116,12 @@ impl<'a> Bench<'a> {
         }
         self.through_each_node().await;
         if !self.facts.is_sound() {
-            let seen = "not tried, as reads and writes have to be understood first";
-            self.facts.limited("all the rest", seen, "then try again");
+            let seen = "skipped, because reads and writes must work first";
+            self.facts.limited(
+                "remaining tests",
+                seen,
+                "fix the problems above, then run `whitewater try` again",
+            );
             return Ok(());
         }
         let came = self.anywhere(get("never-written")).await;
@@ -124,8 +131,7 @@ impl<'a> Bench<'a> {
         self.tell_states().await;
         let persists = self.stage.profile.promised.persistent;
         if !persists {
-            let seen =
-                "nobody is killed, in a run neither: nothing persists, as the description has it";
+            let seen = "skipped here and in runs, because the target is not persistent";
             self.facts.good("kill -9", seen);
         }
         if !persists || self.killed_leader().await? {
@@ -143,10 +149,10 @@ impl<'a> Bench<'a> {
         Ok(())
     }
 
-    /// Until a write is acknowledged; `false`: it never was.
+    /// Waits for a first acknowledged write. Returns `false` on timeout.
     async fn first_write(&mut self, start: Instant) -> bool {
         let within = self.stage.profile.manner.ready_within;
-        let what = "a first acknowledged write";
+        let what = "first acknowledged write";
         let answers = match self.served(start, within.saturating_sub(start.elapsed())).await {
             Ok((node, ms)) => {
                 self.facts.good(what, format!("through n{node}, {ms} ms after the start"));
@@ -155,17 +161,18 @@ impl<'a> Bench<'a> {
             Err(answers) => answers,
         };
         let told = self.last_answers(&answers, self.nodes[0]);
-        let seen = format!("none within {} s; the last answers were {told}", within.as_secs());
-        let rest =
-            "[[errors]] where its answer is taken for a failure; `ready` where nodes need longer";
+        let seen = format!("none within {} s; last responses: {told}", within.as_secs());
+        let rest = "add an [[errors]] rule if a response is misclassified, or set `ready` if the nodes \
+             need more time";
         let wants_a_key = |setback: &Setback| {
-            ["answered 401", "answered 403"].iter().any(|code| setback.reason.contains(code))
+            ["returned 401", "returned 403"].iter().any(|code| setback.reason.contains(code))
         };
         let advice = match self.stage.target.place_of("write") {
             _ if answers.values().any(wants_a_key) => AFTER_START.to_owned(),
-            Some(_) => format!("write: the request and the port; {rest}"),
+            Some(_) => format!("write: check the request and the port; {rest}"),
             None => format!(
-                "[client.…]: the program, what it answers and that it does so on stdout; {rest}"
+                "[client.…]: check the program, and that it writes its responses to stdout; \
+                 {rest}"
             ),
         };
         self.facts.wrong(what, seen, advice);
@@ -197,10 +204,12 @@ impl<'a> Bench<'a> {
                         what,
                         in_words(&came),
                         if setback.is_indefinite {
-                            "[[errors]] means = \"not-leader\" for this answer, or [client.…] to = \"leader\": as it is, every \
-                             write through such a node counts as unknown"
+                            "[[errors]]: add a rule with means = \"not-leader\" for this \
+                             response, or set to = \"leader\" under [client.…]; otherwise every \
+                             write through a follower has an unknown outcome"
                         } else {
-                            "[[errors]] means = \"not-leader\" for this answer, if it is a follower's"
+                            "[[errors]]: if this is a follower's response, add a rule with means \
+                             = \"not-leader\" for it"
                         },
                     );
                     self.write_anywhere(&key, &value).await
@@ -212,14 +221,15 @@ impl<'a> Bench<'a> {
                 self.read(node, &key, &value, what).await;
             }
         }
-        // Whoever answers with what was written last, whatever the key, is found out by another one.
+        // Writing a second key detects a read that ignores the key and returns the last value
+        // written.
         let other = self.fresh_key();
         if let Some((key, value)) = first
             && self.facts.is_sound()
             && self.write_anywhere(&other, "2000").await
         {
             let node = self.in_turn()[0];
-            let what = format!("a read through n{node}, once another key was written");
+            let what = format!("a read through n{node} after a write to another key");
             self.read(node, &key, &value, what).await;
         }
     }
@@ -239,8 +249,9 @@ impl<'a> Bench<'a> {
         if !self.stage.profile.offers.has(Offer::Cas) {
             self.facts.limited(
                 "cas",
-                "the target offers none: the workload only reads and writes",
-                "[client.…] cas = …, if the server has one: it finds more",
+                "not defined, so the workload only reads and writes",
+                "[client.…]: add a `cas` request if the server has compare-and-set; it finds \
+                 more bugs",
             );
             return;
         }
@@ -278,12 +289,13 @@ impl<'a> Bench<'a> {
         for node in &stopped {
             cluster.resume(*node)?;
         }
-        let advice = |_: &Setback| "[times] election: longer, if a leader takes that to be back";
-        self.serves_again("after the majority went on", stopped[0], advice).await;
+        let advice = |_: &Setback| "[times] election: increase it if the cluster needs more time to elect a leader";
+        self.serves_again("after resuming the majority", stopped[0], advice).await;
         Ok(())
     }
 
-    /// Kills who leads, or the first node, and starts it again; whether writes are acknowledged then.
+    /// Kills and restarts the leader, or the first node if no leader is known. Returns whether
+    /// writes succeed afterwards.
     async fn killed_leader(&mut self) -> Result<bool, String> {
         let leader = self.leader_seen().await;
         let node = leader.unwrap_or(self.nodes[0]);
@@ -300,26 +312,27 @@ impl<'a> Bench<'a> {
             }
             if is_led && self.term() == before {
                 self.facts.wrong(
-                    "another leader has another term",
+                    "term after a leader change",
                     format!(
-                        "the leader was killed, and all still say term {}",
+                        "the leader was killed, but the nodes still report term {}",
                         before.unwrap_or(0)
                     ),
-                    "[status.…] term: what of the answer is the term",
+                    "[status.…] term: check that it extracts the current term",
                 );
             }
         }
-        if !self.start_again(&[node], &format!("after n{node} was started again")).await? {
+        if !self.start_again(&[node], &format!("after restarting n{node}")).await? {
             return Ok(false);
         }
         if wrote {
             let came = self.read_until(node, &key, "41").await;
             let ms = start.elapsed().as_millis();
-            let what = format!("n{node} after kill -9 and a start ({ms} ms): a read through it");
+            let what = format!("a read through n{node} after kill -9 and restart ({ms} ms)");
             match &came {
                 Err(setback) if is_sent_on(setback) => self.facts.good(what, in_words(&came)),
                 Err(setback) => {
-                    // Of a read that failed it is not known whether anybody was there.
+                    // A write shows whether the node was unreachable or refused the request; a
+                    // failed read does not.
                     let key = self.fresh_key();
                     let written = self.through(node, put(&key, "1")).await;
                     let advice = advice_after_start(&written.err().unwrap_or(setback.clone()));
@@ -331,7 +344,8 @@ impl<'a> Bench<'a> {
         Ok(true)
     }
 
-    /// What becomes of the others while a node is down that led, as far as that is known.
+    /// Tests the remaining nodes while `node` is down. `has_led` says whether it is known to have
+    /// been the leader.
     async fn without(&mut self, node: u32, has_led: bool, start: Instant) {
         if has_led {
             self.tell_election(node, start).await;
@@ -346,18 +360,21 @@ impl<'a> Bench<'a> {
                 let told = self.last_answers(&answers, other);
                 let seen = format!("none acknowledged within {} s; {told}", within.as_secs());
                 if has_led {
-                    let advice = "[times] election: longer, if that is all that the others need";
+                    let advice =
+                        "[times] election: increase it if the other nodes only need more time";
                     return self.facts.wrong(what, seen, advice);
                 }
                 self.keeper = Some(node);
-                let advice =
-                    format!("nothing, if n{node} keeps everything alone; else it is a finding");
+                let advice = format!(
+                    "no change is needed if n{node} alone stores all data; otherwise this is \
+                         a bug in the server"
+                );
                 self.facts.limited(what, seen, advice);
             }
         }
     }
 
-    /// Starts nodes that were killed; whether writes are acknowledged then.
+    /// Restarts killed nodes. Returns whether writes succeed afterwards.
     async fn start_again(&mut self, nodes: &[u32], when: &str) -> Result<bool, String> {
         let cluster = &self.stage.cluster;
         for node in nodes {
@@ -365,15 +382,16 @@ impl<'a> Bench<'a> {
         }
         for node in nodes {
             if let Err(reason) = cluster.settled(*node).await {
-                let advice = "after_start: what ends well once a node is ready; [times] restart, if that takes longer";
-                self.facts.wrong(format!("what is done {when}"), reason, advice);
+                let advice = "after_start: the command must succeed once the node is ready; increase \
+                     [times] restart if that takes longer";
+                self.facts.wrong(format!("`after_start` {when}"), reason, advice);
                 return Ok(false);
             }
         }
         Ok(self.serves_again(when, nodes[0], advice_after_start).await)
     }
 
-    /// What was acknowledged is there after every node was killed.
+    /// Tests that an acknowledged write survives killing all nodes.
     async fn all_killed(&mut self) -> Result<(), String> {
         let key = self.fresh_key();
         if !self.write_anywhere(&key, "42").await {
@@ -383,30 +401,32 @@ impl<'a> Bench<'a> {
         self.kill(&nodes).await?;
         if self.start_again(&nodes, "after kill -9 of every node").await? {
             let came = self.read_anywhere(&key, "42").await;
-            let what = "what was acknowledged, after kill -9 of every node";
+            let what = "an acknowledged write, read after kill -9 of every node";
             judge_kept(&mut self.facts, what, "42", &came);
         }
         Ok(())
     }
 
     fn tell_dials(&mut self) {
-        let what = "who dialled whom";
+        let what = "connections between nodes";
         let network = &self.stage.network;
         if network.has_packets {
             let sent = |pairs| format!("{pairs} sent packets");
-            return self.tell_links("who sent to whom", &network.pairs(), sent, DIALS);
+            return self.tell_links("traffic between nodes", &network.pairs(), sent, DIALS);
         }
         let Some(dialled) = &self.stage.dialled else {
             let target = &*self.stage.target;
             if target.name() == BUNDLED {
-                self.facts.good(what, "not seen: nodes are told the addresses of proxies");
+                self.facts
+                    .good(what, "not tracked, because the nodes are given the proxies' addresses");
                 return;
             }
             self.facts.faults = Some(uncut_argument(target));
             self.facts.limited(
                 what,
-                "not seen: dials are not redirected here, so that nothing would cut these nodes apart",
-                "whitewater doctor: what this machine lacks for it",
+                "connections are not intercepted on this machine, so the nodes cannot be \
+                 partitioned",
+                "run `whitewater doctor` to see what this machine lacks",
             );
             return;
         };
@@ -414,8 +434,8 @@ impl<'a> Bench<'a> {
         if !undeclared.is_empty() {
             self.facts.wrong(
                 what,
-                format!("{}: partitions would not cut that", undeclared.join(", ")),
-                "ports: declare that port, and hand it to the nodes by {others.X}",
+                format!("{}: partitions would not block this traffic", undeclared.join(", ")),
+                "ports: add that port, and pass it to the nodes with {others.PORT}",
             );
             return;
         }
@@ -430,18 +450,20 @@ impl<'a> Bench<'a> {
             self.facts.limited(
                 what,
                 format!(
-                    "the dials of {nodes} could not be read ({reason}), so that nothing would cut them: these processes let \
-                     nobody look into them, as after setcap, setuid or prctl(PR_SET_DUMPABLE)"
+                    "the connections of {nodes} could not be read ({reason}), so these nodes \
+                     cannot be partitioned; their processes are not inspectable, as happens after \
+                     setcap, setuid or prctl(PR_SET_DUMPABLE)"
                 ),
-                "nothing, if faults without partitions will do; else start the server without such rights, or whitewater as root",
+                "no change is needed to test without partitions; otherwise start the server \
+                 without those privileges, or run whitewater as root",
             );
             return;
         }
-        self.tell_links(what, &dialled.pairs(), |pairs| format!("{pairs} were dialled"), DIALS);
+        self.tell_links(what, &dialled.pairs(), |pairs| format!("{pairs} connected"), DIALS);
     }
 
-    /// Whether partitions would have something to cut. `told`: of so many pairs, in words; `advice`: where none is linked, and
-    /// where some are not.
+    /// Reports whether partitions would have any traffic to block. `told` formats the number of
+    /// pairs. `advice` has the suggestions for no connected pairs and for some.
     fn tell_links(
         &mut self,
         what: &str,
@@ -459,19 +481,23 @@ impl<'a> Bench<'a> {
         let told = told(format!("{} of {all} ordered pairs", seen.len()));
         match (missing.is_empty(), seen.is_empty()) {
             _ if all == 0 => {}
-            (true, _) => self.facts.good(what, format!("{told}, and every two nodes are linked")),
+            (true, _) => self.facts.good(what, format!("{told}; every two nodes are connected")),
             (_, true) => {
-                self.facts.wrong(what, format!("{told}: partitions would be empty"), advice[0]);
+                self.facts.wrong(
+                    what,
+                    format!("{told}, so partitions would have no effect"),
+                    advice[0],
+                );
             }
             _ => {
-                let seen = format!("{told}; never linked: {}", missing.join(", "));
+                let seen = format!("{told}; never connected: {}", missing.join(", "));
                 self.facts.limited(what, seen, advice[1]);
             }
         }
     }
 
     fn tell_listeners(&mut self) {
-        let what = "who listens where";
+        let what = "listening ports";
         let setups = self.stage.cluster.setups();
         let mut found = BTreeSet::new();
         for node in &self.nodes {
@@ -481,7 +507,10 @@ impl<'a> Bench<'a> {
                     found.extend(addresses.into_iter().map(|address| (*node, address)))
                 }
                 Err(error) => {
-                    let seen = format!("not seen: the sockets of n{node} ({})", reason(&error));
+                    let seen = format!(
+                        "unknown, because the sockets of n{node} cannot be listed ({})",
+                        reason(&error)
+                    );
                     return self.facts.good(what, seen);
                 }
             }
@@ -503,13 +532,14 @@ impl<'a> Bench<'a> {
         match (found.is_empty(), strange.is_empty(), wild.is_empty()) {
             (true, ..) => self.facts.limited(
                 what,
-                "no listener was found in the nodes' process groups: the server may have gone into the background",
-                "command: the flag that keeps the server in the foreground",
+                "none found in the nodes' process groups; the server may have daemonized",
+                "command: add the flag that keeps the server in the foreground",
             ),
             (_, false, _) => self.facts.limited(
                 what,
-                format!("not declared: {}", strange.join(", ")),
-                "ports: declare every port that nodes dial each other on; what is not declared is not cut",
+                format!("not in `ports`: {}", strange.join(", ")),
+                "ports: list every port on which nodes connect to each other; partitions do not \
+                 block other ports",
             ),
             (_, _, false) => self.facts.good(what, format!("{told}; {}", wild.join(", "))),
             _ => self.facts.good(what, told),
@@ -519,65 +549,70 @@ impl<'a> Bench<'a> {
 
 fn tell_end(facts: &mut Facts, notes: &[String], pids: &[u32]) {
     match notes.is_empty() {
-        true => facts.good("the end", "every node stopped when asked"),
-        false => {
-            facts.limited("the end", notes.join("; "), "stop_within: longer, or stop = \"KILL\"")
-        }
+        true => facts.good("shutdown", "every node exited after the stop signal"),
+        false => facts.limited(
+            "shutdown",
+            notes.join("; "),
+            "stop_within: increase it, or set stop = \"KILL\"",
+        ),
     }
     let left: Vec<u32> = pids.iter().flat_map(|pid| members(*pid)).collect();
     match left.is_empty() {
-        true => facts.good("what is left", "no process"),
+        true => facts.good("leftover processes", "none"),
         false => facts.wrong(
-            "what is left",
-            format!("processes {left:?} of the nodes' groups"),
-            "command: one that stays in the foreground and ends its children",
+            "leftover processes",
+            format!("{left:?} are still running in the nodes' process groups"),
+            "command: the server must stay in the foreground and stop its child processes",
         ),
     }
 }
 
-/// What stands in the logs of a server that worked all the time is no sign that it is broken.
+/// The server worked throughout this test, so a matching log line suggests that a `panics` pattern
+/// is too broad.
 fn tell_complaints(facts: &mut Facts, complaints: &[String]) {
     if let Some(first) = complaints.first() {
         facts.wrong(
-            "what their logs say",
-            format!("{first} ({} such lines)", complaints.len()),
-            "panics: only what stands there where the server is broken; if it is, that is a finding",
+            "panics in the logs",
+            format!("{first} ({} matching lines)", complaints.len()),
+            "panics: use only patterns that indicate a bug; if this line does, you have found one",
         );
     }
 }
 
-/// Whether a node sent whoever asked to the leader, whether it knows that or not. It did nothing itself.
+/// Whether the node did nothing and answered "not leader", with or without naming the leader.
 fn is_sent_on(setback: &Setback) -> bool {
     let is_sent_on = matches!(setback.next, Next::Leader { .. } | Next::NotLeading);
     is_sent_on && !setback.is_indefinite
 }
 
-// What a trial says of nodes that speak on their standard input and output, and who is linked with whom.
+// The tests for Maelstrom nodes and for state hashes.
 
 impl Bench<'_> {
-    /// Who sent to whom, and what was printed that is no message.
+    /// Reports the traffic between nodes, and any output that is not a message.
     fn tell_carried(&mut self, router: &Router) {
         self.tell_links(
-            "who sent to whom",
+            "traffic between nodes",
             &self.stage.network.pairs(),
             |pairs| format!("messages on {pairs}"),
             [
-                "command: nodes reach each other by messages on stdout with `dest` n1, n2, …; sockets of their own are not cut",
-                "nothing, if nodes only speak with who leads; partitions between these have no effect until they do",
+                "command: nodes must communicate by messages on stdout with `dest` set to n1, \
+                 n2, …; their own sockets cannot be partitioned",
+                "no change is needed if nodes talk only to the leader; a partition has no effect \
+                 on two nodes until they talk",
             ],
         );
         let oddities = router.notes();
         match oddities.is_empty() {
-            true => self.facts.good("stdout", "nothing but messages"),
+            true => self.facts.good("stdout", "contains only messages"),
             false => self.facts.limited(
                 "stdout",
                 oddities.join("; "),
-                "command: what is no message belongs on stderr",
+                "command: write everything except messages to stderr",
             ),
         }
     }
 
-    /// What nodes say that they have, where a description says how to ask: it has to be the same everywhere.
+    /// Tests that all nodes report the same state hash, if the target file has `[state.*]`.
     async fn tell_states(&mut self) {
         let Some(_) = self.stage.target.place_of("state") else { return };
         let states = self.stage.observer.states(&self.nodes).await;
@@ -588,42 +623,50 @@ impl Bench<'_> {
         let first = places.next();
         let is_one_place = places.all(|at| Some(at) == first);
         let is_same = states.values().zip(states.values().skip(1)).all(|(one, other)| one == other);
-        let what = "what each node has";
+        let what = "state hashes";
         match (states.len() == self.nodes.len(), is_one_place, is_same) {
             (true, _, true) => self.facts.good(what, said),
             (false, _, _) => self.facts.wrong(
                 what,
-                if said.is_empty() { "no node tells".to_owned() } else { format!("only {said}") },
-                "[state.…]: what to ask, and where `hash` and `at` stand in the answer",
+                if said.is_empty() {
+                    "no node reported one".to_owned()
+                } else {
+                    format!("only {said}")
+                },
+                "[state.…]: check the request, and that `hash` and `at` match the response",
             ),
             (_, true, false) => self.facts.wrong(
                 what,
-                format!("{said}, though nothing changes it"),
-                "[state.…] hash: what is the same on all nodes that have applied the same",
+                format!("{said}; they differ although no writes are in progress"),
+                "[state.…] hash: it must be equal on nodes that have applied the same entries",
             ),
             (_, false, false) => self.facts.limited(
                 what,
-                format!("{said}: never at the same place, so that nothing can be compared"),
-                "[state.…] at: what of the answer counts what was applied, and stands still when nothing is",
+                format!(
+                    "{said}; the nodes were never at the same index, so the hashes cannot be \
+                     compared"
+                ),
+                "[state.…] at: it must extract the applied index, which does not change while \
+                 the cluster is idle",
             ),
         }
     }
 }
 
-// What a trial found out: one line for each thing that a description may have wrong, and what to write where it is.
+// The results: one line per test, with a suggestion if something should change.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Standing {
-    /// As it has to be.
+    /// The test passed.
     Good,
-    /// A run is possible, and says less than it could.
+    /// A run is possible, but checks less than it could.
     Limited,
-    /// A run would be wrong or worthless.
+    /// A run would give a wrong or meaningless result.
     Wrong,
 }
 
 impl Standing {
-    /// For machines.
+    /// The value for `--json`.
     pub(crate) fn word(self) -> &'static str {
         match self {
             Standing::Good => "ok",
@@ -635,18 +678,18 @@ impl Standing {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Tried {
-    /// What: `a write through n2`.
+    /// The name of the test, such as `a write through n2`.
     pub(crate) what: String,
     pub(crate) standing: Standing,
     pub(crate) seen: String,
-    /// What to write, where something is to be changed.
+    /// The suggested change. It starts with the target file key that it concerns, if any.
     pub(crate) advice: Option<String>,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Facts {
     pub(crate) tried: Vec<Tried>,
-    /// The faults that a run has to be asked for; `None`: the usual ones strike.
+    /// The `--faults` value that a run needs, or `None` if the defaults work.
     pub(crate) faults: Option<String>,
 }
 
@@ -681,7 +724,7 @@ impl Facts {
         !self.tried.iter().any(|it| it.standing == Standing::Wrong)
     }
 
-    /// What is to be written, each once; first where something is wrong.
+    /// The distinct suggestions, those for failed tests first.
     pub(crate) fn advice(&self) -> Vec<&str> {
         let mut all: Vec<&str> = Vec::new();
         let (wrong, others): (Vec<&Tried>, Vec<&Tried>) =
@@ -698,7 +741,7 @@ impl Facts {
 impl Tried {
     pub(crate) fn line(&self) -> String {
         let word = match self.standing {
-            // So that it is found among the others.
+            // Upper case makes failures stand out.
             Standing::Wrong => "WRONG",
             other => other.word(),
         };

@@ -1,4 +1,4 @@
-//! Requests of a trial, repeated as long as they have to be.
+//! Sends the smoke test's requests, with retries, and evaluates the responses.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,11 +11,11 @@ use whitewater_target::{Answer, Answered, Change, Next, Reads, Request, Setback}
 use super::{AGAIN, Bench, ELECTIONS_MAX, Facts, REQUEST, is_sent_on};
 use crate::nemesis::ProcessState;
 
-/// How long a signal may take until its effect is seen.
+/// The time limit for a signal to take effect.
 const SIGNAL: Duration = Duration::from_secs(5);
-/// So many answers are shown where none is the wanted one.
+/// The number of responses to show when no node succeeded.
 const ANSWERS_SHOWN: usize = 3;
-/// After so many every node knows its leader.
+/// The number of election times after which every node should know the leader.
 const ELECTIONS_TO_JOIN: u32 = 4;
 
 pub(super) fn get(key: &str) -> Request {
@@ -26,7 +26,7 @@ pub(super) fn put(key: &str, value: &str) -> Request {
     change(key, Change::Put(Bytes::copy_from_slice(value.as_bytes())))
 }
 
-/// Its number it gets when it is sent.
+/// Builds a write. Its session and sequence number are set when it is sent.
 pub(super) fn change(key: &str, change: Change) -> Request {
     Request::Write { key: key.to_owned(), change, command: (0, 0) }
 }
@@ -68,7 +68,8 @@ impl Bench<'_> {
         came
     }
 
-    /// Asks a node, or one after the other, until what came of it is enough or the time is over.
+    /// Sends a request to `node`, or to each node in turn, until `is_enough` accepts the result or
+    /// time runs out.
     async fn ask_until(
         &mut self,
         node: Option<u32>,
@@ -96,30 +97,32 @@ impl Bench<'_> {
         self.anywhere(put(key, value)).await.is_ok()
     }
 
-    /// Asks one node after the other until one answers.
+    /// Tries each node in turn until one responds.
     pub(super) async fn anywhere(&mut self, request: Request) -> Came {
         let is_cas = matches!(request, Request::Write { change: Change::Cas { .. }, .. });
-        // Sent again, a cas could find its own work; and one that met another value has its answer.
+        // Do not retry a cas after an unknown outcome, because it could see its own write. A
+        // mismatch is a final answer.
         let is_told = |setback: &Setback| setback.is_indefinite || setback.next == Next::Reread;
         let is_answered =
             |_, came: &Came| came.as_ref().map_or_else(|it| is_cas && is_told(it), |_| true);
         self.ask_until(None, request, self.patience(), is_answered).await
     }
 
-    /// Asks one node. One that could not serve just now is asked again for as long as some elections take: it may have
-    /// started last, and not know the others yet.
+    /// Sends a request to one node, and retries for a few election times: the node may have started
+    /// last and not know its peers yet.
     pub(super) async fn through(&mut self, node: u32, request: Request) -> Came {
         let within = self.stage.profile.manner.election * ELECTIONS_TO_JOIN;
         let is_enough = |_, came: &Came| came.as_ref().map_or_else(is_sent_on, |_| true);
         self.ask_until(Some(node), request, within, is_enough).await
     }
 
-    /// Whether reads may show what was there before.
+    /// Whether the target allows stale reads.
     pub(super) fn is_stale(&self) -> bool {
         self.stage.profile.promised.reads == Reads::Stale
     }
 
-    /// Reads through whoever answers. Where reads may be stale, until one shows this, or has had time enough to.
+    /// Reads through any node. If stale reads are allowed, retries until the value is `wanted` or
+    /// time runs out.
     pub(super) async fn read_anywhere(&mut self, key: &str, wanted: &str) -> Came {
         match self.is_stale() {
             true => self.read_until(self.in_turn()[0], key, wanted).await,
@@ -127,7 +130,7 @@ impl Bench<'_> {
         }
     }
 
-    /// Reads through a node until it shows this, or has had time enough to.
+    /// Reads through one node until the value is `wanted` or time runs out.
     pub(super) async fn read_until(&mut self, node: u32, key: &str, wanted: &str) -> Came {
         let is_it = |_, came: &Came| match came {
             Ok(answer) => {
@@ -138,8 +141,8 @@ impl Bench<'_> {
         self.ask_until(Some(node), get(key), self.patience(), is_it).await
     }
 
-    /// Writes until one is acknowledged: through whom, and how many milliseconds after `start`; else what each node answered
-    /// last.
+    /// Writes until a node acknowledges. Returns that node and the milliseconds since `start`, or
+    /// else each node's last error.
     pub(super) async fn served(
         &mut self,
         start: Instant,
@@ -149,7 +152,7 @@ impl Bench<'_> {
         let is_done = |node, came: &Came| {
             by = node;
             let Err(setback) = came else { return true };
-            // What became of the write that was sent tells more.
+            // Keep the error of a write that was really sent, which is more informative.
             if !(setback.is_held_back() && answers.contains_key(&node)) {
                 answers.insert(node, setback.clone());
             }
@@ -161,7 +164,8 @@ impl Bench<'_> {
         }
     }
 
-    /// What nodes answered, beginning with one of them, and what that one logged last.
+    /// Formats the nodes' errors, starting with node `first`, followed by that node's last log
+    /// line.
     pub(super) fn last_answers(&self, answers: &BTreeMap<u32, Setback>, first: u32) -> String {
         let mut all: Vec<(&u32, &Setback)> = answers.iter().collect();
         all.sort_by_key(|(node, _)| (**node != first, **node));
@@ -169,12 +173,12 @@ impl Bench<'_> {
         let told =
             all.map(|(node, setback)| format!("n{node}: {}", in_words(&Err(setback.clone()))));
         let logged = self.stage.cluster.last_line(first);
-        let logged = logged.map(|line| format!("n{first} logged last: “{line}”"));
+        let logged = logged.map(|line| format!("last log line of n{first}: “{line}”"));
         told.chain(logged).collect::<Vec<_>>().join("; ")
     }
 
-    /// Waits until a write is acknowledged, and tells how long that took. `touched`: a node that something was done to, by
-    /// whose answer is advised where none is.
+    /// Waits for an acknowledged write and reports how long it took. On failure, the suggestion is
+    /// based on the error from node `touched`.
     pub(super) async fn serves_again(
         &mut self,
         when: &str,
@@ -196,14 +200,14 @@ impl Bench<'_> {
         }
     }
 
-    /// The leader, for which it waits as long as elections take: writes may be served before any status says by whom.
+    /// Waits for a reported leader, because writes can succeed before any status shows one.
     pub(super) async fn leader_seen(&self) -> Option<u32> {
         let tells = self.stage.profile.tells.leads;
         self.wait(self.elections(), |it| !tells || it.leader().is_some()).await;
         self.leader()
     }
 
-    /// Waits for what is to be seen, or until it does not come any more.
+    /// Waits until a condition holds or time runs out.
     pub(super) async fn wait(&self, within: Duration, is_seen: impl Fn(&Self) -> bool) {
         let end = Instant::now() + within;
         while !is_seen(self) && Instant::now() < end {
@@ -215,7 +219,7 @@ impl Bench<'_> {
         self.stage.profile.manner.election * ELECTIONS_MAX
     }
 
-    /// The leader first, where it is known.
+    /// All nodes, with the leader first if it is known.
     pub(super) fn in_turn(&self) -> Vec<u32> {
         let leader = self.leader();
         let mut nodes = self.nodes.clone();
@@ -245,7 +249,10 @@ impl Bench<'_> {
         let end = Instant::now() + SIGNAL;
         while !is_it(&self.stage.cluster.process(node)) {
             if Instant::now() >= end {
-                return Err(format!("n{node} did not heed a signal within {} s", SIGNAL.as_secs()));
+                return Err(format!(
+                    "n{node} did not react to a signal within {} s",
+                    SIGNAL.as_secs()
+                ));
             }
             sleep(Duration::from_millis(1)).await;
         }
@@ -253,13 +260,13 @@ impl Bench<'_> {
     }
 }
 
-// What answers of a target mean for its description: pure, from what came back.
+// The rest of this file evaluates responses and does no I/O.
 
 pub(super) type Came = Result<Answer, Setback>;
 
-/// What to write where a node answers and refuses.
-pub(super) const AFTER_START: &str = "after_start: what has to be done after every start of a node, such as to unseal it or to log in; `setup` and \
-                                      `join_after` are done once";
+/// The suggestion for a node that is up but refuses requests.
+pub(super) const AFTER_START: &str = "after_start: add the command that must run after every start of a node, for example to \
+     unseal it or to log in; `setup` and `join_after` run only once";
 
 pub(super) fn in_words(came: &Came) -> String {
     match came {
@@ -269,20 +276,20 @@ pub(super) fn in_words(came: &Came) -> String {
             Answered::Value(Some(value)) => format!("the value {}", shown(value)),
             Answered::Written => "done".into(),
             Answered::Mismatch(None) => "not swapped".into(),
-            Answered::Mismatch(Some(seen)) => format!("not swapped, it holds {}", shown(seen)),
+            Answered::Mismatch(Some(seen)) => format!("not swapped, the key holds {}", shown(seen)),
         },
         Err(setback) => {
             let next = match &setback.next {
-                Next::Leader { node, .. } => format!("taken as “ask n{node}”"),
-                Next::Later => "taken as “not now”".into(),
-                Next::Elsewhere => "taken as “ask another node”".into(),
-                Next::NotLeading => "taken as “ask the leader”".into(),
-                Next::NewSession => "taken as “the session is gone”".into(),
-                Next::Reread => "taken as “another value is there”".into(),
-                Next::GiveUp => "taken as “the request is wrong”".into(),
+                Next::Leader { node, .. } => format!("interpreted as “retry at n{node}”"),
+                Next::Later => "interpreted as “retry later”".into(),
+                Next::Elsewhere => "interpreted as “retry at another node”".into(),
+                Next::NotLeading => "interpreted as “not the leader”".into(),
+                Next::NewSession => "interpreted as “session expired”".into(),
+                Next::Reread => "interpreted as “cas mismatch”".into(),
+                Next::GiveUp => "interpreted as “invalid request”".into(),
             };
             let certainty =
-                if setback.is_indefinite { "may have happened" } else { "did not happen" };
+                if setback.is_indefinite { "outcome unknown" } else { "definitely failed" };
             format!("{} ({next}; {certainty})", setback.reason)
         }
     }
@@ -303,31 +310,37 @@ pub(super) fn judge_read(facts: &mut Facts, what: &str, wanted: &str, came: &Cam
         }
         Ok(Answer { result: Answered::Value(Some(_)), .. }) => facts.wrong(
             what,
-            format!("{seen}, and `{wanted}` was written"),
-            "read: value = the JSON pointer to the value alone (\"text\" where the body is the value), and {key} in the request",
+            format!("{seen}, but `{wanted}` was written"),
+            "read: set `value` to the JSON pointer of the value (or \"text\" if the body is the \
+             value), and check that the request uses {key}",
         ),
         Ok(Answer { result: Answered::Value(None), .. }) => facts.wrong(
             what,
-            format!("absent, and `{wanted}` was written and acknowledged"),
-            "write: `ok`, what only a success answers ([[errors]] for what else comes with 200), if the write was none; read: \
-             `absent` matches too much, or `value` points to nothing; or reads are stale: [promises] reads = \"stale\"",
+            format!("absent, although a write of `{wanted}` was acknowledged"),
+            "write: if the write failed, add an `ok` rule that matches only success, or an \
+             [[errors]] rule; read: check that `value` points to the value and that `absent` does \
+             not match too much; if reads may be stale, set reads = \"stale\" under [promises]",
         ),
-        Ok(_) | Err(_) => facts.wrong(what, seen, "read: the request, or [[errors]] that take its answer for a failure"),
+        Ok(_) | Err(_) => facts.wrong(
+            what,
+            seen,
+            "read: check the request, and that no [[errors]] rule matches a successful response",
+        ),
     }
 }
 
-/// What to write where a node that had served does not any more once it was started again; by its answer to a write.
+/// The suggestion for a node that stopped serving after a restart, based on its error for a write.
 pub(super) fn advice_after_start(setback: &Setback) -> &'static str {
     match setback.next {
         Next::Elsewhere => {
-            "[times] election and restart, if the server needs longer; `after_start`, `join` and `prepare`, if a second start \
-             must differ from the first"
+            "[times]: increase `election` and `restart` if the server needs more time; check \
+             `after_start`, `join` and `prepare` if a restart must differ from the first start"
         }
         _ => AFTER_START,
     }
 }
 
-/// A read of what was acknowledged before nodes were killed.
+/// Evaluates a read of a value that was acknowledged before nodes were killed.
 pub(super) fn judge_kept(facts: &mut Facts, what: &str, wanted: &str, came: &Came) {
     match came {
         Ok(Answer { result: Answered::Value(Some(value)), .. }) if value == wanted.as_bytes() => {
@@ -335,8 +348,9 @@ pub(super) fn judge_kept(facts: &mut Facts, what: &str, wanted: &str, came: &Cam
         }
         _ => facts.wrong(
             what,
-            format!("{}, and `{wanted}` was acknowledged", in_words(came)),
-            "[promises] persistent = false, if that is so by design; if not, it is a finding",
+            format!("{}, although a write of `{wanted}` was acknowledged", in_words(came)),
+            "[promises]: set persistent = false if the server loses data on a crash by design; \
+             otherwise this is a bug in the server",
         ),
     }
 }
@@ -345,82 +359,97 @@ pub(super) fn judge_absent(facts: &mut Facts, came: &Came) {
     let what = "a read of an absent key";
     let seen = match came {
         Ok(Answer { result: Answered::Value(None), .. }) => return facts.good(what, "absent"),
-        Ok(_) => format!("{}, though nothing was ever written there", in_words(came)),
+        Ok(_) => format!("{}, although the key was never written", in_words(came)),
         Err(_) => in_words(came),
     };
-    let advice =
-        "read: absent = { status = 404 }, or what else the answer has where a key is absent";
+    let advice = "read: describe the response for a missing key, for example with absent = { status = 404 \
+         }";
     facts.wrong(what, seen, advice);
 }
 
-/// A cas from the value that is there, and one from another; `after` is what a read showed then.
+/// Evaluates a cas with the right expected value and one with a wrong value. `after` is the read
+/// that followed.
 pub(super) fn judge_cas(facts: &mut Facts, hit: &Came, miss: &Came, after: &Came, new: &str) {
-    let advice = "cas: `swapped`, what of the answer says that the value was set";
+    let advice =
+        "cas: set `swapped` to the part of the response that shows whether the value was changed";
     match hit {
         Ok(Answer { result: Answered::Written, .. }) => {
-            facts.good("a cas from the value that is there", "done");
+            facts.good("a matching cas", "done");
         }
-        _ => facts.wrong("a cas from the value that is there", in_words(hit), advice),
+        _ => facts.wrong("a matching cas", in_words(hit), advice),
     }
     let holds_new = matches!(after, Ok(Answer { result: Answered::Value(Some(value)), .. }) if value == new.as_bytes());
-    let what = "a cas from another value";
+    let what = "a mismatching cas";
     match miss {
-        Ok(Answer { result: Answered::Mismatch(Some(seen)), .. }) if holds_new && seen != new.as_bytes() => facts.wrong(
-            what,
-            format!("{}, and a read shows `{new}`", in_words(miss)),
-            "cas: `value`, what the key holds; leave it out where the answer only repeats the request",
-        ),
-        Ok(Answer { result: Answered::Mismatch(_), .. }) if holds_new => facts.good(what, in_words(miss)),
-        Ok(Answer { result: Answered::Written, .. }) if holds_new => facts.wrong(
-            what,
-            "taken as done, and nothing was changed",
-            advice,
-        ),
+        Ok(Answer { result: Answered::Mismatch(Some(seen)), .. })
+            if holds_new && seen != new.as_bytes() =>
+        {
+            facts.wrong(
+                what,
+                format!("{}, but a read returns `{new}`", in_words(miss)),
+                "cas: `value` must extract the key's current value; remove it if the response only \
+             echoes the request",
+            )
+        }
+        Ok(Answer { result: Answered::Mismatch(_), .. }) if holds_new => {
+            facts.good(what, in_words(miss))
+        }
+        Ok(Answer { result: Answered::Written, .. }) if holds_new => {
+            facts.wrong(what, "interpreted as successful, but the value did not change", advice)
+        }
         Ok(Answer { result: Answered::Written, .. }) => facts.wrong(
             what,
-            format!("done, and a read shows {}", in_words(after)),
-            "cas: the request does not compare; leave `cas` out",
+            format!("succeeded, and a read returns {}", in_words(after)),
+            "cas: the request does not compare the old value; fix it or remove `cas`",
         ),
-        Ok(_) => facts.wrong(what, format!("{}, and a read shows {}", in_words(miss), in_words(after)), advice),
+        Ok(_) => facts.wrong(
+            what,
+            format!("{}, and a read returns {}", in_words(miss), in_words(after)),
+            advice,
+        ),
         Err(setback) if setback.is_indefinite => facts.wrong(
             what,
             in_words(miss),
-            "[[errors]] means = \"mismatch\" for what a cas that does not match is answered with: as it is, every such cas \
-             counts as unknown",
+            "[[errors]]: add a rule with means = \"mismatch\" for this response; otherwise every \
+             failed cas has an unknown outcome",
         ),
         Err(_) => facts.limited(
             what,
             in_words(miss),
-            "cas: `value`, what is there instead, if the answer has it; [[errors]] means = \"mismatch\", if this is a miss: as \
-             it is, it says nothing of the value",
+            "cas: set `value` if the response contains the current value, so that it can be \
+             checked; add an [[errors]] rule with means = \"mismatch\" if this response is a \
+             mismatch",
         ),
     }
 }
 
-/// A write with a majority stopped. `keeper`: the node that keeps everything alone.
+/// Evaluates a write made while a majority was paused. `keeper` is the node that alone stores all
+/// data, if any.
 pub(super) fn judge_without_majority(
     facts: &mut Facts,
     stopped: &str,
     keeper: Option<u32>,
     came: &Came,
 ) {
-    let what = format!("a write with {stopped} stopped");
+    let what = format!("a write with {stopped} paused");
     match (came, keeper) {
         (Ok(_), Some(keeper)) => {
-            facts.good(what, format!("acknowledged: n{keeper} keeps everything alone"));
+            facts.good(what, format!("acknowledged, because n{keeper} alone stores all data"));
         }
         (Ok(_), None) => facts.wrong(
             what,
-            "acknowledged, though no majority can have it",
-            "either an answer that is an error is taken for success ([[errors]], `ok`), or the server acknowledges before it commits",
+            "acknowledged, although it cannot have reached a majority",
+            "either an error response is mistaken for success (add `ok` or an [[errors]] rule), \
+             or the server acknowledges writes before they are committed",
         ),
         (Err(setback), _) if setback.is_indefinite => {
-            facts.good(what, format!("{} (may have happened)", setback.reason));
+            facts.good(what, format!("{} (outcome unknown)", setback.reason));
         }
         (Err(setback), _) => facts.limited(
             what,
-            format!("{} (taken as: did not happen)", setback.reason),
-            "[[errors]] means = \"unknown\" for this answer, unless the server is known to drop what it could not commit",
+            format!("{} (interpreted as a definite failure)", setback.reason),
+            "[[errors]]: add a rule with means = \"unknown\" for this response, unless the \
+             server is known to discard writes that it could not commit",
         ),
     }
 }
@@ -473,10 +502,14 @@ mod tests {
         assert_eq!(cas(done(), missed(), value("8")), (Standing::Good, Standing::Good));
         let seen = |text: &'static str| ok(Answered::Mismatch(Some(text.into())));
         assert_eq!(cas(done(), seen("8"), value("8")).1, Standing::Good);
-        assert_eq!(cas(done(), seen("9"), value("8")).1, Standing::Wrong, "it repeats the request");
+        assert_eq!(
+            cas(done(), seen("9"), value("8")).1,
+            Standing::Wrong,
+            "the response echoes the request"
+        );
         assert_eq!(cas(missed(), missed(), value("8")).0, Standing::Wrong);
-        assert_eq!(cas(done(), done(), value("8")).1, Standing::Wrong, "success whatever comes");
-        assert_eq!(cas(done(), done(), value("9")).1, Standing::Wrong, "nothing is compared");
+        assert_eq!(cas(done(), done(), value("8")).1, Standing::Wrong, "it always reports success");
+        assert_eq!(cas(done(), done(), value("9")).1, Standing::Wrong, "it does not compare");
         assert_eq!(cas(done(), no(true, Next::Later), value("8")).1, Standing::Wrong);
         assert_eq!(cas(done(), no(false, Next::GiveUp), value("8")).1, Standing::Limited);
     }
@@ -487,7 +520,7 @@ mod tests {
         assert_eq!(write(ok(Answered::Written)), Standing::Wrong);
         let alone = ok(Answered::Written);
         let alone = standing(|facts| judge_without_majority(facts, "n2", Some(1), &alone));
-        assert_eq!(alone, Standing::Good, "it needs nobody");
+        assert_eq!(alone, Standing::Good, "it needs no other node");
         assert_eq!(write(no(true, Next::Elsewhere)), Standing::Good);
         assert_eq!(write(no(false, Next::Later)), Standing::Limited);
     }

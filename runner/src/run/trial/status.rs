@@ -1,4 +1,4 @@
-//! What nodes tell of who leads.
+//! Smoke-tests the status source: the leader, the terms and the election time.
 
 use std::time::Duration;
 
@@ -15,14 +15,15 @@ impl Bench<'_> {
         if self.stage.router.is_some() && !tells.anything() {
             return self.facts.good(
                 "status",
-                "such nodes are not asked: faults strike by lot, and no rule about leaders and terms is checked, unless [status.wire] says how their messages name a term",
+                "none, so faults hit random nodes and leaders and terms are not checked; add \
+                 [status.wire] to read them from the messages",
             );
         }
         if !tells.anything() {
             self.facts.limited(
                 "status",
-                "none is described: faults strike by lot, and no rule about leaders and terms is checked",
-                "[status.http], [status.command], [status.log] or [status.resp]",
+                "not defined, so faults hit random nodes and leaders and terms are not checked",
+                "add [status.http], [status.command], [status.log] or [status.resp]",
             );
             return;
         }
@@ -30,7 +31,7 @@ impl Bench<'_> {
         let view = self.stage.observer.view();
         let now_ns = monotonic_ns();
         let said = self.nodes.iter().map(|node| match view.answers.get(node) {
-            None => format!("n{node} told nothing"),
+            None => format!("n{node} reported no status"),
             Some((_, status)) => match tells.term {
                 true => format!("n{node} {} in term {}", status.role, status.term),
                 false => format!("n{node} {}", status.role),
@@ -39,28 +40,31 @@ impl Bench<'_> {
         let said: Vec<String> = said.collect();
         let by = match tells.source {
             "" => String::new(),
-            source => format!(", by [status.{source}]"),
+            source => format!(", from [status.{source}]"),
         };
         let said = said.join(", ") + &by;
         match (tells.leads, view.leader(now_ns)) {
             (false, _) => self.facts.limited(
-                "who leads",
-                format!("{said}; nobody tells who leads"),
-                "[status.…] leads = …",
+                "leader",
+                format!("{said}; the status does not identify the leader"),
+                "[status.…]: add `leads`, so that faults can be aimed at the leader",
             ),
             (true, Some((leader, _))) => {
-                self.facts.good("who leads", format!("{said}; taken for the leader: n{leader}"));
+                self.facts.good("leader", format!("{said}; the leader is n{leader}"));
                 self.tell_followers().await;
             }
             (true, None) => self.facts.wrong(
-                "who leads",
-                format!("{said}; nobody, though writes are acknowledged"),
-                "[status.…] leads: what of the answer says that the asked node leads",
+                "leader",
+                format!(
+                    "{said}; no node reports being the leader, although writes are acknowledged"
+                ),
+                "[status.…] leads: check that it matches the leader's response",
             ),
         }
     }
 
-    /// How long the others take to have a leader once theirs was killed, and whether the description has that.
+    /// Measures the time to elect a new leader after a kill, and compares it with `[times]
+    /// election`.
     pub(super) async fn tell_election(&mut self, killed: u32, start: Instant) {
         let other = |it: &Self| it.leader().filter(|leader| *leader != killed);
         self.wait(self.patience(), |it| other(it).is_some()).await;
@@ -72,16 +76,17 @@ impl Bench<'_> {
             false => self.facts.good(what, seen),
             true => self.facts.limited(
                 what,
-                format!("{seen}, where the description has {} ms", told.as_millis()),
+                format!("{seen}, but `[times] election` is {} ms", told.as_millis()),
                 format!(
-                    "[times] election = \"{}\": faults last as long as that needs",
+                    "[times]: set election = \"{}\", because fault durations are derived from it",
                     written(took)
                 ),
             ),
         }
     }
 
-    /// A run begins once all nodes follow one leader, as far as they tell.
+    /// Tests that all nodes agree on the leader and the term, which a run waits for before it
+    /// starts.
     async fn tell_followers(&mut self) {
         let tells = self.stage.profile.tells;
         let is_healthy = |view: &View| view.is_healthy(self.nodes.len(), tells, monotonic_ns());
@@ -98,31 +103,36 @@ impl Bench<'_> {
             let other = status.leader.map_or("nobody".to_owned(), node_name);
             match (of_term, tells.leader && status.leader != Some(leader)) {
                 (true, _) => Some((
-                    format!("n{node} says term {}, and n{leader} leads term {term}", status.term),
+                    format!(
+                        "n{node} reports term {}, but n{leader} is the leader of term {term}",
+                        status.term
+                    ),
                     "term",
                 )),
-                (_, true) => {
-                    Some((format!("n{node} follows {other}, and n{leader} leads"), "leader"))
-                }
+                (_, true) => Some((
+                    format!("n{node} follows {other}, but the leader is n{leader}"),
+                    "leader",
+                )),
                 _ => None,
             }
         });
         let (seen, key) =
-            differs.unwrap_or(("not all nodes answer".into(), "the port and the request"));
+            differs.unwrap_or(("some nodes do not report a status".into(), "port and request"));
         self.facts.wrong(
-            "whom the others follow",
-            format!("{seen}: a run would wait for them in vain"),
-            format!("[status.{}] {key}: what of a follower's answer says that", tells.source),
+            "followers",
+            format!("{seen}, so a run would never start"),
+            format!("[status.{}] {key}: check this against a follower's response", tells.source),
         );
     }
 }
 
-/// Whether faults that follow the one time would be far too short, or far too long, for the other.
+/// Whether the configured election time would make faults far too short or too long for the
+/// measured one.
 fn is_far_off(told: Duration, took: Duration) -> bool {
     took > told * 2 || took * 6 < told
 }
 
-/// A time as a description has it, rounded up.
+/// Formats a duration for a target file, rounded up.
 fn written(time: Duration) -> String {
     match time.as_millis() {
         ms @ ..900 => format!("{}ms", ms.next_multiple_of(100)),
@@ -146,7 +156,7 @@ mod tests {
             (60_000, 4_000, Some("4s")),
         ] {
             let advice = is_far_off(ms(told), ms(took)).then(|| written(ms(took)));
-            assert_eq!(advice.as_deref(), expected, "{took} ms, told as {told} ms");
+            assert_eq!(advice.as_deref(), expected, "{took} ms, configured as {told} ms");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `[client.*]`: how keys are read and written.
+//! Parses `[client.*]`, which says how to read and write keys.
 
 use std::collections::BTreeMap;
 
@@ -12,31 +12,31 @@ use crate::profile::Offer;
 
 #[derive(Clone, Debug)]
 pub(crate) enum Client {
-    /// With requests that are written here.
+    /// Requests defined in the target file.
     Asks(BTreeMap<Offer, Exchange>),
-    /// Through a program of the user's, which can do these.
+    /// The command of a shim, and the operations that it supports.
     Shim(Arguments, Vec<Offer>),
-    /// By etcd's own protocol, version 3.
+    /// The etcd v3 gRPC API.
     Etcd(EtcdReads),
 }
 
-/// How etcd reads.
+/// The consistency of etcd reads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum EtcdReads {
-    /// Through the leader.
+    /// Reads are confirmed by the leader.
     #[default]
     Linearizable,
-    /// From the asked member alone, which may be behind.
+    /// Reads come from the member's local state, which may be stale.
     Serializable,
 }
 
 impl EtcdReads {
-    /// Their names.
+    /// The names used in target files and on the command line.
     pub const NAMES: [&str; 2] = [Self::ALL[0].0, Self::ALL[1].0];
     const ALL: [(&str, Self); 2] =
         [("linearizable", Self::Linearizable), ("serializable", Self::Serializable)];
 
-    /// Of a name; `None`: there are none of it.
+    /// Looks up a variant by name.
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.iter().find(|(known, _)| *known == name).map(|(_, reads)| *reads)
     }
@@ -46,7 +46,7 @@ const KINDS: [&str; 5] = ["http", "resp", "shim", "command", "etcd"];
 const OF_HTTP: &str = "get put post delete patch body headers value absent ok swapped";
 const OF_RUN: &str = "run value absent ok swapped";
 
-/// What a request is about.
+/// The placeholders that are available in a request.
 fn words_of(offer: Offer) -> &'static [&'static str] {
     match offer {
         Offer::Read | Offer::Dequeue => &["key", "here"],
@@ -56,8 +56,9 @@ fn words_of(offer: Offer) -> &'static [&'static str] {
 }
 
 impl Reader<'_> {
-    /// The client, and whether it asks the leader alone, which is known where nodes tell who `leads`. `tells_misses`: a rule for
-    /// errors knows a cas that found another value.
+    /// Returns the client, and whether it sends requests only to the leader. `leads` says whether
+    /// the status reports the leader. `tells_misses` says whether an `[[errors]]` rule identifies a
+    /// cas mismatch.
     pub(super) fn client(
         &self,
         value: &Value<'_>,
@@ -69,10 +70,10 @@ impl Reader<'_> {
                 [(name, own)] => (&**name.get_ref(), name.span(), own),
                 ref several => {
                     let says = match several.is_empty() {
-                        true => "`[client]` says nothing",
-                        false => "there are several clients here, and one is enough",
+                        true => "`[client]` is empty",
+                        false => "more than one client is defined; keep only one",
                     };
-                    let help = format!("there are {}", KINDS.join(", "));
+                    let help = format!("the client kinds are {}", KINDS.join(", "));
                     return Err(self.flaw(value.span(), says).helped(help));
                 }
             },
@@ -87,7 +88,7 @@ impl Reader<'_> {
             "shim" => {
                 let table = self.table(own, "to command operations")?;
                 let offers = |list| self.list(list, |offer| self.choice(offer, &Offer::ALL));
-                // What is not written is etcd's, and lin-kv's.
+                // The default is read, write and cas, as in etcd and Maelstrom's lin-kv.
                 let offers = at(table, "operations", offers)?.unwrap_or(vec![Offer::Cas]);
                 let command = self.needed(table, "command", own.span())?;
                 let words = self.arguments(command, &self.of_requests(&["here"]))?;
@@ -102,14 +103,14 @@ impl Reader<'_> {
             other => return Err(self.nothing_called(other, place, &KINDS)),
         };
         if to_leader == Some(true) && !leads {
-            let flaw = self.flaw(place, "`to = \"leader\"` needs to know who leads");
-            let help = "say where nodes tell: [status.http] with `leads`, or another source";
+            let flaw = self.flaw(place, "`to = \"leader\"` needs a status that reports the leader");
+            let help = "add [status.http] or another status source, with `leads`";
             return Err(flaw.helped(help));
         }
         Ok((client, to_leader == Some(true)))
     }
 
-    /// Requests, and where the one stands that reads.
+    /// Parses the requests. Also returns the span of the `read` request.
     fn requests(
         &self,
         value: &Value<'_>,
@@ -127,7 +128,7 @@ impl Reader<'_> {
             let mut exchange = self.exchange((name, key.span()), request, run, keys, &known)?;
             self.is_whole(offer, &exchange, tells_misses)?;
             if let Ask::Http { headers, .. } = &mut exchange.ask {
-                // What a request says of a header counts, and not what all of them say.
+                // A request's own header overrides a shared one.
                 for (name, text) in &shared {
                     headers.entry(name.clone()).or_insert_with(|| text.clone());
                 }
@@ -140,27 +141,27 @@ impl Reader<'_> {
         Ok((Client::Asks(requests), place))
     }
 
-    /// Whether a request says what it is about, or would always do the same; and a cas, what became of it.
+    /// Checks that a request uses all of its arguments, and that a cas can detect a mismatch.
     fn is_whole(&self, offer: Offer, exchange: &Exchange, tells_misses: bool) -> Result<(), Flaw> {
-        // Some locks do not know their holder.
+        // Some locks do not record their holder.
         let is_free = |word: &str| {
             word == "here" || word == "value" && matches!(offer, Offer::Acquire | Offer::Release)
         };
         let mut words = words_of(offer).iter().filter(|word| !is_free(word));
         if let Some(word) = words.find(|word| !exchange.ask.names(word)) {
-            let says = format!("`{}` does not say {{{word}}} anywhere", offer.name());
+            let says = format!("`{}` does not use the placeholder {{{word}}}", offer.name());
             return Err(self.flaw(exchange.span.clone(), says).helped(match *word {
-                "key" => "put {key} into the path or the body",
-                _ => "put it into the body or the path",
+                "key" => "add {key} to the path, the body or the command",
+                _ => "add it to the path, the body or the command",
             }));
         }
         let is_http = matches!(exchange.ask, Ask::Http { .. });
         let is_told = exchange.signs.contains_key("swapped") || tells_misses;
         if is_http && offer == Offer::Cas && !is_told {
-            let says =
-                "nothing says how a cas that found another value is told from one that changed it";
+            let says = "`cas` has no way to distinguish a successful swap from a mismatch";
             return Err(self.flaw(exchange.span.clone(), says).helped(
-                "write swapped = \"/pointer/to/a/truth\", or [[errors]] with means = \"mismatch\"",
+                "add swapped = \"/pointer/to/a/boolean\", or an [[errors]] rule with means = \
+                 \"mismatch\"",
             ));
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! The whole file.
+//! Parses the top level of a target file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -18,73 +18,77 @@ use crate::node::Step;
 use crate::profile::{Manner, Offer, Profile, Readiness, Tells};
 use crate::template::{List, Scope, Template, Vocabulary, canonical, is_identifier, split_offset};
 
-/// The JSON schema of a description, for editors; `tests/descriptions.rs` holds it to what is read here.
+/// The JSON schema of target files, for editors. `tests/descriptions.rs` keeps it in sync with the
+/// parser.
 pub const SCHEMA: &str = include_str!("schema.json");
 
-/// Such a file has a few lines; what is larger is another one.
+/// Target files are short, so a larger file is probably the wrong one.
 const DESCRIPTION_BYTES_MAX: usize = 256 << 10;
-/// More lists, files or rules than this are a mistake.
+/// The maximum number of lists, files, variables or rules.
 const ENTRIES_MAX: usize = 64;
-/// More ports of a node than this are a mistake.
+/// The maximum number of ports per node, including derived ports.
 const PORTS_MAX: usize = 8;
-/// What ports and lists cannot be called, as it means something else.
+/// Built-in placeholder names, which cannot be used for ports or lists.
 const RESERVED: [&str; 13] = [
     "id", "name", "host", "dir", "here", "key", "value", "old", "new", "first", "all", "others",
     "env",
 ];
-/// A program that takes longer is not built because it is tested.
+/// The default build timeout.
 const BUILT_WITHIN: Duration = Duration::from_secs(600);
-/// How often nodes are asked for their status where a program is run for it.
+/// The default interval between status polls if each poll starts a program.
 const PROGRAM_EVERY: Duration = Duration::from_secs(1);
-/// What a server's log says only where it is broken, whatever server it is. An exception's traceback is none of
-/// these: a server that a client has hung up on may well log one.
+/// Log lines that indicate a bug in any server. Exception tracebacks are not included, because a
+/// correct server may log one when a client disconnects.
 const PANICS: [&str; 4] =
     ["^panic: ", "^fatal error: ", "Assertion .*failed", "^thread '.*' .*panicked at "];
 
 const KEYS: &str = "kind ports command join order prepare prepare_first setup join_after setup_last after_start files \
                     lists env stop stop_within ready panics client errors status state promises times build";
 
-/// A server that is not ours: how it is started, how clients talk to it, and what may be held against it.
+/// A parsed target file: how to start a third-party server, how to talk to it, and which guarantees
+/// to check.
 #[derive(Clone, Debug)]
 pub struct Description {
-    /// Its file, and the lines of keys at its top and in the table of its client.
+    /// The file name. `lines` has the line number of each top-level key and each key of the client
+    /// table.
     pub(crate) file: String,
     pub(crate) lines: BTreeMap<String, usize>,
     pub(crate) profile: Profile,
     pub(crate) command: Arguments,
-    /// Arguments that are added at the first start of every node but the first.
+    /// Extra arguments for the first start of every node except the first.
     pub(crate) join: Option<Arguments>,
-    /// Commands before a node's first start: of the first node, and of others.
+    /// Commands to run before a node's first start: for the first node, and for the others.
     pub(crate) prepare: [Vec<Arguments>; 2],
     pub(crate) steps: BTreeMap<Step, Vec<Arguments>>,
-    /// Paths and texts.
+    /// The path and contents of each file to write.
     pub(crate) files: Vec<(Template, Template)>,
     pub(crate) lists: BTreeMap<String, List>,
     pub(crate) env: Vec<(String, Template)>,
     pub(crate) client: Option<Client>,
-    /// Only the leader is asked, as what others answer cannot be told from a lost change.
+    /// Send requests only to the leader, because a follower's response would look like a lost
+    /// write.
     pub(crate) to_leader: bool,
-    /// The first that fits counts.
+    /// The first matching rule applies.
     pub(crate) errors: Vec<ErrorRule>,
     pub(crate) status: Option<Status>,
     pub(crate) state: Option<Exchange>,
     pub(crate) build: Option<Build>,
 }
 
-/// How the program is built before it is tested.
+/// The `[build]` section.
 #[derive(Clone, Debug)]
 pub(crate) struct Build {
-    /// In the folder of the file.
+    /// Runs in the target file's folder.
     pub(crate) command: Arguments,
-    /// Below that folder.
+    /// Relative to that folder.
     pub(crate) program: PathBuf,
     pub(crate) within: Duration,
 }
 
-/// Reads a file of tables into what it says: what else than descriptions the tool is told in TOML.
+/// Deserializes another TOML file, such as whitewater.toml, with the same style of error messages.
 ///
 /// # Errors
-/// The first thing that is wrong with it.
+/// Returns the first problem in the file.
 pub fn tables<T: DeserializeOwned>(file: &str, text: &str) -> Result<T, Flaw> {
     has_bounds(file, text)?;
     toml::from_str(text).map_err(|error| Flaw::of_toml(file, text, &error))
@@ -96,15 +100,17 @@ fn has_bounds(file: &str, text: &str) -> Result<(), Flaw> {
         return Ok(());
     }
     let says = format!(
-        "{bytes} bytes are more than the {DESCRIPTION_BYTES_MAX} that such a file may have"
+        "the file has {bytes} bytes, but the limit is {DESCRIPTION_BYTES_MAX}; is this the right \
+         file?"
     );
     Err(Flaw::whole(file, says, None))
 }
 
-/// Reads a description. `file` is what messages call it; `environment` is asked for `{env.VAR}`.
+/// Parses a target file. `file` is the name to use in messages, and `environment` resolves
+/// `{env.VAR}`.
 ///
 /// # Errors
-/// The first thing that is wrong with it.
+/// Returns the first problem in the file.
 pub fn read(
     file: &str,
     text: &str,
@@ -125,7 +131,8 @@ pub fn read(
     match is_wired {
         true => reader.wired(table)?,
         false if reader.ports.is_empty() => {
-            let help = "name the ports that a node listens on, the clients' first: ports = [\"http\", \"raft\"]";
+            let help = "list the ports that a node listens on, client port first: ports = [\"http\", \
+                 \"raft\"]";
             return Err(Flaw::missing((file, text), None, "ports").helped(help));
         }
         false => {}
@@ -148,7 +155,8 @@ fn collect_offset_names(value: &Value<'_>, names: &mut BTreeSet<String>) {
 }
 
 impl Reader<'_> {
-    /// What places may name: ports, and lists.
+    /// Collects the names that placeholders can refer to: the ports, followed by any derived ports,
+    /// and the lists.
     fn names(&self, table: &DeTable<'_>) -> Result<[Vec<String>; 2], Flaw> {
         let port = |port| Ok((self.word(port, "a string")?, port.span()));
         let ports = at(table, "ports", |ports| self.list(ports, port))?.unwrap_or_default();
@@ -169,12 +177,17 @@ impl Reader<'_> {
         for ((word, span), what) in all.chain(lists.iter().map(|list| (list, "list"))) {
             let says = match *word {
                 word if !is_identifier(word) => format!(
-                    "a {what}'s name is made of letters, digits and _, and begins with a letter"
+                    "invalid {what} name: use letters, digits and _, and start with a letter"
                 ),
                 word if RESERVED.contains(&word) => {
-                    format!("a {what} cannot be called `{word}`: {{{word}}} means something else")
+                    format!(
+                        "`{word}` cannot be a {what} name, because {{{word}}} is a built-in \
+                         placeholder"
+                    )
                 }
-                word if !seen.insert(word) => format!("two things are called `{word}`"),
+                word if !seen.insert(word) => {
+                    format!("the name `{word}` is used twice; each port and list needs its own")
+                }
                 _ => continue,
             };
             return Err(self.flaw(span.clone(), says));
@@ -189,7 +202,8 @@ impl Reader<'_> {
             || counted.iter().any(|key| count(key) > ENTRIES_MAX)
         {
             let says = format!(
-                "more than {PORTS_MAX} ports, or {ENTRIES_MAX} lists, files, variables, errors or panics"
+                "too many entries: the limits are {PORTS_MAX} ports, and {ENTRIES_MAX} each of \
+                 lists, files, variables, errors and panics"
             );
             return Err(Flaw::whole(self.file, says, None));
         }
@@ -198,14 +212,14 @@ impl Reader<'_> {
         Ok([ports.chain(derived).collect(), lists.collect()])
     }
 
-    /// What nodes that speak on standard input and output have no use for.
+    /// Rejects keys that do not apply to Maelstrom nodes.
     fn wired(&self, table: &DeTable<'_>) -> Result<(), Flaw> {
         for (key, help) in [
-            ("ports", "leave `ports` out"),
-            ("client", "leave it out: clients speak lin-kv"),
-            ("status", "write [status.wire]: what such nodes tell each other is read here"),
-            ("state", "leave it out: such nodes cannot be asked"),
-            ("ready", "leave it out: ready is who answered init"),
+            ("ports", "remove `ports`"),
+            ("client", "remove it: clients use Maelstrom's lin-kv workload"),
+            ("status", "use [status.wire], which reads the status from the messages between nodes"),
+            ("state", "remove it: Maelstrom nodes cannot be queried for their state"),
+            ("ready", "remove it: a node is ready when it has replied to `init`"),
         ] {
             let Some((name, value)) = table.get_key_value(key) else { continue };
             let place = match value.get_ref() {
@@ -220,7 +234,8 @@ impl Reader<'_> {
             };
             if let Some(place) = place {
                 let says = format!(
-                    "`{key}` has no place with `kind = \"maelstrom\"`: nodes speak on stdin and stdout"
+                    "`{key}` cannot be used with `kind = \"maelstrom\"`, whose nodes communicate \
+                     over stdin and stdout"
                 );
                 return Err(self.flaw(place, says).helped(help));
             }
@@ -271,19 +286,21 @@ impl Reader<'_> {
         };
         match (&description.client, &description.errors[..], table.get("errors")) {
             (None, ..) if !is_wired => {
-                let help = "say how clients talk to it: [client.http], [client.resp], [client.shim], [client.command] or [client.etcd]";
-                Err(Flaw::whole(self.file, "there is no `[client.*]`", Some(help.into())))
+                let help = "add one of [client.http], [client.resp], [client.shim], [client.command] or \
+                     [client.etcd]";
+                Err(Flaw::whole(self.file, "a `[client.*]` section is missing", Some(help.into())))
             }
             (Some(Client::Etcd(_)), [_, ..], Some(rules)) => {
                 let first = rules.get_ref().get(0).unwrap_or(rules);
-                let says = "etcd's own client knows what etcd's errors mean";
-                Err(self.flaw(first.span(), says).helped("leave [[errors]] out"))
+                let says = "[[errors]] cannot be used with [client.etcd], which classifies etcd's \
+                     errors itself";
+                Err(self.flaw(first.span(), says).helped("remove [[errors]]"))
             }
             _ => Ok(description),
         }
     }
 
-    /// What is known before it is started.
+    /// Builds the target's static properties.
     fn profile(
         &self,
         table: &DeTable<'_>,
@@ -327,11 +344,11 @@ impl Reader<'_> {
             offers: match client {
                 Some(Client::Asks(requests)) => requests.keys().copied().collect(),
                 Some(Client::Shim(_, offers)) => offers.iter().copied().collect(),
-                // What etcd has, and lin-kv.
+                // Both etcd and lin-kv have a cas.
                 Some(Client::Etcd(_)) | None => [Offer::Cas].into_iter().collect(),
             },
             tells,
-            // Nodes that speak Maelstrom's protocol keep nothing, unless it is written that they do.
+            // Maelstrom nodes are assumed to keep their state in memory only.
             promised: Promised {
                 reads: reads.unwrap_or(Reads::Linearizable),
                 persistent: persistent.unwrap_or(!is_wired),
@@ -342,12 +359,12 @@ impl Reader<'_> {
         })
     }
 
-    /// Where there is no node.
+    /// The placeholders that are available outside the context of a node.
     fn of_nobody(&self) -> Vocabulary<'static> {
         Vocabulary { ports: &[], lists: &[], words: &["here"], others: false, node: false }
     }
 
-    /// Texts for each node, and what stands between two.
+    /// Parses `[lists]`.
     fn texts_of_nodes(&self, value: &Value<'_>) -> Result<BTreeMap<String, List>, Flaw> {
         let known = Vocabulary { lists: &[], words: &["here"], others: false, ..self.of_nodes() };
         let list = |value: &Value<'_>| {
@@ -359,8 +376,8 @@ impl Reader<'_> {
                 }
                 false => (value, None),
             };
-            let expected = "a text for each node, or a table of `each` and `between`";
-            // Lines have nothing between them.
+            let expected = "a string, or a table with `each` and `between`";
+            // Entries that end with a newline need no separator.
             let usual = if self.word(each, expected)?.ends_with('\n') { "" } else { "," };
             let between = between.unwrap_or(usual).to_owned();
             Ok(List { each: self.text(each, &known)?, between })
@@ -369,15 +386,16 @@ impl Reader<'_> {
         lists.map(|(name, value)| Ok((name.get_ref().to_string(), list(value)?))).collect()
     }
 
-    /// Files that are written before a node's first start.
+    /// Parses `[files]`.
     fn files(&self, table: &DeTable<'_>) -> Result<Vec<(Template, Template)>, Flaw> {
         let known = self.of_nodes();
         let files = at(table, "files", |files| self.entries(files))?.into_iter().flatten();
         let file = |(path, text): (&toml::Spanned<toml::de::DeString<'_>>, &Value<'_>)| {
             let (name, span) = (path.get_ref(), path.span());
             if !name.starts_with("{dir}/") || name.split('/').any(|part| part == "..") {
-                let flaw = self.flaw(span, "a file is written into the node's own folder");
-                return Err(flaw.helped("write a path that begins with {dir}/"));
+                let flaw =
+                    self.flaw(span, "files can be written only inside the node's data folder");
+                return Err(flaw.helped("start the path with {dir}/ and do not use `..`"));
             }
             Ok((self.filled(Template::parse(name), span, &known)?, self.text(text, &known)?))
         };
@@ -401,7 +419,7 @@ impl Reader<'_> {
         let clients = clients.into_iter().flat_map(|clients| clients.values());
         let of_clients = clients.filter_map(|client| client.get_ref().as_table()).flatten();
         let line = |at: usize| self.text[..at].matches('\n').count() + 1;
-        // What stands at the top counts.
+        // Top-level keys come last, so that they take precedence.
         let keys = of_clients.chain(table);
         keys.map(|(key, _)| (key.get_ref().to_string(), line(key.span().start))).collect()
     }

@@ -1,4 +1,5 @@
-//! A request and what its answer says: a client's, and one for a node's status or for what it has.
+//! Parses a request together with the rules for reading its response. Used for client, status and
+//! state requests.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -13,20 +14,20 @@ use crate::template::{Scope, Template, Vocabulary};
 
 const METHODS: [(&str, &str); 5] =
     [("get", "GET"), ("put", "PUT"), ("post", "POST"), ("delete", "DELETE"), ("patch", "PATCH")];
-/// Keys that say how it is asked; all others say what is read off the answer.
+/// The keys that describe the request. All other keys describe the response.
 const OF_ASK: [&str; 9] =
     ["get", "put", "post", "delete", "patch", "body", "headers", "run", "port"];
 
 #[derive(Clone, Debug)]
 pub(crate) struct Exchange {
-    /// `write`, `[status.http]`
+    /// The name for messages, such as `write` or `[status.http]`.
     pub(crate) name: String,
     pub(crate) ask: Ask,
-    /// Where its path or its command stands in the file.
+    /// The location of its path or command in the file.
     pub(super) span: Range<usize>,
-    /// `None`: the first.
+    /// The port name, or `None` for the first port.
     pub(crate) port: Option<String>,
-    /// By their keys: `value`, `term`.
+    /// The extractors for the response, by key, such as `value` or `term`.
     pub(crate) signs: BTreeMap<&'static str, Sign>,
 }
 
@@ -38,45 +39,45 @@ pub(crate) enum Ask {
         body: Option<Template>,
         headers: BTreeMap<String, Template>,
     },
-    /// A command of the Redis protocol.
+    /// A Redis protocol command.
     Redis(Arguments),
     Program(Arguments),
 }
 
-/// What says something of an answer.
+/// Extracts a value or a boolean from a response.
 #[derive(Clone, Debug)]
 pub(crate) enum Sign {
-    /// What stands at a JSON pointer; `None`: the whole text.
+    /// The value at a JSON pointer, or the whole text if the pointer is `None`.
     Json {
         pointer: Option<Template>,
         is_base64: bool,
     },
-    /// The group of a pattern that has the sign's name, else the first, else all that it matches.
+    /// The capture group named after the key, else the first group, else the whole match.
     Pattern(Pattern),
-    /// This very text.
+    /// An exact text to compare with.
     Text(Template),
     Rule(Box<Rule>),
 }
 
-/// All that is written must hold.
+/// A condition on a response. All fields that are set must match.
 #[derive(Clone, Debug)]
 pub(crate) struct Rule {
-    /// HTTP statuses or exit codes; none: any.
+    /// HTTP statuses or exit codes. Empty matches any.
     pub(crate) status: Vec<i64>,
     pub(crate) body: Option<Pattern>,
     pub(crate) path: Option<Template>,
-    /// What stands at `path`; without it, a truth.
+    /// The expected value at `path`. If unset, that value must be true.
     pub(crate) equals: Option<Template>,
-    /// Pointers to the same.
+    /// Two pointers whose values must be equal.
     pub(crate) equal: Option<[Template; 2]>,
-    /// What it means where nothing stands at `path`; without it, that the answer is not understood.
+    /// The result if `path` matches nothing. If unset, the response cannot be interpreted.
     pub(crate) missing: Option<bool>,
 }
 
-/// `[[errors]]`: what an answer means that is not the one that was hoped for.
+/// An `[[errors]]` rule, which classifies an error response.
 #[derive(Clone, Debug)]
 pub(crate) struct ErrorRule {
-    /// HTTP statuses, exit codes, or a shim's error codes; none: any.
+    /// HTTP statuses, exit codes or shim error codes. Empty matches any.
     pub(crate) status: Vec<i64>,
     pub(crate) body: Option<Regex>,
     pub(crate) means: Means,
@@ -84,11 +85,11 @@ pub(crate) struct ErrorRule {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Means {
-    /// The node does not lead, and has done nothing.
+    /// The node is not the leader and did nothing.
     NotLeader,
-    /// It has no effect and never will.
+    /// The operation had no effect and never will.
     Refused,
-    /// Nobody knows whether it has taken effect, or may yet.
+    /// The operation may have taken effect, or may still do so.
     Unknown,
     Absent,
     /// A cas found another value and changed nothing.
@@ -104,7 +105,7 @@ const MEANINGS: [(&str, Means); 5] = [
 ];
 
 impl Ask {
-    /// Whether it says something of what is asked about.
+    /// Whether the request uses the placeholder `{word}`.
     pub(super) fn names(&self, word: &str) -> bool {
         let is_in = |text: &Template| text.names(word);
         match self {
@@ -117,8 +118,8 @@ impl Ask {
 }
 
 impl Reader<'_> {
-    /// A request that is called `name` at this `place`, and has these keys. `run` makes one of a command; `None`: it is one by
-    /// HTTP.
+    /// Parses the request `name`, which may have the given `keys`. `run` builds it from a command;
+    /// `None` means an HTTP request.
     pub(super) fn exchange(
         &self,
         (name, place): (&str, Range<usize>),
@@ -130,7 +131,7 @@ impl Reader<'_> {
         let (name, mut signs, mut port) = (name.to_owned(), BTreeMap::new(), None);
         if let (Some(run), false) = (run, value.get_ref().is_table()) {
             if !value.get_ref().is_array() {
-                self.word(value, "a command: a text, an array, or a table with `run`")?;
+                self.word(value, "a command: a string, an array, or a table with `run`")?;
             }
             let ask = run(self.arguments(value, known)?);
             return Ok(Exchange { name, ask, span: value.span(), port, signs });
@@ -143,8 +144,10 @@ impl Reader<'_> {
         if let Some(named) = table.get("port") {
             let name = self.word(named, "a string")?;
             if !self.ports.iter().any(|port| port == name) {
-                let flaw = self.flaw(named.span(), format!("no port is called `{name}`"));
-                return Err(flaw.helped(format!("there are {}", self.ports.join(", "))));
+                let flaw = self.flaw(named.span(), format!("unknown port `{name}`"));
+                return Err(
+                    flaw.helped(format!("the declared ports are {}", self.ports.join(", ")))
+                );
             }
             port = Some(name.to_owned());
         }
@@ -172,21 +175,26 @@ impl Reader<'_> {
             [one] => one,
             [] => {
                 let help = match is_table {
-                    true => "write get = \"/status\", or post".to_owned(),
+                    true => "add get = \"/status\", or use post".to_owned(),
                     false => format!(
-                        "say {name} = {{ get = \"/kv/{{key}}\" }}, or put, post, delete, patch"
+                        "for example {name} = {{ get = \"/kv/{{key}}\" }}; the methods are get, \
+                         put, post, delete and patch"
                     ),
                 };
-                return Err(self.flaw(place, format!("{shown} has no path")).helped(help));
+                return Err(self
+                    .flaw(place, format!("{shown} has no method and path"))
+                    .helped(help));
             }
             [_, (_, second), ..] => {
-                let says = format!("{shown} has two paths: a request has one method");
+                let says = format!("{shown} has two methods; keep only one");
                 return Err(self.flaw(second.span(), says));
             }
         };
         if !self.word(path, "a string")?.starts_with('/') {
-            let flaw = self.flaw(path.span(), "a path begins with /");
-            return Err(flaw.helped("the address is the node's own: write what comes behind it"));
+            let flaw = self.flaw(path.span(), "the path must start with /");
+            return Err(flaw.helped(
+                "leave out the scheme, host and port: the request goes to the node's own address",
+            ));
         }
         let span = path.span();
         let path = self.text(path, known)?;
@@ -207,7 +215,8 @@ impl Reader<'_> {
             .collect()
     }
 
-    /// A text means, by its key: that value; a pointer; a pattern.
+    /// Parses an extractor. Depending on the key, a string is an exact text, a JSON pointer or a
+    /// regular expression.
     pub(super) fn sign(
         &self,
         key: &str,
@@ -220,7 +229,7 @@ impl Reader<'_> {
             return Ok(Sign::Rule(Box::new(self.rule(value, known)?)));
         }
         let expected = match may_be_rule {
-            true => "a text, or a table of status, body, path, equals",
+            true => "a string, or a table with status, body, path or equals",
             false => "a string",
         };
         let text = self.word(value, expected)?;
@@ -229,15 +238,18 @@ impl Reader<'_> {
             None => (text, false),
         };
         let says = match key {
-            "value" => "`value` is a JSON pointer such as \"/value\", or \"text\"",
-            "swapped" => "`swapped` is a JSON pointer such as \"/swapped\", or a rule",
-            "hash" | "at" => "this is a JSON pointer, such as \"/hash\"",
-            _ => "this is a JSON pointer, such as \"/term\"",
+            "value" => {
+                "`value` must be a JSON pointer such as \"/value\", or \"text\" for the whole \
+                 body"
+            }
+            "swapped" => "`swapped` must be a JSON pointer such as \"/swapped\", or a rule",
+            "hash" | "at" => "expected a JSON pointer, such as \"/hash\"",
+            _ => "expected a JSON pointer, such as \"/term\"",
         };
         match key {
             "ok" => {
-                let flaw = self.flaw(value.span(), "`ok` is a rule");
-                Err(flaw.helped("write ok = { status = 200 }, or ok = { body = \"^done\" }"))
+                let flaw = self.flaw(value.span(), "`ok` must be a rule, not a string");
+                Err(flaw.helped("for example ok = { status = 200 }, or ok = { body = \"^done\" }"))
             }
             "absent" => self.text(value, known).map(Sign::Text),
             _ if !is_json => self.pattern(value, known).map(Sign::Pattern),
@@ -252,17 +264,18 @@ impl Reader<'_> {
     pub(super) fn rule(&self, value: &Value<'_>, known: &Vocabulary<'_>) -> Result<Rule, Flaw> {
         let table = self.table(value, "status body path equals equal missing")?;
         if !["status", "body", "path", "equal"].iter().any(|key| table.contains_key(*key)) {
-            let flaw = self.flaw(value.span(), "a rule `{}` says nothing");
-            return Err(flaw.helped("write status, body, path, or equal"));
+            let flaw = self.flaw(value.span(), "this rule has no condition");
+            return Err(flaw.helped("add status, body, path or equal"));
         }
         for key in ["equals", "missing"].into_iter().filter(|_| !table.contains_key("path")) {
             if let Some(value) = table.get(key) {
-                return Err(self.flaw(value.span(), format!("`{key}` needs a `path` to look at")));
+                return Err(self
+                    .flaw(value.span(), format!("`{key}` can be used only together with `path`")));
             }
         }
-        let says = "`path` is a JSON pointer such as \"/state\"";
+        let says = "`path` must be a JSON pointer such as \"/state\"";
         let pair = |value: &Value<'_>| {
-            let says = "`equal` is two JSON pointers";
+            let says = "`equal` must be an array of two JSON pointers";
             let pair = self.list(value, |pointer| self.pointer(pointer, known, says))?;
             pair.try_into().map_err(|_| self.flaw(value.span(), says))
         };
@@ -276,7 +289,7 @@ impl Reader<'_> {
         })
     }
 
-    /// `status`: a number, or several.
+    /// Parses `status`, which is a number or an array of numbers.
     fn codes(&self, table: &DeTable<'_>) -> Result<Vec<i64>, Flaw> {
         let code = |value: &Value<'_>| {
             let number = value.get_ref().as_integer();
@@ -287,7 +300,8 @@ impl Reader<'_> {
             None => Ok(Vec::new()),
             Some(value) => match value.get_ref() {
                 DeValue::Array(none) if none.is_empty() => {
-                    Err(self.flaw(value.span(), "an empty array names no status"))
+                    Err(self
+                        .flaw(value.span(), "`status` is an empty array; list at least one number"))
                 }
                 DeValue::Array(_) => self.list(value, code),
                 _ => Ok(vec![code(value)?]),
@@ -304,8 +318,9 @@ impl Reader<'_> {
         let body = body.and_then(|body| body.compile(&Scope::NOWHERE).ok());
         let status = self.codes(table)?;
         if status.is_empty() && body.is_none() {
-            let flaw = self.flaw(place, "this would be said of every answer");
-            return Err(flaw.helped("write status = 500, or body = \"a pattern\""));
+            let flaw =
+                self.flaw(place, "this rule has no condition, so it would match every response");
+            return Err(flaw.helped("add status = 500, or body = \"a regular expression\""));
         }
         Ok(ErrorRule { status, body, means })
     }

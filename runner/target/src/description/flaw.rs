@@ -1,35 +1,35 @@
-//! What is wrong with a file: the line, what was seen, and what to write.
+//! Errors in a TOML file, shown with the source line and a hint.
 
 use std::fmt;
 use std::ops::Range;
 
 use crate::template::nearest;
 
-/// A longer line is shown from a little before the place on.
+/// Longer lines are cut to the part around the error.
 const LINE_CHARS_MAX: usize = 110;
 
-/// What is wrong with a file, and where.
+/// An error in a file, with its location.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Flaw {
-    /// The file, as the user named it.
+    /// The file name as the user gave it.
     pub file: String,
-    /// The line, from 1; 0: the file as a whole.
+    /// The line number from 1, or 0 if the error concerns the whole file.
     pub line: usize,
-    /// What is wrong.
+    /// The message.
     pub says: String,
-    /// What to write.
+    /// A hint on how to fix it.
     pub help: Option<String>,
-    /// The line's text, and the characters of it that are meant.
+    /// The source line and the range of characters to underline.
     shown: Option<(String, Range<usize>)>,
 }
 
 impl Flaw {
-    /// Of the whole file.
+    /// Creates an error about the whole file.
     pub fn whole(file: &str, says: impl Into<String>, help: Option<String>) -> Self {
         Self { file: file.to_owned(), line: 0, says: says.into(), help, shown: None }
     }
 
-    /// Of these bytes of it.
+    /// Creates an error about the bytes `span` of the file's `text`.
     pub fn at(file: &str, text: &str, span: Range<usize>, says: impl Into<String>) -> Self {
         let floor =
             |at: usize| (0..=at.min(text.len())).rev().find(|at| text.is_char_boundary(*at));
@@ -59,25 +59,26 @@ impl Flaw {
         }
     }
 
-    /// With what to write.
+    /// Adds a hint.
     #[must_use]
     pub fn helped(mut self, help: impl Into<String>) -> Self {
         self.help = Some(help.into());
         self
     }
 
-    /// Of a key or a name that is none; `known` are those that there are.
+    /// Creates an error for an unknown key. `known` lists the valid keys.
     pub fn unknown<'a>(
         (file, text, span): (&str, &str, Range<usize>),
         name: &str,
         known: impl IntoIterator<Item = &'a str>,
     ) -> Self {
         let known: Vec<&str> = known.into_iter().collect();
-        Self::at(file, text, span, format!("no key here is called `{name}`"))
+        Self::at(file, text, span, format!("unknown key `{name}`"))
             .helped(those_there_are(name, &known))
     }
 
-    /// Of a key that must be there. `place`: the table that has it not; `None`: the whole file.
+    /// Creates an error for a missing key. The span is the table that lacks it, or `None` for the
+    /// top level.
     pub(super) fn missing(
         (file, text): (&str, &str),
         place: Option<Range<usize>>,
@@ -91,7 +92,7 @@ impl Flaw {
         Self { help: missing(key).map(str::to_owned), ..flaw }
     }
 
-    /// Of what the reader of TOML says, in our words.
+    /// Converts an error of the TOML parser.
     pub(super) fn of_toml(file: &str, text: &str, error: &toml::de::Error) -> Self {
         let (message, span) = (error.message(), error.span());
         let names: Vec<&str> = message.split('`').skip(1).step_by(2).collect();
@@ -100,7 +101,7 @@ impl Flaw {
                 return Self::missing((file, text), span.filter(|span| span.start > 0), name);
             }
             Some((name, known)) if message.starts_with("unknown field") => {
-                (format!("no key here is called `{name}`"), Some(those_there_are(name, known)))
+                (format!("unknown key `{name}`"), Some(those_there_are(name, known)))
             }
             Some(_) if message.starts_with("invalid type") => {
                 let expected =
@@ -118,34 +119,42 @@ impl Flaw {
     }
 }
 
-/// What to write where a text is expected, and something else was found.
+/// Suggests quotes if a string was expected.
 pub(super) fn quoted(expected: &str, found: &str) -> Option<String> {
     let is_text = ["a string", "a text", "a command"].iter().any(|text| expected.starts_with(text));
     is_text.then(|| format!("put it in quotes: \"{found}\""))
 }
 
-/// The name that was probably meant, and all that there are.
+/// A hint with the closest valid name and a list of all of them.
 pub fn those_there_are(name: &str, known: &[&str]) -> String {
     let list = known.iter().map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ");
     match nearest(name, known.iter().copied()) {
-        Some(near) => format!("did you mean `{near}`? there are {list}"),
-        None if known.is_empty() => "there are none here".into(),
-        None => format!("there are {list}"),
+        Some(near) => format!("did you mean `{near}`? Expected one of {list}"),
+        None if known.is_empty() => "no keys are allowed here".into(),
+        None => format!("expected one of {list}"),
     }
 }
 
-/// What to write for a key that must be there.
+/// The hint for a required key that is missing.
 fn missing(name: &str) -> Option<&'static str> {
     Some(match name {
-        "command" => "say how a node is started: command = \"./server --listen {host}:{http}\"",
-        "read" => "say how a key is read: read = { get = \"/kv/{key}\", value = \"/value\" }",
-        "write" => "say how a key is set: write = { put = \"/kv/{key}\", body = \"{value}\" }",
-        "means" => "say what it means: not-leader, refused, unknown, absent or mismatch",
-        "run" => "say what to run: run = [\"program\", \"{host}\"]",
-        "signature" => "say which failure: signature = \"linearizability/stale-read\"",
-        "owner" => "say who looks after it: owner = \"storage team\"",
-        "link" => "say where it is written down: link = \"https://…\"",
-        "expires" => "say until when it is allowed: expires = \"2027-01-31\"",
+        "command" => {
+            "add the command that starts a node: command = \"./server --listen {host}:{http}\""
+        }
+        "read" => {
+            "add the request that reads a key: read = { get = \"/kv/{key}\", value = \"/value\" }"
+        }
+        "write" => {
+            "add the request that sets a key: write = { put = \"/kv/{key}\", body = \"{value}\" }"
+        }
+        "means" => "set `means` to not-leader, refused, unknown, absent or mismatch",
+        "run" => "add the command to run: run = [\"program\", \"{host}\"]",
+        "signature" => {
+            "add the signature of the failure: signature = \"linearizability/stale-read\""
+        }
+        "owner" => "add who is responsible for it: owner = \"storage team\"",
+        "link" => "add a link to the bug report: link = \"https://…\"",
+        "expires" => "add the date until which it is tolerated: expires = \"2027-01-31\"",
         _ => return None,
     })
 }
@@ -165,8 +174,8 @@ impl fmt::Display for Flaw {
             write!(to, "\n{margin} |\n{number} | {shown}\n{margin} | {before}{carets}")?;
         }
         match &self.help {
-            Some(help) if self.shown.is_some() => write!(to, "\n  = {help}"),
-            Some(help) => write!(to, "\n  {help}"),
+            Some(help) if self.shown.is_some() => write!(to, "\n  = help: {help}"),
+            Some(help) => write!(to, "\n  help: {help}"),
             None => Ok(()),
         }
     }

@@ -1,10 +1,10 @@
-//! The description of a server that is not ours: one TOML file, read into a value or into one line that says what is
-//! wrong with it.
+//! Parses and validates target files, the TOML files that describe a third-party server.
 //!
-//! Nothing here starts or asks anything. What the keys mean is said to editors in `schema.json`, and to people in
-//! docs/targets.md. Every value is held against what may stand there as it is read, so that a description that was read is
-//! sound in itself: every place in it can be filled in, every pattern compiles, and what it says of clients and status is
-//! whole. Whether it is *true* only a run can tell.
+//! Nothing here starts a process or sends a request. The keys are documented in `schema.json` for
+//! editors and in the manual for people. Every value is validated while it is parsed: in a file
+//! that was accepted, every placeholder can be expanded, every regular expression compiles, and the
+//! client and status sections are complete. Only running the server shows whether the file is also
+//! correct.
 
 mod client;
 mod document;

@@ -1,4 +1,5 @@
-//! The words that values are made of: patterns, commands, times, signals, signs of readiness.
+//! Parses the small formats inside values: regular expressions, commands, durations, signals and
+//! readiness checks.
 
 use std::time::Duration;
 
@@ -8,12 +9,12 @@ use regex::{Regex, RegexBuilder};
 use crate::profile::Readiness;
 use crate::template::{Escape, Scope, Template};
 
-/// Longest time that a file may ask for.
+/// The longest duration that a file may specify.
 const TIME_MAX: Duration = Duration::from_secs(3_600);
-/// A pattern's program may take so much memory; the crate's own bound is five times this.
+/// The memory limit for a compiled regular expression, a fifth of the regex crate's default.
 const PATTERN_BYTES_MAX: usize = 2 << 20;
 
-/// A regular expression with places; `^` and `$` are the ends of lines.
+/// A regular expression with placeholders. `^` and `$` match at line boundaries.
 #[derive(Clone, Debug)]
 pub(crate) struct Pattern(pub(super) Template);
 
@@ -25,17 +26,17 @@ impl Pattern {
         compiled.map_err(|error| {
             let error = error.to_string();
             let last = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
-            format!("`{pattern}` is no regular expression: {last}")
+            format!("invalid regular expression `{pattern}`: {last}")
         })
     }
 }
 
-/// A command: a text that was split without a shell, or an array.
+/// A command, given as an array or as a string that is split without a shell.
 #[derive(Clone, Debug)]
 pub(crate) struct Arguments {
-    /// The program, and what it is told.
+    /// The program and its arguments.
     pub(super) words: Vec<Template>,
-    /// In an array a list that is an element alone is one argument for each node.
+    /// In an array, a list placeholder on its own expands to one argument per node.
     pub(super) is_array: bool,
 }
 
@@ -49,8 +50,8 @@ impl Arguments {
     }
 }
 
-/// Splits a command as a shell would, without a shell: quotes and backslashes hold words together, and nothing else
-/// has a meaning.
+/// Splits a command into words. Quotes and backslashes work as in a shell; other shell syntax is
+/// rejected.
 pub(super) fn split(text: &str) -> Result<Vec<String>, String> {
     let (mut words, mut word) = (Vec::new(), None::<String>);
     let mut chars = text.chars();
@@ -64,7 +65,7 @@ pub(super) fn split(text: &str) -> Result<Vec<String>, String> {
                         Some(end) if end == c => break,
                         Some('\\') if c == '"' => word.extend(chars.next()),
                         Some(inner) => word.push(inner),
-                        None => return Err(format!("a {c} is opened and never closed")),
+                        None => return Err(format!("a {c} quote is never closed")),
                     }
                 }
             }
@@ -80,7 +81,8 @@ pub(super) fn split(text: &str) -> Result<Vec<String>, String> {
                 let begins = word.is_none();
                 if "|&;<>`".contains(c) && begins || c == '$' {
                     return Err(format!(
-                        "`{c}` is a shell's word, and no shell reads this: write [\"sh\", \"-c\", '...'], or put it in quotes"
+                        "`{c}` is shell syntax, but commands run without a shell; use [\"sh\", \
+                         \"-c\", '...'], or quote it to pass it as text"
                     ));
                 }
                 word.get_or_insert_default().push(c);
@@ -102,7 +104,7 @@ fn arithmetic_end(text: &str) -> Option<usize> {
     (operands.len() > 1 && operands.iter().all(is_operand)).then_some(inner.len())
 }
 
-pub(super) const TIME: &str = "a time, such as \"500ms\", \"10s\" or \"2min\"";
+pub(super) const TIME: &str = "a duration such as \"500ms\", \"10s\" or \"2min\"";
 
 pub(super) fn time(word: &str) -> Option<Result<Duration, String>> {
     let end = word.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(word.len());
@@ -114,22 +116,26 @@ pub(super) fn time(word: &str) -> Option<Result<Duration, String>> {
     };
     let number: f64 = word[..end].parse().ok()?;
     Some(match Duration::try_from_secs_f64(number * factor) {
-        Ok(Duration::ZERO) => Err("a time of 0 is none".into()),
+        Ok(Duration::ZERO) => Err("the duration must be greater than 0".into()),
         Ok(time) if time <= TIME_MAX => Ok(time),
-        _ => Err(format!("`{word}` is more than an hour")),
+        _ => Err(format!("`{word}` exceeds the limit of one hour")),
     })
 }
 
-pub(super) const SIGNAL: &str = "a signal: TERM, INT, QUIT, HUP, USR1, USR2 or KILL";
+pub(super) const SIGNAL: &str = "one of the signals TERM, INT, QUIT, HUP, USR1, USR2 or KILL";
 
 pub(super) fn signal(word: &str) -> Option<Result<Signal, String>> {
     let name = word.trim_start_matches("SIG");
     let is_one = ["TERM", "INT", "QUIT", "HUP", "USR1", "USR2", "KILL"].contains(&name);
-    is_one.then(|| format!("SIG{name}").parse().map_err(|_| format!("`{word}` is no signal here")))
+    is_one.then(|| {
+        format!("SIG{name}")
+            .parse()
+            .map_err(|_| format!("the signal `{word}` does not exist on this system"))
+    })
 }
 
 pub(super) const SIGN: &str =
-    "a sign of readiness: \"write\", \"tcp\", \"http /path 200\" or \"log REGEX\"";
+    "a readiness check: \"write\", \"tcp\", \"http /path 200\" or \"log REGEX\"";
 
 pub(super) fn readiness(word: &str) -> Option<Result<Readiness, String>> {
     let parts: Vec<&str> = word.split_whitespace().collect();
@@ -141,7 +147,7 @@ pub(super) fn readiness(word: &str) -> Option<Result<Readiness, String>> {
         ["log", _, ..] => {
             let pattern = word.trim_start()["log".len()..].trim().to_owned();
             if Regex::new(&pattern).is_err() {
-                return Some(Err(format!("`{pattern}` is no regular expression")));
+                return Some(Err(format!("invalid regular expression `{pattern}`")));
             }
             Readiness::Logs(pattern)
         }
@@ -165,7 +171,10 @@ mod tests {
         assert!(words("").is_empty());
         for shell in ["a | b", "a && b", "a > b", "a; b", "a $HOME", "`a`"] {
             let is_taken = split(shell);
-            assert!(shell == "a; b" || is_taken.unwrap_err().contains("no shell"), "{shell}");
+            assert!(
+                shell == "a; b" || is_taken.unwrap_err().contains("without a shell"),
+                "{shell}"
+            );
         }
         assert!(split("a 'b").unwrap_err().contains("never closed"));
     }

@@ -1,4 +1,4 @@
-//! The values of a description: each is held against what may stand there as it is read, so that a flaw is told where it is.
+//! Reads and validates single values of a target file, so that each error points at its source.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,10 +11,10 @@ use super::notation::{Arguments, Pattern, split};
 use crate::node::Place;
 use crate::template::{List, Scope, Template, Vocabulary};
 
-/// A value, and where it stands.
+/// A TOML value with its location.
 pub(super) type Value<'t> = Spanned<DeValue<'t>>;
 
-/// What is read, and what its places may name.
+/// The file being parsed, and the names that its placeholders can use.
 pub(super) struct Reader<'t> {
     pub(super) file: &'t str,
     pub(super) text: &'t str,
@@ -23,7 +23,7 @@ pub(super) struct Reader<'t> {
     pub(super) lists: Vec<String>,
 }
 
-/// Reads what stands under a key, where there is a table and anything does.
+/// Applies `read` to the value of `key`, if the table and the key exist.
 pub(super) fn at<'v, 't: 'v, T>(
     table: impl Into<Option<&'v DeTable<'t>>>,
     key: &str,
@@ -37,12 +37,12 @@ impl Reader<'_> {
         Flaw::at(self.file, self.text, span, says)
     }
 
-    /// Of a value in the place of one that is `expected`.
+    /// The error for a value of the wrong type.
     pub(super) fn other(&self, value: &Value<'_>, expected: &str) -> Flaw {
         let found = &self.text[value.span()];
         let (kind, help) = match value.get_ref() {
             DeValue::Datetime(_) => {
-                let says = "TOML reads this as a date or a time, and a text is wanted";
+                let says = "TOML reads this as a date or time, but a string is expected";
                 let help = format!("put it in quotes: \"{found}\"");
                 return self.flaw(value.span(), says).helped(help);
             }
@@ -60,7 +60,8 @@ impl Reader<'_> {
         value.get_ref().as_str().ok_or_else(|| self.other(value, expected))
     }
 
-    /// A word that `read` understands; `None`: it is not what is `expected`.
+    /// Parses a string with `read`, which returns `None` if the string does not have the `expected`
+    /// form.
     pub(super) fn parsed<T>(
         &self,
         value: &Value<'_>,
@@ -68,11 +69,12 @@ impl Reader<'_> {
         read: impl FnOnce(&str) -> Option<Result<T, String>>,
     ) -> Result<T, Flaw> {
         let word = self.word(value, expected)?;
-        let parsed = read(word).unwrap_or_else(|| Err(format!("`{word}` is not {expected}")));
+        let parsed = read(word)
+            .unwrap_or_else(|| Err(format!("invalid value `{word}`, expected {expected}")));
         parsed.map_err(|says| self.flaw(value.span(), says))
     }
 
-    /// One of these words.
+    /// Parses a string that must be one of `choices`.
     pub(super) fn choice<T: Copy>(
         &self,
         value: &Value<'_>,
@@ -87,7 +89,7 @@ impl Reader<'_> {
     }
 
     pub(super) fn nothing_called(&self, name: &str, span: Range<usize>, known: &[&str]) -> Flaw {
-        let flaw = self.flaw(span, format!("nothing here is called `{name}`"));
+        let flaw = self.flaw(span, format!("unknown value `{name}`"));
         flaw.helped(those_there_are(name, known))
     }
 
@@ -104,12 +106,12 @@ impl Reader<'_> {
         list.iter().map(read).collect()
     }
 
-    /// A table in which each key is a name that the writer gives.
+    /// A table whose keys are chosen by the user.
     pub(super) fn entries<'v, 't>(&self, value: &'v Value<'t>) -> Result<&'v DeTable<'t>, Flaw> {
         value.get_ref().as_table().ok_or_else(|| self.other(value, "a table"))
     }
 
-    /// A table that has no other keys than these.
+    /// A table that may contain only the space-separated `keys`.
     pub(super) fn table<'v, 't>(
         &self,
         value: &'v Value<'t>,
@@ -125,7 +127,7 @@ impl Reader<'_> {
         Err(Flaw::unknown((self.file, self.text, key.span()), key.get_ref(), keys.split(' ')))
     }
 
-    /// What has to stand in a table.
+    /// The value of a required key.
     pub(super) fn needed<'v, 't>(
         &self,
         table: &'v DeTable<'t>,
@@ -135,13 +137,14 @@ impl Reader<'_> {
         table.get(key).ok_or_else(|| Flaw::missing((self.file, self.text), Some(place), key))
     }
 
-    /// What a node's own texts may name.
+    /// The placeholders that are available in a node's commands and files.
     pub(super) fn of_nodes(&self) -> Vocabulary<'_> {
         let (ports, lists) = (&self.ports[..], &self.lists[..]);
         Vocabulary { ports, lists, words: &["dir", "here"], others: true, node: true }
     }
 
-    /// Clients know the first port alone: they may reach it by another way than nodes do.
+    /// The placeholders that are available in client requests. Clients go through a proxy, which
+    /// covers only the first port.
     pub(super) fn of_requests<'a>(&'a self, words: &'a [&'a str]) -> Vocabulary<'a> {
         Vocabulary { ports: &self.ports[..1], lists: &[], words, others: false, node: true }
     }
@@ -150,7 +153,7 @@ impl Reader<'_> {
         self.filled(Template::parse(self.word(value, "a string")?), value.span(), known)
     }
 
-    /// A text whose places can all be filled in.
+    /// Validates the placeholders of a template.
     pub(super) fn filled(
         &self,
         mut text: Template,
@@ -173,7 +176,8 @@ impl Reader<'_> {
     ) -> Result<Pattern, Flaw> {
         let template = Template::parse_pattern(self.word(value, "a string")?);
         let pattern = Pattern(self.filled(template, value.span(), known)?);
-        // What is filled in is quoted: with one thing it compiles as with any other.
+        // Expanded values are quoted, so if the pattern compiles with these samples, it compiles
+        // with any values.
         let ports = self.ports.iter().map(|port| (port.clone(), 1)).collect();
         let places = BTreeMap::from([(1, Place { host: [127, 0, 0, 1].into(), ports })]);
         let words: Vec<_> = known.words.iter().map(|word| (*word, "1".to_owned())).collect();
@@ -183,7 +187,7 @@ impl Reader<'_> {
         Ok(pattern)
     }
 
-    /// A JSON pointer; `says`: what is said of something else.
+    /// Parses a JSON pointer. `says` is the error message for any other string.
     pub(super) fn pointer(
         &self,
         value: &Value<'_>,
@@ -215,7 +219,7 @@ impl Reader<'_> {
         let words: Vec<Template> = match is_array {
             true => self.list(value, |word| self.text(word, known))?,
             false => {
-                let text = self.word(value, "a command, as a text or as an array of texts")?;
+                let text = self.word(value, "a command, as a string or an array of strings")?;
                 let words = split(text).map_err(|says| self.flaw(value.span(), says))?;
                 let words = words.iter().map(|word| Template::parse(word));
                 words
@@ -224,7 +228,7 @@ impl Reader<'_> {
             }
         };
         if words.first().is_none_or(|program| *program == Template::default()) {
-            let says = "a command has at least the name of a program";
+            let says = "the command is empty; it needs at least a program name";
             return Err(self.flaw(value.span(), says));
         }
         Ok(Arguments { words, is_array })
@@ -244,7 +248,8 @@ impl Reader<'_> {
             texts if texts == list.len() => Ok(vec![self.arguments(value, known)?]),
             _ => Err(self.flaw(
                 value.span(),
-                "texts and arrays stand side by side: is this one command, [\"a\", \"b\"], or several, [[\"a\"], [\"b\"]]?",
+                "strings and arrays are mixed: use [\"a\", \"b\"] for one command, or [[\"a\"], \
+                 [\"b\"]] for several",
             )),
         }
     }

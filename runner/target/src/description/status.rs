@@ -1,4 +1,4 @@
-//! `[status.*]` and `[state.*]`: what a node says of itself, and where.
+//! Parses `[status.*]` and `[state.*]`, which say how to get a node's role, term and state hash.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -12,30 +12,30 @@ use super::reader::{Reader, Value, at};
 use crate::profile::Tells;
 use crate::template::Template;
 
-/// Where nodes say who leads and in which term.
+/// The source of a node's role and term.
 #[derive(Clone, Debug)]
 pub(crate) enum Status {
-    /// In an answer.
+    /// The response to a request.
     Asked(Box<Exchange>),
-    /// In what they write to their logs, by patterns of lines, of which the last one counts: that a node now `leads`, that it
-    /// no longer does (`follows`), that it is in a `term`. A group named term is the term.
+    /// The node's log. The patterns `leads`, `follows` and `term` are matched against each line,
+    /// and the last match counts. A capture group named `term` holds the term.
     Log(BTreeMap<&'static str, Pattern>),
-    /// In what those on standard input and output tell each other.
+    /// The messages between Maelstrom nodes.
     Wire(WireStatus),
 }
 
-/// Pointers into the bodies of messages.
+/// JSON pointers into message bodies.
 #[derive(Clone, Debug)]
 pub(crate) struct WireStatus {
     /// The sender's term.
     pub(crate) term: Template,
-    /// That the sender leads in that term.
+    /// Matches messages that only a leader sends.
     pub(crate) leads: Option<Sign>,
 }
 
 type Source = (&'static str, Option<fn(Arguments) -> Ask>, &'static str);
 const OF_RUN: &str = "run port term leads leader commit";
-/// How nodes are asked for their status, and for what they have, with the keys of each.
+/// The kinds of status and state source, each with its allowed keys.
 const STATUSES: [Source; 5] = [
     ("http", None, "port get post body headers groups term leads leader commit"),
     ("command", Some(Ask::Program), OF_RUN),
@@ -47,7 +47,8 @@ const STATES: [Source; 2] =
     [("http", None, "port get post body hash at"), ("command", Some(Ask::Program), "run hash at")];
 
 impl Reader<'_> {
-    /// The one source that is written, with its name and place. `None`: there is none.
+    /// Returns the single source in a table, with its name and value, or `None` if the table has
+    /// none.
     fn source<'v, 't>(
         &self,
         (of, asked): (&str, &str),
@@ -59,14 +60,13 @@ impl Reader<'_> {
         let name = |source: &Source| format!("[{of}.{}]", source.0);
         if let Some((second, other)) = written.next() {
             let (one, two) = (name(first), name(second));
-            let says =
-                format!("nodes are asked {asked}in two ways, {one} and {two}: one is enough");
+            let says = format!("two sources {asked}are defined, {one} and {two}; keep only one");
             return Err(self.flaw(other.span(), says));
         }
         Ok(Some((*first, name(first), value)))
     }
 
-    /// `[status]`, and what it tells.
+    /// Parses `[status]`. Also returns which fields the status contains.
     pub(super) fn status(
         &self,
         value: &Value<'_>,
@@ -79,8 +79,8 @@ impl Reader<'_> {
             if table.is_empty() {
                 return Ok(None);
             }
-            let flaw = self.flaw(value.span(), "`[status]` says how often, and not how");
-            let help = "write [status.http], [status.command], [status.log] or [status.resp]";
+            let flaw = self.flaw(value.span(), "`[status]` sets `every` but has no source");
+            let help = "add [status.http], [status.command], [status.log] or [status.resp]";
             return Err(flaw.helped(help));
         };
         let known = self.of_nodes();
@@ -102,12 +102,13 @@ impl Reader<'_> {
             "wire" => {
                 let table = self.table(own, keys)?;
                 let leads = at(table, "leads", |it| self.sign("leads", it, true, &known))?;
-                let says = "this is a JSON pointer into the body of a message, such as \"/term\"";
+                let says = "expected a JSON pointer into the message body, such as \"/term\"";
                 let term = self.pointer(self.needed(table, "term", own.span())?, &known, says)?;
                 if !is_wired {
-                    let flaw =
-                        self.flaw(own.span(), "nobody here hears what nodes tell each other");
-                    let help = "that is for `kind = \"maelstrom\"`; ask the nodes: [status.http] or another source";
+                    let flaw = self
+                        .flaw(own.span(), "[status.wire] works only with `kind = \"maelstrom\"`");
+                    let help = "use [status.http], [status.command], [status.log] or [status.resp] \
+                         instead";
                     return Err(flaw.helped(help));
                 }
                 let tells = Tells { leads: leads.is_some(), term: true, ..tells };
@@ -130,15 +131,20 @@ impl Reader<'_> {
         let tells_commit = matches!(&status, Status::Asked(it) if it.signs.contains_key("commit"));
         if !(tells.leads || tells.term || tells.groups || tells_commit) {
             let help = match source {
-                "http" => "write leads = \"/pointer/to/a/truth\", or term, leader, commit",
-                _ => "write leads = 'a pattern', or term",
+                "http" => {
+                    "add leads = \"/pointer/to/a/boolean\", or one of term, leader and commit"
+                }
+                _ => "add leads = 'a regular expression', or term",
             };
-            return Err(self.flaw(own.span(), format!("{name} tells nothing")).helped(help));
+            return Err(self
+                .flaw(own.span(), format!("{name} does not extract any field"))
+                .helped(help));
         }
         Ok(Some((status, tells)))
     }
 
-    /// `[state]`: a hash of what a node has, which is the same on all nodes at the end.
+    /// Parses `[state]`, the request for a state hash that must be equal on all nodes at the end of
+    /// a run.
     pub(super) fn state(
         &self,
         value: &Value<'_>,
@@ -147,26 +153,28 @@ impl Reader<'_> {
     ) -> Result<Option<Exchange>, Flaw> {
         let table = self.table(value, "http command")?;
         let Some(((_, run, keys), name, own)) =
-            self.source(("state", "for what they have "), table, &STATES)?
+            self.source(("state", "for the state "), table, &STATES)?
         else {
             return Ok(None);
         };
         let asked = self.exchange((&name, own.span()), own, run, keys, &self.of_nodes())?;
         self.needed(self.entries(own)?, "hash", own.span())?;
         if !has_status {
-            let says = "[state] needs [status]: only nodes that answer are compared";
-            let help = "say where nodes tell who leads: [status.http], or another source";
+            let says =
+                "[state] needs [status], because only nodes that report a status are compared";
+            let help = "add [status.http] or another status source";
             return Err(self.flaw(self.header(value), says).helped(help));
         }
         if is_stale && !asked.signs.contains_key("at") {
-            let says = "where reads may be stale, nothing says that a node is not behind";
-            let help = "write `at`, which counts what the node has applied";
+            let says = "with stale reads, [state] needs `at` to distinguish a lagging node from a \
+                 diverged one";
+            let help = "add `at`, which extracts the node's applied index";
             return Err(self.flaw(self.header(value), says).helped(help));
         }
         Ok(Some(asked))
     }
 
-    /// Where a table stands that may have no header but those of its own: `[client` of `[client.http]`.
+    /// The span of a table header. For an implicit table, that is `[client` in `[client.http]`.
     pub(super) fn header(&self, table: &Value<'_>) -> Range<usize> {
         let Range { start, end } = table.span();
         start - usize::from(self.text[..start].ends_with('['))..end

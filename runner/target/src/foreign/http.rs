@@ -1,7 +1,7 @@
-//! HTTP/1.1 to one node: requests that a description writes, over one connection that is kept.
+//! An HTTP/1.1 client for one node, with a single keep-alive connection.
 //!
-//! A connection that was closed while nobody looked (a node that was paused does that when it wakes) is opened again
-//! before anything is concluded: only a request that may have been read by the node counts as sent.
+//! If the server closed the idle connection, as a node may do after a pause, the client reconnects
+//! first. A request counts as sent only if the node may have read it.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -19,13 +19,13 @@ use tokio::time::{Instant, timeout_at};
 
 use super::meaning::Reply;
 
-/// Largest answer: values of a workload are small, and lists of all that was appended stay below this.
+/// The size limit for a response. Even the longest values of the append workload stay below it.
 const ANSWER_BYTES_MAX: usize = 4 << 20;
 
-/// A connection that is not made by then is not going to be.
+/// Short, so that a client of a dead node moves on quickly.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// A request as a description writes it, for a node that is reached there. Headers have their names in lower case.
+/// Builds a request to `address`. Header names must be in lower case.
 pub(super) fn request(
     address: SocketAddr,
     (method, path): (&str, &str),
@@ -43,10 +43,10 @@ pub(super) fn request(
         request = request.header(name, value);
     }
     let request = request.body(Full::new(Bytes::from(body)));
-    request.map_err(|error| format!("this request cannot be written: {error}"))
+    request.map_err(|error| format!("invalid HTTP request: {error}"))
 }
 
-/// One connection to one node, made when it is first used.
+/// A connection to one node, opened on first use.
 #[derive(Debug)]
 pub(super) struct Connection {
     address: SocketAddr,
@@ -58,14 +58,14 @@ impl Connection {
         Self { address, open: None }
     }
 
-    /// Whether its kept connection is seen to be closed.
+    /// Whether the keep-alive connection is known to be closed.
     #[cfg(test)]
     pub(super) fn is_closed(&self) -> bool {
         self.open.as_ref().is_some_and(SendRequest::is_closed)
     }
 
-    /// Sends a request. `is_repeatable`: to ask twice is as good as to ask once. `is_sent`: whether the node may have
-    /// read it.
+    /// Sends a request. If `is_repeatable`, it may be sent twice. Sets `is_sent` if the node may
+    /// have read it.
     pub(super) async fn attempt(
         &mut self,
         request: &Request<Full<Bytes>>,
@@ -74,7 +74,8 @@ impl Connection {
         until: Instant,
     ) -> Result<Reply, String> {
         loop {
-            // It is put back when the answer was read to its end: what is cut short leaves no connection behind.
+            // The connection is put back only after a complete response, so a cancelled request
+            // closes it.
             let kept = self.open.take();
             let is_kept = kept.is_some();
             let mut sender = match kept {
@@ -102,7 +103,7 @@ impl Connection {
         let (sender, connection) = http1::handshake(TokioIo::new(stream))
             .await
             .map_err(|error| format!("connect to {}: {error}", self.address))?;
-        // Its errors reach the request that waits.
+        // Connection errors are reported to the pending request.
         tokio::spawn(async move { drop(connection.await) });
         Ok(sender)
     }
@@ -116,23 +117,24 @@ impl Connection {
         let location = response.headers().get(header::LOCATION);
         let location = location.and_then(|it| it.to_str().ok()).unwrap_or_default().to_owned();
         let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await;
-        let body = body.map_err(|error| format!("{status}, and then {error}"))?;
+        let body =
+            body.map_err(|error| format!("status {status}, but reading the body failed: {error}"))?;
         self.open = Some(sender);
         let text = String::from_utf8_lossy(&body.to_bytes()).into_owned();
-        // Without a body it is what the answer says.
+        // If the body is empty, use the Location header as the response text.
         let (text, location) =
             if text.is_empty() { (location, String::new()) } else { (text, location) };
         Ok(Reply { location, ..Reply::new(status, text) })
     }
 }
 
-/// Connects, or says why there is no connection; nothing was sent then.
+/// Opens a TCP connection. After an error, nothing has been sent.
 pub(super) async fn connected(address: SocketAddr, until: Instant) -> Result<TcpStream, String> {
     let until = until.min(Instant::now() + CONNECT_TIMEOUT);
     let refused = |error: &dyn Display| format!("connect to {address}: {error}");
     let stream = match timeout_at(until, TcpStream::connect(address)).await {
         Ok(stream) => stream.map_err(|error| refused(&error))?,
-        Err(_) => return Err(refused(&"no answer")),
+        Err(_) => return Err(refused(&"timed out")),
     };
     stream.set_nodelay(true).map_err(|error| refused(&error))?;
     Ok(stream)

@@ -1,14 +1,14 @@
-//! JSON as foreign servers write it: numbers in quotes or not, names that are not known beforehand.
+//! Lenient JSON access: numbers may be quoted, and a pointer may contain a wildcard.
 
 use serde_json::{Number, Value};
 
-/// Beyond this a floating number is no whole one for sure: 2^53.
+/// 2^53. Larger floats cannot represent every integer.
 const WHOLE_MAX: f64 = 9_007_199_254_740_992.0;
 
-/// What a JSON pointer leads to; `*` is the only member of an object or an array.
+/// Resolves a JSON pointer. The segment `*` selects the only member of an object or array.
 ///
 /// # Errors
-/// Where `*` has several to choose from; in words.
+/// Returns a message if `*` matches more than one member.
 pub(super) fn find<'a>(root: &'a Value, pointer: &str) -> Result<Option<&'a Value>, String> {
     let mut at = root;
     for part in pointer.split('/').skip(1) {
@@ -24,7 +24,9 @@ pub(super) fn find<'a>(root: &'a Value, pointer: &str) -> Result<Option<&'a Valu
             _ => (1, None),
         };
         if members > 1 {
-            return Err(format!("`*` in {pointer} is the only member, and there are {members}"));
+            return Err(format!(
+                "`*` in {pointer} must match exactly one member, but there are {members}"
+            ));
         }
         match next {
             Some(next) => at = next,
@@ -34,7 +36,7 @@ pub(super) fn find<'a>(root: &'a Value, pointer: &str) -> Result<Option<&'a Valu
     Ok(Some(at))
 }
 
-/// A value as text, the same for `"2"`, `2` and `2.0`; `None`: null.
+/// Converts a value to a string, the same for `"2"`, `2` and `2.0`. Returns `None` for null.
 pub(super) fn text(value: &Value) -> Option<String> {
     match value {
         Value::Null => None,

@@ -1,5 +1,5 @@
-//! A client of nodes that speak Maelstrom's protocol: its workload lin-kv, of which keys and values are numbers where
-//! they can be.
+//! A client for Maelstrom's lin-kv workload. Keys are sent as numbers, and so are values that look
+//! like numbers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,10 +13,11 @@ use crate::profile::Offer;
 use crate::template::Scope;
 use crate::{Answer, Answered, LeaderSeen, Next, Pending, Request, Setback, Wire};
 
-/// Keys that end in no number of their own get one from here on.
+/// The first number for keys that do not end in an unused number.
 const NAMELESS_FROM: u64 = 1_000_000;
 
-/// The number that each key is called by: many nodes take no other keys. All clients of a target share them.
+/// Maps keys to numbers, because many nodes accept only numeric keys. Shared by all clients of a
+/// target.
 #[derive(Debug, Default)]
 pub(super) struct KeyNumbers(Mutex<Numbers>);
 
@@ -27,7 +28,8 @@ struct Numbers {
 }
 
 impl KeyNumbers {
-    /// That with which the key ends, so that logs can be read beside the history; another one where that is taken.
+    /// Uses the key's numeric suffix if it is free, so that node logs are easy to match with the
+    /// history.
     fn of(&self, key: &str) -> u64 {
         let mut numbers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(number) = numbers.of.get(key) {
@@ -67,7 +69,7 @@ impl MaelstromClient {
         time: Duration,
     ) -> Result<Answer, Setback> {
         if request == Request::OpenSession {
-            // Session 0 is none.
+            // Session 0 means that the server has no sessions.
             return Ok(Answer { result: Answered::Opened(0), node, term: None });
         }
         let asked = Asked::of(&request)?;
@@ -90,7 +92,7 @@ impl crate::Client for MaelstromClient {
     }
 }
 
-/// A request of lin-kv.
+/// Builds a lin-kv request.
 fn body(asked: &Asked, key: u64) -> Result<Value, Setback> {
     let value = |name: &str| {
         let text = asked.word(name);
@@ -103,7 +105,10 @@ fn body(asked: &Asked, key: u64) -> Result<Value, Setback> {
         Offer::Cas => {
             Ok(json!({ "type": "cas", "key": key, "from": value("old"), "to": value("new") }))
         }
-        other => Err(refused(Next::GiveUp, format!("lin-kv has no `{}`", other.name()))),
+        other => Err(refused(
+            Next::GiveUp,
+            format!("Maelstrom's lin-kv workload has no `{}` operation", other.name()),
+        )),
     }
 }
 

@@ -1,7 +1,8 @@
-//! What an answer of a foreign server means: whether it took effect, and what to do next.
+//! Interprets the responses of a third-party server: did the operation take effect, and what should
+//! the client do next?
 //!
-//! In doubt a change may have taken effect. Only what is sure to have none is called definite: what was never sent,
-//! and what the description or the protocol says was refused.
+//! If in doubt, the outcome of a write is unknown. A failure is definite only if the request was
+//! never sent, or if the target file or the protocol says that it was refused.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,21 +19,23 @@ use crate::profile::Offer;
 use crate::template::{Escape, Scope, Template};
 use crate::{Answer, Answered, Change, LeaderSeen, Next, Request, Setback, Unanswered};
 
-/// So much of an answer is shown in a reason.
+/// The number of characters of a response that are quoted in messages.
 const SHOWN_CHARS: usize = 160;
 
-/// What is asked, in the words of a description.
+/// An operation and its arguments, as a target file names them.
 #[derive(Clone, Debug)]
 pub(super) struct Asked {
     pub(super) offer: Offer,
-    /// `key`, `value`, `old`, `new`.
+    /// The values for the placeholders `key`, `value`, `old` and `new`.
     pub(super) words: Vec<(&'static str, String)>,
 }
 
 impl Asked {
     pub(super) fn of(request: &Request) -> Result<Self, Setback> {
         let (key, change) = match request {
-            Request::OpenSession => return Err(refused(Next::GiveUp, "there are no sessions")),
+            Request::OpenSession => {
+                return Err(refused(Next::GiveUp, "this target has no sessions"));
+            }
             Request::Get { key, .. } => (key, None),
             Request::Write { key, change, .. } => (key, Some(change)),
         };
@@ -49,15 +52,17 @@ impl Asked {
             Some(Change::Cas { expected: Some(old), new }) => {
                 (Offer::Cas, vec![("old", old), ("new", new)])
             }
-            Some(Change::Delete) => return Err(refused(Next::GiveUp, "nothing is deleted")),
+            Some(Change::Delete) => {
+                return Err(refused(Next::GiveUp, "this target does not support delete"));
+            }
             Some(Change::Cas { expected: None, .. }) => {
-                let says = "a key that is absent cannot be compared with here";
+                let says = "this target does not support a cas on an absent key";
                 return Err(refused(Next::GiveUp, says));
             }
         };
         let words = words.into_iter().map(|(name, bytes)| {
             let text = String::from_utf8(bytes.to_vec());
-            let says = "only text can be put into a request";
+            let says = "this target supports only UTF-8 values";
             text.map(|text| (name, text)).map_err(|_| refused(Next::GiveUp, says))
         });
         let words = std::iter::once(Ok(("key", key.clone()))).chain(words);
@@ -73,30 +78,30 @@ impl Asked {
     }
 }
 
-/// It was refused, or was never sent.
+/// A definite failure: the request was refused or never sent.
 pub(super) fn refused(next: Next, reason: impl Into<String>) -> Setback {
     Setback { is_indefinite: false, next, reason: reason.into() }
 }
 
 impl Unanswered {
-    /// What it comes to for who asked.
+    /// Converts to a client error. The outcome is unknown if a write may have been sent.
     pub(super) fn of(self, asked: &Asked) -> Setback {
         Setback::unreachable(self.is_sent && asked.is_change(), self.reason)
     }
 }
 
-/// What came back, whatever the protocol.
+/// A response in any protocol.
 #[derive(Debug, Default)]
 pub(super) struct Reply {
-    /// What it answers, in words.
+    /// The request, for messages.
     pub(super) sent: String,
-    /// HTTP status, exit code, error code, or 1 for an error of Redis.
+    /// The HTTP status, exit code or error code; 1 for a Redis error.
     pub(super) status: i64,
-    /// The body, what was printed, or an error's text.
+    /// The body, the program's output, or the error text.
     pub(super) text: String,
-    /// Redis has nothing there.
+    /// Whether it is a Redis nil reply.
     pub(super) is_nil: bool,
-    /// Where it sends whoever asked, beside its text; empty where it does not.
+    /// The redirect target, or empty.
     pub(super) location: String,
     pub(super) json: OnceCell<Result<Value, String>>,
 }
@@ -109,10 +114,10 @@ impl Reply {
     fn json(&self) -> Result<&Value, String> {
         let read = || serde_json::from_str(&self.text).map_err(|error| error.to_string());
         let read = self.json.get_or_init(read).as_ref();
-        read.map_err(|error| format!("the answer is not JSON ({error}): {}", shown(&self.text)))
+        read.map_err(|error| format!("the response is not JSON ({error}): {}", shown(&self.text)))
     }
 
-    /// The text without the end of its last line.
+    /// The text without a trailing newline.
     pub(super) fn trimmed(&self) -> &str {
         let text = self.text.strip_suffix('\n').unwrap_or(&self.text);
         text.strip_suffix('\r').unwrap_or(text)
@@ -123,10 +128,10 @@ impl Reply {
             "" => String::new(),
             location => format!("{SENT_TO}{location}"),
         };
-        format!("{} was answered {} {}{to}", self.sent, self.status, shown(&self.text))
+        format!("{} returned {} {}{to}", self.sent, self.status, shown(&self.text))
     }
 
-    /// What an exchange reads off it under this key; `None`: that is not written, or finds nothing.
+    /// Applies the extractor for `key`. Returns `None` if there is none or it matches nothing.
     pub(super) fn read(
         &self,
         exchange: &Exchange,
@@ -139,7 +144,7 @@ impl Reply {
     }
 }
 
-/// The beginning of a text, in quotes, on one line.
+/// The start of a text, quoted and on one line.
 pub(super) fn shown(text: &str) -> String {
     let text = text.trim();
     if text.is_empty() {
@@ -150,7 +155,7 @@ pub(super) fn shown(text: &str) -> String {
     format!("“{}{mark}”", start.replace(['\n', '\r'], " "))
 }
 
-/// What a sign finds in a reply, text as a string; `None`: nothing is there.
+/// Applies an extractor to a response. Text is returned as a JSON string, and no match as `None`.
 pub(super) fn found(
     sign: &Sign,
     name: &str,
@@ -171,7 +176,8 @@ pub(super) fn found(
     }
 }
 
-/// Whether a sign says yes: by a truth, a pattern that is found, or a rule that holds. `None`: nothing is there.
+/// Evaluates an extractor as a condition: a true value, a regex match, or a rule that holds.
+/// Returns `None` if a pointer matches nothing.
 pub(super) fn says(sign: &Sign, reply: &Reply, scope: &Scope<'_>) -> Result<Option<bool>, String> {
     match sign {
         Sign::Pattern(pattern) => Ok(Some(pattern.compile(scope)?.is_match(&reply.text))),
@@ -200,8 +206,12 @@ fn holds(rule: &Rule, reply: &Reply, scope: &Scope<'_>) -> Result<bool, String> 
     if let Some(path) = path {
         let Some(found) = pointed(path, reply, scope)? else {
             let pointer = path.fill(scope, Escape::Pointer);
-            let says =
-                || format!("nothing stands at {pointer} of the answer {}", shown(&reply.text));
+            let says = || {
+                format!(
+                    "the JSON pointer {pointer} matches nothing in the response {}",
+                    shown(&reply.text)
+                )
+            };
             return missing.ok_or_else(says);
         };
         let is_it = match equals {
@@ -218,24 +228,24 @@ fn holds(rule: &Rule, reply: &Reply, scope: &Scope<'_>) -> Result<bool, String> 
     Ok(one.is_some() && one == other.and_then(json::text))
 }
 
-/// Stands before the address that an answer sends to, behind what else it says.
-const SENT_TO: &str = ", and sent to ";
+/// Introduces the redirect target at the end of a response's description.
+const SENT_TO: &str = ", redirecting to ";
 
-/// Whom is asked, and who else there is.
+/// The context of a request: the node that it goes to, and the rest of the cluster.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct At<'a> {
-    /// Where clients reach each node, and what requests may name.
+    /// The addresses that clients use, and the request's placeholder values.
     pub(super) scope: Scope<'a>,
-    /// Where each node lives, by which nodes speak of each other; `None`: nobody knows yet.
+    /// The nodes' real addresses, which appear in redirects. `None` until a node has been started.
     pub(super) own: Option<&'a BTreeMap<u32, Place>>,
     pub(super) leader: &'a LeaderSeen,
-    /// What answers mean that are not the ones that were hoped for.
+    /// The `[[errors]]` rules.
     pub(super) errors: &'a [ErrorRule],
 }
 
 impl At<'_> {
-    /// What to do where the node does not lead: `hint` may name the address of who does. One that names several lists
-    /// the members.
+    /// Chooses the next step after a "not leader" response. `hint` may contain the leader's
+    /// address. If it contains several addresses, it is a member list and is ignored.
     fn after_not_leading(&self, hint: &str) -> Next {
         let sent_to = hint.rsplit_once(SENT_TO).and_then(|(_, location)| self.named(location));
         let named = sent_to.or_else(|| self.named(hint));
@@ -245,20 +255,20 @@ impl At<'_> {
         }
     }
 
-    /// The nodes, by the addresses that a text may name.
+    /// Every address by which a response may refer to a node.
     fn places(&self) -> impl Iterator<Item = (u32, String)> {
         let places = self.scope.places.iter().chain(self.own.into_iter().flatten());
         places.map(|(node, place)| (*node, place.clients().to_string()))
     }
 
-    /// Whether an address is one of the node that is asked.
+    /// Whether a redirect points back to the node that sent it.
     fn is_at(&self, location: &str) -> bool {
         let is_own =
             |(node, own): (u32, String)| node == self.scope.node && has_address(location, &own);
         location.starts_with('/') && !location.starts_with("//") || self.places().any(is_own)
     }
 
-    /// The only other node whose address is in a text.
+    /// The other node whose address appears in `hint`, if there is exactly one.
     fn named(&self, hint: &str) -> Option<u32> {
         let others = self.places().filter(|(node, _)| *node != self.scope.node);
         let named = others.filter(|(_, address)| has_address(hint, address));
@@ -266,7 +276,7 @@ impl At<'_> {
         named.first().copied().filter(|_| named.len() == 1)
     }
 
-    /// What the first rule for errors that fits says of a reply.
+    /// The meaning given by the first matching `[[errors]]` rule.
     pub(super) fn ruled(&self, reply: &Reply) -> Option<Means> {
         let fits = |rule: &&ErrorRule| {
             (rule.status.is_empty() || rule.status.contains(&reply.status))
@@ -275,16 +285,16 @@ impl At<'_> {
         self.errors.iter().find(fits).map(|rule| rule.means)
     }
 
-    /// What comes of a reply that means something other than hoped for.
+    /// Converts a classified error response to the result of the operation.
     fn conclude(&self, means: Means, asked: &Asked, reason: String) -> Result<Answer, Setback> {
         match (means, asked.offer) {
             (Means::NotLeader, _) => Err(refused(self.after_not_leading(&reason), reason)),
             (Means::Unknown, _) => Err(Setback::unreachable(asked.is_change(), reason)),
             (Means::Absent, Offer::Read | Offer::Dequeue) => Ok(self.value(None)),
             (Means::Absent, Offer::Cas) => Ok(self.answer(Answered::Mismatch(None))),
-            // What was found instead is not known, so that nothing was seen.
+            // The actual value is unknown, so the cas is not an observation.
             (Means::Mismatch, Offer::Cas) => {
-                Err(refused(Next::Reread, format!("it holds another value: {reason}")))
+                Err(refused(Next::Reread, format!("the key holds another value: {reason}")))
             }
             (Means::Refused | Means::Absent | Means::Mismatch, _) => {
                 Err(refused(Next::Later, reason))
@@ -300,43 +310,44 @@ impl At<'_> {
         self.answer(Answered::Value(value.map(Bytes::from)))
     }
 
-    /// What a cas found instead, where that was told.
+    /// The result of a failed cas, with the actual value if the server reported it.
     fn mismatch(&self, seen: Option<String>) -> Result<Answer, Setback> {
         match seen {
             Some(seen) => Ok(self.answer(Answered::Mismatch(Some(Bytes::from(seen))))),
-            None => Err(refused(Next::Reread, "it holds another value")),
+            None => Err(refused(Next::Reread, "the key holds another value")),
         }
     }
 }
 
-/// Whether a text has an address, and not a longer one that begins like it.
+/// Whether `text` contains `address`, not followed by further digits of a port.
 fn has_address(text: &str, address: &str) -> bool {
     let is_end = |at: usize| !text[at + address.len()..].starts_with(|c: char| c.is_ascii_digit());
     text.match_indices(address).any(|(at, _)| is_end(at))
 }
 
-/// What an HTTP status means where the description says nothing else (RFC 9110, section 15); `None`: it was done.
+/// The default meaning of an HTTP status (RFC 9110, section 15). `None` means success.
 fn of_http(reply: &Reply, is_change: bool, at: At<'_>) -> Option<Means> {
     let location = if reply.location.is_empty() { &reply.text } else { &reply.location };
     match reply.status {
-        // Accepted, and perhaps done later; several answers, of which some may be errors.
+        // 202 may be executed later, and 207 may contain errors.
         202 | 207 => Some(Means::Unknown),
         200..=299 => None,
-        // It was done, and what came of it is shown elsewhere.
+        // The write succeeded, and its result is at another URL.
         303 if is_change => None,
-        // Many frameworks say that in the same way. Who sends to itself is at least no follower.
+        // Many frameworks use these like 303. A node that redirects to itself is not pointing to a
+        // leader.
         301 | 302 if is_change && at.is_at(location) => Some(Means::Unknown),
         300..=399 | 421 => Some(Means::NotLeader),
-        // The node gave up waiting for something: perhaps for its peers.
+        // The node timed out, possibly while waiting for its peers.
         408 | 499 => Some(Means::Unknown),
-        // Of those above 499 the ones that say what the server cannot do at all.
+        // 501 and 505 are the only 5xx statuses that rule out any effect.
         400..=498 | 501 | 505 => Some(Means::Refused),
         _ => Some(Means::Unknown),
     }
 }
 
-/// What an error of Redis means where the description says nothing else. Those that Redis says before it looks at the data are
-/// definite; of others nobody knows what a module of it has done by then.
+/// The default meaning of a Redis error. Errors that are raised before the command runs are
+/// definite failures. After any other error, a module may already have changed data.
 fn of_redis(error: &str) -> Means {
     match error.split_whitespace().next().unwrap_or_default() {
         "MOVED" | "ASK" | "NOTLEADER" | "READONLY" | "CLUSTERDOWN" | "MASTERDOWN" | "LOADING"
@@ -354,11 +365,11 @@ fn of_redis(error: &str) -> Means {
     }
 }
 
-/// What a reply means, and whether a cas changed the value, where the description says nothing. `None`: it was done; that is
-/// not known.
+/// The protocol's default interpretation of a response: its error class (`None` for success), and
+/// whether a cas swapped (`None` if unknown).
 fn usual(ask: &Ask, reply: &Reply, asked: &Asked, at: At<'_>) -> (Option<Means>, Option<bool>) {
     match ask {
-        // The description tells a miss by `[[errors]]`.
+        // A cas mismatch is detected by `swapped` or `[[errors]]`.
         Ask::Http { .. } => (of_http(reply, asked.is_change(), at), Some(true)),
         Ask::Program(_) => ((reply.status != 0).then_some(Means::Unknown), None),
         Ask::Redis(_) => match reply.text.as_str() {
@@ -371,7 +382,7 @@ fn usual(ask: &Ask, reply: &Reply, asked: &Asked, at: At<'_>) -> (Option<Means>,
     }
 }
 
-/// What an answer to a request of the description comes to.
+/// Interprets the response to a request of the target file.
 pub(super) fn understood(
     reply: &Reply,
     exchange: &Exchange,
@@ -385,11 +396,11 @@ pub(super) fn understood(
         Some(Sign::Rule(rule)) => Some(&**rule),
         _ => None,
     };
-    // Whether a rule says something of this very status.
+    // Whether a rule lists this status explicitly.
     let is_named = |key: &str| rule(key).is_some_and(|rule| rule.status.contains(&reply.status));
     let (usual, swapped) = usual(&exchange.ask, reply, asked, at);
-    // A node that gave up, or does not lead, may say "not found" of something else; a program that finds nothing ends as
-    // it likes.
+    // In a timeout or "not leader" response, "not found" may refer to something other than the key.
+    // A program may use any exit code for a missing key.
     let is_of_key = !matches!(exchange.ask, Ask::Http { .. })
         || !matches!(usual, Some(Means::Unknown | Means::NotLeader));
     if let Some(absent) = rule("absent")
@@ -399,7 +410,7 @@ pub(super) fn understood(
     {
         return Ok(at.value(None));
     }
-    // A status that a rule names means what the rule says; any other one what it usually does.
+    // A status that a rule lists has the rule's meaning; any other status has its default meaning.
     let is_miss =
         usual == Some(Means::Refused) && rule("swapped").is_some_and(|it| !it.status.is_empty());
     let is_ruled = is_named("ok") || is_named("swapped") || is_miss;
@@ -412,7 +423,7 @@ pub(super) fn understood(
     if let Some(ok) = rule("ok")
         && !holds(ok, reply, &at.scope).map_err(unclear)?
     {
-        return Err(unclear("this is not what `ok` says".into()));
+        return Err(unclear("the response does not match the `ok` rule".into()));
     }
     if asked.offer.has_value() {
         return value(exchange, reply, &at.scope).map(|value| at.value(value)).map_err(unclear);
@@ -422,30 +433,34 @@ pub(super) fn understood(
         None => swapped,
         Some(sign) => {
             let said = says(sign, reply, &at.scope).map_err(unclear)?;
-            Some(said.ok_or_else(|| unclear("nothing stands where `swapped` points".into()))?)
+            Some(said.ok_or_else(|| {
+                unclear("the `swapped` pointer matches nothing in the response".into())
+            })?)
         }
     };
     match (swapped, asked.offer) {
         (Some(true), _) | (None, Offer::Acquire) => Ok(at.answer(Answered::Written)),
-        (Some(false), Offer::Acquire) => Err(refused(Next::Later, "somebody else has it")),
+        (Some(false), Offer::Acquire) => {
+            Err(refused(Next::Later, "the lock is held by another client"))
+        }
         (Some(false), _) => {
             let is_told = exchange.signs.contains_key("value");
             let seen = is_told.then(|| value(exchange, reply, &at.scope).ok()).flatten();
             at.mismatch(seen.flatten())
         }
         (None, _) => {
-            let says = "nothing says whether it changed the value: write `swapped`";
+            let says = "cannot determine whether the cas succeeded; add `swapped` to the request";
             Err(unclear(says.into()))
         }
     }
 }
 
-/// Statuses of HTTP that another try will have again.
+/// HTTP statuses for which a retry would fail in the same way.
 fn is_hopeless(status: i64) -> bool {
     matches!(status, 400 | 401 | 403 | 404 | 405 | 406 | 411 | 413 | 414 | 415 | 422 | 426 | 501)
 }
 
-/// The value of an answer; `None`: absent.
+/// Extracts the value from a response. `None` means that the key is absent.
 fn value(exchange: &Exchange, reply: &Reply, scope: &Scope<'_>) -> Result<Option<String>, String> {
     let whole = Sign::Json { pointer: None, is_base64: false };
     let sign = exchange.signs.get("value").unwrap_or(&whole);
@@ -454,28 +469,30 @@ fn value(exchange: &Exchange, reply: &Reply, scope: &Scope<'_>) -> Result<Option
     let text = match found(sign, "value", reply, scope)? {
         Some(found) => json::text(&found),
         None if is_pointed && absent.is_none() => None,
-        None => return Err("`value` finds nothing in it".into()),
+        None => return Err("`value` matches nothing in the response".into()),
     };
     let absent = match absent {
         Some(Sign::Text(absent)) => Some(absent.fill(scope, Escape::Plain)),
         _ if !is_pointed && text.as_deref() == Some("") => {
-            let says = "nothing is in it: write absent = \"\" if that means that the key is absent";
+            let says =
+                "the response is empty; add absent = \"\" if this means that the key is absent";
             return Err(says.into());
         }
         _ => None,
     };
     let text = match (sign, text) {
         (Sign::Json { is_base64: true, .. }, Some(text)) => {
-            let bytes = STANDARD.decode(text.trim()).map_err(|_| "the value is not base64")?;
-            Some(String::from_utf8(bytes).map_err(|_| "the value is not text")?)
+            let bytes =
+                STANDARD.decode(text.trim()).map_err(|_| "the value is not valid base64")?;
+            Some(String::from_utf8(bytes).map_err(|_| "the decoded value is not UTF-8")?)
         }
         (_, text) => text,
     };
     Ok(text.filter(|text| Some(text) != absent.as_ref()))
 }
 
-/// What an answer in JSON comes to, with Maelstrom's error codes. `code`: the one that it has, where it is an error; `is_done`:
-/// it says that this was done.
+/// Interprets a JSON response with Maelstrom error codes. `code` is its error code, if any, and
+/// `is_done` says whether it reports success.
 pub(super) fn told(
     answer: &Value,
     code: Option<&Value>,
@@ -484,28 +501,28 @@ pub(super) fn told(
     at: At<'_>,
 ) -> Result<Answer, Setback> {
     let answer_is = |says: &str| {
-        let reason = format!("the answer {} {says}", shown(&answer.to_string()));
+        let reason = format!("the response {} {says}", shown(&answer.to_string()));
         Setback::unreachable(asked.is_change(), reason)
     };
     let Some(code) = code else {
         return match (asked.offer.has_value(), answer.get("value")) {
-            _ if !is_done => Err(answer_is("says neither that it is done nor an error")),
+            _ if !is_done => Err(answer_is("reports neither success nor an error")),
             (true, Some(value)) => Ok(at.value(json::text(value))),
-            (true, None) => Err(answer_is("has no value")),
+            (true, None) => Err(answer_is("has no `value` field")),
             (false, _) => Ok(at.answer(Answered::Written)),
         };
     };
-    let code = code.as_i64().ok_or_else(|| answer_is("has no number as its error"))?;
+    let code = code.as_i64().ok_or_else(|| answer_is("has an error code that is not a number"))?;
     let text = answer.get("text").and_then(json::text).unwrap_or_default();
     let reply = Reply::new(code, text);
     let means = at.ruled(&reply).unwrap_or(match code {
-        // Temporarily unavailable; not the leader.
+        // Temporarily unavailable, or not the leader.
         11 => Means::NotLeader,
         20 => Means::Absent,
         22 => Means::Mismatch,
-        // Node not found, not supported, malformed, abort, already exists, conflict.
+        // Node not found, not supported, malformed, aborted, already exists, conflict.
         1 | 10 | 12 | 14 | 21 | 30 => Means::Refused,
-        // Timeout, crash, and whatever else.
+        // Timeout, crash, and all other codes.
         _ => Means::Unknown,
     });
     match answer.get("value") {
@@ -525,7 +542,7 @@ mod tests {
     const HEAD: &str = "ports = ['http']\ncommand = 'x'\n[client.http]\nread = { get = '/{key}' }\n\
                         write = { put = '/{key}', body = '{value}' }\n";
 
-    /// Of n2.
+    /// A request to n2.
     fn at<'a>(places: &'a BTreeMap<u32, Place>, leader: &'a LeaderSeen) -> At<'a> {
         At { scope: Scope { places, node: 2, ..Scope::NOWHERE }, own: None, leader, errors: &[] }
     }
@@ -534,7 +551,7 @@ mod tests {
     fn a_status_means_what_the_standard_says() {
         let (places, leader) = (places("127.1.0", 2, &[("http", 80)]), LeaderSeen::default());
         let at = at(&places, &leader);
-        // Of a write.
+        // The meaning for a write.
         let meaning = |status, location: &str| {
             let mut reply = Reply::new(status, "so".into());
             reply.location = location.into();
@@ -591,7 +608,7 @@ mod tests {
         assert_eq!(means(503, "busy"), None);
     }
 
-    /// In a run clients go through proxies, and no node knows their addresses.
+    /// During a run, clients use proxy addresses that the nodes do not know.
     #[test]
     fn a_redirect_names_a_node_by_its_own_address_or_by_that_which_clients_use() {
         let [proxies, own] = ["127.1.0", "127.2.0"].map(|net| places(net, 3, &[("http", 80)]));
@@ -608,7 +625,11 @@ mod tests {
             "another port"
         );
         let members = "members 127.2.0.1:80 127.2.0.3:80";
-        assert_eq!(at.after_not_leading(members), Next::NotLeading, "that tells of no leader");
+        assert_eq!(
+            at.after_not_leading(members),
+            Next::NotLeading,
+            "a member list names no leader"
+        );
         let one = Next::Leader { node: 1, address: String::new() };
         assert_eq!(at.after_not_leading(&format!("{members}{SENT_TO}http://127.2.0.1:80/k")), one);
     }
@@ -631,7 +652,11 @@ mod tests {
         let next = Next::Leader { node: 3, address: String::new() };
         assert_eq!(outcome(Means::NotLeader, &write).next, next);
         leader.note(2);
-        assert_eq!(outcome(Means::NotLeader, &write).next, Next::NotLeading, "it has just said so");
+        assert_eq!(
+            outcome(Means::NotLeader, &write).next,
+            Next::NotLeading,
+            "this node has just denied being the leader"
+        );
         assert_eq!(
             at.conclude(Means::Absent, &read, String::new()).unwrap().result,
             Answered::Value(None)

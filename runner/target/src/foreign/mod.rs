@@ -1,4 +1,4 @@
-//! A server that is not ours, as a description says: how its nodes are started, its clients, its status.
+//! Implements [`Target`] for a third-party server from its target file.
 
 mod client;
 mod http;
@@ -64,15 +64,15 @@ impl Foreign {
         }
     }
 
-    /// Runs with a node's places filled in.
+    /// Calls `run` with the placeholder values of a node.
     fn scoped<T>(&self, node: &NodeSetup, run: impl FnOnce(&Scope<'_>) -> T) -> T {
         let words = [("dir", absolute(&node.data_dir)), self.programs.here()];
         let (places, lists) = (&node.places, &self.description.lists);
         run(&Scope { places, node: node.number, lists, words: &words })
     }
 
-    /// A command that runs in the node's folder. A word that is the name of a file beside the description stands for
-    /// that file, as the command runs elsewhere.
+    /// Builds a command that runs in the node's data folder. Words that name a file next to the
+    /// target file become absolute paths.
     fn command(&self, words: Vec<String>, node: &NodeSetup) -> Launch {
         let beside = |word: &String| {
             let path = self.programs.here.join(word);
@@ -103,7 +103,7 @@ impl Foreign {
     }
 }
 
-/// The folder of a run may be named from where the runner stands; a node stands elsewhere.
+/// The run folder may be relative to the runner's working directory, which nodes do not share.
 fn absolute(path: &Path) -> String {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).display().to_string()
 }
@@ -132,7 +132,7 @@ impl Target for Foreign {
     }
 
     fn launch(&self, node: &NodeSetup) -> Launch {
-        // They stay the same throughout a run.
+        // The addresses do not change during a run.
         let _ = self.own.set(node.places.clone());
         self.missing.node_starts(node.number);
         let mut words = self.filled(&self.description.command, node);
@@ -259,7 +259,7 @@ operations = ["read", "write", "append"]
         assert_eq!(first, format!("{again} --join 127.7.7.1:7000"));
         assert!(
             !words(&target.launch(&setup(1, true))).contains("--join"),
-            "there is nobody to join"
+            "the first node has no cluster to join"
         );
     }
 

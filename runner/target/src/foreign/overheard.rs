@@ -1,7 +1,7 @@
-//! Who leads among nodes that nobody can ask: read off what they tell each other.
+//! Derives the status of Maelstrom nodes from the messages between them.
 //!
-//! A node is in the term that its last message named. It leads where that message, or an earlier one of the same term, is
-//! one that only leaders send. A node that has been silent for a while says nothing.
+//! A node's term is the term in its last message. It is the leader if it has sent a leader-only
+//! message in that term. A node that has been silent for a while has no status.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -15,10 +15,10 @@ use crate::description::WireStatus;
 use crate::template::{Escape, Scope};
 use crate::{Listener, NodeStatus, Pending, Probe};
 
-/// Leaders send heartbeats and followers answer them many times within this.
+/// Much longer than a heartbeat interval.
 const SILENCE: Duration = Duration::from_secs(1);
 
-/// What every node said last.
+/// The latest information from each node's messages.
 #[derive(Debug)]
 pub(super) struct Overheard {
     wire: WireStatus,
@@ -28,18 +28,17 @@ pub(super) struct Overheard {
 #[derive(Clone, Copy, Debug)]
 struct Said {
     term: u64,
-    /// The term in which it sent what only leaders send.
+    /// The last term in which it sent a leader-only message.
     led: Option<u64>,
     at: Instant,
 }
 
 impl Overheard {
-    /// Nothing was said yet.
     pub(super) fn of(wire: &WireStatus) -> Self {
         Self { wire: wire.clone(), said: Mutex::default() }
     }
 
-    /// The term that a message names, and whether only a leader sends it.
+    /// Returns the term in a message, and whether only a leader sends such a message.
     fn read(&self, from: u32, body: &Value) -> Option<(u64, bool)> {
         let scope = Scope { node: from, ..Scope::NOWHERE };
         let term = json::find(body, &self.wire.term.fill(&scope, Escape::Pointer)).ok()??;
@@ -51,10 +50,13 @@ impl Overheard {
 
     fn status(&self, node: u32, now: Instant) -> Result<NodeStatus, String> {
         let said = self.said.lock().unwrap_or_else(PoisonError::into_inner);
-        let said = said.get(&node).ok_or("it has named no term yet")?;
+        let said = said.get(&node).ok_or("it has not sent a message with a term yet")?;
         let silent = now.saturating_duration_since(said.at);
         if silent > SILENCE {
-            return Err(format!("it has named no term for {} ms", silent.as_millis()));
+            return Err(format!(
+                "it has not sent a message with a term for {} ms",
+                silent.as_millis()
+            ));
         }
         let leads = said.led == Some(said.term);
         Ok(NodeStatus {
@@ -106,7 +108,7 @@ mod tests {
     fn who_sends_what_only_leaders_send_leads_until_it_names_another_term() {
         let overheard = overheard();
         let now = |node| overheard.status(node, Instant::now());
-        assert!(now(1).unwrap_err().contains("no term yet"));
+        assert!(now(1).unwrap_err().contains("with a term yet"));
         overheard.heard(1, &json!({ "type": "vote", "term": 3 }));
         assert!(!now(1).unwrap().is_leader());
         overheard.heard(1, &json!({ "type": "append", "term": "3" }));

@@ -1,6 +1,6 @@
-//! Programs that are run for a description: one for each operation, or for each look at a node's status.
+//! Runs the programs of a target file: shims, and commands for operations and status polls.
 //!
-//! What is not done in time is killed with all that it started.
+//! A program that times out is killed together with its process group.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -18,18 +18,19 @@ use whitewater_processes::OWN_PROGRAM;
 use super::meaning::Reply;
 use crate::Unanswered;
 
-/// More output than this is not read; the program then finds its pipe closed.
+/// The limit on a program's output. After that, its pipe is closed.
 const OUTPUT_BYTES_MAX: u64 = 1 << 20;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Programs {
-    /// The folder of the description, in which they run.
+    /// The target file's folder, which is the programs' working directory.
     pub(super) here: PathBuf,
-    /// Whether they are tied to this process's life, by its own subcommand for that, which a test has not.
+    /// Whether programs are started through `exec-node`, so that they die with this process. Unit
+    /// tests do not have that subcommand.
     are_tied: bool,
     /// The namespaces that they enter. All clones share the list.
     namespaces: Arc<Mutex<Vec<PathBuf>>>,
-    /// A folder that is gone when nobody needs it any more.
+    /// A temporary folder that is removed when the last clone is dropped.
     _kept: Option<Arc<TempDir>>,
 }
 
@@ -43,7 +44,7 @@ impl Programs {
         }
     }
 
-    /// In a folder of their own, which goes with them.
+    /// Uses a temporary folder and keeps it alive.
     pub(crate) fn own(folder: TempDir) -> Self {
         let beside = Self::beside(folder.path());
         Self { _kept: Some(Arc::new(folder)), ..beside }
@@ -53,14 +54,14 @@ impl Programs {
         *self.namespaces.lock().unwrap_or_else(PoisonError::into_inner) = namespaces;
     }
 
-    /// What `{here}` stands for.
+    /// The value of the `{here}` placeholder.
     pub(super) fn here(&self) -> (&'static str, String) {
         ("here", self.here.display().to_string())
     }
 
-    /// A command that is ready to start, in a process group of its own.
+    /// Builds a command that runs in its own process group.
     pub(super) fn command(&self, words: &[String]) -> Result<Command, String> {
-        let (name, arguments) = words.split_first().ok_or("a command of nothing")?;
+        let (name, arguments) = words.split_first().ok_or("the command is empty")?;
         let program = self.find(name)?;
         let mut command = match self.are_tied {
             true => {
@@ -73,7 +74,9 @@ impl Programs {
                 }
                 command.arg("--").arg(program);
                 let tied = whitewater_processes::tie(command.as_std_mut());
-                tied.map_err(|error| format!("tie `{name}` to this process: {error}"))?;
+                tied.map_err(|error| {
+                    format!("could not start the guard process for `{name}`: {error}")
+                })?;
                 command
             }
             false => Command::new(program),
@@ -82,24 +85,25 @@ impl Programs {
         Ok(command)
     }
 
-    /// The program of a name: a path, one beside the description, or one on PATH.
+    /// Resolves a program name: as a path, on PATH, or next to the target file.
     fn find(&self, name: &str) -> Result<PathBuf, String> {
         let on_path = which::which_in(name, std::env::var_os("PATH"), &self.here);
-        // What has a slash in it is a path, and not looked up.
+        // The slash makes it a path, so PATH is not searched.
         let beside = || which::which_in(Path::new(".").join(name), None::<&str>, &self.here);
         on_path.or_else(|_| beside()).map_err(|_| {
-            format!("no program `{name}`: neither on PATH nor in {}", self.here.display())
+            format!("program `{name}` not found on PATH or in {}", self.here.display())
         })
     }
 
-    /// Runs a program to its end. The reply's status is its exit code, its text what it printed, and where that is
-    /// nothing what it printed to stderr.
+    /// Runs a program to completion. The response has its exit code and its stdout, or its stderr
+    /// if stdout is empty.
     pub(super) async fn run(&self, words: &[String], time: Duration) -> Result<Reply, Unanswered> {
         let unborn = |reason: String| Unanswered { is_sent: false, reason };
         let mut command = self.command(words).map_err(unborn)?;
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child =
-            command.spawn().map_err(|error| unborn(format!("start `{}`: {error}", words[0])))?;
+        let mut child = command
+            .spawn()
+            .map_err(|error| unborn(format!("could not start `{}`: {error}", words[0])))?;
         let group = Group::of(&child);
         let (out, errors) = (child.stdout.take(), child.stderr.take());
         let ended = async {
@@ -108,7 +112,7 @@ impl Programs {
         };
         let Ok((out, errors, status)) = timeout(time, ended).await else {
             let reason =
-                format!("`{}` did not end within {} ms", words.join(" "), time.as_millis());
+                format!("`{}` did not exit within {} ms", words.join(" "), time.as_millis());
             return Err(Unanswered { is_sent: true, reason });
         };
         group.forget();
@@ -116,7 +120,7 @@ impl Programs {
             Some(code) => Ok(Reply::new(code.into(), if out.is_empty() { errors } else { out })),
             None => Err(Unanswered {
                 is_sent: true,
-                reason: format!("`{}` was killed", words.join(" ")),
+                reason: format!("`{}` was killed by a signal", words.join(" ")),
             }),
         }
     }
@@ -125,30 +129,30 @@ impl Programs {
 async fn all(pipe: Option<impl AsyncRead + Unpin>) -> String {
     let mut bytes = Vec::new();
     if let Some(pipe) = pipe {
-        // What could be read counts.
+        // After a read error, keep the output read so far.
         let _ = pipe.take(OUTPUT_BYTES_MAX).read_to_end(&mut bytes).await;
     }
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// Kills a process group when it is dropped.
+/// Kills a process group when dropped.
 #[derive(Debug)]
 pub(super) struct Group(Option<Pid>);
 
 impl Group {
-    /// Of a child that leads one.
+    /// The group led by `child`.
     pub(super) fn of(child: &Child) -> Self {
         let pid = child.id().and_then(|id| i32::try_from(id).ok());
         Self(pid.map(Pid::from_raw))
     }
 
-    /// How long its processes have worked, in clock ticks.
+    /// The CPU time of its processes, in clock ticks.
     pub(super) fn worked(&self) -> u64 {
         let group = self.0.and_then(|group| u32::try_from(group.as_raw()).ok());
         group.map_or(0, whitewater_processes::worked)
     }
 
-    /// Its leader was reaped, and its number may be another's soon.
+    /// Call this once the leader has been reaped, because its ID may then be reused.
     pub(super) fn forget(mut self) {
         self.0 = None;
     }
@@ -186,7 +190,7 @@ mod tests {
     #[tokio::test]
     async fn a_program_that_is_not_there_has_not_begun_and_one_that_hangs_has() {
         let failed = run(&["no-such-program", "x"], 5_000).await.unwrap_err();
-        assert!(!failed.is_sent && failed.reason.contains("neither on PATH"), "{failed:?}");
+        assert!(!failed.is_sent && failed.reason.contains("not found on PATH"), "{failed:?}");
         let failed = run(&["sh", "-c", "sleep 60 & sleep 60"], 50).await.unwrap_err();
         assert!(failed.is_sent && failed.reason.contains("within 50 ms"), "{failed:?}");
     }

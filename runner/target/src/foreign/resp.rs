@@ -1,4 +1,4 @@
-//! The Redis protocol, version 2, to one node: commands that a description writes, over one connection that is kept.
+//! A Redis protocol (RESP2) client for one node, with a single persistent connection.
 
 use std::net::SocketAddr;
 
@@ -10,23 +10,22 @@ use super::http::connected;
 use super::meaning::{Reply, shown};
 
 const TEXT_BYTES_MAX: usize = 4 << 20;
-/// Longest line that is no text: a status, an error, a number.
+/// The length limit for a status, error or integer line.
 const LINE_BYTES_MAX: u64 = 64 << 10;
-/// Most elements of an answer, of all its arrays together.
+/// The limit on the elements of a response, counted across nested arrays.
 const ELEMENTS_MAX: usize = 10_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Said {
-    /// A status, a number, or a text.
+    /// A simple string, an integer or a bulk string.
     Text(String),
-    /// Nothing is there.
     Nil,
     Error(String),
     Array(Vec<Said>),
 }
 
 impl Said {
-    /// As text, the elements of an array on lines of their own; `None`: nothing is there.
+    /// Converts to text, with one line per array element. Returns `None` for nil.
     fn text(&self) -> Option<String> {
         match self {
             Said::Text(text) | Said::Error(text) => Some(text.clone()),
@@ -39,7 +38,7 @@ impl Said {
     }
 }
 
-/// One connection to one node, made when it is first used.
+/// A connection to one node, opened on first use.
 #[derive(Debug)]
 pub(super) struct Connection {
     address: SocketAddr,
@@ -51,14 +50,14 @@ impl Connection {
         Self { address, open: None }
     }
 
-    /// Sends a command. `is_sent`: whether the node may have read it.
+    /// Sends a command. Sets `is_sent` if the node may have read it.
     pub(super) async fn attempt(
         &mut self,
         words: &[String],
         is_sent: &mut bool,
         until: Instant,
     ) -> Result<Reply, String> {
-        // One that was closed, or on which something stands that nobody asked for, is opened again.
+        // Reconnect if the connection was closed or has unsolicited data.
         let is_silent = |kept: &BufReader<TcpStream>| {
             let read = kept.get_ref().try_read(&mut [0]);
             kept.buffer().is_empty()
@@ -86,14 +85,14 @@ fn encoded(words: &[String]) -> Vec<u8> {
     bytes
 }
 
-/// Reads one answer. Arrays are flat but for their nesting, which an own stack follows.
+/// Reads one response. Nested arrays use an explicit stack instead of recursion.
 async fn decoded(from: &mut (impl AsyncBufRead + Unpin)) -> Result<Said, String> {
     let mut open: Vec<(usize, Vec<Said>)> = Vec::new();
     let mut elements = 0;
     loop {
         elements += 1;
         if elements > ELEMENTS_MAX {
-            return Err(format!("the answer has more than {ELEMENTS_MAX} elements"));
+            return Err(format!("the response has more than {ELEMENTS_MAX} elements"));
         }
         let mut said = match element(from).await? {
             Element::Whole(said) => said,
@@ -130,13 +129,15 @@ async fn element(from: &mut (impl AsyncBufRead + Unpin)) -> Result<Element, Stri
     else {
         return Err(match String::from_utf8_lossy(&line) {
             nothing if nothing.is_empty() => "the connection was closed".into(),
-            other => format!("this is not the Redis protocol: {}", shown(&other)),
+            other => format!("the response is not in the Redis protocol: {}", shown(&other)),
         });
     };
     let kind = text.chars().next().unwrap_or(' ');
     let rest = text.get(1..).unwrap_or_default();
-    let number =
-        || rest.parse::<i64>().map_err(|_| format!("this is not the Redis protocol: “{text}”"));
+    let number = || {
+        rest.parse::<i64>()
+            .map_err(|_| format!("the response is not in the Redis protocol: “{text}”"))
+    };
     Ok(Element::Whole(match kind {
         '+' => Said::Text(rest.to_owned()),
         '-' => Said::Error(rest.to_owned()),
@@ -145,7 +146,7 @@ async fn element(from: &mut (impl AsyncBufRead + Unpin)) -> Result<Element, Stri
             (_, Err(_)) => Said::Nil,
             ('*', Ok(length)) => return Ok(Element::Array(length)),
             (_, Ok(length)) if length > TEXT_BYTES_MAX => {
-                return Err(format!("a text of {length} bytes is more than is read"));
+                return Err(format!("a string of {length} bytes exceeds the size limit"));
             }
             (_, Ok(length)) => {
                 let mut bytes = vec![0; length + 2];
@@ -154,7 +155,7 @@ async fn element(from: &mut (impl AsyncBufRead + Unpin)) -> Result<Element, Stri
                 Said::Text(String::from_utf8_lossy(&bytes).into_owned())
             }
         },
-        _ => return Err(format!("this is not the Redis protocol: “{text}”")),
+        _ => return Err(format!("the response is not in the Redis protocol: “{text}”")),
     }))
 }
 
@@ -182,10 +183,10 @@ mod tests {
         for (bytes, says) in [
             (&b""[..], "closed"),
             (b"$5\r\nab", "eof"),
-            (b"+OK", "not the Redis protocol"),
-            (b"HTTP/1.1 400 Bad Request\r\n", "not the Redis protocol"),
-            (b"$99999999\r\n", "more than is read"),
-            (b":x\r\n", "not the Redis protocol"),
+            (b"+OK", "not in the Redis protocol"),
+            (b"HTTP/1.1 400 Bad Request\r\n", "not in the Redis protocol"),
+            (b"$99999999\r\n", "exceeds the size limit"),
+            (b":x\r\n", "not in the Redis protocol"),
             (b"*99999999\r\n:1\r\n", "closed"),
         ] {
             let error = read(bytes).await.unwrap_err();

@@ -1,15 +1,18 @@
-//! A program of the user's between us and the server: one process for each client, requests on its stdin, answers on
-//! its stdout, a JSON object a line, with Maelstrom's error codes.
+//! Talks to a shim: a user's program that translates between Whitewater and the server's protocol.
+//!
+//! Each client has its own shim process. Requests go to its stdin and responses come from its
+//! stdout, one JSON object per line, with Maelstrom's error codes.
 //!
 //! ```text
 //! → {"id":7,"node":"n2","address":"127.0.0.2:4222","op":"cas","key":"k1","old":"3","new":"9"}
 //! ← {"id":7,"ok":true}   ← {"id":7,"value":"9"}   ← {"id":7,"error":22,"text":"it holds 4"}
 //! ```
 //!
-//! It may block. What is not answered in time is unknown, and the process is killed and started anew, as it would
-//! come to the next request too late; before its first answer it has longer, as some take seconds to start, which is seen
-//! by their work. Until that answer it is asked nothing more: it would never catch up with requests that wait for a paused node.
-//! Lines that answer nothing that is asked are left out, up to a number.
+//! A shim may block. If it does not respond in time, the outcome is unknown and the shim is
+//! restarted, because it would be late for the next request too. Some shims take seconds to start,
+//! so the first response may take longer while the process is using CPU. No further request is sent
+//! until then: the shim could never catch up with a queue of requests to a paused node. A limited
+//! number of unrelated output lines are ignored.
 
 use std::process::Stdio;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -26,27 +29,27 @@ use super::meaning::{Asked, At, refused, shown, told};
 use super::program::{Group, Programs};
 use crate::{Answer, Next, Setback};
 
-/// Longest line; what goes on is no answer.
+/// The length limit for an output line.
 const LINE_BYTES_MAX: usize = 4 << 20;
-/// Answers that wait to be read; then the program's own output waits.
+/// The number of lines to buffer before the shim's output blocks.
 const LINES_WAITING_MAX: usize = 16;
-/// So many lines that answer nothing, and the program is given up.
+/// The number of unrelated lines after which the shim is restarted.
 const STRAY_LINES_MAX: u32 = 1_000;
-/// A program that ends at once is not started more often than this.
+/// The minimum time between starts, for shims that exit immediately.
 const START_PAUSE: Duration = Duration::from_millis(100);
-/// How long a program may take from its start to its first answer: that of a virtual machine takes seconds.
+/// The time limit from start to first response. A JVM can take several seconds.
 const FIRST_ANSWER: Duration = Duration::from_secs(30);
-/// How long it may be idle before that, and twice as long after each that was given up: some wait for what is not there yet,
-/// and others for ever.
+/// How long a shim may be idle before its first response. The limit doubles after each restart,
+/// because some shims wait for a server that is not up yet, while others hang.
 const IDLE: Duration = Duration::from_secs(2);
-/// Work between two late requests, in clock ticks, that a program does not do which only waits.
+/// The CPU time between two late requests, in clock ticks, that shows that a shim is not idle.
 const WORKS_TICKS: u64 = 2;
-/// The end of what it prints to stderr is shown where it fails.
+/// The number of bytes from the end of stderr that are quoted in errors.
 const STDERR_BYTES_SHOWN: usize = 400;
-/// The kernel writes so much to a pipe as a whole or not at all: PIPE_BUF.
+/// `PIPE_BUF`: a pipe write up to this size is atomic.
 const WHOLE_WRITE_BYTES_MAX: usize = 4_096;
 
-/// One client's process, started when it is first needed.
+/// One client's shim, started on first use.
 #[derive(Debug)]
 pub(super) struct Shim {
     programs: Programs,
@@ -54,7 +57,7 @@ pub(super) struct Shim {
     running: Option<Running>,
     asked: u64,
     may_start: Instant,
-    /// How long one may be idle before its first answer.
+    /// The current idle limit before the first response.
     pub(super) patience: Duration,
 }
 
@@ -67,19 +70,19 @@ struct Running {
     errors: Arc<Mutex<Vec<u8>>>,
     started: Instant,
     has_answered: bool,
-    /// The request that was sent and is not answered yet.
+    /// The ID of the request that is waiting for a response.
     owed: Option<u64>,
-    /// What it had done when a request was late, in clock ticks.
+    /// Its CPU time when a request was last late, in clock ticks.
     worked: u64,
 }
 
-/// Why there is no answer.
+/// The reason for a missing response.
 enum Trouble {
-    /// The request was not read.
+    /// The shim did not read the request.
     Unsent(String),
-    /// It may have been, or the one before it that is still owed.
+    /// The shim may have read this request, or the earlier one that is still pending.
     Sent(String),
-    /// The same, and the answer may still come.
+    /// Like `Sent`, but the response may still arrive.
     Late(String),
 }
 
@@ -107,7 +110,7 @@ impl Shim {
             request[*name] = Value::from(value.as_str());
         }
         let line = format!("{request}\n");
-        // One that ended while nobody looked has read nothing: it is started again.
+        // A shim that exited between requests has not read this one, so restart it and retry once.
         for is_last in [false, true] {
             let mut running = match self.running.take() {
                 Some(running) => running,
@@ -127,8 +130,10 @@ impl Shim {
                     if answer.get("key").and_then(text).is_none_or(|key| key == asked.word("key")) {
                         return told(&answer, answer.get("error"), is_done, asked, at);
                     }
-                    let reason =
-                        format!("the answer {} is about another key", shown(&answer.to_string()));
+                    let reason = format!(
+                        "the response {} is for a different key",
+                        shown(&answer.to_string())
+                    );
                     return Err(Setback::unreachable(asked.is_change(), reason));
                 }
                 Err(Trouble::Late(reason)) if running.is_starting(self.patience) => {
@@ -161,14 +166,15 @@ impl Shim {
 
     async fn start(&mut self, until: Instant) -> Result<Running, String> {
         if self.may_start > until {
-            return Err("the shim has just ended, and is not started again yet".into());
+            return Err("the shim has just exited and has not been restarted yet".into());
         }
         sleep_until(self.may_start).await;
         self.may_start = Instant::now() + START_PAUSE;
         let mut command = self.programs.command(&self.words)?;
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child =
-            command.spawn().map_err(|error| format!("start `{}`: {error}", self.words[0]))?;
+        let mut child = command
+            .spawn()
+            .map_err(|error| format!("could not start `{}`: {error}", self.words[0]))?;
         let group = Group::of(&child);
         let pipes = (child.stdin.take(), child.stdout.take(), child.stderr.take());
         let (Some(requests), Some(out), Some(errors)) = pipes else {
@@ -205,7 +211,7 @@ impl Running {
         if let Some(earlier) = self.owed {
             self.answer(earlier, until, time, &mut strays).await?;
         }
-        // What was printed behind the last answer.
+        // Skip any output that followed the previous response.
         while let Ok(line) = self.lines.try_recv() {
             strays.note(&line).map_err(Trouble::Unsent)?;
         }
@@ -217,7 +223,7 @@ impl Running {
         match timeout_at(until, write).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
-                let reason = format!("the shim reads nothing: {error}");
+                let reason = format!("could not write to the shim's stdin: {error}");
                 return Err(match line.len() <= WHOLE_WRITE_BYTES_MAX {
                     true => Trouble::Unsent(reason),
                     false => Trouble::Sent(reason),
@@ -239,13 +245,11 @@ impl Running {
             match timeout_at(until, self.lines.recv()).await {
                 Err(_) => {
                     let silence =
-                        format!("the shim gave no answer within {} ms{strays}", time.as_millis());
+                        format!("the shim did not respond within {} ms{strays}", time.as_millis());
                     return Err(Trouble::Late(silence));
                 }
                 Ok(None) => {
-                    return Err(Trouble::Sent(format!(
-                        "the shim ended in the midst of a request{strays}"
-                    )));
+                    return Err(Trouble::Sent(format!("the shim exited during a request{strays}")));
                 }
                 Ok(Some(line)) => match serde_json::from_slice::<Value>(&line) {
                     Ok(answer) if answer["id"] == id => {
@@ -258,9 +262,10 @@ impl Running {
         }
     }
 
-    /// Ends it; the reason, with how it ended by itself and what it said of that.
+    /// Kills the shim. Returns `reason` with the shim's stderr, and its exit status if it had
+    /// already exited.
     async fn last_words(mut self, reason: String) -> String {
-        // Pipes are closed a moment before the process is gone.
+        // The pipes close slightly before the process can be reaped.
         let grace = Instant::now() + Duration::from_millis(50);
         let ended = timeout_at(grace, self.child.wait()).await;
         let how = match ended {
@@ -270,16 +275,17 @@ impl Running {
         format!("{reason}{how}{}", self.words())
     }
 
-    /// What it said on stderr.
+    /// The end of its stderr, formatted as a suffix for a message.
     fn words(&self) -> String {
         let errors = self.errors.lock().unwrap_or_else(PoisonError::into_inner).clone();
         match String::from_utf8_lossy(&errors).trim() {
             "" => String::new(),
-            errors => format!(", and said on stderr {}", shown(errors)),
+            errors => format!("; its stderr: {}", shown(errors)),
         }
     }
 
-    /// Whether it has not answered yet and may still: it has its time, and works or has not been idle for long.
+    /// Whether it may still be starting: it has never responded, is within the time limit, and has
+    /// not been idle for too long.
     fn is_starting(&mut self, patience: Duration) -> bool {
         let age = self.started.elapsed();
         if self.has_answered || age >= FIRST_ANSWER {
@@ -292,7 +298,7 @@ impl Running {
     }
 }
 
-/// Lines that answer nothing that is asked.
+/// Output lines that are not the response to the pending request.
 #[derive(Default)]
 struct Strays {
     count: u32,
@@ -305,7 +311,7 @@ impl Strays {
         self.last = shown(&String::from_utf8_lossy(line));
         match self.count > STRAY_LINES_MAX {
             true => Err(format!(
-                "the shim printed {} lines that answer nothing, at last {}",
+                "the shim printed {} lines that are not responses (last: {})",
                 self.count, self.last
             )),
             false => Ok(()),
@@ -319,7 +325,8 @@ impl std::fmt::Display for Strays {
             0 => Ok(()),
             count => write!(
                 to,
-                "; it printed {count} lines that answer nothing, at last {}: what is no answer belongs on stderr",
+                "; it printed {count} line(s) that are not responses (last: {}); log to stderr \
+                 instead",
                 self.last
             ),
         }
@@ -331,7 +338,7 @@ async fn read_lines(mut out: impl AsyncBufRead + Unpin, to: mpsc::Sender<Vec<u8>
         let mut line = Vec::new();
         let limit = u64::try_from(LINE_BYTES_MAX).unwrap_or(u64::MAX);
         let read = (&mut out).take(limit).read_until(b'\n', &mut line).await;
-        // Half a line at the end is no answer: it may be half a number.
+        // Discard an incomplete last line, because it could end in a truncated number.
         if !matches!(read, Ok(1..)) || line.last() != Some(&b'\n') || to.send(line).await.is_err() {
             return;
         }

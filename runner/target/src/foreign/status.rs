@@ -1,5 +1,4 @@
-//! What nodes of a foreign server say of themselves, wherever they say it: their status, and at the end, when nothing
-//! changes it any more, a hash of what they have.
+//! Polls third-party nodes for their status, and fetches their state hashes at the end of a run.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -22,12 +21,12 @@ use crate::node::{NodeSetup, Place};
 use crate::template::Scope;
 use crate::{GroupStatus, NodeStatus, Pending, Probe, StateSeen};
 
-/// More of a log than this is read in several looks.
+/// The maximum number of log bytes to read in one poll.
 const LOG_BYTES_PER_LOOK: u64 = 4 << 20;
 
-/// Asks nodes as a description says.
+/// Queries nodes as their target file specifies.
 pub(super) struct ForeignProbe {
-    /// Of several Raft groups the one that was seen first: who leads it is taken for the leader.
+    /// With several Raft groups, the first group seen. Its leader counts as the cluster's leader.
     main: OnceLock<String>,
     description: Arc<Description>,
     programs: Programs,
@@ -36,14 +35,14 @@ pub(super) struct ForeignProbe {
 
 struct Node {
     places: Arc<BTreeMap<u32, Place>>,
-    /// `dir` and `here`.
+    /// The values of `{dir}` and `{here}`.
     words: [(&'static str, String); 2],
     log: PathBuf,
-    /// What is kept from one look to the next.
+    /// The connection and the log position, kept between polls.
     kept: Mutex<(Transport, LogSeen)>,
 }
 
-/// What a node says, in its own words.
+/// The status fields as the node reported them.
 #[derive(Debug, Default)]
 struct Told {
     term: Option<String>,
@@ -100,7 +99,7 @@ impl ForeignProbe {
                 Told::of(&reply, exchange, &scope)?
             }
             Some(Status::Log(log)) => seen.look(node, log, &scope, time).await?,
-            Some(Status::Wire(_)) | None => return Err("no source".into()),
+            Some(Status::Wire(_)) | None => return Err("the target has no status source".into()),
         };
         told.status(&scope)
     }
@@ -108,23 +107,27 @@ impl ForeignProbe {
     async fn state_of(&self, number: u32, time: Duration) -> Result<Option<StateSeen>, String> {
         let (_, scope) = self.node(number)?;
         let Some(exchange) = &self.description.state else { return Ok(None) };
-        // Asked once or twice in a run: a connection is not worth keeping.
+        // This runs only once or twice per run, so the connection is not kept.
         let reply = answer(&mut Transport::new(&self.programs), exchange, &scope, time).await?;
         let read = |key| {
             let found = reply.read(exchange, key, &scope)?;
-            found.ok_or_else(|| format!("`{key}` finds nothing in it: {}", reply.words()))
+            found.ok_or_else(|| {
+                format!("`{key}` matches nothing in the response: {}", reply.words())
+            })
         };
         let at = exchange.signs.contains_key("at").then(|| read("at")).transpose()?;
         Ok(Some(StateSeen { hash: read("hash")?, at: number_of("`at`", at)? }))
     }
 
-    /// A node that belongs to several Raft groups; it may belong to other ones than the next node.
+    /// Combines the status of a node's Raft groups. Different nodes may belong to different groups.
     fn of_groups(
         &self,
         groups: BTreeMap<String, Told>,
         scope: &Scope<'_>,
     ) -> Result<NodeStatus, String> {
-        let Some(first) = groups.keys().next() else { return Err("it names no group yet".into()) };
+        let Some(first) = groups.keys().next() else {
+            return Err("its status lists no Raft group yet".into());
+        };
         let main = self.main.get_or_init(|| first.clone());
         let mut status =
             NodeStatus { node: scope.node, role: "follower".into(), ..NodeStatus::default() };
@@ -143,21 +146,22 @@ impl ForeignProbe {
 impl Probe for ForeignProbe {
     fn status(&self, node: u32, deadline: Duration) -> Pending<'_, Result<NodeStatus, String>> {
         Box::pin(async move {
-            // Waiting for an earlier look counts as well.
+            // The deadline includes the wait for an earlier poll.
             let looked = timeout(deadline, self.look(node, deadline)).await;
-            looked.unwrap_or_else(|_| Err(format!("no answer within {} ms", deadline.as_millis())))
+            looked
+                .unwrap_or_else(|_| Err(format!("no response within {} ms", deadline.as_millis())))
         })
     }
 
     fn state(&self, node: u32, time: Duration) -> Pending<'_, Result<Option<StateSeen>, String>> {
         Box::pin(async move {
             let looked = timeout(time, self.state_of(node, time)).await;
-            looked.unwrap_or_else(|_| Err(format!("no answer within {} ms", time.as_millis())))
+            looked.unwrap_or_else(|_| Err(format!("no response within {} ms", time.as_millis())))
         })
     }
 }
 
-/// What comes back where a node does what it is asked; else that, in words.
+/// Sends a request, and turns any unsuccessful response into an error message.
 async fn answer(
     transport: &mut Transport,
     exchange: &Exchange,
@@ -172,7 +176,7 @@ async fn answer(
     if is_done { Ok(reply) } else { Err(reply.words()) }
 }
 
-/// What a node says of each of its groups; the pointers begin at the group's own member.
+/// Extracts the status of each group. The other pointers are relative to the group's object.
 fn grouped(
     reply: &Reply,
     groups: &Sign,
@@ -187,19 +191,19 @@ fn grouped(
     found.as_ref().and_then(Value::as_object).into_iter().flatten().map(told).collect()
 }
 
-/// How far a log was read, and what its last lines said.
+/// The read position in a log, and the status derived from it so far.
 #[derive(Debug, Default)]
 struct LogSeen {
     offset: u64,
     rest: Vec<u8>,
-    /// The highest term that was named.
+    /// The highest term in the log.
     term: u64,
-    /// The term in which it said to lead, where nothing has ended that since.
+    /// The term in which the node became leader, if it has not stepped down since.
     leads: Option<u64>,
 }
 
 impl LogSeen {
-    /// A node that does not listen says nothing, and no longer leads.
+    /// Reads new log lines. A node that is not listening has no status and is no longer the leader.
     async fn look(
         &mut self,
         node: &Node,
@@ -215,7 +219,7 @@ impl LogSeen {
                 self.leads = None;
                 return Err(format!("connect to {address}: {error}"));
             }
-            Err(_) => return Err(format!("connect to {address}: no answer")),
+            Err(_) => return Err(format!("connect to {address}: timed out")),
         }
         let term = (self.term > 0).then(|| self.term.to_string());
         Ok(Told { term, leads: Some(self.leads.is_some()), ..Told::default() })
@@ -248,7 +252,7 @@ impl LogSeen {
         let named = captures("term")
             .and_then(|it| number(it.name("term").or_else(|| it.get(1)).map(|it| it.as_str())));
         if let Some(term) = named {
-            // In a newer term it has to say again that it leads.
+            // Leadership does not carry over to a newer term.
             self.leads = self.leads.filter(|led| term <= *led);
             self.term = self.term.max(term);
         }
@@ -267,9 +271,9 @@ impl Told {
     fn of(reply: &Reply, exchange: &Exchange, scope: &Scope<'_>) -> Result<Self, String> {
         let read = |key| reply.read(exchange, key, scope);
         let term = read("term")?;
-        // A node that has not said yet in which term it is says nothing: it is not in term 0.
+        // A missing term must not be recorded as term 0.
         if term.is_none() && exchange.signs.contains_key("term") {
-            return Err("it names no term".into());
+            return Err("its status has no term".into());
         }
         let leads =
             exchange.signs.get("leads").map(|leads| says(leads, reply, scope)).transpose()?;
@@ -277,7 +281,7 @@ impl Told {
         Ok(Self { term, leads, leader: read("leader")?, commit: read("commit")? })
     }
 
-    /// In the words that are recorded.
+    /// Converts to the recorded form.
     fn status(self, scope: &Scope<'_>) -> Result<NodeStatus, String> {
         let (node, places) = (scope.node, scope.places);
         let leader = self.leader.as_deref().and_then(|text| member(text, places));
@@ -293,14 +297,14 @@ impl Told {
     }
 }
 
-/// A number that a node says; 0: it does not.
+/// Parses a reported number. Returns 0 if none was reported.
 fn number_of(what: &str, text: Option<String>) -> Result<u64, String> {
     let Some(text) = text else { return Ok(0) };
     let number = text.trim().parse();
-    number.map_err(|_| format!("{what} is said to be “{text}”, which is no number"))
+    number.map_err(|_| format!("{what} is reported as “{text}”, which is not a number"))
 }
 
-/// The node that is meant by a number, a name, or an address of it.
+/// Identifies a node by its number, its name or one of its addresses.
 fn member(text: &str, places: &BTreeMap<u32, Place>) -> Option<u32> {
     let text = text.trim();
     let number = text.strip_prefix('n').unwrap_or(text).parse().ok();
@@ -356,16 +360,16 @@ mod tests {
             let reply = Reply::new(200, text.to_owned());
             probe.of_groups(grouped(&reply, &asked.signs["groups"], asked, &scope)?, &scope)
         };
-        assert!(said(r#"{"shards":{}}"#).is_err(), "it is in none yet");
-        // It is not in term 0.
-        assert_eq!(said(r#"{"shards":{"b":{}}}"#), Err("it names no term".into()));
+        assert!(said(r#"{"shards":{}}"#).is_err(), "it belongs to no group yet");
+        // A missing term is not term 0.
+        assert_eq!(said(r#"{"shards":{"b":{}}}"#), Err("its status has no term".into()));
         let one =
             said(r#"{"shards":{"b":{"term":3,"state":"LEADER"},"c":{"term":9,"state":"X"}}}"#);
         let one = one.unwrap();
         assert_eq!((one.term, one.is_leader()), (3, true));
         assert_eq!(one.groups["c"], GroupStatus { term: 9, leads: false });
         let other = said(r#"{"shards":{"a":{"term":7,"state":"LEADER"}}}"#).unwrap();
-        assert!(!other.is_leader() && other.groups["a"].leads, "it is no member of the first one");
+        assert!(!other.is_leader() && other.groups["a"].leads, "it is not in the first group");
     }
 
     #[test]
@@ -382,7 +386,7 @@ mod tests {
         assert_eq!(after("leads in 4"), (4, Some(4)));
         assert_eq!(after("noise"), (4, Some(4)));
         assert_eq!(after("term=5 is seen"), (5, None));
-        assert_eq!(after("leads in 4"), (5, None), "an old line that comes late");
+        assert_eq!(after("leads in 4"), (5, None), "a late line from an old term");
         assert_eq!(after("leads in 6"), (6, Some(6)));
         assert_eq!(after("follows n1"), (6, None));
     }

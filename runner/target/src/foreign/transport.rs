@@ -1,4 +1,4 @@
-//! Carries requests to one node, each in the way that its description says, and brings back what came.
+//! Sends requests to one node over HTTP, over the Redis protocol, or by running a program.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::Unanswered;
 use crate::description::{Ask, Exchange};
 use crate::template::{Escape, Scope, Template};
 
-/// What is kept from one request to the next. All go to the same port.
+/// The connections that are reused between requests. All requests go to the same port.
 #[derive(Debug)]
 pub(super) struct Transport {
     programs: Programs,
@@ -25,7 +25,7 @@ impl Transport {
         Self { programs: programs.clone(), http: None, resp: None }
     }
 
-    /// Whether its kept connection is seen to be closed.
+    /// Whether the keep-alive connection is known to be closed.
     #[cfg(test)]
     pub(super) fn is_closed(&self) -> bool {
         self.http.as_ref().is_some_and(http::Connection::is_closed)
@@ -61,7 +61,7 @@ impl Transport {
                 let fill = |text: &Template| text.fill(scope, Escape::Plain);
                 let headers = headers.iter().map(|(name, it)| (name.clone(), fill(it))).collect();
                 let body = body.as_ref().map(fill).unwrap_or_default();
-                // Some servers take changes by GET.
+                // Some servers accept writes by GET, and those must not be repeated.
                 let is_repeatable = *method == "GET" && !is_change;
                 let reply = async {
                     let request = http::request(address, (method, &path), &headers, body)?;
@@ -73,7 +73,7 @@ impl Transport {
         let reason = match reply {
             Ok(Ok(reply)) => return Ok(Reply { sent, ..reply }),
             Ok(Err(reason)) => reason,
-            Err(_) => format!("no answer within {} ms", time.as_millis()),
+            Err(_) => format!("no response within {} ms", time.as_millis()),
         };
         Err(Unanswered { is_sent, reason: format!("{sent}: {reason}") })
     }

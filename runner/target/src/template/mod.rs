@@ -1,18 +1,19 @@
-//! Text with places in it: `{host}:{http}`, `{others.raft}`, `{key|base64}`.
+//! Strings with placeholders, such as `{host}:{http}`, `{others.raft}` and `{key|base64}`.
 //!
-//! A place is a name in braces, and only that: the braces of JSON, of regular expressions (`\d{3}`) and of other
-//! languages stand for themselves. Reading a template never fails; what is wrong with its places is said by
-//! [`Template::check`], which is told what may be named there, so that filling in cannot fail.
+//! Only a name in braces is a placeholder. Other braces, as in JSON or in `\d{3}`, are plain text.
+//! Parsing never fails. [`Template::check`] validates the placeholders against the names that are
+//! allowed in that context, so that expansion cannot fail later.
 //!
-//! | place | stands for |
+//! | placeholder | expands to |
 //! |---|---|
-//! | `{id}`, `{name}`, `{host}`, `{PORT}` | of the node itself: `2`, `n2`, `127.7.7.2`, `7100` |
-//! | `{first.X}` | the same of the first node |
-//! | `{all.X}`, `{others.X}` | of all nodes, of all others; where X is a port, `host:port` |
-//! | `{NAME}` of `[lists]` | the list's text for the node itself; as X, for those nodes |
-//! | `{dir}`, `{here}` | its data folder; the folder of the file |
-//! | `{env.VAR}` | a variable of the environment |
-//! | `{key}`, `{value}`, `{old}`, `{new}` | of a request, where there is one |
+//! | `{id}`, `{name}`, `{host}`, `{PORT}` | this node's `2`, `n2`, `127.7.7.2`, `7100` |
+//! | `{id-1}`, `{PORT+10000}` | the same with a number added or subtracted |
+//! | `{first.X}` | X of the first node |
+//! | `{all.X}`, `{others.X}` | X of all nodes, or of all other nodes; `host:port` if X is a port |
+//! | `{NAME}` from `[lists]` | this node's entry of the list; also allowed as X |
+//! | `{dir}`, `{here}` | the node's data folder; the target file's folder |
+//! | `{env.VAR}` | an environment variable |
+//! | `{key}`, `{value}`, `{old}`, `{new}` | the arguments of a request |
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -22,12 +23,12 @@ use base64::engine::general_purpose::STANDARD;
 
 use crate::node::Place;
 
-/// Places of the node itself that every node has.
+/// The placeholders that every node has.
 const OF_NODES: [&str; 3] = ["id", "name", "host"];
 const OFFSET_HELP: &str =
     "only a port or `id` can have a number added or subtracted, as in `{http+10000}` or `{id-1}`";
 
-/// A text with places.
+/// A string with placeholders.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Template {
     parts: Vec<Part>,
@@ -39,19 +40,19 @@ enum Part {
     Hole(Hole),
 }
 
-/// A place in a text.
+/// A placeholder.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Hole {
     of: Of,
     name: String,
     filters: Vec<Result<Filter, String>>,
-    /// As it is written, with its braces.
+    /// The source text, including the braces.
     source: String,
-    /// What a variable of the environment holds.
+    /// The value of an environment variable, once it was looked up.
     fixed: Option<String>,
 }
 
-/// Whose name it is.
+/// The prefix of a placeholder, which says whose value it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Of {
     Own,
@@ -68,63 +69,63 @@ enum Filter {
     Json,
 }
 
-/// How the text that surrounds a place is read.
+/// How to escape expanded values for the surrounding text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Escape {
-    /// As it stands.
+    /// No escaping.
     Plain,
-    /// A part of a URL's path or query.
+    /// Percent-encoding, for a URL's path or query.
     Url,
-    /// A part of a regular expression, to be found as it stands.
+    /// Quoting, for a literal match in a regular expression.
     Pattern,
-    /// A name in a JSON pointer.
+    /// Escaping for one segment of a JSON pointer.
     Pointer,
 }
 
-/// What may be named in a template.
+/// The placeholder names that are allowed in a context.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Vocabulary<'a> {
     pub(crate) ports: &'a [String],
     pub(crate) lists: &'a [String],
-    /// Other names of a node's own: `dir`, `key`.
+    /// Further names, such as `dir` and `key`.
     pub(crate) words: &'a [&'a str],
-    /// Whether other nodes may be named.
+    /// Whether `first.`, `all.` and `others.` are allowed.
     pub(crate) others: bool,
-    /// Whether a node is there at all.
+    /// Whether the context has a node, so that `id`, `name` and `host` are allowed.
     pub(crate) node: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Trouble {
-    /// As it is written, with its braces.
+    /// The invalid placeholder, including the braces.
     pub(crate) source: String,
-    /// How many times the same stands before it in the text.
+    /// How many identical placeholders precede it in the string.
     pub(crate) before: usize,
     pub(crate) says: String,
     pub(crate) help: String,
 }
 
-/// A text for each node, and what stands between them.
+/// An entry of `[lists]`: a template that is expanded for each node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct List {
     pub(crate) each: Template,
-    /// What stands between two; lines have nothing between them.
+    /// The separator.
     pub(crate) between: String,
 }
 
-/// What is put into the places.
+/// The values for expanding placeholders.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Scope<'a> {
-    /// Where every node of the cluster is.
+    /// The addresses of all nodes.
     pub(crate) places: &'a BTreeMap<u32, Place>,
     pub(crate) node: u32,
     pub(crate) lists: &'a BTreeMap<String, List>,
-    /// Names of its own: `dir`, `key`.
+    /// Further names and their values, such as `dir` and `key`.
     pub(crate) words: &'a [(&'a str, String)],
 }
 
 impl Scope<'static> {
-    /// Where there is no node.
+    /// A scope without nodes.
     pub(crate) const NOWHERE: Self =
         Self { places: &BTreeMap::new(), node: 0, lists: &BTreeMap::new(), words: &[] };
 }
@@ -134,7 +135,8 @@ impl Template {
         Self::read(text, false)
     }
 
-    /// Reads a regular expression: braces behind `\p` and the like are its own.
+    /// Parses a regular expression, in which braces after `\p` and similar escapes are not
+    /// placeholders.
     pub(crate) fn parse_pattern(text: &str) -> Self {
         Self::read(text, true)
     }
@@ -164,7 +166,7 @@ impl Template {
         Self { parts }
     }
 
-    /// What is wrong with the first place that cannot be filled in. Variables of the environment are looked up.
+    /// Validates the placeholders and looks up environment variables. Returns the first problem.
     pub(crate) fn check(
         &mut self,
         known: &Vocabulary<'_>,
@@ -187,8 +189,8 @@ impl Template {
                         None
                     }
                     None => Some((
-                        format!("the environment has no `{}`", hole.name),
-                        format!("set it before the run: {}=... whitewater ...", hole.name),
+                        format!("the environment variable `{}` is not set", hole.name),
+                        format!("set it when you run whitewater: {}=... whitewater ...", hole.name),
                     )),
                 },
                 _ => hole.unknown(known),
@@ -204,7 +206,7 @@ impl Template {
         Ok(())
     }
 
-    /// Whether quotes stand directly around a part.
+    /// Whether a part is directly enclosed in double quotes.
     fn is_in_quotes(&self, at: usize) -> bool {
         let before = at.checked_sub(1).and_then(|at| self.parts.get(at));
         let text = |part: Option<&Part>, is_end: bool| match part {
@@ -215,7 +217,7 @@ impl Template {
         text(before, true) && text(self.parts.get(at + 1), false)
     }
 
-    /// The text with its places filled in; lists joined.
+    /// Expands the placeholders. Lists are joined with their separator.
     pub(crate) fn fill(&self, scope: &Scope<'_>, escape: Escape) -> String {
         let mut text = String::new();
         for part in &self.parts {
@@ -231,7 +233,7 @@ impl Template {
         text
     }
 
-    /// The same as arguments: a list that stands alone is one for each node.
+    /// Expands to command arguments. A list placeholder on its own becomes one argument per node.
     pub(crate) fn arguments(&self, scope: &Scope<'_>) -> Vec<String> {
         match self.parts.as_slice() {
             [Part::Hole(hole)] if matches!(hole.of, Of::All | Of::Others) => {
@@ -252,14 +254,14 @@ impl Template {
         })
     }
 
-    /// Whether it names something of this request.
+    /// Whether it contains the placeholder `{word}`.
     pub(crate) fn names(&self, word: &str) -> bool {
         let is_it = |part: &Part| matches!(part, Part::Hole(hole) if hole.of == Of::Own && hole.name == word);
         self.parts.iter().any(is_it)
     }
 }
 
-/// Whether a regular expression's `\p`, `\x` or `\u` ends here, whose braces are its own.
+/// Whether `before` ends with a regex escape that takes braces, such as `\p`, `\x` or `\u`.
 fn ends_with_class(before: &str) -> bool {
     let Some(head) = before.strip_suffix(['p', 'P', 'x', 'u', 'U', 'b']) else { return false };
     let slashes = head.bytes().rev().take_while(|byte| *byte == b'\\').count();
@@ -315,7 +317,8 @@ fn reject_arithmetic(text: &str, known: &Vocabulary<'_>) -> Result<(), Trouble> 
 }
 
 impl Hole {
-    /// What begins here, where it is a place: `{`, a name, perhaps `.` and a name, filters behind `|`, `}`.
+    /// Parses a placeholder at the start of `rest`: `{prefix.name+offset|filter}`, where only the
+    /// name is required.
     fn read(rest: &str) -> Option<Self> {
         let end = rest.strip_prefix('{')?.find('}')? + 1;
         let inner = &rest[1..end];
@@ -351,7 +354,7 @@ impl Hole {
         })
     }
 
-    /// What is wrong with the name, and what to write.
+    /// Returns an error message and a hint if the name is not allowed.
     fn unknown(&self, known: &Vocabulary<'_>) -> Option<(String, String)> {
         let mut names: Vec<String> = Vec::new();
         let nodes = if known.node { &OF_NODES[..] } else { &[] };
@@ -359,7 +362,7 @@ impl Hole {
         let shared: Vec<String> =
             shared.chain(known.ports.iter().cloned()).chain(known.lists.iter().cloned()).collect();
         let own = known.words.iter().map(|word| (*word).to_owned());
-        let says = format!("nothing is called `{}` here", self.source);
+        let says = format!("unknown placeholder `{}`", self.source);
         match (&self.of, known.others) {
             (Of::Own, _) => names.extend(shared.into_iter().chain(own)),
             (Of::First | Of::All | Of::Others, true) => names.extend(shared),
@@ -371,7 +374,7 @@ impl Hole {
             (_, false) => {
                 return Some((
                     says,
-                    "other nodes cannot be named here, only the node itself".into(),
+                    "other nodes cannot be referred to here, only the current node".into(),
                 ));
             }
             (Of::Environment, true) => return None,
@@ -394,7 +397,7 @@ impl Hole {
         Some((says, suggestion(&self.inner(), &named)))
     }
 
-    /// Without braces and filters.
+    /// The source text without braces and filters.
     fn inner(&self) -> String {
         let inner = self.source.trim_start_matches('{').trim_end_matches('}');
         inner.split('|').next().unwrap_or_default().to_owned()
@@ -404,12 +407,12 @@ impl Hole {
         for filter in &self.filters {
             match filter {
                 Err(name) => {
-                    let known = "there are `|base64` and `|json`".to_owned();
-                    return Some((format!("no filter is called `{name}`"), known));
+                    let known = "the filters are `|base64` and `|json`".to_owned();
+                    return Some((format!("unknown filter `{name}`"), known));
                 }
                 Ok(Filter::Json) if is_quoted => {
-                    let says = "`|json` writes a JSON string with its quotes".to_owned();
-                    return Some((says, format!("leave out the quotes around `{}`", self.source)));
+                    let says = "`|json` already adds quotes".to_owned();
+                    return Some((says, format!("remove the quotes around `{}`", self.source)));
                 }
                 Ok(_) => {}
             }
@@ -417,7 +420,7 @@ impl Hole {
         None
     }
 
-    /// The values it stands for, one for each node it speaks of, and what stands between them.
+    /// The values, one for each node that the placeholder refers to, and their separator.
     fn values(&self, scope: &Scope<'_>) -> (Vec<String>, String) {
         if let Some(value) = &self.fixed {
             return (vec![value.clone()], String::new());
@@ -488,17 +491,17 @@ impl Escape {
     }
 }
 
-/// ``did you mean `{host}`? `` and what else there is.
+/// A hint with the closest valid placeholder and a list of all of them.
 fn suggestion(given: &str, names: &[String]) -> String {
     let list: Vec<String> = names.iter().map(|name| format!("{{{name}}}")).collect();
     match nearest(given, names.iter().map(String::as_str)) {
-        Some(name) => format!("did you mean `{{{name}}}`? there are {}", list.join(" ")),
-        None if list.is_empty() => "no place can be filled in here".into(),
-        None => format!("there are {}", list.join(" ")),
+        Some(name) => format!("did you mean `{{{name}}}`? Available here: {}", list.join(" ")),
+        None if list.is_empty() => "no placeholders are available here".into(),
+        None => format!("available here: {}", list.join(" ")),
     }
 }
 
-/// The name that a person may have meant.
+/// The most similar name, if it is close enough to be a likely typo.
 pub(crate) fn nearest<'a>(given: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let near = names.map(|name| (strsim::jaro_winkler(given, name), name));
     let best = near.max_by(|a, b| a.0.total_cmp(&b.0))?;

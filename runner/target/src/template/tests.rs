@@ -1,4 +1,4 @@
-//! Every form of a place, and every way to get one wrong.
+//! Tests for valid and invalid placeholders.
 
 use super::*;
 
@@ -113,7 +113,7 @@ fn the_braces_of_a_regular_expressions_classes_are_its_own() {
     for text in [r"\p{Greek}", r"\P{L}", r"\x{FF}", r"\u{ABCD}", r"a{3}", r"\b{start}"] {
         assert_eq!(plain(text).as_deref(), Some(text));
     }
-    assert_eq!(plain(r"\\p{host}"), None, "a backslash, a p and a place");
+    assert_eq!(plain(r"\\p{host}"), None, "an escaped backslash, a p and a placeholder");
     assert_eq!(plain("p{host}"), None);
 }
 
@@ -194,17 +194,17 @@ fn an_unknown_place_is_named_with_what_was_meant() {
         ("{htpp}", "{htpp}", "did you mean `{http}`?"),
         ("{others.rat}", "{others.rat}", "did you mean `{others.raft}`?"),
         ("{other.raft}", "{other.raft}", "did you mean `{others.raft}`?"),
-        ("{client-port}", "{client-port}", "there are {id}"),
-        ("{first.dir}", "{first.dir}", "there are {first.id}"),
-        ("{all.key}", "{all.key}", "there are {all.id}"),
-        ("{a.b.c}", "{a.b.c}", "there are"),
-        ("{host.}", "{host.}", "there are"),
-        ("{x|y}", "{x|y}", "there are"),
-        ("{all}", "{all}", "there are"),
-        ("{old}", "{old}", "there are"),
+        ("{client-port}", "{client-port}", "here: {id}"),
+        ("{first.dir}", "{first.dir}", "here: {first.id}"),
+        ("{all.key}", "{all.key}", "here: {all.id}"),
+        ("{a.b.c}", "{a.b.c}", "vailable here"),
+        ("{host.}", "{host.}", "vailable here"),
+        ("{x|y}", "{x|y}", "vailable here"),
+        ("{all}", "{all}", "vailable here"),
+        ("{old}", "{old}", "vailable here"),
     ];
     for (text, source, help) in table {
-        let trouble = trouble(text, false).unwrap_or_else(|| panic!("{text} is taken"));
+        let trouble = trouble(text, false).unwrap_or_else(|| panic!("{text} was accepted"));
         assert_eq!(trouble.source, source);
         assert!(trouble.help.contains(help), "{text}: {}", trouble.help);
     }
@@ -213,10 +213,10 @@ fn an_unknown_place_is_named_with_what_was_meant() {
 #[test]
 fn filters_are_held_against_the_two_that_there_are() {
     let unknown = trouble("{key|bas64}", false).unwrap();
-    assert_eq!(unknown.says, "no filter is called `bas64`");
-    assert_eq!(trouble("{key|}", false).unwrap().says, "no filter is called ``");
+    assert_eq!(unknown.says, "unknown filter `bas64`");
+    assert_eq!(trouble("{key|}", false).unwrap().says, "unknown filter ``");
     let twice = trouble(r#"{"v":"{key|json}"}"#, false).unwrap();
-    assert!(twice.help.contains("leave out the quotes"), "{twice:?}");
+    assert!(twice.help.contains("remove the quotes"), "{twice:?}");
     assert_eq!(trouble(r#"{"v":{key|json}}"#, false), None);
     assert_eq!(trouble(r#""{key|base64}""#, false), None);
 }
@@ -229,14 +229,14 @@ fn the_place_that_is_wrong_is_told_from_the_same_before_it() {
 
 #[test]
 fn other_nodes_are_refused_where_only_the_node_itself_is_meant() {
-    assert!(trouble("{all.id}", true).unwrap().help.contains("other nodes cannot be named here"));
+    assert!(trouble("{all.id}", true).unwrap().help.contains("other nodes cannot be referred to"));
     assert!(trouble("{first.id}", true).is_some());
     assert_eq!(trouble("{id} {env.HOME}", true), None);
 }
 
 #[test]
 fn a_variable_of_the_environment_is_filled_in_or_missed() {
-    assert!(trouble("{env.NOPE}", false).unwrap().says.contains("no `NOPE`"));
+    assert!(trouble("{env.NOPE}", false).unwrap().says.contains("`NOPE` is not set"));
     let mut template = Template::parse("{env.HOME}/x");
     let known = Vocabulary { ports: &[], lists: &[], words: &[], others: false, node: false };
     template.check(&known, &|_| Some("/ho.me".into())).unwrap();

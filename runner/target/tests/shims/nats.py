@@ -1,4 +1,4 @@
-"""nats_shim.py against a server that answers as NATS does."""
+"""Tests nats_shim.py against a mock NATS server."""
 
 import json
 import socketserver
@@ -10,9 +10,9 @@ KEPT = {"message": {"seq": 7, "data": "Mw=="}}  # 3
 
 
 class Nats(socketserver.StreamRequestHandler):
-    kept = KEPT  # to a read
-    said = None  # to a message that is to be stored
-    deposed = False  # whether a server that was the leader before refuses it first
+    kept = KEPT  # the response to a read
+    said = None  # the response to a write
+    deposed = False  # whether a deposed leader rejects the write first
 
     def handle(self):
         self.wfile.write(b"INFO {}\r\n")
@@ -28,7 +28,7 @@ class Nats(socketserver.StreamRequestHandler):
                 self.answer(words[2], self.kept if is_read else self.said)
 
     def answer(self, inbox, said):
-        if said is None:  # nobody is subscribed to that subject
+        if said is None:  # no responders
             return self.wfile.write(f"HMSG {inbox} 1 16 16\r\nNATS/1.0 503\r\n\r\n\r\n".encode())
         said = json.dumps(said)
         self.wfile.write(f"MSG {inbox} 1 {len(said)}\r\n{said}\r\n".encode())
@@ -55,7 +55,7 @@ for said, write, cas in [
     ({"stream": "KV_b", "seq": 8}, None, None),
     (refused(10071), 22, 22),  # wrong last sequence: 9
     (refused(10164), 22, 22),  # wrong last sequence
-    (refused(10077), 13, 13),  # of the store, behind the log
+    (refused(10077), 13, 13),  # a storage error after the entry was logged
     (refused(10008), 13, 13),  # temporarily unavailable
     (None, 11, 11),
 ]:
@@ -65,6 +65,6 @@ for said, write, cas in [
 assert code(op="cas", old="2", new="4") == 22
 Nats.said, Nats.deposed = {"stream": "KV_b", "seq": 8}, True
 assert code(op="cas", old="3", new="4") is None
-# A deposed leader does not know of a key that is new: that is nothing which the cas saw.
+# A deposed leader may not know a new key, so the cas must not report it as absent.
 Nats.kept = {"error": {"code": 404, "err_code": 10037, "description": "no message found"}}
 assert code(op="cas", old="3", new="4") == 22

@@ -1,4 +1,4 @@
-"""pysyncobj_kv.py on a library that behaves as PySyncObj does."""
+"""Tests pysyncobj_kv.py against a mock of PySyncObj."""
 
 import http.client
 import os
@@ -14,7 +14,7 @@ class SyncObjException(Exception):
 
 
 def replicated_sync(*functions, **_):
-    """Takes a time limit and forgets it: only a call that names one ever ends."""
+    """Like the real decorator, ignores its timeout: a call without its own would hang."""
 
     def decorate(function):
         def call(self, *arguments, timeout=None):

@@ -1,4 +1,5 @@
-//! A client of a foreign server: requests in a description's words, by whichever protocol it names.
+//! The client for third-party servers. It sends each operation by the protocol that the target file
+//! specifies.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -20,7 +21,7 @@ use crate::profile::Offer;
 use crate::template::Scope;
 use crate::{Answer, Answered, LeaderSeen, Next, Pending, Request, Setback};
 
-/// Where each node lives, which is known once one was started.
+/// The nodes' real addresses, set when the first node is started.
 pub(super) type OwnPlaces = Arc<OnceLock<Arc<BTreeMap<u32, Place>>>>;
 
 pub(super) struct ForeignClient {
@@ -36,7 +37,7 @@ pub(super) struct ForeignClient {
 }
 
 impl ForeignClient {
-    /// That reaches each node's first port there.
+    /// `addresses` says where the client reaches each node's first port.
     pub(super) fn new(
         description: Arc<Description>,
         programs: Programs,
@@ -74,7 +75,7 @@ impl ForeignClient {
         time: Duration,
     ) -> Result<Answer, Setback> {
         if request == Request::OpenSession {
-            // Session 0 is none.
+            // Session 0 means that the server has no sessions.
             return Ok(Answer { result: Answered::Opened(0), node, term: None });
         }
         let Some(place) = self.places.get(&node) else {
@@ -83,11 +84,11 @@ impl ForeignClient {
         if self.description.to_leader && self.leader.node() != Some(node) {
             let (next, whom) = match self.leader.node() {
                 Some(node) => {
-                    (Next::Leader { node, address: String::new() }, format!("which was n{node}"))
+                    (Next::Leader { node, address: String::new() }, format!("which is n{node}"))
                 }
-                None => (Next::Later, "and none was seen yet".into()),
+                None => (Next::Later, "and none is known yet".into()),
             };
-            return Err(refused(next, format!("only the leader is asked, {whom}")));
+            return Err(refused(next, format!("requests go only to the leader, {whom}")));
         }
         if let Some(Client::Etcd(reads)) = &self.description.client {
             let address = place.clients();
@@ -95,7 +96,7 @@ impl ForeignClient {
             let is_serializable = *reads == EtcdReads::Serializable;
             let result = member.ask(request, is_serializable, Some(time)).await;
             if let Err(Setback { next: Next::Elsewhere, .. }) = &result {
-                // What stalls a connection may last longer than the fault.
+                // Reconnect, because a connection can stay stalled after the fault has ended.
                 self.etcd.remove(&node);
             }
             return result.map(|answer| Answer { node, ..answer });
@@ -113,7 +114,10 @@ impl ForeignClient {
             _ => None,
         };
         let Some(exchange) = exchange else {
-            return Err(refused(Next::GiveUp, format!("there is no `{}`", asked.offer.name())));
+            return Err(refused(
+                Next::GiveUp,
+                format!("the target file has no `{}` request", asked.offer.name()),
+            ));
         };
         let transport = self.nodes.entry(node).or_insert_with(|| Transport::new(&self.programs));
         exchanged(transport, exchange, &asked, at, self.missing.as_deref(), time).await

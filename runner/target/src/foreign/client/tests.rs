@@ -1,4 +1,5 @@
-//! Every protocol against servers and programs that answer well, badly, late, and not at all.
+//! Tests each client protocol against servers and programs that respond correctly, wrongly, late or
+//! never.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -39,17 +40,18 @@ fn cas() -> Request {
     write(Change::Cas { expected: Some("6".into()), new: "7".into() })
 }
 
-/// What a server does with each request that it reads.
+/// The mock server's reaction to a request.
 enum Does {
-    /// Answers so, and keeps the connection.
+    /// Responds and keeps the connection open.
     Says(String),
-    /// Answers so, and closes it.
+    /// Responds and closes the connection.
     Leaves(String),
-    /// Nothing, ever.
+    /// Never responds.
     Hangs,
 }
 
-/// Serves HTTP with these deeds in turn, the last one for ever. Counts connections.
+/// Starts an HTTP server that reacts in the given order and repeats the last reaction. Also returns
+/// its connection count.
 async fn served(deeds: impl Into<Arc<[Does]>>) -> (SocketAddr, Arc<AtomicU32>) {
     let deeds = deeds.into();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -95,7 +97,7 @@ async fn serve(stream: TcpStream, deeds: Arc<[Does]>, turns: Arc<AtomicU32>) {
     }
 }
 
-/// A whole answer of a status and a body.
+/// Builds a complete HTTP response.
 fn http(status: &str, body: &str) -> String {
     format!("HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n{body}", body.len())
 }
@@ -189,7 +191,7 @@ async fn a_connection_is_kept_and_opened_again_where_it_was_closed_in_between() 
                 tokio::task::yield_now().await;
             }
         };
-        tokio::time::timeout(TIME, farewell).await.expect("the other end's farewell was awaited");
+        tokio::time::timeout(TIME, farewell).await.expect("the server should close the connection");
     }
 }
 
@@ -243,13 +245,13 @@ async fn a_status_that_no_rule_names_means_what_it_usually_does() {
     assert_eq!((missed.is_indefinite, missed.next), (false, Next::Reread));
     for late in ["503 Unavailable", "504 Gateway Timeout", "408 Request Timeout"] {
         let late = say(late).await.unwrap_err();
-        assert!(late.is_indefinite, "it may have been done: {late:?}");
+        assert!(late.is_indefinite, "it may have taken effect: {late:?}");
     }
     let text = HTTP.replace("value = '/value'", "absent = { body = 'not found' }");
     let absent = once(&text, says("404 Not Found", "key not found"), get()).await;
     assert_eq!(absent, Ok(Answered::Value(None)));
     let lost = once(&text, says("503 Unavailable", "leader not found"), get()).await;
-    assert!(lost.is_err(), "that is no key: {lost:?}");
+    assert!(lost.is_err(), "this is not about the key: {lost:?}");
 }
 
 /// A client that has written `k`, read it, and probed a missing key, which got `missing`.
@@ -301,13 +303,13 @@ async fn other_responses_that_may_hide_a_lost_write_are_reported() {
 
 #[tokio::test]
 async fn a_change_is_asked_for_once_whatever_its_method() {
-    // The second request is read on the kept connection, which then breaks.
+    // The server reads the second request on the reused connection, then closes it.
     let ok = || says("200 OK", r#"{"value": 1}"#);
     let deeds: Arc<[Does]> = [ok(), Does::Leaves("".into()), ok()].into();
     let (address, _) = served(deeds.clone()).await;
     let mut reader = client(HTTP, &[address]);
     reader.ask(1, get(), TIME).await.unwrap();
-    reader.ask(1, get(), TIME).await.expect("a read is asked for again");
+    reader.ask(1, get(), TIME).await.expect("a read is retried");
     let text = HTTP.replace(
         "write = { put = '/kv/{key}', body = '{value}' }",
         "write = { get = '/set/{key}/{value}' }",
@@ -345,7 +347,7 @@ async fn only_the_leader_is_asked_where_the_description_says_so() {
     client.ask(2, put(), TIME).await.unwrap();
 }
 
-/// A shim that is a shell script, of lines of answers.
+/// A client whose shim is a shell script.
 fn shim(script: &str) -> ForeignClient {
     let address = "127.0.0.1:1".parse().unwrap();
     client(&format!("[client.shim]\ncommand = ['sh', '-c', '''{script}''']\n"), &[address])
@@ -381,19 +383,19 @@ async fn a_shim_answers_in_json_lines_with_maelstroms_error_codes() {
     }
 }
 
-/// How long a request may take, attempt after attempt: what a program does in time is only seen where the machine lets it run.
+/// Increasing deadlines for retries, because a busy machine may not run the shim in time.
 const GROWING: [Duration; 3] =
     [Duration::from_millis(400), Duration::from_secs(2), Duration::from_secs(10)];
 
 #[tokio::test]
 async fn a_shim_that_hangs_dies_floods_or_stammers_leaves_changes_unknown() {
     for (script, says) in [
-        ("read x; sleep 60", "no answer within"),
-        ("read x; echo why >&2; exit 3", "exit status: 3), and said on stderr “why”"),
-        ("read x; printf '{\"id\":1,\"ok\":tr'", "in the midst of a request"),
-        ("read x; yes noise", "lines that answer nothing, at last “noise”"),
-        ("read x; echo '{\"id\":2,\"ok\":true}'; sleep 60", "1 lines that answer nothing"),
-        ("read x; echo starting; sleep 60", "belongs on stderr"),
+        ("read x; sleep 60", "did not respond within"),
+        ("read x; echo why >&2; exit 3", "exit status: 3); its stderr: “why”"),
+        ("read x; printf '{\"id\":1,\"ok\":tr'", "during a request"),
+        ("read x; yes noise", "lines that are not responses (last: “noise”)"),
+        ("read x; echo '{\"id\":2,\"ok\":true}'; sleep 60", "1 line(s) that are not responses"),
+        ("read x; echo starting; sleep 60", "log to stderr"),
     ] {
         let mut told = Vec::new();
         for time in GROWING {
@@ -412,7 +414,7 @@ async fn a_shim_that_hangs_dies_floods_or_stammers_leaves_changes_unknown() {
 
 #[tokio::test]
 async fn a_shim_is_started_again_and_takes_late_answers_for_no_others() {
-    // Each process answers its first request, and ends.
+    // Each shim process responds to one request and exits.
     let mut client =
         shim("read x; id=${x#*\\\"id\\\":}; echo \"{\\\"id\\\":${id%%,*},\\\"ok\\\":true}\"");
     for _ in 0..3 {
@@ -430,7 +432,8 @@ async fn a_shim_is_started_again_and_takes_late_answers_for_no_others() {
     );
 }
 
-/// Requests that wait in its pipe would each take as long as a paused node does, and all behind them be late as well.
+/// If requests queued up in the pipe, each could wait for a paused node and make all later ones
+/// late.
 #[tokio::test]
 async fn a_shim_that_is_starting_is_asked_nothing_more_until_it_has_answered() {
     let folder = tempfile::tempdir().unwrap();
@@ -450,11 +453,11 @@ async fn a_shim_that_is_starting_is_asked_nothing_more_until_it_has_answered() {
     assert_eq!(std::fs::read_to_string(folder.path().join("asked")).unwrap(), "1\n4\n");
 }
 
-/// A shim that says yes to everything, and notes what it was asked.
+/// A shim that acknowledges every request and logs its ID.
 const ANSWERS: &str = r#"while read x; do id=${x#*\"id\":}; id=${id%%,*}; echo $id >> asked; echo "{\"id\":$id,\"ok\":true}"; done"#;
 
-/// How often a shim was started until it answered. Started first, it does something else before; two late requests are enough
-/// for that.
+/// Counts the starts of a shim until it responds. On its first start it runs `first`, which may
+/// last for two timed-out requests.
 async fn starts_until_an_answer(first: &str, time: Duration) -> Option<usize> {
     let folder = tempfile::tempdir().unwrap();
     let script =
@@ -546,9 +549,13 @@ async fn the_redis_protocol_is_spoken_and_its_errors_are_known() {
     assert_eq!(ask(get()).await, Ok(Answered::Value(Some("7".into()))));
     assert_eq!(ask(get()).await, Ok(Answered::Value(None)));
     assert_eq!(ask(cas()).await, Ok(Answered::Written));
-    assert_eq!(ask(cas()).await.unwrap_err().next, Next::Reread, "another value, not seen");
+    assert_eq!(
+        ask(cas()).await.unwrap_err().next,
+        Next::Reread,
+        "a mismatch without the actual value"
+    );
     assert!(!ask(put()).await.unwrap_err().is_indefinite, "MOVED");
-    assert!(ask(put()).await.unwrap_err().is_indefinite, "an error of nobody knows what");
+    assert!(ask(put()).await.unwrap_err().is_indefinite, "an unknown error");
     assert!(ask(put()).await.unwrap_err().is_indefinite, "cut off");
-    assert!(!ask(put()).await.unwrap_err().is_indefinite, "nobody listens any more");
+    assert!(!ask(put()).await.unwrap_err().is_indefinite, "the server is gone");
 }
