@@ -1,40 +1,45 @@
-//! The clock functions that the kernel maps into every process (vdso(7)), and ours, which take their place.
+//! Replaces the clock functions in a process's vDSO; see vdso(7).
 //!
-//! No program enters the kernel to read a clock: the C library, Go and everybody else call these functions. Ours ask the
-//! kernel and then shift what it said. A process has the image for itself from the first write on.
+//! libc, Go and other runtimes read the clock through these functions instead of making a system
+//! call. The replacements make the system call and add the skew to its result. The mapping is
+//! copy-on-write, so other processes are not affected.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::FileExt;
 
 use object::read::elf::ElfFile64;
 use object::{Architecture, Object, ObjectSegment, ObjectSymbol};
 
 use crate::clock::{Clocks, Skew};
 
-/// Ours, for x86-64, and two [`Skew`] behind them. Of the registers they leave those alone that a C function has to.
+/// The replacement functions for x86-64, which follow the C calling convention. In memory, two
+/// [`Skew`] values follow them.
 #[rustfmt::skip]
 const CODE: [u8; CODE_BYTES] = [
-    // clock_gettime(edi: which clock, rsi: where to). An error of the kernel, and the time that a process or thread
-    // has worked, are handed on as they are.
+    // clock_gettime(edi: clock, rsi: result). Errors and CPU-time clocks are returned unchanged.
     0xb8, 0xe4, 0x00, 0x00, 0x00,             // 00      mov    $228, %eax
     0x0f, 0x05,                               // 05      syscall
     0x85, 0xc0,                               // 07      test   %eax, %eax
     0x75, 0x5b,                               // 09      jne    66
     0x83, 0xff, 0x0b,                         // 0b      cmp    $11, %edi
     0x77, 0x56,                               // 0e      ja     66
-    0x4c, 0x8d, 0x05, 0xa1, 0x00, 0x00, 0x00, // 10      lea    b8(%rip), %r8      the wall clock's
+    0x4c, 0x8d, 0x05, 0xa9, 0x00, 0x00, 0x00, // 10      lea    c0(%rip), %r8      wall clock skew
     0xb9, 0x21, 0x09, 0x00, 0x00,             // 17      mov    $0x921, %ecx       REALTIME, its COARSE and ALARM, TAI
     0x0f, 0xa3, 0xf9,                         // 1c      bt     %edi, %ecx
     0x72, 0x11,                               // 1f      jb     32
-    0x4c, 0x8d, 0x05, 0xa8, 0x00, 0x00, 0x00, // 21      lea    d0(%rip), %r8      the monotonic clock's
+    0x4c, 0x8d, 0x05, 0xb0, 0x00, 0x00, 0x00, // 21      lea    d8(%rip), %r8      monotonic clock skew
     0xb9, 0xd2, 0x02, 0x00, 0x00,             // 28      mov    $0x2d2, %ecx       MONOTONIC, its RAW and COARSE, BOOTTIME
     0x0f, 0xa3, 0xf9,                         // 2d      bt     %edi, %ecx
     0x73, 0x34,                               // 30      jae    66
     0x48, 0x69, 0x06, 0x00, 0xca, 0x9a, 0x3b, // 32      imul   $1000000000, (%rsi), %rax
     0x48, 0x03, 0x46, 0x08,                   // 39      add    8(%rsi), %rax
     0x48, 0x89, 0xc2,                         // 3d      mov    %rax, %rdx
-    0x49, 0x2b, 0x50, 0x10,                   // 40      sub    16(%r8), %rdx      since when
-    0x49, 0x0f, 0xaf, 0x50, 0x08,             // 44      imul   8(%r8), %rdx       how much faster
+    0x49, 0x2b, 0x50, 0x10,                   // 40      sub    16(%r8), %rdx      since_ns
+    0x49, 0x0f, 0xaf, 0x50, 0x08,             // 44      imul   8(%r8), %rdx       faster
     0x48, 0xc1, 0xfa, 0x10,                   // 49      sar    $16, %rdx
     0x48, 0x01, 0xd0,                         // 4d      add    %rdx, %rax
-    0x49, 0x03, 0x00,                         // 50      add    (%r8), %rax        how far ahead
+    0x49, 0x03, 0x00,                         // 50      add    (%r8), %rax        ahead_ns
     0x31, 0xd2,                               // 53      xor    %edx, %edx
     0xb9, 0x00, 0xca, 0x9a, 0x3b,             // 55      mov    $1000000000, %ecx
     0x48, 0xf7, 0xf1,                         // 5a      div    %rcx
@@ -42,7 +47,7 @@ const CODE: [u8; CODE_BYTES] = [
     0x48, 0x89, 0x56, 0x08,                   // 60      mov    %rdx, 8(%rsi)
     0x31, 0xc0,                               // 64      xor    %eax, %eax
     0xc3,                                     // 66      ret
-    // gettimeofday(rdi: where to, rsi: where the time zone goes, which is long out of use).
+    // gettimeofday(rdi: result, rsi: obsolete time zone).
     0x48, 0x85, 0xf6,                         // 67      test   %rsi, %rsi
     0x74, 0x07,                               // 6a      je     73
     0x48, 0xc7, 0x06, 0x00, 0x00, 0x00, 0x00, // 6c      movq   $0, (%rsi)
@@ -60,7 +65,7 @@ const CODE: [u8; CODE_BYTES] = [
     0x48, 0x89, 0x47, 0x08,                   // 92      mov    %rax, 8(%rdi)
     0x31, 0xc0,                               // 96      xor    %eax, %eax
     0xc3,                                     // 98      ret
-    // time(rdi: where to, or nowhere), by the clock that the kernel's own goes by.
+    // time(rdi: result or null). Like the kernel's version, it uses CLOCK_REALTIME_COARSE.
     0x57,                                     // 99      push   %rdi
     0x48, 0x83, 0xec, 0x10,                   // 9a      sub    $16, %rsp
     0x48, 0x89, 0xe6,                         // 9e      mov    %rsp, %rsi
@@ -73,42 +78,49 @@ const CODE: [u8; CODE_BYTES] = [
     0x74, 0x03,                               // b1      je     b6
     0x48, 0x89, 0x07,                         // b3      mov    %rax, (%rdi)
     0xc3,                                     // b6      ret
-    // Whoever is made to read the clock comes back to here.
-    0xcc,                                     // b7      int3
+    // The tracer jumps here to make a system call. Functions that it calls return to the trap.
+    0x0f, 0x05,                               // b7      syscall
+    0xcc,                                     // b9      int3
+    0xcc, 0xcc, 0xcc, 0xcc, 0xcc, 0xcc,       // ba      padding
 ];
-const CODE_BYTES: usize = 0xb8;
-/// Two clocks of three numbers each.
+const CODE_BYTES: usize = 0xc0;
+/// Two clocks of three 64-bit numbers each.
 const CLOCKS_BYTES: usize = 48;
-/// The kernel's functions, and where ours begin. The first one every image has.
+/// The vDSO symbols and the offsets of their replacements. Only the first is required.
 const FUNCTIONS: [(&str, usize); 3] =
     [("__vdso_clock_gettime", 0), ("__vdso_gettimeofday", 0x67), ("__vdso_time", 0x99)];
-const TRAP: usize = 0xb7;
-/// A jump over a distance of 32 bits.
+const SYSCALL: usize = 0xb7;
+const TRAP: usize = 0xb9;
+/// The length of a `jmp rel32`.
 const JUMP_BYTES: usize = 5;
 
-/// An image, and what has to be written into it. Places count from its beginning.
+/// A parsed vDSO image and its patches. Offsets are relative to the start of the image.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Image {
-    /// What its clocks are set to; `None`: they are the kernel's.
+    /// The current clock settings, or `None` if the image is not patched.
     pub(crate) clocks: Option<Clocks>,
-    /// Where ours go.
+    /// The offset of the replacement code.
     pub(crate) code: usize,
-    /// The jumps to ours, at the beginning of the kernel's.
+    /// The jumps that overwrite the start of each original function.
     pub(crate) jumps: Vec<(usize, [u8; JUMP_BYTES])>,
 }
 
 impl Image {
-    /// Finds the functions in an image, and room for ours: it is padded to whole pages.
+    /// Finds the clock functions in an image. The replacement code goes into the padding of its
+    /// last page.
     pub(crate) fn read(image: &[u8]) -> Result<Self, String> {
         let elf = ElfFile64::<object::Endianness>::parse(image);
-        let elf = elf.map_err(|error| format!("its clock functions cannot be found: {error}"))?;
+        let elf = elf.map_err(|error| format!("its vDSO cannot be parsed: {error}"))?;
         if elf.architecture() != Architecture::X86_64 {
-            return Err(format!("there are none for {:?}, only for x86-64", elf.architecture()));
+            return Err(format!(
+                "clock faults need an x86-64 process, but this one is {:?}",
+                elf.architecture()
+            ));
         }
         let used = elf.segments().map(|it| it.address() + it.size()).max().unwrap_or(0);
         let code = image.len().saturating_sub(CODE_BYTES + CLOCKS_BYTES);
         if (code as u64) < used {
-            return Err("there is no room for others beside its clock functions".into());
+            return Err("its vDSO has no room for the replacement clock functions".into());
         }
         let place = |name: &str| {
             let symbol = elf.dynamic_symbols().find(|it| it.name() == Ok(name))?;
@@ -117,35 +129,60 @@ impl Image {
         let found = FUNCTIONS.iter().filter_map(|(name, ours)| Some((place(name)?, code + ours)));
         let jumps: Vec<_> = found.map(|(at, to)| (at, jump(at, to))).collect();
         if place(FUNCTIONS[0].0).is_none() {
-            return Err(format!("it has no {}", FUNCTIONS[0].0));
+            return Err(format!("its vDSO has no {}", FUNCTIONS[0].0));
         }
         let is_ours = image[code..].starts_with(&CODE);
         let clocks = is_ours.then(|| read(&image[code + CODE_BYTES..]));
         Ok(Self { clocks, code, jumps })
     }
 
-    /// What is written for these clocks, each piece with its place.
+    /// The patches for these clock settings, as offset and bytes.
     pub(crate) fn pieces(&self, clocks: Clocks) -> Vec<(usize, Vec<u8>)> {
         let mut pieces = vec![(self.code, [CODE.to_vec(), bytes(clocks)].concat())];
         pieces.extend(self.jumps.iter().map(|(at, jump)| (*at, jump.to_vec())));
         pieces
     }
 
-    /// Whether a thread that stands here would go on in the midst of something else.
+    /// Whether a thread that is stopped at this offset would resume in the middle of patched code.
     pub(crate) fn is_in_the_way(&self, place: usize) -> bool {
         let is_within = |(at, _): &(usize, _)| (at + 1..at + JUMP_BYTES).contains(&place);
         (self.code..self.code + TRAP).contains(&place) || self.jumps.iter().any(is_within)
     }
 
-    /// The kernel's function that reads any clock.
+    /// The offset of `__vdso_clock_gettime`.
     pub(crate) fn clock_gettime(&self) -> usize {
         self.jumps[0].0
     }
 
-    /// Where a thread that read the clock for us comes back to.
+    /// The offset of the breakpoint that returns control to the tracer.
     pub(crate) fn trap(&self) -> usize {
         self.code + TRAP
     }
+
+    /// The offset of a `syscall` instruction that is followed by the trap.
+    pub(crate) fn syscall(&self) -> usize {
+        self.code + SYSCALL
+    }
+
+    /// Reads the vDSO of a process or thread. Returns its address and the parsed image.
+    pub(crate) fn load(pid: i32) -> Result<(u64, Self), String> {
+        let (base, bytes) =
+            mapped(pid).map_err(|error| format!("cannot read its vDSO: {error}"))?;
+        Ok((base, Self::read(&bytes)?))
+    }
+}
+
+/// The address and the contents of the vDSO mapping.
+fn mapped(pid: i32) -> io::Result<(u64, Vec<u8>)> {
+    let maps = fs::read_to_string(format!("/proc/{pid}/maps"))?;
+    let line = maps.lines().find(|line| line.ends_with("[vdso]"));
+    let range = line.and_then(|line| line.split(' ').next()?.split_once('-'));
+    let address = |text| u64::from_str_radix(text, 16).map_err(io::Error::other);
+    let (from, to) = range.ok_or_else(|| io::Error::other("none is mapped"))?;
+    let (from, to) = (address(from)?, address(to)?);
+    let mut bytes = vec![0; usize::try_from(to - from).map_err(io::Error::other)?];
+    File::open(format!("/proc/{pid}/mem"))?.read_exact_at(&mut bytes, from)?;
+    Ok((from, bytes))
 }
 
 fn jump(from: usize, to: usize) -> [u8; JUMP_BYTES] {
@@ -168,24 +205,11 @@ fn read(bytes: &[u8]) -> Clocks {
 
 #[cfg(test)]
 mod tests {
-    use std::fs::{self, File};
-    use std::os::unix::fs::FileExt;
-
     use super::*;
 
-    /// The image of this process, which is that of every process here.
+    /// This process's vDSO, which is the same for all processes on this machine.
     fn image() -> Vec<u8> {
-        let maps = fs::read_to_string("/proc/self/maps").unwrap();
-        let line = maps.lines().find(|line| line.ends_with("[vdso]")).unwrap();
-        let range = line.split(' ').next().unwrap().split('-');
-        let [from, to] =
-            range.map(|it| u64::from_str_radix(it, 16).unwrap()).collect::<Vec<_>>()[..]
-        else {
-            panic!("{line}")
-        };
-        let mut image = vec![0; (to - from) as usize];
-        File::open("/proc/self/mem").unwrap().read_exact_at(&mut image, from).unwrap();
-        image
+        mapped(nix::unistd::getpid().as_raw()).unwrap().1
     }
 
     #[test]
@@ -219,13 +243,13 @@ mod tests {
     #[test]
     fn an_image_without_clocks_or_without_room_is_refused_with_the_reason() {
         let mut bytes = image();
-        assert!(Image::read(&[7; 64]).unwrap_err().contains("cannot be found"));
-        // The first segment, which is loaded, is as long as all pages.
+        assert!(Image::read(&[7; 64]).unwrap_err().contains("cannot be parsed"));
+        // Make the first loadable segment fill the whole image.
         let length = (bytes.len() as u64).to_le_bytes();
         bytes[0x68..0x70].copy_from_slice(&length);
         assert_eq!(
             Image::read(&bytes).unwrap_err(),
-            "there is no room for others beside its clock functions"
+            "its vDSO has no room for the replacement clock functions"
         );
     }
 }
