@@ -18,6 +18,7 @@ use serde_json::Value as Json;
 use super::entry::{Asked, Keys};
 use super::line::{Chunk, CompactEvent, Initially, LineError, NONE};
 use super::operation::{Function, NEVER, NEVER_NS, NO_NODE, Operation, Outcome};
+use super::replies::{AmbiguousReplies, as_addition};
 use super::value::Value;
 use super::{ByKey, Command, History};
 use crate::error::CheckError;
@@ -97,6 +98,7 @@ pub(crate) struct Assembler {
     replaced: Noted,
     silent: Noted,
     has_drain: bool,
+    replies: AmbiguousReplies,
     has_untold_time: bool,
     history: History,
     dense: Vec<Doing>,
@@ -118,8 +120,7 @@ impl Assembler {
         let keys: Vec<u32> =
             chunk.keys.texts().map(|text| self.history.keys.intern(text)).collect();
         let nodes: Vec<u16> = chunk.nodes.texts().map(|name| self.node(name)).collect();
-        let values: Vec<Value> =
-            chunk.values.0.texts().map(|text| self.history.values.intern_text(text)).collect();
+        let values = self.history.values.absorb(&chunk.values);
         let translated = |value: Value| match value.table_place() {
             Some(place) => values[place as usize],
             None => value,
@@ -190,6 +191,8 @@ impl Assembler {
     pub(crate) fn finish(mut self, asked: &Initial) -> Result<History, Stop> {
         self.settle_keys(self.manner.keys == Keys::InValues)?;
         self.take_sorted()?;
+        let notes = self.replies.resolve(&mut self.history.operations, &self.history.values);
+        self.history.notes.extend(notes);
         self.begin_keys(asked)?;
         self.settle_times();
         if self.has_drain {
@@ -243,10 +246,13 @@ impl Assembler {
         if event.is_silent {
             self.silent.see(event);
         }
+        let addition = event.counting.map(|it| as_addition(event, it, &mut self.history.values));
+        let event = addition.as_ref().unwrap_or(event);
         let operation = match event.kind {
             EventType::Invoke => self.begin(event)?,
             _ => self.end(event)?,
         };
+        self.replies.record(event, operation);
         if self.watch.by == By::Time && event.kind != EventType::Info {
             let (position, process) = (event.position, event.process);
             let is_return = event.kind != EventType::Invoke;
@@ -500,7 +506,8 @@ fn complete(operation: &mut Operation, event: &CompactEvent, is_mismatch: bool) 
     let mut is_replaced = false;
     match operation.outcome {
         Outcome::Ok if event.value != Value::UNTOLD => {
-            let is_other = (operation.value, operation.second) != (event.value, event.second);
+            let is_other = (operation.value, operation.second) != (event.value, event.second)
+                && event.counting.is_none();
             is_replaced = is_other && !event.function.value_is_answer();
             (operation.value, operation.second) = (event.value, event.second);
         }

@@ -57,7 +57,8 @@ pub fn edn(history: &History, out: &mut dyn Write) -> io::Result<()> {
         let mut fields: Vec<String> = Vec::new();
         fields.extend((!history.has_ties).then(|| format!(":index {number}")));
         fields.extend(history.has_times.then(|| format!(":time {time}")));
-        let (process, f) = (operation.process, operation.function.word());
+        let f = operation.new_sum().map_or(operation.function.word(), |_| "add-and-get");
+        let process = operation.process;
         fields.push(format!(":type :{kind}, :process {process}, :f :{f}, :value {value}"));
         fields.extend(match (operation.outcome, operation.saw) {
             _ if is_invocation => None,
@@ -89,7 +90,7 @@ fn value(history: &History, index: u32, is_invocation: bool) -> String {
         Function::Contains if !unanswered => {
             format!("[{} {}]", show(operation.value), operation.second.number() == Some(1))
         }
-        _ => show(operation.value),
+        _ => show(operation.new_sum().filter(|_| !unanswered).unwrap_or(operation.value)),
     }
 }
 

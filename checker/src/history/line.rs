@@ -7,6 +7,7 @@ use memchr::memchr;
 use serde_json::error::Category;
 use serde_json::{Map, Value as Json};
 
+use super::counting::Counting;
 use super::entry::{Asked, Entry, INITIAL, Keys, is_asked, tells_key, word};
 use super::operation::{Function, NO_NODE};
 use super::scan::{Fields, Scalar, scan};
@@ -40,6 +41,7 @@ pub(crate) struct CompactEvent {
     pub(crate) term: u32,
     pub(crate) node: u16,
     pub(crate) function: Function,
+    pub(crate) counting: Option<Counting>,
     pub(crate) kind: EventType,
     pub(crate) has_error: bool,
     /// It says of itself that the value was another than the expected one.
@@ -184,6 +186,7 @@ impl Chunk {
             term: u32::try_from(fields.term.unwrap_or(0)).unwrap_or(u32::MAX),
             node,
             function,
+            counting: Counting::from_word(fields.function),
             kind,
             has_error: fields.has_error,
             is_rejected: false,
@@ -264,6 +267,7 @@ impl Chunk {
         let (key, node) = (event.key.as_ref().map(word), event.node.as_ref().map(word));
         let fields = Fields {
             process: Some(process),
+            function: event.f.as_bytes(),
             key: key.as_deref().map(str::as_bytes),
             time_ns: event.time_ns,
             index: event.index,

@@ -6,6 +6,7 @@
 //! wrong; that is for [`crate::linear`].
 
 mod assemble;
+mod counting;
 mod detect;
 mod edn;
 mod entry;
@@ -15,7 +16,9 @@ mod log;
 pub(crate) mod operation;
 mod part;
 mod read;
+mod replies;
 mod scan;
+mod segments;
 mod value;
 
 use std::collections::HashMap;

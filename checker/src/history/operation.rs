@@ -1,5 +1,6 @@
 //! One client operation in 56 bytes, and what there is in a history of them.
 
+use super::counting::Counting;
 use super::value::Value;
 
 /// What an operation asks for.
@@ -66,6 +67,7 @@ impl Function {
             .iter()
             .find(|(_, words)| words.iter().any(|known| known.as_bytes() == word))
             .map(|(function, _)| *function)
+            .or_else(|| Counting::from_word(word).map(|_| Function::Add))
     }
 
     /// The word of our own histories.
@@ -195,6 +197,12 @@ impl Operation {
     pub(crate) fn part(&self) -> Option<u32> {
         self.second.number().filter(|_| self.function == Function::Drain)
     }
+
+    /// The sum that an add-and-get returned. It is stored in `second`.
+    #[inline]
+    pub(crate) fn new_sum(&self) -> Option<Value> {
+        (self.function == Function::Add && self.second != Value::UNTOLD).then_some(self.second)
+    }
 }
 
 const _: () = assert!(size_of::<Operation>() <= 64, "an operation fits one cache line");
@@ -214,6 +222,7 @@ impl Census {
     pub(super) fn count(&mut self, operation: &Operation) {
         self.functions[operation.function as usize] = true;
         let is_telling = match operation.outcome {
+            Outcome::Ok if operation.new_sum().is_some() => true,
             Outcome::Ok => !matches!(
                 operation.function,
                 Function::Write

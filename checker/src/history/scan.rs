@@ -225,6 +225,11 @@ impl<'a> Cursor<'a> {
         match self.bytes.get(start)? {
             b'"' => self.string().map(|_| Scalar::Text(&self.bytes[start..self.at])),
             b'0'..=b'9' => self.number().map(Scalar::Number),
+            b'-' if matches!(self.bytes.get(start + 1)?, b'1'..=b'9') => {
+                self.at += 1;
+                i64::try_from(self.number()?).ok()?;
+                Some(Scalar::Text(&self.bytes[start..self.at]))
+            }
             _ => self.eat(b"null").then_some(Scalar::Null),
         }
     }

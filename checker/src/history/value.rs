@@ -1,15 +1,21 @@
-//! Texts as small numbers, and values in four bytes: null and whole numbers as they are, anything else as its place in a
-//! table.
+//! Compact storage for the values of a history.
+//!
+//! A [`Value`] takes four bytes. Null and small whole numbers are encoded directly. Anything else is a position in
+//! the [`Values`] table, which stores each distinct value once. Long lists share their common parts (see
+//! [`segments`]).
 
+use std::borrow::Cow;
 use std::hash::BuildHasher;
 
 use hashbrown::{DefaultHashBuilder, HashTable};
 use serde_json::Value as Json;
 
-/// A set of texts, numbered from 0 in order of first appearance.
+use super::segments;
+
+/// A set of strings, numbered from 0 in order of first appearance.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Interner {
-    /// All texts, one after the other.
+    /// All strings, concatenated.
     bytes: String,
     ends: Vec<usize>,
     table: HashTable<u32>,
@@ -37,7 +43,7 @@ impl Interner {
         }
     }
 
-    /// The number of a text that may be no text at all: what was seen before needs no second look.
+    /// Interns bytes, or returns `None` if they are not UTF-8. Known strings are not validated again.
     #[inline]
     pub(crate) fn intern_bytes(&mut self, text: &[u8]) -> Option<u32> {
         self.find_bytes(text).or_else(|| Some(self.intern(std::str::from_utf8(text).ok()?)))
@@ -74,22 +80,22 @@ fn span(ends: &[usize], number: u32) -> std::ops::Range<usize> {
     start..ends[number]
 }
 
-/// A value of a history. Equal values have equal numbers within one history.
+/// A value in a history. Within one history, equal values have equal codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Value(u32);
 
-/// The largest whole number that needs no table.
+/// The largest whole number that needs no table entry.
 const DIRECT_MAX: u64 = (1 << 31) - 2;
 
 impl Value {
-    /// JSON null: absent.
+    /// JSON null, which stands for an absent value.
     pub const NIL: Value = Value(0);
-    /// No value was told.
+    /// No value was recorded.
     pub const UNTOLD: Value = Value(u32::MAX);
 
     #[inline]
     pub(crate) fn direct(number: u64) -> Option<Value> {
-        // Odd codes are numbers, even ones other than 0 are places in the table.
+        // Odd codes are numbers, and even codes other than 0 are positions in the table.
         (number <= DIRECT_MAX).then_some(Value((number as u32) << 1 | 1))
     }
 
@@ -103,7 +109,7 @@ impl Value {
         (self.0 & 1 == 0 && self.0 != 0).then(|| (self.0 >> 1) - 1)
     }
 
-    /// The small whole number that this is, if it is one.
+    /// The value as a small whole number, if it is one.
     #[inline]
     pub fn number(self) -> Option<u32> {
         (self.0 & 1 == 1 && self != Value::UNTOLD).then_some(self.0 >> 1)
@@ -119,53 +125,114 @@ impl Value {
     }
 }
 
-/// The values that do not fit a code, as JSON texts.
+/// The table of values that do not fit in a [`Value`] directly, stored as compact JSON text.
 #[derive(Clone, Debug, Default)]
 pub struct Values(pub(crate) Interner);
 
 impl Values {
-    /// The code of a JSON value.
+    /// Returns the code of a JSON value, and adds the value to the table if necessary.
     pub fn intern(&mut self, json: &Json) -> Value {
-        let mut json = json.clone();
-        write_in_whole_numbers(&mut json);
+        let mut json = Cow::Borrowed(json);
+        if has_float(&json) {
+            normalize_numbers(json.to_mut());
+        }
         match json.as_u64().and_then(Value::direct) {
             Some(value) => value,
             None if json.is_null() => Value::NIL,
-            None => self.intern_text(&json.to_string()),
+            None => self.intern_text(&serde_json::to_string(&json).expect("JSON has string keys")),
         }
     }
 
-    /// The code of a value given as compact JSON text that is neither null nor a small number.
+    /// Like [`Values::intern`], for compact JSON text that is neither null nor a small number.
     pub(crate) fn intern_text(&mut self, text: &str) -> Value {
-        Value::in_table(self.0.intern(text))
+        if !segments::is_long_list(text) {
+            return Value::in_table(self.0.intern(text));
+        }
+        let index = segments::index(segments::split(text).map(|segment| self.0.intern(segment)));
+        Value::in_table(self.0.intern(&index))
+    }
+
+    /// Like [`Values::intern_text`], but returns `None` if the value is not in the table.
+    pub(crate) fn find_text(&self, text: &str) -> Option<Value> {
+        if !segments::is_long_list(text) {
+            return self.0.find(text).map(Value::in_table);
+        }
+        let numbers: Vec<u32> =
+            segments::split(text).map(|segment| self.0.find(segment)).collect::<Option<_>>()?;
+        self.0.find(&segments::index(numbers.into_iter())).map(Value::in_table)
+    }
+
+    /// Adds all entries of another table. Returns their codes in this table, by their position in the other one.
+    pub(crate) fn absorb(&mut self, other: &Values) -> Vec<Value> {
+        let mut numbers: Vec<u32> = Vec::with_capacity(other.0.len());
+        for text in other.0.texts() {
+            // Segments always come before the index that refers to them.
+            let index = segments::numbers(text)
+                .map(|segments| segments::index(segments.map(|it| numbers[it as usize])));
+            numbers.push(self.0.intern(index.as_deref().unwrap_or(text)));
+        }
+        numbers.into_iter().map(Value::in_table).collect()
+    }
+
+    /// The entry of a value in the table: its JSON text, or the index of a long list.
+    fn entry(&self, value: Value) -> Option<&str> {
+        let position = value.table_place()?;
+        Some(self.0.text(position))
+    }
+
+    /// The JSON text of a value that is in the table.
+    fn text(&self, value: Value) -> Option<Cow<'_, str>> {
+        let entry = self.entry(value)?;
+        Some(match segments::numbers(entry) {
+            Some(numbers) => numbers.map(|number| self.0.text(number)).collect::<String>().into(),
+            None => entry.into(),
+        })
+    }
+
+    /// The length of a value's JSON text in bytes, or 0 if the value is not in the table.
+    pub(crate) fn text_len(&self, value: Value) -> usize {
+        let entry = self.entry(value).unwrap_or_default();
+        segments::numbers(entry)
+            .map_or(entry.len(), |numbers| numbers.map(|it| self.0.text(it).len()).sum())
     }
 
     /// The value as JSON.
     pub fn json(&self, value: Value) -> Json {
-        match (value.number(), value.table_place()) {
+        match (value.number(), self.text(value)) {
             (Some(number), _) => Json::from(number),
-            (_, Some(place)) => serde_json::from_str(self.0.text(place)).unwrap_or(Json::Null),
+            (_, Some(text)) => serde_json::from_str(&text).unwrap_or(Json::Null),
             _ => Json::Null,
         }
     }
 
-    /// The value in words: `absent`, `37`, `"abc"`.
+    /// Formats the value for messages: `absent`, `37`, `"abc"`.
     pub fn words(&self, value: Value) -> String {
-        match (value.number(), value.table_place()) {
+        match (value.number(), self.text(value)) {
             (Some(number), _) => number.to_string(),
-            (_, Some(place)) => self.0.text(place).to_owned(),
+            (_, Some(text)) => text.into_owned(),
             _ => "absent".to_owned(),
         }
     }
 
-    pub(crate) fn is_list(&self, value: Value) -> bool {
-        value.table_place().is_some_and(|place| self.0.text(place).starts_with('['))
+    /// The value as a signed 64-bit integer, if it is one.
+    #[inline]
+    pub(crate) fn integer(&self, value: Value) -> Option<i64> {
+        value.number().map(i64::from).or_else(|| self.entry(value)?.parse().ok())
     }
 
-    /// How many fields the value has, where it is a map.
+    pub(crate) fn is_number(&self, value: Value) -> bool {
+        let starts_number = |first: char| first == '-' || first.is_ascii_digit();
+        value.number().is_some()
+            || self.entry(value).is_some_and(|it| it.starts_with(starts_number))
+    }
+
+    pub(crate) fn is_list(&self, value: Value) -> bool {
+        self.entry(value).is_some_and(|entry| entry.starts_with('['))
+    }
+
+    /// The number of fields, if the value is a map.
     pub(crate) fn fields(&self, value: Value) -> Option<usize> {
-        let text = self.0.text(value.table_place()?);
-        let json = text.starts_with('{').then(|| self.json(value));
+        let json = self.entry(value)?.starts_with('{').then(|| self.json(value));
         json.and_then(|json| json.as_object().map(serde_json::Map::len))
     }
 
@@ -175,12 +242,72 @@ impl Values {
             _ => None,
         }
     }
+
+    /// The codes of a list's members, in order; empty if the value is not a list. A member that is not in the table
+    /// is [`Value::UNTOLD`]. This is much faster than [`Values::list`], because it builds no JSON tree.
+    pub(crate) fn members(&self, value: Value) -> Vec<Value> {
+        let Some(text) = self.text(value).filter(|_| self.is_list(value)) else {
+            return Vec::new();
+        };
+        let mut members = Vec::new();
+        let mut rest = &text[1..];
+        while rest.len() > 1 {
+            let (length, member) = small_number(rest.as_bytes()).unwrap_or_else(|| {
+                let member = &rest[..member_len(rest.as_bytes())];
+                let code = if member == "null" { Some(Value::NIL) } else { self.find_text(member) };
+                (member.len(), code.unwrap_or(Value::UNTOLD))
+            });
+            members.push(member);
+            rest = &rest[length + 1..];
+        }
+        members
+    }
 }
 
-/// Puts 1 for every 1.0 into a value, and 0 for -0.0: JSON has one kind of number, and a store may give back another
-/// writing of what it was given.
-fn write_in_whole_numbers(json: &mut Json) {
-    // Beyond 2^53 not every whole number is a float.
+/// The length and the code of the first list member in `text`, if it is a number that needs no table entry.
+#[inline]
+fn small_number(text: &[u8]) -> Option<(usize, Value)> {
+    let mut number = 0;
+    for (length, &byte) in text.iter().enumerate().take(12) {
+        match byte {
+            b'0'..=b'9' => number = number * 10 + u64::from(byte - b'0'),
+            b',' | b']' => return Some((length, Value::direct(number)?)),
+            _ => return None,
+        }
+    }
+    None
+}
+
+/// The length of the first list member in `text`, which is the rest of a list in compact JSON.
+fn member_len(text: &[u8]) -> usize {
+    let (mut depth, mut in_string, mut is_escaped) = (0, false, false);
+    for (length, &byte) in text.iter().enumerate() {
+        match byte {
+            _ if is_escaped => is_escaped = false,
+            b'\\' => is_escaped = true,
+            b'"' => in_string = !in_string,
+            _ if in_string => {}
+            b',' | b']' if depth == 0 => return length,
+            b'[' | b'{' => depth += 1,
+            b']' | b'}' => depth -= 1,
+            _ => {}
+        }
+    }
+    text.len() - 1
+}
+
+fn has_float(json: &Json) -> bool {
+    match json {
+        Json::Array(members) => members.iter().any(has_float),
+        Json::Object(fields) => fields.values().any(has_float),
+        other => other.is_f64(),
+    }
+}
+
+/// Replaces 1.0 with 1 and -0.0 with 0. JSON has only one number type, so a store may return a number in a different
+/// notation than it was written in.
+fn normalize_numbers(json: &mut Json) {
+    // Above 2^53, floats cannot represent every whole number.
     const EXACT_MAX: f64 = (1_u64 << 53) as f64;
     match json {
         Json::Number(number) if number.is_f64() => {
@@ -189,8 +316,8 @@ fn write_in_whole_numbers(json: &mut Json) {
                 *json = Json::from(float as i64);
             }
         }
-        Json::Array(members) => members.iter_mut().for_each(write_in_whole_numbers),
-        Json::Object(fields) => fields.values_mut().for_each(write_in_whole_numbers),
+        Json::Array(members) => members.iter_mut().for_each(normalize_numbers),
+        Json::Object(fields) => fields.values_mut().for_each(normalize_numbers),
         _ => {}
     }
 }
@@ -247,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_of_value_comes_back() {
+    fn every_kind_of_value_round_trips() {
         let mut values = Values::default();
         for json in [
             json!(null),
@@ -271,5 +398,43 @@ mod tests {
         assert_eq!(values.words(Value::NIL), "absent");
         let text = values.intern(&json!("a"));
         assert_eq!(values.words(text), "\"a\"");
+    }
+
+    #[test]
+    fn long_lists_round_trip_and_share_their_storage() {
+        let (mut whole, mut text_bytes) = (Values::default(), 0);
+        for length in (2_000..2_100).rev() {
+            // Each list goes through a table of its own, as the chunks of a file do.
+            let mut chunk = Values::default();
+            let list = json!((0..length).collect::<Vec<u32>>());
+            let position = chunk.intern(&list).table_place().unwrap();
+            let value = whole.absorb(&chunk)[position as usize];
+            assert_eq!(whole.json(value), list);
+            assert_eq!(whole.intern(&list), value);
+            assert_eq!(whole.find_text(&list.to_string()), Some(value));
+            assert_eq!(whole.text_len(value), list.to_string().len());
+            assert!(whole.is_list(value) && !whole.is_number(value));
+            text_bytes += whole.text_len(value);
+        }
+        assert!(whole.0.bytes.len() * 10 < text_bytes, "{} of {text_bytes}", whole.0.bytes.len());
+        assert_eq!(whole.find_text(&json!((0..1_999).collect::<Vec<u32>>()).to_string()), None);
+    }
+
+    #[test]
+    fn members_have_the_codes_of_the_same_values_on_their_own() {
+        let long = json!((0..500).collect::<Vec<u32>>());
+        let list = json!([
+            0, DIRECT_MAX, DIRECT_MAX + 1, u64::MAX, -3, 1.5, null, true, "", "a,b]", "\"[é,\\",
+            [], [1, [2]], {"a": [1, 2], "}": 3}, long, 7
+        ]);
+        let mut values = Values::default();
+        let codes: Vec<Value> =
+            list.as_array().unwrap().iter().map(|it| values.intern(it)).collect();
+        let [list, empty, other] =
+            [list, json!([]), json!(["new", 1])].map(|it| values.intern(&it));
+        assert_eq!(values.members(list), codes);
+        assert_eq!(values.members(empty), []);
+        assert_eq!(values.members(Value::NIL), []);
+        assert_eq!(values.members(other), [Value::UNTOLD, Value::direct(1).unwrap()]);
     }
 }

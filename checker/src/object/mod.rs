@@ -150,7 +150,7 @@ fn find(history: &History, json: &Json) -> Value {
     match json.as_u64().and_then(Value::direct) {
         Some(value) => value,
         None if json.is_null() => Value::NIL,
-        None => history.values.0.find(&json.to_string()).map_or(Value::UNTOLD, Value::in_table),
+        None => history.values.find_text(&json.to_string()).unwrap_or(Value::UNTOLD),
     }
 }
 

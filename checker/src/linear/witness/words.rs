@@ -43,6 +43,7 @@ pub fn operation(history: &History, operation: &Operation) -> String {
         Function::Delete | Function::Acquire | Function::Release => {
             operation.function.word().to_owned()
         }
+        Function::Add if operation.new_sum().is_some() => format!("add {first} → {second}"),
         function => format!("{} {first}", function.word()),
     };
     match operation.outcome {
