@@ -1,6 +1,7 @@
 //! The checker as its callers see it: one program, for each would be linked to the whole checker.
 
 mod constructed;
+mod counters;
 mod endings;
 mod explanations;
 #[path = "foreign/main.rs"]

@@ -12,6 +12,8 @@ pub mod locks;
 pub mod queue;
 pub mod register;
 pub mod set;
+#[cfg(test)]
+mod small_histories;
 
 use std::collections::HashMap;
 use std::str::FromStr;

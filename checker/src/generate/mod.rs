@@ -4,10 +4,14 @@
 //! construction: every operation takes effect at a moment between its begin and its end. A planted
 //! violation changes one answer so that no order explains it any more. Everything follows from the seed.
 
+mod accumulating;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::io::{self, Write};
 use std::str::FromStr;
+
+pub use accumulating::Accumulating;
 
 /// What kind of history to make.
 #[derive(Clone, Copy, Debug)]
@@ -57,48 +61,56 @@ impl FromStr for Generate {
     /// Reads `operations=1000000,keys=10000,values=5,plant=stale-read`; what is not named keeps its default.
     fn from_str(text: &str) -> Result<Generate, String> {
         let mut settings = Generate::default();
-        for part in text.split(',').filter(|part| !part.is_empty()) {
-            let (name, value) = part
-                .split_once('=')
-                .ok_or_else(|| format!("{part:?} is not of the form name=value"))?;
-            let number = || value.parse::<u64>().map_err(|_| format!("{value:?} is not a number"));
-            let percent = || match number()? {
-                percent @ 0..=100 => Ok(percent as u32),
-                more => Err(format!("{more} is more than 100 percent")),
-            };
+        for setting in self::settings(text) {
+            let (name, value) = setting?;
             match name {
-                "operations" => settings.operations = number()?,
-                "keys" => settings.keys = number()?.max(1),
-                "clients" => {
-                    settings.clients = u32::try_from(number()?).unwrap_or(u32::MAX).clamp(1, 10_000)
-                }
-                "values" => settings.values = number()?,
-                "info" => settings.info_percent = percent()?,
-                "cas" => settings.cas_percent = percent()?,
+                "operations" => settings.operations = number(value)?,
+                "keys" => settings.keys = number(value)?.max(1),
+                "clients" => settings.clients = number(value)?.clamp(1, 10_000) as u32,
+                "values" => settings.values = number(value)?,
+                "info" => settings.info_percent = percent(value)?,
+                "cas" => settings.cas_percent = percent(value)?,
                 "cas-tells" => settings.cas_tells = value == "true",
                 "appends" => settings.appends = value == "true",
-                "seed" => settings.seed = number()?,
-                "plant" => {
-                    settings.plant = match value {
-                        "nothing" => Plant::Nothing,
-                        "stale-read" => Plant::StaleRead,
-                        "lost-write" => Plant::LostWrite,
-                        _ => {
-                            return Err(format!(
-                                "cannot plant {value:?}; known are nothing, stale-read, lost-write"
-                            ));
-                        }
-                    };
-                }
+                "seed" => settings.seed = number(value)?,
+                "plant" => settings.plant = plant(value)?,
                 _ => {
                     return Err(format!(
-                        "unknown setting {name:?}; known are operations, keys, clients, values (0: all new), info \
-                         and cas (percent), cas-tells, appends, plant, seed"
+                        "unknown setting {name:?}; expected operations, keys, clients, values (0 for unique values), \
+                         info or cas (percentages), cas-tells, appends, plant or seed"
                     ));
                 }
             }
         }
         Ok(settings)
+    }
+}
+
+/// Splits a list of settings into names and values.
+fn settings(text: &str) -> impl Iterator<Item = Result<(&str, &str), String>> {
+    let parts = text.split(',').filter(|part| !part.is_empty());
+    parts.map(|part| {
+        part.split_once('=').ok_or_else(|| format!("{part:?} is not of the form name=value"))
+    })
+}
+
+fn number(value: &str) -> Result<u64, String> {
+    value.parse().map_err(|_| format!("{value:?} is not a number"))
+}
+
+fn percent(value: &str) -> Result<u32, String> {
+    match number(value)? {
+        percent @ 0..=100 => Ok(percent as u32),
+        more => Err(format!("{more} is more than 100 percent")),
+    }
+}
+
+fn plant(value: &str) -> Result<Plant, String> {
+    match value {
+        "nothing" => Ok(Plant::Nothing),
+        "stale-read" => Ok(Plant::StaleRead),
+        "lost-write" => Ok(Plant::LostWrite),
+        _ => Err(format!("cannot plant {value:?}; expected nothing, stale-read or lost-write")),
     }
 }
 
