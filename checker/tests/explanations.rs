@@ -341,26 +341,31 @@ fn stale_reads_of_a_long_chain_have_a_short_witness() {
     );
 }
 
-/// The proof of a sum has every addition in it, and the read is what it is about.
+/// Amounts this large cannot be replaced by their total, so the witness needs every addition.
 #[test]
-fn however_many_operations_a_proof_has_the_one_that_it_is_about_is_told() {
+fn a_long_witness_still_shows_the_operation_that_it_is_about() {
+    const AMOUNT: usize = 1 << 55;
     for additions in [1, 39, 40, 41, 200] {
-        let added = "1+s2 1. ".repeat(additions);
-        let sum = 2 * additions;
-        let read = format!("“read → {}”", sum - 1);
-        let come = format!("it had come to {sum} before the read began, and nothing was");
-        let finding = violation(&format!("{added} 2+r 2={}", sum - 1));
-        for words in [&read, &come] {
-            assert!(finding.explanation.contains(words), "{words:?} in {:?}", finding.explanation);
-        }
+        let added = format!("1+s{AMOUNT} 1. ").repeat(additions);
+        let read = format!("“read → {}”", AMOUNT * additions - 1);
+        let finding = violation(&format!("{added} 2+r 2={}", AMOUNT * additions - 1));
+        assert!(finding.explanation.contains(&read), "{read:?} in {:?}", finding.explanation);
         let shown = finding.witness.expect("a witness").operations;
         assert!(read.contains(&shown.last().expect("operations").text), "{shown:?}");
         let left_out = format!("{} of the operations are not shown", additions + 1 - shown.len());
         assert_eq!(finding.explanation.contains(&left_out), additions > 39, "{left_out}");
     }
-    let finding = violation("1+s2 1. 1+s5 2+r 2=9 1.");
-    let words = "had come to 2 before the read began, and what was being added makes it 2 to 7";
-    assert!(finding.explanation.contains(words), "{}", finding.explanation);
+}
+
+#[test]
+fn a_wrong_sum_is_explained_by_the_total_of_the_additions() {
+    for (additions, operations) in [(1, 2), (12, 13), (13, 1), (200, 1)] {
+        let (added, sum) = ("1+s2 1. ".repeat(additions), 2 * additions);
+        let words = [&*format!("bring the counter to {sum}"), &format!("had to return {sum}.")];
+        tells(&format!("{added} 2+r 2={}", sum - 1), "not-linearizable", operations, &words);
+    }
+    let words = ["bring the counter to 2", "had to return 2 to 7"];
+    tells("1+s2 1. 1+s5 2+r 2=9 1.", "not-linearizable", 3, &words);
 }
 
 /// A clock that moves every 80 ms: each client does one thing after another, and nothing else has an order within a tick.

@@ -163,6 +163,6 @@ fn a_set_says_its_elements_and_whether_it_has_one() {
     passes(&read("[1]"));
     refused(
         &read("1"),
-        &["file:6: read → 1 is no answer of a set: expected a list of its elements"],
+        &["file:6: a read of a set must return a list of its elements or null"],
     );
 }
