@@ -1,8 +1,12 @@
-//! Histories made to measure: for benchmarks, for tests, for trying the checker out.
+//! Generates synthetic histories for benchmarks, tests and trying out the checker.
 //!
-//! A made-up register is driven by made-up clients on a made-up clock, so a history is linearizable by
-//! construction: every operation takes effect at a moment between its begin and its end. A planted
-//! violation changes one answer so that no order explains it any more. Everything follows from the seed.
+//! Simulated clients operate on simulated objects, and every operation takes effect between its
+//! invocation and its completion, so a history is linearizable by construction. Planting a
+//! violation changes one result so that no order explains it. The seed determines the whole
+//! history.
+//!
+//! [`Generate`] describes a history of registers or append lists, and [`Accumulating`] one of a
+//! counter or a set.
 
 mod accumulating;
 
@@ -13,28 +17,29 @@ use std::str::FromStr;
 
 pub use accumulating::Accumulating;
 
-/// What kind of history to make.
+/// The settings for a history of registers or append lists.
 #[derive(Clone, Copy, Debug)]
 pub struct Generate {
-    /// Operations in all.
+    /// The total number of operations.
     pub operations: u64,
-    /// Keys; clients work on all of them at random.
+    /// The number of keys. Each operation picks one at random.
     pub keys: u64,
-    /// Concurrent clients.
+    /// The number of concurrent clients.
     pub clients: u32,
-    /// Different values written; 0: every written value is new.
+    /// The number of distinct values that are written, or 0 to make every written value unique.
     pub values: u64,
-    /// Operations whose outcome stays unknown, in percent.
+    /// The percentage of operations with an unknown outcome.
     pub info_percent: u32,
-    /// Compare-and-sets, in percent; of the rest, five ninths are reads.
+    /// The percentage of compare-and-sets. Five ninths of the other operations are reads.
     pub cas_percent: u32,
-    /// A rejected cas says what it saw.
+    /// Whether a rejected cas reports the value that it found.
     pub cas_tells: bool,
-    /// Append lists instead of registers: every write is an append of a new element, there is no cas.
+    /// Whether to use append lists instead of registers. Then every write appends a new element,
+    /// and there is no cas.
     pub appends: bool,
-    /// What to plant.
+    /// The violation to plant.
     pub plant: Plant,
-    /// Decides everything.
+    /// The seed for all random choices.
     pub seed: u64,
 }
 
@@ -58,7 +63,8 @@ impl Default for Generate {
 impl FromStr for Generate {
     type Err = String;
 
-    /// Reads `operations=1000000,keys=10000,values=5,plant=stale-read`; what is not named keeps its default.
+    /// Parses a list such as `operations=1000000,keys=10000,values=5,plant=stale-read`. Other
+    /// settings keep their defaults.
     fn from_str(text: &str) -> Result<Generate, String> {
         let mut settings = Generate::default();
         for setting in self::settings(text) {
@@ -117,26 +123,28 @@ fn plant(value: &str) -> Result<Plant, String> {
 /// A violation to plant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Plant {
-    /// None: the history is linearizable.
+    /// No violation: the history is linearizable.
     Nothing,
-    /// A late read returns a value that was replaced long before it began. With few values: one that no
-    /// write under way or indeterminate explains. In a list: it lacks all but the first elements.
+    /// A late read returns a value that was replaced long before the read began, and that no open
+    /// or timed-out write can explain. A list is cut short, a set lacks one element, and a counter
+    /// goes back.
     StaleRead,
-    /// A late read sees nothing of what was written. In a list: it lacks one element.
+    /// A late read finds a register empty. A list or a set lacks one element, and a counter is
+    /// below its acknowledged total.
     LostWrite,
 }
 
-/// A seeded generator of numbers (SplitMix64). Its sequence never changes.
+/// A seeded random number generator (SplitMix64). Its sequence is the same in every version.
 #[derive(Clone, Debug)]
 pub struct Random(u64);
 
 impl Random {
-    /// Starts a sequence.
+    /// Creates a generator from a seed.
     pub fn new(seed: u64) -> Random {
         Random(seed)
     }
 
-    /// The next number below a bound that is not 0.
+    /// Returns the next number below `bound`, which must not be 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut mixed = self.0;
@@ -154,56 +162,56 @@ enum Kind {
     Cas(u64, u64),
 }
 
-/// An operation under way. Values are numbers; 0 is absent.
+/// An operation in progress. Values are numbers, and 0 means absent.
 #[derive(Clone, Copy, Debug)]
 struct Open {
     process: u64,
     key: u64,
     kind: Kind,
-    /// What it saw when it took effect; of a list, its length.
+    /// The key's value when the operation took effect. For a list, its length.
     saw: u64,
-    /// A planted read of a list leaves this element out; 0: none.
+    /// The element that a planted read of a list omits, or 0 for none.
     lacks: u64,
     began_at: u64,
     ends_at: u64,
     is_unknown: bool,
 }
 
-/// What a client does next.
+/// A client's next step.
 #[derive(Clone, Copy, Debug)]
 enum Step {
-    /// As this process.
+    /// Invoke an operation under this process number.
     Begin(u64),
     TakeEffect(Open),
     End(Open),
 }
 
-/// What a key went through, for planting.
+/// A key's state, and the part of its past that planting needs.
 #[derive(Clone, Debug, Default)]
 struct Key {
     value: u64,
     written: u64,
     list: Vec<u64>,
-    /// What became of the writers of each value.
+    /// The writes of each value.
     writers: BTreeMap<u64, Writers>,
-    /// The latest writes that ended: (began, ended, value).
+    /// The latest completed writes, as (invocation time, completion time, value).
     recent: VecDeque<(u64, u64, u64)>,
 }
 
-/// The writers of one value.
+/// The writes of one value.
 #[derive(Clone, Copy, Debug, Default)]
 struct Writers {
-    /// How many may still take effect.
+    /// How many of them may still take effect.
     open: u64,
-    /// When the last one ended.
+    /// When the last of them completed.
     last_end: u64,
 }
 
 const RECENT_MAX: usize = 64;
 
 impl Key {
-    /// A value that was there, and that a read which began then and ends now cannot have seen: some write of another
-    /// value began after the last writer of it had ended, and ended before the read began.
+    /// An old value that a read from `read_began` until now cannot return. A write of another value
+    /// began after the last write of this one completed, and completed before the read began.
     fn long_gone(&self, read_began: u64) -> Option<u64> {
         let gone = |(value, writers): &(&u64, &Writers)| {
             writers.open == 0
@@ -237,8 +245,8 @@ struct Generator<'a, W> {
     out: &'a mut W,
 }
 
-/// Writes a history as JSON lines. Returns whether the violation asked for was planted; a very short history
-/// has no room for one.
+/// Writes a history as JSON lines. Returns `false` if the history is too short for the requested
+/// violation.
 pub fn generate(settings: Generate, out: &mut impl Write) -> io::Result<bool> {
     let mut generator = Generator {
         random: Random::new(settings.seed),
@@ -294,7 +302,7 @@ impl<W: Write> Generator<'_, W> {
             let is_read = roll < 500;
             if is_read { Kind::Read } else { Kind::Append(self.new_value(key)) }
         } else if roll < cas_below {
-            // The client guesses the value that is there now; the race may prove it wrong.
+            // The client expects the current value, but a concurrent write may change it first.
             let from = match settings.values {
                 0 => self.keys[key as usize].value,
                 values => 1 + self.random.below(values),
@@ -343,15 +351,15 @@ impl<W: Write> Generator<'_, W> {
             Kind::Cas(from, _) if from != open.saw => {
                 let saw = open.saw;
                 let saw = if saw == 0 { "null".to_owned() } else { saw.to_string() };
-                let told = format!(",\"saw\":{{\"is\":{saw}}}");
-                let told = if self.settings.cas_tells { told.as_str() } else { "" };
-                self.line(&open, "fail", time, told)
+                let found = format!(",\"saw\":{{\"is\":{saw}}}");
+                let found = if self.settings.cas_tells { found.as_str() } else { "" };
+                self.line(&open, "fail", time, found)
             }
             _ => self.line(&open, "ok", time, ""),
         }
     }
 
-    /// The value that an operation writes, where planting needs to know.
+    /// The value that an operation writes, if it must be tracked for planting.
     fn remembered(&self, kind: Kind) -> Option<u64> {
         match kind {
             Kind::Write(value) | Kind::Append(value) | Kind::Cas(_, value) => {
@@ -361,7 +369,7 @@ impl<W: Write> Generator<'_, W> {
         }
     }
 
-    /// Gives a read a wrong answer, where there is one that is surely wrong.
+    /// Gives a read a wrong result, if there is one that is certain to be wrong.
     fn plant(&mut self, open: &mut Open) {
         let key = &self.keys[open.key as usize];
         let Some(value) = key.long_gone(open.began_at) else { return };
@@ -370,7 +378,8 @@ impl<W: Write> Generator<'_, W> {
             (Plant::LostWrite, true) => open.lacks = value,
             (_, false) => open.saw = value,
             (_, true) => {
-                // Up to and with an element that was acknowledged; a later one was, too.
+                // The list ends at an acknowledged element, although a later one was acknowledged
+                // too.
                 let place = key.list.iter().position(|element| *element == value);
                 open.saw = place.map_or(0, |place| place as u64 + 1);
             }
@@ -401,7 +410,7 @@ impl<W: Write> Generator<'_, W> {
     }
 }
 
-/// The moment that an operation takes effect; one of unknown outcome may never have one.
+/// Applies an operation. One with an unknown outcome takes effect only half of the time.
 fn take_effect(key: &mut Key, open: &mut Open, random: &mut Random) {
     open.saw = match open.kind {
         Kind::Read if !key.list.is_empty() => key.list.len() as u64,

@@ -1,4 +1,4 @@
-//! What clients were told of their commands, against what became of them.
+//! Compares the responses that clients received with the fate of their commands in the traces.
 
 use whitewater_raft::Index;
 use whitewater_raft::event::Event;
@@ -8,33 +8,34 @@ use super::node::{Line, Nodes, Told};
 use super::{Card, Check};
 use crate::history::Function;
 
-/// A command that a client was told the end of.
+/// A command whose outcome was reported to its client.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Answered {
     pub(crate) command: CommandId,
-    /// Whether it took effect; else it took none, now or ever.
+    /// Whether the command succeeded. A failed command must never take effect.
     pub(crate) is_done: bool,
-    /// What it asked for.
+    /// The kind of operation.
     pub(crate) function: Function,
-    /// Which node said so, and where the client recorded it.
+    /// The node that responded, and the line of the history that has the response.
     pub(crate) by: Sighting,
 }
 
-/// Exactly once (thesis 6.3): a session's command takes effect once, however often it was sent, and
-/// what a client was told is done did take effect, and what it was told has failed did not.
+/// Exactly-once semantics (thesis 6.3). A session's command takes effect at most once, however
+/// often it is sent. An acknowledged command takes effect, and a failed one does not.
 ///
-/// A node tells each command that it applies before anyone is answered, so a command that was
-/// acknowledged stands in the trace of the node that answered. A node that restarts applies its log
-/// again: the same command at the same index is the same event.
+/// A node logs each command that it applies before it responds, so an acknowledged command is in
+/// the trace of the responding node. A restarted node applies its log again, so the same command at
+/// the same index counts as one event.
 #[derive(Debug, Default)]
 pub(crate) struct ExactlyOnce {
-    /// Whether there is anything that clients were told.
+    /// Whether there is a client history to compare with.
     has_history: bool,
     applied: u64,
     repeats: u64,
-    /// Whether any node told a refusal: without such words, a failed cas may just not have matched.
-    tells_refusals: bool,
-    /// What clients were told is done, and what has failed.
+    /// Whether any node logged a refused command. If none did, a failed cas may have been applied
+    /// without matching.
+    logs_refusals: bool,
+    /// The numbers of commands that were acknowledged and that were reported as failed.
     done: u64,
     failed: u64,
 }
@@ -47,13 +48,14 @@ impl ExactlyOnce {
 
 impl Check for ExactlyOnce {
     fn card(&self) -> Card {
-        let title = "acknowledged commands take effect, failed ones never, and none twice";
-        let idle = ["no command was seen to take effect", "a run in which clients write"];
+        let title =
+            "acknowledged commands take effect, failed ones do not, and none takes effect twice";
+        let idle = ["no trace shows a command taking effect", "a run in which clients write"];
         let answers = match self.has_history {
             true => "{} acknowledged to clients, {} reported as failed",
-            false => "no history of clients to compare with",
+            false => "no client history to compare with",
         };
-        let summary = format!("{{}} commands took effect, {{}} repetitions told, {answers}");
+        let summary = format!("{{}} commands took effect, {{}} duplicates ignored, {answers}");
         Card::new("exactly-once", title)
             .unless(self.applied > 0, idle)
             .of(&summary, &[self.applied, self.repeats, self.done, self.failed])
@@ -63,7 +65,7 @@ impl Check for ExactlyOnce {
         let Event::Command { index, session, sequence, fresh, refused } = line.record.event else {
             return;
         };
-        self.tells_refusals |= refused;
+        self.logs_refusals |= refused;
         let command = (session, sequence);
         let Some(known) = line.nodes.effect(command) else {
             self.applied += u64::from(fresh);
@@ -76,8 +78,8 @@ impl Check for ExactlyOnce {
             (false, false) => self.repeats += 1,
             (true, false) => {
                 let explanation = format!(
-                    "Command {sequence} of session {session} took effect at index {} (told by \
-                     n{first}) and again at index {index} (told by n{node}).",
+                    "Command {sequence} of session {session} took effect at index {} (logged by \
+                     n{first}) and again at index {index} (logged by n{node}).",
                     known.index
                 );
                 let headline = "A command took effect twice.";
@@ -87,7 +89,7 @@ impl Check for ExactlyOnce {
             (false, true) => {
                 let explanation = format!(
                     "Command {sequence} of session {session} at index {index} took effect on \
-                     n{first}; n{node} took it for a repetition."
+                     n{first}, but n{node} ignored it as a duplicate."
                 );
                 let headline = "Nodes disagree on whether a command took effect.";
                 let draft = line.draft("nodes-disagree", headline, explanation, &[by]);
@@ -101,70 +103,71 @@ impl Check for ExactlyOnce {
         let ((session, sequence), node) = (command, by.node());
         let effect = nodes.effect(command);
         if is_done {
-            let is_told = nodes.tells_beyond(node, by.at_ns);
-            self.done += u64::from(is_told);
-            if is_told && effect.is_none() {
+            let is_traced = nodes.tells_beyond(node, by.at_ns);
+            self.done += u64::from(is_traced);
+            if is_traced && effect.is_none() {
                 let explanation = format!(
-                    "n{node} answered command {sequence} of session {session} with success; no \
-                     trace has it take effect."
+                    "n{node} answered command {sequence} of session {session} with success, but \
+                     no trace shows it taking effect."
                 );
-                let headline = "A client was told that a command is done, and no node applied it.";
+                let headline = "A command was acknowledged to its client, but no node applied it.";
                 let draft = Draft::new("acknowledged-not-applied", headline, explanation, &[by]);
                 found.add(draft.of_command(command));
             }
             return;
         }
         self.failed += 1;
-        let may_not_match = function == Function::Cas && !self.tells_refusals;
+        let may_not_match = function == Function::Cas && !self.logs_refusals;
         let Some(effect) = effect.filter(|it| !it.is_refused && !may_not_match) else { return };
         let index = effect.index;
         let explanation = format!(
             "Command {sequence} of session {session} was reported as failed, so it must never \
-             take effect; n{} told that it took effect at index {index}.",
+             take effect. But n{} logged that it took effect at index {index}.",
             effect.by().node()
         );
-        let headline = "A client was told that a command has failed, and it took effect.";
+        let headline = "A command was reported to its client as failed, but it took effect.";
         let draft = Draft::new("failed-but-applied", headline, explanation, &[effect.by(), by]);
         found.add(draft.of_command(command).of_entries(index, index));
     }
 }
 
-/// A command is answered after it is committed (paper section 5.3: a leader returns the result of an entry
-/// that a majority stores), and one that was reported as failed never takes effect.
+/// A command is acknowledged only after it is committed (paper section 5.3: a leader returns the
+/// result of an entry once a majority stores it).
 ///
-/// A node tells that an entry is committed before it answers the client who waits for it, and the client
-/// notes the answer after it came. So an answer that is older than the first line of any node that has the
-/// entry committed was given too early. The times of histories and traces are of one clock.
+/// A node logs a commit before it responds, and the client records the response after it arrives.
+/// Histories and traces use the same clock. So a response came too early if it is older than the
+/// first line, of any node, that shows the entry as committed.
 ///
-/// A command is judged only where the node that answered it went on telling, in the same boot, after the
-/// answer: of a node that was killed then, the last lines may be missing. The entry's index is known from
-/// whoever told the command; a command that nobody told was never committed.
+/// A command is checked only if the responding node logged something later in the same boot,
+/// because the last lines of a killed node may be missing. The entry's index comes from any node
+/// that logged the command. A command that no node logged was never committed.
 #[derive(Debug, Default)]
 pub(crate) struct AnsweredAfterCommit {
-    /// From whose line on an index is known to be committed, with everything before it; whatever was the first to tell of
-    /// its index or told of it earlier than that. At the end by rising index, each with the earliest that covers it.
+    /// The lines that show an index, and all before it, as committed. A line is kept if it has a
+    /// higher index or an earlier time than the one before. At the end they are sorted by index,
+    /// and each refers to the earliest line that covers its index.
     commits: Vec<Told<Index>>,
-    /// What clients were told is done.
+    /// The number of acknowledged commands.
     answers: u64,
-    judged: u64,
+    checked: u64,
 }
 
 impl Check for AnsweredAfterCommit {
     fn card(&self) -> Card {
-        let title = "clients are told that a command is done after it is committed";
-        let nobody_told = [
-            "no client was told that a command of a session is done",
-            "a run in which clients write, with the command of each write in the history",
+        let title = "commands are acknowledged only after they are committed";
+        let no_answers = [
+            "no command with a session was acknowledged",
+            "a run in which clients write, and the history records the command of each write",
         ];
-        let nobody_judged = [
-            "no node that answered told anything after its answers",
-            "traces of all nodes that answer, in times of the history's clock",
+        let none_checked = [
+            "no node logged anything after it acknowledged a command",
+            "traces of all nodes that answer clients, with timestamps from the history's clock",
         ];
-        let summary = "{} of {} commands that clients were told are done, compared with commits";
+        let summary = "{} of {} acknowledged commands compared with commits";
         Card::new("answered-after-commit", title)
-            .unless(self.answers > 0, nobody_told)
-            .unless(self.judged > 0, nobody_judged)
-            .of(summary, &[self.judged, self.answers])
+            .unless(self.answers > 0, no_answers)
+            .unless(self.checked > 0, none_checked)
+            .of(summary, &[self.checked, self.answers])
     }
 
     fn see(&mut self, line: &Line<'_>, _found: &mut Findings) {
@@ -202,7 +205,7 @@ impl Check for AnsweredAfterCommit {
         let index = match nodes.commands.get(&answered.command) {
             Some(Some(effect)) => Some(effect.index),
             None => None,
-            // When it took effect is not known.
+            // Only duplicates were logged, so it is unknown when the command took effect.
             Some(None) => return,
         };
         let (by, node) = (answered.by, answered.by.node());
@@ -210,7 +213,7 @@ impl Check for AnsweredAfterCommit {
         if !lives.any(|life| (life.first_ns..=life.last_ns).contains(&by.at_ns)) {
             return;
         }
-        self.judged += 1;
+        self.checked += 1;
         let covers = |index| self.commits.partition_point(|commit| commit.is < index);
         let commit = index.and_then(|index| self.commits.get(covers(index)));
         if commit.is_some_and(|commit| commit.by.at_ns <= by.at_ns) {
@@ -218,22 +221,22 @@ impl Check for AnsweredAfterCommit {
         }
         let then = match (index, commit) {
             (Some(index), Some(Told { by: first, .. })) => format!(
-                "its entry, index {index}, was told to be committed {:.1} ms later, first by n{}",
+                "its entry, index {index}, was logged as committed {:.1} ms later, first by n{}",
                 first.at_ns.saturating_sub(by.at_ns) as f64 / 1e6,
                 first.node(),
             ),
-            (Some(index), None) => format!("no trace has its entry, index {index}, committed"),
-            (None, _) => "no trace has its entry committed, then or later".to_owned(),
+            (Some(index), None) => format!("no trace shows its entry, index {index}, as committed"),
+            (None, _) => "no trace shows its entry as committed, then or later".to_owned(),
         };
         let (session, sequence) = answered.command;
         let explanation = format!(
-            "n{node} answered command {sequence} of session {session} with success; {then}. Until \
-             a majority has it on disk, a crash or another leader may still take it back."
+            "n{node} answered command {sequence} of session {session} with success, but {then}. \
+             Until a majority has the entry on disk, a crash or a new leader can still undo it."
         );
-        let headline = "A client was told that a command is done before any node had committed it.";
-        let told: Vec<Sighting> =
+        let headline = "A command was acknowledged before any node had committed it.";
+        let evidence: Vec<Sighting> =
             std::iter::once(by).chain(commit.map(|commit| commit.by)).collect();
-        let draft = Draft::new("answered-before-commit", headline, explanation, &told);
+        let draft = Draft::new("answered-before-commit", headline, explanation, &evidence);
         let draft = draft.at(by.at_ns).about(node).of_command(answered.command);
         found.add(match index {
             Some(index) => draft.of_entries(index, index),

@@ -1,4 +1,5 @@
-//! What is committed: it stays, leaders commit by the rule, later leaders have it, and the members are the same for all.
+//! Invariants of committed entries: they never change, leaders follow the commit rule, later
+//! leaders have them, and all nodes agree on the membership at each of them.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,8 @@ use super::finding::{Draft, Findings, Place, Sighting, name};
 use super::node::{FirstTold, Line, Nodes, Runs, Told};
 use super::{Card, Check};
 
-/// One entry at every committed index, on all nodes and for ever; and no node removes one.
+/// Each committed index has the same entry on all nodes forever, and no node removes a committed
+/// entry.
 #[derive(Debug, Default)]
 pub(crate) struct CommitImmutable {
     known: FirstTold<Index, (Term, Chain)>,
@@ -28,9 +30,9 @@ impl CommitImmutable {
         }
         let (first_term, first_chain) = known.is;
         let explanation = format!(
-            "At index {index} n{} committed an entry of term {first_term} (chain \
-             {first_chain}), and n{} one of term {term} (chain {chain}). One of the two is \
-             lost to whoever was told that it is done.",
+            "At index {index} n{} committed an entry of term {first_term} (chain {first_chain}), \
+             and n{} committed one of term {term} (chain {chain}). One of the two is lost, even \
+             if it was acknowledged to a client.",
             known.by.node(),
             line.record.node,
         );
@@ -43,10 +45,10 @@ impl CommitImmutable {
 impl Check for CommitImmutable {
     fn card(&self) -> Card {
         let (_, compared) = self.known.counts();
-        let idle = ["no commit point was told twice", "a run in which several nodes commit"];
-        Card::new("commit-immutable", "what is committed is never replaced or removed")
+        let idle = ["no commit index was logged twice", "a run in which several nodes commit"];
+        Card::new("commit-immutable", "committed entries are never replaced or removed")
             .unless(compared > 0, idle)
-            .of("committed up to index {}, {} commit points compared", &[self.highest, compared])
+            .of("committed up to index {}, {} commit indexes compared", &[self.highest, compared])
     }
 
     fn see(&mut self, line: &Line<'_>, found: &mut Findings) {
@@ -54,9 +56,10 @@ impl Check for CommitImmutable {
             Event::Commit { to, chain, .. } => self.committed(line, *to, *chain, found),
             Event::Truncate { from, .. } => {
                 let kept = [line.node.commit, line.node.applied_ever];
-                let Some(lost) = kept.into_iter().find(|told| told.is >= *from) else { return };
+                let Some(lost) = kept.into_iter().find(|logged| logged.is >= *from) else { return };
                 let explanation = format!(
-                    "n{} removed its log from index {from} on, having committed up to {}.",
+                    "n{} removed its log from index {from} on, although it had committed up to \
+                     {}.",
                     line.record.node, lost.is,
                 );
                 let headline = "A node removed entries that it had committed.";
@@ -68,17 +71,17 @@ impl Check for CommitImmutable {
     }
 }
 
-/// A leader commits entries of its own term that a majority has on disk.
+/// A leader commits only entries of its own term that a majority has on disk.
 ///
-/// An entry of the leader's term is the last kind a voter can hold in that term, so a voter has it on
-/// disk exactly if it told that an entry of that term is durable, at that index or a later one. That
-/// was told before the voter answered the leader; whether it was is looked at when the trace is
-/// over, so that no clock is trusted.
+/// During a term, a voter's log cannot have entries newer than the leader's. So a voter has an
+/// entry of that term on disk exactly if it logged an entry of that term as durable, at that index
+/// or a later one. The voter logs this before it answers the leader. The comparison waits until the
+/// end of the trace, so that it does not depend on clocks.
 #[derive(Debug, Default)]
 pub(crate) struct CommitRule {
-    /// The highest entry of a term that a node told to be durable.
+    /// The highest index of each term that a node logged as durable.
     durable: HashMap<(NodeId, Term), Index>,
-    /// What a leader counted of another voter, by the leader's line.
+    /// The highest match index that the leader of a term counted for another voter.
     counted: BTreeMap<(Term, NodeId), Told<Index>>,
     commits: u64,
 }
@@ -92,7 +95,7 @@ impl CommitRule {
     fn count(&mut self, line: &Line<'_>, matched: &[(NodeId, Index)], elected_at: Index) {
         let (term, leader) = (line.record.term, line.record.node);
         for &(voter, is) in matched {
-            // Entries of earlier terms say nothing: the voter may have had them before.
+            // Entries of earlier terms prove nothing, because the voter may have had them before.
             if voter == leader || is <= elected_at {
                 continue;
             }
@@ -120,11 +123,12 @@ impl CommitRule {
         };
         if to.term != term {
             let explanation = format!(
-                "n{node} committed index {index} of term {} by counting, as leader of term {term}. \
-                 A later leader may still replace such an entry (paper, Figure 8).",
+                "n{node} committed index {index} of term {} by counting replicas, as leader of \
+                 term {term}. A later leader may still replace such an entry (Raft paper, Figure \
+                 8).",
                 to.term,
             );
-            let headline = "A leader committed an old term's entry.";
+            let headline = "A leader committed an entry of an earlier term by counting replicas.";
             add("old-term-committed", headline, explanation);
         }
         let knows_all = leader.membership.voters.union(&leader.membership.voters_outgoing);
@@ -133,17 +137,22 @@ impl CommitRule {
             let counts: Vec<String> =
                 matched.iter().map(|(id, at)| format!("n{id} {at}")).collect();
             let explanation = format!(
-                "n{node} committed index {index} with matches {}; voters were {}{}.",
+                "n{node} committed index {index} with match indexes {}; the voters were {}{}.",
                 counts.join(", "),
                 voters(&leader.membership),
                 lacking(&leader.membership, |id| of(id) >= index),
             );
-            add("minority-commit", "A leader committed what no majority had.", explanation);
+            add(
+                "minority-commit",
+                "A leader committed an entry that no majority had.",
+                explanation,
+            );
         }
         let durable = leader.durable.is.index;
         if of(node) >= index && durable < index {
             let explanation = format!(
-                "n{node} counted itself for index {index} and was durable only up to {durable}."
+                "n{node} counted itself for index {index}, but its log was durable only up to \
+                 {durable}."
             );
             let headline = "A leader counted itself before its disk had the entry.";
             add("undurable-commit", headline, explanation);
@@ -154,9 +163,12 @@ impl CommitRule {
 impl Check for CommitRule {
     fn card(&self) -> Card {
         let idle = ["no leader committed an entry", "a run in which clients write"];
-        Card::new("commit-rule", "leaders commit entries of their term that a majority has on disk")
-            .unless(self.commits > 0, idle)
-            .of("{} commits of leaders", &[self.commits])
+        Card::new(
+            "commit-rule",
+            "leaders commit only entries of their own term that a majority has on disk",
+        )
+        .unless(self.commits > 0, idle)
+        .of("{} commits by leaders", &[self.commits])
     }
 
     fn see(&mut self, line: &Line<'_>, found: &mut Findings) {
@@ -185,8 +197,8 @@ impl Check for CommitRule {
                 continue;
             }
             let explanation = format!(
-                "n{} counted n{voter} for entries up to index {matched} of term {term}; the trace \
-                 of n{voter} has no entry of that term durable beyond {durable}.",
+                "n{} counted n{voter} for entries up to index {matched} of term {term}, but the \
+                 trace of n{voter} shows no durable entry of that term beyond {durable}.",
                 by.node(),
             );
             let headline = "A leader counted entries that a voter does not have on disk.";
@@ -196,26 +208,26 @@ impl Check for CommitRule {
     }
 }
 
-/// A leader at its election.
+/// A leader at the time of its election.
 #[derive(Clone, Debug)]
 struct Elected {
     log: Runs,
     by: Sighting,
-    /// The highest commit of an earlier term that it was compared with.
+    /// The highest commit index of an earlier term that its log was compared with.
     compared: u64,
 }
 
-/// Leader Completeness (paper section 5.4): a leader has every entry that was committed in an earlier
-/// term.
+/// Leader Completeness (paper section 5.4): a leader has every entry that was committed in an
+/// earlier term.
 ///
-/// A node that tells a commit in a term has heard of it in that term or an earlier one, so every leader
-/// of a later term must have the entry. Only the highest commit of earlier terms is compared: those
-/// below it are its prefix, which is the business of `commit-immutable` and `log-matching`. A deposed
-/// leader may learn of a commit after its successor was elected, so commits are compared with later
-/// terms' leaders too, whichever is told first.
+/// If a node logs a commit in some term, the entry was committed in that term or before, so every
+/// leader of a later term must have it. Only the highest such commit is compared. The lower ones
+/// are its prefix, which `commit-immutable` and `log-matching` cover. A deposed leader may learn of
+/// a commit after its successor was elected, so the comparison is made whichever of the two is
+/// logged first.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderCompleteness {
-    /// The highest commit told in each term.
+    /// The highest commit logged in each term.
     commits: BTreeMap<Term, Told<Position>>,
     leaders: BTreeMap<(Term, NodeId), Elected>,
     compared: u64,
@@ -235,15 +247,15 @@ impl Elected {
             }
         };
         let explanation = format!(
-            "n{} told that index {index} of term {entry_term} was committed. When n{} was elected \
-             leader of term {term}, {lacks}.",
+            "n{} logged that index {index} of term {entry_term} was committed. When n{} was \
+             elected leader of term {term}, {lacks}.",
             commit.by.node(),
             self.by.node(),
         );
-        let headline = "A node was elected leader without an entry that was committed before.";
-        let told = [commit.by, self.by];
-        let draft = Draft::new("leader-lacks-commit", headline, explanation, &told);
-        // A deposed leader may commit long after; until then nothing is wrong.
+        let headline = "A node was elected leader without an entry that was already committed.";
+        let evidence = [commit.by, self.by];
+        let draft = Draft::new("leader-lacks-commit", headline, explanation, &evidence);
+        // A deposed leader may commit long after the election. Until it does, nothing is wrong.
         let draft = draft.at(self.by.at_ns.max(commit.by.at_ns));
         found.add(draft.of_entries(index.min(last.index + 1), index));
     }
@@ -253,12 +265,15 @@ impl Check for LeaderCompleteness {
     fn card(&self) -> Card {
         let idle = [
             "no leader was elected after an entry of an earlier term was committed",
-            "faults that strike the leader: --faults kill",
+            "faults that hit the leader: --faults kill",
         ];
         let seen = [self.leaders.len() as u64, self.compared];
-        Card::new("leader-completeness", "a leader has everything committed before its term")
-            .unless(self.compared > 0, idle)
-            .of("{} leaders, {} comparisons with commits of earlier terms", &seen)
+        Card::new(
+            "leader-completeness",
+            "a leader has every entry that was committed before its term",
+        )
+        .unless(self.compared > 0, idle)
+        .of("{} leaders, {} comparisons with commits of earlier terms", &seen)
     }
 
     fn see(&mut self, line: &Line<'_>, found: &mut Findings) {
@@ -293,7 +308,7 @@ impl Check for LeaderCompleteness {
     }
 }
 
-/// Members that are in force from an index on, and the line that told so.
+/// A membership, the index from which it applies, and the line that logged it.
 #[derive(Clone, Debug)]
 struct InForce {
     from: Index,
@@ -301,18 +316,20 @@ struct InForce {
     by: Sighting,
 }
 
-/// Every node has the same members in force at an index (paper section 6, thesis 4.1), whether it got them by
-/// an entry of the log, or by a snapshot.
+/// All nodes have the same membership at each index (paper section 6, thesis 4.1), whether they got
+/// it from a log entry or from a snapshot.
 ///
-/// Entries that are not committed may be replaced, and with them the membership. So what a node has in force is
-/// held against others only as far as it committed: from the index that brought the membership, or that the
-/// node began with, to its commit index. Such stretches of two nodes that overlap have the same members.
+/// An uncommitted entry may be replaced, and its membership with it. So a node's membership is
+/// compared only over committed indexes: from the index that introduced it (or that the node booted
+/// with) to the node's commit index. If these ranges overlap for two nodes, their memberships must
+/// be equal.
 #[derive(Debug, Default)]
 pub(crate) struct MembersAgree {
     nodes: BTreeMap<NodeId, InForce>,
-    /// Who told of them first, and up to which index they were in force. No two of the same members overlap.
+    /// Each membership as it was first logged, and the last index at which it applied. Ranges of
+    /// the same membership do not overlap.
     known: Vec<(InForce, Index)>,
-    told: HashSet<Place>,
+    reported: HashSet<Place>,
     compared: u64,
 }
 
@@ -332,7 +349,7 @@ impl MembersAgree {
             if known.membership == own.membership {
                 (known.from, *to) = (known.from.min(own.from), commit.max(*to));
                 is_agreed = true;
-            } else if self.told.insert(own.by.place) {
+            } else if self.reported.insert(own.by.place) {
                 found.add(differs(known, own).at(line.record.time_ns));
             }
         }
@@ -347,32 +364,34 @@ fn differs(known: &InForce, own: &InForce) -> Draft {
         let (members, who) = (&it.membership, name(it.by.node()));
         match members.learners.is_empty() {
             true => format!("{} for {who}", voters(members)),
-            false => format!("{}, learning {} for {who}", voters(members), list(&members.learners)),
+            false => {
+                format!("{} with learners {} for {who}", voters(members), list(&members.learners))
+            }
         }
     };
     let explanation = format!(
-        "At index {}, which is committed, the voters are {} and {}. Majorities of different members \
-         need not have a node in common.",
+        "At index {}, which is committed, the voters are {} and {}. Majorities of different \
+         memberships may have no node in common.",
         known.from.max(own.from),
         words(known),
         words(own),
     );
-    let headline = "Nodes disagree on who the members are.";
+    let headline = "Nodes disagree on the cluster's membership.";
     Draft::new("members-differ", headline, explanation, &[known.by, own.by])
 }
 
 impl Check for MembersAgree {
     fn card(&self) -> Card {
         let idle = [
-            "no two nodes committed an index with members in force",
+            "no two nodes committed the same index with a known membership",
             "a run in which several nodes commit",
         ];
-        let card = Card::new("members-agree", "every node has the same members at an index")
+        let card = Card::new("members-agree", "all nodes have the same membership at each index")
             .unless(self.compared > 0, idle);
         match self.known.len() as u64 {
-            1 => card.of("one membership, {} comparisons of nodes", &[self.compared]),
+            1 => card.of("one membership, {} comparisons between nodes", &[self.compared]),
             many => card.of(
-                "{} memberships, one after the other, {} comparisons of nodes",
+                "{} successive memberships, {} comparisons between nodes",
                 &[many, self.compared],
             ),
         }
@@ -384,7 +403,7 @@ impl Check for MembersAgree {
         let (from, membership) = match &line.record.event {
             Event::Boot { last, membership, .. } => (last.index, membership),
             Event::Config { index, membership } => (*index, membership),
-            // What came with it is told next, or was just before.
+            // The membership that results is logged next, or was logged just before.
             Event::Truncate { from, .. } if own.is_some_and(|own| own >= *from) => {
                 self.nodes.remove(&node);
                 return;

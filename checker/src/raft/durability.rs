@@ -1,4 +1,5 @@
-//! What a node says is on its disk first (thesis 3.8), its disk still has after a crash, and a snapshot covers what is dropped.
+//! Durability invariants: a node persists entries before it acts on them (thesis 3.8), its disk
+//! keeps them across a crash, and a snapshot covers every entry that it purges.
 
 use whitewater_raft::event::Event;
 use whitewater_raft::{HardState, Position, Term};
@@ -7,7 +8,7 @@ use super::finding::{Findings, Sighting};
 use super::node::{Line, Node, joins};
 use super::{Card, Check};
 
-/// Acknowledged or applied entries were durable before.
+/// Entries are durable before they are acknowledged or applied.
 #[derive(Debug, Default)]
 pub(crate) struct DurableFirst {
     acks: u64,
@@ -23,7 +24,7 @@ impl Check for DurableFirst {
     }
 
     fn see(&mut self, line: &Line<'_>, found: &mut Findings) {
-        let (index, what) = match &line.record.event {
+        let (index, detail) = match &line.record.event {
             Event::Ack { matched, .. } => {
                 self.acks += 1;
                 (*matched, "acknowledged")
@@ -40,7 +41,7 @@ impl Check for DurableFirst {
             return;
         }
         let explanation = format!(
-            "n{} {what} up to index {index} when its log was durable up to {durable_to}.",
+            "n{} {detail} up to index {index} when its log was durable only up to {durable_to}.",
             line.record.node
         );
         let headline = "A node acted on entries that it could still lose.";
@@ -48,12 +49,14 @@ impl Check for DurableFirst {
     }
 }
 
-/// A boot finds what the boot before said is durable.
+/// After a restart, a node has everything that it logged as durable before.
 ///
-/// A node may have made more durable than it lived to tell: a longer log, a later term, even a log
-/// that a newer leader cut and went on with. So a shorter log alone is no loss. It is one where what
-/// is missing was applied; where it was of the very term the node is still in, whose leader never
-/// takes back; and where nothing took its place, as a cut always comes with what made it.
+/// A node may have persisted more than it logged before it died: a longer log, a later term, or a
+/// log that a newer leader truncated and extended. So a shorter log is not always a loss. It is a
+/// loss in three cases:
+/// - The missing entries were applied.
+/// - They belong to the node's current term, whose leader never removes its own entries.
+/// - Nothing replaced them. A truncation always comes with the entries that caused it.
 #[derive(Debug, Default)]
 pub(crate) struct BootEqualsDisk {
     restarts: u64,
@@ -61,8 +64,8 @@ pub(crate) struct BootEqualsDisk {
 
 impl Check for BootEqualsDisk {
     fn card(&self) -> Card {
-        Card::new("boot-equals-disk", "a restart finds everything that was durable")
-            .unless(self.restarts > 0, ["no node was started again", "--faults kill"])
+        Card::new("boot-equals-disk", "a restarted node has everything that was durable")
+            .unless(self.restarts > 0, ["no node was restarted", "--faults kill"])
             .of("{} restarts", &[self.restarts])
     }
 
@@ -73,54 +76,57 @@ impl Check for BootEqualsDisk {
             return;
         }
         self.restarts += 1;
-        let mut lost = |headline, what, by| {
-            let explanation = format!("When n{} started again, {what}.", line.record.node);
+        let mut lost = |headline, detail, by| {
+            let explanation = format!("When n{} restarted, {detail}.", line.record.node);
             found.add(line.draft("disk-forgot", headline, explanation, &[by]));
         };
         if hard_state.term < node.term.is {
             let (now, before) = (hard_state.term, node.term.is);
-            let what = format!("it was in term {now}, having been in {before}");
-            lost("A restarted node had forgotten the term that it was in.", what, node.term.by);
+            let detail = format!("it was in term {now}, although it had been in term {before}");
+            lost("A restarted node had forgotten its term.", detail, node.term.by);
         }
         let HardState { term, vote } = node.vote.is;
         if hard_state.term == term
             && let Some(candidate) = vote
             && hard_state.vote != Some(candidate)
         {
-            let what = match hard_state.vote {
+            let detail = match hard_state.vote {
                 None => format!("its vote for n{candidate} in term {term} was gone"),
                 Some(other) => {
                     format!("its vote in term {term} was for n{other}, not for n{candidate}")
                 }
             };
-            lost("A restarted node had forgotten its vote.", what, node.vote.by);
+            lost("A restarted node had forgotten its vote.", detail, node.vote.by);
         }
         if snapshot.index < node.snapshot.is {
             let (now, before) = (snapshot.index, node.snapshot.is);
-            let what =
-                format!("its snapshot ended at index {now}, having been written up to {before}");
-            let headline = "A restarted node had lost a snapshot that it had said is durable.";
-            lost(headline, what, node.snapshot.by);
+            let detail = format!(
+                "its snapshot ended at index {now}, although it had written one up to \
+                     {before}"
+            );
+            let headline = "A restarted node had lost a snapshot that it had reported as durable.";
+            lost(headline, detail, node.snapshot.by);
         }
-        // A leader's snapshot may be on disk before that leader's term is.
+        // A leader's snapshot may reach the disk before that leader's term does.
         if let Some((was, by)) = lost_entries(node, hard_state.term.max(snapshot.term), *last) {
             let Position { index, term } = *last;
-            let what = format!("its log ended at index {index} of term {term}, having {was}");
-            let headline = "A restarted node had lost entries that it had said are durable.";
-            lost(headline, what, by);
+            let detail =
+                format!("its log ended at index {index} of term {term}, although it had {was}");
+            let headline = "A restarted node had lost entries that it had reported as durable.";
+            lost(headline, detail, by);
         }
     }
 }
 
-/// Up to where the log of a node was that starts in this term with this last entry, and who had told it; `None`: it lacks
-/// nothing.
+/// Checks whether a node that boots in `term` with `last` as its last entry has lost entries. If
+/// so, returns how far its log had reached, in words, and the line that showed it.
 fn lost_entries(node: &Node, term: Term, last: Position) -> Option<(String, Sighting)> {
     let (durable, applied) = (node.durable.is, node.applied_ever);
     if last.index < applied.is {
         return Some((format!("applied up to {}", applied.is), applied.by));
     }
     if term != node.term.is {
-        // A leader that this node did not live to tell of may have cut the log.
+        // A newer leader may have truncated the log just before the node died.
         return None;
     }
     let is_own_term = durable.term == term && durable.index > 0;
@@ -130,11 +136,11 @@ fn lost_entries(node: &Node, term: Term, last: Position) -> Option<(String, Sigh
         .then(|| (format!("been durable up to index {}", durable.index), node.durable.by))
 }
 
-/// Snapshots (paper section 7): a node takes one of what it has applied, installs only what is ahead of
-/// it, and drops no log that a snapshot does not cover.
+/// Snapshots (paper section 7). A node snapshots only state that it has applied, installs only
+/// snapshots that are ahead of its state, and purges only entries that a snapshot covers.
 ///
-/// That a snapshot holds the state of its index is for `state-machine-safety`, which compares its
-/// hash with every node's at that index.
+/// The contents of a snapshot are checked by `state-machine-safety`, which compares its hash with
+/// the state of every node at that index.
 #[derive(Debug, Default)]
 pub(crate) struct Snapshots {
     written: u64,
@@ -144,15 +150,15 @@ pub(crate) struct Snapshots {
 impl Check for Snapshots {
     fn card(&self) -> Card {
         let idle = ["no snapshot was written or installed", "--snapshot-entries 100"];
-        Card::new("snapshot", "snapshots go forward and cover what is dropped")
+        Card::new("snapshot", "snapshots only move forward, and cover all purged entries")
             .unless(self.written + self.installed > 0, idle)
             .of("{} snapshots written, {} installed", &[self.written, self.installed])
     }
 
     fn see(&mut self, line: &Line<'_>, found: &mut Findings) {
         let Node { applied, snapshot, .. } = line.node;
-        let mut tell = |anomaly, headline, what, before| {
-            let explanation = format!("n{} {what}.", line.record.node);
+        let mut report = |anomaly, headline, detail, before| {
+            let explanation = format!("n{} {detail}.", line.record.node);
             found.add(line.draft(anomaly, headline, explanation, &[before]));
         };
         match &line.record.event {
@@ -160,26 +166,32 @@ impl Check for Snapshots {
                 self.written += 1;
                 let (index, at) = (last.index, applied.is);
                 if index > at {
-                    let what = format!("wrote a snapshot up to index {index} having applied {at}");
-                    let headline = "A snapshot is ahead of the state it was taken of.";
-                    tell("snapshot-ahead", headline, what, applied.by);
+                    let detail = format!(
+                        "wrote a snapshot up to index {index}, but had applied only up to {at}"
+                    );
+                    let headline = "A snapshot claims entries that its node had not applied.";
+                    report("snapshot-ahead", headline, detail, applied.by);
                 }
             }
             Event::SnapshotInstalled { last, applied_before, .. } => {
                 self.installed += 1;
                 let (index, before) = (last.index, applied.is.max(*applied_before));
                 if index <= before {
-                    let what =
-                        format!("installed a snapshot up to index {index} having applied {before}");
-                    let headline = "A snapshot brought a node's state back.";
-                    tell("snapshot-went-back", headline, what, applied.by);
+                    let detail = format!(
+                        "installed a snapshot up to index {index}, but had already applied \
+                             up to {before}"
+                    );
+                    let headline = "Installing a snapshot moved a node's state backwards.";
+                    report("snapshot-went-back", headline, detail, applied.by);
                 }
             }
             Event::Purge { to } if *to > snapshot.is => {
                 let covered = snapshot.is;
-                let what = format!("dropped its log up to {to}, its snapshot covering {covered}");
-                let headline = "A node dropped log that no snapshot covers.";
-                tell("purged-too-early", headline, what, snapshot.by);
+                let detail = format!(
+                    "purged its log up to {to}, but its snapshot covers only up to {covered}"
+                );
+                let headline = "A node purged log entries that no snapshot covers.";
+                report("purged-too-early", headline, detail, snapshot.by);
             }
             _ => {}
         }

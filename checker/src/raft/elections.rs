@@ -1,4 +1,5 @@
-//! Elections: one leader in a term, by a majority of votes that were given to it, and to one whose log is up to date.
+//! Election invariants: a term has at most one leader, elected by a majority of votes that were
+//! really cast for it, and votes go only to candidates with an up-to-date log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -12,34 +13,36 @@ use super::node::{FirstTold, Line, Node, Nodes, Told, joins};
 use super::{Card, Check};
 use crate::observation::{GroupPoll, StatusPoll};
 
-/// A leader that hears of a later term may take so long to step down.
+/// How long a leader may take to step down after it learns of a later term.
 const STEPS_DOWN_WITHIN_NS: u64 = 3_000_000_000;
 
-/// Who leads a term, and what it did as a leader: `became leader`.
+/// Evidence that a node leads a term, with a phrase such as `became leader`.
 type Claim = Told<&'static str>;
 
-/// A node said for the first time that it leads a term.
+/// The first status poll in which a node claimed to lead a term.
 #[derive(Debug)]
 struct Unconfirmed {
     term: Term,
     claim: Claim,
-    /// Just before it had led another one: the role may be of then, until the new term is on its disk.
+    /// Whether it led another term in the poll before. If so, the role may be left over until the
+    /// new term is on disk.
     has_led: bool,
 }
 
-/// Election Safety (paper section 5.2): at most one leader in a term, over all boots.
+/// Election Safety (paper section 5.2): at most one leader in a term, across all boots.
 ///
-/// Taken from traces and from status polls, so that it holds for targets without a trace too. A node
-/// that says it leads has counted a durable vote of its own, so neither source can be wrong about it; one that makes
-/// entries as leader says so too, elected or not. But a server may read
-/// its role and its term one after the other while they change: a poll that joins those of two terms is no claim.
+/// The evidence comes from traces and from status polls, so the check also works for targets
+/// without traces. A node that says it leads has counted its own durable vote, so both sources are
+/// reliable. A node that appends entries as leader also claims the term, whether or not it was
+/// elected. However, a server may read its role and its term separately while they change. A poll
+/// that combines the role of one term with another term is not a claim.
 #[derive(Debug, Default)]
 pub(crate) struct Elections {
-    /// What each node said last, by Raft group.
+    /// Each node's latest poll, by Raft group.
     last: BTreeMap<(NodeId, String), GroupPoll>,
-    /// What their next answer confirms.
+    /// Claims that the node's next poll must confirm.
     unconfirmed: BTreeMap<(NodeId, String), Unconfirmed>,
-    /// By Raft group, which has no name where there is but one, and term.
+    /// By Raft group and term. The group's name is empty if there is only one.
     leaders: BTreeMap<(String, Term), Claim>,
     lines: u64,
     nodes: u64,
@@ -55,8 +58,8 @@ impl Elections {
         let (first, second) =
             if known.by.at_ns <= claim.by.at_ns { (known, claim) } else { (claim, known) };
         let explanation = format!(
-            "In term {term}{} n{} {}, and {:.1} ms later n{} {}. Two leaders of one term can both \
-             commit, and each other's entries overwrite.",
+            "In term {term}{} n{} {}, and {:.1} ms later n{} {}. Two leaders of one term can \
+             both commit, and overwrite each other's entries.",
             if group.is_empty() { String::new() } else { format!(" of group {group}") },
             first.by.node(),
             first.is,
@@ -64,7 +67,7 @@ impl Elections {
             second.by.node(),
             second.is,
         );
-        let headline = "Two nodes led in the same term.";
+        let headline = "Two nodes were leader in the same term.";
         found.add(Draft::new("two-leaders", headline, explanation, &[first.by, second.by]));
     }
 }
@@ -72,7 +75,7 @@ impl Elections {
 impl Check for Elections {
     fn card(&self) -> Card {
         let idle = [
-            "no node told in which term it leads",
+            "no node reported a term in which it was leader",
             "a run that elects a leader, with traces or status polls",
         ];
         let seen = [self.leaders.len() as u64, self.lines, self.nodes, self.polls];
@@ -86,7 +89,9 @@ impl Check for Elections {
         self.nodes = line.nodes.nodes.len() as u64;
         let is = match line.record.event {
             Event::Leader { .. } => "became leader",
-            Event::Append { .. } if line.record.role == Role::Leader => "made an entry as leader",
+            Event::Append { .. } if line.record.role == Role::Leader => {
+                "appended an entry as leader"
+            }
             _ => return,
         };
         self.claim("", line.record.term, Told { is, by: line.by }, found);
@@ -131,33 +136,34 @@ impl Check for Elections {
     }
 }
 
-/// One vote per node and term, as voters tell it and as leaders count it.
+/// Each node votes at most once in a term, according to both the voters and the leaders that count
+/// the votes.
 #[derive(Debug, Default)]
 pub(crate) struct VoteOnce {
-    /// For whom a node voted.
+    /// The candidate that each node voted for in each term.
     cast: FirstTold<(NodeId, Term), NodeId>,
-    /// The leader that counted a node's vote.
+    /// The leader that counted each node's vote in each term.
     counted: BTreeMap<(NodeId, Term), Sighting>,
-    /// When a node joined last, with an empty disk and in place of the one that had its number.
+    /// When each node last joined with an empty disk, replacing an earlier node with the same ID.
     joined_ns: BTreeMap<NodeId, u64>,
     boots: u64,
 }
 
 impl VoteOnce {
-    /// Whether it was another node of that number that gave this vote.
-    fn is_of_another(&self, voter: NodeId, vote: Sighting) -> bool {
+    /// Whether this vote was cast by an earlier node with the same ID.
+    fn is_from_replaced_node(&self, voter: NodeId, vote: Sighting) -> bool {
         self.joined_ns.get(&voter).is_some_and(|joined_ns| *joined_ns > vote.at_ns)
     }
 
     fn cast(&mut self, line: &Line<'_>, term: Term, candidate: NodeId, found: &mut Findings) {
         let voter = line.record.node;
         let Some(&mut first) = self.cast.before(line, (voter, term), candidate) else { return };
-        if first.is == candidate || self.is_of_another(voter, first.by) {
+        if first.is == candidate || self.is_from_replaced_node(voter, first.by) {
             return;
         }
         let explanation = format!(
             "n{voter} voted for n{} in term {term}, and later in the same term for n{candidate}. \
-             With two votes of one node, two candidates can both have a majority.",
+             If a node votes twice, two candidates can both get a majority.",
             first.is,
         );
         let headline = "A node voted twice in one term.";
@@ -165,7 +171,8 @@ impl VoteOnce {
         found.add(draft.and([first.is, candidate]));
     }
 
-    /// A leader counted a vote that another one counted too.
+    /// Records that a leader counted a vote, and reports it if another leader counted the same
+    /// vote.
     fn count(&mut self, line: &Line<'_>, voter: NodeId, found: &mut Findings) {
         let (term, leader) = (line.record.term, line.record.node);
         let first = *self.counted.entry((voter, term)).or_insert(line.by);
@@ -176,7 +183,7 @@ impl VoteOnce {
             "n{} and n{leader} both counted the vote of n{voter} in term {term}.",
             first.node()
         );
-        let headline = "One vote made two leaders.";
+        let headline = "Two leaders counted the same vote.";
         found.add(line.draft("double-vote", headline, explanation, &[first]).and([voter]));
     }
 }
@@ -186,8 +193,8 @@ impl Check for VoteOnce {
         let (given, _) = self.cast.counts();
         let seen = [given, self.counted.len() as u64, self.boots];
         Card::new("vote-once", "one vote per node and term")
-            .unless(given > 0, ["no vote was given", "a run that elects a leader"])
-            .of("{} votes given, {} of them counted by a leader, over {} starts", &seen)
+            .unless(given > 0, ["no vote was cast", "a run that elects a leader"])
+            .of("{} votes cast, {} of them counted by a leader, across {} boots", &seen)
     }
 
     fn see(&mut self, line: &Line<'_>, found: &mut Findings) {
@@ -211,14 +218,16 @@ impl Check for VoteOnce {
         }
     }
 
-    /// A vote is in the voter's trace before its reply leaves, so one that was counted and is not
-    /// there was given to somebody else, or in another term. Where the trace ends before that, nobody knows.
+    /// A voter logs its vote before it replies. So if a counted vote is not in the voter's trace,
+    /// it went to another node or belongs to another term. If the trace ends before the vote was
+    /// counted, nothing can be concluded.
     fn end(&mut self, nodes: &Nodes, found: &mut Findings) {
         for (&(voter, term), counted) in &self.counted {
             let (cast, leader) = (self.cast.get(&(voter, term)), counted.node());
             let is_known = cast.is_some() || nodes.tells_beyond(voter, counted.at_ns);
-            let is_given =
-                |cast: &Told<NodeId>| cast.is == leader || self.is_of_another(voter, cast.by);
+            let is_given = |cast: &Told<NodeId>| {
+                cast.is == leader || self.is_from_replaced_node(voter, cast.by)
+            };
             if cast.is_some_and(is_given) || !is_known {
                 continue;
             }
@@ -227,15 +236,16 @@ impl Check for VoteOnce {
                 None => format!("the trace of n{voter} has no vote in that term"),
             };
             let explanation =
-                format!("n{leader} counted the vote of n{voter} in term {term}; {instead}.");
-            let headline = "A leader counted a vote that it was not given.";
-            let told = [cast.map(|cast| cast.by).unwrap_or_default(), *counted];
-            found.add(Draft::new("vote-never-given", headline, explanation, &told).and([voter]));
+                format!("n{leader} counted the vote of n{voter} in term {term}, but {instead}.");
+            let headline = "A leader counted a vote that was not cast for it.";
+            let evidence = [cast.map(|cast| cast.by).unwrap_or_default(), *counted];
+            found
+                .add(Draft::new("vote-never-given", headline, explanation, &evidence).and([voter]));
         }
     }
 }
 
-/// A leader has the votes of a majority of every voter set in force.
+/// A leader has the votes of a majority of each voter set in its membership.
 #[derive(Debug, Default)]
 pub(crate) struct Quorums {
     elections: u64,
@@ -260,20 +270,20 @@ impl Check for Quorums {
             return;
         }
         let explanation = format!(
-            "n{} became leader of term {} with the votes of {}; voters were {}{}. Another \
-             candidate can win the same term with the others.",
+            "n{} became leader of term {} with the votes of {}; the voters were {}{}. Another \
+             candidate can win the same term with the remaining votes.",
             line.record.node,
             line.record.term,
             list(&granted),
             voters(&node.membership),
             lacking(&node.membership, |id| granted.contains(&id)),
         );
-        let headline = "A node took the lead without a majority of votes.";
+        let headline = "A node became leader without a majority of votes.";
         found.add(line.draft("minority-leader", headline, explanation, &[]));
     }
 }
 
-/// Whether those for whom `has` holds are a majority of every voter set in force.
+/// Whether the nodes that satisfy `has` are a majority of each voter set.
 pub(super) fn is_quorum(membership: &Membership, has: impl Fn(NodeId) -> bool) -> bool {
     let is_majority = |voters: &BTreeSet<NodeId>| {
         let count = voters.iter().filter(|id| has(**id)).count();
@@ -282,8 +292,8 @@ pub(super) fn is_quorum(membership: &Membership, has: impl Fn(NodeId) -> bool) -
     is_majority(&membership.voters) && is_majority(&membership.voters_outgoing)
 }
 
-/// Which set of a joint membership has no majority of those for whom `has` holds, to be put after
-/// [`voters`]; nothing where there is one set.
+/// For a joint membership, describes the voter sets in which the nodes that satisfy `has` are not a
+/// majority. The text goes after [`voters`]. It is empty if there is only one voter set.
 pub(super) fn lacking(membership: &Membership, has: impl Fn(NodeId) -> bool) -> String {
     if membership.voters_outgoing.is_empty() {
         return String::new();
@@ -299,7 +309,7 @@ pub(super) fn lacking(membership: &Membership, has: impl Fn(NodeId) -> bool) -> 
     text
 }
 
-/// `n1, n2 and n3`.
+/// Formats nodes as `n1, n2 and n3`.
 pub(super) fn list(nodes: &BTreeSet<NodeId>) -> String {
     let names: Vec<String> = nodes.iter().map(|node| name(*node)).collect();
     match names.as_slice() {
@@ -309,7 +319,7 @@ pub(super) fn list(nodes: &BTreeSet<NodeId>) -> String {
     }
 }
 
-/// The voters of a membership in words.
+/// Formats the voters of a membership.
 pub(super) fn voters(membership: &Membership) -> String {
     match membership.voters_outgoing.is_empty() {
         true => list(&membership.voters),
@@ -319,21 +329,21 @@ pub(super) fn voters(membership: &Membership) -> String {
     }
 }
 
-/// A vote goes to a node that campaigns (paper section 5.2): whoever gets a vote in a term began an election
-/// for that term, and told so before it asked anyone.
+/// Votes go only to candidates (paper section 5.2). A node that gets a vote in a term started an
+/// election for that term, and logged it before it requested votes.
 ///
-/// A candidate is judged where its trace is whole: one boot of it began in an earlier term, and told something
-/// after that term or after the vote. Of a candidate that was killed before it told any more, and of one
-/// that was started in the term of the vote, lines may be missing.
+/// A candidate is checked only if its trace is complete: one of its boots began in an earlier term,
+/// and logged something after that term or after the vote. Lines may be missing if the candidate
+/// was killed before that, or if it booted in the term of the vote.
 #[derive(Debug, Default)]
 pub(crate) struct VoteForCandidate {
     /// Votes for other nodes, with their terms.
     votes: Vec<(Term, Told<NodeId>)>,
-    judged: u64,
+    checked: u64,
 }
 
-/// Whether a candidate's campaign in that term would be in its trace.
-fn is_whole(candidate: &Node, term: Term, voted_ns: u64) -> bool {
+/// Whether the candidate's trace would show a campaign in `term`, if there had been one.
+fn is_trace_complete(candidate: &Node, term: Term, voted_ns: u64) -> bool {
     candidate.lives.iter().any(|life| {
         let goes_on = life.last_term > term || life.last_ns >= voted_ns;
         life.first_term < term && goes_on
@@ -346,9 +356,9 @@ impl Check for VoteForCandidate {
             "no vote for another node could be compared with its campaign",
             "a run of several nodes that elects a leader, with the traces of all",
         ];
-        let seen = [self.judged, self.votes.len() as u64];
+        let seen = [self.checked, self.votes.len() as u64];
         Card::new("vote-for-candidate", "votes go to nodes that campaign in that term")
-            .unless(self.judged > 0, idle)
+            .unless(self.checked > 0, idle)
             .of("{} of {} votes for other nodes, compared with campaigns", &seen)
     }
 
@@ -360,29 +370,29 @@ impl Check for VoteForCandidate {
         }
     }
 
-    /// A campaign may be told after a vote for it, where clocks differ.
+    /// This runs at the end, because with clock skew a campaign may be logged after a vote for it.
     fn end(&mut self, nodes: &Nodes, found: &mut Findings) {
-        let stood = nodes.nodes.iter().flat_map(|(id, node)| {
+        let campaigns = nodes.nodes.iter().flat_map(|(id, node)| {
             let won = node.reigns.iter().map(|reign| reign.term);
             won.chain(node.stood.iter().filter_map(|(_, term)| *term)).map(|term| (*id, term))
         });
-        let stood: HashSet<(NodeId, Term)> = stood.collect();
+        let campaigns: HashSet<(NodeId, Term)> = campaigns.collect();
         for &(term, Told { is: candidate, by }) in &self.votes {
-            let campaigned = stood.contains(&(candidate, term));
-            if !campaigned && !is_whole(nodes.get(candidate), term, by.at_ns) {
+            let campaigned = campaigns.contains(&(candidate, term));
+            if !campaigned && !is_trace_complete(nodes.get(candidate), term, by.at_ns) {
                 continue;
             }
-            self.judged += 1;
+            self.checked += 1;
             if campaigned {
                 continue;
             }
             let explanation = format!(
-                "n{} voted for n{candidate} in term {term}; the trace of n{candidate} goes past \
-                 that and has no campaign in that term. Nobody can count such a vote, and the \
-                 voter cannot give another.",
+                "n{} voted for n{candidate} in term {term}, but the trace of n{candidate} \
+                 continues past that point and has no campaign in that term. Nobody can count \
+                 such a vote, and the voter cannot cast another.",
                 by.node()
             );
-            let headline = "A node voted for one that did not stand for election.";
+            let headline = "A node voted for a node that was not a candidate.";
             let draft = Draft::new("vote-without-campaign", headline, explanation, &[by]);
             found.add(draft.and([candidate]));
         }
@@ -390,7 +400,8 @@ impl Check for VoteForCandidate {
 }
 
 /// The election restriction (paper section 5.4.1): a vote goes only to a candidate whose log is at
-/// least as up to date as the voter's: a later last term, or the same and no shorter.
+/// least as up to date as the voter's. That means a later last term, or the same last term and at
+/// least the same length.
 #[derive(Debug, Default)]
 pub(crate) struct ElectionRestriction {
     votes: u64,
@@ -399,7 +410,7 @@ pub(crate) struct ElectionRestriction {
 impl Check for ElectionRestriction {
     fn card(&self) -> Card {
         Card::new("election-restriction", "votes go only to candidates whose log is up to date")
-            .unless(self.votes > 0, ["no vote was given", "a run that elects a leader"])
+            .unless(self.votes > 0, ["no vote was cast", "a run that elects a leader"])
             .of("{} votes", &[self.votes])
     }
 
@@ -423,7 +434,7 @@ impl Check for ElectionRestriction {
         );
         let headline = "A node voted for a candidate that may lack committed entries.";
         let draft = line.draft("vote-for-old-log", headline, explanation, &[]);
-        // The candidate cannot have what is of a later term than its last entry, or behind it.
+        // The candidate cannot have entries that are past its last one, or of a later term.
         let first = own_last.index.min(candidate_last.index + 1);
         found.add(draft.and([*candidate]).of_entries(first, own_last.index));
     }

@@ -1,4 +1,4 @@
-//! What the trace checks find, before the lines that prove it are fetched.
+//! Findings of the trace checks, before the text of their evidence lines is fetched.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,17 +6,18 @@ use whitewater_raft::{Index, NodeId};
 
 use crate::analysis::{Finding, OperationId, SHOWN_MAX};
 
-/// A command's session, and its number there.
+/// A command's session, and its sequence number in the session.
 pub(crate) type CommandId = (u64, u64);
 
-/// Where a line stands: the number of its file, and the line in it, from 1.
+/// The location of a line: the number of its file, and its line number from 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Place {
     pub(crate) file: u32,
     pub(crate) line: u32,
 }
 
-/// Who told something, when and where. There is one for nearly every line of a trace, so it is small.
+/// Which node logged something, when, and on which line. It is kept small, because nearly every
+/// trace line has one.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Sighting {
     pub(super) node: u32,
@@ -35,13 +36,13 @@ impl Sighting {
         self.node.into()
     }
 
-    /// Whether one process told both.
+    /// Whether the same process logged both.
     pub(crate) fn is_of_one_boot(&self, other: &Sighting) -> bool {
         (self.node, self.boot) == (other.node, other.boot)
     }
 }
 
-/// A finding whose evidence is still only named.
+/// A finding that refers to its evidence by location only.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Draft {
     finding: Finding,
@@ -51,42 +52,43 @@ pub(crate) struct Draft {
 }
 
 impl Draft {
-    /// What was told contradicts itself, the earlier first: with the last it is certain. What nobody told yet is left out.
+    /// Creates a finding from lines that contradict each other, earliest first. Its time is that of
+    /// the last line. Default sightings, which stand for facts that were never logged, are ignored.
     pub(crate) fn new(
         anomaly: &str,
         headline: &str,
         explanation: String,
-        told: &[Sighting],
+        evidence: &[Sighting],
     ) -> Draft {
-        let told = || told.iter().filter(|it| it.place != Place::default());
+        let evidence = || evidence.iter().filter(|it| it.place != Place::default());
         let draft = Draft {
             finding: Finding::new(anomaly, headline, explanation),
-            nodes: told().map(Sighting::node).collect(),
-            places: told().map(|it| it.place).collect(),
+            nodes: evidence().map(Sighting::node).collect(),
+            places: evidence().map(|it| it.place).collect(),
             commands: Vec::new(),
         };
-        draft.at(told().next_back().map_or(0, |it| it.at_ns))
+        draft.at(evidence().next_back().map_or(0, |it| it.at_ns))
     }
 
-    /// It was certain at another moment.
+    /// Sets the time at which the violation became certain.
     pub(crate) fn at(mut self, at_ns: u64) -> Draft {
         self.finding.at_ns = Some(at_ns);
         self
     }
 
-    /// It speaks of these nodes too, which are not among those that told of it.
+    /// Adds nodes that are involved but logged none of the evidence.
     pub(crate) fn and(mut self, nodes: impl IntoIterator<Item = NodeId>) -> Draft {
         self.nodes.extend(nodes);
         self
     }
 
-    /// It is about this node alone, whoever else told of it.
+    /// Attributes the finding to this node alone, whichever nodes logged the evidence.
     pub(crate) fn about(mut self, node: NodeId) -> Draft {
         self.nodes = BTreeSet::from([node]);
         self
     }
 
-    /// The first and the last entry that it speaks of.
+    /// Sets the first and the last log entry that the finding concerns.
     pub(crate) fn of_entries(mut self, first: Index, last: Index) -> Draft {
         self.finding.entries = Some((first, last));
         self
@@ -108,12 +110,12 @@ impl Draft {
     }
 }
 
-/// What findings only name until all of them are known.
+/// The lines and operations that findings refer to. They are fetched once all findings are known.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Texts {
-    /// The text of each line that proves something.
+    /// The text of each evidence line.
     pub(crate) lines: BTreeMap<Place, String>,
-    /// The operation of each command that a finding speaks of.
+    /// The client operation of each command that a finding mentions.
     pub(crate) operations: BTreeMap<CommandId, OperationId>,
 }
 
@@ -124,8 +126,8 @@ pub(crate) struct Findings {
 }
 
 impl Findings {
-    /// One more. Beyond the first ones only what is the first of its kind is shown: a failure that is known must not hide
-    /// another one.
+    /// Counts a finding. Once the list is full, only the first finding of each anomaly is added, so
+    /// that a known failure cannot hide a different one.
     pub(crate) fn add(&mut self, draft: Draft) {
         self.count += 1;
         let is_known = |shown: &Draft| shown.finding.anomaly == draft.finding.anomaly;
@@ -140,7 +142,7 @@ pub(crate) fn name(node: NodeId) -> String {
     format!("n{node}")
 }
 
-/// The node of a name; `None`: it has another one than ours have.
+/// Parses a node name such as `n1`. Returns `None` for a name of any other form.
 pub(crate) fn number(name: &str) -> Option<NodeId> {
     name.strip_prefix('n')?.parse().ok()
 }

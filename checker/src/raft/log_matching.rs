@@ -1,4 +1,5 @@
-//! Logs: the same entry has the same ones before it, and followers do as their leader.
+//! Log invariants: logs that share an entry share its prefix, leaders only append, and followers
+//! copy their leader.
 
 use hashbrown::HashMap;
 use whitewater_raft::event::{Event, Role};
@@ -8,28 +9,28 @@ use super::finding::{Findings, Sighting};
 use super::node::{FirstTold, Line, Told};
 use super::{Card, Check};
 
-/// Two logs that a follower says match, and do not.
+/// The anomaly of a follower that treats its log as matching the leader's when it does not.
 const UNMATCHED: &str = "unmatched-entry";
 
 /// Log Matching (paper section 5.3): logs that have the same entry have the same entries before it.
 ///
-/// A chain hash stands for a whole prefix, so the property is one comparison: the same index and term
-/// always come with the same chain, whoever tells it and in whatever event. A follower that reports an entry as
-/// matching says the same of its leader's log, so what it reports is compared at once: a log that went wrong may not
-/// name the same entry as another one for a long time.
+/// A chain hash covers a whole prefix, so the invariant takes one comparison: the same index and
+/// term always have the same chain, on any node and in any event. A follower that acknowledges an
+/// entry claims that its log matches the leader's. That claim is checked at once, because a
+/// diverged log may not share a logged entry with another log for a long time.
 #[derive(Debug, Default)]
 pub(crate) struct LogMatching {
     chains: FirstTold<Position, Chain>,
     acks: u64,
-    /// Entries that were reported as matching and that the leader has not told of.
-    unknown: Vec<Unknown>,
+    /// Acknowledged entries that the leader has not logged.
+    unknown: Vec<PendingAck>,
 }
 
-/// An entry that a follower reported as matching when its leader's trace did not reach so far. The leader tells of an
-/// entry before it sends it, so it never had it; unless it was killed, and its last lines are missing. Whether
-/// it was is seen by its next line.
+/// An entry that a follower acknowledged beyond the end of the log in its leader's trace. A leader
+/// logs an entry before it sends it, so either it never had the entry, or it was killed and its
+/// last lines are missing. Its next line shows which.
 #[derive(Clone, Copy, Debug)]
-struct Unknown {
+struct PendingAck {
     by: Sighting,
     leader: NodeId,
     boot: u64,
@@ -38,8 +39,9 @@ struct Unknown {
 }
 
 impl LogMatching {
-    /// A follower reports an entry as matching, and the terms at its index are known of both logs. Within its term a
-    /// leader's log only grows, so what its trace has told by now is what it sent.
+    /// Checks a follower's acknowledgement, if the term at that index is known for both logs. A
+    /// leader's log only grows during its term, so the entries in its trace so far are the ones
+    /// that it sent.
     fn ack(&mut self, line: &Line<'_>, leader: NodeId, matched: Index, found: &mut Findings) {
         let (follower, term) = (line.record.node, line.record.term);
         let (own, leading) = (line.node, line.nodes.get(leader));
@@ -48,7 +50,7 @@ impl LogMatching {
         }
         if leading.log.last().index < matched {
             let (by, boot) = (line.by, leading.boot);
-            self.unknown.push(Unknown { by, leader, boot, term, matched });
+            self.unknown.push(PendingAck { by, leader, boot, term, matched });
             return;
         }
         let terms = own.log.term_at(matched).zip(leading.log.term_at(matched));
@@ -59,20 +61,21 @@ impl LogMatching {
         }
         let explanation = format!(
             "n{follower} reported to n{leader}, the leader of term {term}, that their logs match \
-             up to index {matched}. There n{follower} has an entry of term {own_term}, and the \
-             leader one of term {leading_term}."
+             up to index {matched}. But there n{follower} has an entry of term {own_term}, and \
+             the leader has one of term {leading_term}."
         );
-        let headline = "A follower reported an entry as matching that is another one in its log.";
-        let told = [own.durable.by, leading.durable.by];
-        let draft = line.draft(UNMATCHED, headline, explanation, &told);
+        let headline = "A follower acknowledged an entry although its log has a different one.";
+        let evidence = [own.durable.by, leading.durable.by];
+        let draft = line.draft(UNMATCHED, headline, explanation, &evidence);
         found.add(draft.and([leader]).of_entries(matched, matched));
     }
 
-    /// The leader tells on: what it had not told of by then it did not have.
-    fn goes_on(&mut self, line: &Line<'_>, found: &mut Findings) {
+    /// Resolves pending acknowledgements at the leader's next line. An entry that it has not logged
+    /// by now, it did not have.
+    fn resolve_pending_acks(&mut self, line: &Line<'_>, found: &mut Findings) {
         let (record, leading) = (line.record, line.node);
         self.unknown.retain(|unknown| {
-            let Unknown { by, leader, boot, term, matched } = *unknown;
+            let PendingAck { by, leader, boot, term, matched } = *unknown;
             if leader != record.node || record.time_ns <= by.at_ns {
                 return true;
             }
@@ -80,11 +83,10 @@ impl LogMatching {
             if record.boot == boot && ended < matched {
                 let explanation = format!(
                     "n{} reported to n{leader}, the leader of term {term}, that their logs match \
-                     up to index {matched}; the log of n{leader} ended at index {ended}.",
+                     up to index {matched}, but the log of n{leader} ended at index {ended}.",
                     by.node()
                 );
-                let headline =
-                    "A follower reported entries as matching that its leader does not have.";
+                let headline = "A follower acknowledged entries that its leader does not have.";
                 let draft = line.draft(UNMATCHED, headline, explanation, &[leading.durable.by, by]);
                 found.add(draft.at(by.at_ns).of_entries(ended + 1, matched));
             }
@@ -92,8 +94,8 @@ impl LogMatching {
         });
     }
 
-    /// A follower takes entries behind one that is another one in the log of the leader that has them too: of two
-    /// logs with the same entry one has another before it.
+    /// Detects a follower that appends its leader's entries after an entry that differs from the
+    /// leader's. The two logs then share an entry but not its prefix.
     fn appended(&self, line: &Line<'_>, first: Index, last: Position, found: &mut Findings) {
         let (follower, term, own) = (line.record.node, line.record.term, line.node);
         let Some((leader, leading)) = line.leader() else { return };
@@ -104,37 +106,37 @@ impl LogMatching {
             return;
         }
         let explanation = format!(
-            "n{follower} took the entries from index {first} on from n{leader}, the leader of term \
-             {term}. Before them, at index {before}, it has an entry of term {own_term}, and the \
-             leader one of term {leading_term}."
+            "n{follower} appended the entries from index {first} on from n{leader}, the leader \
+             of term {term}. Before them, at index {before}, it has an entry of term {own_term}, \
+             and the leader has one of term {leading_term}."
         );
-        let headline =
-            "A follower took entries behind one that is another one in its leader's log.";
-        let told = [own.durable.by, leading.durable.by];
-        let draft = line.draft(UNMATCHED, headline, explanation, &told);
+        let headline = "A follower appended entries after an entry that differs from its leader's.";
+        let evidence = [own.durable.by, leading.durable.by];
+        let draft = line.draft(UNMATCHED, headline, explanation, &evidence);
         found.add(draft.and([leader]).of_entries(before, before));
     }
 }
 
 impl Check for LogMatching {
     fn card(&self) -> Card {
-        let idle = ["no entry was named twice with its chain", "a run in which clients write"];
+        let idle =
+            ["no entry was logged twice with its chain hash", "a run in which clients write"];
         let (named, again) = self.chains.counts();
-        let summary =
-            "{} entries named with their chain, {} of them more than once; {} reported as matching";
-        Card::new("log-matching", "logs with the same entry are the same up to it")
+        let summary = "{} entries logged with their chain hash, {} of them more than once; {} \
+             acknowledgements";
+        Card::new("log-matching", "logs that share an entry are identical up to it")
             .unless(again > 0, idle)
             .of(summary, &[named, again, self.acks])
     }
 
     fn see(&mut self, line: &Line<'_>, found: &mut Findings) {
-        self.goes_on(line, found);
+        self.resolve_pending_acks(line, found);
         match line.record.event {
             Event::Ack { to, matched } => self.ack(line, to, matched, found),
             Event::Append { first, last, .. } => self.appended(line, first.index, last, found),
             _ => {}
         }
-        let Some((position, chain)) = told(&line.record.event) else { return };
+        let Some((position, chain)) = logged_chain(&line.record.event) else { return };
         let Some(&mut known) = self.chains.before(line, position, chain) else { return };
         if known.is == chain {
             return;
@@ -144,19 +146,19 @@ impl Check for LogMatching {
         let (anomaly, headline, explanation) = match known.own(line) {
             Some((first, then)) => (
                 "log-changed",
-                "One node’s log changed before an entry that it kept.",
+                "A node's log changed before an entry that it kept.",
                 format!(
-                    "On n{node} the entry at index {index} of term {term} ended chain {before} \
-                     {first}, and {then}, the chain was {chain}: something up to it changed in \
-                     its own log."
+                    "On n{node} the entry at index {index} of term {term} had chain hash \
+                     {before} {first}, and {chain} {then}. So the node's own log changed at or \
+                     before that index."
                 ),
             ),
             None => (
                 "logs-diverge",
-                "Two logs have the same entry after different ones.",
+                "Two logs have the same entry but different entries before it.",
                 format!(
-                    "The entry at index {index} of term {term} ends chain {before} on n{} and \
-                     chain {chain} on n{node}: somewhere up to it their logs differ.",
+                    "The entry at index {index} of term {term} has chain hash {before} on n{} \
+                     and {chain} on n{node}. So their logs differ at or before that index.",
                     known.by.node()
                 ),
             ),
@@ -165,8 +167,8 @@ impl Check for LogMatching {
     }
 }
 
-/// An entry and its chain, where an event tells them. The beginning of the log has none.
-fn told(event: &Event) -> Option<(Position, Chain)> {
+/// The entry and the chain hash in an event, if it has them. An empty log has none.
+fn logged_chain(event: &Event) -> Option<(Position, Chain)> {
     let (position, chain) = match event {
         Event::Boot { last, chain, .. }
         | Event::Leader { last, chain, .. }
@@ -180,8 +182,8 @@ fn told(event: &Event) -> Option<(Position, Chain)> {
     (position.index > 0 && chain != Chain::default()).then_some((position, chain))
 }
 
-/// Leader Append-Only (paper section 5.3): a leader neither removes nor overwrites entries, and those it
-/// makes are of its own term.
+/// Leader Append-Only (paper section 5.3): a leader never removes or overwrites entries, and the
+/// entries that it creates have its own term.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderAppendOnly {
     appends: u64,
@@ -199,25 +201,26 @@ impl Check for LeaderAppendOnly {
         let (record, node, term) = (line.record, line.node, line.record.term);
         let reign = node.reign().filter(|reign| reign.term == term);
         let Some(reign) = reign.filter(|_| record.role == Role::Leader) else { return };
-        let mut tell = |anomaly, headline, what| {
-            let explanation = format!("n{} {what}, as leader of term {term}.", record.node);
+        let mut report = |anomaly, headline, detail| {
+            let explanation = format!("n{} {detail}, as leader of term {term}.", record.node);
             found.add(line.draft(anomaly, headline, explanation, &[reign.by]));
         };
         match &record.event {
             Event::Truncate { from, .. } => {
-                let what = format!("removed its log from index {from} on");
-                tell("leader-truncates", "A leader removed entries.", what);
+                let detail = format!("removed its log from index {from} on");
+                report("leader-truncates", "A leader removed entries.", detail);
             }
             Event::Append { first, last, .. } => {
                 self.appends += 1;
                 let end = node.log.last().index;
                 if first.index <= end {
-                    let what = format!("wrote index {} when its log ended at {end}", first.index);
-                    tell("leader-overwrites", "A leader overwrote an entry.", what);
+                    let detail = format!("wrote index {} when its log ended at {end}", first.index);
+                    report("leader-overwrites", "A leader overwrote an entry.", detail);
                 }
                 if first.term != term || last.term != term {
-                    let what = format!("appended entries of terms {} to {}", first.term, last.term);
-                    tell("foreign-term", "A leader made entries of another term.", what);
+                    let detail =
+                        format!("appended entries of terms {} to {}", first.term, last.term);
+                    report("foreign-term", "A leader created entries of another term.", detail);
                 }
             }
             _ => {}
@@ -225,9 +228,10 @@ impl Check for LeaderAppendOnly {
     }
 }
 
-/// A commit of an entry that the leader does not have there, until the follower removes it.
+/// A follower's commit of an entry that differs from its leader's. It becomes a finding if the
+/// follower removes the entry.
 #[derive(Debug)]
-struct Beyond {
+struct SuspectCommit {
     by: Sighting,
     term: Term,
     leader: NodeId,
@@ -235,56 +239,59 @@ struct Beyond {
     explanation: String,
 }
 
-/// What a follower does with its leader's entries (paper, Figure 2, AppendEntries): it removes its own only where they
-/// conflict with the leader's, and commits no further than it was sent.
+/// The follower's side of AppendEntries (paper, Figure 2): it removes entries only if they conflict
+/// with the leader's, and it commits no further than the leader has sent.
 ///
-/// Within its term a leader's log only grows, so what its trace has told by now it has, to the end of the term. An
-/// entry that a follower removed had no conflict where the leader has the same one. An entry that a follower committed
-/// and then removed, when the leader has another one there, was never sent to it: had it been, it would have been
-/// removed first. A follower that keeps such an entry has a log that is not the leader's, which Log Matching tells.
+/// A leader's log only grows during its term, so it keeps every entry in its trace until the term
+/// ends. A removed entry had no conflict if the leader has the same one. If a follower commits an
+/// entry and later removes it because the leader has a different one, the leader had not sent that
+/// index at the time of the commit. Otherwise the entry would have been removed first. A follower
+/// that keeps such an entry violates Log Matching instead.
 ///
-/// One message removes entries and puts the leader's in their place. So no node goes into an election between the two.
+/// One message both removes entries and replaces them, so a node never takes part in an election
+/// between the two steps.
 #[derive(Debug, Default)]
 pub(crate) struct AppendEntries {
-    beyond: HashMap<NodeId, Beyond>,
-    /// The first and the last entry that each node removed, until others take their place.
+    beyond: HashMap<NodeId, SuspectCommit>,
+    /// The first and the last index that each node removed and has not replaced yet.
     removed: HashMap<NodeId, Told<(Index, Index)>>,
     removals: u64,
     commits: u64,
 }
 
 impl AppendEntries {
-    /// A node goes into an election.
-    fn moves_on(&mut self, line: &Line<'_>, found: &mut Findings) {
+    /// Called when a node takes part in an election.
+    fn joins_election(&mut self, line: &Line<'_>, found: &mut Findings) {
         let (node, term) = (line.record.node, line.record.term);
         let Some(Told { is: (from, to), by }) = self.removed.remove(&node) else { return };
         if !by.is_of_one_boot(&line.by) {
             return;
         }
         let explanation = format!(
-            "n{node} removed its log from index {from} to {to} and went into an election of term \
-             {term} without them, though no leader's entries had taken their place. What it \
-             removed may be committed, and counted as being on its disk."
+            "n{node} removed its log from index {from} to {to} and took part in the election of \
+             term {term} without those entries, although no leader had replaced them. The removed \
+             entries may have been committed on the assumption that they were on its disk."
         );
-        let headline = "A node removed entries that no leader's entries replaced.";
+        let headline = "A node removed entries that no leader replaced.";
         let draft = line.draft("removed-for-nothing", headline, explanation, &[by]);
         found.add(draft.of_entries(from, to));
     }
 
     fn removed(&mut self, line: &Line<'_>, from: Index, last: Position, found: &mut Findings) {
         let (follower, term) = (line.record.node, line.record.term);
-        let is_it =
-            |it: &Beyond| it.by.is_of_one_boot(&line.by) && it.term == term && from <= it.index;
+        let is_it = |it: &SuspectCommit| {
+            it.by.is_of_one_boot(&line.by) && it.term == term && from <= it.index
+        };
         if let Some(beyond) = self.beyond.remove(&follower).filter(is_it) {
-            let Beyond { by, leader, index, explanation, .. } = beyond;
-            let headline = "A follower committed entries of its own that its leader had not sent.";
+            let SuspectCommit { by, leader, index, explanation, .. } = beyond;
+            let headline = "A follower committed entries that its leader had not sent.";
             let draft = line.draft("commit-beyond-match", headline, explanation, &[by]);
             found.add(draft.at(by.at_ns).and([leader]).of_entries(index, index));
         }
         let Some((leader, leading)) = line.leader() else { return };
         self.removals += 1;
         let log = &line.node.log;
-        // What is known of its log must be a beginning of what it removed from.
+        // The known part of its log must be a prefix of the log that it truncated.
         let known = log.last();
         if last.index < known.index || last.term < known.term {
             return;
@@ -295,8 +302,9 @@ impl AppendEntries {
         }
         let explanation = format!(
             "n{follower} removed its log from index {from} on, where it had an entry of term \
-             {entry_term}; so has n{leader}, the leader of term {term}. What it removed may be \
-             committed, and counted as being on its disk."
+             {entry_term}. n{leader}, the leader of term {term}, has the same entry. The removed \
+             entries may have been committed on the assumption that they were on the follower's \
+             disk."
         );
         let headline = "A follower removed entries that do not conflict with its leader's.";
         let draft = line.draft("needless-truncate", headline, explanation, &[leading.durable.by]);
@@ -316,19 +324,19 @@ impl AppendEntries {
              n{leader}, the leader of term {term}, has one of term {leading_term} there, and \
              n{follower} removed its own later."
         );
-        let beyond = Beyond { by, term, leader, index, explanation };
+        let beyond = SuspectCommit { by, term, leader, index, explanation };
         self.beyond.entry(follower).or_insert(beyond);
     }
 }
 
 impl Check for AppendEntries {
     fn card(&self) -> Card {
-        let title = "followers remove and commit entries as their leader's log has them";
+        let title = "followers remove and commit entries according to their leader's log";
         let idle = [
             "no follower's commit or removal could be compared with its leader's log",
             "a run in which clients write, with traces of all nodes",
         ];
-        let summary = "{} commits and {} removals of followers, compared with the leader's log";
+        let summary = "{} commits and {} removals by followers, compared with the leader's log";
         Card::new("append-entries", title)
             .unless(self.removals + self.commits > 0, idle)
             .of(summary, &[self.commits, self.removals])
@@ -342,9 +350,9 @@ impl Check for AppendEntries {
                 self.removed(line, *from, *old_last, found);
             }
             Event::Vote { .. } | Event::Campaign { .. } | Event::Leader { .. } => {
-                self.moves_on(line, found);
+                self.joins_election(line, found);
             }
-            // It went on behind the entry: it keeps it.
+            // A follower that appends after the suspect entry is keeping it.
             Event::Append { first, .. } => {
                 self.removed.remove(&line.record.node);
                 self.beyond.retain(|node, it| *node != line.record.node || first.index <= it.index);

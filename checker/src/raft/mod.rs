@@ -1,12 +1,12 @@
-//! Checks of Raft's own promises, from what nodes tell of themselves.
+//! Checks Raft's invariants against the traces that nodes write.
 //!
-//! One pass over the traces of all nodes, merged by time. Every check sees each line together with
-//! what is known of the nodes before it ([`node::Nodes`]), and keeps what it needs beside that. Memory
-//! grows with terms and batches, not with entries.
+//! The checks share one pass over the traces of all nodes, merged by time. Each check sees every
+//! line together with the state of the nodes before that line ([`node::Nodes`]), and keeps any
+//! further state itself. Memory grows with the number of terms and batches, not entries.
 //!
-//! A trace line states what is true and durable, and stands there before anyone else can know it. The
-//! last lines of a killed node may be missing. No check takes a missing line for a fact, so missing
-//! lines hide violations and invent none.
+//! A trace line states a fact that is already durable, and is written before any other node can
+//! learn of it. The last lines of a killed node may be missing. No check draws a conclusion from a
+//! missing line, so missing lines can hide a violation but cannot cause a false one.
 
 mod answers;
 mod commit;
@@ -39,32 +39,34 @@ use finding::{Draft, Findings};
 pub(crate) use node::{Line, Nodes, Reign};
 pub(crate) use trace::{TraceFiles, fetch};
 
-/// One promise of Raft, watched over a merged trace.
+/// A check of one Raft invariant over the merged trace.
 ///
-/// After the trace come the status answers, then the end, then what clients were told.
+/// It receives all trace lines, then the status polls, then the end of the input, then the
+/// responses to clients.
 pub(crate) trait Check {
-    /// What it promises, and what came of looking.
+    /// The check's name and invariant, and a summary of how much it examined.
     fn card(&self) -> Card;
     fn see(&mut self, line: &Line<'_>, found: &mut Findings);
     fn poll(&mut self, _poll: &StatusPoll, _place: Place, _found: &mut Findings) {}
     fn end(&mut self, _nodes: &Nodes, _found: &mut Findings) {}
     fn answered(&mut self, _answered: &Answered, _nodes: &Nodes, _found: &mut Findings) {}
-    /// What looked like a broken promise and proves none; costs the pass.
+    /// An apparent violation that cannot be proven. It makes the check undecided.
     fn doubt(&self) -> Option<Finding> {
         None
     }
-    /// Whether it has nothing to judge without a trace.
+    /// Whether the check has nothing to examine without a trace.
     fn needs_trace(&self) -> bool {
         true
     }
 }
 
-/// What is to be known of a check.
+/// The description of a check in the results.
 pub(crate) struct Card {
     heading: Heading,
     summary: String,
-    /// Why nothing in the trace could have broken the promise, and what would have to happen for that: `no snapshot was written or
-    /// installed`, `a run with --snapshot-entries 100`.
+    /// Set if nothing in the trace could have violated the invariant. It holds the reason and a way
+    /// to exercise the check, such as `no snapshot was written or installed` and
+    /// `--snapshot-entries 100`.
     idle: Option<[&'static str; 2]>,
 }
 
@@ -73,32 +75,35 @@ impl Card {
         Card { heading: Heading::new(slug, title), summary: String::new(), idle: None }
     }
 
-    /// What was looked at; each `{}` is the next of these numbers.
+    /// Sets the summary. Each `{}` in `words` is replaced by the next of `counts`.
     fn of(mut self, words: &str, counts: &[u64]) -> Card {
         let fill = |text: String, count: &u64| text.replacen("{}", &grouped(*count), 1);
         self.summary = counts.iter().fold(words.to_owned(), fill);
         self
     }
 
-    /// The check is idle where it has seen nothing.
+    /// Marks the check as not exercised unless `seen` is true. The first reason wins.
     fn unless(mut self, seen: bool, idle: [&'static str; 2]) -> Card {
         self.idle = self.idle.or((!seen).then_some(idle));
         self
     }
 }
 
-const NO_TRACE: [&str; 2] =
-    ["no trace", "a target that writes traces: the bundled server, or your own by docs/formats.md"];
+const NO_TRACE: [&str; 2] = [
+    "no trace",
+    "a target that writes traces: the bundled server, or your own (see docs/formats.md)",
+];
 
 pub(crate) struct RaftChecks {
-    /// In the order a reader wants them.
+    /// In the order in which they are reported.
     checks: Vec<(Box<dyn Check>, Findings)>,
     pub(crate) nodes: Nodes,
     lines: u64,
 }
 
 impl RaftChecks {
-    /// Nothing seen yet. `promises` says what the target promises beyond safety, `starvation` when that cannot be judged.
+    /// `promises` holds the target's guarantees beyond safety. `starvation` holds the times at
+    /// which the machine was too busy to check them.
     pub(crate) fn new(
         promises: &Promises,
         starvation: Starvation,
@@ -150,7 +155,7 @@ impl RaftChecks {
         Ok(())
     }
 
-    /// Takes in status polls; `file` is the number of their file.
+    /// Processes status polls. `file` is the number of the file that they are in.
     pub(crate) fn polls(&mut self, polls: &[(u32, StatusPoll)], file: u32) {
         for (check, found) in &mut self.checks {
             for (line, poll) in polls {
@@ -159,7 +164,7 @@ impl RaftChecks {
         }
     }
 
-    /// All that nodes told is known; takes in what clients were told of their commands.
+    /// Ends the traces and polls, then processes the responses to clients.
     pub(crate) fn end(&mut self, answered: impl Iterator<Item = Answered>) {
         for (check, found) in &mut self.checks {
             check.end(&self.nodes, found);
@@ -171,7 +176,8 @@ impl RaftChecks {
         }
     }
 
-    /// Of the first so many nodes those that answered after the last line of their trace, and were further than it tells.
+    /// Finds nodes with a truncated trace, among the first `nodes`. Such a node answered a poll
+    /// after its last trace line, with a higher term or applied index than the trace shows.
     pub(crate) fn cut(&self, nodes: u32, polls: &[(u32, StatusPoll)]) -> BTreeSet<NodeId> {
         let is_cut = |(_, poll): &(u32, StatusPoll)| {
             let id = number(&poll.node)?;
@@ -188,7 +194,7 @@ impl RaftChecks {
         self.drafts().flat_map(|draft| &draft.places).copied().collect()
     }
 
-    /// The commands that findings speak of.
+    /// The commands that findings mention.
     pub(crate) fn commands_found(&self) -> BTreeSet<CommandId> {
         self.drafts().flat_map(|draft| &draft.commands).copied().collect()
     }

@@ -1,8 +1,7 @@
-//! What is known of every node, and of every command, at a moment of the merged trace: the state that all checks share.
+//! The state that all checks share: every node and every command, at one point of the merged trace.
 //!
-//! Checks look at the nodes as they are *before* a line, and the line is taken in afterwards.
-//! Lines of a killed node may be missing before its next boot line; whatever such lines could have
-//! said is not taken for granted.
+//! Checks see the state *before* a line, and the line is applied afterwards. A killed node's lines
+//! may be missing before its next boot line, so nothing is assumed about that gap.
 
 use std::collections::BTreeMap;
 use std::hash::Hash;
@@ -17,13 +16,13 @@ use super::finding::{CommandId, Draft, Place, Sighting, number};
 use crate::observation::{ProcessChange, ProcessEvent};
 use crate::spans::Span;
 
-/// A line of the trace, and what was known before it.
+/// A trace line, and the state before it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Line<'a> {
     pub(crate) record: &'a Record,
     pub(crate) by: Sighting,
     pub(crate) nodes: &'a Nodes,
-    /// The node that tells it.
+    /// The node that logged the line.
     pub(crate) node: &'a Node,
 }
 
@@ -33,7 +32,7 @@ impl<'a> Line<'a> {
         Line { record, by, nodes, node: nodes.get(record.node) }
     }
 
-    /// Whom the node follows: the one that leads its term, where exactly one does now.
+    /// The leader that the node follows, if exactly one other node currently leads its term.
     pub(crate) fn leader(&self) -> Option<(NodeId, &'a Node)> {
         let Record { node: follower, term, .. } = *self.record;
         let leads = |node: &Node| node.reign().is_some_and(|reign| reign.term == term);
@@ -42,7 +41,7 @@ impl<'a> Line<'a> {
         (leaders.next().is_none() && *id != follower).then_some((*id, leader))
     }
 
-    /// A finding about this line; `before` is what it contradicts.
+    /// Creates a finding about this line. `before` holds the lines that it contradicts.
     pub(crate) fn draft(
         &self,
         anomaly: &str,
@@ -54,7 +53,7 @@ impl<'a> Line<'a> {
     }
 }
 
-/// Something that was told, and by whom.
+/// A logged value, and the line that logged it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Told<T> {
     pub(crate) is: T,
@@ -62,32 +61,35 @@ pub(crate) struct Told<T> {
 }
 
 impl<T> Told<T> {
-    /// Where the same node tells both: when it told the first and the second, in words.
+    /// If `line` comes from the same node, returns phrases for when the earlier and the later value
+    /// were logged.
     pub(super) fn own(&self, line: &Line<'_>) -> Option<(&'static str, &'static str)> {
         let is_restarted = !self.by.is_of_one_boot(&line.by);
         (self.by.node() == line.record.node).then_some(match is_restarted {
-            false => ("first", "later, without a restart between"),
+            false => ("first", "later in the same boot"),
             true => ("before a restart", "after it"),
         })
     }
 }
 
-/// A node's time as leader of one term, as its trace tells it.
+/// A node's time as leader of one term, according to its trace.
 #[derive(Clone, Debug)]
 pub(crate) struct Reign {
     pub(crate) term: Term,
     /// The leader's last entry when it was elected.
     pub(crate) elected_at: Position,
     pub(crate) by: Sighting,
-    /// Reads that an earlier reign confirmed may still be told.
+    /// Whether the node led earlier in this boot, so that it may still log reads that it confirmed
+    /// then.
     pub(crate) may_owe_reads: bool,
-    /// What it had applied when it was elected.
+    /// The leader's applied index when it was elected.
     pub(crate) applied: Index,
-    /// For how long it acted as a leader, even in a later term; [`u64::MAX`]: nothing tells of an end.
+    /// The time during which it acted as leader, even in a later term. It ends at [`u64::MAX`] if
+    /// no end is known.
     pub(crate) span: Span,
 }
 
-/// What one process of a node told, from its first to its last line.
+/// The first and the last line of one process of a node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Life {
     pub(crate) first_ns: u64,
@@ -98,19 +100,19 @@ pub(crate) struct Life {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Node {
-    /// The present boot's number; 0: none was told.
+    /// The number of the current boot, or 0 if none was logged.
     pub(crate) boot: u64,
-    /// How many boot lines there were.
+    /// The number of boot lines so far.
     pub(crate) boots: u64,
-    /// The latest term told, over all boots.
+    /// The latest term, across all boots.
     pub(crate) term: Told<Term>,
-    /// Term and vote as the trace last told that they are durable.
+    /// The term and vote that were last logged as durable.
     pub(crate) vote: Told<HardState>,
-    /// The commit index told in this boot.
+    /// The commit index in this boot.
     pub(crate) commit: Told<Index>,
     /// The last entry applied in this boot.
     pub(crate) applied: Told<Index>,
-    /// The last entry ever applied, over all boots.
+    /// The last entry ever applied, across all boots.
     pub(crate) applied_ever: Told<Index>,
     /// The last durable entry.
     pub(crate) durable: Told<Position>,
@@ -118,58 +120,62 @@ pub(crate) struct Node {
     pub(crate) snapshot: Told<Index>,
     pub(crate) log: Runs,
     pub(crate) membership: Membership,
-    /// It won the term that it is in, and has not given up.
+    /// Whether the node won its current term and has not stepped down.
     leads: bool,
-    /// Every membership in force while it led in this boot.
+    /// Every membership under which the node led in this boot.
     pub(crate) memberships_led: Vec<Membership>,
-    /// From here on: what all nodes of its number did, over all boots and disks.
+    /// This field and the following ones cover all nodes with this ID, across boots and replaced
+    /// disks.
     pub(crate) lives: Vec<Life>,
     pub(crate) reigns: Vec<Reign>,
-    /// When it stood for election, and for which term; `None`: it tried whether it could win.
+    /// The time and term of each campaign. The term is `None` for a pre-vote.
     pub(crate) stood: Vec<(u64, Option<Term>)>,
-    /// When it told of other members than before.
+    /// The time of each membership change, and the new membership.
     pub(crate) memberships: Vec<(u64, Membership)>,
 }
 
-/// Where a command first took effect. There are as many as clients had answers, so it is small.
+/// Where a command first took effect. It is kept small, because there is one for every command.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Effect {
     pub(crate) index: Index,
     place: Place,
     node: u32,
-    /// It was applied and refused: nothing changed.
+    /// Whether the state machine refused the command, so that nothing changed.
     pub(crate) is_refused: bool,
 }
 
 impl Effect {
-    /// Who told it. When is not kept: whatever contradicts it was told later.
+    /// The line that logged it. The time is not kept, because any line that contradicts it comes
+    /// later.
     pub(crate) fn by(&self) -> Sighting {
         Sighting::new((self.node.into(), 0), 0, self.place)
     }
 }
 
-/// All nodes and commands that anything was told of.
+/// All nodes and commands that the traces have mentioned.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Nodes {
     pub(crate) nodes: BTreeMap<NodeId, Node>,
     nobody: Node,
-    /// `None`: told as a repetition only; where it took effect nobody told.
+    /// `None` if a command was logged only as a duplicate, so that it is unknown where it took
+    /// effect.
     pub(crate) commands: HashMap<CommandId, Option<Effect>>,
 }
 
 impl Nodes {
-    /// What is known of a node; of one that said nothing yet, nothing.
+    /// The state of a node. It is empty if the node has logged nothing yet.
     pub(crate) fn get(&self, id: NodeId) -> &Node {
         self.nodes.get(&id).unwrap_or(&self.nobody)
     }
 
-    /// Whether a node's trace goes on beyond a moment. Only then did not happen what it does not tell of by then: a trace may end
-    /// earlier than others, as that of a run that goes on does.
+    /// Whether a node's trace continues after `at_ns`. Only then does the absence of an event prove
+    /// that it did not happen. One trace may end before the others, for example while a run is
+    /// still in progress.
     pub(crate) fn tells_beyond(&self, id: NodeId, at_ns: u64) -> bool {
         self.get(id).told_ns() > at_ns
     }
 
-    /// Every reign, with whose it was, in the order of time.
+    /// All leaderships with their nodes, in order of time.
     pub(crate) fn reigns(&self) -> Vec<(NodeId, &Reign)> {
         let nodes = self.nodes.iter();
         let own = nodes.flat_map(|(id, node)| node.reigns.iter().map(|reign| (*id, reign)));
@@ -178,7 +184,8 @@ impl Nodes {
         reigns
     }
 
-    /// A leader that was killed tells no end of its time, but its process has one.
+    /// Ends each leadership when its process exited, because a killed leader does not log that it
+    /// stopped leading.
     pub(crate) fn end_with(&mut self, processes: &[(u32, ProcessEvent)]) {
         let ends = |event: &&ProcessEvent| matches!(event.change, ProcessChange::Exited { .. });
         for event in processes.iter().map(|(_, event)| event).filter(ends) {
@@ -191,7 +198,8 @@ impl Nodes {
         }
     }
 
-    /// What nodes tell of who led and who stood for election is not known to the end.
+    /// Discards leaderships and campaigns. Use it if the traces do not cover them to the end of the
+    /// run.
     pub(crate) fn forget_elections(&mut self) {
         for node in self.nodes.values_mut() {
             (node.reigns, node.stood) = Default::default();
@@ -215,9 +223,9 @@ impl Nodes {
     }
 }
 
-/// Whether a node starts with an empty disk and no members: an operator started it to join a cluster, in
-/// place of the node that had its number. Whoever lost a disk without being told so starts with
-/// members, and has to remember.
+/// Whether a node boots with an empty disk and no membership. That means an operator started it to
+/// join the cluster, replacing the node that had its ID. A node that lost its disk by accident
+/// boots with a membership, and is still expected to have its data.
 pub(crate) fn joins(event: &Event) -> bool {
     let Event::Boot { hard_state, snapshot, last, membership, .. } = event else { return false };
     let is_empty = *hard_state == HardState::default() && snapshot.index == 0 && last.index == 0;
@@ -308,14 +316,14 @@ impl Node {
         self.lives.last().map_or(0, |life| life.last_ns)
     }
 
-    /// Its reign, where it leads the term that it is in.
+    /// The node's leadership, if it leads its current term.
     pub(crate) fn reign(&self) -> Option<&Reign> {
         self.reigns.last().filter(|_| self.leads)
     }
 
     fn take_boot(&mut self, record: &Record, by: Sighting) {
         if joins(&record.event) {
-            // What an earlier disk of this number knew was given up.
+            // The state on the replaced node's disk was discarded on purpose.
             let Node { boot, boots, membership, lives, reigns, stood, memberships, .. } =
                 take(self);
             let of_all = Node { lives, reigns, stood, memberships, ..Node::default() };
@@ -361,8 +369,8 @@ impl Node {
     }
 }
 
-/// What was told of each of many things that nodes must tell alike: the first to tell is remembered, all others are compared with
-/// it. What "alike" means is up to the check that asks.
+/// Values that all nodes must agree on, by key. The first logged value is kept, so that later ones
+/// can be compared with it. The check that owns the map does the comparison.
 #[derive(Debug)]
 pub(super) struct FirstTold<K, T> {
     known: HashMap<K, Told<T>>,
@@ -376,7 +384,8 @@ impl<K, T> Default for FirstTold<K, T> {
 }
 
 impl<K: Eq + Hash, T> FirstTold<K, T> {
-    /// What was told of a thing before this line; `None` if this line is the first to tell.
+    /// Returns the value that was logged for a key before this line. If there is none, stores `is`
+    /// and returns `None`.
     pub(super) fn before(&mut self, line: &Line<'_>, thing: K, is: T) -> Option<&mut Told<T>> {
         match self.known.entry(thing) {
             Entry::Vacant(vacant) => {
@@ -394,51 +403,52 @@ impl<K: Eq + Hash, T> FirstTold<K, T> {
         self.known.get(thing)
     }
 
-    /// How many things were told, and how many times a thing was told again.
+    /// The number of keys, and how many times a known key was logged again.
     pub(super) fn counts(&self) -> (u64, u64) {
         (self.known.len() as u64, self.compared)
     }
 }
 
-/// A node's log as far as its trace tells it: which terms its entries have.
+/// The terms of a node's log entries, as far as its trace shows them.
 ///
-/// A trace names the first and the last entry of a batch. Where both have the same term, so has
-/// everything between; where they have not, only the ends are known. That is enough for most
-/// questions about a log, and takes memory by terms, not by entries.
+/// A trace has the first and the last entry of each batch. If both have the same term, so do all
+/// entries between them. Otherwise only the ends are known. That answers most questions about a
+/// log, and needs memory for each term instead of each entry.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Runs {
-    /// Where what a snapshot left begins.
+    /// The last index of the snapshot that the log starts from.
     base: Index,
     last: Index,
-    /// The term of all entries from an index to the next one here; `None`: it is not known.
+    /// Each item gives the term of the entries from its index up to the next item, or `None` if it
+    /// is unknown.
     terms: Vec<(Index, Option<Term>)>,
 }
 
 impl Runs {
-    /// The last entry, or the base.
+    /// The last entry, or the base if the log is empty.
     pub(crate) fn last(&self) -> Position {
         Position { index: self.last, term: self.term_at(self.last).unwrap_or_default() }
     }
 
-    /// The term at an index, where that is known.
+    /// The term at an index, if it is known.
     pub(crate) fn term_at(&self, index: Index) -> Option<Term> {
         let next = self.terms.partition_point(|(first, _)| *first <= index);
         let term = next.checked_sub(1).map_or(Some(0), |at| self.terms[at].1);
         term.filter(|_| (self.base..=self.last).contains(&index))
     }
 
-    /// The log is what a snapshot left: nothing after this entry.
+    /// Replaces the log with a snapshot that ends at this entry.
     pub(crate) fn reset(&mut self, Position { index, term }: Position) {
         *self = Runs { base: index, last: index, terms: vec![(index, Some(term))] };
     }
 
-    /// A batch stands in the log; whatever stood there or later does not any more.
+    /// Appends a batch, replacing any entries at or after its first index.
     pub(crate) fn append(&mut self, first: Position, last: Position) {
         if last.index <= self.base || last.index < first.index {
             return;
         }
         self.cut(first.index);
-        // Something unknown may stand between the end and the batch.
+        // There may be unknown entries between the end of the log and the batch.
         self.push(first.index.saturating_sub(1), None);
         if first.term != last.term && first.index < last.index {
             self.push(first.index, Some(first.term));
@@ -447,20 +457,20 @@ impl Runs {
         self.push(last.index, Some(last.term));
     }
 
-    /// Entries from here on are gone.
+    /// Removes the entries from this index on.
     pub(crate) fn cut(&mut self, from: Index) {
         let from = from.max(self.base + 1);
         self.terms.truncate(self.terms.partition_point(|(first, _)| *first < from));
         self.last = self.last.min(from - 1);
     }
 
-    /// The log is known to end here. Where lines in between may be missing, nothing beyond `sure` is
-    /// taken for granted.
+    /// Records that the log ends at `last`. If that does not match the known log, lines are
+    /// missing, and the terms of entries after `sure` become unknown.
     pub(crate) fn ends(&mut self, last: Position, sure: Index) {
         if last.index <= self.base {
             self.reset(last);
         } else if self.term_at(last.index) == Some(last.term) {
-            // The same entry, therefore the same entries before it.
+            // By Log Matching, the entries before it are the same too.
             self.cut(last.index + 1);
         } else {
             self.cut(sure + 1);
@@ -468,7 +478,7 @@ impl Runs {
         }
     }
 
-    /// The entries up to here are of this term.
+    /// Extends the log up to index `to` with entries of this term.
     fn push(&mut self, to: Index, term: Option<Term>) {
         if to > self.last {
             if self.term_at(self.last) != term {
@@ -486,33 +496,33 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_leads_on_in_a_later_term_is_in_office_and_has_not_won_it() {
+    fn a_leader_that_keeps_its_role_in_a_later_term_has_not_won_that_term() {
         let mut nodes = Nodes::default();
-        let mut tell = |time_ns, (term, role), event| {
+        let mut log = |time_ns, (term, role), event| {
             let record = Record { node: 1, boot: 1, seq: 1, time_ns, term, role, event };
             let by = Line::new(&record, Place::default(), &nodes).by;
             nodes.take(&record, by);
             (nodes.get(1).reign().is_some(), nodes.reigns()[0].1.span)
         };
         let (votes, last, chain) = (vec![1], Position::default(), Chain::default());
-        let won = tell(1, (4, Role::Leader), Event::Leader { votes, last, chain });
+        let won = log(1, (4, Role::Leader), Event::Leader { votes, last, chain });
         assert_eq!(won, (true, (1, u64::MAX)));
-        let later = tell(5, (5, Role::Leader), Event::Term { old: 4 });
+        let later = log(5, (5, Role::Leader), Event::Term { old: 4 });
         assert_eq!(later, (false, (1, u64::MAX)));
-        assert_eq!(tell(9, (6, Role::Follower), Event::Term { old: 5 }), (false, (1, 9)));
+        assert_eq!(log(9, (6, Role::Follower), Event::Term { old: 5 }), (false, (1, 9)));
     }
 
     #[test]
     fn a_killed_leader_led_until_it_was_killed() {
         let mut nodes = Nodes::default();
-        let mut tell = |boot, time_ns, role, event| {
+        let mut log = |boot, time_ns, role, event| {
             let record = Record { node: 1, boot, seq: 1, time_ns, term: 4, role, event };
             let by = Line::new(&record, Place::default(), &nodes).by;
             nodes.take(&record, by);
         };
         let (last, chain) = (Position::default(), Chain::default());
-        tell(1, 1, Role::Leader, Event::Leader { votes: vec![1], last, chain });
-        tell(2, 9, Role::Follower, Event::Term { old: 4 });
+        log(1, 1, Role::Leader, Event::Leader { votes: vec![1], last, chain });
+        log(2, 9, Role::Follower, Event::Term { old: 4 });
         let changes = [ProcessChange::Started, exited(), ProcessChange::Started, exited()];
         let events = [0, 5, 8, 20].into_iter().zip(changes);
         let event = |(time_ns, change)| ProcessEvent { node: "n1".into(), time_ns, pid: 1, change };
@@ -535,7 +545,7 @@ mod tests {
     }
 
     #[test]
-    fn batches_of_one_term_are_known_and_others_at_their_ends() {
+    fn only_the_ends_of_a_batch_with_several_terms_are_known() {
         let mut runs = Runs::default();
         runs.append(at(1, 1), at(2, 1));
         runs.append(at(3, 1), at(6, 3));
@@ -547,7 +557,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_takes_the_rest_and_a_reset_everything() {
+    fn a_cut_removes_a_suffix_and_a_reset_everything() {
         let mut runs = Runs::default();
         runs.append(at(1, 1), at(4, 1));
         runs.append(at(5, 2), at(8, 2));
@@ -563,11 +573,11 @@ mod tests {
         runs.append(at(8, 2), at(10, 3));
         assert_eq!(terms(&runs, 10)[9..], [Some(2), Some(3)]);
         runs.append(at(2, 1), at(8, 1));
-        assert_eq!(runs.last(), at(10, 3), "what a snapshot covers changes nothing");
+        assert_eq!(runs.last(), at(10, 3), "a batch that a snapshot covers changes nothing");
     }
 
     #[test]
-    fn an_end_that_does_not_fit_leaves_only_what_is_sure() {
+    fn an_unexpected_last_entry_keeps_only_the_certain_terms() {
         let mut runs = Runs::default();
         runs.append(at(1, 1), at(6, 1));
         let mut shorter = runs.clone();

@@ -1,11 +1,12 @@
-//! Reads at an index (thesis 6.4): the leader has committed in its own term, a majority confirmed a
-//! heartbeat round that began after the read, and the state machine has got there.
+//! Checks ReadIndex reads (thesis 6.4). The leader must have committed an entry in its own term, a
+//! majority must confirm a heartbeat round that began after the read, and the state machine must
+//! have reached the read's index.
 //!
-//! A read also misses no commit of another leader. Let a leader of term T give a read its index, and let
-//! some node have told before of a committed entry of a later term. A majority had gone on to that term by
-//! then, so no majority can confirm a round of T that begins afterwards: whoever serves the read at an index
-//! before that entry answers from the past. Commits of T itself are the leader's own, and those of earlier
-//! terms are behind its first commit. Reads that a follower serves for its leader are not followed that far.
+//! A read must also not miss another leader's commit. Suppose the leader of term T assigns an index
+//! to a read after some node has logged a commit of a later term. A majority had moved to that term
+//! by then, so no majority can confirm a later round of T. A read served at an index before that
+//! entry is stale. Commits of T itself are the leader's own, and those of earlier terms precede its
+//! first commit. This rule is not checked for reads that a follower serves.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,12 +19,12 @@ use super::finding::{Draft, Findings, Sighting};
 use super::node::{Line, Told};
 use super::{Card, Check};
 
-/// Rounds of a node that reads may wait for at a time; older ones are forgotten.
+/// How many pending rounds are tracked for each node. Older ones are forgotten.
 const ROUNDS_MAX: usize = 64;
 
 #[derive(Debug, Default)]
 pub(crate) struct ReadIndex {
-    /// The committed entry of the latest term, and who told of it first.
+    /// The newest committed entry, and the first line that logged it.
     newest: Told<Position>,
     nodes: HashMap<NodeId, Reads>,
     reads: u64,
@@ -32,14 +33,16 @@ pub(crate) struct ReadIndex {
 /// The reads of a node in one boot.
 #[derive(Debug, Default)]
 struct Reads {
-    /// How many boot lines there had been: a boot's number begins again with an emptied disk.
+    /// The number of boot lines so far. The boot number would not do, because it starts again with
+    /// an empty disk.
     boots: u64,
-    /// Where they began, by round and index: the leader's term, and what was committed by then.
+    /// For each round and index at which reads began: the leader's term, and the newest commit at
+    /// that time.
     begun: BTreeMap<(u64, Index), (Told<Term>, Told<Position>)>,
     latest: Option<Latest>,
 }
 
-/// The highest round that reads were served at, and at which indexes.
+/// The highest round in which reads were served, and the range of their indexes.
 #[derive(Clone, Copy, Debug)]
 struct Latest {
     round: u64,
@@ -49,28 +52,35 @@ struct Latest {
 }
 
 impl Reads {
-    /// What was committed in a later term before the read began is before the read.
-    fn know_all(&self, line: &Line<'_>, round: u64, index: Index, found: &mut Findings) {
+    /// Checks that a read includes the entries that were committed in a later term before it began.
+    fn check_no_missed_commit(
+        &self,
+        line: &Line<'_>,
+        round: u64,
+        index: Index,
+        found: &mut Findings,
+    ) {
         let Some((term, newest)) = self.begun.get(&(round, index)) else { return };
         if newest.is.term <= term.is || newest.is.index <= index {
             return;
         }
-        let what = format!(
-            "served a read that began in term {} at index {index}; before it began, n{} had told that \
-             {}/{} is committed",
+        let detail = format!(
+            "served a read that began in term {} at index {index}, but before it began, n{} had \
+             logged entry {}/{} (index/term) as committed",
             term.is,
             newest.by.node(),
             newest.is.index,
             newest.is.term
         );
-        let headline = "A read was served at an index that another leader had already gone beyond.";
-        let draft = draft(line, "read-missed-commit", headline, &what, &[newest.by, term.by]);
+        let headline =
+            "A read was served at an index that another leader had already committed past.";
+        let draft = draft(line, "read-missed-commit", headline, &detail, &[newest.by, term.by]);
         found.add(draft.about(line.record.node));
     }
 
-    /// A read's place among the rounds: whoever waits for a later round arrived later, and the commit
-    /// index had not gone back since.
-    fn are_in_order(&mut self, line: &Line<'_>, round: u64, index: Index, found: &mut Findings) {
+    /// Checks that indexes grow with rounds. A read that waits for a later round arrived later, and
+    /// the commit index never decreases.
+    fn check_order(&mut self, line: &Line<'_>, round: u64, index: Index, found: &mut Findings) {
         if round == 0 {
             return;
         }
@@ -80,9 +90,9 @@ impl Reads {
             || round < latest.round && index > latest.low;
         if is_back {
             let (before, at) = (latest.round, latest.high);
-            let what = format!("read at {index} in round {round} and at {at} in round {before}");
+            let detail = format!("read at {index} in round {round} and at {at} in round {before}");
             let headline = "A later read was served at an earlier index.";
-            found.add(draft(line, "read-went-back", headline, &what, &[latest.by]));
+            found.add(draft(line, "read-went-back", headline, &detail, &[latest.by]));
         }
         if round > latest.round {
             *latest = fresh;
@@ -112,20 +122,22 @@ impl Check for ReadIndex {
                     self.newest = Told { is: *to, by: line.by };
                 }
             }
-            // A leader gives reads their index.
+            // The leader assigns an index to a read.
             Event::ReadBegun { round, index } => {
                 if let Some(latest) = reads.latest.filter(|latest| latest.round >= *round) {
-                    let what = format!(
-                        "let a read wait for heartbeat round {round}, when round {} was already answered",
+                    let detail = format!(
+                        "let a read wait for heartbeat round {round}, although round {} was \
+                         already answered",
                         latest.round
                     );
                     let headline = "A read relied on heartbeats that were sent before it arrived.";
-                    found.add(draft(line, "read-round-reused", headline, &what, &[latest.by]));
+                    found.add(draft(line, "read-round-reused", headline, &detail, &[latest.by]));
                 }
                 if reads.begun.len() == ROUNDS_MAX {
                     reads.begun.pop_first();
                 }
-                // Of reads that share both, the last one has the most to know of. At equal times nothing is certain.
+                // Of reads with the same round and index, the last one has the strictest
+                // requirement. Equal timestamps prove nothing.
                 if self.newest.by.at_ns < line.by.at_ns {
                     let term = Told { is: line.record.term, by: line.by };
                     reads.begun.insert((*round, *index), (term, self.newest));
@@ -133,27 +145,27 @@ impl Check for ReadIndex {
             }
             Event::Read { round, index, applied, confirmed } => {
                 self.reads += 1;
-                is_applied(line, *index, *applied, found);
-                is_confirmed(line, *round, *index, confirmed, found);
-                is_of_own_term(line, *round, *index, found);
-                reads.are_in_order(line, *round, *index, found);
-                reads.know_all(line, *round, *index, found);
+                check_applied(line, *index, *applied, found);
+                check_confirmed(line, *round, *index, confirmed, found);
+                check_own_term(line, *round, *index, found);
+                reads.check_order(line, *round, *index, found);
+                reads.check_no_missed_commit(line, *round, *index, found);
             }
             _ => {}
         }
     }
 }
 
-fn is_applied(line: &Line<'_>, index: Index, applied: Index, found: &mut Findings) {
+fn check_applied(line: &Line<'_>, index: Index, applied: Index, found: &mut Findings) {
     let applied = applied.min(line.node.applied.is);
     if index > applied {
-        let what = format!("read at index {index} having applied up to {applied}");
-        let headline = "A read was served before the state machine had got there.";
-        found.add(draft(line, "read-too-early", headline, &what, &[line.node.applied.by]));
+        let detail = format!("read at index {index}, but had applied only up to {applied}");
+        let headline = "A read was served before the state machine had reached its index.";
+        found.add(draft(line, "read-too-early", headline, &detail, &[line.node.applied.by]));
     }
 }
 
-fn is_confirmed(
+fn check_confirmed(
     line: &Line<'_>,
     round: u64,
     index: Index,
@@ -161,27 +173,28 @@ fn is_confirmed(
     found: &mut Findings,
 ) {
     let memberships = &line.node.memberships_led;
-    // The read may be told after the membership that it was confirmed under.
+    // The membership may have changed between the confirmation and this line.
     let is_by = |membership| is_quorum(membership, |id| confirmed.contains(&id));
     if round == 0 || memberships.is_empty() || memberships.iter().any(is_by) {
         return;
     }
     let confirmed: BTreeSet<NodeId> = confirmed.iter().copied().collect();
-    let what = format!(
-        "served a read at index {index} with round {round} confirmed by {}; voters were {}",
+    let detail = format!(
+        "served a read at index {index} with round {round} confirmed by {}; the voters were {}",
         list(&confirmed),
         voters(&line.node.membership)
     );
-    let headline = "A read was served without asking a majority whether the leader still leads.";
-    found.add(draft(line, "read-unconfirmed", headline, &what, &[]));
+    let headline = "A read was served before a majority had confirmed the leader.";
+    found.add(draft(line, "read-unconfirmed", headline, &detail, &[]));
 }
 
-/// A leader does not know what is committed before it has committed an entry of its own.
+/// Checks that a leader serves reads only after it has committed an entry of its own term. Until
+/// then it does not know the commit index.
 ///
-/// Reads of an earlier reign that were confirmed then may be told in this one, so where there was
-/// one and something of it was still to be applied, nothing is said. The same goes for a read that the
-/// leader before confirmed for this node while it followed: it has no round, and waited to be applied.
-fn is_of_own_term(line: &Line<'_>, round: u64, index: Index, found: &mut Findings) {
+/// There are two exceptions. If the node led earlier in this boot, it may only now log reads that
+/// it confirmed then. And a read that the previous leader confirmed while this node was a follower
+/// has no round, and may have been waiting for its index to be applied.
+fn check_own_term(line: &Line<'_>, round: u64, index: Index, found: &mut Findings) {
     let reign = line.node.reign().filter(|_| line.record.role == Role::Leader);
     let Some(reign) = reign else { return };
     let is_of_follower = round == 0 && index > reign.applied;
@@ -189,14 +202,21 @@ fn is_of_own_term(line: &Line<'_>, round: u64, index: Index, found: &mut Finding
     if index > elected_at || reign.may_owe_reads || is_of_follower {
         return;
     }
-    let what = format!(
-        "read at index {index}, an entry of an earlier term: it was elected at {elected_at}"
+    let detail = format!(
+        "read at index {index}, which is from an earlier term: its log ended at index \
+         {elected_at} when it was elected"
     );
-    let headline = "A new leader served a read before it had committed in its term.";
-    found.add(draft(line, "read-before-commit", headline, &what, &[reign.by]));
+    let headline = "A new leader served a read before it had committed an entry of its term.";
+    found.add(draft(line, "read-before-commit", headline, &detail, &[reign.by]));
 }
 
-fn draft(line: &Line<'_>, anomaly: &str, headline: &str, what: &str, before: &[Sighting]) -> Draft {
-    let explanation = format!("n{} in term {} {what}.", line.record.node, line.record.term);
+fn draft(
+    line: &Line<'_>,
+    anomaly: &str,
+    headline: &str,
+    detail: &str,
+    before: &[Sighting],
+) -> Draft {
+    let explanation = format!("n{} in term {} {detail}.", line.record.node, line.record.term);
     line.draft(anomaly, headline, explanation, before)
 }

@@ -1,4 +1,5 @@
-//! What nodes apply: the same entries with the same state, and nothing goes back.
+//! State machine invariants: all nodes apply the same entries and reach the same state, and terms
+//! and indexes never decrease.
 
 use whitewater_raft::event::Event;
 use whitewater_raft::{Chain, Index, Term};
@@ -7,17 +8,17 @@ use super::finding::Findings;
 use super::node::{FirstTold, Line, Node, joins};
 use super::{Card, Check};
 
-/// What a node has after applying an index.
+/// A node's state after it applied an index.
 #[derive(Clone, Copy, Debug)]
 struct Applied {
-    /// 0: not told.
+    /// 0 if it was not logged.
     term: Term,
     chain: Option<Chain>,
     state_hash: Option<Chain>,
 }
 
-/// State Machine Safety (paper section 5.4.3): at an index, every node applies the same entry, and has
-/// the same state afterwards.
+/// State Machine Safety (paper section 5.4.3): at each index, all nodes apply the same entry and
+/// reach the same state.
 #[derive(Debug, Default)]
 pub(crate) struct StateMachineSafety {
     states: FirstTold<Index, Applied>,
@@ -27,14 +28,15 @@ impl Check for StateMachineSafety {
     fn card(&self) -> Card {
         let (applied, again) = self.states.counts();
         let title = "every node applies the same entries and reaches the same state";
-        let idle = ["no applied index was told twice", "a run in which several nodes apply"];
+        let idle =
+            ["no applied index was logged twice", "a run in which several nodes apply entries"];
         Card::new("state-machine-safety", title)
             .unless(again > 0, idle)
             .of("{} applied indexes, {} of them compared", &[applied, again])
     }
 
     fn see(&mut self, line: &Line<'_>, found: &mut Findings) {
-        let Some((index, applied)) = told(&line.record.event) else { return };
+        let Some((index, applied)) = logged_state(&line.record.event) else { return };
         let Some(known) = self.states.before(line, index, applied) else { return };
         let Some(difference) = known.is.difference(&applied) else {
             known.is.complete(&applied);
@@ -44,15 +46,15 @@ impl Check for StateMachineSafety {
         let (anomaly, headline, explanation) = match known.own(line) {
             Some((first, then)) => (
                 "state-changed",
-                "One node told two different states of the same index.",
+                "One node logged two different states for the same index.",
                 format!(
-                    "Of what n{node} had after applying index {index} it told, {first} and {then}: \
-                     {difference}."
+                    "n{node} logged its state after index {index} twice, {first} and {then}, and \
+                     had {difference}."
                 ),
             ),
             None => (
                 "states-diverge",
-                "Two nodes that applied the same index are not in the same state.",
+                "Two nodes have different states after applying the same index.",
                 format!(
                     "After applying index {index}, n{} and n{node} have {difference}.",
                     known.by.node()
@@ -64,7 +66,7 @@ impl Check for StateMachineSafety {
 }
 
 impl Applied {
-    /// How two states differ, in words.
+    /// Describes how two states differ, if they do.
     fn difference(&self, other: &Applied) -> Option<String> {
         if self.term != 0 && other.term != 0 && self.term != other.term {
             return Some(format!("entries of terms {} and {} there", self.term, other.term));
@@ -89,7 +91,7 @@ impl Applied {
     }
 }
 
-fn told(event: &Event) -> Option<(Index, Applied)> {
+fn logged_state(event: &Event) -> Option<(Index, Applied)> {
     let (index, applied) = match event {
         Event::Boot { applied, state_hash, .. } => {
             (*applied, Applied { term: 0, chain: None, state_hash: Some(*state_hash) })
@@ -108,10 +110,10 @@ fn told(event: &Event) -> Option<(Index, Applied)> {
     (index > 0).then_some((index, Applied { chain, ..applied }))
 }
 
-/// What never goes back on a node: its term over all boots; within a boot, what it has committed
-/// and applied.
+/// A node's term never decreases, even across boots. Its commit index and applied index never
+/// decrease within a boot.
 ///
-/// Commit and applied index are not durable, so a boot begins again where its snapshot ends.
+/// The two indexes are not durable, so each boot starts again from the end of the node's snapshot.
 #[derive(Debug, Default)]
 pub(crate) struct Monotonic {
     lines: u64,
@@ -119,48 +121,55 @@ pub(crate) struct Monotonic {
 
 impl Check for Monotonic {
     fn card(&self) -> Card {
-        Card::new("monotonic", "terms, commit and applied indexes never go back")
+        Card::new("monotonic", "terms, commit indexes and applied indexes never decrease")
             .unless(self.lines > 0, ["no trace", "a run with traces"])
-            .of("{} lines in the order of each node", &[self.lines])
+            .of("{} trace lines checked", &[self.lines])
     }
 
     fn see(&mut self, line: &Line<'_>, found: &mut Findings) {
         self.lines += 1;
         let Line { record, node, .. } = *line;
-        let mut tell = |anomaly, headline, what, before| {
-            let explanation = format!("n{} {what}, in boot {}.", record.node, record.boot);
+        let mut report = |anomaly, headline, detail, before| {
+            let explanation = format!("n{} {detail}, in boot {}.", record.node, record.boot);
             found.add(line.draft(anomaly, headline, explanation, &[before]));
         };
         let Node { term, commit, applied, .. } = node;
         if record.term < term.is && !joins(&record.event) {
-            let what = format!("was in term {} and is in term {} now", term.is, record.term);
-            // Over a start it is what the disk forgot, which is another check's to name first.
+            let detail = format!("was in term {} and is in term {} now", term.is, record.term);
+            // Across a restart the cause is lost data, which `boot-equals-disk` reports with a
+            // higher priority.
             let (anomaly, headline) = match node.boot == record.boot {
-                true => ("term-went-back", "A node's term went back."),
-                false => ("term-lower-at-start", "A node started with a lower term than it had."),
+                true => ("term-went-back", "A node's term decreased."),
+                false => (
+                    "term-lower-at-start",
+                    "A node restarted with a lower term than it had before.",
+                ),
             };
-            tell(anomaly, headline, what, term.by);
+            report(anomaly, headline, detail, term.by);
         }
         if node.boot != record.boot {
             return;
         }
         match &record.event {
             Event::Commit { to, .. } if to.index < commit.is => {
-                let what = format!("had committed up to {} and now up to {}", commit.is, to.index);
-                tell("commit-went-back", "A node's commit index went back.", what, commit.by);
+                let detail =
+                    format!("had committed up to {} and now up to {}", commit.is, to.index);
+                report("commit-went-back", "A node's commit index decreased.", detail, commit.by);
             }
             Event::Apply { from, to, .. } => {
                 let (index, due) = (to.index, applied.is + 1);
                 if *from != due || index < *from {
-                    let what = format!("applied {from} to {index} when {due} was due");
+                    let detail = format!("applied {from} to {index} when {due} was next");
                     let headline = "A node did not apply its log in order.";
-                    tell("applied-out-of-order", headline, what, applied.by);
+                    report("applied-out-of-order", headline, detail, applied.by);
                 }
                 if index > commit.is {
-                    let what =
-                        format!("applied up to {index} having committed up to {}", commit.is);
-                    let headline = "A node applied what it did not know to be committed.";
-                    tell("applied-uncommitted", headline, what, commit.by);
+                    let detail = format!(
+                        "applied up to {index}, but had committed only up to {}",
+                        commit.is
+                    );
+                    let headline = "A node applied entries that it did not know to be committed.";
+                    report("applied-uncommitted", headline, detail, commit.by);
                 }
             }
             _ => {}

@@ -1,9 +1,10 @@
-//! Nodes wait for different times before they stand for election, so that few votes are split (5.2). A promise of the
-//! settings, so only judged where the plan makes it.
+//! Checks that election timeouts are randomized, which keeps split votes rare (paper section 5.2).
+//! This depends on the target's settings, so it is checked only if the plan guarantees it.
 //!
-//! A node that hears of nobody tries again and again, and waits for one timeout from one trial to the next. What ends
-//! within the first third of the promised range is early. Only waits count that nothing else ended within it, so that
-//! long ones are seen as often as short ones. A busy machine makes them longer, which breaks nothing.
+//! A node that hears from no leader starts one pre-vote after another, with one timeout between
+//! them. A wait is *early* if it ends within the first third of the guaranteed range. A wait counts
+//! only if nothing else interrupts that first third, so that short and long waits are equally
+//! likely to be counted. A busy machine makes waits longer, which cannot cause a violation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,41 +17,42 @@ use super::{Card, Check};
 use crate::numbers::MILLISECOND;
 use crate::promises::BAD_LUCK;
 
-/// The chance of an early wait is no more than this, however coarse the ticks and however fast the clock.
+/// An upper bound on the probability of an early wait, allowing for coarse ticks and fast clocks.
 const EARLY: f64 = 0.4;
 
 #[derive(Debug, Default)]
 pub(crate) struct ElectionTimeouts {
-    /// What lasts no longer is early; `None`: nothing is promised.
+    /// The longest wait that counts as early, or `None` if the target guarantees nothing.
     early_ns: Option<u64>,
     waits: BTreeMap<NodeId, Wait>,
     early: u32,
     late: u32,
-    /// Those who stood early, and the first time that one did.
+    /// The nodes that campaigned early, and the first early wait.
     nodes: BTreeSet<NodeId>,
     first: Option<[Sighting; 2]>,
 }
 
-/// What a node waits for since its last trial.
+/// A node's wait since its last pre-vote.
 #[derive(Clone, Copy, Debug)]
 struct Wait {
     from: Sighting,
-    /// The wait before was early, if nothing happens until then.
+    /// If set, the previous wait was early, and counts if nothing happens before this time.
     early_until_ns: Option<u64>,
 }
 
 impl ElectionTimeouts {
-    /// Nothing seen yet, of timeouts that are promised to lie anywhere between these.
+    /// `promised_ms` is the range over which the target guarantees to spread its timeouts.
     pub(crate) fn new(promised_ms: Option<(u64, u64)>) -> Self {
         let third = |(shortest, longest): (u64, u64)| shortest + (longest - shortest) / 3;
         Self { early_ns: promised_ms.map(|it| third(it) * MILLISECOND), ..Self::default() }
     }
 
-    /// A bound on the chance that so many waits or more are early (Chernoff), however many there were.
-    fn luck(&self) -> f64 {
+    /// The Chernoff bound on the probability that at least this many of the waits are early by
+    /// chance.
+    fn probability(&self) -> f64 {
         let all = f64::from(self.early + self.late);
         let early = f64::from(self.early) / all;
-        // Nothing is known of no waits.
+        // Without any waits, `early` is NaN.
         if early <= EARLY || all == 0.0 {
             return 1.0;
         }
@@ -64,14 +66,17 @@ impl ElectionTimeouts {
 impl Check for ElectionTimeouts {
     fn card(&self) -> Card {
         let all = u64::from(self.early + self.late);
-        let title = "nodes wait for different times before they stand for election";
+        let title = "election timeouts are randomized";
         let not_promised = [
-            "the target does not promise it",
-            "a target that promises different timeouts, such as the bundled server",
+            "the target does not guarantee this",
+            "a target that guarantees randomized timeouts, such as the bundled server",
         ];
         Card::new("election-timeouts", title)
             .unless(self.early_ns.is_some(), not_promised)
-            .unless(all > 0, ["no node tried twice in a row", "a run that cuts nodes off"])
+            .unless(
+                all > 0,
+                ["no node started two pre-votes in a row", "a run with network partitions"],
+            )
             .of("{} of {} waits were short", &[self.early.into(), all])
     }
 
@@ -96,15 +101,15 @@ impl Check for ElectionTimeouts {
     }
 
     fn end(&mut self, _nodes: &Nodes, found: &mut Findings) {
-        let Some(first) = self.first.filter(|_| self.luck() < BAD_LUCK) else { return };
+        let Some(first) = self.first.filter(|_| self.probability() < BAD_LUCK) else { return };
         let explanation = format!(
-            "Of {} times that a node waited for a leader and tried again, {} were within the first \
-             third of the timeouts that are promised. Candidates that wait alike stand at the same \
-             time, split the votes, and do so again.",
+            "Of {} waits between two pre-votes of a node, {} ended within the first third of the \
+             guaranteed timeout range. Candidates with equal timeouts campaign at the same time, \
+             and split the vote again and again.",
             self.early + self.late,
             self.early,
         );
-        let headline = "Nodes stand for election after nearly equal times.";
+        let headline = "Nodes have nearly equal election timeouts.";
         let draft = Draft::new("equal-timeouts", headline, explanation, &first);
         found.add(draft.and(self.nodes.iter().copied()));
     }
@@ -115,15 +120,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_more_short_waits_than_chance_allows_are_no_luck() {
-        let luck =
-            |early, late| ElectionTimeouts { early, late, ..ElectionTimeouts::new(None) }.luck();
+    fn only_an_improbable_number_of_short_waits_is_significant() {
+        let probability = |early, late| {
+            ElectionTimeouts { early, late, ..ElectionTimeouts::new(None) }.probability()
+        };
         for (early, late) in
             [(0, 0), (0, 9), (20, 0), (424, 739), (4_000, 6_000), (420_000, 580_000)]
         {
             let is_bad = early == 420_000;
-            assert_eq!(luck(early, late) < BAD_LUCK, is_bad, "{early} of {}", early + late);
+            assert_eq!(probability(early, late) < BAD_LUCK, is_bad, "{early} of {}", early + late);
         }
-        assert!(luck(23, 0) < BAD_LUCK && luck(90, 10) < BAD_LUCK);
+        assert!(probability(23, 0) < BAD_LUCK && probability(90, 10) < BAD_LUCK);
     }
 }

@@ -1,8 +1,8 @@
-//! Trace files, merged by time into one stream.
+//! Merges the trace files by time into one stream.
 //!
-//! Each file is read in batches of lines that are parsed in parallel, so that memory holds a few
-//! thousand lines, however long the files are. A node's own lines keep their order whatever their
-//! times say.
+//! Each file is read in batches of lines that are parsed in parallel, so only a few thousand lines
+//! are in memory however long the files are. A node's own lines keep their order, whatever their
+//! timestamps.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::BufRead;
@@ -16,19 +16,20 @@ use crate::error::{CheckError, without_place};
 use crate::file::{self, Plain};
 use crate::run_folder::{TRACES, traces};
 
-/// Lines parsed at a time: enough to keep all cores busy, few enough to be nothing in memory.
+/// The lines that are parsed at a time: enough to keep all cores busy, and few enough to need
+/// little memory.
 const BATCH_LINES: usize = 8_192;
 
-/// The longest line that is read. A trace line has a few hundred bytes.
+/// The maximum length of a line. A normal trace line has a few hundred bytes.
 const LINE_BYTES_MAX: u64 = 16 << 20;
 
-/// The trace files of a run, by name.
+/// The trace files of a run, ordered by name.
 pub(crate) struct TraceFiles {
     readers: Vec<Reader>,
 }
 
 impl TraceFiles {
-    /// Opens every `*.jsonl` in a run's `trace` folder. `None` where there is none.
+    /// Opens every `*.jsonl` file in a run's `trace` folder. Returns `None` if there are none.
     pub(crate) fn open(folder: &Path) -> Result<Option<TraceFiles>, CheckError> {
         let paths = traces(folder).map_err(CheckError::read(&folder.join(TRACES)))?;
         if paths.is_empty() {
@@ -39,7 +40,7 @@ impl TraceFiles {
         Ok(Some(TraceFiles { readers }))
     }
 
-    /// The files' paths, in the order of their numbers.
+    /// The paths of the files, indexed by file number.
     pub(crate) fn paths(&self) -> Vec<PathBuf> {
         self.readers.iter().map(|reader| reader.path.clone()).collect()
     }
@@ -71,8 +72,9 @@ struct Reader {
     input: Plain,
     lines_read: u32,
     parsed: VecDeque<(u32, Record)>,
-    /// A line that is no record: allowed at the end (killed while writing), and before a boot line (the
-    /// server ends such a line when it starts again).
+    /// The error for a line that could not be parsed. A node that is killed while writing leaves
+    /// such a line, so it is allowed at the end of the file and before a boot line (the server
+    /// terminates the line when it restarts).
     torn: Option<CheckError>,
     ended: bool,
 }
@@ -118,7 +120,7 @@ impl Reader {
                         file: self.path.display().to_string(),
                         line: number.into(),
                         column: error.column() as u64,
-                        message: format!("a trace line was expected: {}", without_place(&error)),
+                        message: format!("expected a trace line: {}", without_place(&error)),
                     });
                 }
             }
@@ -138,7 +140,7 @@ fn read_line(input: &mut impl BufRead, line: &mut Vec<u8>) -> std::io::Result<()
     Ok(())
 }
 
-/// Fetches lines again, as evidence: `trace/n1.jsonl:12: {...}`.
+/// Reads evidence lines again, and formats each as `trace/n1.jsonl:12: {...}`.
 pub(crate) fn fetch(
     paths: &[PathBuf],
     places: &BTreeSet<Place>,
@@ -165,7 +167,7 @@ pub(crate) fn fetch(
     Ok(texts)
 }
 
-/// A file's name within its run folder, the same whether it is compressed or not.
+/// A file's path within its run folder, without any compression suffix.
 fn short(path: &Path) -> String {
     let path = file::uncompressed(path);
     let name = path.file_name().unwrap_or_default().to_string_lossy();

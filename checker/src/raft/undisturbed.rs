@@ -1,15 +1,20 @@
-//! A leader in contact with a quorum is left in peace: no node that comes back from a partition or a pause
-//! deposes it (pre-vote, thesis 9.6; no vote within a leader's lease, 4.2.3). A promise of the settings,
-//! so only judged where the plan makes it.
+//! Checks that a node that returns from a partition or a pause does not depose a leader that is in
+//! contact with a quorum. Pre-vote (thesis 9.6) and refusing votes during a leader's lease (thesis
+//! 4.2.3) guarantee this. Both depend on the target's settings, so it is checked only if the plan
+//! guarantees it.
 //!
-//! What shows contact is the leader's own trace: a commit tells whose acknowledgements are new, a read who
-//! confirmed. A leader is in contact while a quorum showed that within a third of the shortest election
-//! timeout. An election into a higher term breaks the promise where it began, its trial included, while
-//! the leader had been in contact without a gap of another third since one such timeout before: any quorum
-//! that lets a candidate pass has a node in it that heard of the leader too lately. A machine that starves its
-//! processes leaves a gap in the leader's trace, or hands it answers that are old: an election that began while it
-//! held the run up, or shortly after, proves nothing ([`crate::starvation`]), unless it had no trial: no machine is to blame
-//! for that. Hand-overs are no disturbance. It is told when the leader steps down for it.
+//! The leader's own trace shows contact: a commit shows whose acknowledgements are new, and a read
+//! shows who confirmed it. Let T be the shortest election timeout. A leader is *in contact* if it
+//! has heard from a quorum within T/3. An election for a higher term is a violation if the leader
+//! had been in contact, with no gap longer than T/3, since T before the election or its pre-vote
+//! began. Any quorum that lets the candidate proceed then includes a node that heard from the
+//! leader too recently. The violation is reported when the leader steps down. Leadership transfers
+//! are exempt.
+//!
+//! An overloaded machine can leave gaps in the leader's trace or deliver old responses to it. So an
+//! election that began during a stall, or shortly after one, proves nothing (see
+//! [`crate::starvation`]). The exception is an election without a pre-vote, which no stall can
+//! explain.
 
 use std::collections::BTreeMap;
 
@@ -26,41 +31,41 @@ use crate::starvation::{Starvation, unproven};
 
 #[derive(Debug, Default)]
 pub(crate) struct Undisturbed {
-    /// The shortest election timeout; `None`: nothing is promised.
+    /// The shortest election timeout, or `None` if the target guarantees nothing.
     promised_ns: Option<u64>,
-    /// Without those whose time a rightful campaign ended.
+    /// The current leaders, except those that face a legitimate campaign.
     leaders: BTreeMap<NodeId, Leading>,
-    /// By node: the first trial in its present term.
-    trials: BTreeMap<NodeId, (Term, u64)>,
-    /// The highest term that anyone campaigned for.
+    /// Each node's first pre-vote in its current term.
+    pre_votes: BTreeMap<NodeId, (Term, u64)>,
+    /// The highest term that any node campaigned for.
     campaigned: Term,
     reigns: u64,
     starvation: Starvation,
-    /// The first leader that was deposed while the machine held the run up.
+    /// The first leader that was deposed during a stall of the machine.
     doubt: Option<Finding>,
 }
 
-/// A leader as far as its trace told.
+/// A leader's state according to its trace.
 #[derive(Clone, Debug)]
 struct Leading {
     term: Term,
-    /// By peer: the highest index it was told to have matched, and when it last showed anything new.
+    /// For each peer: its highest match index, and when the leader last heard from it.
     shown: BTreeMap<NodeId, (Index, u64)>,
-    /// Without a gap in contact since then.
+    /// The time since which contact has had no gap.
     steady_ns: u64,
     contact_ns: u64,
     rival: Option<Rival>,
 }
 
-/// The first campaign for a higher term, where it should not have come to that.
+/// The first campaign for a higher term that should not have happened.
 #[derive(Clone, Copy, Debug)]
 struct Rival {
     by: Sighting,
     term: Term,
-    /// How long before that the leader was last in contact with a quorum.
+    /// The time from the leader's last contact with a quorum to the campaign.
     contact_before_ns: u64,
-    /// It tried first whether it could win.
-    has_tried: bool,
+    /// Whether a pre-vote came first.
+    has_pre_vote: bool,
 }
 
 impl Undisturbed {
@@ -72,7 +77,8 @@ impl Undisturbed {
     fn elected(&mut self, record: &Record) {
         self.reigns += 1;
         self.leaders.remove(&record.node);
-        // Whoever is ahead already was there before this leader.
+        // If a node has already campaigned for a higher term, it did so before this leader was
+        // elected.
         if self.campaigned <= record.term {
             let (term, steady_ns, contact_ns) = (record.term, record.time_ns, record.time_ns);
             let leading =
@@ -81,7 +87,7 @@ impl Undisturbed {
         }
     }
 
-    /// Peers showed something: with whoever did so lately, that may be a quorum.
+    /// Records the peers that a leader heard from, and whether the recent ones form a quorum.
     fn contact(&mut self, record: &Record, membership: &Membership, promised_ns: u64) {
         let Some(leading) = self.leaders.get_mut(&record.node) else { return };
         let now_ns = record.time_ns;
@@ -116,11 +122,12 @@ impl Undisturbed {
 
     fn campaign(&mut self, line: &Line<'_>, transfer: bool, promised_ns: u64) {
         let (node, term, at_ns) = (line.record.node, line.record.term, line.record.time_ns);
-        let trial = self.trials.get(&node).filter(|(tried, _)| tried + 1 == term);
-        // Without a trial, the decision came before the vote was on disk: allow for that.
-        let began_ns = trial.map_or(at_ns.saturating_sub(2 * promised_ns), |(_, at_ns)| *at_ns);
+        let pre_vote = self.pre_votes.get(&node).filter(|(tried, _)| tried + 1 == term);
+        // Without a pre-vote, the node decided to campaign some time before its vote was on disk
+        // and logged.
+        let began_ns = pre_vote.map_or(at_ns.saturating_sub(2 * promised_ns), |(_, at_ns)| *at_ns);
         self.campaigned = self.campaigned.max(term);
-        let (by, has_tried) = (line.by, trial.is_some());
+        let (by, has_pre_vote) = (line.by, pre_vote.is_some());
         self.leaders.retain(|leader, leading| {
             if leading.term >= term || leading.rival.is_some() || *leader == node {
                 return true;
@@ -128,7 +135,7 @@ impl Undisturbed {
             let contact_before_ns = at_ns.saturating_sub(leading.contact_ns);
             let is_steady =
                 leading.steady_ns + promised_ns <= began_ns && contact_before_ns <= promised_ns / 3;
-            let rival = Rival { by, term, contact_before_ns, has_tried };
+            let rival = Rival { by, term, contact_before_ns, has_pre_vote };
             leading.rival = (is_steady && !transfer).then_some(rival);
             leading.rival.is_some()
         });
@@ -142,25 +149,25 @@ impl Undisturbed {
             return;
         }
         let explanation = format!(
-            "n{} led term {} and had heard from a quorum {:.0} ms before n{} began an election for \
-             term {}{}, and all the time before. {:.1} s later it stepped down ({cause}). Pre-vote \
-             and leases promise that it does not come to such an election.",
+            "n{} led term {} and was in continuous contact with a quorum. It had last heard from \
+             one {:.0} ms before n{} began an election for term {}{}. {:.1} s later it stepped \
+             down ({cause}). Pre-vote and leader leases should prevent such an election.",
             record.node,
             leading.term,
             rival.contact_before_ns as f64 / 1e6,
             rival.by.node(),
             rival.term,
-            if rival.has_tried { "" } else { " without a trial" },
+            if rival.has_pre_vote { "" } else { " without a pre-vote" },
             record.time_ns.saturating_sub(rival.by.at_ns) as f64 / 1e9,
         );
         let headline = "A leader in contact with a quorum was deposed by a node that was not.";
         let draft = line.draft("disturbed-leader", headline, explanation, &[rival.by]);
-        // Whoever was woken too late may have counted from an old moment, twice the timeout before at most.
+        // A node that was woken late may have started its timer up to two timeouts earlier.
         let counted_ns = rival.by.at_ns.saturating_sub(2 * self.promised_ns.unwrap_or(0));
         let starved = self.starvation.told((counted_ns, rival.by.at_ns));
-        match starved.filter(|_| rival.has_tried) {
-            Some(told) => {
-                let doubt = || unproven(draft.finding(&Texts::default()), &told);
+        match starved.filter(|_| rival.has_pre_vote) {
+            Some(stall) => {
+                let doubt = || unproven(draft.finding(&Texts::default()), &stall);
                 self.doubt.get_or_insert_with(doubt);
             }
             None => found.add(draft),
@@ -170,15 +177,15 @@ impl Undisturbed {
 
 impl Check for Undisturbed {
     fn card(&self) -> Card {
-        let title = "no leader in contact with a quorum is deposed by a node that comes back";
+        let title = "a returning node does not depose a leader that is in contact with a quorum";
         let not_promised = [
-            "the target does not promise it",
-            "a target that promises undisturbed leaders, such as the bundled server",
+            "the target does not guarantee this",
+            "a target that guarantees stable leadership, such as the bundled server",
         ];
         Card::new("undisturbed-leader", title)
             .unless(self.promised_ns.is_some(), not_promised)
-            .unless(self.reigns > 0, ["nobody led", "a run that elects a leader"])
-            .of("{} reigns", &[self.reigns])
+            .unless(self.reigns > 0, ["no leader was elected", "a run that elects a leader"])
+            .of("{} leaders elected", &[self.reigns])
     }
 
     fn see(&mut self, line: &Line<'_>, found: &mut Findings) {
@@ -190,9 +197,9 @@ impl Check for Undisturbed {
                 self.contact(record, &line.node.membership, promised_ns);
             }
             Event::Campaign { pre_vote: true, .. } => {
-                let trial = self.trials.entry(record.node).or_default();
-                if trial.0 != record.term {
-                    *trial = (record.term, record.time_ns);
+                let pre_vote = self.pre_votes.entry(record.node).or_default();
+                if pre_vote.0 != record.term {
+                    *pre_vote = (record.term, record.time_ns);
                 }
             }
             Event::Campaign { pre_vote: false, transfer } => {
@@ -201,7 +208,7 @@ impl Check for Undisturbed {
             Event::Stepdown { cause } => self.stepdown(line, cause, found),
             Event::Boot { .. } => {
                 self.leaders.remove(&record.node);
-                self.trials.remove(&record.node);
+                self.pre_votes.remove(&record.node);
             }
             _ => {}
         }

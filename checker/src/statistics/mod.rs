@@ -1,8 +1,8 @@
-//! Key figures of a run: counts, latencies, availability, outages, elections and failovers.
+//! Statistics of a run: counts, latencies, availability, outages, elections and failovers.
 //!
-//! Pure functions over a [`Recording`]. Figures describe; they never decide: a verdict comes from
-//! the checks alone. Every figure a reader could doubt has its definition on the field that holds
-//! it, and reports print that definition beside the number.
+//! These are pure functions of a [`Recording`]. They describe a run and never affect its verdict,
+//! which comes only from the checks. Each field documents how its figure is defined, and reports
+//! print that definition beside the number.
 
 mod recording;
 mod roles;
@@ -21,63 +21,68 @@ pub use situations::{NAMED as NAMED_SITUATIONS, Situations};
 use crate::fault::FaultRecord;
 use crate::spans::{between, length_ns, union, without};
 
-/// The figures of one run. Times are CLOCK_MONOTONIC nanoseconds.
+/// The statistics of one run. Times are CLOCK_MONOTONIC nanoseconds.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Statistics {
     /// Client operations by outcome.
     pub operations: Counts,
-    /// The same by function, in order of first use.
+    /// Client operations by function, in order of first use.
     pub functions: Vec<FunctionStatistics>,
-    /// The same by phase.
+    /// Client operations by phase.
     pub phases: Vec<PhaseStatistics>,
-    /// Distinct keys.
+    /// The number of distinct keys.
     pub keys: u64,
-    /// Distinct client processes. A client whose operation ended unknown goes on as a new process.
+    /// The number of distinct client processes. After an operation with an unknown outcome, a
+    /// client continues as a new process.
     pub processes: u64,
     /// Latency of ok operations.
     pub latency: Latency,
     /// Latency of ok operations that overlapped no fault.
     pub latency_without_fault: Latency,
-    /// Ok operations a second over the time under load.
+    /// Ok operations per second during the time under load.
     pub rate_per_s: f64,
-    /// Ok operations a second over the time under load in which no fault was in force; `None`: there was none.
+    /// Ok operations per second during the part of the time under load without an active fault, or
+    /// `None` if there was no such time.
     pub rate_without_fault_per_s: Option<f64>,
-    /// Share of the time under load that was served, 0 to 1; `None` without ok operations.
+    /// The share of the time under load during which clients were served, from 0 to 1. `None` if
+    /// there were no ok operations.
     ///
-    /// Time under load runs from the beginning of the warm-up (the first invocation, where phases are
-    /// not recorded) to the beginning of the final reads (the last completion). All of a gap between
-    /// two ok completions longer than [`AVAILABILITY_GAP_NS`] counts as not served.
+    /// The time under load runs from the start of the warm-up to the start of the final reads. If
+    /// phases were not recorded, it runs from the first invocation to the last completion. A gap
+    /// between two ok completions that is longer than [`AVAILABILITY_GAP_NS`] counts in full as
+    /// unavailable.
     pub availability: Option<f64>,
     /// The longest time under load without an ok completion.
     pub longest_outage: Option<Outage>,
     /// Elections won and lost.
     pub elections: Elections,
-    /// For each leader that was lost and replaced the time from the loss to the election of the next, nanoseconds.
+    /// For each leader that was replaced, the nanoseconds from its loss to the election of the next
+    /// leader.
     ///
-    /// A leader is lost when it is paused, goes down, steps down, or is cut off by a fault, whichever
-    /// comes first.
+    /// A leader is lost when it is paused, goes down, steps down or is partitioned by a fault,
+    /// whichever comes first.
     pub failovers_ns: Vec<u64>,
-    /// What each fault did to clients, as they began.
+    /// The effect of each fault on clients, in order of injection.
     pub faults: Vec<FaultStatistics>,
     /// Role, term and state of every node over time.
     pub nodes: Vec<NodeRoles>,
-    /// In which situations the cluster was.
+    /// The state coverage: the cluster states that the run reached.
     pub situations: Situations,
 }
 
 /// Operations by outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Took effect.
+    /// Operations that took effect.
     pub ok: u64,
-    /// Took no effect.
+    /// Operations that took no effect.
     pub fail: u64,
-    /// Nobody knows.
+    /// Operations with an unknown outcome.
     pub info: u64,
 }
 
 impl Counts {
-    /// All of them.
+    /// The number of operations with any outcome.
     pub fn total(&self) -> u64 {
         self.ok + self.fail + self.info
     }
@@ -95,51 +100,52 @@ impl Counts {
     }
 }
 
-/// The figures of one kind of operation.
+/// The statistics of one kind of operation.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct FunctionStatistics {
-    /// `read`, `write`, `cas`, ….
+    /// The function's name, such as `read`, `write` or `cas`.
     pub function: String,
-    /// By outcome.
+    /// Its operations by outcome.
     pub counts: Counts,
-    /// Of ok operations.
+    /// The latency of its ok operations.
     pub latency: Latency,
 }
 
-/// The figures of one phase.
+/// The statistics of one phase.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct PhaseStatistics {
-    /// `warm-up`, `faults`, ….
+    /// The phase's name, such as `warm-up` or `faults`.
     pub name: String,
-    /// Operations that began in it.
+    /// The operations that began in this phase.
     pub counts: Counts,
 }
 
-/// A fault, and what it did to clients.
+/// A fault and its effect on clients.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct FaultStatistics {
-    /// What was planned, done and seen.
+    /// The fault as it was planned, injected and observed.
     pub record: FaultRecord,
-    /// When it was in force, to the end of the recording where nobody saw it lifted; `None`: it never was.
+    /// When the fault was active, or `None` if it never was. If no healing was recorded, it lasts
+    /// to the end of the recording.
     pub in_force_ns: Option<(u64, u64)>,
-    /// The longest time between two ok completions that overlaps it.
+    /// The longest gap between two ok completions that overlaps the fault.
     pub longest_gap_ns: Option<u64>,
-    /// From its end to the next ok completion.
+    /// The time from healing to the next ok completion.
     pub first_ok_after_heal_ns: Option<u64>,
-    /// Elections won while it was in force or within a second after.
+    /// Elections won while the fault was active, or within a second after.
     pub elections_won: u64,
 }
 
-/// A fault with the beginning and the end of its time in force.
+/// A fault, with the start and the end of the time during which it was active.
 pub type InForce<'a> = (&'a FaultRecord, (u64, u64));
 
 impl Statistics {
-    /// Reads whatever files a run folder holds and computes its figures.
+    /// Computes the statistics of a run folder from whichever files it has.
     pub fn of_run(folder: &Path) -> io::Result<Statistics> {
         Ok(Statistics::of_recording(&Recording::read(folder)?))
     }
 
-    /// Computes the figures of a recording.
+    /// Computes the statistics of a recording.
     pub fn of_recording(recording: &Recording) -> Statistics {
         let nodes = roles::of_recording(recording);
         let reigns = reigns(&nodes);
@@ -173,17 +179,17 @@ impl Statistics {
         }
     }
 
-    /// The median time from losing a leader to electing the next, nanoseconds.
+    /// The median time from losing a leader to electing the next, in nanoseconds.
     pub fn median_failover_ns(&self) -> Option<u64> {
         percentile(&mut self.failovers_ns.clone(), 50)
     }
 
-    /// The faults that ever were in force.
+    /// The faults that were active at some time.
     pub fn in_force(&self) -> impl Iterator<Item = InForce<'_>> {
         self.faults.iter().filter_map(|fault| Some((&fault.record, fault.in_force_ns?)))
     }
 
-    /// How many faults were seen to have an effect.
+    /// The number of faults that had an observed effect.
     pub fn effective_faults(&self) -> usize {
         self.faults.iter().filter(|fault| fault.record.effective).count()
     }
@@ -243,7 +249,8 @@ fn of_fault(
     reigns: &[Reign],
     ok_times: &OkTimes,
 ) -> FaultStatistics {
-    /// An election that a fault set off may end after it; a longer allowance would count the next.
+    /// An election that a fault caused may finish after the fault. A longer allowance would count
+    /// elections that the next fault caused.
     const ELECTION_ALLOWANCE_NS: u64 = 1_000_000_000;
     let in_force_ns = fault.in_force(recording.last_ns);
     let elections_won = in_force_ns.map_or(0, |(from, to)| {
@@ -262,16 +269,16 @@ fn of_fault(
     }
 }
 
-/// Percentiles of a set of latencies, nanoseconds; all zero where there were none.
+/// Percentiles of a set of latencies, in nanoseconds. All are 0 if the set is empty.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Latency {
-    /// How many.
+    /// The number of latencies.
     pub count: u64,
     /// The median.
     pub p50_ns: u64,
     /// The 99th percentile.
     pub p99_ns: u64,
-    /// The longest.
+    /// The maximum.
     pub max_ns: u64,
 }
 
@@ -283,27 +290,29 @@ impl Latency {
     }
 }
 
-/// By the nearest-rank method: the smallest value that at least that share of all values does not exceed.
+/// The nearest-rank percentile: the smallest value that at least `percent` percent of the values do
+/// not exceed.
 pub fn percentile(values: &mut [u64], percent: usize) -> Option<u64> {
     let rank = (values.len() * percent).div_ceil(100).max(1);
     (rank <= values.len()).then(|| *values.select_nth_unstable(rank - 1).1)
 }
 
-/// A time without an ok completion.
+/// A period without an ok completion.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outage {
-    /// The last ok completion before it.
+    /// The time of the last ok completion before the outage.
     pub start_ns: u64,
-    /// The first ok completion after it.
+    /// The time of the first ok completion after the outage.
     pub end_ns: u64,
-    /// Faults in force during any part of it, by number.
+    /// The IDs of the faults that were active during any part of the outage.
     pub faults: Vec<u32>,
 }
 
-/// The times of ok completions, sorted, and the time under load.
+/// The sorted times of ok completions, and the time under load.
 struct OkTimes {
     times: Vec<u64>,
-    /// Within the time under load, its edges taken as completions.
+    /// The gaps between completions during the time under load, whose start and end count as
+    /// completions.
     gaps: Vec<(u64, u64)>,
     from_ns: u64,
     to_ns: u64,
@@ -339,7 +348,8 @@ impl OkTimes {
         self.times.get(self.times.partition_point(|time| *time < time_ns)).copied()
     }
 
-    /// Ok completions a second over the time under load that none of these stretches covers; `None`: they cover all of it.
+    /// Ok completions per second during the time under load outside `stretches`, or `None` if they
+    /// cover all of it.
     fn rate_outside(&self, stretches: Vec<(u64, u64)>) -> Option<f64> {
         let free = without([(self.from_ns, self.to_ns)], &union(stretches));
         let free_ns = length_ns(&free);
@@ -382,12 +392,12 @@ impl OkTimes {
     }
 }
 
-/// Elections of a run.
+/// The elections of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Elections {
     /// Terms that got a leader.
     pub won: u64,
-    /// Campaigns for a term that did not win it; from traces only.
+    /// Campaigns that did not win their term. This is known only from traces.
     pub failed: u64,
     /// The highest term seen.
     pub highest_term: u64,
@@ -416,17 +426,18 @@ fn failovers(recording: &Recording, reigns: &[Reign]) -> Vec<u64> {
         .collect()
 }
 
-/// When a leader was lost that was replaced at a moment; `None` where nothing tells.
+/// When a leader was lost, given that its successor was elected at `replaced_ns`. `None` if that is
+/// unknown.
 fn lost_at_ns(recording: &Recording, old: &Reign, replaced_ns: u64) -> Option<u64> {
-    // A fault explains the loss when it struck the leader in its reign and was still in force, or
-    // only just lifted, when the next one was elected.
+    // A fault explains the loss if it hit the node while it led, and was still active or only just
+    // healed when the successor was elected.
     const AFTERMATH_NS: u64 = 1_000_000_000;
     let own = recording.faults.iter().filter(|fault| fault.nodes.contains(&old.node));
     let mut own = own.filter_map(|fault| fault.in_force(recording.last_ns));
-    let struck = own.find(|(from, to)| {
+    let hit = own.find(|(from, to)| {
         (old.start_ns..=replaced_ns).contains(from) && to + AFTERMATH_NS >= replaced_ns
     });
-    old.lost_before(replaced_ns).into_iter().chain(struck.map(|(from, _)| from)).min()
+    old.lost_before(replaced_ns).into_iter().chain(hit.map(|(from, _)| from)).min()
 }
 
 #[cfg(test)]
@@ -461,7 +472,7 @@ mod tests {
         }
     }
 
-    /// One ok operation every 100 ms for 20 s, none from 5 s to 8 s, where a fault is in force.
+    /// One ok operation every 100 ms for 20 s, except from 5 s to 8 s because of a fault.
     fn recording() -> Recording {
         let times =
             (0..200u64).map(|step| step * S / 10).filter(|time| !(5 * S..8 * S).contains(time));
@@ -502,7 +513,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_recording_has_no_figures() {
+    fn an_empty_recording_has_no_statistics() {
         let statistics = Statistics::of_recording(&Recording::default());
         assert_eq!(statistics.operations.total(), 0);
         assert_eq!(statistics.availability, None);
@@ -526,7 +537,8 @@ mod tests {
 
     #[test]
     fn a_long_gap_counts_whole_and_a_short_one_not_at_all() {
-        // Tenths of a second: gaps of 0.4, 0.4, 0.8 and 0.4 s up to the end at 2 s.
+        // Times are in tenths of a second. The gaps up to the end at 2 s are 0.4, 0.4, 0.8 and 0.4
+        // s.
         let available = ok_times(&[4, 8, 16]).availability().unwrap();
         assert!((available - 0.6).abs() < 1e-9, "{available}");
     }
@@ -539,10 +551,10 @@ mod tests {
 
     #[test]
     fn a_rate_without_faults_leaves_their_time_and_their_completions_out() {
-        // Under load from 0 to 2 s; faults that overlap, and one that outlasts the load.
+        // The load lasts from 0 to 2 s. Two faults overlap, and one outlasts the load.
         let ok_times = ok_times(&[1, 2, 6, 12, 13, 19]);
         let faults = vec![(S / 2, S), (S * 7 / 10, S * 11 / 10), (S * 18 / 10, 3 * S)];
-        // 0.5 s with 2 and 0.7 s with 2.
+        // That leaves 0.5 s and 0.7 s without a fault, with 2 completions each.
         let rate = ok_times.rate_outside(faults).unwrap();
         assert!((rate - 4.0 / 1.2).abs() < 1e-9, "{rate}");
         assert_eq!(ok_times.rate_outside(vec![(0, 2 * S)]), None);
@@ -554,7 +566,7 @@ mod tests {
         assert!((ok_times(&[1, 2, 25]).rate_outside(Vec::new()).unwrap() - 1.0).abs() < 1e-9);
     }
 
-    /// `acted`: seconds.
+    /// `acted` is in seconds.
     fn reign(node: &str, term: u64, acted: &[(u64, u64)]) -> Reign {
         let acted: Vec<_> = acted.iter().map(|(from, to)| (from * S, to * S)).collect();
         Reign { node: node.to_owned(), term, start_ns: acted[0].0, acted }
@@ -570,13 +582,13 @@ mod tests {
     }
 
     #[test]
-    fn two_leaders_of_one_term_are_no_failover() {
+    fn two_leaders_of_one_term_are_not_a_failover() {
         let reigns = [reign("n1", 3, &[(1, 9)]), reign("n2", 3, &[(2, 9)])];
         assert!(failovers(&Recording::default(), &reigns).is_empty());
     }
 
     #[test]
-    fn a_loss_that_nobody_saw_has_no_length() {
+    fn an_unobserved_loss_has_no_failover_time() {
         let reigns = [reign("n1", 1, &[(1, 9)]), reign("n2", 2, &[(5, 9)])];
         assert!(failovers(&Recording::default(), &reigns).is_empty());
     }
@@ -592,6 +604,6 @@ mod tests {
         let faults = vec![fault(1, "kill", "n1", 4, 5), fault(2, "kill", "n1", 30, 32)];
         let recording = Recording { faults, last_ns: 40 * S, ..Recording::default() };
         let reigns = [reign("n1", 1, &[(1, 4), (6, 30)]), reign("n2", 2, &[(31, 40)])];
-        assert_eq!(failovers(&recording, &reigns), [S], "and nobody was elected at 6 s");
+        assert_eq!(failovers(&recording, &reigns), [S], "the restart at 6 s is not a failover");
     }
 }

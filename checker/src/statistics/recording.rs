@@ -1,8 +1,9 @@
-//! A run folder read leniently, in the compact form that figures and drawings need.
+//! Reads a run folder leniently, into the compact form that statistics and charts need.
 //!
-//! The checker's own reader is strict, because a verdict must not rest on a line it could not read.
-//! This one is for figures and pictures, which are wanted most when something went wrong: it skips
-//! what it cannot read, counts it, and says so in [`Recording::remarks`]. Values are not kept.
+//! The checker's own reader is strict, because a verdict must not depend on a line that could not
+//! be read. Statistics and charts are most useful when something went wrong, so this reader skips
+//! unreadable lines and reports them in [`Recording::remarks`]. It does not keep the values of
+//! operations.
 
 use std::collections::HashMap;
 use std::io;
@@ -26,37 +27,37 @@ pub enum Outcome {
     Ok,
     /// It took no effect.
     Fail,
-    /// Nobody knows.
+    /// Its outcome is unknown.
     Info,
 }
 
-/// One client operation. Names are indices into the recording's tables.
+/// One client operation. Names are stored as indices into the recording's tables.
 #[derive(Clone, Copy, Debug)]
 pub struct Operation {
     /// The client process.
     pub process: u64,
-    /// When it began, CLOCK_MONOTONIC nanoseconds.
+    /// When it was invoked, in CLOCK_MONOTONIC nanoseconds.
     pub invoked_at_ns: u64,
-    /// When its outcome was recorded; `None`: never.
+    /// When its outcome was recorded, or `None` if it never was.
     pub completed_at_ns: Option<u64>,
-    /// Into [`Recording::keys`].
+    /// An index into [`Recording::keys`].
     pub key: Option<u32>,
-    /// Into [`Recording::functions`].
+    /// An index into [`Recording::functions`].
     pub function: u16,
-    /// Into [`Recording::nodes`].
+    /// An index into [`Recording::nodes`].
     pub node: Option<u16>,
     /// How it ended.
     pub outcome: Outcome,
 }
 
 impl Operation {
-    /// How long it took, where it ended.
+    /// How long the operation took, if it completed.
     pub fn latency_ns(&self) -> Option<u64> {
         self.completed_at_ns.map(|end| end.saturating_sub(self.invoked_at_ns))
     }
 }
 
-/// Everything a run folder tells, as far as it could be read.
+/// The contents of a run folder, as far as they could be read.
 ///
 /// - `operations` is sorted by invocation.
 /// - `turns`, `polls` and `processes` are sorted by time.
@@ -68,11 +69,11 @@ pub struct Recording {
     pub functions: Vec<String>,
     /// Keys in order of first use.
     pub keys: Vec<String>,
-    /// Names of nodes: those that answered clients, then those known from elsewhere, sorted.
+    /// Node names: first those that answered clients, then the others in sorted order.
     pub nodes: Vec<String>,
-    /// Phases with their beginnings, CLOCK_MONOTONIC nanoseconds.
+    /// Each phase with its start time, in CLOCK_MONOTONIC nanoseconds.
     pub phases: Vec<(String, u64)>,
-    /// Faults by number, including those a cut-off run left unrecorded.
+    /// The faults, including any that an interrupted run injected but did not record.
     pub faults: Vec<FaultRecord>,
     /// Trace records at which a node's role or term changed.
     pub turns: Vec<Record>,
@@ -80,20 +81,21 @@ pub struct Recording {
     pub polls: Vec<StatusPoll>,
     /// Process starts and exits.
     pub processes: Vec<ProcessEvent>,
-    /// Whether roles are read off the nodes' logs, which say of a restarted leader that it leads until it says otherwise.
+    /// Whether roles are parsed from the nodes' logs. Such a log shows a restarted leader as
+    /// leading until it logs a new role.
     pub are_roles_logged: bool,
-    /// When the machine held the run up.
+    /// The times at which an overloaded machine stalled the run.
     pub starvation: Starvation,
-    /// The earliest time seen in the history.
+    /// The earliest time in the history.
     pub first_ns: u64,
-    /// The latest time seen anywhere.
+    /// The latest time in any file.
     pub last_ns: u64,
-    /// What was missing or could not be read, one remark each.
+    /// One remark for each thing that was missing or unreadable.
     pub remarks: Vec<String>,
 }
 
 impl Recording {
-    /// Reads what there is. Fails only when the folder itself cannot be listed.
+    /// Reads whichever files exist. Fails only if the folder itself cannot be listed.
     pub fn read(folder: &Path) -> io::Result<Recording> {
         folder.read_dir()?;
         let mut recording = Recording::default();
@@ -111,7 +113,7 @@ impl Recording {
         Ok(recording)
     }
 
-    /// What is known of a cluster without its clients, for a run that left no folder.
+    /// Builds a recording without client operations, for a run that has no folder.
     pub fn of_cluster(
         trace: &[Record],
         processes: &[ProcessEvent],
@@ -124,14 +126,15 @@ impl Recording {
         recording
     }
 
-    /// The name of an operation's node, where one is known.
+    /// The name of an operation's node, if it is known.
     pub fn node_of(&self, operation: &Operation) -> Option<&str> {
         operation.node.map(|index| self.nodes[usize::from(index)].as_str())
     }
 
     fn settle(&mut self) {
         self.operations.sort_by_key(|operation| operation.invoked_at_ns);
-        // As they began: those that were not planned have the highest numbers and come in between.
+        // Sort by start time, because unplanned faults have the highest IDs but may start at any
+        // time.
         self.faults
             .sort_by_key(|fault| (fault.started_at_ns.unwrap_or(fault.planned_at_ns), fault.id));
         self.turns.sort_by_key(|record| record.time_ns);
@@ -145,7 +148,8 @@ impl Recording {
         if self.first_ns == 0 {
             self.first_ns = times().min().unwrap_or_default();
         }
-        // Appended behind the nodes that answered clients: operations hold indices into this table.
+        // These go after the nodes that answered clients, because operations hold indices into this
+        // table.
         let mut others: Vec<String> = Vec::new();
         others.extend(self.turns.iter().map(|record| format!("n{}", record.node)));
         others.extend(self.polls.iter().map(|poll| poll.node.clone()));
@@ -180,7 +184,7 @@ impl Recording {
 /// Pairs invocations with their outcomes.
 #[derive(Default)]
 struct HistoryReader {
-    /// Takes each line as the strict reader does.
+    /// Parses each line the same way as the strict reader.
     chunk: Chunk,
     operations: Vec<Operation>,
     open: HashMap<u64, usize>,
@@ -189,16 +193,16 @@ struct HistoryReader {
 }
 
 impl HistoryReader {
-    /// False when the line could not be read.
+    /// Returns false if the line could not be read.
     fn line(&mut self, line: &[u8]) -> bool {
-        let told = self.chunk.nemesis.len();
+        let known_events = self.chunk.nemesis.len();
         if self.chunk.line(line).is_err() {
             return false;
         }
-        // Neither is kept.
+        // Statistics need neither of these.
         (self.chunk.values, self.chunk.commands) = Default::default();
         let event = self.chunk.events.pop();
-        let of_nemesis = self.chunk.nemesis.get(told).map(|(_, event)| event.time_ns);
+        let of_nemesis = self.chunk.nemesis.get(known_events).map(|(_, event)| event.time_ns);
         let time_ns = event.map(|event| event.time_ns).or(of_nemesis);
         let Some(time_ns) = time_ns.filter(|time_ns| *time_ns != NONE) else { return false };
         let (first, last) = self.times.unwrap_or((time_ns, time_ns));
@@ -258,7 +262,7 @@ impl HistoryReader {
     }
 }
 
-/// Whether a node's role or term may change here.
+/// Whether a node's role or term may change at this event.
 fn is_turn(event: &TraceEvent) -> bool {
     use TraceEvent::{Boot, Campaign, Leader, Stepdown, Term, Vote};
     matches!(
@@ -267,8 +271,9 @@ fn is_turn(event: &TraceEvent) -> bool {
     )
 }
 
-/// Whether a trace line is no turn, and names the term and role that the last one named, which are in `last`. Most lines are so, and
-/// comparing these bytes is much cheaper than reading the line.
+/// Whether a trace line can be skipped: its event cannot change the role, and its term and role
+/// equal those of the previous line, which `last` holds. That is true of most lines, and comparing
+/// bytes is much cheaper than parsing.
 fn is_repeated(line: &[u8], last: &mut Vec<u8>) -> bool {
     let span = memmem::find(line, b"\"term\":").zip(memmem::find(line, b"\"event\":\""));
     let Some((from, to)) = span.filter(|(from, to)| from < to) else { return false };
@@ -320,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn only_turns_are_kept_of_a_trace() {
+    fn only_role_and_term_changes_are_kept_from_a_trace() {
         let line = |seq: u64, role: &str, event: &str| {
             format!(
                 "{{\"node\":1,\"boot\":1,\"seq\":{seq},\"time_ns\":{seq},\"term\":2,\"role\":\"{role}\",{event}}}\n"

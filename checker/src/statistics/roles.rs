@@ -1,8 +1,8 @@
-//! What each node was over time: role and term, and whether it could act at all.
+//! Each node's role, term and process state over time.
 //!
-//! Taken from traces where there are any, otherwise from status polls, and cut by what the runner
-//! saw from outside: a node without a process is down, a stopped one is paused, and one that did not answer
-//! status requests is silent, whatever it was before.
+//! Roles come from traces if there are any, and otherwise from status polls. The runner's own
+//! observations take precedence: a node without a process is down, a stopped one is paused, and one
+//! that does not answer status requests is silent, whatever its last role was.
 
 use whitewater_raft::event::{Event, Record, Role};
 
@@ -11,49 +11,50 @@ use crate::fault::{FaultRecord, Scope};
 use crate::observation::{ProcessChange, times};
 use crate::spans::{common, union, without};
 
-/// Whether a node could act.
+/// Whether a node was able to act.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// Its process ran.
+    /// Its process was running.
     Running,
-    /// Its process was stopped (SIGSTOP) and kept its memory.
+    /// A fault had stopped its process (SIGSTOP). It kept its memory.
     Paused,
-    /// Somebody else than the run had stopped its process.
+    /// Something outside the run had stopped its process.
     Stopped,
-    /// It answered no status request, and nothing that was seen says why. Its role is the last one known.
+    /// It did not answer status requests, for no known reason. Its role is the last one known.
     Silent,
     /// It had no process.
     Down,
 }
 
-/// Status requests are sent every 75 ms and given up after 300 ms. A node that answers none for longer than this
-/// left two without an answer, which a busy machine seldom does. Some servers are asked more seldom.
+/// Status requests are sent every 75 ms and time out after 300 ms. A node that is silent for longer
+/// than this has missed at least two, which a busy machine rarely causes. Some servers are polled
+/// less often.
 const SILENT_NS: u64 = 1_000_000_000;
-/// So many usual times between two answers are a silence too.
+/// A silence must also last this many times the median interval between answers.
 const SILENT_GAPS: u64 = 3;
 
-/// A stretch of time in which a node's role, term and state did not change.
+/// A period in which a node's role, term and state did not change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Span {
-    /// Its beginning, CLOCK_MONOTONIC nanoseconds.
+    /// The start, in CLOCK_MONOTONIC nanoseconds.
     pub start_ns: u64,
-    /// Its end.
+    /// The end, in CLOCK_MONOTONIC nanoseconds.
     pub end_ns: u64,
-    /// The role the node had, or held when it was stopped.
+    /// The node's role, or its last role if it was not running.
     pub role: Role,
     /// The node's term.
     pub term: u64,
-    /// Whether it could act.
+    /// Whether the node was able to act.
     pub state: State,
 }
 
 /// One node over the whole run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeRoles {
-    /// The node, as `n1`.
+    /// The node's name, such as `n1`.
     pub node: String,
-    /// True: from its trace; false: from status polls, which see only what lasts longer than the
-    /// time between two polls.
+    /// Whether the roles come from the node's trace. Otherwise they come from status polls, which
+    /// miss anything shorter than the polling interval.
     pub from_trace: bool,
     /// Its spans, in order, without overlap.
     pub spans: Vec<Span>,
@@ -66,15 +67,16 @@ pub struct Reign {
     pub node: String,
     /// The term.
     pub term: u64,
-    /// When it began to lead.
+    /// When it became leader.
     pub start_ns: u64,
-    /// When it acted as a leader: not while it was paused or down. One that leads its own term again was not replaced, and
-    /// has several of these.
+    /// The periods in which it acted as leader, which exclude times when it was paused or down. A
+    /// leader that resumes its own term was not replaced, and has several periods.
     pub acted: Vec<(u64, u64)>,
 }
 
 impl Reign {
-    /// When it had last stopped to act by a moment, at which somebody else was elected; `None`: it still acted then.
+    /// When this leader last stopped acting before `at_ns`, the time of its successor's election.
+    /// `None` if it was still acting then.
     pub(super) fn lost_before(&self, at_ns: u64) -> Option<u64> {
         let last = self.acted.iter().rfind(|(from_ns, _)| *from_ns < at_ns)?;
         Some(last.1).filter(|lost_ns| *lost_ns <= at_ns)
@@ -88,7 +90,7 @@ pub(super) fn of_recording(recording: &Recording) -> Vec<NodeRoles> {
     names.iter().map(|name| of_node(recording, name)).collect()
 }
 
-/// Every (node, term) leadership, by term and then by time.
+/// Every leadership of a node in a term, ordered by term and then by time.
 pub fn reigns(nodes: &[NodeRoles]) -> Vec<Reign> {
     let mut found: Vec<Reign> = Vec::new();
     for NodeRoles { node, spans, .. } in nodes {
@@ -122,7 +124,7 @@ fn of_node(recording: &Recording, name: &str) -> NodeRoles {
         .collect();
     let from_trace = !turns.is_empty();
     let mut changes = if from_trace { turns } else { polled(recording, name) };
-    // A restarted node is a follower from the moment it runs, even before its first trace line.
+    // A restarted node is a follower as soon as it runs, even before its first trace line.
     let events = || recording.processes.iter().filter(|event| event.node == name);
     for event in events() {
         let term =
@@ -155,7 +157,8 @@ fn of_node(recording: &Recording, name: &str) -> NodeRoles {
     NodeRoles { node: name.to_owned(), from_trace, spans }
 }
 
-/// The role a node has after a trace record, whichever side of the change the record was taken on.
+/// A node's role after a trace record. The record's own role may be from before or after the
+/// change.
 fn role_after(record: &Record) -> Role {
     match record.event {
         Event::Boot { .. } | Event::Stepdown { .. } => match record.role {
@@ -181,7 +184,7 @@ fn polled(recording: &Recording, name: &str) -> Vec<(u64, Role, u64)> {
         .collect()
 }
 
-/// Spans between changes, equal neighbours joined.
+/// The spans between changes, with equal neighbours merged.
 fn joined(changes: &[(u64, Role, u64)], last_ns: u64) -> Vec<Span> {
     let mut spans: Vec<Span> = Vec::new();
     for (start_ns, role, term) in changes {
@@ -202,7 +205,7 @@ fn joined(changes: &[(u64, Role, u64)], last_ns: u64) -> Vec<Span> {
     spans
 }
 
-/// Gives the part of the spans within a time another state.
+/// Sets the state during `time`, splitting spans as needed.
 fn cut(spans: Vec<Span>, time: (u64, u64), state: State) -> Vec<Span> {
     let mut result = Vec::with_capacity(spans.len() + 2);
     for span in spans {
@@ -221,9 +224,9 @@ fn cut(spans: Vec<Span>, time: (u64, u64), state: State) -> Vec<Span> {
     result
 }
 
-/// The times in which a node answered no status request though they were sent: from its last answer to the next,
-/// or to the end of all answers, without those of which the reason is `known`. A run in which nobody was asked tells of no
-/// silence.
+/// The periods in which a node answered no status request, except those whose reason is `known`.
+/// Each runs from one of its answers to the next, or to the last answer of any node. A run without
+/// polls has no silences.
 fn silences(recording: &Recording, node: &str, known: &[(u64, u64)]) -> Vec<(u64, u64)> {
     let Some(asked_until) = recording.polls.iter().map(|poll| poll.time_ns).max() else {
         return Vec::new();
@@ -240,7 +243,8 @@ fn silences(recording: &Recording, node: &str, known: &[(u64, u64)]) -> Vec<(u64
     found
 }
 
-/// Whether somebody else stops the process, or that is over.
+/// `Some(true)` if something outside the run stops the process, and `Some(false)` if such a stop
+/// ends.
 fn stops(change: &ProcessChange) -> Option<bool> {
     use ProcessChange::{ContinuedFromOutside, Exited, Started, StoppedFromOutside};
     match change {
@@ -250,7 +254,7 @@ fn stops(change: &ProcessChange) -> Option<bool> {
     }
 }
 
-/// Whether the node has no process any more, or has one again.
+/// `Some(true)` if the node's process exits, and `Some(false)` if the node has a process again.
 fn ends(change: &ProcessChange) -> Option<bool> {
     match change {
         ProcessChange::Exited { .. } => Some(true),
@@ -287,7 +291,8 @@ mod tests {
         let reigns = reigns(&[node]);
         assert_eq!(reigns.len(), 1);
         assert_eq!(reigns[0].acted, [(20, 50), (60, 100)]);
-        // Whoever followed at 55 followed a leader that was lost at 50, and one who did at 90 was elected beside it.
+        // A successor elected at 55 replaces a leader that was lost at 50. At 90 the old leader is
+        // acting again.
         assert_eq!([55, 90].map(|at_ns| reigns[0].lost_before(at_ns)), [Some(50), None]);
     }
 
@@ -326,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn who_answers_nothing_is_silent_and_not_what_it_was() {
+    fn a_node_that_does_not_answer_is_silent_whatever_its_role() {
         let recording = recorded(&[]);
         let leader = [
             (0, 1_950, State::Running),
@@ -334,7 +339,7 @@ mod tests {
             (6_000, 10_000, State::Running),
         ];
         assert_eq!(states(&recording, "n1"), leader);
-        // The other one answered nothing from the fifth second to the end.
+        // The other node is silent from the fifth second to the end.
         let follower = [(0, 4_950, State::Running), (4_950, 10_000, State::Silent)];
         assert_eq!(states(&recording, "n2"), follower);
         let reign =
@@ -343,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silence_with_a_known_reason_is_called_by_it() {
+    fn a_silence_with_a_known_reason_gets_the_state_of_that_reason() {
         let stopped = recorded(&[
             (2_000, ProcessChange::StoppedFromOutside),
             (5_900, ProcessChange::ContinuedFromOutside),
@@ -359,7 +364,7 @@ mod tests {
         let killed = recorded(&[(2_000, ProcessChange::StoppedFromOutside), (3_000, exited)]);
         let seen = states(&killed, "n1");
         assert_eq!(seen[1..], [(2_000, 3_000, State::Stopped), (3_000, 10_000, State::Down)]);
-        // What the reason does not cover is a silence of its own.
+        // The time that the known reason does not cover is still a silence.
         let late = recorded(&[
             (2_000, ProcessChange::StoppedFromOutside),
             (3_000, ProcessChange::ContinuedFromOutside),
@@ -369,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_is_a_little_late_is_no_silence() {
+    fn an_answer_that_is_a_little_late_is_not_a_silence() {
         let recording = Recording {
             polls: polls("n1", (0..20).map(|it| it * 900), "leader"),
             last_ns: 17_100 * MILLISECOND,

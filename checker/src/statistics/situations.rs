@@ -1,8 +1,10 @@
-//! How thorough a run was: the situations that its cluster was in.
+//! State coverage: the distinct cluster states that a run reached, as a measure of how thorough it
+//! was.
 //!
-//! A situation is what all nodes were at one moment, whoever was which: their roles, whether their terms were the newest,
-//! and what was being done to them. A bug that takes a situation shows in no run that never met it; and where one more run
-//! meets nothing new, many more of the same kind will hardly find anything new.
+//! A cluster state describes all nodes at one instant, ignoring their identities: their roles,
+//! whether they are in the newest term, and the faults that affect them. A bug that needs a certain
+//! state cannot appear in a run that never reaches it. If another run reaches no new state, more
+//! runs of the same kind are unlikely to find anything new.
 
 use std::collections::BTreeSet;
 
@@ -11,19 +13,20 @@ use whitewater_raft::event::Role;
 use super::{FaultStatistics, InForce, NodeRoles, Span, State};
 use crate::fault::{FaultRecord, Scope};
 
-/// The situations of a run.
+/// The cluster states that a run reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Situations {
-    /// Each as a word with a letter for every node, sorted: the same in every run on so many nodes.
+    /// Each state as a sorted string with one letter for each node. Runs with the same number of
+    /// nodes can be compared.
     pub met: BTreeSet<String>,
-    /// Those of [`NAMED`] that came up.
+    /// The names of the states in [`NAMED`] that were reached.
     pub named: BTreeSet<String>,
 }
 
-/// A situation that is known to bring out bugs: in words, and how it is told.
+/// A cluster state that is known to expose bugs: its name, and a test for it.
 type Named = (&'static str, fn(&[Node]) -> bool);
 
-/// Those that reports ask for by name.
+/// The cluster states that reports list by name.
 pub const NAMED: [Named; 10] = [
     ("an election while a node was down", |all| elects(all) && any(all, |it| it.is(State::Down))),
     ("an election while a node was paused", |all| {
@@ -46,13 +49,14 @@ pub const NAMED: [Named; 10] = [
     ("no majority", |all| 2 * count(all, Node::is_away) >= all.len()),
 ];
 
-/// One node at one moment.
+/// One node at one instant.
 #[derive(Clone, Copy, Debug)]
 pub struct Node {
     role: Role,
     is_newest: bool,
     state: State,
-    /// A fault is in force that cuts it off, slows its links, or takes it out of the cluster.
+    /// These three say whether an active fault partitions the node, slows its links, or changes its
+    /// membership.
     is_cut: bool,
     is_slow: bool,
     is_changed: bool,
@@ -71,7 +75,8 @@ impl Node {
         !self.is(State::Running) || self.is_cut
     }
 
-    /// A letter for its role, small where its term is an old one, and a sign for each thing that is the matter with it.
+    /// A letter for the role, in lower case if the node's term is old, followed by a symbol for
+    /// each problem that it has.
     fn word(&self) -> String {
         let role = match self.role {
             Role::Follower => 'F',
@@ -107,7 +112,7 @@ fn elects(all: &[Node]) -> bool {
 }
 
 impl Situations {
-    /// Those of a run, by what its nodes were and what was done to them.
+    /// Computes the coverage of a run from its nodes' roles and its faults.
     pub(super) fn of(nodes: &[NodeRoles], faults: &[FaultStatistics]) -> Self {
         let of_node = |node: &NodeRoles| -> Vec<InForce<'_>> {
             let is_own = |it: &FaultRecord| it.effective && it.nodes.contains(&node.node);
@@ -127,7 +132,7 @@ impl Situations {
             });
             let newest = spans.clone().map(|span| span.term).max();
             let node = |(span, faults): (&Span, &Vec<InForce<'_>>)| {
-                let is_struck = |by: Scope| {
+                let is_affected = |by: Scope| {
                     let mut faults = faults.iter().filter(|(fault, _)| fault.scope() == by);
                     faults.any(|(_, span)| (span.0..span.1).contains(&at_ns))
                 };
@@ -135,9 +140,9 @@ impl Situations {
                     role: span.role,
                     is_newest: Some(span.term) == newest,
                     state: span.state,
-                    is_cut: is_struck(Scope::LinksCut),
-                    is_slow: is_struck(Scope::LinksDegraded),
-                    is_changed: is_struck(Scope::Members),
+                    is_cut: is_affected(Scope::LinksCut),
+                    is_slow: is_affected(Scope::LinksDegraded),
+                    is_changed: is_affected(Scope::Members),
                 }
             };
             found.meet(&spans.zip(&faults).map(node).collect::<Vec<Node>>());
@@ -148,7 +153,7 @@ impl Situations {
     fn meet(&mut self, all: &[Node]) {
         let mut words: Vec<String> = all.iter().map(Node::word).collect();
         words.sort_unstable();
-        // What came up is asked of every new situation, and of no other.
+        // A state that was reached before cannot add a name.
         if self.met.insert(words.concat()) {
             let named = NAMED.iter().filter(|(_, is)| is(all));
             self.named.extend(named.map(|(name, _)| (*name).to_owned()));
@@ -171,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_is_cut_off_and_replaced_is_several_situations_whoever_it_was() {
+    fn replacing_a_partitioned_leader_covers_the_same_states_for_any_node() {
         use Role::{Candidate, Follower, Leader};
         let run = |[old, new, third]: [&str; 3]| {
             let nodes = [
@@ -213,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn what_sleeps_or_is_down_does_not_act() {
+    fn paused_and_down_nodes_do_not_act() {
         use Role::{Candidate, Follower, Leader};
         let nodes = [
             node("n1", &[(0, 9, Leader, 1, State::Running), (9, 99, Leader, 1, State::Paused)]),

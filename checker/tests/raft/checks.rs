@@ -1,15 +1,15 @@
-//! Every check of Raft's promises, seen to fail on a trace that breaks one and to pass on one that does
-//! not.
+//! Tests that each Raft check fails on a trace that violates its invariant, and passes on one that
+//! does not.
 //!
-//! A trace here is a short script: one line an event. Each case changes one thing in a trace that is right, so that the
-//! check that fires is the one meant; [`script::found`] has how cases are written.
+//! Traces are written as short scripts. Each case changes one thing in a correct trace, so that the
+//! intended check fires. See [`script::found`] for the format of the cases.
 
 use serde_json::json;
 use whitewater_checker::analysis::CheckState;
 
 use super::script::{self, changed, check};
 
-/// Three nodes, an election, a few commands, a kill and a restart: nothing wrong.
+/// A correct trace with three nodes, an election, a few commands, a kill and a restart.
 pub(crate) const CLEAN: &str = "
     1 boot; 2 boot; 3 boot
     1 term 1; 1 vote 1; 1 campaign
@@ -42,11 +42,11 @@ pub(crate) const CLEAN: &str = "
 fn a_clean_trace_passes_every_check() {
     let verdicts = check(CLEAN);
     verdicts.none_fires();
-    let looked = "leader-per-term election-quorum vote-once election-restriction log-matching state-machine-safety monotonic \
+    let exercised = "leader-per-term election-quorum vote-once election-restriction log-matching state-machine-safety monotonic \
                   commit-immutable leader-completeness commit-rule durable-first boot-equals-disk read-index \
                   leader-append-only append-entries snapshot exactly-once";
-    for name in looked.split_whitespace() {
-        assert_ne!(verdicts.state(name), CheckState::NotExercised, "{name} looked at something");
+    for name in exercised.split_whitespace() {
+        assert_ne!(verdicts.state(name), CheckState::NotExercised, "{name} was not exercised");
     }
 }
 
@@ -65,22 +65,22 @@ fn two_leaders_of_a_term_are_found_by_traces_and_by_polls() {
 }
 
 #[test]
-fn every_check_finds_what_breaks_its_promise() {
+fn every_check_finds_violations_of_its_invariant() {
     script::found(CLEAN, FOUND);
 }
 
 const FOUND: &str = "
     1 leader 1,2 last 0/0 => 1 leader 1 last 0/0
-    only election-quorum minority-leader with the votes of n1; voters were n1, n2 and n3
+    only election-quorum minority-leader with the votes of n1; the voters were n1, n2 and n3
 
-    # A leader that was deposed and leads on, in the next one's term.
+    # A deposed leader keeps acting as leader in its successor's term.
     => 3 term 3; 1 term 3; 1 vote 3; 3 vote 3; 3 campaign; 3 leader 1,3 last 5/2; 2 term 3 leads; 2 append 6/3..6/3
-    finds leader-per-term two-leaders In term 3 n3 became leader, and 0.0 ms later n2 made an entry as leader
+    finds leader-per-term two-leaders In term 3 n3 became leader, and 0.0 ms later n2 appended an entry as leader
 
     => 3 term 3; 1 term 3; 1 vote 3; 3 vote 3; 3 campaign; 3 leader 1,3 last 5/2; 2 term 3; 3 append 6/3..6/3; 2 append 6/3..6/3
     none
 
-    # A second vote in a term, in one boot and over a restart.
+    # A second vote in a term, within one boot and across a restart.
     => 3 vote 1
     only vote-once double-vote n3 voted for n2 in term 2, and later
 
@@ -88,7 +88,7 @@ const FOUND: &str = "
     finds vote-once double-vote n3 voted for n2 in term 2
 
     3 vote 2 => 3 durable 4/1
-    only vote-once vote-never-given n2 counted the vote of n3 in term 2; the trace of n3 has no vote in that term
+    only vote-once vote-never-given n2 counted the vote of n3 in term 2, but the trace of n3 has no vote in that term
 
     # The voter was killed after its disk had the vote; its boot line shows it.
     3 vote 2 => 3 killed; 3 boot term 2 vote 2 last 4/1
@@ -109,28 +109,28 @@ const FOUND: &str = "
 
     # n1 keeps its entry of term 1 where the leader has one of term 2, and says that they match.
     1 truncate 5 from 6/1; 1 append 5/2..5/2; 1 durable 5/2; 1 ack 2 5; 1 commit 5/2 => 1 ack 2 5
-    finds log-matching unmatched-entry There n1 has an entry of term 1, and the leader one of term 2.
+    finds log-matching unmatched-entry But there n1 has an entry of term 1, and the leader has one of term 2.
 
     # n1 keeps its entry of term 1 at index 5 and takes the leader's next one.
     1 truncate 5 from 6/1; 1 append 5/2..5/2; 1 durable 5/2; 1 ack 2 5; 1 commit 5/2 => 2 append 6/2..6/2; 1 truncate 6 from 6/1; 1 append 6/2..6/2
-    finds log-matching unmatched-entry Before them, at index 5, it has an entry of term 1, and the leader one of term 2.
+    finds log-matching unmatched-entry Before them, at index 5, it has an entry of term 1, and the leader has one of term 2.
 
     3 ack 2 5 => 3 ack 2 9
-    finds log-matching unmatched-entry match up to index 9; the log of n2 ended at index 5.
+    finds log-matching unmatched-entry match up to index 9, but the log of n2 ended at index 5.
 
-    # A follower that removes what its leader has.
+    # A follower removes entries that its leader has.
     => 3 truncate 4 from 5/2
-    finds append-entries needless-truncate from index 4 on, where it had an entry of term 1; so has n2, the leader of term 2.
-    finds commit-immutable commit-removed n3 removed its log from index 4 on, having committed up to 4
+    finds append-entries needless-truncate from index 4 on, where it had an entry of term 1. n2, the leader of term 2, has the same entry.
+    finds commit-immutable commit-removed n3 removed its log from index 4 on, although it had committed up to 4
 
-    # Entries that are removed, and nothing takes their place.
+    # Entries are removed and not replaced.
     => 1 truncate 5 from 5/2; 1 term 3; 1 vote 3 last 5/2 own 4/1
-    finds append-entries removed-for-nothing n1 removed its log from index 5 to 5 and went into an election of term 3 without them
+    finds append-entries removed-for-nothing n1 removed its log from index 5 to 5 and took part in the election of term 3 without those entries
 
     => 1 term 3; 1 vote 3 last 5/2
     none
 
-    # It was killed before they could.
+    # The node was killed before it could replace them.
     => 1 append 6/2..6/2; 1 truncate 6 from 6/2; 1 killed; 1 boot term 2 last 6/2; 1 term 3; 1 vote 3 last 6/2
     none
 
@@ -146,10 +146,10 @@ const FOUND: &str = "
     2 snapshot 5/2 => 2 snapshot 5/2 state 3
     only state-machine-safety state-changed the same log, and states with hashes
 
-    # What goes back.
+    # Terms and indexes that decrease.
     1 boot term 1 vote 1 last 6/1 => 1 boot term 0 last 6/1
     finds monotonic term-lower-at-start n1 was in term 1 and is in term 0 now
-    finds boot-equals-disk disk-forgot it was in term 0, having been in 1
+    finds boot-equals-disk disk-forgot it was in term 0, although it had been in term 1
 
     => 1 term 0
     finds monotonic term-went-back and is in term 0 now
@@ -161,7 +161,7 @@ const FOUND: &str = "
     finds monotonic applied-out-of-order applied 4 to 4 when 6
 
     => 3 apply 5..5/2
-    finds monotonic applied-uncommitted applied up to 5 having
+    finds monotonic applied-uncommitted applied up to 5, but had committed only
 
     2 commit 4/1 => 2 commit 4/2
     finds commit-immutable commit-replaced At index 4 n1 committed an entry of term 1
@@ -172,31 +172,31 @@ const FOUND: &str = "
     1 killed => 1 commit 6/1 matched 1:6,2:6,3:0; 1 killed
     finds leader-completeness leader-lacks-commit index 6 of term 1 was committed
 
-    # The deposed leader learns of it when its successor already leads.
+    # The deposed leader learns of the commit when its successor already leads.
     2 leader 2,3 last 4/1 => 2 leader 2,3 last 4/1; 1 commit 6/1 matched 1:6,2:6,3:0
     finds leader-completeness leader-lacks-commit its log ended at index 4
 
     => 3 term 3; 3 truncate 5 from 5/2; 3 append 5/1..6/1; 3 vote 3; 3 leader 2,3 last 6/1
     finds leader-completeness leader-lacks-commit had an entry of term 1 there
 
-    # Commits against the rule.
+    # Commits that break the commit rule.
     2 commit 5/2 matched 1:0,2:5,3:5 => 2 commit 4/1 matched 1:0,2:5,3:5
-    finds commit-rule old-term-committed n2 committed index 4 of term 1 by counting, as leader of term 2
+    finds commit-rule old-term-committed n2 committed index 4 of term 1 by counting replicas, as leader of term 2
 
     2 commit 5/2 matched 1:0,2:5,3:5 => 2 commit 5/2 matched 1:0,2:5,3:4
-    only commit-rule minority-commit with matches n1 0, n2 5, n3 4; voters were n1, n2 and n3
+    only commit-rule minority-commit with match indexes n1 0, n2 5, n3 4; the voters were n1, n2 and n3
 
     2 durable 5/2 => 2 campaign
-    finds commit-rule undurable-commit n2 counted itself for index 5 and was durable only up to 4
+    finds commit-rule undurable-commit n2 counted itself for index 5, but its log was durable only up to 4
 
-    # What is acknowledged or applied before it is durable.
+    # Entries that are acknowledged or applied before they are durable.
     3 durable 5/2 => 3 campaign
-    only durable-first not-durable n3 acknowledged up to index 5 when its log was durable up to 4
+    only durable-first not-durable n3 acknowledged up to index 5 when its log was durable only up to 4
 
     => 3 append 6/2..6/2; 3 commit 6/2; 3 apply 5..6/2
-    only durable-first not-durable n3 applied up to index 6 when its log was durable up to 5
+    only durable-first not-durable n3 applied up to index 6 when its log was durable only up to 5
 
-    # A disk that forgets.
+    # A disk that loses data.
     1 boot term 1 vote 1 last 6/1 => 1 boot term 1 last 6/1
     finds boot-equals-disk disk-forgot its vote for n1 in term 1 was gone
 
@@ -204,15 +204,15 @@ const FOUND: &str = "
     finds boot-equals-disk disk-forgot its vote in term 1 was for n2, not for n1
 
     1 boot term 1 vote 1 last 6/1 => 1 boot term 1 vote 1 last 3/1
-    finds boot-equals-disk disk-forgot its log ended at index 3 of term 1, having applied
+    finds boot-equals-disk disk-forgot its log ended at index 3 of term 1, although it had applied
 
     1 boot term 1 vote 1 last 6/1 => 1 boot term 1 vote 1 last 5/1
-    finds boot-equals-disk disk-forgot having been durable up to index 6
+    finds boot-equals-disk disk-forgot although it had been durable up to index 6
 
     => 2 killed; 2 boot term 2 vote 2 last 5/2
-    only boot-equals-disk disk-forgot its snapshot ended at index 0, having been written up to 5
+    only boot-equals-disk disk-forgot its snapshot ended at index 0, although it had written one up to 5
 
-    # One that knows more than was told is right.
+    # A disk may hold more than the node had logged.
     1 boot term 1 vote 1 last 6/1 => 1 boot term 1 vote 1 last 9/1
     none
 
@@ -224,9 +224,9 @@ const FOUND: &str = "
     none
 
     => 1 append 6/2..8/2; 1 durable 8/2; 1 killed; 1 boot term 2 snapshot 7/2
-    finds boot-equals-disk disk-forgot having been durable up to index 8
+    finds boot-equals-disk disk-forgot although it had been durable up to index 8
 
-    # A later leader had cut the log, and the node did not live to tell.
+    # A later leader had truncated the log, and the node died before it logged that.
     1 boot term 1 vote 1 last 6/1 => 1 boot term 2 last 5/2
     none
 
@@ -236,27 +236,27 @@ const FOUND: &str = "
     => 2 killed; 2 boot term 2 vote 2 snapshot 5/2
     none
 
-    # Reads against the rule.
+    # Reads that break the ReadIndex rules.
     1 read 1 index 4 confirmed 1,3 => 1 read 1 index 4 confirmed 1
-    only read-index read-unconfirmed served a read at index 4 with round 1 confirmed by n1; voters were n1, n2 and n3
+    only read-index read-unconfirmed served a read at index 4 with round 1 confirmed by n1; the voters were n1, n2 and n3
 
     2 read 0 index 4 => 2 read 0 index 5
-    only read-index read-too-early read at index 5 having applied up to 4
+    only read-index read-too-early read at index 5, but had applied only up to 4
 
     2 append 5/2..5/2 => 2 append 5/2..5/2; 2 read 1 index 4 confirmed 2,3
-    only read-index read-before-commit n2 in term 2 read at index 4, an entry of an earlier term
+    only read-index read-before-commit n2 in term 2 read at index 4, which is from an earlier term
 
     1 read 1 index 4 confirmed 1,3 => 1 read 1 index 4 confirmed 1,3; 1 read 2 index 3 confirmed 1,3
     only read-index read-went-back read at 3 in round 2 and at 4 in round 1
 
     1 read 1 index 4 confirmed 1,3 => 1 read 1 index 4 confirmed 1,3; 1 begin-read 1 index 4
-    only read-index read-round-reused let a read wait for heartbeat round 1, when round 1 was already answered
+    only read-index read-round-reused let a read wait for heartbeat round 1, although round 1 was already answered
 
     # Reads share the round that begins after them.
     1 read 1 index 4 confirmed 1,3 => 1 begin-read 1 index 4; 1 read 1 index 4 confirmed 1,3; 1 begin-read 2 index 4
     none
 
-    # A read of an earlier reign may be told in the next.
+    # A read confirmed in an earlier term as leader may be logged in the next one.
     => 2 stepdown; 2 term 3; 2 vote 2; 2 campaign; 3 term 3; 3 vote 2; 2 leader 2,3 last 5/2; 2 read 9 index 5 confirmed 2,3
     none
 
@@ -270,32 +270,32 @@ const FOUND: &str = "
     only leader-append-only foreign-term n2 appended entries of terms 1 to 1
 
     2 snapshot 5/2 => 2 snapshot 6/2
-    only snapshot snapshot-ahead n2 wrote a snapshot up to index 6 having applied 5
+    only snapshot snapshot-ahead n2 wrote a snapshot up to index 6, but had applied only up to 5
 
     2 purge 5 => 2 purge 6
-    only snapshot purged-too-early n2 dropped its log up to 6, its snapshot covering 5
+    only snapshot purged-too-early n2 purged its log up to 6, but its snapshot covers only up to 5
 
     => 2 install 4/1
-    only snapshot snapshot-went-back n2 installed a snapshot up to index 4 having applied 5
+    only snapshot snapshot-went-back n2 installed a snapshot up to index 4, but had already applied up to 5
 
     => 3 install 5/2; 3 append 6/2..6/2; 3 durable 6/2
     none
 
     1 command 4 session 7 sequence 2 => 1 command 4 session 7 sequence 2 fresh
-    finds exactly-once applied-twice took effect at index 3 (told by n1) and again at index 4
+    finds exactly-once applied-twice took effect at index 3 (logged by n1) and again at index 4
 
     2 command 3 session 7 sequence 2 fresh => 2 command 3 session 7 sequence 2
-    only exactly-once nodes-disagree n2 took it for a repetition
+    only exactly-once nodes-disagree n2 ignored it as a duplicate
 ";
 
-/// What is told only by the state of a check.
+/// These cases assert only the state of a check.
 #[test]
-fn what_another_check_finds_is_not_found_twice() {
+fn a_violation_is_reported_only_by_the_right_check() {
     let with = |change: &str| check(&changed(CLEAN, change));
-    // A leader that was killed may have told of it in lines that are missing.
+    // A killed leader may have logged the entry in lines that are missing.
     let killed = with("3 ack 2 5 => 3 ack 2 9; 2 killed; 2 boot term 2 vote 2 last 5/2");
     assert_ne!(killed.state("log-matching"), CheckState::Broken);
-    // One that keeps and commits its own entry has a log that is not the leader's: that is another rule.
+    // A follower that keeps and commits its own entry violates Log Matching instead.
     let kept = with(
         "1 truncate 5 from 6/1; 1 append 5/2..5/2; 1 durable 5/2; 1 ack 2 5; 1 commit 5/2 => 1 ack 2 5; 1 commit 5/1",
     );
@@ -304,7 +304,7 @@ fn what_another_check_finds_is_not_found_twice() {
 }
 
 #[test]
-fn a_commit_that_a_follower_never_had_is_found_where_it_tells_on() {
+fn a_commit_that_a_follower_never_had_is_found_if_its_trace_continues() {
     let undurable = changed(CLEAN, "3 append 5/2..5/2; 3 durable 5/2; 3 ack 2 5 =>");
     check(&changed(&undurable, "=> 3 commit 4/1")).fires_only(
         "commit-rule",
@@ -313,15 +313,15 @@ fn a_commit_that_a_follower_never_had_is_found_where_it_tells_on() {
     );
 }
 
-/// n3 is started with an empty disk, in place of the n3 before, and gets the log again.
+/// n3 is replaced by a node with an empty disk, which receives the log again.
 #[test]
-fn a_node_that_was_replaced_owes_nothing_and_one_that_was_not_does() {
+fn only_a_replacement_node_may_start_with_an_empty_disk() {
     let again = "3 term 2; 3 append 1/1..5/2; 3 durable 5/2; 3 commit 5/2; 3 apply 1..5/2";
     let cases = "
         => 3 killed; 3 boot joins; AGAIN
         none
 
-        # What the one before it voted in this term is not its vote.
+        # The replaced node's vote in this term does not bind the new node.
         => 3 killed; 3 boot joins; AGAIN; 3 vote 1
         none
 
@@ -329,13 +329,13 @@ fn a_node_that_was_replaced_owes_nothing_and_one_that_was_not_does() {
         finds boot-equals-disk disk-forgot its log ended at index 0 of term 0
         finds monotonic term-lower-at-start n3 was in term 2 and is in term 0 now
 
-        # From then on it has to remember as everybody does.
+        # From then on it must keep its data like any other node.
         => 3 killed; 3 boot joins; AGAIN; 3 killed; 3 boot term 2 last 4/1
-        finds boot-equals-disk disk-forgot having applied up to 5";
+        finds boot-equals-disk disk-forgot although it had applied up to 5";
     script::found(CLEAN, &cases.replace("AGAIN", again));
 }
 
-/// The deposed leader serves a read with a round that it claims a majority confirmed.
+/// The deposed leader serves a read, and claims that a majority confirmed its round.
 #[test]
 fn a_read_that_misses_another_leaders_commit_is_found() {
     let alive = changed(CLEAN, "1 killed =>");
@@ -343,37 +343,38 @@ fn a_read_that_misses_another_leaders_commit_is_found() {
     let (begin, serve) = ("1 begin-read 2 index 4", "1 read 2 index 4 confirmed 1,3; 1 killed");
     let cases = format!(
         "{commit} => {commit}; {begin}; {serve}
-        only read-index read-missed-commit n1 in term 1 served a read that began in term 1 at index 4; before it began, n2 had told that 5/2 is committed
+        only read-index read-missed-commit n1 in term 1 served a read that began in term 1 at index 4, but before it began, n2 had logged entry 5/2 (index/term) as committed
 
-        # Whatever is committed after it began may be missing.
+        # The read may miss entries that are committed after it began.
         {commit} => {begin}; {commit}; {serve}
         none"
     );
     script::found(&alive, &cases);
 }
 
-/// Found by the simulator, seed 289.
+/// The simulator found this case with seed 289.
 #[test]
-fn a_read_that_the_old_leader_confirmed_may_be_told_by_the_new_one() {
+fn a_read_that_the_old_leader_confirmed_may_be_logged_by_the_new_one() {
     let late = changed(CLEAN, "2 apply 1..4/1; 2 read 0 index 4 => 2 apply 1..3/1");
-    let told = "2 append 5/2..5/2 => 2 append 5/2..5/2; 2 apply 4..4/1; 2 read 0 index 4";
-    check(&changed(&late, told)).none_fires();
+    let change = "2 append 5/2..5/2 => 2 append 5/2..5/2; 2 apply 4..4/1; 2 read 0 index 4";
+    check(&changed(&late, change)).none_fires();
 }
 
-/// A write that a later read lacks is lost where no trace has it take effect, and the read is stale where one has.
+/// If a later read misses a write, the traces decide the anomaly: a lost write if none shows it
+/// taking effect, and otherwise a stale read.
 #[test]
-fn traces_tell_a_lost_write_from_a_stale_read() {
-    let told = |sequence: u64| {
+fn traces_distinguish_a_lost_write_from_a_stale_read() {
+    let check = |sequence: u64| {
         let written = written(sequence, 5, [90, 91]);
         let read = |kind: &str, time_ns: u64| json!({"process": 2, "type": kind, "f": "read", "key": "k", "value": null, "time_ns": time_ns, "node": "n1"});
         let history = format!("{written}{}\n{}\n", read("invoke", 92), read("ok", 93));
         script::check_with(CLEAN, &[("history.jsonl", &history)])
     };
-    told(1).fires("linearizability", "stale-read", "has it take effect, at index");
-    told(3).fires("linearizability", "lost-write", "and no trace has it take effect");
+    check(1).fires("linearizability", "stale-read", "has it take effect, at index");
+    check(3).fires("linearizability", "lost-write", "and no trace has it take effect");
 }
 
-/// A write by the command of a session that the trace knows.
+/// A write whose command belongs to the session in the trace.
 fn written(sequence: u64, value: u64, times_ns: [u64; 2]) -> String {
     let event = |(kind, time_ns)| {
         let event = json!({
@@ -387,12 +388,12 @@ fn written(sequence: u64, value: u64, times_ns: [u64; 2]) -> String {
 
 #[test]
 fn a_command_that_was_acknowledged_and_never_applied_is_found() {
-    let told = |sequences: std::ops::RangeInclusive<u64>| {
+    let check = |sequences: std::ops::RangeInclusive<u64>| {
         let history = sequences.map(|it| written(it, it, [2 * it, 2 * it + 1])).collect::<String>();
         script::check_with(CLEAN, &[("history.jsonl", &history)])
     };
-    told(1..=2).none_fires();
-    let verdicts = told(1..=3);
+    check(1..=2).none_fires();
+    let verdicts = check(1..=3);
     verdicts.fires_only(
         "exactly-once",
         "acknowledged-not-applied",

@@ -1,4 +1,4 @@
-//! Trace files that are cut short, malformed or missing.
+//! Tests trace files that are truncated, malformed or missing.
 
 use std::path::Path;
 
@@ -13,7 +13,7 @@ const BOOT: &str = r#"{"node":1,"boot":1,"seq":1,"time_ns":1,"term":0,"role":"fo
 const PURGE: &str =
     r#"{"node":1,"boot":1,"seq":2,"time_ns":2,"term":0,"role":"follower","event":"purge","to":0}"#;
 
-/// The number of trace lines that were looked at, in a folder with this trace.
+/// Checks a folder with this trace, and returns the summary that counts its lines.
 fn lines(trace: &str) -> Result<String, CheckError> {
     let folder = tempfile::tempdir().unwrap();
     write(folder.path(), trace);
@@ -29,7 +29,7 @@ fn write(folder: &Path, trace: &str) {
 
 #[test]
 fn a_line_that_was_being_written_when_the_run_was_killed_is_left_out() {
-    let whole = "2 lines in the order of each node";
+    let whole = "2 trace lines checked";
     assert_eq!(lines(&format!("{BOOT}\n{PURGE}\n")).unwrap(), whole);
     assert_eq!(lines(&format!("{BOOT}\n{PURGE}\n{{\"node\":1,\"bo")).unwrap(), whole);
     assert_eq!(lines(&format!("{BOOT}\n{PURGE}")).unwrap(), whole, "only the line end is missing");
@@ -39,13 +39,13 @@ fn a_line_that_was_being_written_when_the_run_was_killed_is_left_out() {
 #[test]
 fn a_malformed_line_is_an_error_with_file_line_and_column() {
     let error = lines(&format!("{BOOT}\n{{\"node\":x}}\n{PURGE}\n")).unwrap_err().to_string();
-    assert!(error.contains("trace/n1.jsonl:2:9: a trace line was expected"), "{error}");
+    assert!(error.contains("trace/n1.jsonl:2:9: expected a trace line"), "{error}");
     let error = lines(&format!("{BOOT}\n{{\"cut\n{{\"cut again")).unwrap_err().to_string();
     assert!(error.contains("trace/n1.jsonl:2:"), "{error}");
 }
 
 #[test]
-fn without_a_trace_every_check_says_that_it_did_not_look() {
+fn without_a_trace_every_check_is_not_exercised() {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("status.jsonl"), "").unwrap();
     std::fs::write(folder.path().join("plan.json"), "{}").unwrap();
@@ -58,13 +58,14 @@ fn without_a_trace_every_check_says_that_it_did_not_look() {
 }
 
 #[test]
-fn an_empty_folder_is_no_run() {
+fn an_empty_folder_is_not_a_run() {
     let folder = tempfile::tempdir().unwrap();
     let error = check_run(folder.path(), &Options::default()).unwrap_err();
     assert!(matches!(error, CheckError::NothingToCheck { .. }), "{error}");
 }
 
-/// A trace may end earlier than others: that of a run that goes on, or a copy that was cut. What is missing breaks no rule.
+/// One trace may end before the others, if the run is in progress or the copy is truncated. Missing
+/// lines are not a violation.
 #[test]
 fn traces_that_end_anywhere_break_no_rule() {
     let records = script::records(CLEAN);
@@ -79,7 +80,7 @@ fn traces_that_end_anywhere_break_no_rule() {
     };
     let history = format!("{}\n{}\n", event("invoke", 1), event("ok", answered_ns));
     for last in &records {
-        // This node's trace ends here, or those of all others do.
+        // Cut either this node's trace here, or the traces of all other nodes.
         for is_own in [true, false] {
             let is_cut =
                 |it: &Record| (it.node == last.node) == is_own && it.time_ns > last.time_ns;

@@ -1,8 +1,9 @@
-//! Whom a finding names: the voter set that lacked a majority, and the one node that contradicts itself.
+//! Tests that findings name the right nodes: the voter set that lacked a majority, or the one node
+//! that contradicts itself.
 
 use super::script::{changed, found};
 
-/// One election of three nodes, a commit, and then a joint membership that n1 brings in.
+/// Three nodes elect n1, which commits an entry and then starts a joint membership.
 const JOINT: &str = "
     1 boot; 2 boot; 3 boot
     1 term 1; 1 vote 1; 1 campaign
@@ -25,7 +26,7 @@ fn a_finding_names_the_voter_set_that_lacked_a_majority() {
         => 1 commit 2/1 matched 1:2,2:1,3:0,4:2,5:0
         only commit-rule minority-commit ; of the old voters n1, n2 and n3 only n1.
 
-        # n1 and n4 did not tell of such a vote, which is another check's finding.
+        # n1 and n4 logged no such vote, which another check reports.
         => 4 boot; 2 term 2; 2 vote 2; 2 campaign; 2 leader 2,3,4 last 2/1
         finds election-quorum minority-leader ; of the new voters n1, n4 and n5 only n4. Another candidate
 
@@ -41,22 +42,22 @@ fn a_node_that_contradicts_itself_is_not_called_two_nodes() {
         none
 
         => 2 killed; 2 boot term 1 vote 1 last 2/1 chain 7
-        finds log-matching logs-diverge on n1 and chain
+        finds log-matching logs-diverge on n1 and 0000000000000007 on n2
 
         => APPLIED; 2 apply 1..1/1
         none
 
         => APPLIED; 2 apply 1..1/1 state 9
-        only state-machine-safety state-changed Of what n2 had after applying index 1 it told, before a restart and after it: the same log";
+        only state-machine-safety state-changed n2 logged its state after index 1 twice, before a restart and after it, and had the same log";
     let applied =
         "2 commit 1/1; 2 apply 1..1/1; 2 killed; 2 boot term 1 vote 1 last 2/1; 2 commit 1/1";
     found(JOINT, &cases.replace("APPLIED", applied));
     let of_one = "
         => 2 killed; 2 boot term 1 vote 1 last 2/1 chain 7
-        finds log-matching log-changed before a restart, and after it, the chain was
+        finds log-matching log-changed before a restart, and 0000000000000007 after it
 
         => 2 durable 2/1 chain 7
-        finds log-matching log-changed first, and later, without a restart between,";
+        finds log-matching log-changed first, and 0000000000000007 later in the same boot";
     let one = changed(&changed(JOINT, "1 append 2/1..2/1 =>"), "1 durable 2/1 =>");
     found(&one, of_one);
 }

@@ -1,4 +1,4 @@
-//! The checks of Raft's promises, through the library's entry points.
+//! Tests the checks of Raft's invariants through the library's public functions.
 
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 

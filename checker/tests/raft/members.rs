@@ -1,10 +1,10 @@
-//! Who may be voted for, and who the members are.
+//! Tests that nodes agree on the membership, and vote only for candidates.
 
 use whitewater_checker::analysis::CheckState;
 
 use super::script::{check, found};
 
-/// A leader brings in a fourth node; everyone commits that.
+/// A leader adds a fourth node, and the other three commit the change.
 const MEMBERS: &str = "
     1 boot; 2 boot; 3 boot
     1 term 1; 1 vote 1; 1 campaign
@@ -37,7 +37,7 @@ fn members_that_differ_at_a_committed_index_are_found() {
         3 config 3 1,2,3,4 => 3 campaign
         only members-agree members-differ At index 3
 
-        # What a snapshot brings; its words may come before or after those of its state.
+        # A membership from a snapshot may be logged before or after the snapshot itself.
         => START; 4 install 3/1; 4 config 3 1,2,3,4; TAIL
         none
 
@@ -47,7 +47,7 @@ fn members_that_differ_at_a_committed_index_are_found() {
         => START; 4 install 3/1; 4 config 3 1,2,4; TAIL
         only members-agree members-differ for n1 and n1, n2 and n4 for n4
 
-        # What a disk brings.
+        # A membership that is loaded from disk.
         => 3 killed; 3 boot term 1 vote 1 last 3/1 voters 1,2,3; 3 commit 3/1
         only members-agree members-differ for n1 and n1, n2 and n3 for n3";
     let tail = "1 append 4/1..4/1; 2 append 4/1..4/1; 2 durable 4/1; 4 append 4/1..4/1; 4 durable 4/1; 1 durable 4/1; \
@@ -55,7 +55,7 @@ fn members_that_differ_at_a_committed_index_are_found() {
     found(MEMBERS, &cases.replace("START", "4 boot joins; 4 term 1").replace("TAIL", tail));
 }
 
-/// What was never committed may differ: a later leader's entry took the place of the change.
+/// Uncommitted memberships may differ. Here a later leader's entry replaces the change.
 #[test]
 fn members_that_were_never_committed_are_not_compared() {
     let undone = "
@@ -78,16 +78,16 @@ fn a_vote_for_a_node_that_did_not_campaign_is_found() {
     assert_eq!(check(MEMBERS).state("vote-for-candidate"), CheckState::Holds);
     let cases = "
         => 3 term 2; 3 vote 2; 2 term 3
-        only vote-for-candidate vote-without-campaign n3 voted for n2 in term 2; the trace of n2 goes past that and has no campaign in that term
+        only vote-for-candidate vote-without-campaign n3 voted for n2 in term 2, but the trace of n2 continues past that point and has no campaign in that term
 
-        # It is still in an earlier term, and told something after the vote.
+        # The candidate is still in an earlier term, and logged something after the vote.
         => 3 term 2; 3 vote 2; 2 append 4/1..4/1
         only vote-for-candidate vote-without-campaign n3 voted
 
         => 3 term 2; 3 vote 2; 2 term 2; 2 vote 2; 2 campaign
         none
 
-        # The candidate's last lines may be missing: it tells nothing more, was started in that term, or has no trace.
+        # The candidate's last lines may be missing: it logs nothing more, was started in that term, or has no trace.
         => 3 term 2; 3 vote 2
         none
 

@@ -1,4 +1,4 @@
-//! What status polls alone show, without a trace.
+//! Tests the checks that work on status polls alone, without a trace.
 
 use super::script;
 
@@ -24,9 +24,9 @@ fn every_raft_group_has_leaders_of_its_own() {
     one.fires_only("leader-per-term", "two-leaders", "In term 7 of group orders");
 }
 
-/// A server may read its role and its term one after the other, while another node is elected or it is itself.
+/// A server may read its role and its term separately, while it or another node is being elected.
 #[test]
-fn a_poll_that_joins_the_role_of_one_term_and_another_term_is_no_leader() {
+fn a_poll_that_mixes_the_role_and_term_of_two_terms_is_not_a_claim() {
     let check = |others: &[(u64, &str)]| {
         let led = script::poll("n2", 7, "leader").repeat(2);
         let others = others.iter().map(|(term, role)| script::poll("n1", *term, role));
@@ -44,7 +44,7 @@ fn a_poll_that_joins_the_role_of_one_term_and_another_term_is_no_leader() {
 }
 
 #[test]
-fn a_leader_that_goes_on_in_a_later_term_leads_it() {
+fn a_node_that_stays_leader_in_a_later_term_claims_that_term() {
     let at = |time_ns: u64, term| {
         let poll = script::poll("n1", term, "leader");
         poll.replace("\"time_ns\":1000000", &format!("\"time_ns\":{time_ns}"))

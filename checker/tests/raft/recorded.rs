@@ -1,4 +1,4 @@
-//! A run in memory is judged as its folder is.
+//! Tests that a run in memory gives the same results as its run folder.
 
 use whitewater_checker::observation::StatusPoll;
 use whitewater_checker::{Options, Recorded, Verdict, check_recorded};

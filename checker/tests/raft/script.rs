@@ -1,33 +1,34 @@
-//! Traces from short scripts, and what the checker says about them.
+//! Builds traces from short scripts, and checks them.
 //!
-//! Events stand one a line or have `;` between them: `NODE EVENT …`, with entries written `index/term`. Boots, terms and
-//! roles follow from what was before; chains and state hashes follow from the log, unless an event says otherwise. They are
-//! a microsecond apart; `at N` sets the clock to so many milliseconds.
+//! Events have the form `NODE EVENT …`, and are separated by newlines or `;`. Log entries are
+//! written `index/term`. Boots, terms and roles follow from the earlier events. Chain hashes and
+//! state hashes follow from the log, unless an event overrides them. Events are one microsecond
+//! apart, and `at N` sets the clock to N milliseconds.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use serde_json::json;
 use whitewater_checker::analysis::{Analysis, CheckResult, CheckState, Finding};
-use whitewater_checker::event::Event as Noted;
+use whitewater_checker::event::Event as HistoryEvent;
 use whitewater_checker::observation::StatusPoll;
 use whitewater_checker::{Options, Promises, Recorded, check_recorded, check_run};
 use whitewater_raft::event::{Event, Record, Role};
 use whitewater_raft::{Chain, HardState, Membership, NodeId, Position};
 
-/// What the checker said about a script.
+/// The checker's results for a script.
 pub(crate) struct Verdicts {
     analysis: Analysis,
     script: String,
 }
 
-/// A script with one event a line.
+/// Normalizes a script to one event per line.
 pub(crate) fn lines(script: &str) -> String {
     let lines = script.split(['\n', ';']).map(str::trim).filter(|line| !line.is_empty());
     lines.flat_map(|line| [line, "\n"]).collect()
 }
 
-/// The script with `these events; of it => these instead`, or `=> these behind it`.
+/// Applies a change to a script. `OLD => NEW` replaces events, and `=> NEW` appends them.
 pub(crate) fn changed(script: &str, change: &str) -> String {
     let (old, new) = change.split_once("=>").expect("a change");
     let (script, old, new) = (lines(script), lines(old), lines(new));
@@ -35,7 +36,7 @@ pub(crate) fn changed(script: &str, change: &str) -> String {
     if old.is_empty() { script + &new } else { script.replacen(&old, &new, 1) }
 }
 
-/// The records of a script, in the order of their times.
+/// The records of a script, ordered by time.
 pub(crate) fn records(script: &str) -> Vec<Record> {
     let mut state = Script::default();
     let mut records: Vec<Record> =
@@ -44,13 +45,16 @@ pub(crate) fn records(script: &str) -> Vec<Record> {
     records
 }
 
-/// Checks a script.
 pub(crate) fn check(script: &str) -> Verdicts {
     check_with(script, &[])
 }
 
-/// Checks a script against what a target promises, beside what the runner noted.
-pub(crate) fn check_promised(script: &str, promises: Promises, history: &[Noted]) -> Verdicts {
+/// Checks a script against a target's guarantees, together with events that the runner recorded.
+pub(crate) fn check_promised(
+    script: &str,
+    promises: Promises,
+    history: &[HistoryEvent],
+) -> Verdicts {
     let recorded = Recorded {
         trace: &records(script),
         history,
@@ -61,31 +65,36 @@ pub(crate) fn check_promised(script: &str, promises: Promises, history: &[Noted]
     Verdicts { analysis, script: script.to_owned() }
 }
 
-/// Tries cases: a change of the trace, and below that what it does: a check `finds` an anomaly and says some words, `only`
-/// it finds something, or `none` does. What begins with `#` is for people.
+/// Runs test cases, which are separated by blank lines. The first line of a case is a change to the
+/// trace (see [`changed`]). Each further line is an expectation, or a comment if it starts with
+/// `#`:
+/// - `finds CHECK ANOMALY TEXT`: the check reports this anomaly, and its explanation contains the
+///   text.
+/// - `only CHECK ANOMALY TEXT`: the same, and no other check fires.
+/// - `none`: no check fires.
 pub(crate) fn found(trace: &str, cases: &str) {
     for case in cases.split("\n\n") {
-        let mut told =
+        let mut rows =
             case.lines().map(str::trim).filter(|it| !it.is_empty() && !it.starts_with('#'));
-        let changed = changed(trace, told.next().expect("a change"));
+        let changed = changed(trace, rows.next().expect("a change"));
         let verdicts = Verdicts { script: format!("{case}\n\n{changed}"), ..check(&changed) };
-        for wanted in told {
+        for wanted in rows {
             match wanted.splitn(4, ' ').collect::<Vec<_>>()[..] {
                 ["finds", check, anomaly, words] => verdicts.fires(check, anomaly, words),
                 ["only", check, anomaly, words] => verdicts.fires_only(check, anomaly, words),
                 ["none"] => verdicts.none_fires(),
-                _ => panic!("nothing to find: {wanted}"),
+                _ => panic!("unknown expectation: {wanted}"),
             }
         }
     }
 }
 
-/// Checks a script beside other files of a run folder.
+/// Checks a script together with other files of a run folder.
 pub(crate) fn check_with(script: &str, files: &[(&str, &str)]) -> Verdicts {
     check_records(script, &records(script), files)
 }
 
-/// The same with only these records of it.
+/// Like [`check_with`], but with only these records of the script.
 pub(crate) fn check_records(script: &str, records: &[Record], files: &[(&str, &str)]) -> Verdicts {
     let folder = tempfile::tempdir().unwrap();
     let mut traces: BTreeMap<NodeId, String> = BTreeMap::new();
@@ -102,7 +111,7 @@ pub(crate) fn check_records(script: &str, records: &[Record], files: &[(&str, &s
     for (name, text) in files {
         std::fs::write(folder.path().join(name), text).unwrap();
     }
-    // A plan that requires nothing.
+    // An empty plan requires nothing of the run.
     std::fs::write(folder.path().join("plan.json"), "{}").unwrap();
     let analysis = check_run(folder.path(), &Options::default()).unwrap();
     Verdicts { analysis, script: script.to_owned() }
@@ -116,12 +125,12 @@ pub(crate) fn poll(node: &str, term: u64, role: &str) -> String {
 }
 
 impl Verdicts {
-    /// Nothing is wrong.
+    /// Asserts that no check fires.
     pub(crate) fn none_fires(&self) {
         assert_eq!(self.fired(), Vec::<&str>::new(), "{self}");
     }
 
-    /// A check finds this anomaly, and says this.
+    /// Asserts that a check reports this anomaly, with an explanation that contains `words`.
     pub(crate) fn fires(&self, check: &str, anomaly: &str, words: &str) {
         let findings = &self.check(check).findings;
         let says =
@@ -129,7 +138,7 @@ impl Verdicts {
         assert!(findings.iter().any(|finding| says(&finding)), "{check} {anomaly} in {self}");
     }
 
-    /// The same, and no other check finds anything.
+    /// Like [`Verdicts::fires`], and asserts that no other check fires.
     pub(crate) fn fires_only(&self, check: &str, anomaly: &str, words: &str) {
         self.fires(check, anomaly, words);
         assert_eq!(self.fired(), [check], "{self}");
@@ -140,12 +149,10 @@ impl Verdicts {
         found.unwrap_or_else(|| panic!("no check {name} in {self}"))
     }
 
-    /// What a check came to.
     pub(crate) fn state(&self, check: &str) -> CheckState {
         self.check(check).state
     }
 
-    /// What a check looked at.
     pub(crate) fn summary(&self, check: &str) -> &str {
         &self.check(check).summary
     }
@@ -175,7 +182,7 @@ impl std::fmt::Display for Verdicts {
     }
 }
 
-/// A node as far as the script tells.
+/// A node's state at the current point of the script.
 #[derive(Default)]
 struct Node {
     boot: u64,
@@ -205,9 +212,9 @@ impl Script {
         let node = self.nodes.entry(id).or_default();
         let role = node.role;
         let event = node.event(verb, &mut words)?;
-        // Who steps down says so while it still leads.
+        // A leader logs that it steps down while it still has the leader role.
         let role = if matches!(event, Event::Stepdown { .. }) { role } else { node.role };
-        assert!(words.rest.is_empty(), "nothing left of {line:?}: {:?}", words.rest);
+        assert!(words.rest.is_empty(), "unexpected words at the end of {line:?}: {:?}", words.rest);
         node.seq += 1;
         Some(Record {
             node: id,
@@ -367,7 +374,7 @@ impl Node {
     }
 }
 
-/// The words of a line that are left.
+/// The remaining words of a line.
 struct Words<'a> {
     line: &'a str,
     rest: Vec<&'a str>,
@@ -424,7 +431,7 @@ impl<'a> Words<'a> {
         Membership { voters, voters_outgoing, ..Membership::default() }
     }
 
-    /// The chain that a right log has there, or the one the line says.
+    /// The chain hash that the line gives, or else that of a correct log.
     fn chain(&mut self, at: Position) -> Chain {
         match self.has("chain") {
             true => Chain(self.number()),
@@ -433,17 +440,18 @@ impl<'a> Words<'a> {
         }
     }
 
-    /// The state hash that a right machine has there, or the one the line says.
+    /// The state hash that the line gives, or else that of a correct state machine.
     fn state(&mut self, index: u64) -> Chain {
         if self.has("state") { Chain(self.number()) } else { Chain(index + 77) }
     }
 }
 
 fn number(text: &str) -> u64 {
-    text.parse().unwrap_or_else(|_| panic!("{text:?} is a number"))
+    text.parse().unwrap_or_else(|_| panic!("{text:?} is not a number"))
 }
 
 fn position(text: &str) -> Position {
-    let (index, term) = text.split_once('/').unwrap_or_else(|| panic!("{text:?} is index/term"));
+    let (index, term) =
+        text.split_once('/').unwrap_or_else(|| panic!("{text:?} is not of the form index/term"));
     Position { index: number(index), term: number(term) }
 }

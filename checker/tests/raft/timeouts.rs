@@ -1,4 +1,4 @@
-//! Timeouts that are promised to differ do.
+//! Tests the check that election timeouts are randomized.
 
 use whitewater_checker::Promises;
 use whitewater_checker::analysis::CheckState;
@@ -7,7 +7,8 @@ use super::script::{Verdicts, check_promised};
 
 const NAME: &str = "election-timeouts";
 
-/// A node alone that waits for so long each time, and then hears of a leader after `until_ms`.
+/// Checks a lone node that waits these times between pre-votes, and hears from a leader `until_ms`
+/// after the last one.
 fn check(waits_ms: impl Iterator<Item = u64>, until_ms: u64) -> Verdicts {
     let mut at_ms = 1_000;
     let mut script = format!("1 boot; 1 term 1; at {at_ms}; 1 try");
@@ -22,7 +23,7 @@ fn check(waits_ms: impl Iterator<Item = u64>, until_ms: u64) -> Verdicts {
 
 #[test]
 fn equal_timeouts_are_found_where_there_are_enough_of_them() {
-    let words = "Of 41 times that a node waited for a leader and tried again, 40 were within";
+    let words = "Of 41 waits between two pre-votes of a node, 40 ended within";
     check((0..40).map(|at| 300 + at % 7), 500).fires(NAME, "equal-timeouts", words);
     let luck = check((0..10).map(|_| 300), 500);
     assert_eq!(luck.state(NAME), CheckState::Holds, "{luck}");
@@ -32,8 +33,8 @@ fn equal_timeouts_are_found_where_there_are_enough_of_them() {
 
 #[test]
 fn a_wait_that_something_else_ended_does_not_count() {
-    // The last one was early, and a longer one would not have been seen.
+    // The wait was early, but it must not count if a longer wait would have been interrupted.
     let summary = |until_ms| check([310].into_iter(), until_ms).summary(NAME).to_owned();
-    assert_eq!(summary(20), "no node tried twice in a row");
+    assert_eq!(summary(20), "no node started two pre-votes in a row");
     assert_eq!(summary(100), "1 of 1 waits were short");
 }
