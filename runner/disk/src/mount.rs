@@ -66,8 +66,11 @@ pub fn mount_over(folders: &[PathBuf], socket: impl AsFd) -> io::Result<()> {
 /// Fails if a namespace no longer exists or this process is not allowed to enter it.
 pub fn enter<P: AsRef<OsStr>>(namespaces: &[P]) -> io::Result<()> {
     let folder = std::env::current_dir()?;
-    for path in namespaces.iter().map(|path| Path::new(path.as_ref())) {
-        let namespace = File::open(path).map_err(context(path.to_string_lossy()))?;
+    // Open all of them first: from inside a user namespace, the runner's /proc/PID/fd is off limits.
+    let paths = namespaces.iter().map(|path| Path::new(path.as_ref()));
+    let open = |path: &Path| File::open(path).map_err(context(path.to_string_lossy()));
+    let files = paths.clone().map(open).collect::<io::Result<Vec<_>>>()?;
+    for (path, namespace) in paths.zip(files) {
         setns(namespace, CloneFlags::empty()).map_err(context(path.to_string_lossy()))?;
     }
     std::env::set_current_dir(folder)
