@@ -396,14 +396,14 @@ mod tests {
 
     #[test]
     fn the_documentation_has_every_model_with_its_operations() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/checker.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/workloads.md");
         let text = std::fs::read_to_string(path).unwrap();
         let mut lines = text.lines().skip_while(|line| !line.starts_with("| `--model` |")).skip(2);
         for card in CARDS {
             let line = lines.next().unwrap_or_default();
-            assert!(line.starts_with(&row(card)), "docs/checker.md: {line}, not {} …", row(card));
+            assert!(line.starts_with(&row(card)), "docs/workloads.md: {line}, not {} …", row(card));
         }
-        assert_eq!(lines.next(), Some(""), "docs/checker.md has more models than there are");
+        assert_eq!(lines.next(), Some(""), "docs/workloads.md has more models than there are");
     }
 
     #[test]

@@ -181,6 +181,21 @@ fn exit_codes_mean_what_they_meant() {
     }
 }
 
+/// The fields of the annotated JSON example in a section of the page, if it has one.
+fn example_fields(section: &str) -> BTreeSet<String> {
+    let mut found = BTreeSet::new();
+    if let Some((_, rest)) = section.split_once("```jsonc\n") {
+        let lines = rest.lines().take_while(|line| *line != "```");
+        let json: String = lines.filter_map(|line| line.split("//").next()).collect();
+        names(&serde_json::from_str(&json).unwrap(), "", &mut found);
+    }
+    // `shrink` prints three objects with the same fields, which the page lists once.
+    for field in section.split('`').filter_map(|word| word.strip_prefix("size.")) {
+        found.extend([format!("before.{field}"), format!("after.{field}")]);
+    }
+    found
+}
+
 #[test]
 fn every_field_is_described() {
     for line in GOLDEN.lines() {
@@ -188,7 +203,8 @@ fn every_field_is_described() {
             panic!("{line}");
         };
         let path = path.replace(SAME.0, SAME.1);
-        let is_told = section(command).contains(&format!("`{path}`"));
-        assert!(is_told, "`{path}` is not in the section `{command} --json` of docs/formats.md");
+        let is_described = section(command).contains(&format!("`{path}`"))
+            || example_fields(section(command)).contains(&path);
+        assert!(is_described, "`{path}` is not in the section `{command} --json` of docs/formats.md");
     }
 }

@@ -346,9 +346,8 @@ fn links_between_the_documents_lead_somewhere() {
 
 #[test]
 fn the_glossary_is_short_and_in_order() {
-    let page = fs::read_to_string(root().join("docs/style.md")).unwrap();
-    let (_, glossary) = page.split_once("## Glossary").unwrap();
-    let words: Vec<&str> = glossary.lines().filter(|line| line.starts_with("| `")).collect();
+    let page = fs::read_to_string(root().join("docs/glossary.md")).unwrap();
+    let words: Vec<&str> = page.lines().filter(|line| line.starts_with("| `")).collect();
     assert!((10..=30).contains(&words.len()), "{} words", words.len());
     assert!(words.is_sorted(), "{words:?}");
 }
