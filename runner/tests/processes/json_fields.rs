@@ -205,6 +205,9 @@ fn every_field_is_described() {
         let path = path.replace(SAME.0, SAME.1);
         let is_described = section(command).contains(&format!("`{path}`"))
             || example_fields(section(command)).contains(&path);
-        assert!(is_described, "`{path}` is not in the section `{command} --json` of docs/formats.md");
+        assert!(
+            is_described,
+            "`{path}` is not in the section `{command} --json` of docs/formats.md"
+        );
     }
 }

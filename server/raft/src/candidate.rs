@@ -1,4 +1,4 @@
-//! Elections: asking for votes, giving them, counting them (paper section 5.2, thesis 9.6).
+//! Elections: requesting, granting and counting votes (paper section 5.2, thesis 9.6).
 
 use std::collections::BTreeMap;
 
@@ -9,23 +9,25 @@ use crate::raft::{Candidate, Raft, State};
 use crate::rules::Ballot;
 
 impl Raft {
-    /// The election timeout passed, or the driver says it did. A node without a vote waits on.
+    /// Starts an election, as if the election timeout had expired. Non-voters keep waiting.
     ///
-    /// A node that its own latest membership leaves out campaigns all the same until that is committed:
-    /// it may be the only one whose log is good enough (thesis 4.2.2). Its own vote does not count.
+    /// A node that its latest membership removes still campaigns until that change is committed,
+    /// because it may be the only node with an up-to-date log (thesis 4.2.2). Its own vote does not
+    /// count.
     pub fn campaign(&mut self) {
         self.reset_election_timer();
         let is_needed = self.memberships.may_need_voter(self.config.id, self.commit);
         if is_needed && !matches!(self.state, State::Leader(_)) {
             if self.rules().pre_votes(self.config.pre_vote) {
-                self.start_trial();
+                self.start_pre_vote();
             } else {
                 self.start_election(false);
             }
         }
     }
 
-    /// The leader wants this node to take over: no trial, no waiting.
+    /// Starts an election immediately and without pre-vote, because the leader asked this node to
+    /// take over.
     pub(crate) fn campaign_for_transfer(&mut self) {
         if self.membership().is_voter(self.config.id) {
             self.reset_election_timer();
@@ -33,8 +35,9 @@ impl Raft {
         }
     }
 
-    /// Asks whether an election could be won, without disturbing anyone (thesis 9.6).
-    fn start_trial(&mut self) {
+    /// Starts a pre-vote, which asks whether this node could win without changing any term (thesis
+    /// 9.6).
+    fn start_pre_vote(&mut self) {
         self.fail_reads();
         let votes = BTreeMap::from([(self.config.id, true)]);
         self.state = State::Candidate(Candidate { pre_vote: true, votes });
@@ -43,7 +46,8 @@ impl Raft {
         self.count_votes();
     }
 
-    /// Begins a new term and votes for itself; both are durable before anyone is asked (5.2).
+    /// Starts a new term and votes for itself. Both are persisted before any vote is requested
+    /// (5.2).
     fn start_election(&mut self, transfer: bool) {
         self.fail_reads();
         let (id, old) = (self.config.id, self.hard_state.term);
@@ -68,7 +72,7 @@ impl Raft {
         }
     }
 
-    /// The own vote counts once it is durable.
+    /// Counts the candidate's own vote once it is durable.
     pub(crate) fn count_own_vote(&mut self) {
         let id = self.config.id;
         if let State::Candidate(candidate) = &mut self.state
@@ -79,18 +83,18 @@ impl Raft {
         }
     }
 
-    /// RequestVote, or its trial.
+    /// Handles RequestVote and pre-vote requests.
     ///
-    /// A node answers by its term and log alone, whatever it takes itself or the candidate for: its
-    /// own membership may be old, and only the candidate's decides whose vote counts (thesis 4.1). One
-    /// that knows of no members and has not caught up has lost its disk and waits to be added again: its vote would
-    /// stand for what it has not got any more, and two such could elect a leader without what was committed.
+    /// A node votes based on its term and log alone. Its own membership may be outdated, and only
+    /// the candidate's membership decides which votes count (thesis 4.1). The exception is a node
+    /// that has lost its disk, which knows no members and has not caught up. It must not vote,
+    /// because two such nodes could elect a leader that lacks committed entries.
     pub(crate) fn on_vote(&mut self, message: &Message) {
         let Body::Vote { last, pre_vote, transfer } = message.body else { return };
         if self.membership().all_voters().is_empty() && !self.has_caught_up {
             return self.refuse_vote(message, pre_vote);
         }
-        // Reads that trust a lease need it kept, whatever else is switched off.
+        // Lease reads depend on voters honouring the lease, even if CheckQuorum is disabled.
         let has_leases = self.config.check_quorum || self.config.read_mode == ReadMode::Lease;
         let keeps_lease = has_leases && !transfer && self.rules().refuses_vote_within_lease();
         if keeps_lease && self.is_within_lease() {
@@ -119,7 +123,7 @@ impl Raft {
         self.outbox.send_after(reply);
     }
 
-    /// A trial gets the answer a vote would get, and leaves no mark.
+    /// Answers a pre-vote as it would answer a real vote, without changing any state.
     fn on_pre_vote(&mut self, message: &Message, last: Position) {
         let is_new_term = message.term > self.hard_state.term;
         let voted_for = if is_new_term { None } else { self.hard_state.vote };
@@ -141,7 +145,7 @@ impl Raft {
         self.outbox.send(reply);
     }
 
-    /// A vote, or the answer to a trial.
+    /// Handles the reply to a vote or pre-vote request.
     pub(crate) fn on_vote_reply(&mut self, message: &Message, granted: bool, pre_vote: bool) {
         let rules = self.rules_handle();
         let State::Candidate(candidate) = &mut self.state else { return };
@@ -159,7 +163,7 @@ impl Raft {
         }
     }
 
-    /// Wins, loses or waits on.
+    /// Ends the election if the votes so far decide it.
     fn count_votes(&mut self) {
         let State::Candidate(candidate) = &self.state else { return };
         let membership = self.membership();

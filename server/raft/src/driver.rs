@@ -1,4 +1,5 @@
-//! The seam between the protocol and its driver: what the core is told once, what it wants done, and what it answers.
+//! The types exchanged between the Raft core and its driver: configuration, work to perform, and
+//! status.
 
 use std::sync::Arc;
 
@@ -10,58 +11,60 @@ use crate::message::{
 };
 use crate::rules::{Paper, Rules};
 
-/// What must be made durable, as one step. `number`s rise by one.
+/// A batch of changes that must be made durable atomically. Batches are numbered consecutively.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Persist {
-    /// Give this to [`crate::Raft::persisted`] when it is done.
+    /// Pass this to [`crate::Raft::persisted`] once the batch is durable.
     pub number: u64,
     pub hard_state: Option<HardState>,
-    /// Entries to write. The first one's index implies the removal of everything from there on.
+    /// The entries to write. They replace any existing entries from the first one's index onward.
     pub entries: Vec<Entry>,
-    /// A received snapshot that replaces the state and the *whole* log, also entries after its last
-    /// one (they belong to another history); `entries`, if any, follow it. The driver holds its data.
+    /// A received snapshot. It replaces the state and the *whole* log, including later entries,
+    /// which belong to a different history. Any `entries` follow it. The driver holds the
+    /// snapshot's data.
     pub snapshot: Option<SnapshotMeta>,
 }
 
-/// A read that is settled.
+/// The result of a read request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadOutcome {
-    /// The number given to [`crate::Raft::read`].
+    /// The number that was passed to [`crate::Raft::read`].
     pub context: u64,
-    /// `Some`: answer it now from the state machine, which has applied at least this index.
-    /// `None`: leadership was lost, or no leader is known; the reader may try again.
+    /// If `Some`, the state machine has applied at least this index and the read can be answered
+    /// now. If `None`, leadership was lost or no leader is known, and the client may retry.
     pub index: Option<Index>,
 }
 
-/// What the driver must carry out, in this order:
+/// The work that the driver must perform, in this order:
 ///
-/// 1. write `events` to the trace,
-/// 2. send `messages`,
-/// 3. make `persist` durable (in the background if it likes; several may be on their way, in order),
-/// 4. apply `committed` and call [`crate::Raft::applied`],
-/// 5. answer `reads`,
-/// 6. once this `persist` and all before it are durable (at once where none is outstanding): write
-///    `events_after_persist`, send `messages_after_persist`, then call [`crate::Raft::persisted`].
+/// 1. Write `events` to the trace.
+/// 2. Send `messages`.
+/// 3. Make `persist` durable. This may happen in the background, with several batches in flight in
+///    order.
+/// 4. Apply `committed` and call [`crate::Raft::applied`].
+/// 5. Answer `reads`.
+/// 6. Once this `persist` and all earlier ones are durable, write `events_after_persist`, send
+///    `messages_after_persist`, and call [`crate::Raft::persisted`]. If no batch is outstanding, do
+///    this immediately.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Ready {
-    /// True before anything of this `Ready` is carried out.
+    /// Events that are already true.
     pub events: Vec<Traced>,
-    /// May leave at once, before the own disk has anything (thesis 10.2.1).
+    /// Messages that may be sent before the local write completes (thesis 10.2.1).
     pub messages: Vec<Message>,
     pub persist: Option<Persist>,
-    /// True once `persist` is durable.
+    /// Events that become true once `persist` is durable.
     pub events_after_persist: Vec<Traced>,
-    /// Votes, acks: must not leave before `persist`, and every earlier one, is durable.
+    /// Votes and acknowledgements, which must not be sent before `persist` and all earlier batches
+    /// are durable.
     pub messages_after_persist: Vec<Message>,
-    /// Committed and locally durable entries, each exactly once and in order.
+    /// Entries that are committed and locally durable. Each is returned exactly once, in order.
     pub committed: Vec<Entry>,
     pub reads: Vec<ReadOutcome>,
-    /// Peers whose next entry is compacted away: send them the snapshot, then call
+    /// Peers whose next entry has been compacted. Send them the snapshot, then call
     /// [`crate::Raft::snapshot_sent`].
     pub snapshots_wanted: Vec<NodeId>,
 }
-
-// What a node is told once: its settings, and what was found on its disk.
 
 /// How linearizable reads are served.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -69,35 +72,40 @@ pub enum ReadMode {
     /// Confirm leadership by a heartbeat round that begins after the read (thesis 6.4).
     #[default]
     Index,
-    /// Put the read through the log: slow, and an oracle for the other two.
+    /// Append an entry to the log for each read. This is slow, but useful as a reference for the
+    /// other modes.
     Log,
-    /// Trust a lease measured in ticks (thesis 6.4.1): wrong when clocks or schedulers misbehave.
+    /// Serve reads locally under a leader lease, measured in ticks (thesis 6.4.1). This is only
+    /// safe if clocks run at about the same speed and the driver makes up for ticks that the leader
+    /// missed.
     Lease,
 }
 
-/// What a node is told once. Written down without its rules, which are code, and read under those of the paper.
+/// A node's configuration. `rules` is not serialized, and deserializes to [`Paper`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Config {
     pub id: NodeId,
     pub election_timeout_ticks_min: u32,
     pub election_timeout_ticks_max: u32,
     pub heartbeat_ticks: u32,
-    /// Ask before campaigning (thesis 9.6).
+    /// Run a pre-vote before each election (thesis 9.6).
     pub pre_vote: bool,
-    /// A leader without a quorum for an election timeout steps down (thesis 6.2), and who hears from a leader votes for
-    /// nobody else (thesis 4.2.3). The second without the first would keep a deaf leader in office for ever.
+    /// Enables CheckQuorum and leader stickiness. A leader steps down after an election timeout
+    /// without a quorum (thesis 6.2), and a node that hears from a leader refuses to vote (thesis
+    /// 4.2.3). They belong together: stickiness alone would keep a leader that cannot receive
+    /// messages in office forever.
     pub check_quorum: bool,
     pub read_mode: ReadMode,
     pub append_entries_max: usize,
-    /// Most payload bytes of one append (one entry always goes).
+    /// The most payload bytes in one AppendEntries. At least one entry is always sent.
     pub append_bytes_max: usize,
     pub appends_in_flight_max: usize,
-    /// Fewest entries of an append that leaves while another one is unanswered; fewer gather until then,
-    /// as small segments do in TCP (Nagle, RFC 896). 1: none waits.
+    /// The fewest entries to send while an earlier AppendEntries is unanswered. Smaller batches
+    /// wait, as in Nagle's algorithm (RFC 896). A value of 1 disables this.
     pub append_entries_min: usize,
-    /// Feeds the election jitter; the only randomness there is.
+    /// Seeds the election timeouts, which are the core's only randomness.
     pub seed: u64,
-    /// The safety rules, or a mutant's.
+    /// The Raft rules: [`Paper`], or a mutant.
     #[serde(skip, default = "paper")]
     pub rules: Arc<dyn Rules>,
 }
@@ -106,35 +114,33 @@ fn paper() -> Arc<dyn Rules> {
     Arc::new(Paper)
 }
 
-/// What was found on disk.
+/// The state recovered from disk.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Restored {
     pub hard_state: HardState,
     pub snapshot: Option<SnapshotMeta>,
     /// The log after the snapshot, without gaps.
     pub entries: Vec<Entry>,
-    /// The membership to start from where neither snapshot nor log tells one.
+    /// The initial membership, used if neither the snapshot nor the log has one.
     pub bootstrap: Membership,
 }
 
-// Answers to the driver: refusals, and a node's view of itself.
-
-/// Why a proposal was not taken. Nothing of it stays in the log: a definite refusal.
+/// Why a proposal was rejected. This is a definite failure: nothing was added to the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Refused {
-    /// Not the leader; who is, as far as known.
+    /// This node is not the leader. Holds the leader, if known.
     NotLeader(Option<NodeId>),
     Transferring,
-    /// Another membership change is under way, or the change makes no sense.
+    /// Another membership change is in progress, or this one is invalid.
     Membership,
-    /// The learner to be made a voter lacks too much, or does not answer.
+    /// The learner to promote is too far behind or is not responding.
     Behind,
 }
 
-/// A change of the members, one at a time.
+/// A membership change. Only one can be in progress at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MembershipChange {
-    /// Add a node that only listens.
+    /// Adds a node that replicates the log but does not vote.
     AddLearner(NodeId),
     /// Make a learner a voter.
     Promote(NodeId),
@@ -142,13 +148,13 @@ pub enum MembershipChange {
     Remove(NodeId),
 }
 
-/// What a leader knows of one peer.
+/// A leader's view of one peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerStatus {
     pub id: NodeId,
     pub matched: Index,
     pub next: Index,
-    /// Heard of within the last election timeout.
+    /// Whether the peer responded within the last election timeout.
     pub active: bool,
     /// `probe`, `replicate` or `snapshot`.
     pub mode: &'static str,
@@ -165,10 +171,11 @@ pub struct Status {
     pub last: Position,
     pub snapshot: Position,
     pub membership: Membership,
-    /// The entry that brought it in force: beyond `commit`, it may still be taken back.
+    /// The index of the entry that set the membership. If it is beyond `commit`, the change may
+    /// still be undone.
     pub membership_index: Index,
-    /// On a leader that is handing over: to whom.
+    /// The target of a leadership transfer in progress.
     pub transfer: Option<NodeId>,
-    /// On a leader: its peers.
+    /// The leader's peers. Empty on other nodes.
     pub peers: Vec<PeerStatus>,
 }

@@ -1,21 +1,21 @@
-//! The trace vocabulary: what a node tells of itself, one event a line.
+//! The events that a node writes to its trace, one per line.
 //!
-//! A line is written after the fact it states is durable and before anyone else can see it. Lines of
-//! a killed node may therefore be missing, but a line never states what did not happen, so missing
-//! lines can hide a violation and cannot invent one.
+//! A line is written after its fact is durable and before any other process can observe that fact.
+//! A killed node may lose its last lines, but no line is ever false. Missing lines can therefore
+//! hide a violation, but never create one.
 
 use serde::{Deserialize, Serialize};
 
 use crate::message::{Chain, HardState, Index, Membership, NodeId, Position, Term};
 
-/// What a node is at a moment.
+/// A node's current role.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
     /// Follows a leader, or waits for one.
     #[default]
     Follower,
-    /// Asks whether an election could be won (thesis 9.6).
+    /// Is running a pre-vote (thesis 9.6).
     PreCandidate,
     Candidate,
     Leader,
@@ -24,7 +24,7 @@ pub enum Role {
 }
 
 impl Role {
-    /// The role as `status` and logs name it.
+    /// The role's name in `status` and in logs.
     pub fn name(self) -> &'static str {
         match self {
             Role::Follower => "follower",
@@ -40,41 +40,40 @@ impl Role {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Record {
     pub node: NodeId,
-    /// Counts the node's starts, from 1.
+    /// How many times the node has started, counting from 1.
     pub boot: u64,
-    /// Counts this boot's lines, from 1.
+    /// The line number within this boot, counting from 1.
     pub seq: u64,
-    /// CLOCK_MONOTONIC in nanoseconds; in a simulation, the virtual clock.
+    /// `CLOCK_MONOTONIC` in nanoseconds, or the virtual clock in a simulation.
     pub time_ns: u64,
     pub term: Term,
     pub role: Role,
-    /// What happened.
     #[serde(flatten)]
     pub event: Event,
 }
 
-/// An event of the core, with the term and role it happened in. Journals hold these, and traces [`Record`]s.
+/// An event with the term and role in which it happened. Journals store these, while traces store
+/// [`Record`]s.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Traced {
     pub term: Term,
     pub role: Role,
-    /// What happened.
     #[serde(with = "Numbered")]
     pub event: Event,
 }
 
-/// Makes the enum twice, as traces and as journals have it.
+/// Defines the event enum twice, once for traces and once for journals.
 macro_rules! events {
-    ($($(#[$about:meta])* $name:ident { $($(#[$told:meta])* $field:ident: $type:ty,)* },)*) => {
-        /// What happened.
+    ($($(#[$about:meta])* $name:ident { $($(#[$attribute:meta])* $field:ident: $type:ty,)* },)*) => {
+        /// Something that happened on a node.
         #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
         #[serde(tag = "event", rename_all = "snake_case")]
         pub enum Event {
-            $($(#[$about])* $name { $($(#[$told])* $field: $type,)* },)*
+            $($(#[$about])* $name { $($(#[$attribute])* $field: $type,)* },)*
         }
 
-        /// The same by number. A line of a trace says its own kind and leaves out what is empty, which only formats
-        /// with names can read back.
+        /// The journal encoding of [`Event`], with numbered variants. The trace encoding uses tags
+        /// and omits empty fields, which only a self-describing format can read back.
         #[derive(Serialize, Deserialize)]
         #[serde(remote = "Event")]
         enum Numbered {
@@ -83,19 +82,20 @@ macro_rules! events {
     };
 }
 
-// The order is the format of journals: a new event comes last.
+// The order of the variants is part of the journal format, so add new events at the end.
 events! {
-    /// The node recovered its disk and starts. Always a boot's first line. Written by the driver.
+    /// The node has recovered from disk and is starting. This is always a boot's first line.
+    /// Written by the driver.
     Boot {
         hard_state: HardState,
-        /// The snapshot found; index 0 where there is none.
+        /// The last entry of the recovered snapshot, or index 0 if there is none.
         snapshot: Position,
         last: Position,
         chain: Chain,
-        /// The last entry applied before the first new one.
+        /// The last entry that is already applied at startup.
         applied: Index,
         state_hash: Chain,
-        /// The mutant in force; `None` for the correct server.
+        /// The active mutant, or `None` for the correct server.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         mutant: Option<String>,
         membership: Membership,
@@ -110,55 +110,57 @@ events! {
         candidate_last: Position,
         own_last: Position,
     },
-    /// An election begins, or its trial.
+    /// An election or pre-vote starts.
     Campaign {
-        /// A trial that changes no term.
+        /// This is a pre-vote, which changes no term.
         pre_vote: bool,
-        /// Started because the leader asked for it.
+        /// The leader requested this election.
         transfer: bool,
     },
-    /// The node won its term.
+    /// The node won an election.
     Leader {
-        /// Who voted for it, itself included.
+        /// The nodes that voted for it, including itself.
         votes: Vec<NodeId>,
         last: Position,
         chain: Chain,
     },
-    /// A leader or candidate gave up.
+    /// A leader or candidate became a follower.
     Stepdown {
         cause: String,
     },
-    /// Entries were put into the log. A leader tells it before it sends them, its disk being on it (see
-    /// `Durable`); a follower tells it when they are durable.
+    /// Entries were appended to the log. A leader reports this before sending them, while they are
+    /// still being written (see `Durable`). A follower reports it once they are durable.
     Append {
         first: Position,
         last: Position,
         chain: Chain,
     },
-    /// Entries from an index on were removed because they conflict with the leader's; told when that is
-    /// durable, just before the entries that took their place.
+    /// Entries from an index onward were removed because they conflict with the leader's. Reported
+    /// once the removal is durable, just before the entries that replace them.
     Truncate {
         from: Index,
         old_last: Position,
     },
-    /// The log is durable up to here.
+    /// The log is durable up to this entry.
     Durable {
         last: Position,
         chain: Chain,
     },
-    /// A success was reported to the leader. Told when it is news to this leader: heartbeats repeat it.
+    /// The node acknowledged entries to the leader. Repeated acknowledgements of the same index are
+    /// not reported.
     Ack {
         /// The leader.
         to: NodeId,
         /// The index reported as matching and durable.
         matched: Index,
     },
-    /// The commit index moved. A leader tells it at once, others when their disk has the entries too.
+    /// The commit index advanced. A leader reports this immediately, and other nodes once the
+    /// entries are locally durable.
     Commit {
-        /// The new commit index, and the term of the entry there.
+        /// The new commit index and the term of that entry.
         to: Position,
         chain: Chain,
-        /// On a leader: what it knew of each voter, itself included.
+        /// On a leader, the match index of each voter, including itself.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         matched: Vec<(NodeId, Index)>,
     },
@@ -167,11 +169,11 @@ events! {
         from: Index,
         to: Position,
         chain: Chain,
-        /// Hash of the state machine after `to`, where it was taken.
+        /// The hash of the state machine after `to`, if it was computed.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         state_hash: Option<Chain>,
     },
-    /// A snapshot of the own state is durable. Written by the driver.
+    /// A snapshot of the local state is durable. Written by the driver.
     SnapshotWritten {
         last: Position,
         chain: Chain,
@@ -184,43 +186,46 @@ events! {
         state_hash: Chain,
         applied_before: Index,
     },
-    /// Entries up to here were dropped because a snapshot covers them.
+    /// Entries up to this index were compacted because a snapshot covers them.
     Purge {
         to: Index,
     },
-    /// Reads may be answered here: one event for all that share round and index.
+    /// Reads can now be answered. One event covers all reads with the same round and index.
     Read {
-        /// The heartbeat round that confirmed it; 0: none was asked for.
+        /// The heartbeat round that confirmed the reads, or 0 if none was needed.
         round: u64,
         index: Index,
         applied: Index,
-        /// Who confirmed the round; empty on a follower, which trusts the leader's answer.
+        /// The nodes that confirmed the round. Empty on a follower, which relies on the leader's
+        /// reply.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         confirmed: Vec<NodeId>,
     },
-    /// The membership in force changed.
+    /// The active membership changed.
     Config {
         index: Index,
         membership: Membership,
     },
-    /// A committed command, for the exactly-once check. Written by the driver when it applies one.
+    /// A committed client command was applied. The exactly-once check uses this. Written by the
+    /// driver.
     Command {
         index: Index,
         session: u64,
         sequence: u64,
-        /// False: the session had it already, and the stored reply was given.
+        /// False if the command was a retry and the session's stored reply was returned.
         fresh: bool,
-        /// It changed nothing: a cas that did not match, a value that would have been too long.
+        /// The command changed nothing, such as a cas that did not match or a value that was too
+        /// long.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         refused: bool,
     },
-    /// A leader gave reads their index, and waits for a heartbeat round that begins after this line. What
-    /// another leader had committed by now, such a round would have told of.
+    /// A leader assigned a read index, and waits for a heartbeat round that starts after this line.
+    /// That round would reveal any commit that another leader has made by now.
     ReadBegun {
         round: u64,
         index: Index,
     },
-    /// A leader begins to send its snapshot. Written by the driver.
+    /// A leader started sending its snapshot. Written by the driver.
     SnapshotSent {
         to: NodeId,
         last: Position,

@@ -1,11 +1,11 @@
-//! What a node that does not lead does with a leader's messages (paper section 5.3, section 7).
+//! How a node handles messages from a leader (paper sections 5.3 and 7).
 
 use crate::event::Event;
 use crate::message::{Body, Conflict, Entry, HardState, Index, Message, NodeId, Position};
 use crate::raft::{Follower, Raft, State};
 
 impl Raft {
-    /// AppendEntries.
+    /// Handles AppendEntries.
     pub(crate) fn on_append(&mut self, message: Message) {
         if !self.follow(&message) {
             let conflict = Conflict { term: None, first_index: self.log.last().index + 1 };
@@ -18,7 +18,8 @@ impl Raft {
         let is_heartbeat = entries.is_empty();
         let result = self.take_entries(prev, entries);
         if let Ok(last_in_message) = result {
-            // A leader that has committed nothing in its term does not know what is.
+            // A leader only knows the true commit index once it has committed an entry in its own
+            // term.
             let is_known = self.log.term_at(commit) == Some(self.hard_state.term);
             self.has_caught_up |= last_in_message >= commit && is_known;
             let commit = self.rules().follower_commit(self.commit, commit, last_in_message);
@@ -35,10 +36,11 @@ impl Raft {
         self.acknowledge(reply, is_heartbeat);
     }
 
-    /// Sends an answer to an append: a success not before what it speaks of is durable.
+    /// Sends the reply to an AppendEntries. A success is held back until the entries are durable.
     ///
-    /// A heartbeat is answered at once with what is durable by now, for reads wait on it; the
-    /// entries still on their way to the disk are acknowledged by their own append.
+    /// Reads wait for heartbeats, so a heartbeat is answered immediately with the current durable
+    /// index. Entries that are still being written are acknowledged by the reply to their own
+    /// message.
     fn acknowledge(&mut self, mut reply: Message, is_heartbeat: bool) {
         let to = reply.to;
         let durable = self.outbox.durable;
@@ -66,7 +68,7 @@ impl Raft {
         }
     }
 
-    /// Whether this leader was never told so much; heartbeats only repeat what it was told.
+    /// Whether this index is higher than any acknowledged to this leader before.
     fn is_new_ack(&mut self, matched: Index) -> bool {
         let State::Follower(follower) = &mut self.state else { return false };
         let is_new = follower.acked.is_none_or(|acked| acked < matched);
@@ -76,7 +78,7 @@ impl Raft {
         is_new
     }
 
-    /// Accepts the sender as the leader of the term, unless it is deposed.
+    /// Accepts the sender as the leader of the current term. Returns false if it has been deposed.
     fn follow(&mut self, message: &Message) -> bool {
         if message.term != self.hard_state.term || matches!(self.state, State::Leader(_)) {
             return false;
@@ -98,13 +100,13 @@ impl Raft {
         true
     }
 
-    /// The receiver's half of AppendEntries (Figure 2, steps 2 to 4). The last index that the
-    /// message vouches for, or where the logs depart.
+    /// Steps 2 to 4 of the AppendEntries receiver in Figure 2. Returns the last index that the
+    /// message proves to match, or the point where the logs diverge.
     fn take_entries(&mut self, prev: Position, entries: Vec<Entry>) -> Result<Index, Conflict> {
         let base = self.log.base();
         let is_consecutive =
             entries.iter().zip(prev.index + 1..).all(|(entry, index)| entry.index == index);
-        // What the own snapshot covers is committed and therefore the same on the leader.
+        // Entries covered by the local snapshot are committed, so they match the leader's.
         let covered = usize::try_from(base.index.saturating_sub(prev.index)).unwrap_or(usize::MAX);
         let last_in_message = (prev.index + entries.len() as u64).max(base.index);
         let prev = if covered > 0 { base } else { prev };
@@ -123,13 +125,14 @@ impl Raft {
             self.append_entry(entry);
         }
         if let Some(first) = first_appended {
-            self.tell_taken(first);
+            self.emit_received(first);
         }
         Ok(last_in_message)
     }
 
-    /// Tells what was appended, when it is durable; consecutive batches become one event.
-    fn tell_taken(&mut self, first: Position) {
+    /// Emits an `Append` event once the entries are durable. Consecutive batches are merged into
+    /// one event.
+    fn emit_received(&mut self, first: Position) {
         let last = self.log.last();
         let chain = self.log.chain_at(last.index).unwrap_or_default();
         let mut event = Event::Append { first, last, chain };
@@ -144,12 +147,12 @@ impl Raft {
         }
         self.emit_after(event);
         if self.memberships.current_index() >= first.index {
-            self.tell_membership(true);
+            self.emit_membership(true);
         }
     }
 
-    /// Tells the membership in force, after the entries that brought it.
-    pub(crate) fn tell_membership(&mut self, after_persist: bool) {
+    /// Emits the active membership, after the entries that set it.
+    pub(crate) fn emit_membership(&mut self, after_persist: bool) {
         let index = self.memberships.current_index();
         let event = Event::Config { index, membership: self.membership().clone() };
         if after_persist {
@@ -159,7 +162,7 @@ impl Raft {
         }
     }
 
-    /// Removes a suffix that the leader does not have.
+    /// Removes the entries from index `from` onward.
     pub(crate) fn truncate(&mut self, from: Index) {
         let old_last = self.log.last();
         self.emit_after(Event::Truncate { from, old_last });
@@ -167,7 +170,7 @@ impl Raft {
         self.outbox.truncate(from);
         self.commit = self.commit.min(from - 1);
         if self.memberships.truncate(from) {
-            self.tell_membership(true);
+            self.emit_membership(true);
         }
     }
 
@@ -182,7 +185,7 @@ impl Raft {
         }
     }
 
-    /// InstallSnapshot (Figure 13), the data having arrived.
+    /// Handles InstallSnapshot (Figure 13) once all of its data has arrived.
     pub(crate) fn on_snapshot(&mut self, message: Message) {
         let Body::Snapshot { meta, round } = &message.body else { return };
         let (meta, round) = (meta.clone(), *round);
@@ -193,22 +196,22 @@ impl Raft {
         }
         let index = meta.last.index;
         let matched = if !self.rules().installs_snapshot(index, self.commit) {
-            // Old news; what is committed is the same everywhere.
+            // The snapshot is outdated. Committed entries are the same on every node.
             self.commit.min(self.outbox.durable)
         } else if index > self.commit && self.log.term_at(index) == Some(meta.last.term) {
-            // The log has all of it already: only the commit index was behind.
+            // The log already has these entries, and only the commit index was behind.
             self.set_commit(index, Vec::new());
             index
         } else {
             self.install_snapshot(&meta);
-            self.tell_membership(true);
+            self.emit_membership(true);
             index
         };
         let reply = self.reply(&message, Body::SnapshotReply { matched, round });
         self.outbox.send_after(reply);
     }
 
-    /// TimeoutNow: the leader hands over its leadership (thesis 3.10).
+    /// Handles TimeoutNow, with which the leader transfers leadership (thesis 3.10).
     pub(crate) fn on_timeout_now(&mut self, message: &Message) {
         let reply = self.reply(message, Body::TimeoutNowReply);
         self.outbox.send(reply);
@@ -220,9 +223,9 @@ impl Raft {
         }
     }
 
-    /// Whether a living leader's lease stands in a candidate's way (thesis 4.2.3): this node leads,
-    /// or heard from the leader within the shortest election timeout. Where reads trust leases, a
-    /// restarted node keeps the promise that it may have given before.
+    /// Whether a leader's lease forbids voting (thesis 4.2.3). That is the case if this node is the
+    /// leader, or heard from one within the minimum election timeout. With lease reads, a restarted
+    /// node also honours a lease that it may have granted before the restart.
     pub(crate) fn is_within_lease(&self) -> bool {
         match &self.state {
             State::Follower(follower) => {
@@ -234,7 +237,7 @@ impl Raft {
         }
     }
 
-    /// The node to ask for what only the leader knows.
+    /// The current leader, if it is another node.
     pub(crate) fn known_leader(&self) -> Option<NodeId> {
         self.leader().filter(|leader| *leader != self.config.id)
     }

@@ -1,7 +1,7 @@
-//! Everything that the core takes, and what it says to each, as values.
+//! The core's calls and their results as values, for recording and replaying them.
 //!
-//! The methods of [`Raft`] of the same names are for those who call it; this is for those who note what is called,
-//! and do it again.
+//! Each [`Input`] corresponds to a method of [`Raft`]. Drivers that do not record can call those
+//! methods directly.
 
 use std::sync::Arc;
 
@@ -12,9 +12,9 @@ use crate::driver::{MembershipChange, Refused};
 use crate::message::{Index, Message, NodeId, Position, SnapshotMeta};
 use crate::raft::Raft;
 
-/// A call of the core: everything that changes it, or decides what others are told.
+/// A call that changes the core or affects its output.
 ///
-/// The order of the variants, and of their fields, is the format of journals.
+/// The order of the variants and their fields is part of the journal format.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Input {
     Tick,
@@ -33,27 +33,27 @@ pub enum Input {
     Ready,
 }
 
-/// What the core says to an [`Input`], with a [`Ready`] or an account of it.
+/// The result of an [`Input`]. `R` is a [`Ready`] or a summary of one.
 ///
-/// The order of the variants, and of their fields, is the format of journals.
+/// The order of the variants and their fields is part of the journal format.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Output<R = Ready> {
-    /// The call returns nothing; what follows from it is in the next `Ready`.
+    /// The call returns nothing. Its effects appear in the next `Ready`.
     Nothing,
-    /// Of [`Input::Propose`]: where the command stands in the log.
+    /// The result of [`Input::Propose`]: the command's position in the log.
     Proposed(Result<Position, Refused>),
     Acknowledges(bool),
-    /// Of [`Input::Transfer`]: who is to lead.
+    /// The result of [`Input::Transfer`]: the transfer's target.
     Transferring(Result<NodeId, Refused>),
-    /// Of [`Input::ChangeMembership`]: where the change stands in the log.
+    /// The result of [`Input::ChangeMembership`]: the change's position in the log.
     ChangesMembership(Result<Position, Refused>),
-    /// Of [`Input::SnapshotMessage`]; `None`: it is not wanted any more.
+    /// The result of [`Input::SnapshotMessage`], or `None` if the snapshot is no longer needed.
     SnapshotMessage(Option<Message>),
     Ready(R),
 }
 
 impl<R> Output<R> {
-    /// The same with another account of a `Ready`.
+    /// Maps the `Ready` in this output to another representation.
     pub fn account<S>(&self, of: impl FnOnce(&R) -> S) -> Output<S> {
         match self {
             Output::Nothing => Output::Nothing,
@@ -68,7 +68,8 @@ impl<R> Output<R> {
 }
 
 impl Raft {
-    /// Does what the input says. Two cores that began alike and took the same inputs have said the same.
+    /// Executes an input. Two cores with the same initial state and inputs produce the same
+    /// outputs.
     pub fn take(&mut self, input: Input) -> Output {
         match input {
             Input::Tick => self.tick(),

@@ -1,4 +1,5 @@
-//! What a leader does: append, replicate, commit, and notice when it no longer leads (paper 5.3, 5.4).
+//! The leader: appending, replicating and committing entries, and stepping down (paper sections 5.3
+//! and 5.4).
 
 use std::sync::Arc;
 
@@ -10,16 +11,18 @@ use crate::progress::{Mode, Progress};
 use crate::raft::{Leader, Raft, State};
 
 impl Raft {
-    /// Appends a command, if this node leads. It is not committed, nor durable, when this returns.
+    /// Appends a command to the leader's log. The command is neither durable nor committed when
+    /// this returns.
     ///
     /// # Errors
-    /// Where the node does not lead or is handing over; nothing of the command stays.
+    /// Fails if this node is not the leader or is transferring leadership. The log is then
+    /// unchanged.
     pub fn propose(&mut self, command: Arc<[u8]>) -> Result<Position, Refused> {
         self.check_may_append()?;
         Ok(self.append_as_leader(Payload::Command(command)))
     }
 
-    /// Whether this node leads and is not handing over.
+    /// Fails unless this node is the leader and is not transferring leadership.
     pub(crate) fn check_may_append(&self) -> Result<(), Refused> {
         match &self.state {
             State::Leader(leader) if leader.transfer.is_some() => Err(Refused::Transferring),
@@ -36,7 +39,8 @@ impl Raft {
         position
     }
 
-    /// The election is won (5.2). The no-op commits what earlier terms left (section 8).
+    /// Becomes leader (5.2) and appends a no-op, which commits the entries of earlier terms
+    /// (section 8).
     pub(crate) fn become_leader(&mut self, votes: Vec<NodeId>) {
         let end = self.log.last().index;
         let kept = self.rules().log_kept(self.commit, end);
@@ -54,7 +58,7 @@ impl Raft {
         self.begin_round();
     }
 
-    /// Makes the peers those of the membership in force.
+    /// Updates the set of peers to match the active membership.
     pub(crate) fn update_peers(&mut self) {
         let (id, next) = (self.config.id, self.log.last().index + 1);
         let members = self.membership().all();
@@ -79,7 +83,7 @@ impl Raft {
         leader.rounds.retain(|(_, age_ticks)| *age_ticks < lost_ticks);
         if let Some(transfer) = &mut leader.transfer {
             transfer.elapsed_ticks += 1;
-            // The target did not take over: lead on (thesis 3.10).
+            // The target did not take over in time, so abort the transfer (thesis 3.10).
             leader.transfer.take_if(|transfer| transfer.elapsed_ticks >= lost_ticks);
         }
         leader.heartbeat_elapsed += 1;
@@ -91,7 +95,7 @@ impl Raft {
         }
     }
 
-    /// A heartbeat round: everyone is asked whether this is still the leader (thesis 6.4).
+    /// Starts a heartbeat round, which asks every peer to confirm this leader (thesis 6.4).
     pub(crate) fn begin_round(&mut self) {
         self.round += 1;
         self.is_dirty = true;
@@ -112,8 +116,8 @@ impl Raft {
         })
     }
 
-    /// Sends what is new to whoever can take it: called once per `Ready`, so that appends hold
-    /// everything proposed since the last one.
+    /// Sends new entries to every peer that can accept them. This runs once per `Ready`, so that
+    /// all entries proposed since the last one are batched.
     pub(crate) fn send_appends(&mut self) {
         let State::Leader(leader) = &mut self.state else { return };
         let (last, base) = (self.log.last().index, self.log.base().index);
@@ -142,7 +146,8 @@ impl Raft {
                     break;
                 }
                 let Some(prev) = self.log.position_at(progress.next - 1) else {
-                    // Compacted away. A peer that is not there gets heartbeats only.
+                    // The entry has been compacted. An unresponsive peer only gets heartbeats, not
+                    // a snapshot.
                     if progress.silent_ticks < self.config.election_timeout_ticks_max {
                         progress.wait_for_snapshot();
                         self.outbox.snapshots_wanted.push(to);
@@ -160,7 +165,7 @@ impl Raft {
         }
     }
 
-    /// The answer to an append.
+    /// Handles the reply to an AppendEntries.
     pub(crate) fn on_append_reply(
         &mut self,
         message: &Message,
@@ -190,8 +195,8 @@ impl Raft {
             }
             Err(conflict) if progress.mode != Mode::Snapshot => {
                 let Some(prev) = progress.refused_prev(message.request) else { return };
-                // The last entry of the follower's term here, if there is one, else the follower's
-                // first of that term: whole terms are skipped, not single entries (end of 5.3).
+                // Skip a whole term at a time (end of 5.3). Continue after our last entry of the
+                // follower's term, or at the follower's first entry of that term if we have none.
                 let own = conflict.term.and_then(|term| self.log.last_of_term(term));
                 let hint = own.map_or(conflict.first_index, |index| index + 1).min(prev);
                 let next = rules.next_after_conflict(progress.next, hint);
@@ -201,7 +206,7 @@ impl Raft {
         }
     }
 
-    /// Commits what a quorum has, if the rule of the current term lets it (5.3, 5.4.2).
+    /// Commits the highest entry that a quorum has, if it is from the current term (5.3, 5.4.2).
     pub(crate) fn advance_commit(&mut self) {
         let State::Leader(leader) = &self.state else { return };
         let (rules, membership) = (self.rules(), self.membership());

@@ -1,66 +1,67 @@
-//! The Raft protocol as a value: no clock, socket, file or thread.
+//! A sans-IO implementation of the Raft protocol: it uses no clock, socket, file or thread.
 //!
-//! A [`Raft`] is one node. Ticks, messages, proposals and reads go in; a [`Ready`] comes out and says
-//! what to write, send, apply and answer; the driver does it and reports back. The same inputs give the
-//! same outputs, so a server, a simulator and a model checker all run this code and no other.
+//! A [`Raft`] is one node. Ticks, messages, proposals and reads go in. A [`Ready`] comes out and says
+//! what to write, send, apply and answer. The driver performs that work and reports back. The same
+//! inputs give the same outputs, so the server, the simulator and the model checker all run this code.
 //!
-//! Sections are those of "In Search of an Understandable Consensus Algorithm (Extended Version)" by Diego
-//! Ongaro and John Ousterhout; "thesis" is Ongaro's "Consensus: Bridging Theory and Practice".
+//! Section numbers refer to "In Search of an Understandable Consensus Algorithm (Extended Version)" by
+//! Diego Ongaro and John Ousterhout. "Thesis" is Ongaro's "Consensus: Bridging Theory and Practice".
 //!
-//! # What Raft promises
+//! # Guarantees
 //!
-//! As long as no disk forgets what it was told to keep (Figure 3):
+//! As long as durable data is never lost, Raft guarantees the following (Figure 3):
 //!
-//! - *Election Safety*: at most one leader in a term.
-//! - *Leader Append-Only*: a leader never removes or replaces an entry of its log.
-//! - *Log Matching*: two logs with the same term at the same index are equal up to there. A [`Chain`] is
-//!   a hash over such a prefix, so this is one comparison.
-//! - *Leader Completeness*: what was committed in a term is in the log of every later leader.
+//! - *Election Safety*: there is at most one leader in a term.
+//! - *Leader Append-Only*: a leader never removes or replaces an entry in its log.
+//! - *Log Matching*: two logs with the same term at the same index are equal up to that index. A
+//!   [`Chain`] is a hash of such a prefix, so checking this takes one comparison.
+//! - *Leader Completeness*: a committed entry is in the log of every later leader.
 //! - *State Machine Safety*: no two nodes apply different entries at the same index.
 //!
-//! And while a majority of the voters is up and talks, it makes progress.
+//! The cluster makes progress while a majority of the voters are running and can communicate.
 //!
-//! # A tour
+//! # Overview
 //!
-//! **Rules** (`rules.rs`). Every decision that the promises hang on is a small method of the trait
-//! [`Rules`], with its section. [`Paper`] is Raft as published; a mutant overrides one method. Read
-//! this file first: it is the paper's Figure 2 in Rust.
+//! **Rules** (`rules.rs`). Every decision that these guarantees depend on is a small method of the
+//! trait [`Rules`]. [`Paper`] is Raft as published, and a mutant overrides one method. Read this file
+//! first: it is the paper's Figure 2 in Rust.
 //!
-//! **The log** (`log.rs`). Entries since the last compaction, with their chain hashes. An
-//! index and a term name an entry: a [`Position`].
+//! **The log** (`log.rs`) holds the entries since the last compaction, with their chain hashes. An
+//! index and a term identify an entry; together they are a [`Position`].
 //!
-//! **Elections** (`candidate.rs`; 5.2, 5.4.1). A node that hears of no leader for a random while asks
-//! around whether it would be elected (pre-vote, thesis 9.6), and if so begins a term and asks for votes.
-//! A voter gives one vote a term, to a log as good as its own, and none while it hears from a leader
-//! (thesis 4.2.3). Term and vote are on the disk before anyone is told of them (thesis 3.8).
+//! **Elections** (`candidate.rs`; 5.2, 5.4.1). A node that hears from no leader for a random timeout
+//! first runs a pre-vote (thesis 9.6). If that succeeds, it starts a new term and requests votes. A
+//! node votes once in a term, only for an up-to-date log, and not while it hears from a leader (thesis
+//! 4.2.3). The term and vote are persisted before any message depends on them (thesis 3.8).
 //!
-//! **Replication** (`leader.rs`, `follower.rs`, `progress.rs`; 5.3). The leader sends appends of many
-//! entries, several at a time, and before its own disk has them (thesis 10.2.1). A follower checks that
-//! its log matches just before them, and acknowledges when they are durable. Where logs differ, a refusal
-//! names a whole term to skip. Nothing depends on order or on a message arriving once: a heartbeat says
-//! where the follower's log should end, and its refusal shows what was lost.
+//! **Replication** (`leader.rs`, `follower.rs`, `progress.rs`; 5.3). The leader batches and pipelines
+//! entries, and sends them before its own write completes (thesis 10.2.1). A follower checks that its
+//! log matches just before the new entries, and acknowledges them once they are durable. If the logs
+//! differ, its rejection lets the leader skip a whole term. Messages may be lost, duplicated or
+//! reordered: each heartbeat states where the follower's log should end, so a rejection reveals a loss.
 //!
-//! **Commitment** (5.4.2). An entry of the leader's term that a majority has on disk is committed, and all
-//! before it. Never an entry of an earlier term by itself: Figure 8 shows why. A no-op at the start of
-//! each term sees to it that there is one to commit.
+//! **Commitment** (5.4.2). An entry of the leader's term is committed once a majority has persisted
+//! it, and all earlier entries are committed with it. An entry of an earlier term is never committed
+//! on its own (Figure 8). Each term starts with a no-op, so there is always an entry to commit.
 //!
-//! **Reads** (`read.rs`; thesis 6.4). A leader may be deposed and not know. So a read takes the commit
-//! index, waits until a majority has answered a heartbeat round *that began after it arrived*, and for the
-//! state machine to get there. A follower asks the leader for the index. Reads share rounds.
+//! **Reads** (`read.rs`; thesis 6.4). A leader may have been deposed without knowing it. A read
+//! therefore records the commit index, waits for a majority to answer a heartbeat round *that started
+//! after the read arrived*, and then waits for the state machine to reach that index. A follower asks
+//! the leader for the index. Concurrent reads share rounds.
 //!
-//! **Changes** (`transfer.rs`, `membership.rs`; thesis 3.10, chapter 4, and section 6). The leader can
-//! hand over by telling a voter to campaign at once. Members change one at a time, by way of a joint
-//! membership in which the old and the new voters must both agree.
+//! **Leadership and membership changes** (`transfer.rs`, `membership.rs`; thesis 3.10, chapter 4, and
+//! section 6). The leader can transfer leadership by asking a voter to campaign immediately. Members
+//! change one at a time through joint consensus, in which the old and new voters must both agree.
 //!
-//! **Snapshots** (section 7). The driver owns the state machine and its snapshots. It tells the core when
-//! one is durable, and the log before it goes. A follower that needs what is gone is named in
-//! [`Ready::snapshots_wanted`]; the data travels outside the core.
+//! **Snapshots** (section 7). The driver owns the state machine and its snapshots. When it reports a
+//! durable snapshot, the core compacts its log. A follower that needs compacted entries is listed in
+//! [`Ready::snapshots_wanted`], and the driver transfers the data.
 //!
-//! **The outbox** (`ready.rs`, `outbox.rs`). What may leave now, and what must wait for the disk. Here is
-//! the order that makes a trace trustworthy: an [`event`] is told after what it says is durable, and
-//! before anyone else can see it.
+//! **The outbox** (`ready.rs`, `outbox.rs`) decides which output can be released now and which must
+//! wait for the disk. This makes traces trustworthy: an [`event`] is emitted after its fact is durable
+//! and before any other process can observe that fact.
 //!
-//! # Driving it
+//! # Example
 //!
 //! ```
 //! use std::sync::Arc;
@@ -84,8 +85,8 @@
 //! let bootstrap = Membership { voters: [1].into(), ..Membership::default() };
 //! let mut raft = Raft::new(config, Restored { bootstrap, ..Restored::default() });
 //!
-//! // A cluster of one has nobody to send to, and this one's disk is quick.
-//! fn carry_out(raft: &mut Raft) -> Vec<Entry> {
+//! // A single node sends no messages, and this driver's writes complete immediately.
+//! fn drive(raft: &mut Raft) -> Vec<Entry> {
 //!     let mut applied = Vec::new();
 //!     while raft.has_ready() {
 //!         let ready = raft.ready();
@@ -102,20 +103,20 @@
 //!
 //! while raft.leader() != Some(1) {
 //!     raft.tick();
-//!     carry_out(&mut raft);
+//!     drive(&mut raft);
 //! }
-//! let position = raft.propose(Arc::from(*b"hello")).expect("this node leads");
-//! assert_eq!(carry_out(&mut raft)[0].position(), position);
+//! let position = raft.propose(Arc::from(*b"hello")).expect("this node is the leader");
+//! assert_eq!(drive(&mut raft)[0].position(), position);
 //! ```
 //!
-//! # What it does not do
+//! # Limits
 //!
-//! It keeps no sessions and applies nothing: commands are bytes. It bounds what is on its way to each
-//! peer, not what is proposed: a driver that lets clients wait must bound them. A lease
-//! ([`ReadMode::Lease`]) trusts that ticks pass at about the same speed everywhere and that nobody sleeps
-//! between its check and the answer; the other read modes trust no clock.
+//! The core keeps no sessions and applies no commands; to it, commands are just bytes. It limits the
+//! data in flight to each peer, but not the number of proposals, so the driver must limit those. Lease
+//! reads ([`ReadMode::Lease`]) assume that ticks pass at about the same rate on all nodes. The other
+//! read modes do not depend on clocks.
 
-#![expect(missing_docs, reason = "what a name says needs no words")]
+#![expect(missing_docs, reason = "many fields are self-explanatory")]
 
 mod candidate;
 mod driver;

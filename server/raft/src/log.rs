@@ -1,23 +1,23 @@
-//! The log after the last compaction, in memory.
+//! The in-memory log since the last compaction.
 //!
-//! It knows entries, their terms and their chain hashes. What of it is durable, committed or applied
-//! is the business of [`crate::Raft`]; so is every decision what may be appended or removed.
+//! It stores entries with their terms and chain hashes. [`crate::Raft`] tracks which entries are
+//! durable, committed and applied, and decides which may be appended or removed.
 
 use std::collections::VecDeque;
 
 use crate::message::{Chain, Entry, Index, NodeId, Payload, Position, Term};
 use crate::rng::mix;
 
-/// Consecutive entries that follow a base.
+/// Consecutive entries that follow a base position.
 ///
-/// Invariants, asserted by the methods that could break them:
-/// - entry `k` (from 0) has index `base.index + 1 + k`: there are no gaps;
-/// - `slots[k].chain` is the chain over everything up to that entry;
-/// - `runs` holds the first position of every stretch of one term, in order, and nothing else;
-/// - nothing at or before the base is ever truncated.
+/// The methods assert these invariants:
+/// - Entry `k`, counting from 0, has index `base.index + 1 + k`.
+/// - `slots[k].chain` is the hash of the log up to that entry.
+/// - `runs` holds the first position of each run of entries with the same term, in order.
+/// - Nothing at or before the base is truncated.
 ///
-/// That terms never fall and that committed entries stay are the protocol's properties, not this
-/// type's: a mutant must be able to break them and leave a trace that shows it.
+/// This type does not enforce that terms increase or that committed entries stay. A mutant must be
+/// able to break those rules so that its trace shows it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Log {
     base: Position,
@@ -33,22 +33,22 @@ struct Slot {
 }
 
 impl Log {
-    /// A log that holds nothing after `base`.
+    /// Creates an empty log that starts after `base`.
     pub(crate) fn new(base: Position, base_chain: Chain) -> Self {
         Self { base, base_chain, slots: VecDeque::new(), runs: VecDeque::new() }
     }
 
-    /// The place before the first entry held: a snapshot's last entry, or the beginning.
+    /// The position before the first stored entry: a snapshot's last entry, or zero.
     pub(crate) fn base(&self) -> Position {
         self.base
     }
 
-    /// The last entry, or the base where there is none.
+    /// The position of the last entry, or the base if the log is empty.
     pub(crate) fn last(&self) -> Position {
         self.slots.back().map_or(self.base, |slot| slot.entry.position())
     }
 
-    /// The term at an index; the base still has one, what is before it or beyond the end has none.
+    /// The term at an index between the base and the last entry, inclusive.
     pub(crate) fn term_at(&self, index: Index) -> Option<Term> {
         if index == self.base.index {
             return Some(self.base.term);
@@ -56,7 +56,7 @@ impl Log {
         self.slot(index).map(|slot| slot.entry.term)
     }
 
-    /// The chain at an index, where [`Log::term_at`] has a term.
+    /// The chain hash at an index between the base and the last entry, inclusive.
     pub(crate) fn chain_at(&self, index: Index) -> Option<Chain> {
         if index == self.base.index {
             return Some(self.base_chain);
@@ -64,12 +64,11 @@ impl Log {
         self.slot(index).map(|slot| slot.chain)
     }
 
-    /// The name of the entry at an index.
     pub(crate) fn position_at(&self, index: Index) -> Option<Position> {
         self.term_at(index).map(|term| Position { index, term })
     }
 
-    /// Adds the entry after the last one.
+    /// Appends an entry, which must have the next index.
     pub(crate) fn append(&mut self, entry: Entry) {
         let last = self.last();
         assert_eq!(entry.index, last.index + 1, "an entry after {last:?} would leave a gap");
@@ -90,7 +89,8 @@ impl Log {
         }
     }
 
-    /// Drops everything up to `to`, which becomes the base. Nothing happens where it is not held.
+    /// Drops all entries up to `to`, which becomes the base. Does nothing if that entry is not
+    /// stored.
     pub(crate) fn compact(&mut self, to: Index) {
         if to <= self.base.index {
             return;
@@ -110,8 +110,8 @@ impl Log {
         }
     }
 
-    /// Clones entries from `from` on: at most `entries_max`, and after the first one no more than
-    /// `bytes_max` payload bytes.
+    /// Clones up to `entries_max` entries starting at `from`. Their payloads total at most
+    /// `bytes_max`, except that the first entry is always returned.
     pub(crate) fn read(&self, from: Index, entries_max: usize, bytes_max: usize) -> Vec<Entry> {
         assert!(from > self.base.index, "reading from {from} reaches the base {:?}", self.base);
         let start = usize::try_from(from - self.base.index - 1).unwrap_or(usize::MAX);
@@ -128,13 +128,13 @@ impl Log {
         entries
     }
 
-    /// The first index held of the stretch of one term that `index` lies in.
+    /// The first stored index with the same term as the entry at `index`.
     pub(crate) fn run_start(&self, index: Index) -> Option<Index> {
         let next = self.runs.partition_point(|run| run.index <= index);
         self.runs.get(next.checked_sub(1)?).map(|run| run.index)
     }
 
-    /// The last index held of a term.
+    /// The last stored index of a term.
     pub(crate) fn last_of_term(&self, term: Term) -> Option<Index> {
         let at = self.runs.iter().rposition(|run| run.term == term)?;
         Some(self.runs.get(at + 1).map_or(self.last().index, |next| next.index - 1))
@@ -146,7 +146,7 @@ impl Log {
     }
 }
 
-/// What a payload counts towards the size of an append.
+/// The size that a payload counts toward the limit of an AppendEntries.
 fn payload_bytes(payload: &Payload) -> usize {
     match payload {
         Payload::Command(bytes) => bytes.len(),
@@ -154,12 +154,11 @@ fn payload_bytes(payload: &Payload) -> usize {
     }
 }
 
-// The chain hash: one number that stands for a whole log prefix.
+// The chain hash identifies a whole log prefix: `chain(i) = H(chain(i-1), term, index, payload)`.
 //
-// `chain(i) = H(chain(i-1), term, index, payload)`. Traces, snapshots and files keep chains, so the
-// function never changes; the fixed vectors below hold it still. It is FNV-1a over 64-bit words with
-// a fold after each (plain FNV-1a never moves high bits down) and SplitMix64's finaliser. It finds
-// accidents and bugs, not forgeries.
+// Traces and snapshots store chain hashes, so the function must never change; the test vectors
+// below pin it. It is FNV-1a over 64-bit words, with a fold after each word because FNV-1a never
+// moves high bits down, followed by the SplitMix64 finalizer. It is not cryptographic.
 
 /// FNV's 64-bit prime.
 const PRIME: u64 = 0x0000_0100_0000_01B3;
@@ -167,7 +166,7 @@ const PRIME: u64 = 0x0000_0100_0000_01B3;
 const BASIS: u64 = 0xCBF2_9CE4_8422_2325;
 
 impl Chain {
-    /// The chain at `entry`, this being the chain at the entry before it.
+    /// Extends the chain hash of the previous entry with `entry`.
     #[must_use]
     pub fn next(self, entry: &Entry) -> Chain {
         let mut hash = Hash(BASIS);
@@ -224,7 +223,7 @@ mod tests {
     use super::*;
     use crate::message::Membership;
 
-    /// A log whose entries 1, 2, ... have these terms.
+    /// Builds a log whose entries 1, 2, … have these terms.
     fn log(terms: &[Term]) -> Log {
         let mut log = Log::new(Position::default(), Chain::default());
         for (index, term) in (1..).zip(terms) {
@@ -240,7 +239,8 @@ mod tests {
 
     #[test]
     fn compaction_and_truncation_leave_what_a_shorter_history_would_have() {
-        // Every cut of a log with runs of all lengths, against one built without the rest.
+        // Compare every compaction and truncation of a log with one that was built without those
+        // entries.
         let terms = [1, 1, 2, 4, 4, 4, 7];
         for end in 0..=terms.len() {
             for base in 0..=end {
@@ -310,7 +310,7 @@ mod tests {
 
     #[test]
     fn chains_are_the_same_for_ever() {
-        // Files and traces hold these numbers: a change here breaks every one of them.
+        // Stored files and traces contain these hashes, so they must never change.
         let start = Chain(0x0123_4567_89AB_CDEF);
         let membership =
             Membership { voters: [1, 2, 3].into(), learners: [4].into(), ..Membership::default() };

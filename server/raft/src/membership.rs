@@ -1,7 +1,8 @@
-//! Who counts: quorums over one or two voter sets, and which membership is in force.
+//! Cluster membership: quorums over one or two voter sets, and the history of memberships in the
+//! log.
 //!
-//! A membership is in force from the moment its entry is in the log, committed or not (paper section
-//! 6, thesis 4.1), so truncation can bring an earlier one back.
+//! A membership takes effect as soon as its entry is in the log, even if it is not committed (paper
+//! section 6, thesis 4.1). Truncating the log can therefore restore an earlier one.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -10,32 +11,32 @@ use crate::message::{Index, Membership, NodeId};
 use crate::rules::Rules;
 
 impl Membership {
-    /// Whether a node's vote is asked for.
+    /// Whether a node is a voter in either set.
     pub fn is_voter(&self, id: NodeId) -> bool {
         self.voters.contains(&id) || self.voters_outgoing.contains(&id)
     }
 
-    /// Whether a node receives the log.
+    /// Whether a node is a voter or a learner.
     pub fn contains(&self, id: NodeId) -> bool {
         self.is_voter(id) || self.learners.contains(&id)
     }
 
-    /// Whether two voter sets are in force at once (paper section 6).
+    /// Whether the cluster is in joint consensus (paper section 6).
     pub fn is_joint(&self) -> bool {
         !self.voters_outgoing.is_empty()
     }
 
-    /// Every voter of either set.
+    /// The voters of both sets.
     pub fn all_voters(&self) -> BTreeSet<NodeId> {
         self.voters.union(&self.voters_outgoing).copied().collect()
     }
 
-    /// Everyone who receives the log.
+    /// All voters and learners.
     pub fn all(&self) -> BTreeSet<NodeId> {
         self.all_voters().union(&self.learners).copied().collect()
     }
 
-    /// Whether those for whom `says_yes` holds are a quorum of every voter set in force.
+    /// Whether the nodes that satisfy `says_yes` form a quorum in every active voter set.
     pub(crate) fn has_quorum(&self, rules: &dyn Rules, says_yes: impl Fn(NodeId) -> bool) -> bool {
         let has_majority = |voters: &BTreeSet<NodeId>| {
             let yes = voters.iter().filter(|id| says_yes(**id)).count();
@@ -48,7 +49,7 @@ impl Membership {
             }
     }
 
-    /// The highest number that a quorum of every voter set in force has reached.
+    /// The highest value that a quorum of every active voter set has reached.
     pub(crate) fn quorum_number(&self, rules: &dyn Rules, of: impl Fn(NodeId) -> u64) -> u64 {
         let numbers = self.voter_sets().map(|voters| {
             let mut reached: Vec<u64> = voters.iter().map(|id| of(*id)).collect();
@@ -63,8 +64,8 @@ impl Membership {
         number.unwrap_or(0)
     }
 
-    /// The membership a change leads to: itself joint where voters change. `None` where the change
-    /// makes no sense: the node is already that, is not there, or would leave no voter.
+    /// Returns the membership after a change. It is joint if the voters change. Returns `None` if
+    /// the change is invalid, such as adding an existing node or removing the last voter.
     pub(crate) fn changed(&self, change: MembershipChange) -> Option<Membership> {
         let mut next = self.clone();
         match change {
@@ -89,7 +90,7 @@ impl Membership {
         }
     }
 
-    /// The membership after a joint one: the outgoing voters go.
+    /// Returns the membership that ends joint consensus.
     pub(crate) fn without_outgoing(&self) -> Membership {
         Membership { voters_outgoing: BTreeSet::new(), ..self.clone() }
     }
@@ -99,7 +100,7 @@ impl Membership {
     }
 }
 
-/// The membership at the log's base and every one the log holds after it.
+/// The membership at the log's base, and each later one in the log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Memberships {
     base: (Index, Membership),
@@ -107,7 +108,7 @@ pub(crate) struct Memberships {
 }
 
 impl Memberships {
-    /// The membership a log begins with.
+    /// Starts with the membership at the log's base.
     pub(crate) fn new(index: Index, membership: Membership) -> Self {
         Self { base: (index, membership), later: VecDeque::new() }
     }
@@ -116,13 +117,12 @@ impl Memberships {
         self.later.back().map_or(&self.base.1, |(_, membership)| membership)
     }
 
-    /// The entry that brought the membership in force.
+    /// The index of the entry that set the active membership.
     pub(crate) fn current_index(&self) -> Index {
         self.later.back().map_or(self.base.0, |(index, _)| *index)
     }
 
-    /// Whether a node is a voter by the membership in force, or was by one that `commit` does not
-    /// yet put an end to.
+    /// Whether a node is a voter now, or was removed by a change that is not committed yet.
     pub(crate) fn may_need_voter(&self, id: NodeId, commit: Index) -> bool {
         for (index, membership) in self.later.iter().rev() {
             if membership.is_voter(id) {
@@ -135,12 +135,12 @@ impl Memberships {
         self.base.1.is_voter(id)
     }
 
-    /// A membership entry was appended.
+    /// Records an appended membership entry.
     pub(crate) fn push(&mut self, index: Index, membership: Membership) {
         self.later.push_back((index, membership));
     }
 
-    /// The log was truncated. True where that brought an earlier membership back.
+    /// Forgets the truncated memberships. Returns true if that restored an earlier one.
     pub(crate) fn truncate(&mut self, from: Index) -> bool {
         let before = self.later.len();
         while self.later.back().is_some_and(|(index, _)| *index >= from) {
@@ -149,7 +149,7 @@ impl Memberships {
         self.later.len() != before
     }
 
-    /// The log was compacted.
+    /// Moves the base forward after log compaction.
     pub(crate) fn compact(&mut self, to: Index) {
         while self.later.front().is_some_and(|(index, _)| *index <= to) {
             if let Some(first) = self.later.pop_front() {
@@ -185,7 +185,8 @@ mod tests {
 
     #[test]
     fn a_quorum_number_agrees_with_the_quorums() {
-        // All match indexes of a joint membership of four, against the definition.
+        // Compare with the definition for every combination of match indexes in a joint membership
+        // of four nodes.
         let joint = membership(&[1, 2, 3], &[2, 3, 4], &[]);
         for code in 0..256_u64 {
             let matched = |id: NodeId| code >> (2 * (id - 1)) & 3;

@@ -1,24 +1,24 @@
-//! What nodes say to each other and keep on disk, as plain values.
+//! The messages that nodes exchange and the state that they persist.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-/// A node's number, from 1. 0 is never a node: on the wire it means "none".
+/// A node's id, starting at 1. On the wire, 0 means no node.
 pub type NodeId = u64;
 /// A term (paper section 5.1). 0 is the time before the first election.
 pub type Term = u64;
-/// A place in the log, from 1. 0 is the place before the first entry.
+/// A log index, starting at 1. Index 0 precedes the first entry.
 pub type Index = u64;
 
-/// The index and term of an entry: together they name it (Log Matching, paper section 5.3).
+/// The index and term of an entry, which together identify it (Log Matching, paper section 5.3).
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize,
 )]
 pub struct Position {
     pub index: Index,
-    /// The term of the leader that made the entry.
+    /// The term of the leader that created the entry.
     pub term: Term,
 }
 
@@ -53,7 +53,7 @@ impl<'de> Deserialize<'de> for Chain {
     }
 }
 
-/// One slot of the log.
+/// A log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Entry {
     pub index: Index,
@@ -62,42 +62,42 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// The entry's name.
+    /// The entry's index and term.
     pub fn position(&self) -> Position {
         Position { index: self.index, term: self.term }
     }
 }
 
-/// What an entry says.
+/// The contents of an entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Payload {
-    /// A new leader's first entry: commits what earlier terms left (paper section 8).
+    /// A new leader's first entry, which commits the entries of earlier terms (paper section 8).
     Noop,
-    /// A command for the state machine; the core does not look inside.
+    /// A state machine command. It is opaque to the core.
     Command(Arc<[u8]>),
-    /// A change of the cluster's members (thesis chapter 4).
+    /// A membership change (thesis chapter 4).
     Membership(Membership),
 }
 
-/// Who votes and who only listens.
+/// The cluster's voters and learners.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Membership {
     pub voters: BTreeSet<NodeId>,
-    /// The old voters while a joint change is in force (paper section 6); empty otherwise. Both
-    /// sets need a quorum then.
+    /// The old voters during joint consensus (paper section 6), when both sets need a quorum.
+    /// Otherwise empty.
     pub voters_outgoing: BTreeSet<NodeId>,
     /// Members that receive the log and never vote (thesis 4.2.1).
     pub learners: BTreeSet<NodeId>,
 }
 
-/// What must survive a crash beside the log: written as one record, never apart.
+/// The term and vote, which must survive a crash and are always persisted together.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct HardState {
     pub term: Term,
     pub vote: Option<NodeId>,
 }
 
-/// What a snapshot replaces.
+/// Describes the log prefix that a snapshot replaces.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SnapshotMeta {
     pub last: Position,
@@ -105,28 +105,28 @@ pub struct SnapshotMeta {
     pub membership: Membership,
 }
 
-/// One message between two nodes: a request, or the reply that repeats its `request` number.
+/// A request or reply between two nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Message {
     pub from: NodeId,
     pub to: NodeId,
-    /// The sender's term. A pre-vote request and the grant of one carry the term that would be
-    /// campaigned in instead.
+    /// The sender's term. Pre-vote requests and grants carry the term of the proposed election
+    /// instead.
     pub term: Term,
-    /// Numbers the sender's requests; a reply repeats the number of its request. The core answers
-    /// every request that it is stepped with, so that an RPC handler can wait for the reply. A reply
-    /// must not outlive the process that asked: connections see to that, simulators must.
+    /// The sender's request number, which the reply repeats. The core answers every request, so an
+    /// RPC handler can wait for the reply. A reply must never be delivered to a later process than
+    /// the one that sent the request. Real connections guarantee this, and a simulator must too.
     pub request: u64,
     pub body: Body,
 }
 
-/// No term or index comes near this in the life of a cluster; a message that says so was garbled on its
-/// way, and adding to it could overflow.
+/// No real cluster reaches a term or index this large. A message that has one is corrupt, and
+/// arithmetic on it could overflow.
 const NUMBER_MAX: u64 = 1 << 62;
 
 impl Message {
-    /// Whether it names a term or an index that no cluster reaches. The core does not look at such a
-    /// message, nor answer it.
+    /// Whether the message has an impossibly large term or index. The core ignores such messages
+    /// and does not reply.
     pub fn is_garbled(&self) -> bool {
         let index = match &self.body {
             Body::Vote { last, .. } => last.index,
@@ -138,22 +138,22 @@ impl Message {
     }
 }
 
-/// What a message says.
+/// The type and contents of a message.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Body {
-    /// RequestVote (paper Figure 2), or a pre-vote trial (thesis 9.6).
+    /// RequestVote (paper Figure 2) or a pre-vote request (thesis 9.6).
     Vote {
         last: Position,
-        /// A trial: changes no term, casts no vote.
+        /// This is a pre-vote, which changes no term and casts no vote.
         pre_vote: bool,
-        /// The leader asked for this election; its lease does not stand in the way (thesis 3.10).
+        /// The leader requested this election, so voters ignore its lease (thesis 3.10).
         transfer: bool,
     },
     VoteReply {
         granted: bool,
         pre_vote: bool,
     },
-    /// AppendEntries (paper Figure 2); a heartbeat where `entries` is empty.
+    /// AppendEntries (paper Figure 2). It is a heartbeat if `entries` is empty.
     Append {
         prev: Position,
         /// Consecutive entries from `prev.index + 1`.
@@ -163,15 +163,15 @@ pub enum Body {
         round: u64,
     },
     AppendReply {
-        /// `Ok`: the highest index known to match the leader and durable here.
-        /// `Err`: the receiver's log does not match; where to try next.
+        /// On success, the highest index that matches the leader's log and is durable. On failure,
+        /// a hint for the leader's next attempt.
         result: Result<Index, Conflict>,
-        /// Repeats the request's round. 0: the request came from a deposed leader and was not looked
-        /// at; the reply tells a term and nothing else.
+        /// The request's round. It is 0 if the request came from a deposed leader and was ignored,
+        /// in which case only the reply's term matters.
         round: u64,
     },
-    /// InstallSnapshot (paper Figure 13), once all chunks have arrived; the chunks travel outside
-    /// the core. The driver holds the data and hands over the description.
+    /// InstallSnapshot (paper Figure 13). The driver transfers the chunks and holds the data, and
+    /// passes this message to the core once all have arrived.
     Snapshot {
         meta: SnapshotMeta,
         /// The leader's heartbeat round when this was sent.
@@ -182,23 +182,24 @@ pub enum Body {
         matched: Index,
         round: u64,
     },
-    /// Campaign at once (thesis 3.10).
+    /// Asks the receiver to start an election immediately (thesis 3.10).
     TimeoutNow,
     TimeoutNowReply,
     /// A follower asks for a confirmed read index (thesis 6.4).
     ReadIndex {
-        /// Names the read at the asking node.
+        /// Identifies the read on the requesting node.
         context: u64,
     },
     ReadIndexReply {
         context: u64,
-        /// The index a reader must have applied; `None`: not a leader that can tell.
+        /// The index that must be applied before reading, or `None` if the receiver could not
+        /// confirm one.
         index: Option<Index>,
     },
 }
 
 impl Body {
-    /// Whether it answers a request.
+    /// Whether this is a reply to a request.
     pub fn is_reply(&self) -> bool {
         match self {
             Body::VoteReply { .. }
@@ -215,10 +216,10 @@ impl Body {
     }
 }
 
-/// Where a follower's log departs from the leader's (fast backtracking, paper section 5.3).
+/// Where a follower's log diverges from the leader's (fast backtracking, paper section 5.3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Conflict {
-    /// The term of the follower's entry at the previous index; `None` where it has none there.
+    /// The term of the follower's entry at the previous index, or `None` if it has no entry there.
     pub term: Option<Term>,
     /// The follower's first index of that term, or the one after its last entry.
     pub first_index: Index,

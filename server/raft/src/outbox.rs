@@ -1,9 +1,9 @@
-//! What waits to be handed out in the next [`crate::Ready`], and what is on its way to the disk.
+//! Buffers the output for the next [`crate::Ready`], and tracks the writes in flight.
 //!
-//! Two queues of events and messages: those that may be told at once, and those that must wait until
-//! the disk has what they speak of. While a term or vote is on its way to the disk *everything* waits,
-//! so that a node never says anything of a term it could forget; and once an event waits, those after
-//! it do, so that a trace is in order.
+//! Events and messages are either released immediately or held until the data that they refer to is
+//! durable. While a term or vote is being written, *everything* is held, so that a node never acts
+//! in a term that it could forget. Once one event is held, later events are held too, which keeps
+//! the trace in order.
 
 use std::collections::VecDeque;
 use std::hash::{Hash, Hasher};
@@ -12,55 +12,54 @@ use crate::driver::Persist;
 use crate::event::{Event, Traced};
 use crate::message::{Body, HardState, Index, Message, NodeId, SnapshotMeta};
 
-/// A persist that the driver has and has not confirmed.
+/// A batch that was handed to the driver and is not confirmed yet.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Outstanding {
     number: u64,
-    /// The log is durable up to here once this one is done.
+    /// The log is durable up to this index once the batch completes.
     last: Index,
 }
 
-/// See the module.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Outbox {
     pub(crate) events: Vec<Traced>,
     pub(crate) messages: Vec<Message>,
     pub(crate) events_after: Vec<Traced>,
-    /// Acknowledgements come after the `Durable` event that covers them.
+    /// `Ack` events, which must follow the `Durable` event that covers them.
     pub(crate) acks_after: Vec<Traced>,
     pub(crate) messages_after: Vec<Message>,
     pub(crate) snapshots_wanted: Vec<NodeId>,
-    /// Term and vote, where they changed since the last persist.
+    /// The term and vote, if they changed since the last batch.
     hard_state: Option<HardState>,
-    /// A snapshot to install with the next persist.
+    /// A snapshot to install with the next batch.
     snapshot: Option<SnapshotMeta>,
-    /// An event waits only because the node is not settled.
+    /// An event is held only because the term or vote is not durable yet.
     has_deferred: bool,
-    /// The persist that settles term, vote and deferred events.
+    /// The number of the batch that makes the term and vote durable and releases deferred events.
     settled_by: u64,
-    /// The last persist given out, and the last one confirmed.
+    /// The number of the last batch handed to the driver. `done` is the last one confirmed.
     given: u64,
     done: u64,
     outstanding: VecDeque<Outstanding>,
-    /// The log is given to the disk up to here.
+    /// The last index that was handed to the driver for writing.
     pub(crate) handed: Index,
-    /// The log is durable up to here.
+    /// The last index that is durable.
     pub(crate) durable: Index,
 }
 
 impl Outbox {
-    /// Nothing to say; the log is durable up to `durable`.
+    /// Creates an empty outbox for a log that is durable up to `durable`.
     pub(crate) fn new(durable: Index) -> Self {
         Self { handed: durable, durable, ..Self::default() }
     }
 
-    /// Whether term and vote are durable, and nothing that waited for them still waits.
+    /// Whether the term and vote are durable and no deferred output remains.
     pub(crate) fn is_settled(&self) -> bool {
         self.hard_state.is_none() && !self.has_deferred && self.settled_by <= self.done
     }
 
-    /// An event that needs no write of its own.
-    pub(crate) fn tell(&mut self, traced: Traced) {
+    /// Queues an event that does not depend on a write of its own.
+    pub(crate) fn emit(&mut self, traced: Traced) {
         if self.is_settled() {
             self.events.push(traced);
         } else {
@@ -69,7 +68,7 @@ impl Outbox {
         }
     }
 
-    /// What waits is handed out now, with the latest persist.
+    /// Takes the held events and messages, to be released with the latest batch.
     pub(crate) fn take_after(&mut self) -> (Vec<Traced>, Vec<Message>) {
         if std::mem::take(&mut self.has_deferred) {
             self.settled_by = self.given;
@@ -79,28 +78,28 @@ impl Outbox {
         (events, std::mem::take(&mut self.messages_after))
     }
 
-    /// Whether something waits to be handed out, the log and reads not counted.
+    /// Whether there is output to hand out, apart from log entries and reads.
     pub(crate) fn is_waiting(&self) -> bool {
-        let told =
+        let emitted =
             self.events.is_empty() && self.events_after.is_empty() && self.acks_after.is_empty();
         let sent = self.messages.is_empty() && self.messages_after.is_empty();
         let written = self.hard_state.is_none() && self.snapshot.is_none();
-        !(told && sent && written && self.snapshots_wanted.is_empty())
+        !(emitted && sent && written && self.snapshots_wanted.is_empty())
     }
 
-    /// The term ends. Acknowledgements that wait leave as messages, and are not told any more: they come
-    /// after the `Durable` event that covers them, which is one of the new term, and a trace whose terms
-    /// go back would be a violation.
+    /// Drops the pending `Ack` events when the term changes. Their messages are still sent. The
+    /// events would have to follow a `Durable` event of the new term, and a trace whose term
+    /// decreases is a violation.
     pub(crate) fn end_term(&mut self) {
         self.acks_after.clear();
     }
 
-    /// Term and vote changed.
+    /// Queues a new term and vote for writing.
     pub(crate) fn set_hard_state(&mut self, hard_state: HardState) {
         self.hard_state = Some(hard_state);
     }
 
-    /// A message that needs no write of its own.
+    /// Queues a message that does not depend on a write of its own.
     pub(crate) fn send(&mut self, message: Message) {
         if self.is_settled() {
             self.messages.push(message);
@@ -109,15 +108,16 @@ impl Outbox {
         }
     }
 
-    /// A message that says something is durable.
+    /// Queues a message that must wait until the pending writes are durable.
     pub(crate) fn send_after(&mut self, message: Message) {
         self.messages_after.push(message);
     }
 
-    /// The log was cut at `from`: what is removed was never durable, whatever is still on its way.
+    /// Records that the log was truncated at `from`. The removed entries no longer count as
+    /// durable, even if their write is still in flight.
     ///
-    /// Acknowledgements that wait are lowered. The node did accept those entries and then replaced
-    /// them, which is as good as never having had them: the leader that sent them is deposed.
+    /// Pending acknowledgements are lowered to match. This is safe because the leader that sent
+    /// those entries has been deposed.
     pub(crate) fn truncate(&mut self, from: Index) {
         let kept = from.saturating_sub(1);
         self.handed = self.handed.min(kept);
@@ -139,10 +139,10 @@ impl Outbox {
         }
     }
 
-    /// A snapshot replaces the whole log, of which the prefix up to `committed` still stands.
+    /// Queues a snapshot that replaces the whole log. The prefix up to `committed` remains valid.
     ///
-    /// What waits to be told of the old log is not told any more: the driver tells of the snapshot first, and a trace that
-    /// goes back behind it would be a violation.
+    /// Pending events about the old log are dropped. The driver reports the snapshot first, and a
+    /// trace that then went back to earlier entries would be a violation.
     pub(crate) fn install(&mut self, snapshot: SnapshotMeta, committed: Index) {
         self.events_after.retain(|traced| {
             let is_of_log = matches!(
@@ -159,12 +159,12 @@ impl Outbox {
         self.snapshot = Some(snapshot);
     }
 
-    /// Whether a persist is due, `last` being the log's last index.
+    /// Whether anything needs to be written. `last` is the log's last index.
     pub(crate) fn must_persist(&self, last: Index) -> bool {
         self.hard_state.is_some() || self.snapshot.is_some() || self.handed < last
     }
 
-    /// The next persist, for the caller to put the entries from `handed + 1` to `last` in.
+    /// Starts the next batch. The caller adds the entries from `handed + 1` to `last`.
     pub(crate) fn next_persist(&mut self, last: Index) -> Persist {
         self.given += 1;
         if self.hard_state.is_some() {
@@ -180,7 +180,7 @@ impl Outbox {
         }
     }
 
-    /// Everything up to a persist is durable.
+    /// Records that all batches up to this number are durable.
     pub(crate) fn persisted(&mut self, number: u64) {
         assert!(
             number <= self.given,
@@ -197,7 +197,8 @@ impl Outbox {
 }
 
 impl Outbox {
-    /// See [`crate::Raft::fingerprint`]: numbers of persists are counted from the last one done.
+    /// Part of [`crate::Raft::fingerprint`]. Batch numbers are hashed relative to the last
+    /// completed one.
     pub(crate) fn fingerprint<H: Hasher>(&self, state: &mut H) {
         (&self.messages, &self.messages_after, &self.snapshots_wanted).hash(state);
         (&self.hard_state, &self.snapshot, self.has_deferred).hash(state);
@@ -216,7 +217,7 @@ mod tests {
     use crate::message::{Chain, Membership, Position};
 
     #[test]
-    fn what_a_snapshot_replaces_is_not_told_behind_it() {
+    fn events_about_a_replaced_log_are_dropped() {
         let (chain, position) = (Chain(1), |index| Position { index, term: 2 });
         let mut outbox = Outbox::new(81);
         let waiting = [

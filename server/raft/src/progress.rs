@@ -1,19 +1,18 @@
-//! What a leader knows of one peer, and how fast it may send.
+//! A leader's replication state and flow control for one peer.
 //!
-//! Three modes. *Probe*: the place where the logs agree is not known, one append at a time. *Replicate*:
-//! it is known, appends are pipelined up to a window without waiting for answers. *Snapshot*: the peer
-//! needs entries that are compacted away; nothing is sent until it has the snapshot.
+//! In *probe* mode, the leader does not know where the logs match and sends one AppendEntries at a
+//! time. In *replicate* mode it knows, and pipelines messages up to a window. In *snapshot* mode
+//! the peer needs compacted entries, so no entries are sent until it has the snapshot.
 
 use std::collections::VecDeque;
 use std::hash::{Hash, Hasher};
 
 use crate::message::{Index, Position};
 
-/// So many snapshots of its own a leader takes before it drops entries that a peer with an older one still
-/// needs: the log it keeps is bounded by what the driver lets gather between two snapshots.
+/// How many newer snapshots a leader takes before it compacts entries that a peer with an older
+/// snapshot still needs. This bounds the log that it keeps for a slow peer.
 const SNAPSHOTS_HELD_MAX: u32 = 8;
 
-/// How to send.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) enum Mode {
     #[default]
@@ -23,7 +22,7 @@ pub(crate) enum Mode {
 }
 
 impl Mode {
-    /// The mode's name, for people.
+    /// The mode's name in `status`.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Mode::Probe => "probe",
@@ -33,7 +32,7 @@ impl Mode {
     }
 }
 
-/// An append that is not answered yet.
+/// An AppendEntries that has not been answered.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct InFlight {
     request: u64,
@@ -42,19 +41,18 @@ struct InFlight {
     age_ticks: u32,
 }
 
-/// A snapshot that was sent to a peer: the entries behind it are the peer's way back.
+/// A snapshot that was sent to a peer. The peer needs the entries after it to catch up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Sent {
     last: Index,
-    /// Newer snapshots that this node has taken since.
+    /// How many snapshots this node has taken since.
     newer: u32,
 }
 
-/// See the module.
+/// The replication state of one peer.
 ///
-/// Invariants:
-/// - `matched < next`;
-/// - the window holds appends with entries only, oldest first, never more than the limit.
+/// `matched` is always less than `next`. The window holds only messages with entries, oldest first,
+/// and never more than the limit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Progress {
     pub(crate) matched: Index,
@@ -64,26 +62,27 @@ pub(crate) struct Progress {
     pub(crate) round: u64,
     /// Ticks since the peer answered anything in this term.
     pub(crate) silent_ticks: u32,
-    /// An append must go out even if it holds no entry.
+    /// An AppendEntries must be sent even if there are no new entries.
     pub(crate) heartbeat_due: bool,
     /// The highest commit index sent.
     pub(crate) commit_sent: Index,
     window: VecDeque<InFlight>,
-    /// The latest append without entries; of those only its refusal counts.
+    /// The latest heartbeat. Rejections of earlier heartbeats are ignored.
     heartbeat: Option<InFlight>,
-    /// The latest snapshot sent, until the peer has all that it and newer ones cover.
+    /// The latest snapshot sent, until the peer has caught up with it and any newer ones.
     snapshot: Option<Sent>,
-    /// A refusal that led nowhere: wait for the next heartbeat before sending entries again.
+    /// The last rejection made no progress, so wait for the next heartbeat before sending entries
+    /// again.
     is_stuck: bool,
 }
 
 impl Progress {
-    /// A peer of which nothing is known; sending begins at `next`.
+    /// Creates the state for a new peer, to be probed at `next`.
     pub(crate) fn new(next: Index) -> Self {
         Self { next, heartbeat_due: true, ..Self::default() }
     }
 
-    /// Whether an append with entries may leave now.
+    /// Whether entries may be sent now.
     pub(crate) fn may_send(&self, in_flight_max: usize) -> bool {
         match self.mode {
             Mode::Probe => self.window.is_empty() && !self.is_stuck,
@@ -92,7 +91,7 @@ impl Progress {
         }
     }
 
-    /// An append left. In `Replicate` the next one follows it without waiting.
+    /// Records a sent AppendEntries. In replicate mode, the next one can follow immediately.
     pub(crate) fn sent(&mut self, request: u64, prev: Position, entries: usize) {
         let last = prev.index + entries as u64;
         let in_flight = InFlight { request, prev: prev.index, last, age_ticks: 0 };
@@ -107,7 +106,7 @@ impl Progress {
         }
     }
 
-    /// A time unit passed. Answers overdue by `retry_ticks` are given up: back to probing.
+    /// Advances time by one tick. Falls back to probing if a reply is overdue by `retry_ticks`.
     pub(crate) fn tick(&mut self, retry_ticks: u32) {
         self.silent_ticks = self.silent_ticks.saturating_add(1);
         for in_flight in &mut self.window {
@@ -118,25 +117,26 @@ impl Progress {
         }
     }
 
-    /// A heartbeat round begins.
+    /// Schedules a heartbeat for a new round.
     pub(crate) fn begin_round(&mut self) {
         self.heartbeat_due = true;
         self.is_stuck = false;
     }
 
-    /// The peer answered something in this term.
+    /// Records a reply from the peer in this term.
     pub(crate) fn heard(&mut self, round: u64) {
         self.silent_ticks = 0;
         self.round = self.round.max(round);
     }
 
-    /// The peer's log matches up to an index. True where that is news.
+    /// Records that the peer's log matches up to `matched`. Returns true if the match index
+    /// advanced.
     pub(crate) fn accepted(&mut self, request: u64, matched: Index) -> bool {
         self.window.retain(|in_flight| in_flight.request != request && in_flight.last > matched);
         if self.mode == Mode::Probe && matched + 1 >= self.next {
             self.mode = Mode::Replicate;
             self.is_stuck = false;
-            // Its entries are sent again from here; a probe that was lost must not hold them up.
+            // The entries are sent again from here, so a lost probe must not occupy the window.
             self.window.clear();
         }
         self.next = self.next.max(matched + 1);
@@ -145,21 +145,21 @@ impl Progress {
         is_news
     }
 
-    /// The append before which the peer refused, if it is one whose refusal still counts.
+    /// Returns the previous index of a rejected request, or `None` if the rejection is outdated.
     pub(crate) fn refused_prev(&self, request: u64) -> Option<Index> {
         let known = self.window.iter().chain(&self.heartbeat);
         let prev = known.into_iter().find(|in_flight| in_flight.request == request)?.prev;
         (prev > self.matched).then_some(prev)
     }
 
-    /// The peer refused; probing goes on at `next`.
+    /// Handles a rejection by probing at `next`.
     pub(crate) fn refused(&mut self, next: Index) {
         let is_step = next < self.next;
         self.probe_from(next);
         self.is_stuck = !is_step;
     }
 
-    /// Nothing is known to be on its way; find out where the logs agree.
+    /// Forgets the messages in flight and starts probing at `next`.
     pub(crate) fn probe_from(&mut self, next: Index) {
         self.mode = Mode::Probe;
         self.next = next.max(self.matched + 1);
@@ -168,30 +168,30 @@ impl Progress {
         self.is_stuck = false;
     }
 
-    /// Nothing but heartbeats until the next one.
+    /// Stops sending entries until the next heartbeat.
     pub(crate) fn pause(&mut self) {
         self.is_stuck = true;
     }
 
-    /// The peer needs a snapshot; nothing else helps.
+    /// Switches to snapshot mode.
     pub(crate) fn wait_for_snapshot(&mut self) {
         self.probe_from(self.matched + 1);
         self.mode = Mode::Snapshot;
     }
 
-    /// A snapshot up to here is on its way.
+    /// Records that a snapshot up to `last` is being sent.
     pub(crate) fn snapshot_left(&mut self, last: Index) {
         self.snapshot = Some(Sent { last, newer: 0 });
     }
 
-    /// The snapshot did not arrive.
+    /// Records that the snapshot was not delivered.
     pub(crate) fn snapshot_lost(&mut self) {
         self.snapshot = None;
     }
 
-    /// This node has a newer snapshot than the one up to `latest`, and could drop its log. Up to where, for
-    /// this peer's sake? A peer that was sent a snapshot would need the next one, and then the one after
-    /// that, if the entries behind the one on its way were dropped each time before it arrives.
+    /// Called when this node has taken a snapshot newer than `latest`. Returns the index after
+    /// which the log must be kept for this peer. Without this, a slow peer would find the log
+    /// compacted after every snapshot transfer and never catch up.
     pub(crate) fn needs_log_after(&mut self, latest: Index) -> Option<Index> {
         let sent = self.snapshot.as_mut()?;
         sent.newer += 1;
@@ -202,7 +202,7 @@ impl Progress {
         Some(sent.last.max(self.matched))
     }
 
-    /// See [`crate::Raft::fingerprint`]: numbers of requests are counted from the latest one.
+    /// Part of [`crate::Raft::fingerprint`]. Request numbers are hashed relative to the latest one.
     pub(crate) fn fingerprint<H: Hasher>(&self, latest: u64, state: &mut H) {
         (self.matched, self.next, self.mode, self.round).hash(state);
         (self.heartbeat_due, self.commit_sent, self.is_stuck, self.snapshot).hash(state);

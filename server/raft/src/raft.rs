@@ -1,7 +1,7 @@
-//! The protocol as a value: inputs go in, a [`crate::Ready`] comes out, and nothing happens by itself.
+//! The state of a Raft node and the dispatch of its inputs.
 //!
-//! This file holds the state and takes the inputs apart; the roles' answers are in `follower`,
-//! `candidate` and `leader`, reads in `read`, and the output side in `ready`.
+//! The handlers for each role are in `follower`, `candidate` and `leader`. Reads are in `read`, and
+//! the output side is in `ready`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{Hash, Hasher};
@@ -21,47 +21,47 @@ use crate::read_queue::Reads;
 use crate::rng::Rng;
 use crate::rules::Rules;
 
-/// One node of a Raft cluster. See the crate's documentation for the tour.
+/// One node of a Raft cluster. See the crate documentation for an overview.
 #[derive(Clone, Debug)]
 pub struct Raft {
     pub(crate) config: Config,
     pub(crate) rng: Rng,
-    /// Term and vote as they are now; the outbox knows what of it is durable.
+    /// The current term and vote. The outbox tracks whether they are durable.
     pub(crate) hard_state: HardState,
     pub(crate) log: Log,
     pub(crate) memberships: Memberships,
     pub(crate) state: State,
     pub(crate) commit: Index,
     /// The commit index of the last `Commit` event.
-    commit_told: Index,
-    /// Committed entries are handed out up to here.
+    commit_emitted: Index,
+    /// The last committed index that was handed to the driver.
     pub(crate) given: Index,
     pub(crate) applied: Index,
     /// The latest durable snapshot's last entry.
     pub(crate) snapshot: Position,
-    /// Entries to keep in the log behind a snapshot, for followers that are a little late.
+    /// How many entries to keep before the latest snapshot, for followers that lag slightly.
     pub(crate) log_tail: u64,
-    /// Ticks since the election timer was last set back.
+    /// The ticks since the election timer was reset.
     pub(crate) election_elapsed: u32,
     pub(crate) election_timeout: u32,
-    /// The last request number given. Numbers begin at a random place so that a reply to an earlier
-    /// life of this node is not taken for one to this life.
+    /// The last request number. Numbering starts at a random value, so that a reply meant for an
+    /// earlier boot is not mistaken for a current one.
     pub(crate) request: u64,
-    /// The last heartbeat round begun. Rises over all terms, so that no reply is counted twice.
+    /// The latest heartbeat round. It increases across terms, so that no reply is counted twice.
     pub(crate) round: u64,
     pub(crate) reads: Reads,
     pub(crate) outbox: Outbox,
-    /// First entry appended as a leader whose `Append` event is not written yet: one event tells a
-    /// whole batch.
+    /// The first entry that this leader appended and has not reported yet. One `Append` event
+    /// covers the whole batch.
     pub(crate) appended_from: Option<Position>,
-    /// Since it was started its log has had all that its leader knew to be committed. False of a node that lost its disk and
-    /// is being filled again.
+    /// Whether the log has, since startup, contained everything that the leader had committed. This
+    /// is false while a node that lost its disk is being refilled.
     pub(crate) has_caught_up: bool,
-    /// The next `ready` has something to decide (send, confirm a read).
+    /// The next `ready` call has work to do, such as sending entries or confirming reads.
     pub(crate) is_dirty: bool,
 }
 
-/// What a node is, and what only that role knows.
+/// The node's role, with the state specific to it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum State {
     Follower(Follower),
@@ -69,52 +69,50 @@ pub(crate) enum State {
     Leader(Leader),
 }
 
-/// Waits for a leader, or follows one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Follower {
     pub(crate) leader: Option<NodeId>,
-    /// Ticks since the leader was last heard of.
+    /// The ticks since the last message from the leader.
     pub(crate) silent_ticks: u32,
-    /// This node may have promised a leader a lease in its last life, and does not remember.
+    /// This node may have granted a lease before it restarted.
     pub(crate) may_have_promised: bool,
-    /// The highest index acknowledged to this leader; repetitions are not told again.
+    /// The highest index acknowledged to this leader, used to avoid repeated `Ack` events.
     pub(crate) acked: Option<Index>,
 }
 
-/// Asks for votes, or whether it would get them.
+/// The state of an election or pre-vote.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Candidate {
     pub(crate) pre_vote: bool,
     pub(crate) votes: BTreeMap<NodeId, bool>,
 }
 
-/// What only a leader knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Leader {
     pub(crate) peers: BTreeMap<NodeId, Progress>,
     pub(crate) heartbeat_elapsed: u32,
     pub(crate) transfer: Option<Transfer>,
-    /// A leadership transfer was tried in this term. Its target may campaign at any time from then
-    /// on, within everyone's lease, so this leader's lease means nothing more (thesis 6.4.1).
+    /// A leadership transfer was attempted in this term. Its target may now campaign at any time,
+    /// ignoring leases, so this leader's lease is no longer valid (thesis 6.4.1).
     pub(crate) has_transferred: bool,
-    /// Heartbeat rounds that still matter to a lease, oldest first, and ticks since each began.
+    /// The recent heartbeat rounds and their ages in ticks, oldest first. They determine the lease.
     pub(crate) rounds: VecDeque<(u64, u32)>,
 }
 
-/// A leadership transfer under way (thesis 3.10).
+/// A leadership transfer in progress (thesis 3.10).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Transfer {
     pub(crate) target: NodeId,
     pub(crate) elapsed_ticks: u32,
-    /// The target was told to campaign.
-    pub(crate) is_told: bool,
+    /// TimeoutNow has been sent to the target.
+    pub(crate) timeout_now_sent: bool,
 }
 
 impl Raft {
-    /// A node that knows what its disk knew. It begins as a follower.
+    /// Creates a follower from the state recovered from disk.
     ///
     /// # Panics
-    /// Where the restored entries do not follow the snapshot without gaps.
+    /// Panics if the restored entries do not follow the snapshot without gaps.
     pub fn new(config: Config, restored: Restored) -> Raft {
         let (base, chain, membership) = match restored.snapshot {
             Some(meta) => (meta.last, meta.chain, meta.membership),
@@ -139,7 +137,7 @@ impl Raft {
             memberships,
             state: State::Follower(Follower { may_have_promised, ..Follower::default() }),
             commit: base.index,
-            commit_told: base.index,
+            commit_emitted: base.index,
             given: base.index,
             applied: base.index,
             snapshot: base,
@@ -158,8 +156,11 @@ impl Raft {
         raft
     }
 
-    /// A unit of time passed. Never call it several times to make up for a pause: a node that slept
-    /// does not know what it missed, and must not conclude that it heard nothing.
+    /// Advances time by one tick.
+    ///
+    /// After a pause, do not call this repeatedly on a follower, which would mistake its own pause
+    /// for the leader's silence. A leader that uses lease reads must make up its missed ticks, so
+    /// that its lease expires.
     pub fn tick(&mut self) {
         self.expire_reads();
         if matches!(self.state, State::Leader(_)) {
@@ -175,15 +176,15 @@ impl Raft {
         }
     }
 
-    /// A message arrived. Every request gets exactly one reply, now or later; a message for another
-    /// node, or a garbled one ([`Message::is_garbled`]), gets none. Whoever lets a peer wait for
-    /// the reply must look for both first.
+    /// Handles a message. Every request gets exactly one reply, now or later. The exceptions are
+    /// messages for another node and corrupt ones ([`Message::is_garbled`]), so a driver that waits
+    /// for a reply must filter those first.
     pub fn step(&mut self, message: Message) {
         if message.to != self.config.id || message.is_garbled() {
             return;
         }
-        // Votes look at the term themselves: a voter within a leader's lease does not even take the
-        // candidate's term (thesis 4.2.3), and trials change no term (thesis 9.6).
+        // Vote handlers check the term themselves. A voter within a lease ignores the candidate's
+        // term (thesis 4.2.3), and a pre-vote changes no term (thesis 9.6).
         match message.body {
             Body::Vote { .. } => return self.on_vote(&message),
             Body::VoteReply { granted: true, pre_vote: true } => {
@@ -220,12 +221,12 @@ impl Raft {
         }
     }
 
-    /// The driver's state machine has applied everything up to `index`.
+    /// Reports that the state machine has applied everything up to `index`.
     pub fn applied(&mut self, index: Index) {
         self.applied = self.applied.max(index);
     }
 
-    /// The leader of the term, as far as known.
+    /// The leader of the current term, if known.
     pub fn leader(&self) -> Option<NodeId> {
         match &self.state {
             State::Follower(follower) => follower.leader,
@@ -278,18 +279,18 @@ impl Raft {
         }
     }
 
-    /// The chain hash at an index the log still knows.
+    /// The chain hash at an index that has not been compacted.
     pub fn chain_at(&self, index: Index) -> Option<Chain> {
         self.log.chain_at(index)
     }
 
-    /// The term at an index the log still knows.
+    /// The term at an index that has not been compacted.
     pub fn term_at(&self, index: Index) -> Option<Term> {
         self.log.term_at(index)
     }
 
-    /// Whether a client may be told that its command at `index` is done. The driver asks right after
-    /// `propose` and whenever the commit index moves.
+    /// Whether the command at `index` may be acknowledged to its client. The driver calls this
+    /// after `propose` and whenever the commit index advances.
     pub fn acknowledges(&self, index: Index) -> bool {
         self.rules().acknowledges(index, self.commit)
     }
@@ -298,7 +299,7 @@ impl Raft {
         self.memberships.current()
     }
 
-    /// Where the log now begins: entries up to here are compacted away.
+    /// The last compacted entry.
     pub fn log_base(&self) -> Position {
         self.log.base()
     }
@@ -307,12 +308,12 @@ impl Raft {
         &*self.config.rules
     }
 
-    /// A second handle on the rules, for use beside borrowed state.
+    /// Returns an owned reference to the rules, for use while `self` is mutably borrowed.
     pub(crate) fn rules_handle(&self) -> Arc<dyn Rules> {
         Arc::clone(&self.config.rules)
     }
 
-    /// Gives up whatever the node was. In a new term there is no vote yet, and no leader is known.
+    /// Becomes a follower in `term`, with no known leader.
     pub(crate) fn become_follower(&mut self, term: Term, cause: &str) {
         let is_follower = matches!(self.state, State::Follower(_));
         if !is_follower {
@@ -320,14 +321,14 @@ impl Raft {
         }
         self.fail_reads();
         if !is_follower {
-            // A leader's timer stood still and a candidate's belongs to its election.
+            // A leader's timer was not running, and a candidate's belongs to its election.
             self.reset_election_timer();
         }
         self.state = State::Follower(Follower::default());
         self.take_term(term);
     }
 
-    /// Goes on to a term, in which there is no vote yet.
+    /// Moves to `term` and clears the vote, unless that is already the current term.
     fn take_term(&mut self, term: Term) {
         let old = self.hard_state.term;
         if term != old {
@@ -337,7 +338,7 @@ impl Raft {
     }
 
     pub(crate) fn set_hard_state(&mut self, hard_state: HardState) {
-        self.tell_appended();
+        self.emit_appended();
         if hard_state.term != self.hard_state.term {
             self.outbox.end_term();
         }
@@ -354,14 +355,14 @@ impl Raft {
             self.rules().election_timeout_ticks(min, max.max(min), random).max(1);
     }
 
-    /// Tells an event that is true now, or, while a term or vote is not durable, with it.
+    /// Emits an event now, or once the term and vote are durable if they are being written.
     pub(crate) fn emit(&mut self, event: Event) {
-        self.tell_appended();
+        self.emit_appended();
         let traced = self.traced(event);
-        self.outbox.tell(traced);
+        self.outbox.emit(traced);
     }
 
-    /// Tells an event once everything so far is durable.
+    /// Emits an event once all pending writes are durable.
     pub(crate) fn emit_after(&mut self, event: Event) {
         let traced = self.traced(event);
         self.outbox.events_after.push(traced);
@@ -371,22 +372,22 @@ impl Raft {
         Traced { term: self.hard_state.term, role: self.role(), event }
     }
 
-    /// Tells the batch that a leader has appended, before anything that comes after it.
-    pub(crate) fn tell_appended(&mut self) {
+    /// Emits the leader's pending `Append` event, which must precede any later event.
+    pub(crate) fn emit_appended(&mut self) {
         let Some(first) = self.appended_from.take() else { return };
         let last = self.log.last();
         let chain = self.log.chain_at(last.index).unwrap_or_default();
         let traced = self.traced(Event::Append { first, last, chain });
-        self.outbox.tell(traced);
+        self.outbox.emit(traced);
     }
 
-    /// A new request of this node.
+    /// Builds a request with the next request number.
     pub(crate) fn request(&mut self, to: NodeId, term: Term, body: Body) -> Message {
         self.request += 1;
         Message { from: self.config.id, to, term, request: self.request, body }
     }
 
-    /// The reply to a request.
+    /// Builds the reply to a request.
     pub(crate) fn reply(&self, to: &Message, body: Body) -> Message {
         Message {
             from: self.config.id,
@@ -397,7 +398,7 @@ impl Raft {
         }
     }
 
-    /// Puts an entry into the log, and its membership in force.
+    /// Appends an entry to the log. A membership entry takes effect immediately.
     pub(crate) fn append_entry(&mut self, entry: Entry) {
         let membership = match &entry.payload {
             Payload::Membership(membership) => Some(membership.clone()),
@@ -410,8 +411,8 @@ impl Raft {
         }
     }
 
-    /// Moves the commit index. A leader tells it now, with what it knew of the voters; others tell it
-    /// when the entries are durable too.
+    /// Sets the commit index. A leader emits the event now, with the voters' match indexes. Other
+    /// nodes emit it once the entries are durable.
     pub(crate) fn set_commit(&mut self, commit: Index, matched: Vec<(NodeId, Index)>) {
         let commit = commit.min(self.log.last().index);
         if commit == self.commit {
@@ -420,48 +421,49 @@ impl Raft {
         self.commit = commit;
         self.is_dirty = true;
         if !matched.is_empty() {
-            self.tell_commit_at(commit, matched);
+            self.emit_commit_at(commit, matched);
         }
     }
 
-    /// Tells how far the log is committed and durable, if that is news.
-    pub(crate) fn tell_commit(&mut self) {
+    /// Emits a `Commit` event if the index that is both committed and durable has changed.
+    pub(crate) fn emit_commit(&mut self) {
         let to = self.committed_to();
-        if self.outbox.is_settled() && (to > self.commit_told || self.commit < self.commit_told) {
-            self.tell_commit_at(to, Vec::new());
+        if self.outbox.is_settled()
+            && (to > self.commit_emitted || self.commit < self.commit_emitted)
+        {
+            self.emit_commit_at(to, Vec::new());
         }
     }
 
-    fn tell_commit_at(&mut self, index: Index, matched: Vec<(NodeId, Index)>) {
-        self.commit_told = index;
-        // Only a mutant brings the commit index back behind the base.
+    fn emit_commit_at(&mut self, index: Index, matched: Vec<(NodeId, Index)>) {
+        self.commit_emitted = index;
+        // Only a mutant can move the commit index behind the log's base.
         if let (Some(to), Some(chain)) = (self.log.position_at(index), self.log.chain_at(index)) {
             self.emit(Event::Commit { to, chain, matched });
         }
     }
 
-    /// The log now begins with a received snapshot.
+    /// Replaces the log with a received snapshot.
     pub(crate) fn install_snapshot(&mut self, meta: &SnapshotMeta) {
         self.outbox.install(meta.clone(), self.commit);
         self.log = Log::new(meta.last, meta.chain);
         self.memberships = Memberships::new(meta.last.index, meta.membership.clone());
         self.commit = meta.last.index;
-        self.commit_told = meta.last.index;
+        self.commit_emitted = meta.last.index;
         self.given = meta.last.index;
         self.snapshot = meta.last;
     }
 }
 
-// Which states are alike to a model without ticks.
+// Support for model checking.
 //
-// A model checker visits each state once, so states that can only lead to the same things should count
-// as one. Two things tell states apart that are alike: timers, which mean nothing where elections begin
-// whenever the model says so, and numbers of requests and persists, of which only the distance to the
-// latest one means anything. Both are left out.
+// A model checker visits each state once, so equivalent states should hash the same. Timers are
+// left out, because the model decides when elections start. Request and batch numbers are hashed
+// relative to the latest one.
 
 impl Raft {
-    /// Feeds what decides how this node acts if no tick ever comes. Events and their bookkeeping are
-    /// left out, and so is `Config`, which does not change.
+    /// Hashes everything that determines this node's behaviour in the absence of ticks. Events and
+    /// the constant `Config` are left out.
     pub fn fingerprint<H: Hasher>(&self, state: &mut H) {
         (self.hard_state, &self.log, &self.memberships).hash(state);
         (self.commit, self.given, self.applied, self.snapshot).hash(state);
@@ -479,8 +481,8 @@ impl Raft {
         }
     }
 
-    /// The number of the latest request. A model counts the numbers in messages from here, so that
-    /// they stay small and states that differ in nothing else are one.
+    /// The latest request number. A model numbers messages relative to it, so that otherwise equal
+    /// states are recognized.
     pub fn last_request(&self) -> u64 {
         self.request
     }

@@ -1,15 +1,17 @@
 //! Linearizable reads (thesis 6.4).
 //!
-//! A read goes through these places, and leaves through `Ready::reads` from any of them:
+//! A read passes through these stages. It can fail in any of them, and always ends up in
+//! `Ready::reads`.
 //!
-//! 1. *unread*: it has no index yet. On a leader it waits for the first commit of the term; on a
-//!    follower it is about to be asked about.
-//! 2. *confirming* (leader): it has the commit index, and waits for a quorum to answer a heartbeat
-//!    round that began after it arrived. One round is on its way at a time; reads that arrive
-//!    meanwhile share the next one. *forwarded* (follower): the leader was asked to do the same.
-//! 3. *applying*: confirmed; it waits for the state machine to reach its index.
+//! 1. *Unread*: it has no index yet. A leader waits for the first commit of its term, and a
+//!    follower is about to ask the leader.
+//! 2. *Confirming* on a leader: it has the commit index, and waits for a quorum to answer a
+//!    heartbeat round that started after the read arrived. Only one round is in flight, and reads
+//!    that arrive meanwhile share the next. On a follower the read is *forwarded* to the leader
+//!    instead.
+//! 3. *Applying*: it is confirmed, and waits for the state machine to reach its index.
 //!
-//! Whatever a read waits for, an election timeout ends the wait.
+//! Each stage fails after an election timeout.
 
 use crate::driver::{ReadMode, ReadOutcome};
 use crate::event::Event;
@@ -17,12 +19,13 @@ use crate::message::{Body, Index, Message, NodeId, Payload};
 use crate::raft::{Raft, State};
 use crate::read_queue::{Applying, Confirmation, Confirming, Forwarded, Origin, Reads, Unread};
 
-/// Ticks that a lease is shorter than the shortest election timeout: the two nodes' ticks do not
-/// fall together, and each side can be off by one.
+/// How many ticks shorter a lease is than the minimum election timeout. The nodes' ticks are not
+/// aligned, so each side can be off by one.
 const LEASE_MARGIN_TICKS: u32 = 2;
 
 impl Raft {
-    /// Begins a linearizable read on any node. It settles through [`crate::Ready::reads`], always.
+    /// Starts a linearizable read on any node. The result is always delivered through
+    /// [`crate::Ready::reads`].
     pub fn read(&mut self, context: u64) {
         if self.leader().is_none() {
             self.reads.failed.push(context);
@@ -32,7 +35,7 @@ impl Raft {
         self.is_dirty = true;
     }
 
-    /// A follower asks on behalf of its readers.
+    /// Handles a follower's request for a read index.
     pub(crate) fn on_read_index(&mut self, message: &Message, context: u64) {
         if matches!(self.state, State::Leader(_)) {
             let origin = Origin::Remote(message.clone(), context);
@@ -48,7 +51,7 @@ impl Raft {
         self.outbox.send(reply);
     }
 
-    /// The leader's answer.
+    /// Handles the leader's reply to a read index request.
     pub(crate) fn on_read_index_reply(
         &mut self,
         message: &Message,
@@ -65,7 +68,8 @@ impl Raft {
         }
     }
 
-    /// Moves reads on as far as they get; called once per `Ready`, so that they share rounds.
+    /// Advances all reads as far as possible. This runs once per `Ready`, so that reads share
+    /// heartbeat rounds.
     pub(crate) fn advance_reads(&mut self) {
         if matches!(self.state, State::Leader(_)) {
             self.index_reads();
@@ -75,7 +79,7 @@ impl Raft {
         }
     }
 
-    /// Gives unread reads an index, where the leader can tell one.
+    /// Assigns an index to new reads, if the leader is allowed to.
     fn index_reads(&mut self) {
         if self.reads.unread.is_empty() {
             return;
@@ -92,7 +96,8 @@ impl Raft {
             _ => return,
         };
         let has_lease = self.config.read_mode == ReadMode::Lease && self.has_lease();
-        // Told too late, it would claim too much: the round may be on its way while a disk is waited for.
+        // Skip the event if it would be deferred. The round could start before it is written, which
+        // would make it false.
         if let Confirmation::Round(round) = by
             && !has_lease
             && self.outbox.is_settled()
@@ -109,7 +114,7 @@ impl Raft {
         }
     }
 
-    /// Serves the reads whose round is confirmed, and begins the next round if one is waited for.
+    /// Serves the reads whose round is confirmed, and starts the next round if any read needs it.
     fn confirm_reads(&mut self) {
         let waits_for_new = |reads: &Reads, round| {
             let latest = reads.confirming.back().map(|read| read.by);
@@ -136,7 +141,7 @@ impl Raft {
         }
     }
 
-    /// The latest heartbeat round that a quorum answered; the leader itself always has.
+    /// The latest heartbeat round that a quorum has answered. The leader counts itself.
     fn confirmed_round(&self) -> u64 {
         let State::Leader(leader) = &self.state else { return 0 };
         self.membership().quorum_number(self.rules(), |id| {
@@ -145,7 +150,7 @@ impl Raft {
         })
     }
 
-    /// Who answered a round.
+    /// The voters that have answered a round.
     fn confirmers(&self, round: u64) -> Vec<NodeId> {
         let State::Leader(leader) = &self.state else { return Vec::new() };
         if round == 0 {
@@ -171,7 +176,8 @@ impl Raft {
                 self.reads.confirm(index, context, round, confirmed.to_vec());
             }
             Origin::Remote(request, context) => {
-                // Without a round nothing else tells the reader's node of the commit soon.
+                // A lease read starts no round, so send a heartbeat to give the follower the commit
+                // index promptly.
                 if let State::Leader(leader) = &mut self.state
                     && let Some(progress) = leader.peers.get_mut(&request.from)
                     && progress.commit_sent < index
@@ -185,7 +191,7 @@ impl Raft {
         }
     }
 
-    /// Asks the leader for all reads that arrived since the last `Ready`, with one request.
+    /// Forwards all reads since the last `Ready` to the leader in a single request.
     fn forward_reads(&mut self) {
         let unread = std::mem::take(&mut self.reads.unread);
         let contexts: Vec<u64> = unread
@@ -205,7 +211,7 @@ impl Raft {
         self.reads.forwarded.insert(context, Forwarded { contexts, age_ticks: 0 });
     }
 
-    /// The node's role or leader changes: what is not confirmed by now never will be.
+    /// Fails all unconfirmed reads, because the node's role or leader is changing.
     pub(crate) fn fail_reads(&mut self) {
         let unread = std::mem::take(&mut self.reads.unread).into_iter().map(|read| read.origin);
         let confirming = std::mem::take(&mut self.reads.confirming);
@@ -226,7 +232,7 @@ impl Raft {
         }
     }
 
-    /// A tick passed for every read; those that wait for an election timeout fail.
+    /// Ages all reads by one tick, and fails those that have waited for an election timeout.
     pub(crate) fn expire_reads(&mut self) {
         let limit = self.config.election_timeout_ticks_max;
         for origin in self.reads.tick(limit) {
@@ -245,8 +251,8 @@ impl Raft {
                     .is_some_and(|(index, _)| *index <= self.applied)
     }
 
-    /// Hands out the reads that failed, and those that the state machine has caught up with. Reads
-    /// that share round and index share one event.
+    /// Returns the reads that failed or whose index has been applied. Reads with the same round and
+    /// index share one event.
     pub(crate) fn take_settled_reads(&mut self) -> Vec<ReadOutcome> {
         let failed = std::mem::take(&mut self.reads.failed).into_iter();
         let mut outcomes: Vec<_> =
@@ -254,15 +260,15 @@ impl Raft {
         if !self.outbox.is_settled() {
             return outcomes;
         }
-        let mut told = None;
+        let mut emitted = None;
         while let Some(first) = self.reads.applying.first_entry() {
             let (index, _) = *first.key();
             if index > self.applied {
                 break;
             }
             let Applying { context, round, confirmed, .. } = first.remove();
-            if told != Some((index, round)) {
-                told = Some((index, round));
+            if emitted != Some((index, round)) {
+                emitted = Some((index, round));
                 self.emit(Event::Read { round, index, applied: self.applied, confirmed });
             }
             outcomes.push(ReadOutcome { context, index: Some(index) });

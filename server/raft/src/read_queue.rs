@@ -1,24 +1,24 @@
-//! Reads under way at a node, by what they wait for: the places that `read` tells of.
+//! The queues of reads in progress, one for each stage described in `read`.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::message::{Index, Message, NodeId};
 
-/// Who asks.
+/// The source of a read.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Origin {
     /// This node's driver.
     Local(u64),
-    /// Another node, by this request; the answer's body is filled in later.
+    /// Another node, with its request message and context.
     Remote(Message, u64),
 }
 
-/// What confirms a read.
+/// The condition that confirms a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Confirmation {
-    /// A quorum's answers to this heartbeat round.
+    /// A quorum answers this heartbeat round.
     Round(u64),
-    /// The commit of the entry at the read's index.
+    /// The entry at the read's index is committed.
     Commit,
 }
 
@@ -50,20 +50,20 @@ pub(crate) struct Applying {
     pub(crate) age_ticks: u32,
 }
 
-/// All reads under way at a node.
+/// All reads in progress on a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Reads {
     pub(crate) unread: Vec<Unread>,
     pub(crate) confirming: VecDeque<Confirming>,
     pub(crate) forwarded: BTreeMap<u64, Forwarded>,
-    /// By index, and by arrival where that is equal.
+    /// Keyed by index and then by arrival order.
     pub(crate) applying: BTreeMap<(Index, u64), Applying>,
     arrivals: u64,
     pub(crate) failed: Vec<u64>,
 }
 
 impl Reads {
-    /// The state machine is waited for.
+    /// Queues a confirmed read until the state machine reaches `index`.
     pub(crate) fn confirm(
         &mut self,
         index: Index,
@@ -76,7 +76,8 @@ impl Reads {
         self.applying.insert((index, self.arrivals), read);
     }
 
-    /// Ages every read; returns those of a leader's that are too old, and fails the rest.
+    /// Ages every read by one tick. Expired reads in the first two queues are returned, because
+    /// they may need a reply, and other expired reads are failed.
     pub(crate) fn tick(&mut self, limit: u32) -> Vec<Origin> {
         let is_old = |age_ticks: &mut u32| {
             *age_ticks += 1;

@@ -1,4 +1,4 @@
-//! The output side of the core: what a [`Ready`] is made of, and what comes back about it.
+//! Builds each [`Ready`], and handles the driver's reports about completed work.
 
 use crate::driver::{Persist, Ready};
 use crate::event::Event;
@@ -6,12 +6,12 @@ use crate::message::{Entry, Index, SnapshotMeta};
 use crate::progress::Progress;
 use crate::raft::{Raft, State};
 
-/// Most committed entries of one `Ready`. A restarted node has its whole log to apply; the driver
-/// should get to its messages in between.
+/// The most committed entries in one `Ready`. A restarted node must apply its whole log, and the
+/// driver needs to handle messages in between.
 const COMMITTED_ENTRIES_MAX: usize = 4096;
 
 impl Raft {
-    /// Whether [`Raft::ready`] would have anything to say.
+    /// Whether [`Raft::ready`] has any work to return.
     pub fn has_ready(&self) -> bool {
         self.is_dirty
             || self.outbox.is_waiting()
@@ -20,13 +20,13 @@ impl Raft {
             || self.has_settled_reads()
     }
 
-    /// Everything there is to do now. Each thing is handed out once.
+    /// Returns all pending work. Each item is returned only once.
     pub fn ready(&mut self) -> Ready {
         self.advance_reads();
         self.send_appends();
         self.is_dirty = false;
-        self.tell_appended();
-        self.tell_commit();
+        self.emit_appended();
+        self.emit_commit();
         let persist = self.take_persist();
         let committed = self.take_committed();
         let reads = self.take_settled_reads();
@@ -43,10 +43,10 @@ impl Raft {
         }
     }
 
-    /// A persist and all before it are durable.
+    /// Reports that the batch with this number and all earlier ones are durable.
     pub fn persisted(&mut self, number: u64) {
         self.outbox.persisted(number);
-        // An installed snapshot is the state machine now.
+        // Once an installed snapshot is durable, it is the state machine's state.
         if self.outbox.durable >= self.log.base().index {
             self.applied = self.applied.max(self.log.base().index);
         }
@@ -57,8 +57,8 @@ impl Raft {
         }
     }
 
-    /// A snapshot of the own state is durable: the log before it can go, but for the tail set with
-    /// [`Raft::set_log_tail`], and what peers need that were sent an earlier snapshot.
+    /// Reports that a local snapshot is durable, and compacts the log. It keeps the tail set by
+    /// [`Raft::set_log_tail`], and any entries needed by peers that were sent an earlier snapshot.
     pub fn compacted(&mut self, snapshot: SnapshotMeta) {
         if snapshot.last.index <= self.snapshot.index {
             return;
@@ -77,8 +77,8 @@ impl Raft {
         self.emit(Event::Purge { to });
     }
 
-    /// How many entries to keep in memory behind a snapshot, so that a follower that is a little late
-    /// gets entries and not the whole state.
+    /// Sets how many entries to keep before a snapshot, so that a follower that lags slightly does
+    /// not need the whole state.
     pub fn set_log_tail(&mut self, entries: u64) {
         self.log_tail = entries;
     }
@@ -98,8 +98,8 @@ impl Raft {
         Some(persist)
     }
 
-    /// Entries are given out only where they are locally durable too: a state machine that is ahead
-    /// of its log cannot be rebuilt after a crash.
+    /// The last index that may be applied. It must also be locally durable, because a state machine
+    /// that is ahead of its log cannot be rebuilt after a crash.
     pub(crate) fn committed_to(&self) -> Index {
         self.commit.min(self.outbox.durable)
     }

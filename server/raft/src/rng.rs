@@ -1,9 +1,9 @@
-//! The core's only randomness: a seeded generator whose numbers stay the same for ever.
+//! The core's only source of randomness: a seeded SplitMix64 generator (Steele, Lea and Flood,
+//! 2014).
 //!
-//! SplitMix64 (Steele, Lea, Flood 2014). Not for secrets: it spreads election timeouts apart. The
-//! `rand` crate's generators promise no stability between versions, and a replayed schedule needs it.
+//! It randomizes election timeouts and is not cryptographic. We do not use the `rand` crate,
+//! because replays need the same numbers in every version.
 
-/// A stream of numbers that follows from its seed.
 #[derive(Clone, Debug)]
 pub(crate) struct Rng(u64);
 

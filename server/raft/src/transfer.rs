@@ -1,5 +1,5 @@
-//! Changes of who leads and of who belongs: leadership transfer (thesis 3.10), membership (paper
-//! section 6, thesis chapter 4) and the snapshots that bring a newcomer up to date (section 7).
+//! Leadership transfer (thesis 3.10), membership changes (paper section 6, thesis chapter 4), and
+//! sending snapshots (section 7).
 
 use crate::driver::{MembershipChange, Refused};
 use crate::message::{Body, Index, Membership, Message, NodeId, Payload, Position, SnapshotMeta};
@@ -7,11 +7,13 @@ use crate::progress::Mode;
 use crate::raft::{Raft, State, Transfer};
 
 impl Raft {
-    /// Hands the leadership to a voter, or to the one that is furthest. Returns whom. Proposals are
-    /// refused until it is done, or given up after an election timeout.
+    /// Starts transferring leadership to `target`, or to the most up-to-date voter, and returns the
+    /// target. Proposals are rejected until the transfer completes, or is aborted after an election
+    /// timeout.
     ///
     /// # Errors
-    /// Where the node does not lead, is handing over already, or the target is no other voter.
+    /// Fails if this node is not the leader, a transfer is in progress, or the target is not
+    /// another voter.
     pub fn transfer_leadership(&mut self, target: Option<NodeId>) -> Result<NodeId, Refused> {
         self.check_may_append()?;
         let target = target.or_else(|| self.furthest_peer()).ok_or(Refused::Membership)?;
@@ -20,27 +22,27 @@ impl Raft {
         }
         if let State::Leader(leader) = &mut self.state {
             leader.has_transferred = true;
-            leader.transfer = Some(Transfer { target, elapsed_ticks: 0, is_told: false });
+            leader.transfer = Some(Transfer { target, elapsed_ticks: 0, timeout_now_sent: false });
         }
         self.advance_transfer();
         Ok(target)
     }
 
-    /// Tells the target to campaign once it has the whole log.
+    /// Sends TimeoutNow to the target once it has the whole log.
     pub(crate) fn advance_transfer(&mut self) {
         let last = self.log.last().index;
         let State::Leader(leader) = &mut self.state else { return };
         let Some(transfer) = &mut leader.transfer else { return };
         let target = transfer.target;
         let is_level = leader.peers.get(&target).is_some_and(|peer| peer.matched >= last);
-        if is_level && !transfer.is_told {
-            transfer.is_told = true;
+        if is_level && !transfer.timeout_now_sent {
+            transfer.timeout_now_sent = true;
             let message = self.request(target, self.hard_state.term, Body::TimeoutNow);
             self.outbox.send(message);
         }
     }
 
-    /// The voter whose log is the longest of those that still answer.
+    /// The responsive voter with the highest match index.
     fn furthest_peer(&self) -> Option<NodeId> {
         let State::Leader(leader) = &self.state else { return None };
         let lost_ticks = self.config.election_timeout_ticks_max;
@@ -53,23 +55,23 @@ impl Raft {
             .map(|(id, _)| *id)
     }
 
-    /// Changes the members, one change at a time. Where voters change, the old and the new set rule
-    /// together until that is committed (joint consensus, section 6); the leader then ends the joint
-    /// phase by itself.
+    /// Starts a membership change. If the voters change, the cluster enters joint consensus
+    /// (section 6), and the leader leaves it automatically once the joint entry is committed.
     ///
     /// # Errors
-    /// Where the node does not lead or is handing over, another change is under way, this leader has
-    /// not committed in its term, or the change makes no sense (a learner that is far behind, or does not
-    /// answer, is not made a voter: thesis 4.2.1).
+    /// Fails if this node is not the leader or is transferring leadership, if another change is in
+    /// progress, if the leader has not committed an entry in its term, or if the change is invalid.
+    /// A learner that is far behind or unresponsive cannot be promoted (thesis 4.2.1).
     pub fn change_membership(&mut self, change: MembershipChange) -> Result<Position, Refused> {
         let next = self.membership_after(change)?;
         Ok(self.append_membership(Payload::Membership(next)))
     }
 
-    /// What [`Raft::change_membership`] would lead to now. Proposals in between change nothing about it.
+    /// Returns the membership that [`Raft::change_membership`] would produce now. Proposals made in
+    /// between do not affect it.
     ///
     /// # Errors
-    /// Where it would refuse.
+    /// Fails if the change would be rejected.
     pub fn membership_after(&self, change: MembershipChange) -> Result<Membership, Refused> {
         self.check_may_append()?;
         let has_committed = self.log.term_at(self.commit) == Some(self.hard_state.term);
@@ -84,8 +86,8 @@ impl Raft {
         self.membership().changed(change).ok_or(Refused::Membership)
     }
 
-    /// Whether a learner to be promoted lacks more than one append's entries, or the one that made it a member, or is silent:
-    /// the cluster could need its vote for the very change.
+    /// Whether the learner to promote is unresponsive, lacks the entry that added it, or is more
+    /// than one AppendEntries behind. The cluster may need its vote to commit the promotion itself.
     fn is_far_behind(&self, change: MembershipChange) -> bool {
         let (State::Leader(leader), MembershipChange::Promote(id)) = (&self.state, change) else {
             return false;
@@ -102,12 +104,13 @@ impl Raft {
     fn append_membership(&mut self, payload: Payload) -> Position {
         let position = self.append_as_leader(payload);
         self.update_peers();
-        self.tell_membership(false);
+        self.emit_membership(false);
         position
     }
 
-    /// The commit index moved: a joint membership that is committed ends, and a leader that is no
-    /// longer a voter steps down (section 6), passing the lead on so that nobody waits for a timeout.
+    /// Continues a membership change after the commit index advances. A committed joint membership
+    /// is ended. A leader that is no longer a voter steps down (section 6), and hands over so that
+    /// the cluster need not wait for a timeout.
     pub(crate) fn advance_membership(&mut self) {
         if self.memberships.current_index() > self.commit {
             return;
@@ -124,8 +127,8 @@ impl Raft {
         }
     }
 
-    /// The message that goes with a snapshot's data, for the driver to send to a peer it was asked
-    /// to send one to. `None` where this node does not lead.
+    /// Builds the message that the driver sends to `peer` along with a snapshot's data. Returns
+    /// `None` if this node is not the leader.
     pub fn snapshot_message(&mut self, peer: NodeId, meta: SnapshotMeta) -> Option<Message> {
         let State::Leader(leader) = &mut self.state else { return None };
         if let Some(progress) = leader.peers.get_mut(&peer) {
@@ -135,8 +138,8 @@ impl Raft {
         Some(self.request(peer, term, Body::Snapshot { meta, round }))
     }
 
-    /// The driver is done with a snapshot that [`crate::Ready::snapshots_wanted`] asked for. Where it
-    /// failed, the next heartbeat begins again.
+    /// Reports the end of a snapshot transfer requested by [`crate::Ready::snapshots_wanted`]. If
+    /// it failed, it is retried after the next heartbeat.
     pub fn snapshot_sent(&mut self, peer: NodeId, delivered: bool) {
         let base = self.log.base().index;
         let State::Leader(leader) = &mut self.state else { return };
@@ -156,7 +159,7 @@ impl Raft {
         }
     }
 
-    /// The receiver has installed a snapshot, or had it already.
+    /// Handles a peer's reply that it has installed a snapshot or already had its entries.
     pub(crate) fn on_snapshot_reply(&mut self, message: &Message, matched: Index, round: u64) {
         let matched = matched.min(self.log.last().index);
         let State::Leader(leader) = &mut self.state else { return };
