@@ -1,9 +1,9 @@
-//! Tells the binary which commit it was built from, so that a report can say so.
+//! Records the git commit in the binary, so that reports can show it.
 
 use std::path::Path;
 use std::process::Command;
 
-/// What the program is made of. A commit that changes none of it is no reason to build the program again.
+/// The binary's sources. A commit that changes none of them does not cause a rebuild.
 const SOURCES: [&str; 15] = [
     "src",
     "bench/src",
@@ -24,14 +24,14 @@ const SOURCES: [&str; 15] = [
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
-    // In a package of its own there are but the first ones.
+    // In a published package, only some of these paths exist.
     for source in SOURCES.iter().filter(|source| Path::new(source).exists()) {
         println!("cargo::rerun-if-changed={source}");
     }
     println!("cargo::rustc-env=WHITEWATER_COMMIT={}", commit().unwrap_or_default());
 }
 
-/// The abbreviated commit, with `-dirty` where the sources differ from it.
+/// The abbreviated commit, with `-dirty` if there are uncommitted changes.
 fn commit() -> Option<String> {
     let arguments = ["describe", "--always", "--dirty", "--abbrev=12", "--exclude=*"];
     let output = Command::new("git").args(arguments).output().ok()?;

@@ -1,11 +1,12 @@
-//! Tells the benchmark with which profile it was built, so that its output can say so: `dist` serves a tenth more than
-//! `release`, and the two must not be compared by mistake.
+//! Records the build profile for the benchmark's output. A `dist` build is about 10% faster than
+//! `release`, so the two must not be compared by mistake.
 
 use std::path::Path;
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
-    // TARGET_DIR/PROFILE/build/PACKAGE-HASH/out. Cargo's own PROFILE is `release` for both.
+    // The path is TARGET_DIR/PROFILE/build/PACKAGE-HASH/out. Cargo's PROFILE variable is `release`
+    // for both profiles.
     let out = std::env::var("OUT_DIR").unwrap_or_default();
     let profile = Path::new(&out).ancestors().nth(3).and_then(|folder| folder.file_name());
     let profile = profile.unwrap_or_default().to_string_lossy();

@@ -1,8 +1,8 @@
-//! The clusters of a benchmark: fresh ones of real processes, each for one round.
+//! Starts a fresh cluster of real processes for each benchmark round.
 //!
-//! Both servers are started as in any run, with their defaults, which is what people get; the bundled one without a trace,
-//! because etcd writes none. Dropping a [`Cluster`] kills its nodes, waits for their end and removes their data; should the
-//! benchmark itself be killed, the nodes die with it (see `process.rs`).
+//! Both servers run with their default settings. The bundled server writes no trace, because etcd
+//! writes none. Dropping a [`Cluster`] kills its nodes, waits for them to exit and deletes their
+//! data. If the benchmark itself is killed, the nodes die with it.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -23,26 +23,27 @@ use crate::direct::DirectClient;
 use whitewater_processes::{Child, Launch, Refusal, Reservation, Spawner};
 use whitewater_target::{Build, NodeSetup, NodeStatus, Probe, by_name};
 
-/// Where clients connect on every node, or on the first.
+/// The first client port.
 const PORT: u16 = 7301;
 
-/// Between two questions about who leads. A round starts at most this much late.
+/// The interval for polling the leader. A round starts at most this late.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How long one status call may take before the node counts as not ready.
 const STATUS_DEADLINE: Duration = Duration::from_secs(1);
 
-/// How long a killed process may take to be gone. SIGKILL waits only for the kernel: a process in the
-/// middle of an fsync ends when the disk answers.
+/// How long a killed process may take to exit. A process in the middle of an fsync only exits when
+/// the disk responds.
 const DEATH_DEADLINE: Duration = Duration::from_secs(20);
 
-/// The kernel stops and continues processes within milliseconds; a loaded machine may take longer.
+/// How long SIGSTOP and SIGCONT may take effect. It is usually milliseconds, but longer on a loaded
+/// machine.
 const SIGNAL_DEADLINE: Duration = Duration::from_secs(5);
 
-/// Lines of a node's log that go into the message when it ends by itself.
+/// How many log lines to include in the error when a node exits unexpectedly.
 const LOG_TAIL_LINES: usize = 5;
 
-/// Starts clusters; holds what they share.
+/// Starts clusters and holds the resources that they share.
 #[derive(Debug)]
 pub(super) struct Harness {
     pub(super) clusters: Clusters,
@@ -51,13 +52,14 @@ pub(super) struct Harness {
 }
 
 impl Harness {
-    /// Looks for what a round will need, so that a missing etcd or a data folder in memory is said
-    /// before anything was measured.
+    /// Checks the prerequisites, so that a missing etcd or a data folder on tmpfs is reported
+    /// before any measurement.
     pub(super) fn new(clusters: Clusters) -> Result<Harness> {
         let etcd = clusters.contenders.contains(&Contender::Etcd).then(|| which::which("etcd"));
         let etcd = etcd.transpose().map_err(|_| {
             Refusal::Environment(
-                "no `etcd` on PATH: install it (Debian and Ubuntu: `apt-get install etcd-server`) or add its folder to PATH"
+                "`etcd` was not found on the PATH. Install it (Debian and Ubuntu: `apt-get \
+                 install etcd-server`) or add its folder to the PATH"
                     .into(),
             )
         })?;
@@ -68,7 +70,7 @@ impl Harness {
         Ok(Harness { clusters, spawner, etcd })
     }
 
-    /// The program of a contender; `None`: this one.
+    /// The server's executable, or `None` for the current one.
     pub(super) fn program(&self, contender: Contender) -> Option<&Path> {
         match contender {
             Contender::Bundled => self.clusters.server.as_deref(),
@@ -76,7 +78,7 @@ impl Harness {
         }
     }
 
-    /// A fresh cluster whose nodes agree on a leader.
+    /// Starts a fresh cluster and waits until its nodes agree on a leader.
     pub(super) async fn start(&self, contender: Contender) -> Result<Cluster> {
         let parent = &self.clusters.folder;
         let folder = tempfile::Builder::new().prefix("bench-").tempdir_in(parent);
@@ -96,12 +98,12 @@ impl Harness {
             (number, NodeSetup::first(number, "bench", &places, data_dir, log))
         };
         let setups: BTreeMap<u32, NodeSetup> = (1..=count).map(setup).collect();
-        let probe = target.probe(&setups).context("ask nodes who leads")?;
+        let probe = target.probe(&setups).context("set up status polling")?;
         let mut cluster = Cluster {
             contender,
             nodes: BTreeMap::new(),
             probe,
-            tells_leader: profile.tells.leader,
+            reports_leader: profile.tells.leader,
             spawner: self.spawner.clone(),
             _reservation: reservation,
             _folder: folder,
@@ -118,13 +120,14 @@ impl Harness {
     }
 }
 
-/// On tmpfs an fsync costs nothing, and a benchmark of a log says nothing.
+/// Rejects a folder on tmpfs, where fsync is free and the results would be meaningless.
 fn refuse_memory(folder: &Path) -> Result<()> {
     let kind = statfs(folder).map_err(io::Error::from);
-    let kind = kind.with_context(|| format!("ask for the file system of {}", folder.display()))?;
+    let kind =
+        kind.with_context(|| format!("determine the file system of {}", folder.display()))?;
     if kind.filesystem_type() == TMPFS_MAGIC {
         bail!(Refusal::Environment(format!(
-            "{} is on tmpfs, where fsync costs nothing: give --runs-dir a folder on a disk",
+            "{} is on tmpfs, where fsync costs nothing. Set --runs-dir to a folder on a disk",
             folder.display()
         )));
     }
@@ -135,10 +138,10 @@ pub(super) struct Cluster {
     pub(super) contender: Contender,
     nodes: BTreeMap<u32, Node>,
     probe: Arc<dyn Probe>,
-    /// Whether nodes say whom they follow.
-    tells_leader: bool,
+    /// Whether followers report their leader.
+    reports_leader: bool,
     spawner: Arc<Spawner>,
-    // Last, so that they are given back after the nodes' end.
+    // These come last so that they are dropped after the nodes have exited.
     _reservation: Reservation,
     _folder: TempDir,
 }
@@ -155,7 +158,7 @@ fn spawn(spawner: &Spawner, launch: &Launch) -> Result<Child> {
 }
 
 impl Cluster {
-    /// All nodes but this one.
+    /// All nodes except `node`.
     pub(super) fn others(&self, node: u32) -> impl Iterator<Item = u32> + '_ {
         self.nodes.keys().copied().filter(move |other| *other != node)
     }
@@ -164,7 +167,7 @@ impl Cluster {
         self.nodes[&node].setup.place().clients()
     }
 
-    /// The process of each node.
+    /// Each node's number and process id.
     pub(super) fn pids(&self) -> impl Iterator<Item = (u32, u32)> + '_ {
         self.nodes.iter().map(|(number, node)| (*number, node.child.pid()))
     }
@@ -173,7 +176,7 @@ impl Cluster {
         DirectClient::connect(self.contender, self.address(node), deadline).await
     }
 
-    /// Waits until every node answers and all agree on one leader; returns it with its term.
+    /// Waits until all nodes respond and agree on a leader. Returns the leader and its term.
     pub(super) async fn wait_ready(&self) -> Result<(u32, u64)> {
         let end = Instant::now() + READY_DEADLINE;
         loop {
@@ -182,7 +185,7 @@ impl Cluster {
                 node.refuse_if_ended()?;
                 seen.push(self.status(*number, STATUS_DEADLINE).await);
             }
-            if let Some(agreed) = agreed_leader(&seen, self.tells_leader) {
+            if let Some(agreed) = agreed_leader(&seen, self.reports_leader) {
                 return Ok(agreed);
             }
             if Instant::now() >= end {
@@ -211,7 +214,7 @@ impl Cluster {
         &self.nodes[&node].setup.data_dir
     }
 
-    /// The node that says that it leads, in the newest term; `stopped` is not asked.
+    /// The node that claims leadership in the highest term. The `stopped` node is not queried.
     pub(super) async fn leading(&self, stopped: Option<u32>) -> Option<u32> {
         let mut newest = None;
         for number in self.nodes.keys().filter(|number| Some(**number) != stopped) {
@@ -222,34 +225,34 @@ impl Cluster {
         newest.map(|(_, number)| number)
     }
 
-    /// Stops a node with SIGSTOP, or lets it go on, and waits until the kernel says so.
+    /// Pauses or resumes a node, and waits until the kernel reports the new state.
     pub(super) async fn set_stopped(&self, node: u32, is_stopped: bool) -> Result<()> {
         let child = &self.nodes[&node].child;
         let signal = if is_stopped { Signal::SIGSTOP } else { Signal::SIGCONT };
         child.signal(signal).with_context(|| format!("send {signal} to n{node}"))?;
         if !child.wait_stopped(is_stopped, SIGNAL_DEADLINE).await {
-            bail!("n{node} did not heed {signal} within {SIGNAL_DEADLINE:?}");
+            bail!("n{node} did not react to {signal} within {SIGNAL_DEADLINE:?}");
         }
         Ok(())
     }
 
-    /// Kills a node with SIGKILL and waits until the kernel has reaped it: from then on it answers nothing.
+    /// Kills a node with SIGKILL and waits until it has been reaped, after which it cannot respond.
     pub(super) async fn kill(&self, node: u32) -> Result<()> {
         let child = &self.nodes[&node].child;
         child.expect_exit();
         child.signal(Signal::SIGKILL).with_context(|| format!("kill n{node}"))?;
         let ended = child.wait_exit(DEATH_DEADLINE).await.map(drop);
-        ended.with_context(|| format!("n{node} was not gone {DEATH_DEADLINE:?} after SIGKILL"))
+        ended.with_context(|| format!("n{node} was still running {DEATH_DEADLINE:?} after SIGKILL"))
     }
 
-    /// Starts a killed node again on its data.
+    /// Restarts a killed node with its data.
     pub(super) fn restart(&mut self, node: u32) -> Result<()> {
         let node = self.nodes.get_mut(&node).context("there is no such node")?;
         node.child = spawn(&self.spawner, &node.launch)?;
         Ok(())
     }
 
-    /// An error with the last words of a node that ended by itself.
+    /// Fails with the end of a node's log if any node has exited unexpectedly.
     pub(super) fn refuse_if_ended(&self) -> Result<()> {
         self.nodes.values().try_for_each(Node::refuse_if_ended)
     }
@@ -262,7 +265,7 @@ impl Node {
         let lines: Vec<&str> = log.lines().collect();
         let tail = lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join("\n  ");
         bail!(Refusal::Environment(format!(
-            "n{} ({}) ended by itself with {how}; its last words:\n  {tail}",
+            "n{} ({}) exited unexpectedly with {how}. Its log ends with:\n  {tail}",
             self.setup.number,
             self.launch.program.display()
         )))
@@ -273,7 +276,7 @@ impl Drop for Cluster {
     fn drop(&mut self) {
         for node in self.nodes.values() {
             node.child.expect_exit();
-            // A process that cannot be signalled has ended already.
+            // If the signal fails, the process has already exited.
             let _ = node.child.signal(Signal::SIGKILL);
         }
         let end = Instant::now() + DEATH_DEADLINE;
@@ -283,15 +286,15 @@ impl Drop for Cluster {
     }
 }
 
-/// The one leader that all nodes follow in one term, as far as they tell.
-fn agreed_leader<E>(seen: &[Result<NodeStatus, E>], tells_leader: bool) -> Option<(u32, u64)> {
+/// Returns the leader and term if all nodes agree on them.
+fn agreed_leader<E>(seen: &[Result<NodeStatus, E>], reports_leader: bool) -> Option<(u32, u64)> {
     let all: Vec<&NodeStatus> =
         seen.iter().map(|seen| seen.as_ref().ok()).collect::<Option<_>>()?;
     let leader = all.iter().find(|status| status.is_leader())?;
     let is_agreed = all.iter().all(|status| {
         status.term == leader.term
             && status.is_leader() == (status.node == leader.node)
-            && (!tells_leader || status.leader == Some(leader.node))
+            && (!reports_leader || status.leader == Some(leader.node))
     });
     is_agreed.then_some((leader.node, leader.term))
 }
@@ -314,9 +317,13 @@ mod tests {
         let leads = |node| status(node, "leader", Some(node), 3);
         let follows = |node, leader, term| status(node, "follower", leader, term);
         let agreed =
-            |third, tells| agreed_leader(&[follows(1, Some(2), 3), leads(2), third], tells);
+            |third, reports| agreed_leader(&[follows(1, Some(2), 3), leads(2), third], reports);
         assert_eq!(agreed(follows(3, Some(2), 3), true), Some((2, 3)));
-        assert_eq!(agreed(follows(3, None, 3), false), Some((2, 3)), "it does not tell");
+        assert_eq!(
+            agreed(follows(3, None, 3), false),
+            Some((2, 3)),
+            "followers do not report their leader"
+        );
         for other in [follows(3, None, 3), follows(3, Some(2), 2), leads(3), Err(())] {
             assert_eq!(agreed(other, true), None);
         }

@@ -1,7 +1,6 @@
-//! What the kernel counts of processes: CPU time, peak memory, and how busy the whole machine was.
+//! Reads CPU time, peak memory and machine load from `/proc`.
 //!
-//! Parsers of `/proc` text are plain functions; the few that open files are thin. The kernel counts in
-//! ticks of 10 ms, so a measurement of less than a second says little about CPU time.
+//! The kernel counts CPU time in ticks of 10 ms, so measurements under a second are imprecise.
 
 use std::fs;
 use std::path::Path;
@@ -9,20 +8,21 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use whitewater_processes::worked_by;
 
-/// On every Linux this was built for.
+/// The value of `USER_HZ` on all supported Linux systems.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// CPU time, user and system, in the kernel's ticks.
+/// User and system CPU time, in kernel ticks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Ticks(pub(super) u64);
 
 impl Ticks {
-    /// Used by process `pid` so far, all of its threads, and the children that it has waited for.
+    /// The CPU time used by a process, including its threads and the children that it has waited
+    /// for.
     pub(super) fn of_process(pid: u32) -> Result<Ticks> {
-        worked_by(pid).map(Ticks).with_context(|| format!("find times of work in /proc/{pid}/stat"))
+        worked_by(pid).map(Ticks).with_context(|| format!("find the CPU times in /proc/{pid}/stat"))
     }
 
-    /// Used by everything on the machine so far, including time taken by its hypervisor.
+    /// The CPU time used on the whole machine, including time stolen by the hypervisor.
     pub(super) fn of_machine() -> Result<Ticks> {
         let path = "/proc/stat";
         machine_ticks(&read(path)?).with_context(|| format!("find the `cpu` line in {path}"))
@@ -43,12 +43,12 @@ impl std::iter::Sum for Ticks {
     }
 }
 
-/// The largest resident set process `pid` ever had, in bytes.
+/// The peak resident set size of a process, in bytes.
 pub(super) fn peak_rss_bytes(pid: u32) -> Result<u64> {
     memory_bytes(pid, "VmHWM:")
 }
 
-/// The resident set of process `pid` now, in bytes.
+/// The current resident set size of a process, in bytes.
 pub(super) fn rss_bytes(pid: u32) -> Result<u64> {
     memory_bytes(pid, "VmRSS:")
 }
@@ -62,8 +62,8 @@ fn read(path: &str) -> Result<String> {
     fs::read_to_string(Path::new(path)).with_context(|| format!("read {path}"))
 }
 
-/// All but idle and I/O wait of the `cpu` line of `/proc/stat`. Guest time is left out: it is counted
-/// in user time already.
+/// Sums the busy columns of the `cpu` line in `/proc/stat`. Guest time is skipped, because user
+/// time includes it.
 fn machine_ticks(stat: &str) -> Option<Ticks> {
     let line = stat.lines().find_map(|line| line.strip_prefix("cpu "))?;
     let ticks: Vec<u64> =
@@ -74,7 +74,7 @@ fn machine_ticks(stat: &str) -> Option<Ticks> {
     Some(Ticks(user + nice + system + irq + softirq + steal))
 }
 
-/// A figure of a `/proc/PID/status` file, such as `VmHWM:`.
+/// Parses a field of `/proc/PID/status`, such as `VmHWM:`, into bytes.
 fn memory(status: &str, name: &str) -> Option<u64> {
     let line = status.lines().find_map(|line| line.strip_prefix(name))?;
     let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;

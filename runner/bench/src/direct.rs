@@ -1,7 +1,8 @@
-//! A plain client of one node, for benchmarks: one connection, one request, one answer.
+//! A minimal single-node client for benchmarks.
 //!
-//! No session, retry, redirect or clock, so that nothing but the server's own work and one gRPC call is
-//! measured, and the same call is made of every server. Chaos runs use the target's full client.
+//! It has no sessions, retries or redirects, so a measurement covers only one gRPC call and the
+//! server's work, and is comparable between servers. Chaos runs use the target's full client
+//! instead.
 
 use std::future::Future;
 use std::io;
@@ -21,7 +22,7 @@ use whitewater_client::{Answered, Change, EtcdMember, Node, Request};
 
 use super::Contender;
 
-/// Nothing is sent twice, so that nothing need be recognised.
+/// Benchmarks never retry, so they need no session.
 const NO_SESSION: (u64, u64) = (0, 0);
 
 #[derive(Clone, Debug)]
@@ -31,7 +32,7 @@ pub(crate) enum DirectClient {
 }
 
 impl DirectClient {
-    /// Connects within `deadline`, or says why not.
+    /// Connects to a node, failing after `deadline`.
     pub(crate) async fn connect(
         contender: Contender,
         address: SocketAddr,
@@ -47,7 +48,7 @@ impl DirectClient {
         })
     }
 
-    /// Sets `key`. An Ok is an acknowledgement: a quorum has it on disk.
+    /// Writes a key. `Ok` means that a quorum has persisted it.
     pub(crate) async fn put(&mut self, key: &str, value: Bytes) -> Result<()> {
         let change = Change::Put(value);
         match self.ask(Request::Write { key: key.to_owned(), change, command: NO_SESSION }).await? {
@@ -56,7 +57,7 @@ impl DirectClient {
         }
     }
 
-    /// A linearizable read through ReadIndex; None where the key is absent.
+    /// Performs a linearizable read. Returns `None` if the key is absent.
     pub(crate) async fn get(&mut self, key: &str) -> Result<Option<Bytes>> {
         match self.ask(Request::Get { key: key.to_owned(), leader_only: false }).await? {
             Answered::Value(value) => Ok(value),
@@ -73,29 +74,28 @@ impl DirectClient {
     }
 }
 
-// A bare HTTP/2 connection to one node, for generated gRPC clients: headers and body leave in one write.
+// A bare HTTP/2 connection for generated gRPC clients, which sends headers and body in one write.
 //
-// tonic's own channel goes through a queue, and sends a request's headers and its body in two writes, which
-// costs a load generator and the server it drives a fifth of their work per call. On a machine that
-// both share, that is the difference between measuring the server and measuring the client. There is no
-// reconnecting, balancing or TLS here: a connection that is gone stays gone.
+// tonic's channel uses a queue and two writes per request. That costs the load generator and the
+// server about a fifth of their work per call, which distorts results when they share a machine.
+// This connection has no reconnection, load balancing or TLS.
 
-/// Initial window of every stream and of the connection: replies of a benchmark are smaller, so that
-/// flow control costs nothing.
+/// The initial flow control window of each stream and the connection. It is larger than any
+/// benchmark reply, so flow control never delays one.
 const WINDOW_BYTES: u32 = 4 << 20;
 
-/// A connection that several requests may use at once.
+/// A connection that supports concurrent requests.
 #[derive(Clone, Debug)]
 pub(crate) struct Channel {
     requests: SendRequest<Bytes>,
 }
 
 impl Channel {
-    /// Connects and shakes hands. The connection lives in a task of the calling runtime, until all
-    /// clones are dropped or the node closes it.
+    /// Connects and performs the HTTP/2 handshake. A task on the current runtime drives the
+    /// connection until all clones are dropped or the node closes it.
     pub(crate) async fn connect(address: SocketAddr) -> io::Result<Channel> {
         let socket = TcpStream::connect(address).await?;
-        // Requests are smaller than a segment and each is waited for.
+        // Requests are small and sequential, so Nagle's algorithm would only delay them.
         socket.set_nodelay(true)?;
         let (requests, connection) = h2::client::Builder::new()
             .initial_window_size(WINDOW_BYTES)
@@ -103,12 +103,12 @@ impl Channel {
             .handshake(socket)
             .await
             .map_err(io::Error::other)?;
-        // An error of the connection reaches every request that waits for an answer.
+        // A connection error is also delivered to every pending request.
         tokio::spawn(async move { drop(connection.await) });
         Ok(Channel { requests })
     }
 
-    /// What a generated client's `with_origin` needs, as HTTP/2 wants a scheme and an authority.
+    /// The scheme and authority for a generated client's `with_origin`, which HTTP/2 requires.
     pub(crate) fn origin(address: SocketAddr) -> Uri {
         let origin =
             Uri::builder().scheme("http").authority(address.to_string()).path_and_query("/");
@@ -126,7 +126,7 @@ impl Service<http::Request<tonic::body::Body>> for Channel {
     }
 
     fn call(&mut self, request: http::Request<tonic::body::Body>) -> Self::Future {
-        // The clone that was made ready is the one to be used.
+        // Use the instance that was polled for readiness, as `Service` requires.
         let ready = self.requests.clone();
         let mut requests = std::mem::replace(&mut self.requests, ready);
         Box::pin(async move {
@@ -140,7 +140,7 @@ impl Service<http::Request<tonic::body::Body>> for Channel {
     }
 }
 
-/// The body of a unary call: one message, which tonic encodes into one frame.
+/// Extracts the single frame of a unary call's body.
 async fn single_message(body: tonic::body::Body) -> Result<Bytes, tonic::Status> {
     let mut body = std::pin::pin!(body);
     let frame = std::future::poll_fn(|context| body.as_mut().poll_frame(context)).await;
@@ -148,7 +148,7 @@ async fn single_message(body: tonic::body::Body) -> Result<Bytes, tonic::Status>
     frame.into_data().map_err(|_| tonic::Status::internal("the request begins with trailers"))
 }
 
-/// `Unavailable`, as a transport's failure says nothing of the command's fate.
+/// Maps a transport error to `Unavailable`, because the command's outcome is unknown.
 fn broken(error: h2::Error) -> tonic::Status {
     tonic::Status::unavailable(error.to_string())
 }

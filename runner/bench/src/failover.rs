@@ -1,8 +1,9 @@
-//! `bench failover`: how long nobody acknowledges after the leader was killed, and how long a killed node is away.
+//! `bench failover` measures how long writes fail after the leader is killed, and how long a killed
+//! node takes to serve again.
 //!
-//! Each kill: all nodes agree on a leader; it gets SIGKILL; from the moment the kernel has reaped it, one put
-//! every 10 ms goes to each survivor, until the first is acknowledged. Time counts from before the signal. Then
-//! the node is started again on its data, and asked until it answers a linearizable read itself.
+//! Each trial kills the leader with SIGKILL, then sends a put to every survivor every 10 ms until
+//! one is acknowledged. The time is measured from just before the signal. The node is then
+//! restarted with its data and polled until it serves a linearizable read.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -22,54 +23,55 @@ use crate::direct::DirectClient;
 use whitewater_processes::Refusal;
 use whitewater_server::clock::monotonic_ns;
 
-/// Kills of one cluster before a fresh one takes its place, so that one odd cluster cannot be the result.
+/// A fresh cluster is started after this many kills, so that one unusual cluster cannot dominate
+/// the result.
 const KILLS_PER_CLUSTER: usize = 5;
 
-/// Between two attempts; the resolution of what is measured.
+/// The interval between puts, which is the resolution of the measurement.
 const PUT_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Reads of a restarted node are closer together, as that time is ten times shorter.
+/// The interval between reads. It is shorter because a restart is about ten times faster than a
+/// failover.
 const GET_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Each attempt gives up after this: etcd holds a put without a leader for seconds.
+/// The timeout of each attempt. Without a leader, etcd holds a put for seconds.
 const ATTEMPT_DEADLINE: Duration = Duration::from_millis(400);
 
-/// Between two tries to connect to a node that is starting.
+/// The interval between connection attempts to a starting node.
 const CONNECT_INTERVAL: Duration = Duration::from_millis(1);
 
-/// No cluster that works is away longer than this.
+/// A working cluster recovers within this time.
 const RECOVERY_DEADLINE: Duration = Duration::from_secs(30);
 
-/// What puts write and reads read.
 const KEY: &str = "failover";
 
-/// What to measure.
+/// The benchmark's parameters.
 #[derive(Clone, Debug, clap::Args, Serialize)]
 pub struct Parameters {
-    /// Nodes of the cluster; fewer than three do not survive a kill
+    /// Number of nodes; at least three are needed to survive a kill
     #[arg(long, default_value_t = 3, value_parser = count(3..=NODES_MAX))]
     pub nodes: usize,
-    /// Kills of each target's leaders; every five get a fresh cluster
+    /// Number of leader kills for each target; a fresh cluster is started after every five
     #[arg(long, default_value_t = 15, value_parser = count(1..=1000))]
     pub kills: usize,
 }
 
-/// What one kill came to.
+/// The result of one leader kill.
 #[derive(Clone, Debug, Serialize)]
 pub struct Kill {
-    /// Who ran.
+    /// The server that was measured.
     pub target: Contender,
-    /// From 1, for each target.
+    /// The kill's number for this target, starting at 1.
     pub kill: usize,
     /// The leader that was killed.
     pub victim: String,
-    /// From the kill to the first acknowledged put.
+    /// The time from the kill to the first acknowledged put.
     pub first_put_ms: f64,
-    /// From the restart to the first linearizable read that the restarted node answered.
+    /// The time from the restart to the node's first linearizable read.
     pub first_get_ms: f64,
 }
 
-/// All kills of one contender.
+/// The results of all kills for one server.
 #[derive(Clone, Debug, Serialize)]
 pub struct TargetSummary {
     pub(super) version: String,
@@ -77,7 +79,7 @@ pub struct TargetSummary {
     pub(super) first_get_ms: Distribution,
 }
 
-/// Bundled divided by etcd.
+/// The bundled server's times divided by etcd's.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Ratios {
     pub(super) first_put_p50: f64,
@@ -86,18 +88,18 @@ pub struct Ratios {
     pub(super) first_get_p90: f64,
 }
 
-/// What the benchmark found.
+/// The benchmark's results.
 #[derive(Clone, Debug, Serialize)]
 pub struct Summary {
     pub(super) machine: Machine,
     pub(super) parameters: Parameters,
     pub(super) targets: BTreeMap<Contender, TargetSummary>,
-    /// Where both ran.
+    /// Present if both servers were measured.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) ratios: Option<Ratios>,
 }
 
-/// Strikes all kills; `on_kill` is told of each as it ends.
+/// Runs the benchmark, calling `on_kill` after each kill.
 pub async fn run(
     clusters: Clusters,
     parameters: Parameters,
@@ -110,26 +112,26 @@ pub async fn run(
     for (index, target) in interleave(contenders, batches.len()).into_iter().enumerate() {
         let mut cluster = harness.start(target).await?;
         for kill in batches[index / contenders.len()].clone() {
-            let struck = strike(&mut cluster, kill).await;
-            let struck =
-                struck.with_context(|| format!("kill {kill} of {}: {target}", parameters.kills))?;
-            on_kill(&struck)?;
-            kills.push(struck);
+            let result = kill_leader(&mut cluster, kill).await;
+            let result =
+                result.with_context(|| format!("kill {kill} of {}: {target}", parameters.kills))?;
+            on_kill(&result)?;
+            kills.push(result);
         }
     }
     Ok(summarise(Machine::here(), parameters, machine::versions(&harness), &kills))
 }
 
-/// The numbers of the kills that each cluster takes.
+/// Splits the kill numbers into one range for each cluster.
 fn batches(kills: usize) -> Vec<std::ops::RangeInclusive<usize>> {
     let firsts = (1..=kills).step_by(KILLS_PER_CLUSTER);
     firsts.map(|first| first..=kills.min(first + KILLS_PER_CLUSTER - 1)).collect()
 }
 
-async fn strike(cluster: &mut Cluster, kill: usize) -> Result<Kill> {
+async fn kill_leader(cluster: &mut Cluster, kill: usize) -> Result<Kill> {
     let (leader, _) = cluster.wait_ready().await?;
     let victim = format!("n{leader}");
-    // Connections are open before the kill, as a client's would be.
+    // Connect before the kill, as a real client would have.
     let mut survivors = Vec::new();
     for node in cluster.others(leader) {
         let client = cluster.connect(node, ATTEMPT_DEADLINE).await;
@@ -150,7 +152,7 @@ async fn strike(cluster: &mut Cluster, kill: usize) -> Result<Kill> {
     cluster.restart(leader)?;
     let restarted = connect_when_up(cluster, leader).await?;
     let get = |mut client: DirectClient| async move {
-        // Linearizable: an answer without the acknowledged put would be a stale read.
+        // The key was written, so a linearizable read must find it.
         client.get(KEY).await?.map(drop).context("the reply is empty")
     };
     let served_ns = first_success(&[restarted], GET_INTERVAL, get).await;
@@ -175,15 +177,16 @@ async fn connect_when_up(cluster: &Cluster, node: u32) -> Result<DirectClient> {
         cluster.refuse_if_ended()?;
         if Instant::now() >= end {
             bail!(Refusal::Environment(format!(
-                "n{node} took no connection {RECOVERY_DEADLINE:?} after its restart: {refused}"
+                "n{node} still refused connections {RECOVERY_DEADLINE:?} after its restart: \
+                 {refused}"
             )));
         }
         tokio::time::sleep(CONNECT_INTERVAL).await;
     }
 }
 
-/// Calls `attempt` on every client each `pace`, without waiting for earlier attempts, until one succeeds;
-/// returns when that was.
+/// Starts `attempt` on every client once per `pace`, without waiting for earlier attempts. Returns
+/// the time of the first success.
 async fn first_success<C, F, A>(clients: &[C], pace: Duration, attempt: F) -> Result<u64>
 where
     C: Clone,
@@ -211,7 +214,7 @@ where
         }
     }
     bail!(Refusal::Environment(format!(
-        "nothing succeeded within {RECOVERY_DEADLINE:?}; lastly: {last_refusal}"
+        "no operation succeeded within {RECOVERY_DEADLINE:?}; the last error was: {last_refusal}"
     )))
 }
 
@@ -286,7 +289,7 @@ mod tests {
         let begun = Instant::now();
         let succeeds_at = begun + Duration::from_millis(95);
         let attempt = |()| async move {
-            // The first attempts hang, as they do in etcd; later ones are refused, then answered.
+            // The first attempts hang, as in etcd. Later ones fail, and then succeed.
             if Instant::now() < begun + Duration::from_millis(20) {
                 std::future::pending::<()>().await;
             }

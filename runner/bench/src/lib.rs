@@ -1,14 +1,13 @@
-//! Benchmarks: the bundled server beside etcd, on one machine, under one load generator.
+//! Benchmarks of the bundled server and etcd, using the same machine and load generator.
 //!
-//! [`server`] measures throughput, latency, CPU and memory under a closed loop; [`failover`] measures how
-//! long a cluster is without a leader that acknowledges, and how long a killed node is away; [`soak`] watches
-//! memory, disk and speed under a steady load. All start
-//! fresh clusters of real processes (`cluster`) with fsync on and without proxies. `load` is the
-//! generator, `counters` reads the kernel's counters, `statistics` is the arithmetic, [`table`] and
-//! the serialised structs are what comes out.
+//! - [`server`] measures throughput, latency, CPU and memory under a closed-loop load.
+//! - [`failover`] measures the outage after a leader is killed, and the time to restart a node.
+//! - [`soak`] tracks memory, disk usage and speed under a steady load, and checks them against
+//!   objectives.
 //!
-//! Nothing but [`soak`], which has objectives, judges: docs/benchmarks.md says how figures are to be read. No
-//! fault is injected but the kills of [`failover`] and the stopped followers of [`soak`], and no history is recorded: whether answers were right is the checker's trade.
+//! Each starts fresh clusters of real processes, with fsync enabled and without proxies. They
+//! record no history and do not check linearizability. [`table`] formats the results, and
+//! docs/benchmarks.md explains how to read them.
 
 pub mod failover;
 pub mod server;
@@ -30,11 +29,11 @@ use std::time::Duration;
 use clap::builder::RangedU64ValueParser;
 use serde::{Serialize, Serializer};
 
-/// A server that is measured.
+/// A server to measure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Contender {
-    /// Whitewater's own.
+    /// The bundled server.
     Bundled,
     /// etcd, found on PATH.
     Etcd,
@@ -49,37 +48,38 @@ impl fmt::Display for Contender {
     }
 }
 
-/// What both benchmarks are told of clusters.
+/// The cluster settings that all benchmarks share.
 #[derive(Clone, Debug)]
 pub struct Clusters {
-    /// Who is measured, in the order of the first round.
+    /// The servers to measure, in the order of the first round.
     pub contenders: Vec<Contender>,
-    /// Nodes of a cluster.
+    /// The number of nodes.
     pub nodes: usize,
     /// Another build of the bundled server.
     pub server: Option<PathBuf>,
-    /// Where data folders are made, and removed again.
+    /// The folder for temporary data folders.
     pub folder: PathBuf,
 }
 
-/// How long a fresh cluster may take to agree on a leader. Ten times the slowest boot seen of etcd.
+/// How long a fresh cluster may take to elect a leader. This is ten times the slowest etcd startup
+/// that we have seen.
 const READY_DEADLINE: Duration = Duration::from_secs(45);
 
-/// Benchmarks share one machine, and more nodes only measure its scheduler.
+/// All nodes share one machine, so more would only measure its scheduler.
 const NODES_MAX: u64 = 9;
-/// Each has a socket at both ends, and 1,024 files is a usual limit.
+/// Each client needs two sockets, and the usual limit is 1,024 open files.
 const CLIENTS_MAX: u64 = 400;
 
 fn count(range: RangeInclusive<u64>) -> RangedU64ValueParser<usize> {
     RangedU64ValueParser::new().range(range)
 }
 
-/// `10s`, `1m 30s`, `500ms`.
+/// Parses a duration such as `10s`, `1m 30s` or `500ms`.
 fn time(text: &str) -> Result<Duration, String> {
     let time = text.parse::<jiff::SignedDuration>().ok().filter(|time| !time.is_negative());
     let time = time.ok_or("write a number and its unit, for example 10s or 500ms")?.unsigned_abs();
     let is_usual = (Duration::from_millis(100)..=Duration::from_hours(1)).contains(&time);
-    is_usual.then_some(time).ok_or_else(|| "it must lie between 100ms and 1h".into())
+    is_usual.then_some(time).ok_or_else(|| "it must be between 100ms and 1h".into())
 }
 
 fn as_seconds<S: Serializer>(time: &Duration, to: S) -> Result<S::Ok, S::Error> {

@@ -1,8 +1,9 @@
-//! The load generator: closed-loop clients, one connection each, all on one node.
+//! A closed-loop load generator. Each client has its own connection to one node and one operation
+//! in flight.
 //!
-//! Every contender is driven by this same code. It runs on one thread of its own, so that what it costs
-//! is one core at most, known, and the same for all; a client sends its next operation when the last one
-//! was answered. Reads are compared with what was written: a fast wrong answer is an error.
+//! The same code drives every server. It runs on a single dedicated thread, so its cost is at most
+//! one core and can be measured. Reads are compared with the written value, and a wrong result
+//! counts as an error.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -22,59 +23,59 @@ use super::{CLIENTS_MAX, Contender, NODES_MAX, as_seconds, count, time};
 use crate::direct::DirectClient;
 use whitewater_server::clock::monotonic_ns;
 
-/// Keys that operations choose from, uniformly.
+/// The number of keys. Operations choose among them uniformly.
 const KEYS: usize = 1000;
 
-/// Operations before the measured ones: connections, caches and batch sizes settle.
+/// The unmeasured time in which connections, caches and batch sizes settle.
 const WARM_UP: Duration = Duration::from_secs(1);
 
 /// How long connecting and writing all keys once may take.
 const PREPARATION_DEADLINE: Duration = Duration::from_secs(60);
 
-/// How long the last operations may take after the window; unanswered ones are abandoned and not counted.
+/// How long to wait for operations still in flight after the window. They are not counted.
 const LAST_ANSWERS_DEADLINE: Duration = Duration::from_secs(10);
 
-/// A client whose operation failed waits this long: a dead node must not turn the loop into a storm.
+/// The delay after a failed operation, so that a dead node does not cause a busy loop.
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(10);
 
-/// The longest latency the histogram can hold; longer ones count as this.
+/// The highest latency that the histogram holds. Longer ones are clamped to it.
 const LATENCY_US_MAX: u64 = 60_000_000;
 
-/// What clients do.
+/// The operation to benchmark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum Operation {
-    /// Writes of a value of the given size.
+    /// Write values of the given size
     Put,
-    /// Linearizable reads.
+    /// Perform linearizable reads
     Get,
 }
 
-/// What to measure.
+/// The benchmark's parameters.
 #[derive(Clone, Debug, clap::Args, Serialize)]
 pub struct Parameters {
-    /// Nodes of the cluster
+    /// Number of nodes
     #[arg(long, default_value_t = 3, value_parser = count(1..=NODES_MAX))]
     pub nodes: usize,
-    /// Clients, each with a connection of its own and one operation at a time
+    /// Number of clients; each has its own connection and one operation in flight
     #[arg(long, default_value_t = 64, value_parser = count(1..=CLIENTS_MAX))]
     pub clients: usize,
-    /// The measured window of each round, for example 10s or 1m
+    /// Measured duration of each round, such as 10s or 1m
     #[arg(long, default_value = "10s", value_parser = time)]
     #[serde(serialize_with = "as_seconds", rename = "time_s")]
     pub time: Duration,
-    /// What clients do
+    /// Operation to benchmark
     #[arg(long = "op", value_enum, default_value_t = Operation::Put)]
     pub operation: Operation,
-    /// Size of each value
+    /// Size of each value in bytes
     #[arg(long, default_value_t = 64, value_parser = count(1..=1_000_000))]
     pub value_bytes: usize,
-    /// Rounds of each target, each on a fresh cluster
+    /// Number of rounds for each target, each on a fresh cluster
     #[arg(long, default_value_t = 1, value_parser = count(1..=1000))]
     pub rounds: usize,
 }
 
-/// When operations count: those that were answered from `begin_ns` until `end_ns`.
+/// The measurement window. Only operations that complete within it are counted.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Window {
     pub(super) begin_ns: u64,
@@ -92,14 +93,13 @@ impl Window {
     }
 }
 
-/// What was counted inside the window.
+/// The results counted within the window.
 #[derive(Clone, Debug)]
 pub(super) struct Tally {
-    /// Of acknowledged operations, in microseconds.
+    /// The latencies of successful operations, in microseconds.
     pub(super) latencies_us: Histogram<u64>,
-    /// Operations that failed or read something else than was written.
+    /// The number of operations that failed or read a wrong value.
     pub(super) errors: u64,
-    /// What the first of them said.
     pub(super) first_error: Option<String>,
 }
 
@@ -133,13 +133,13 @@ impl Running {
         (&mut self.window).await.ok()
     }
 
-    /// Waits for the end; call it after the window, or when there was none.
+    /// Waits for the results. Call this after [`Running::window`].
     pub(super) async fn tally(self) -> Result<Tally> {
         self.tally.await.map_err(|_| anyhow!("the load generator panicked"))?
     }
 }
 
-/// Starts generating. The window begins a second after the last key was written.
+/// Starts the load. The window opens one second after all keys have been written.
 pub(super) fn start(
     contender: Contender,
     address: SocketAddr,
@@ -152,7 +152,7 @@ pub(super) fn start(
         .build()
         .context("start a runtime")?;
     let work = move || {
-        // An interrupted benchmark does not wait for the tally.
+        // The receiver is gone if the benchmark was interrupted.
         let _ = finish.send(runtime.block_on(generate((contender, address), &load, announce)));
     };
     thread::Builder::new()
@@ -177,7 +177,7 @@ async fn generate(
         )
     })??;
     let window = Window::after_warm_up(monotonic_ns(), load.time);
-    // Whoever started this may have given up; then nobody asks for the tally either.
+    // The receiver is gone if the benchmark was interrupted.
     let _ = announce.send(window);
     let tally = Arc::new(Mutex::new(Tally::new()));
     let mut loops = JoinSet::new();
@@ -194,7 +194,7 @@ async fn generate(
     Ok(tally)
 }
 
-/// Connects every client, and has the first ones write all keys, so that reads find something.
+/// Connects all clients and writes every key once, so that reads find a value.
 async fn prepare(
     (contender, address): (Contender, SocketAddr),
     count: usize,
@@ -229,14 +229,14 @@ async fn closed_loop(
     window: Window,
     tally: Arc<Mutex<Tally>>,
 ) {
-    let mut dice = ChaCha8Rng::seed_from_u64(number);
+    let mut rng = ChaCha8Rng::seed_from_u64(number);
     loop {
         let invoked_ns = monotonic_ns();
         if invoked_ns >= window.end_ns {
             return;
         }
-        let key = &script.keys[dice.random_range(0..KEYS)];
-        let outcome = script.carry_out(&mut client, key).await;
+        let key = &script.keys[rng.random_range(0..KEYS)];
+        let outcome = script.execute(&mut client, key).await;
         let answered_ns = monotonic_ns();
         let has_failed = outcome.is_err();
         if window.holds(answered_ns) {
@@ -249,7 +249,7 @@ async fn closed_loop(
     }
 }
 
-/// The keys, the value and the operation: the same for every client.
+/// The keys, value and operation that all clients use.
 #[derive(Debug)]
 struct Script {
     operation: Operation,
@@ -268,19 +268,19 @@ impl Script {
         }
     }
 
-    async fn carry_out(&self, client: &mut DirectClient, key: &str) -> Result<()> {
+    async fn execute(&self, client: &mut DirectClient, key: &str) -> Result<()> {
         match self.operation {
             Operation::Put => client.put(key, self.value.clone()).await,
             Operation::Get => self.compare(key, client.get(key).await?.as_ref()),
         }
     }
 
-    /// A read that does not find what was written is no answer, however fast it came.
+    /// Fails unless a read returned the written value.
     fn compare(&self, key: &str, read: Option<&Bytes>) -> Result<()> {
         match read {
             Some(value) if *value == self.value => Ok(()),
-            Some(_) => bail!("{key} holds another value than was written"),
-            None => bail!("{key} is absent though it was written"),
+            Some(_) => bail!("{key} holds another value than the one written"),
+            None => bail!("{key} is absent although it was written"),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Where a benchmark ran: figures mean nothing without the machine and the builds they came from.
+//! Describes the machine and the builds that a benchmark measured.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,17 +11,17 @@ use serde::Serialize;
 use super::Contender;
 use super::cluster::Harness;
 
-/// The machine, as far as it matters for a server on loopback with an fsync per batch.
+/// The properties of the machine that affect the results.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Machine {
-    /// Cores this process may use.
+    /// The number of cores available to this process.
     pub(super) cores: usize,
     pub(super) processor: String,
     pub(super) kernel: String,
 }
 
 impl Machine {
-    /// This machine; what cannot be read is `unknown`, because a benchmark can do without it.
+    /// Describes this machine. Properties that cannot be read are `unknown`.
     pub(super) fn here() -> Machine {
         let unknown = || "unknown".to_owned();
         let processor =
@@ -40,7 +40,7 @@ fn processor_name(cpuinfo: &str) -> Option<String> {
     Some(line.split_once(':')?.1.trim().to_owned())
 }
 
-/// Which build of each contender is measured, in its own words.
+/// The version that each server reports.
 pub(super) fn versions(harness: &Harness) -> BTreeMap<Contender, String> {
     let contenders = harness.clusters.contenders.iter();
     contenders.map(|contender| (*contender, version(harness, *contender))).collect()

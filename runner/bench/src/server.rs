@@ -1,9 +1,9 @@
-//! `bench server`: how much a cluster does, how fast, and what it costs.
+//! `bench server` measures throughput, latency, CPU time and memory.
 //!
-//! A round is a fresh cluster, a second of warm-up and a window of closed-loop load on the leader. CPU time
-//! is what the kernel counted for the server processes between the window's ends; peak memory is their
-//! high-water mark after it. With two contenders rounds alternate, and ratios are taken between the two
-//! rounds that ran next to each other.
+//! A round starts a fresh cluster, warms it up for a second, and then puts a closed-loop load on
+//! the leader. CPU time is the kernel's count for the server processes during that window, and
+//! memory is their peak. With two servers, rounds alternate and each ratio compares two adjacent
+//! rounds.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,45 +21,45 @@ use super::{Clusters, Contender};
 use whitewater_processes::Refusal;
 use whitewater_server::clock::monotonic_ns;
 
-/// A round in which leadership moved measured something else, and is repeated this often at most.
+/// The most attempts for a round. A round is repeated if the leader changed during it.
 const ATTEMPTS: usize = 3;
 
-/// What one round came to.
+/// The results of one round.
 #[derive(Clone, Debug, Serialize)]
 pub struct Round {
-    /// Who ran.
+    /// The server that was measured.
     pub target: Contender,
-    /// From 1, for each target.
+    /// The round's number for this target, starting at 1.
     pub round: usize,
-    /// More than one says that leadership moved.
+    /// More than one attempt means that the leader changed.
     attempts: usize,
     leader: String,
-    /// Those that were acknowledged.
+    /// The number of successful operations.
     operations: u64,
     errors: u64,
     first_error: Option<String>,
-    /// Acknowledged operations a second.
+    /// Successful operations per second.
     pub operations_per_second: f64,
     /// Median latency.
     pub p50_us: f64,
     /// 99th percentile of latency.
     pub p99_us: f64,
-    /// Of all server processes.
+    /// The total over all server processes.
     cpu_us_per_operation: f64,
-    /// Of each node, n1 first.
+    /// One value for each node, starting with n1.
     peak_rss_bytes: Vec<u64>,
     generator_cpu_us_per_operation: f64,
-    /// Near 1 the load generator is the limit, not the server.
+    /// If this is near 1, the load generator is the bottleneck.
     generator_cores: f64,
-    /// What everything else on the machine kept busy; the round is only as good as this is small.
+    /// The cores used by all other processes. The results are only reliable if this is small.
     other_cores: f64,
 }
 
-/// A figure of a round that is compared.
+/// A metric that is compared between servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Metric {
-    /// Acknowledged operations a second.
+    /// Successful operations per second.
     OperationsPerSecond,
     /// Median latency.
     P50Us,
@@ -91,7 +91,7 @@ impl Metric {
     }
 }
 
-/// All rounds of one contender.
+/// The results of all rounds for one server.
 #[derive(Clone, Debug, Serialize)]
 pub struct TargetSummary {
     pub(super) version: String,
@@ -99,20 +99,20 @@ pub struct TargetSummary {
     pub(super) metrics: BTreeMap<Metric, Spread>,
 }
 
-/// What the benchmark found.
+/// The benchmark's results.
 #[derive(Clone, Debug, Serialize)]
 pub struct Summary {
     pub(super) machine: Machine,
     pub(super) parameters: Parameters,
     pub(super) targets: BTreeMap<Contender, TargetSummary>,
-    /// Bundled divided by etcd, where both ran.
+    /// The bundled server's results divided by etcd's, if both were measured.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) ratios: BTreeMap<Metric, Spread>,
-    /// What makes the figures worth less.
+    /// Problems that make the results less reliable.
     pub(super) warnings: Vec<String>,
 }
 
-/// Runs all rounds; `on_round` is told of each as it ends.
+/// Runs the benchmark, calling `on_round` after each round.
 pub async fn run(
     clusters: Clusters,
     parameters: Parameters,
@@ -130,7 +130,7 @@ pub async fn run(
     Ok(summarise(Machine::here(), parameters, machine::versions(&harness), &rounds))
 }
 
-/// A round with one leader from beginning to end.
+/// Runs a round, repeating it until the leader stays the same throughout.
 async fn steady_round(
     harness: &Harness,
     parameters: &Parameters,
@@ -141,7 +141,7 @@ async fn steady_round(
         let cluster = harness.start(target).await?;
         let before = cluster.wait_ready().await?;
         let measured = measure(&cluster, parameters, before.0).await;
-        // A node that ended explains a failure best, leadership that moved second.
+        // Report an exited node or a leader change in preference to the errors that they cause.
         if cluster.wait_ready().await? == before {
             let leader = format!("n{}", before.0);
             let round = measured?.into_round(target, round, leader, parameters.time);
@@ -149,17 +149,18 @@ async fn steady_round(
         }
     }
     bail!(Refusal::Environment(format!(
-        "{target} changed its leader in each of {ATTEMPTS} tries of round {round}: the machine is too busy to measure on"
+        "{target} changed its leader in each of {ATTEMPTS} attempts at round {round}. The \
+         machine is too busy; run the benchmark on an idle one"
     )))
 }
 
-/// CPU time used so far: by the servers, by this process with its load generator, by everything on the machine.
+/// The CPU time used so far by the servers, by this process, and by the whole machine.
 fn used(cluster: &Cluster) -> Result<[Ticks; 3]> {
     let servers = cluster.pids().map(|(_, pid)| Ticks::of_process(pid)).sum::<Result<Ticks>>()?;
     Ok([servers, Ticks::of_process(std::process::id())?, Ticks::of_machine()?])
 }
 
-/// Everything read in a window, before arithmetic.
+/// The raw measurements of one window.
 #[derive(Clone, Debug)]
 struct Measured {
     tally: Tally,
@@ -171,7 +172,7 @@ struct Measured {
 async fn measure(cluster: &Cluster, parameters: &Parameters, leader: u32) -> Result<Measured> {
     let mut running = load::start(cluster.contender, cluster.address(leader), parameters.clone())?;
     let Some(Window { begin_ns, end_ns }) = running.window().await else {
-        // The tally holds the reason; a node that ended is the better one.
+        // The tally holds the error, but an exited node is the better explanation.
         cluster.refuse_if_ended()?;
         running.tally().await?;
         bail!("the load generator ended before its window and gave no reason");
@@ -216,10 +217,10 @@ impl Measured {
     }
 }
 
-/// More of a core than this used by others, and two rounds cannot be compared.
+/// If other processes use more cores than this, rounds are not comparable.
 const OTHER_CORES_MAX: f64 = 0.15;
 
-/// A generator thread this busy is likely what clients wait for.
+/// If the generator's thread is busier than this, it is probably the bottleneck.
 const GENERATOR_CORES_MAX: f64 = 0.9;
 
 fn summarise(
@@ -271,7 +272,8 @@ fn warnings(round: &Round) -> Vec<String> {
     }
     if round.generator_cores > GENERATOR_CORES_MAX {
         warnings.push(format!(
-            "{name}: the load generator used {:.2} cores of its one; the server may be faster than measured",
+            "{name}: the single-threaded load generator used {:.2} cores; the server may be \
+             faster than measured",
             round.generator_cores
         ));
     }

@@ -1,10 +1,10 @@
-//! `bench soak`: whether a cluster under steady load stays as it is, in memory, disk and speed.
+//! `bench soak` checks that memory, disk usage and speed stay stable under a steady load.
 //!
-//! Clients send operations at given times, half of them writes, whatever became of those before, and
-//! latency counts from the time an operation was due: a server that stalls does not make the load wait.
-//! If asked for, one follower after the other is stopped with SIGSTOP for the first half of every
-//! interval, which is what makes logs and queues grow. At the end of each interval every node is weighed; at
-//! the end of all, the figures are held against objectives.
+//! Clients send half writes and half reads on a fixed schedule. Latency is measured from the time
+//! an operation was due, so a stalled server cannot hide by slowing the load. Optionally, the
+//! followers take turns being paused for the first half of each interval, which makes logs and
+//! queues grow. Every node is measured at the end of each interval, and the results are checked
+//! against objectives at the end.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -30,58 +30,58 @@ use super::{CLIENTS_MAX, Clusters, Contender, NODES_MAX, as_seconds, count, time
 use crate::direct::DirectClient;
 use whitewater_processes::Refusal;
 
-/// Keys that operations choose from, in turn.
+/// The number of keys. Operations cycle through them.
 const KEYS: u64 = 1000;
-/// An operation that took longer has failed.
+/// The timeout of an operation.
 const OPERATION_DEADLINE: Duration = Duration::from_secs(2);
-/// A client whose operation failed waits this long before it connects again.
+/// The delay before reconnecting after a failed operation.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(20);
 
-/// A node answers for itself; one that does not within this is in trouble.
+/// The timeout of a status request, which needs no other node.
 const STATUS_DEADLINE: Duration = Duration::from_secs(5);
 
-/// How often it is looked who leads.
+/// The interval for polling the leader.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// What to do.
+/// The benchmark's parameters.
 #[derive(Clone, Debug, clap::Args, Serialize)]
 pub struct Parameters {
-    /// Nodes of the cluster
+    /// Number of nodes
     #[arg(long, default_value_t = 3, value_parser = count(1..=NODES_MAX))]
     pub nodes: usize,
-    /// Clients, each with a connection of its own
+    /// Number of clients; each has its own connection
     #[arg(long, default_value_t = 16, value_parser = count(1..=CLIENTS_MAX))]
     pub clients: usize,
-    /// Operations a second, all clients together
+    /// Total operations per second
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u64).range(1..=1_000_000), value_name = "N")]
     pub rate: u64,
-    /// For how long, for example 20m
+    /// Total duration, such as 20m
     #[arg(long, default_value = "20m", value_parser = time)]
     #[serde(serialize_with = "as_seconds", rename = "time_s")]
     pub time: Duration,
-    /// Time between two weighings
+    /// Time between measurements
     #[arg(long, default_value = "1m", value_parser = time)]
     #[serde(serialize_with = "as_seconds", rename = "interval_s")]
     pub interval: Duration,
-    /// Size of each value
+    /// Size of each value in bytes
     #[arg(long, default_value_t = 64, value_parser = count(1..=1_000_000))]
     pub value_bytes: usize,
-    /// Stop one follower after the other with SIGSTOP, each for the first half of an interval
+    /// Pause the followers in turn with SIGSTOP, each for the first half of an interval
     #[arg(long = "pause-follower-half")]
     pub pauses_follower: bool,
 }
 
-/// What must hold.
+/// The objectives that the soak must meet.
 #[derive(Clone, Copy, Debug, clap::Args, Serialize)]
 pub struct Objectives {
-    /// Objective: no node's memory is ever above this
+    /// Objective: maximum memory of any node
     #[arg(long = "rss-mib-max", default_value = "64", value_parser = mib(), value_name = "MIB")]
     pub rss_bytes_max: u64,
-    /// Objective: no node's log takes more than this on disk. A node takes a snapshot and drops its log
-    /// after 10,000 entries or 16 MiB of commands
+    /// Objective: maximum size of any node's log on disk. A node compacts its log after 10,000
+    /// entries or 16 MiB of commands
     #[arg(long = "wal-mib-max", default_value = "48", value_parser = mib(), value_name = "MIB")]
     pub wal_bytes_max: u64,
-    /// Objective: the worst interval serves at least this share of the median one
+    /// Objective: minimum throughput of the worst interval, as a share of the median
     #[arg(long, default_value_t = 0.9, value_name = "SHARE")]
     pub worst_share_min: f64,
 }
@@ -90,9 +90,9 @@ fn mib() -> impl TypedValueParser<Value = u64> {
     clap::value_parser!(u64).range(..1 << 40).map(|mib| mib << 20)
 }
 
-/// One node at the end of an interval.
+/// One node's resource usage at the end of an interval.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct Weight {
+pub(super) struct NodeUsage {
     pub(super) node: String,
     pub(super) rss_bytes: u64,
     pub(super) rss_peak_bytes: u64,
@@ -102,42 +102,41 @@ pub(super) struct Weight {
     pub(super) last_index: u64,
 }
 
-/// One interval.
+/// The results of one interval.
 #[derive(Clone, Debug, Serialize)]
 pub struct Interval {
-    /// From 1.
+    /// The interval's number, starting at 1.
     pub(super) interval: usize,
     #[serde(serialize_with = "as_seconds", rename = "time_s")]
     time: Duration,
-    /// Those that were acknowledged.
+    /// Successful operations only.
     pub(super) operations_per_second: f64,
-    /// From when an operation was due.
+    /// Measured from the time an operation was due.
     pub(super) p50_us: f64,
     pub(super) p99_us: f64,
     pub(super) errors: u64,
     pub(super) first_error: Option<String>,
-    /// The follower that was stopped.
+    /// The follower that was paused.
     pub(super) paused: Option<String>,
-    /// Every node at its end.
-    pub(super) nodes: Vec<Weight>,
+    pub(super) nodes: Vec<NodeUsage>,
 }
 
-/// An objective, held against the figures.
+/// The result of checking one objective.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(super) struct Outcome {
     pub(super) objective: &'static str,
     pub(super) seen: f64,
-    /// What is allowed: at most, or for `worst_share` at least.
+    /// The maximum allowed, or the minimum for `worst_share`.
     pub(super) limit: f64,
     pub(super) is_met: bool,
 }
 
-/// The whole soak.
+/// The benchmark's results.
 #[derive(Clone, Debug, Serialize)]
 pub struct Summary {
     parameters: Parameters,
     machine: Machine,
-    /// Acknowledged operations a second, over the intervals.
+    /// Successful operations per second, over all intervals.
     operations_per_second: Spread,
     pub(super) outcomes: Vec<Outcome>,
 }
@@ -149,12 +148,12 @@ impl Summary {
     }
 }
 
-/// Soaks. `tell` hears of every interval as it ends.
+/// Runs the benchmark, reporting each interval to the callback when it ends.
 pub async fn run(
     clusters: Clusters,
     parameters: Parameters,
     objectives: Objectives,
-    mut tell: impl FnMut(&Interval) -> Result<()>,
+    mut on_interval: impl FnMut(&Interval) -> Result<()>,
 ) -> Result<Summary> {
     let harness = Harness::new(clusters)?;
     let machine = Machine::here();
@@ -166,7 +165,7 @@ pub async fn run(
     let start = Instant::now();
     for number in 0..parameters.clients as u64 {
         let script = Script::new(number, start, &parameters);
-        clients.spawn(script.go_on(watch_lead.clone(), tally.clone()));
+        clients.spawn(script.run(watch_lead.clone(), tally.clone()));
     }
     let mut intervals: Vec<Interval> = Vec::new();
     let end = start + parameters.time;
@@ -174,7 +173,7 @@ pub async fn run(
         let begin = Instant::now();
         let until = (begin + parameters.interval).min(end);
         let number = intervals.len() + 1;
-        let paused = go_through(&cluster, &lead, &parameters, number, until).await?;
+        let paused = run_interval(&cluster, &lead, &parameters, number, until).await?;
         let done = {
             let mut tally = tally.lock().unwrap_or_else(PoisonError::into_inner);
             std::mem::replace(&mut *tally, Tally::new())
@@ -189,9 +188,9 @@ pub async fn run(
             errors: done.errors,
             first_error: done.first_error,
             paused: paused.map(|node| format!("n{node}")),
-            nodes: weigh(&cluster).await?,
+            nodes: measure_nodes(&cluster).await?,
         };
-        tell(&interval)?;
+        on_interval(&interval)?;
         intervals.push(interval);
     }
     clients.shutdown().await;
@@ -199,12 +198,12 @@ pub async fn run(
     let Some(operations_per_second) = Spread::of(speeds) else {
         bail!(Refusal::Usage("--time is too short for one interval".into()));
     };
-    let outcomes = judge(&intervals, operations_per_second, objectives);
+    let outcomes = check_objectives(&intervals, operations_per_second, objectives);
     Ok(Summary { parameters, machine, operations_per_second, outcomes })
 }
 
-/// Lives through one interval; returns the follower that was stopped in its first half.
-async fn go_through(
+/// Runs one interval and returns the follower that was paused during it.
+async fn run_interval(
     cluster: &Cluster,
     lead: &watch::Sender<SocketAddr>,
     parameters: &Parameters,
@@ -229,7 +228,7 @@ async fn go_through(
     Ok(stopped)
 }
 
-/// Until then, clients are told of a new leader. A stopped node is not asked.
+/// Keeps the clients pointed at the current leader until `until`. The paused node is not queried.
 async fn follow(
     cluster: &Cluster,
     lead: &watch::Sender<SocketAddr>,
@@ -245,12 +244,12 @@ async fn follow(
     }
 }
 
-async fn weigh(cluster: &Cluster) -> Result<Vec<Weight>> {
-    let mut weights = Vec::new();
+async fn measure_nodes(cluster: &Cluster) -> Result<Vec<NodeUsage>> {
+    let mut usages = Vec::new();
     for (node, pid) in cluster.pids() {
         let status = cluster.status(node, STATUS_DEADLINE).await;
         let status = status.map_err(|error| anyhow!("ask n{node} for its status: {error}"))?;
-        weights.push(Weight {
+        usages.push(NodeUsage {
             node: format!("n{node}"),
             rss_bytes: counters::rss_bytes(pid)?,
             rss_peak_bytes: counters::peak_rss_bytes(pid)?,
@@ -259,10 +258,10 @@ async fn weigh(cluster: &Cluster) -> Result<Vec<Weight>> {
             last_index: status.last_index,
         });
     }
-    Ok(weights)
+    Ok(usages)
 }
 
-/// Size of all segments. One that is dropped while it is looked at counts as nothing.
+/// The total size of the log segments. A segment that is deleted meanwhile counts as empty.
 fn wal_bytes(folder: &std::path::Path) -> Result<u64> {
     let entries = fs::read_dir(folder).with_context(|| format!("read {}", folder.display()))?;
     let segments = entries
@@ -271,10 +270,10 @@ fn wal_bytes(folder: &std::path::Path) -> Result<u64> {
     Ok(segments.filter_map(|segment| Some(segment.metadata().ok()?.len())).sum())
 }
 
-fn judge(intervals: &[Interval], speed: Spread, objectives: Objectives) -> Vec<Outcome> {
-    let weights = || intervals.iter().flat_map(|interval| &interval.nodes);
-    let rss = weights().map(|weight| weight.rss_peak_bytes).max().unwrap_or(0);
-    let wal = weights().map(|weight| weight.wal_bytes).max().unwrap_or(0);
+fn check_objectives(intervals: &[Interval], speed: Spread, objectives: Objectives) -> Vec<Outcome> {
+    let usages = || intervals.iter().flat_map(|interval| &interval.nodes);
+    let rss = usages().map(|usage| usage.rss_peak_bytes).max().unwrap_or(0);
+    let wal = usages().map(|usage| usage.wal_bytes).max().unwrap_or(0);
     let at_most = |objective, seen: u64, limit: u64| Outcome {
         objective,
         seen: seen as f64,
@@ -294,7 +293,7 @@ fn judge(intervals: &[Interval], speed: Spread, objectives: Objectives) -> Vec<O
     ]
 }
 
-/// What one client does, and when.
+/// One client's schedule.
 struct Script {
     number: u64,
     next: Instant,
@@ -310,8 +309,8 @@ impl Script {
         Self { number, next, period, value: Bytes::from(vec![b'x'; parameters.value_bytes]) }
     }
 
-    /// Goes on until the end; whoever started it ends it.
-    async fn go_on(mut self, lead: watch::Receiver<SocketAddr>, tally: Arc<Mutex<Tally>>) {
+    /// Sends operations until the task is aborted.
+    async fn run(mut self, lead: watch::Receiver<SocketAddr>, tally: Arc<Mutex<Tally>>) {
         let mut connections: BTreeMap<SocketAddr, DirectClient> = BTreeMap::new();
         for count in 0_u64.. {
             sleep_until(self.next).await;
@@ -360,7 +359,7 @@ mod tests {
     use super::*;
 
     fn interval(operations_per_second: f64, rss_peak_bytes: u64, wal_bytes: u64) -> Interval {
-        let node = Weight {
+        let node = NodeUsage {
             node: "n1".into(),
             rss_bytes: rss_peak_bytes / 2,
             rss_peak_bytes,
@@ -387,7 +386,7 @@ mod tests {
         let met = |rss_bytes_max, wal_bytes_max, worst_share_min| {
             let objectives = Objectives { rss_bytes_max, wal_bytes_max, worst_share_min };
             let speeds = intervals.iter().map(|interval| interval.operations_per_second);
-            let outcomes = judge(&intervals, Spread::of(speeds).unwrap(), objectives);
+            let outcomes = check_objectives(&intervals, Spread::of(speeds).unwrap(), objectives);
             outcomes.iter().map(|outcome| outcome.is_met).collect::<Vec<_>>()
         };
         assert_eq!(met(64, 20, 0.4), [true, true, true]);

@@ -1,12 +1,10 @@
-//! The arithmetic of benchmarks: quantiles, spreads over rounds, ratios, and the order of rounds.
-//!
-//! Plain functions over values; nothing here reads a clock or talks to anything.
+//! Pure statistics for benchmarks: quantiles, spreads, ratios and the order of rounds.
 
 use serde::Serialize;
 
 use super::Contender;
 
-/// What a handful of samples looked like, by nearest rank: each figure is a sample that was seen.
+/// A summary of a few samples. It uses the nearest rank, so every value is an actual sample.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub(super) struct Distribution {
     pub(super) samples: usize,
@@ -17,7 +15,7 @@ pub(super) struct Distribution {
 }
 
 impl Distribution {
-    /// None for no samples: a distribution of nothing has no median.
+    /// Returns `None` if there are no samples.
     pub(super) fn of(samples: impl IntoIterator<Item = f64>) -> Option<Distribution> {
         let mut sorted: Vec<f64> = samples.into_iter().collect();
         sorted.sort_by(f64::total_cmp);
@@ -38,7 +36,7 @@ fn nearest_rank(sorted: &[f64], quantile: f64) -> f64 {
     sorted[rank.clamp(1, sorted.len()) - 1]
 }
 
-/// One figure over several rounds: the middle, and how far rounds were apart.
+/// The median and range of one metric over several rounds.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub(super) struct Spread {
     pub(super) median: f64,
@@ -47,7 +45,8 @@ pub(super) struct Spread {
 }
 
 impl Spread {
-    /// None for no rounds. An even number of rounds has the mean of its two middle ones as median.
+    /// Returns `None` if there are no rounds. For an even number, the median is the mean of the
+    /// middle two.
     pub(super) fn of(rounds: impl IntoIterator<Item = f64>) -> Option<Spread> {
         let mut sorted: Vec<f64> = rounds.into_iter().collect();
         sorted.sort_by(f64::total_cmp);
@@ -61,8 +60,8 @@ impl Spread {
         Some(Spread { median, min, max })
     }
 
-    /// Of `numerators[i] / denominators[i]`: rounds are compared with their neighbours in time, so that
-    /// a machine that became slower half-way moves both sides alike.
+    /// The spread of `numerators[i] / denominators[i]`. Pairing adjacent rounds cancels out changes
+    /// in machine speed.
     pub(super) fn of_ratios(numerators: &[f64], denominators: &[f64]) -> Option<Spread> {
         let pairs = numerators.iter().zip(denominators);
         Spread::of(
@@ -73,8 +72,7 @@ impl Spread {
     }
 }
 
-/// Who runs when: A B, B A, A B, … so that neither side always runs first on a machine that warms up,
-/// fills its disk or is used by others for a while.
+/// Orders the rounds as A B, B A, A B and so on, so that neither server always runs first.
 pub(super) fn interleave(contenders: &[Contender], rounds: usize) -> Vec<Contender> {
     let mut order = Vec::with_capacity(contenders.len() * rounds);
     for round in 0..rounds {

@@ -1,4 +1,4 @@
-//! Summaries as text for a person: one row a figure, one column a contender, the ratio last.
+//! Formats benchmark results as text, with a row for each metric and a column for each server.
 
 use std::fmt::Write;
 
@@ -13,7 +13,7 @@ const NAME_COLUMN: usize = 34;
 
 const MIB: f64 = 1_048_576.0;
 
-/// The table of `bench server`.
+/// Formats the results of `bench server`.
 pub fn of_server(summary: &server::Summary) -> String {
     let server::Parameters { nodes, clients, time, operation, value_bytes, rounds } =
         &summary.parameters;
@@ -44,7 +44,7 @@ pub fn of_server(summary: &server::Summary) -> String {
     table
 }
 
-/// An interval of `bench soak`: speed, then a line a node.
+/// Formats one interval of `bench soak`: its speed, then a line for each node.
 pub fn of_interval(interval: &soak::Interval) -> String {
     let soak::Interval { interval: number, operations_per_second, p50_us, p99_us, errors, .. } =
         interval;
@@ -52,7 +52,7 @@ pub fn of_interval(interval: &soak::Interval) -> String {
         "interval {number}: {operations_per_second:.0} op/s, p50 {p50_us:.0} us, p99 {p99_us:.0} us"
     );
     if let Some(node) = &interval.paused {
-        let _ = write!(text, ", {node} stopped for half of it");
+        let _ = write!(text, ", {node} paused for half of it");
     }
     if *errors > 0 {
         let first = interval.first_error.as_deref().unwrap_or_default();
@@ -61,8 +61,8 @@ pub fn of_interval(interval: &soak::Interval) -> String {
     for node in &interval.nodes {
         let _ = write!(
             text,
-            "\n  {}: {:.1} MiB of memory, {:.1} at its peak; log {:.1} MiB on disk, behind a \
-             snapshot up to {}, last entry {}",
+            "\n  {}: {:.1} MiB of memory, {:.1} at its peak; log {:.1} MiB on disk, snapshot at \
+             index {}, last entry {}",
             node.node,
             mebibytes(node.rss_bytes),
             mebibytes(node.rss_peak_bytes),
@@ -74,7 +74,7 @@ pub fn of_interval(interval: &soak::Interval) -> String {
     text
 }
 
-/// The end of `bench soak`: every objective, and whether all were met.
+/// Formats the objectives of `bench soak` and whether they were met.
 pub fn of_soak(summary: &soak::Summary) -> String {
     let mut text = String::new();
     for outcome in &summary.outcomes {
@@ -98,7 +98,7 @@ fn mebibytes(bytes: u64) -> f64 {
     bytes as f64 / MIB
 }
 
-/// The table of `bench failover`.
+/// Formats the results of `bench failover`.
 pub fn of_failover(summary: &failover::Summary) -> String {
     let failover::Parameters { nodes, kills } = summary.parameters;
     let mut table =
@@ -152,7 +152,7 @@ fn plural(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
-/// What people call a figure, and its scale, unit and digits.
+/// A metric's label, scale, unit and number of decimal places.
 fn shown(metric: Metric) -> (&'static str, f64, &'static str, usize) {
     match metric {
         Metric::OperationsPerSecond => ("throughput", 1e-3, "k/s", 1),
@@ -168,7 +168,7 @@ fn spread_cell(metric: Metric, Spread { median, min, max }: Spread) -> String {
     range(Spread { median: median * scale, min: min * scale, max: max * scale }, unit, digits)
 }
 
-/// The median, and the range where there is one.
+/// Formats the median, and the range if the values differ.
 fn range(Spread { median, min, max }: Spread, unit: &str, digits: usize) -> String {
     if min < max {
         format!("{median:.digits$} {unit} ({min:.digits$}-{max:.digits$})")

@@ -1,8 +1,8 @@
-//! A client for people: finds the leader, follows redirects, retries within a session.
+//! A cluster client for interactive use. It finds the leader, follows redirects and retries.
 //!
-//! A write opens a session first and repeats its sequence number with every try, so that a retry cannot
-//! apply it twice. What is left when the time is over is told honestly: a definite failure if no try can
-//! have reached a log, and otherwise that nobody knows.
+//! A write opens a session and uses the same sequence number for every attempt, so a retry cannot
+//! apply it twice. On a timeout, the error is a definite failure only if no attempt can have
+//! reached a log. Otherwise the outcome is reported as unknown.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,47 +14,47 @@ use tonic::transport::{Channel, Endpoint};
 
 use crate::{Answer, Answered, Change, Next, Node, NodeStatus, Request, Setback, Wish};
 
-/// Longest time for a connection, and for a try before the next node is asked.
+/// The timeout for connecting and for each attempt.
 const TRY_TIME: Duration = Duration::from_millis(1_500);
-/// Between two tries at a cluster without a leader.
+/// The delay between attempts while the cluster has no leader.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Why a call gave no answer.
+/// Why a call failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// It was refused, and trying again is no use. It did not take effect.
+    /// The request was rejected and had no effect. Retrying will not help.
     #[error("{0}")]
     Refused(String),
-    /// No node could take it. It did not and will not take effect.
-    #[error("no node could take it within {within:?}: {last}")]
+    /// No node accepted the request. It had no effect.
+    #[error("no node accepted the request within {within:?}: {last}")]
     Unreachable {
-        /// How long it was tried.
+        /// How long the client kept trying.
         within: Duration,
-        /// What the last try said.
+        /// The last attempt's error.
         last: String,
     },
-    /// It may have taken effect, or may still.
+    /// The request may have taken effect, or may still do so.
     #[error("outcome unknown, it may have taken effect: {0}")]
     Unknown(String),
 }
 
-/// What a write came to.
+/// The result of a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Written {
-    /// It took effect.
+    /// The write took effect.
     Done,
-    /// The cas found this instead, and changed nothing; `None`: the key was absent.
+    /// A cas found this value instead of the expected one. `None` means that the key was absent.
     Mismatch(Option<Bytes>),
 }
 
-/// How to reach `host:port`.
+/// Builds the endpoint for a `host:port` address.
 pub type Connect = dyn Fn(&str) -> Result<Endpoint, tonic::transport::Error> + Send + Sync;
 
 /// A client of a whole cluster.
 pub struct Caller {
     endpoints: Vec<String>,
     nodes: BTreeMap<String, Node<Channel>>,
-    /// Whom to ask next.
+    /// The node to try next.
     current: String,
     patience: Duration,
     connect: Box<Connect>,
@@ -67,23 +67,23 @@ impl fmt::Debug for Caller {
 }
 
 impl Caller {
-    /// A client that knows these nodes (`host:port`) and gives up after `patience`.
+    /// Creates a client for these `host:port` endpoints. Each call gives up after `patience`.
     pub fn new(endpoints: Vec<String>, patience: Duration) -> Caller {
         let current = endpoints.first().cloned().unwrap_or_default();
         let connect = Box::new(|address: &str| Endpoint::from_shared(format!("http://{address}")));
         Caller { endpoints, nodes: BTreeMap::new(), current, patience, connect }
     }
 
-    /// The same, connected otherwise: over TLS.
+    /// Sets how endpoints are built, for example to use TLS.
     #[must_use]
     pub fn over(self, connect: Box<Connect>) -> Caller {
         Caller { connect, ..self }
     }
 
-    /// A linearizable read.
+    /// Performs a linearizable read.
     ///
     /// # Errors
-    /// Where nobody answered.
+    /// Fails if no node responds in time.
     pub async fn get(&mut self, key: &str) -> Result<Option<Bytes>, CallError> {
         let request = Request::Get { key: key.to_owned(), leader_only: false };
         match self.ask(request).await?.result {
@@ -92,10 +92,10 @@ impl Caller {
         }
     }
 
-    /// Changes a key, once.
+    /// Writes a key at most once.
     ///
     /// # Errors
-    /// Where nobody answered.
+    /// Fails if the write is rejected or no node responds in time.
     pub async fn write(&mut self, key: &str, change: Change) -> Result<Written, CallError> {
         let session = match self.ask(Request::OpenSession).await?.result {
             Answered::Opened(session) => session,
@@ -113,32 +113,33 @@ impl Caller {
         self.persist(async |mut node, time| node.ask(request.clone(), Some(time)).await).await
     }
 
-    /// Asks the leader for a change of who leads or who belongs. `address` is where a node that is added is reached.
+    /// Sends a leadership or membership request to the leader. `address` is the address of a node
+    /// being added.
     ///
     /// # Errors
-    /// Where nobody said that it is done.
+    /// Fails unless a node confirms the change.
     pub async fn wish(&mut self, wish: Wish, address: &str) -> Result<(), CallError> {
-        // The reply names the leader by number alone.
+        // A redirect has only the leader's id, so look up the addresses first.
         let statuses = self.statuses().await.into_iter();
         let known = statuses.filter_map(|(endpoint, status)| Some((status.ok()?.node, endpoint)));
         let known: BTreeMap<u32, String> = known.collect();
         self.persist(async |mut node, time| {
-            node.wish(wish, address, Some(time)).await.map_err(|setback| match setback.next {
+            node.wish(wish, address, Some(time)).await.map_err(|error| match error.next {
                 Next::Leader { node, .. } => {
                     let address = known.get(&node).cloned().unwrap_or_default();
-                    Setback { next: Next::Leader { node, address }, ..setback }
+                    Setback { next: Next::Leader { node, address }, ..error }
                 }
-                _ => setback,
+                _ => error,
             })
         })
         .await
     }
 
-    /// What each known node says of itself, or why it says nothing.
+    /// Returns the status of each known node, or the error that prevented reading it.
     pub async fn statuses(&mut self) -> Vec<(String, Result<NodeStatus, String>)> {
         let mut found = Vec::new();
         for endpoint in self.endpoints.clone() {
-            let status = self.status(&endpoint).await.map_err(|setback| setback.reason);
+            let status = self.status(&endpoint).await.map_err(|error| error.reason);
             found.push((endpoint, status));
         }
         found
@@ -149,7 +150,7 @@ impl Caller {
         status.inspect_err(|_| drop(self.nodes.remove(endpoint)))
     }
 
-    /// Tries until there is an answer, or the patience is over.
+    /// Retries a request until it succeeds or the time limit is reached.
     async fn persist<T>(
         &mut self,
         mut ask: impl AsyncFnMut(Node<Channel>, Duration) -> Result<T, Setback>,
@@ -160,12 +161,12 @@ impl Caller {
             let time = until.saturating_duration_since(Instant::now()).min(TRY_TIME);
             let address = self.current.clone();
             let tried = match self.node(&address).await {
-                Err(setback) => Err(setback),
+                Err(error) => Err(error),
                 Ok(node) => ask(node, time).await,
             };
             let Setback { is_indefinite, next, reason } = match tried {
                 Ok(answer) => return Ok(answer),
-                Err(setback) => setback,
+                Err(error) => error,
             };
             if is_indefinite {
                 unknown.get_or_insert_with(|| reason.clone());
@@ -193,7 +194,7 @@ impl Caller {
         }
     }
 
-    /// Goes on to the node after this one.
+    /// Moves on to the node after `address`.
     async fn turn(&mut self, address: &str) {
         self.nodes.remove(address);
         let place = self.endpoints.iter().position(|endpoint| endpoint == address);
@@ -226,7 +227,7 @@ fn root_cause(error: &dyn std::error::Error) -> String {
 }
 
 fn odd(answered: &Answered) -> CallError {
-    CallError::Unknown(format!("the node answered with something else: {answered:?}"))
+    CallError::Unknown(format!("unexpected response from the node: {answered:?}"))
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
-//! Talks to the bundled server. Generated protocol types end here.
+//! Clients for the bundled server and etcd. The generated protocol types do not leave this crate.
 //!
-//! A [`Node`] is one connection to one node: a call gives an [`Answer`] or a [`Setback`], which says whether the
-//! request may have taken effect, and what to do next. It decides nothing more: retries and redirects are the
-//! business of whoever calls. [`Caller`] does them for people; the chaos clients of the runner do theirs in a
-//! state machine that records every attempt; benchmarks do none.
+//! A [`Node`] is one connection to one node. A call returns an [`Answer`] or a [`Setback`], which
+//! says whether the request may have taken effect and what to try next. Retries and redirects are
+//! up to the caller. [`Caller`] implements them for interactive use, and the runner's clients have
+//! their own state machine that records every attempt.
 
 mod caller;
 mod member;

@@ -1,6 +1,6 @@
-//! etcd's own protocol, version 3, as far as it is needed: one connection to one member.
+//! A connection to one etcd member, using the subset of the v3 gRPC API that Whitewater needs.
 //!
-//! Generated types end here. Nothing here retries or redirects: a member passes on to the leader what only that can do.
+//! It does not retry or redirect, because an etcd member forwards requests to the leader itself.
 
 use std::time::Duration;
 
@@ -22,20 +22,21 @@ use crate::{Answer, Answered, Change, Next, Request, Setback, Transport};
 pub struct EtcdMember<T>(KvClient<T>);
 
 impl<T: Transport> EtcdMember<T> {
-    /// Over this transport.
+    /// Creates a client on a transport.
     pub fn new(transport: T) -> Self {
         Self::with_origin(transport, Uri::default())
     }
 
-    /// The same, where the transport wants to be told scheme and authority.
+    /// Creates a client on a transport that needs an explicit scheme and authority.
     pub fn with_origin(transport: T, origin: Uri) -> Self {
         Self(KvClient::with_origin(transport, origin))
     }
 
-    /// Asks, and waits so long for the answer, or with `None` for as long as it takes. `serializable`: what this member has, which may be behind.
+    /// Sends a request and waits for up to `time`, or indefinitely if it is `None`. With
+    /// `serializable`, a read returns the member's local value, which may be stale.
     ///
     /// # Errors
-    /// Where there is no definite answer.
+    /// Fails if there is no definite result.
     pub async fn ask(
         &mut self,
         request: Request,
@@ -65,13 +66,14 @@ impl<T: Transport> EtcdMember<T> {
                         Ok(answer(Answered::Written, reply.into_inner().header.as_ref()))
                     }
                     Change::Cas { expected, new } => self.swap(key, expected, new).await,
-                    _ => Err(Status::unimplemented("etcd is not asked for this")),
+                    _ => Err(Status::unimplemented("this operation is not supported for etcd")),
                 }
             }
         }
     }
 
-    /// One transaction: where the key holds `expected`, `new` is put, else it is read.
+    /// Runs a transaction that writes `new` if the key holds `expected`, and otherwise reads the
+    /// key.
     async fn swap(
         &mut self,
         key: Bytes,
@@ -113,8 +115,9 @@ fn answer(result: Answered, header: Option<&ResponseHeader>) -> Answer {
     Answer { result, node: 0, term: header.map(|header| header.raft_term).filter(|term| *term > 0) }
 }
 
-/// An error of etcd's (its package api/v3rpc/rpctypes), or of the transport. A change is certain to have no effect where it
-/// was never sent, and where etcd refuses it before it is proposed, or in place of applying it.
+/// Classifies an error from etcd (see its package api/v3rpc/rpctypes) or from the transport. A
+/// write definitely failed only if it was never sent, or if etcd rejected it before proposing or
+/// instead of applying it.
 fn lost(status: &Status, is_change: bool) -> Setback {
     let reason = format!("{:?}: {}", status.code(), status.message());
     let next = match status.code() {
@@ -124,9 +127,9 @@ fn lost(status: &Status, is_change: bool) -> Setback {
         | Code::Unauthenticated => Next::GiveUp,
         Code::Unavailable if has_connect_error(status) => Next::Elsewhere,
         _ if status.message().contains("proposal dropped") => Next::Elsewhere,
-        // Before it is proposed; etcd sends it as `Unknown`.
+        // etcd rejects this before proposing, and sends it with the code `Unknown`.
         _ if status.message().contains("too many requests") => Next::Later,
-        // A change beyond the quota is applied, and answered with this all the same.
+        // A write that exceeds the quota gets this error but is still applied.
         Code::ResourceExhausted => {
             return Setback { is_indefinite: is_change, next: Next::Later, reason };
         }
@@ -139,7 +142,7 @@ fn lost(status: &Status, is_change: bool) -> Setback {
 mod tests {
     use super::*;
 
-    /// All that a put or a transaction may come back with, as etcd 3.4 to 3.6 send it.
+    /// Covers the errors that etcd 3.4 to 3.6 return for a put or a transaction.
     #[test]
     fn only_what_is_sure_to_change_nothing_is_definite() {
         use Code::{

@@ -1,4 +1,5 @@
-//! One connection to one node: requests into the protocol's words, and its replies out of them.
+//! A connection to one node of the bundled server, and the request and response types that all
+//! clients share.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,14 +21,15 @@ use whitewater_proto::kv::{self, get_reply, open_session_reply, write_reply, wri
 
 use crate::{Members, NodeStatus, Peer};
 
-/// A node answers at a request's deadline with what it knows; this is the way back.
+/// The extra time to wait for a response. A node responds at the request's deadline, and the
+/// response still has to travel back.
 pub const ANSWER_GRACE: Duration = Duration::from_millis(30);
-/// Largest reply: a value has at most 4 MiB; the rest is room.
+/// The largest response. A value has at most 4 MiB, and the rest is headroom.
 const REPLY_BYTES_MAX: usize = 16 << 20;
 
 type AnyError = Box<dyn std::error::Error + Send + Sync>;
 
-/// What carries requests: tonic's channel, or another one.
+/// A gRPC transport, such as tonic's channel.
 pub trait Transport:
     GrpcService<
         RequestBody,
@@ -54,12 +56,12 @@ pub struct Node<T> {
 }
 
 impl<T: Transport> Node<T> {
-    /// Over this transport.
+    /// Creates a client on a transport.
     pub fn new(transport: T) -> Self {
         Self::with_origin(transport, Uri::default())
     }
 
-    /// The same, where the transport wants to be told scheme and authority.
+    /// Creates a client on a transport that needs an explicit scheme and authority.
     pub fn with_origin(transport: T, origin: Uri) -> Self {
         let kv = KvClient::with_origin(transport.clone(), origin.clone());
         Self {
@@ -68,10 +70,10 @@ impl<T: Transport> Node<T> {
         }
     }
 
-    /// Asks, and waits for the answer: so long and a moment, or with `None` for as long as it takes.
+    /// Sends a request and waits for `time` plus [`ANSWER_GRACE`], or indefinitely if it is `None`.
     ///
     /// # Errors
-    /// Where there is no definite answer.
+    /// Fails if there is no definite result.
     pub async fn ask(
         &mut self,
         request: Request,
@@ -120,14 +122,14 @@ impl<T: Transport> Node<T> {
                 }
             }
         };
-        Err(failed.map_or_else(|| empty(is_change), |failure| setback(failure, is_change)))
+        Err(failed.map_or_else(|| empty(is_change), |failure| client_error(failure, is_change)))
     }
 
-    /// Asks for a change of who leads or who belongs. `address` is where a node that is added is reached; empty
-    /// where every node was told at its start.
+    /// Sends a leadership or membership request. `address` is the address of a node being added,
+    /// and may be empty if all nodes already know it.
     ///
     /// # Errors
-    /// Where the node does not say that it is done.
+    /// Fails unless the node confirms the change.
     pub async fn wish(
         &mut self,
         wish: Wish,
@@ -149,10 +151,10 @@ impl<T: Transport> Node<T> {
         done(within(time, true, self.admin.change_membership(request)).await?)
     }
 
-    /// What the node says of itself, alone.
+    /// Returns the node's local status.
     ///
     /// # Errors
-    /// Where it says nothing.
+    /// Fails if the node does not respond.
     pub async fn status(&mut self, time: Option<Duration>) -> Result<NodeStatus, Setback> {
         within(time, false, self.admin.status(StatusRequest {})).await.map(status)
     }
@@ -167,7 +169,7 @@ async fn within<T>(
     result.map(Response::into_inner).map_err(|status| lost(&status, is_change))
 }
 
-/// What a call comes to, unless that takes longer.
+/// Awaits a call with an optional timeout.
 pub(crate) async fn in_time<T>(
     time: Option<Duration>,
     is_change: bool,
@@ -191,7 +193,7 @@ fn operation(change: Change) -> Result<write_request::Operation, Setback> {
         Change::Cas { expected, new } => Operation::Cas(kv::Cas { expected, new: Some(new) }),
         Change::Append(suffix) => Operation::Append(kv::Append { suffix }),
         _ => {
-            let reason = "the server has no such request".into();
+            let reason = "the server does not support this operation".into();
             return Err(Setback { is_indefinite: false, next: Next::GiveUp, reason });
         }
     })
@@ -203,8 +205,7 @@ fn answer(result: Answered, origin: Option<kv::Origin>) -> Answer {
     Answer { result, node: number(origin.node_id).unwrap_or(0), term }
 }
 
-/// A status other than OK comes from the transport. A change was certainly not sent only where no connection was
-/// made.
+/// Classifies a transport error. A write definitely failed only if no connection was made.
 fn lost(status: &Status, is_change: bool) -> Setback {
     let was_never_sent = status.code() == Code::Unavailable && has_connect_error(status);
     let reason = match std::error::Error::source(status) {
@@ -222,13 +223,13 @@ pub(crate) fn has_connect_error(status: &Status) -> bool {
     let first = std::error::Error::source(status);
     let mut causes = std::iter::successors(first, |error| error.source());
     causes.any(|error| {
-        // The connector's errors are private types; their text is all there is to tell them by.
+        // The connector's error types are private, so they can only be recognized by their text.
         let text = error.to_string();
         text.contains("tcp connect error") || text.contains("error trying to connect")
     })
 }
 
-fn setback(failure: kv::Failure, is_change: bool) -> Setback {
+fn client_error(failure: kv::Failure, is_change: bool) -> Setback {
     use kv::failure::Kind;
     let (kind, leader) = (failure.kind(), failure.leader.unwrap_or_default());
     let next = match (kind, number(leader.node_id)) {
@@ -236,7 +237,7 @@ fn setback(failure: kv::Failure, is_change: bool) -> Setback {
         (Kind::TimedOut | Kind::Stopping, _) => Next::Elsewhere,
         (Kind::UnknownSession | Kind::StaleSequence, _) => Next::NewSession,
         (Kind::Invalid, _) => Next::GiveUp,
-        // No leader, or too much to do. An unknown kind is a newer server's.
+        // There is no leader, the server is overloaded, or a newer server sent an unknown kind.
         _ => Next::Later,
     };
     let name = kind.as_str_name().to_lowercase().replace('_', " ");
@@ -246,7 +247,7 @@ fn setback(failure: kv::Failure, is_change: bool) -> Setback {
 }
 
 fn empty(is_change: bool) -> Setback {
-    let reason = "the reply holds neither an answer nor a failure".into();
+    let reason = "the response has neither a result nor an error".into();
     Setback { is_indefinite: is_change, next: Next::Later, reason }
 }
 
@@ -299,159 +300,158 @@ fn status(reply: StatusReply) -> NodeStatus {
     }
 }
 
-/// A node's number; 0 stands for none.
+/// Converts a node id from the wire, where 0 means none.
 fn number(id: u64) -> Option<u32> {
     u32::try_from(id).ok().filter(|node| *node > 0)
 }
 
-// What is asked of a node, and what comes of it.
-
-/// What a client asks of a node.
+/// A client request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// A new session, in which a change that is sent again is applied once.
+    /// Opens a session, within which a retried write is applied only once.
     OpenSession,
-    /// The value of a key, linearizably.
+    /// A linearizable read.
     Get {
         /// The key.
         key: String,
-        /// Only where the asked node leads; other nodes refuse.
+        /// If set, a node that is not the leader rejects the read.
         leader_only: bool,
     },
-    /// A change of a key.
+    /// An operation that changes a key.
     Write {
         /// The key.
         key: String,
-        /// The change.
+        /// The operation.
         change: Change,
-        /// The session, and the change's number in it, from 1. Session 0 is none: the change is applied each time
-        /// that it is sent.
+        /// The session id and the sequence number, starting at 1. With session 0, the write is
+        /// applied every time it is sent.
         command: (u64, u64),
     },
 }
 
-/// What to do with a key.
+/// An operation that changes a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Set it.
+    /// Sets the value.
     Put(Bytes),
-    /// Remove it.
+    /// Deletes the key.
     Delete,
-    /// Set it to `new` where it holds `expected`.
+    /// Sets the value to `new` if it is `expected`.
     Cas {
-        /// What it must hold; `None`: absent.
+        /// The expected value, or `None` if the key must be absent.
         expected: Option<Bytes>,
-        /// What it is to hold.
+        /// The new value.
         new: Bytes,
     },
-    /// Append to it.
+    /// Appends to the value.
     Append(Bytes),
-    /// Put an element into the set that it is.
+    /// Adds an element to a set.
     Add(Bytes),
-    /// Add a number to the sum that it is.
+    /// Adds a number to a counter.
     Increment(Bytes),
-    /// Put an element in at the back of the queue that it is.
+    /// Adds an element to the back of a queue.
     Enqueue(Bytes),
-    /// Take out the element at its front.
+    /// Removes the element at the front of a queue.
     Dequeue,
-    /// Take the lock that it is, under this name.
+    /// Acquires a lock for this holder.
     Acquire(Bytes),
-    /// Give it back.
+    /// Releases a lock held by this holder.
     Release(Bytes),
 }
 
-/// What an operator wishes of a leader.
+/// An administrative request to the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wish {
-    /// Hand over, to this node or to whom you like.
+    /// Transfers leadership to this node, or to any node if `None`.
     Transfer(Option<u32>),
-    /// Add a node that receives the log and has no vote.
+    /// Adds a node that replicates the log but does not vote.
     AddLearner(u32),
-    /// Give it a vote.
+    /// Promotes a learner to a voter.
     Promote(u32),
-    /// Remove it.
+    /// Removes a node from the cluster.
     Remove(u32),
 }
 
-/// A definite answer.
+/// A definite response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
-    /// What it says.
+    /// The result.
     pub result: Answered,
-    /// The node that answered, by its own word; 0: it does not say.
+    /// The id that the responding node reported, or 0 if it reported none.
     pub node: u32,
-    /// The term that node said it was in.
+    /// The term that the node reported.
     pub term: Option<u64>,
 }
 
-/// What an answer says.
+/// The result of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answered {
     /// The new session's id.
     Opened(u64),
-    /// The value read; `None`: absent.
+    /// The value that was read, or `None` if the key is absent.
     Value(Option<Bytes>),
-    /// The change took effect.
+    /// The write took effect.
     Written,
-    /// The cas found another value and changed nothing.
+    /// A cas found this value instead of the expected one, and changed nothing.
     Mismatch(Option<Bytes>),
 }
 
-/// Why a request was not answered.
+/// A failed request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct Setback {
-    /// True: the request may have taken effect, or may still. False: it never will.
+    /// If true, the request may have taken effect or may still do so. If false, it never will.
     pub is_indefinite: bool,
-    /// What to do about it.
+    /// The recommended next step.
     pub next: Next,
-    /// In words.
+    /// The error message.
     pub reason: String,
 }
 
-/// What to do after a setback.
+/// The recommended next step after a failed request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// Ask this node, which leads.
+    /// Retry at this node, which is the leader.
     Leader {
-        /// Its number.
+        /// The leader's id.
         node: u32,
-        /// Where it is reached, where that was told.
+        /// The leader's address, or empty if unknown.
         address: String,
     },
-    /// Ask again a little later: there is no leader, or too much to do.
+    /// Retry shortly. There is no leader, or the server is overloaded.
     Later,
-    /// Ask another node: this one cannot be reached, or does not answer.
+    /// Try another node. This one is unreachable or not responding.
     Elsewhere,
-    /// Ask another node: this one does not lead, and does not know who does.
+    /// Try another node. This one is not the leader and does not know the leader.
     NotLeading,
-    /// Open a new session: this one is gone.
+    /// Open a new session. This one has expired.
     NewSession,
-    /// Read the key: a cas found another value than it was told, and did not say which.
+    /// Read the key. A cas found a different value but did not report it.
     Reread,
-    /// Nothing: the request is wrong, and asking again is no use.
+    /// Do not retry. The request is invalid.
     GiveUp,
 }
 
 const HELD_BACK: &str = "not sent, as an earlier request is open";
 
 impl Setback {
-    /// The client still waits for an earlier answer, for this reason. The node is not to blame.
+    /// The request was not sent because the client is still waiting for an earlier response. This
+    /// is not the node's fault.
     pub fn held_back(reason: &str) -> Self {
         Self { is_indefinite: false, next: Next::Later, reason: format!("{HELD_BACK}: {reason}") }
     }
 
-    /// Whether it is [`Self::held_back`], and so says nothing of the node.
+    /// Whether this error came from [`Self::held_back`], and so says nothing about the node.
     pub fn is_held_back(&self) -> bool {
         self.reason.starts_with(HELD_BACK)
     }
 
-    /// The node was not reached, or has not answered.
+    /// The node could not be reached or did not respond.
     pub fn unreachable(is_indefinite: bool, reason: impl Into<String>) -> Self {
         Self { is_indefinite, next: Next::Elsewhere, reason: reason.into() }
     }
 
-    /// Nothing came back for so long.
+    /// The request timed out after `time`.
     pub fn silence(is_indefinite: bool, time: Duration) -> Self {
         Self::unreachable(is_indefinite, format!("no answer within {} ms", time.as_millis()))
     }
@@ -468,13 +468,13 @@ mod tests {
 
     #[test]
     fn a_redirect_names_the_leader_and_a_change_that_may_commit_is_indefinite() {
-        let redirect = setback(failure(kv::failure::Kind::NotLeader, false, 3), true);
+        let redirect = client_error(failure(kv::failure::Kind::NotLeader, false, 3), true);
         assert_eq!(redirect.next, Next::Leader { node: 3, address: String::new() });
         assert!(!redirect.is_indefinite);
-        let timed_out = setback(failure(kv::failure::Kind::TimedOut, true, 0), true);
+        let timed_out = client_error(failure(kv::failure::Kind::TimedOut, true, 0), true);
         assert!(timed_out.is_indefinite);
         assert_eq!(timed_out.reason, "timed out");
-        assert!(!setback(failure(kv::failure::Kind::TimedOut, true, 0), false).is_indefinite);
+        assert!(!client_error(failure(kv::failure::Kind::TimedOut, true, 0), false).is_indefinite);
     }
 
     #[test]

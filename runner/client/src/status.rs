@@ -1,34 +1,34 @@
-//! What a node says of itself.
+//! The status that a node reports about itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Serialize, Serializer};
 
-/// What a node says of itself, in the words that are recorded. `whitewater kv status --json` prints it, so that
-/// names are added and never changed. What a server does not tell is empty, 0 or `None`.
+/// A node's status. `whitewater kv status --json` prints it, so the serialized names must not
+/// change. Fields that a server does not report are empty, 0 or `None`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct NodeStatus {
-    /// Its number.
+    /// The node's id.
     #[serde(rename = "node_id")]
     pub node: u32,
-    /// The cluster it belongs to.
+    /// The id of its cluster.
     pub cluster_id: String,
     /// `follower`, `pre_candidate`, `candidate`, `leader`, `learner`.
     pub role: String,
-    /// Its term.
+    /// Its current term.
     pub term: u64,
-    /// For whom it voted in that term; 0: for nobody.
+    /// The node that it voted for in this term, or 0.
     pub voted_for: u64,
-    /// The leader it knows.
+    /// The current leader, if known.
     #[serde(rename = "leader_id", serialize_with = "or_zero")]
     pub leader: Option<u32>,
-    /// Where that one is reached.
+    /// The leader's address.
     pub leader_address: String,
     /// Its commit index.
     pub commit: u64,
     /// Its applied index.
     pub applied: u64,
-    /// The last entry of its log.
+    /// The index of its last log entry.
     pub last_index: u64,
     /// That entry's term.
     pub last_term: u64,
@@ -38,83 +38,83 @@ pub struct NodeStatus {
     pub state_hash: Option<String>,
     /// Chain hash of its log at `applied`, 16 hex digits.
     pub chain: Option<String>,
-    /// The bug that is seeded into it.
+    /// The name of the active mutant.
     pub mutant: String,
-    /// How often it started.
+    /// How many times it has started.
     pub boot: u64,
     /// Its version.
     pub version: String,
-    /// On a leader: what it knows of each peer.
+    /// On a leader, the replication state of each peer.
     pub peers: Vec<Peer>,
-    /// Who belongs to the cluster.
+    /// The cluster's membership.
     #[serde(flatten)]
     pub members: Members,
-    /// Where it belongs to several Raft groups: what it says of each.
+    /// If the node belongs to several Raft groups, its status in each.
     #[serde(skip)]
     pub groups: BTreeMap<String, GroupStatus>,
-    /// On a leader that is handing over: to whom.
+    /// The target of a leadership transfer in progress.
     #[serde(rename = "transfer_target", serialize_with = "or_zero")]
     pub transfer: Option<u32>,
 }
 
-/// What a node says of itself in one of several Raft groups.
+/// A node's status in one of several Raft groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupStatus {
-    /// Its term there.
+    /// Its term in the group.
     pub term: u64,
-    /// Whether it leads there.
+    /// Whether it is the group's leader.
     pub leads: bool,
 }
 
-/// What a leader knows of a peer.
+/// A leader's view of a peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Peer {
-    /// Its number.
+    /// The peer's id.
     pub node_id: u64,
-    /// The last entry that it is known to have.
+    /// The last entry that the peer is known to have.
     pub match_index: u64,
-    /// The next entry that is sent to it.
+    /// The next entry to send.
     pub next_index: u64,
-    /// Whether it answered of late.
+    /// Whether the peer responded recently.
     pub active: bool,
     /// `probe`, `replicate`, `snapshot`.
     pub mode: String,
 }
 
-/// Who belongs to a cluster, as a node has it in its log.
+/// The cluster's membership according to a node's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Members {
-    /// Those who vote; empty where the server does not tell.
+    /// The voters. Empty if the server does not report them.
     pub voters: BTreeSet<u32>,
-    /// Those who vote beside them until a joint membership ends.
+    /// The old voters during joint consensus.
     #[serde(rename = "voters_outgoing")]
     pub outgoing: BTreeSet<u32>,
-    /// Those who only receive the log.
+    /// The members that replicate the log but do not vote.
     pub learners: BTreeSet<u32>,
-    /// The entry that made it so.
+    /// The index of the entry that set this membership.
     #[serde(rename = "membership_index")]
     pub index: u64,
 }
 
 impl NodeStatus {
-    /// Whether it leads.
+    /// Whether the node is the leader.
     pub fn is_leader(&self) -> bool {
         self.role == "leader"
     }
 }
 
 impl Members {
-    /// Whether no change is under way.
+    /// Whether no membership change is in progress.
     pub fn is_settled(&self, commit: u64) -> bool {
         self.outgoing.is_empty() && self.index <= commit
     }
 
-    /// Whether a node belongs, in whatever way.
+    /// Whether a node is a voter or a learner.
     pub fn contains(&self, node: u32) -> bool {
         [&self.voters, &self.outgoing, &self.learners].iter().any(|set| set.contains(&node))
     }
 
-    /// `n1 n2 n3`.
+    /// Formats the voters as `n1 n2 n3`.
     pub fn voters_words(&self) -> String {
         let names: Vec<String> = self.voters.iter().map(|node| format!("n{node}")).collect();
         names.join(" ")
