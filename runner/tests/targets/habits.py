@@ -1,4 +1,4 @@
-"""A server with one bad habit: minimal.py, which lies beside it, with switches.
+"""minimal.py with one selectable misbehaviour. minimal.py must be in the same folder.
 
     habits.py HABIT NUMBER FOLDER HOST:PORT,HOST:PORT,...
 """
@@ -17,10 +17,10 @@ HTML = b"<!DOCTYPE html><html><body>Welcome to nginx!</body></html>"
 
 
 class Store(minimal.Store):
-    """Knows what its values were before."""
+    """Also remembers the previous value of each key."""
 
     def __init__(self, folder):
-        self.before, self.last, self.writes = {}, None, 0
+        self.before, self.last, self.writes, self.reads = {}, None, 0, 0
         super().__init__(folder)
 
     def set(self, key, value):
@@ -32,7 +32,7 @@ class Handler(minimal.Handler):
     habit, queues, locks = None, {}, {}
 
     def handle_other(self, kind, key, body):
-        """Queues and locks, which minimal.py has not. They are in memory alone."""
+        """In-memory queues and locks, which minimal.py lacks."""
         with self.store.lock:
             if kind == "queues":
                 queue = self.queues.setdefault(key, [])
@@ -73,6 +73,10 @@ class Handler(minimal.Handler):
             content["value"] = self.store.before.get(key)
         if self.habit == "other-key" and is_read and content["value"] is not None:
             content["value"] = self.store.last
+        if self.habit in ("404", "404-sometimes") and is_read:
+            self.store.reads += 1
+            if content["value"] is None or self.habit == "404-sometimes" and self.store.reads % 10 == 0:
+                return self.answer(404, b"no such key")
         text = json.dumps(content).encode()
         if self.habit == "half" and is_read:
             return self.answer(200, text[: len(text) // 2])
@@ -88,11 +92,11 @@ class Handler(minimal.Handler):
     do_GET = do_PUT = do_POST = do_DELETE = handle_any
 
 
-SIDE_PORT = 7999  # nobody declares it
+SIDE_PORT = 7999  # not listed in the target file
 
 
 def talk_aside(number, hosts):
-    """Dials the other nodes on a port that the description does not name, and answers them there."""
+    """Connects to the other nodes on an undeclared port, and accepts their connections."""
     listener = socket.create_server((hosts[number - 1], SIDE_PORT))
     while True:
         for host in hosts[:number - 1] + hosts[number:]:
@@ -101,7 +105,7 @@ def talk_aside(number, hosts):
                 listener.settimeout(0.2)
                 listener.accept()[0].close()
             except OSError:
-                pass  # not there yet, or nobody called
+                pass  # the peer is not up yet, or has not connected
 
 
 def serve(habit, number, folder, nodes):
@@ -128,7 +132,7 @@ def serve(habit, number, folder, nodes):
         port = nodes[0].rsplit(":", 1)[1]
     if number == 1:
         Handler.store = Store(folder)
-    minimal.http.server.ThreadingHTTPServer((host, int(port)), Handler).serve_forever()
+    minimal.Server((host, int(port)), Handler).serve_forever()
 
 
 if __name__ == "__main__":

@@ -1,10 +1,11 @@
-//! A server that is not ours, as a description says: how its nodes are started, its clients, its status.
+//! Implements [`Target`] for a third-party server from its target file.
 
 mod client;
 mod http;
 mod json;
 mod maelstrom;
 mod meaning;
+mod missing_key;
 mod overheard;
 mod program;
 mod resp;
@@ -22,6 +23,7 @@ use whitewater_processes::{Launch, Spawner};
 
 use client::{ForeignClient, OwnPlaces};
 use maelstrom::{KeyNumbers, MaelstromClient};
+use missing_key::MissingKeys;
 use overheard::Overheard;
 pub(crate) use program::Programs;
 use status::ForeignProbe;
@@ -40,6 +42,7 @@ pub(crate) struct Foreign {
     build: Build,
     keys: Arc<KeyNumbers>,
     own: OwnPlaces,
+    missing: Arc<MissingKeys>,
 }
 
 impl Foreign {
@@ -50,18 +53,26 @@ impl Foreign {
         build: Build,
     ) -> Self {
         let (name, description) = (name.to_owned(), Arc::new(description));
-        Self { name, description, programs, build, keys: Arc::default(), own: Arc::default() }
+        Self {
+            name,
+            description,
+            programs,
+            build,
+            keys: Arc::default(),
+            own: Arc::default(),
+            missing: Arc::default(),
+        }
     }
 
-    /// Runs with a node's places filled in.
+    /// Calls `run` with the placeholder values of a node.
     fn scoped<T>(&self, node: &NodeSetup, run: impl FnOnce(&Scope<'_>) -> T) -> T {
         let words = [("dir", absolute(&node.data_dir)), self.programs.here()];
         let (places, lists) = (&node.places, &self.description.lists);
         run(&Scope { places, node: node.number, lists, words: &words })
     }
 
-    /// A command that runs in the node's folder. A word that is the name of a file beside the description stands for
-    /// that file, as the command runs elsewhere.
+    /// Builds a command that runs in the node's data folder. Words that name a file next to the
+    /// target file become absolute paths.
     fn command(&self, words: Vec<String>, node: &NodeSetup) -> Launch {
         let beside = |word: &String| {
             let path = self.programs.here.join(word);
@@ -92,7 +103,7 @@ impl Foreign {
     }
 }
 
-/// The folder of a run may be named from where the runner stands; a node stands elsewhere.
+/// The run folder may be relative to the runner's working directory, which nodes do not share.
 fn absolute(path: &Path) -> String {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).display().to_string()
 }
@@ -121,8 +132,9 @@ impl Target for Foreign {
     }
 
     fn launch(&self, node: &NodeSetup) -> Launch {
-        // They stay the same throughout a run.
+        // The addresses do not change during a run.
         let _ = self.own.set(node.places.clone());
+        self.missing.node_starts(node.number);
         let mut words = self.filled(&self.description.command, node);
         let join = self.description.join.as_ref();
         if let Some(join) = join.filter(|_| node.is_first_start && !is_first(node)) {
@@ -153,13 +165,23 @@ impl Target for Foreign {
 
     fn client(&self, addresses: BTreeMap<u32, SocketAddr>, leader: LeaderSeen) -> Box<dyn Asks> {
         let (description, programs) = (self.description.clone(), self.programs.clone());
-        Box::new(ForeignClient::new(description, programs, &addresses, self.own.clone(), leader))
+        let client =
+            ForeignClient::new(description, programs, &addresses, self.own.clone(), leader);
+        Box::new(client.watching(self.missing.clone()))
     }
 
     fn wired_client(&self, wire: Box<dyn Wire>, leader: LeaderSeen) -> Option<Box<dyn Asks>> {
         let (description, keys) = (self.description.clone(), self.keys.clone());
         let is_wired = description.profile.manner.is_wired;
         is_wired.then(|| Box::new(MaelstromClient::new(description, wire, keys, leader)) as _)
+    }
+
+    fn use_namespaces(&self, namespaces: Vec<PathBuf>) {
+        self.programs.use_namespaces(namespaces);
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        self.missing.warnings(&self.place_of("read").unwrap_or_default())
     }
 
     fn listener(&self) -> Option<Arc<dyn Listener>> {
@@ -237,7 +259,7 @@ operations = ["read", "write", "append"]
         assert_eq!(first, format!("{again} --join 127.7.7.1:7000"));
         assert!(
             !words(&target.launch(&setup(1, true))).contains("--join"),
-            "there is nobody to join"
+            "the first node has no cluster to join"
         );
     }
 
