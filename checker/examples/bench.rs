@@ -1,11 +1,13 @@
-//! Measures the checker on generated histories and prints a table, with floors measured in the same run:
-//! sorting as many numbers as there are operations, inserting as many into a hash set, reading the same file.
+//! Benchmarks the checker on generated register and list histories and prints a table. The columns
+//! `/sort` and `/hash` compare the check with two baselines from the same run: sorting one number
+//! per operation, and inserting as many into a hash set. For queue histories, see the
+//! `queue_history` example.
 //!
 //! ```text
-//! cargo run --profile dist -p whitewater-checker --example bench            # everything, some minutes
-//! cargo run --profile dist -p whitewater-checker --example bench -- quick   # without the million
-//! cargo run --profile dist -p whitewater-checker --example bench -- one-hot # rows whose name holds this
-//! cargo run --profile dist -p whitewater-checker --example bench -- memory  # 10 million operations, bytes for each
+//! cargo run --profile dist -p whitewater-checker --example bench            # all rows; takes minutes
+//! cargo run --profile dist -p whitewater-checker --example bench -- quick   # up to 100,000 ops
+//! cargo run --profile dist -p whitewater-checker --example bench -- one-hot # rows with this name
+//! cargo run --profile dist -p whitewater-checker --example bench -- memory  # bytes per operation
 //! ```
 
 use std::collections::HashSet;
@@ -18,10 +20,9 @@ use std::time::{Duration, Instant};
 use whitewater_checker::generate::{Generate, Plant, Random, generate};
 use whitewater_checker::{HistoryReport, Options, check_history, check_source};
 
-/// Runs of each measurement; the median counts.
+/// Runs per measurement. The median is reported.
 const RUNS: usize = 3;
 
-/// A row of the table.
 struct Row {
     name: &'static str,
     settings: Generate,
@@ -29,9 +30,9 @@ struct Row {
 
 fn rows() -> Vec<Row> {
     let many = Generate { operations: 1_000_000, keys: 10_000, ..Generate::default() };
-    let tells = Generate { cas_tells: true, ..many };
-    let hot = Generate { keys: 1, clients: 10, ..tells };
-    let register = Generate { operations: 5_000, keys: 1, ..tells };
+    let informative = Generate { cas_tells: true, ..many };
+    let hot = Generate { keys: 1, clients: 10, ..informative };
+    let register = Generate { operations: 5_000, keys: 1, ..informative };
     let append = Generate { operations: 2_000, clients: 10, appends: true, ..register };
     let info = |operations, info_percent, settings: Generate| Generate {
         operations,
@@ -42,10 +43,10 @@ fn rows() -> Vec<Row> {
     let stale = |settings| Generate { plant: Plant::StaleRead, ..settings };
     let row = |name, settings| Row { name, settings };
     vec![
-        row("million-keys-unique", tells),
+        row("million-keys-unique", informative),
         row("million-keys-unique-silent-cas", many),
-        row("million-keys-5-values", Generate { values: 5, ..tells }),
-        row("million-keys-info-5%", Generate { info_percent: 5, ..tells }),
+        row("million-keys-5-values", Generate { values: 5, ..informative }),
+        row("million-keys-info-5%", Generate { info_percent: 5, ..informative }),
         row("one-hot-10k", Generate { operations: 10_000, ..hot }),
         row("one-hot-10k-stale", stale(Generate { operations: 10_000, ..hot })),
         row("one-hot-100k", Generate { operations: 100_000, ..hot }),
@@ -118,10 +119,10 @@ fn measure(row: &Row, path: &Path, out: &mut impl Write) -> Result<(), Box<dyn s
     generate(row.settings, &mut file)?;
     file.flush()?;
     drop(file);
-    let one = checked(path, 1)?;
-    let two = checked(path, 2)?;
+    let one = median_run(path, 1)?;
+    let two = median_run(path, 2)?;
     std::fs::remove_file(path)?;
-    let (sort, hash) = floors(row.settings.operations as usize);
+    let (sort, hash) = baselines(row.settings.operations as usize);
     let methods: Vec<&str> = one.0.keys_by_method.keys().map(String::as_str).collect();
     writeln!(
         out,
@@ -142,8 +143,8 @@ fn measure(row: &Row, path: &Path, out: &mut impl Write) -> Result<(), Box<dyn s
     Ok(())
 }
 
-/// The median run.
-fn checked(
+/// Checks a file several times and returns the run with the median check time.
+fn median_run(
     path: &Path,
     threads: usize,
 ) -> Result<(HistoryReport, &'static str), Box<dyn std::error::Error>> {
@@ -157,8 +158,8 @@ fn checked(
     Ok(runs.swap_remove(RUNS / 2))
 }
 
-/// Milliseconds to sort, and to put into a hash set, that many numbers.
-fn floors(count: usize) -> (f64, f64) {
+/// Returns the milliseconds needed to sort `count` numbers, and to insert them into a hash set.
+fn baselines(count: usize) -> (f64, f64) {
     let mut random = Random::new(1);
     let numbers: Vec<u64> = (0..count).map(|_| random.below(u64::MAX)).collect();
     let mut sorted = numbers.clone();
@@ -172,7 +173,8 @@ fn floors(count: usize) -> (f64, f64) {
     (sort.as_secs_f64() * 1e3, begun.elapsed().as_secs_f64() * 1e3)
 }
 
-/// Bytes that a check needs for each operation beside the history in memory.
+/// Prints the memory per operation of the history itself and of the check, for 10 million
+/// operations.
 fn memory(out: &mut impl Write) -> Result<(), Box<dyn std::error::Error>> {
     writeln!(
         out,
@@ -193,7 +195,7 @@ fn memory(out: &mut impl Write) -> Result<(), Box<dyn std::error::Error>> {
         let options = Options::default();
         let source = whitewater_checker::history::read(&path, &options)?;
         std::fs::remove_file(&path)?;
-        // The peak counts from here on.
+        // Reset the peak resident set size.
         std::fs::write("/proc/self/clear_refs", "5")?;
         let before = kib("VmRSS:");
         let (_, report) = check_source(name, &source, &options)?;
@@ -213,12 +215,12 @@ fn memory(out: &mut impl Write) -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// The most memory this process ever had, MiB; 0 where the system does not tell.
+/// The peak resident set size in MiB, or 0 if the system does not report it.
 fn peak_mib() -> u64 {
     kib("VmHWM:") / 1024
 }
 
-/// A line of this process's status, KiB; 0 where the system does not tell.
+/// A field of `/proc/self/status` in KiB, or 0 if it is unavailable.
 fn kib(name: &str) -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix(name));

@@ -255,7 +255,7 @@ No later read in this history shows
 shows it twice
 
 1+a"x" 2+a"y" 3+r 3="xy" 3+r 3="yx" 1. 2. => split-read 4
-do not begin alike
+neither list is a prefix of the other
 
 1+a"x" 1! 3+r 3="x" => failed-write-read 1
 reported as failed

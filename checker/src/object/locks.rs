@@ -1,6 +1,7 @@
-//! Locks: mutexes that know their holder and mutexes that do not, and semaphores.
+//! Locks: mutexes with and without an owner, and semaphores.
 //!
-//! All are one object: so many may hold it at a time, and it may know by whom it is held.
+//! One model covers them all. It has a number of permits, and may track which client holds the
+//! lock.
 
 use std::collections::HashMap;
 
@@ -11,16 +12,16 @@ use crate::linear::setting::Setting;
 use crate::linear::witness::{Case, Object, Told, confirm, words};
 use crate::model::Model;
 
-/// The name of the mutex that does not know its holder, as Knossos's.
+/// A mutex that any client may release, like Knossos's `mutex`.
 pub const MUTEX: ModelKind = MUTEX_CARD.kind();
 
-/// The name of the mutex that only its holder may release, as Jepsen's.
+/// A mutex that only its holder may release, like Jepsen's owner-aware mutex.
 pub const OWNER_AWARE: ModelKind = OWNER_AWARE_CARD.kind();
 
-/// The name of the one that its holder may acquire again.
+/// An owner-aware mutex that its holder may acquire again.
 pub const REENTRANT: ModelKind = REENTRANT_CARD.kind();
 
-/// The name of a semaphore with so many permits.
+/// A semaphore with the given number of permits.
 pub const fn semaphore(permits: u32) -> ModelKind {
     ModelKind::new(SEMAPHORE_CARD.word, Some(permits))
 }
@@ -33,7 +34,9 @@ pub(crate) const MUTEX_CARD: Card = Card {
     tells: |history| {
         history.census().has(Function::Acquire) || history.census().has(Function::Release)
     },
-    begins: |_| Err("free: a lock that is held at first is an acquire at the head of the history"),
+    begins: |_| {
+        Err("free: if the lock is held initially, put an acquire at the start of the history")
+    },
     trouble: None,
     other: Some("reentrant-mutex"),
     decide: |setting, operations| {
@@ -56,37 +59,39 @@ pub(crate) const REENTRANT_CARD: Card =
 pub(crate) const SEMAPHORE_CARD: Card =
     Card { word: "semaphore", plural: "semaphores", counted: Some("permit"), ..OWNER_AWARE_CARD };
 
-/// A lock that begins free.
+/// A lock that is initially free.
 #[derive(Clone, Copy, Debug)]
 pub struct Lock {
-    /// How many may hold it at a time.
+    /// The number of clients that may hold it at the same time.
     pub permits: u32,
-    /// Whether it knows its holder, of whom there is one at a time then, and only that one may release it. Else whoever
-    /// releases it gives back for somebody.
+    /// If true, it has one holder at a time, and only that holder may release it. Otherwise any
+    /// client may release it.
     pub has_owner: bool,
-    /// Whether its owner may acquire it again; it is free when it was released as often as it was acquired.
+    /// Whether the holder may acquire it again. It is free once it has been released as often as it
+    /// was acquired.
     pub is_reentrant: bool,
 }
 
 impl Lock {
-    fn of(model: ModelKind) -> Lock {
+    fn new(model: ModelKind) -> Lock {
         let is_reentrant = model == REENTRANT;
         let has_owner = is_reentrant || model == OWNER_AWARE;
         Lock { permits: model.count().unwrap_or(1), has_owner, is_reentrant }
     }
 }
 
-/// What a lock can do. Who does it is given by number; it means nothing to a lock without an owner.
+/// An operation on a lock, with the number of its client. A lock without an owner ignores the
+/// client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum LockOperation {
-    /// It could be had, and is held once more now.
+    /// A successful acquire.
     Acquire(u64),
-    /// It was held, and is held once less now.
+    /// A successful release.
     Release(u64),
 }
 
 impl Model for Lock {
-    /// How often it is held, and by whom, if it knows that.
+    /// The hold count, and the holder if the lock tracks it.
     type State = (u32, Option<u64>);
     type Operation = LockOperation;
 
@@ -97,29 +102,29 @@ impl Model for Lock {
     fn step(&self, &(held, owner): &Self::State, operation: &LockOperation) -> Option<Self::State> {
         match *operation {
             LockOperation::Acquire(process) => {
-                let is_had = held < self.permits || self.is_reentrant && owner == Some(process);
-                is_had.then_some((held + 1, self.has_owner.then_some(process)))
+                let is_allowed = held < self.permits || self.is_reentrant && owner == Some(process);
+                is_allowed.then_some((held + 1, self.has_owner.then_some(process)))
             }
             LockOperation::Release(process) => {
-                let is_had = held > 0 && (!self.has_owner || owner == Some(process));
-                is_had.then(|| (held - 1, owner.filter(|_| held > 1)))
+                let is_allowed = held > 0 && (!self.has_owner || owner == Some(process));
+                is_allowed.then(|| (held - 1, owner.filter(|_| held > 1)))
             }
         }
     }
 }
 
-/// One lock of a history, with which release gives back what which acquire took.
+/// The operations on one lock, with each release paired with an acquire.
 ///
-/// The operations of one process are one behind the other, so a release gives back what its process took last and has not given
-/// back yet. Such a pair can be left out of any valid order in which nobody gives back what another took, and so can an
-/// acquire that is never given back.
+/// A process runs its operations in sequence, so a release belongs to that process's latest
+/// unreleased acquire. Such a pair can be removed from any valid order in which no process releases
+/// another's hold. So can an acquire that is never released.
 pub(crate) struct LockObject<'a> {
     history: &'a History,
     model: ModelKind,
     lock: Lock,
-    /// Acquires and their releases, both ways.
+    /// Maps each acquire to its release, and each release to its acquire.
     partners: HashMap<u32, u32>,
-    /// Where the first release begins of a process that held nothing.
+    /// The invocation of the first release by a process that held nothing.
     unheld_at: u32,
     effective: Vec<u32>,
 }
@@ -141,7 +146,7 @@ impl<'a> LockObject<'a> {
             }
         }
         let effective = effective(history, operations).map(|(index, _)| index).collect();
-        LockObject { history, model, lock: Lock::of(model), partners, unheld_at, effective }
+        LockObject { history, model, lock: Lock::new(model), partners, unheld_at, effective }
     }
 
     fn partner(&self, index: u32) -> Option<u32> {
@@ -167,7 +172,7 @@ impl Object for LockObject<'_> {
     fn words(&self, machine: &Self::Machine, state: u32) -> String {
         let (held, owner) = machine.state(state).copied().unwrap_or_default();
         match (owner, self.model.count(), held) {
-            (_, Some(permits), _) => format!("{held} of {permits} permits out"),
+            (_, Some(permits), _) => format!("{held} of {permits} permits in use"),
             (_, _, 0) => "free".to_owned(),
             (None, ..) => "held".to_owned(),
             (Some(process), _, 1) => format!("held by client {process}"),
@@ -175,9 +180,12 @@ impl Object for LockObject<'_> {
         }
     }
 
-    /// An acquire and its release stay or go together; what begins after everything else has returned may go alone. Where a
-    /// lock without an owner is given back by a process that held nothing, any release may be the one that made an acquire
-    /// possible, and of what begins before everything has returned nothing can be left out.
+    /// Keeps an acquire and its release together, unless one of them begins after all other
+    /// operations have returned.
+    ///
+    /// If the lock has no owner and a process releases it without holding it, any release may have
+    /// enabled any acquire. In that case no operation that begins before the last return can be
+    /// left out.
     fn close(&self, operations: &[u32]) -> Option<Vec<u32>> {
         let returned = operations.iter().map(|&index| self.history[index].completed);
         let last = returned.filter(|&at| at != NEVER).max().unwrap_or(0);
@@ -194,9 +202,9 @@ impl Object for LockObject<'_> {
 
     fn explain(&self, case: &Case<'_>) -> Told {
         if let Some(permits) = self.model.count() {
-            return too_many(case, permits as usize);
+            return explain_semaphore(case, permits as usize);
         }
-        let mut released = of(case, Function::Release).into_iter();
+        let mut released = with_function(case, Function::Release).into_iter();
         let unheld = released.find(|&(index, operation)| {
             let is_granted = operation.outcome == Outcome::Ok;
             self.lock.has_owner && is_granted && self.partner(index).is_none()
@@ -210,7 +218,7 @@ impl Object for LockObject<'_> {
             places.flat_map(|first| (first + 1..acquired.len()).map(move |second| (first, second)));
         let mut pairs = pairs.map(|(first, second)| (acquired[first], acquired[second]));
         if let Some((first, second)) =
-            pairs.find(|&(first, second)| !self.may_both(case, first, second))
+            pairs.find(|&(first, second)| !self.may_both_succeed(case, first, second))
         {
             return self.double_acquire(case, first, second);
         }
@@ -218,77 +226,86 @@ impl Object for LockObject<'_> {
             return case.fallback("Nobody held the lock when it was released.");
         }
         case.fallback(match self.lock.has_owner {
-            true => "A lock is held by one client at a time, and released only by the one that holds it.",
-            false => "A lock is held by one at a time, and released only while it is held.",
+            true => {
+                "Only one client can hold the lock at a time, and only that client can release \
+                 it."
+            }
+            false => {
+                "Only one client can hold the lock at a time, and it can be released only while \
+                 it is held."
+            }
         })
     }
 }
 
-type Named<'a> = (u32, &'a Operation);
+type Indexed<'a> = (u32, &'a Operation);
 
-fn of<'a>(case: &'a Case<'_>, function: Function) -> Vec<Named<'a>> {
+fn with_function<'a>(case: &'a Case<'_>, function: Function) -> Vec<Indexed<'a>> {
     case.own().filter(|(_, operation)| operation.function == function).collect()
 }
 
-fn granted<'a>(case: &'a Case<'_>) -> Vec<Named<'a>> {
-    let mut acquired = of(case, Function::Acquire);
+fn granted<'a>(case: &'a Case<'_>) -> Vec<Indexed<'a>> {
+    let mut acquired = with_function(case, Function::Acquire);
     acquired.retain(|(_, operation)| operation.completed != NEVER);
     acquired
 }
 
 impl LockObject<'_> {
-    /// Whether two acquires may both have been granted, because something may have been given back between them.
-    fn may_both(
+    /// Whether both acquires can have been granted, because of a release between them or because
+    /// the lock is reentrant.
+    fn may_both_succeed(
         &self,
         case: &Case<'_>,
-        (first, one): Named<'_>,
-        (second, other): Named<'_>,
+        (first, one): Indexed<'_>,
+        (second, other): Indexed<'_>,
     ) -> bool {
         if !self.lock.has_owner {
-            return of(case, Function::Release).iter().any(|(_, release)| {
+            return with_function(case, Function::Release).iter().any(|(_, release)| {
                 release.completed > one.invoked
                     && release.invoked < other.completed.max(one.completed)
             });
         }
-        let given_back_before = |acquire: u32, other: &Operation| {
+        let released_before = |acquire: u32, other: &Operation| {
             let release = self.partner(acquire);
             release.is_some_and(|release| case.operation(release).invoked < other.completed)
         };
         let is_own = one.process == other.process;
-        given_back_before(first, other)
-            || if is_own { self.lock.is_reentrant } else { given_back_before(second, one) }
+        released_before(first, other)
+            || if is_own { self.lock.is_reentrant } else { released_before(second, one) }
     }
 
-    fn double_acquire(&self, case: &Case<'_>, first: Named<'_>, second: Named<'_>) -> Told {
+    fn double_acquire(&self, case: &Case<'_>, first: Indexed<'_>, second: Indexed<'_>) -> Told {
         let ((first, one), (second, other)) = (first, second);
         let process = one.process;
-        // What the holder gave back meanwhile it had acquired again.
-        let gave_back = case.whole().filter(|(_, operation)| {
+        // The holder's releases in between belong to its nested acquires.
+        let nested_releases = case.whole().filter(|(_, operation)| {
             operation.function == Function::Release
                 && operation.process == process
                 && operation.completed > one.completed
                 && operation.invoked < other.completed
         });
-        let gave_back: Vec<String> = gave_back
+        let nested_releases: Vec<String> = nested_releases
             .filter_map(|(release, _)| Some((release, self.partner(release)?)))
             .map(|(release, acquire)| {
-                format!("its {} gave back {}", case.quoted(release), case.quoted(acquire))
+                format!("its {} belongs to {}", case.quoted(release), case.quoted(acquire))
             })
             .collect();
         let why = match (self.lock.has_owner, one.ended_before(other)) {
             (false, _) => "nothing can have released the lock between them".to_owned(),
-            (_, false) => "neither had given it back before the other was granted".to_owned(),
-            _ if gave_back.is_empty() => {
-                format!("client {process} had not given it back between them")
+            (_, false) => {
+                "neither client had released the lock before the other acquired it".to_owned()
+            }
+            _ if nested_releases.is_empty() => {
+                format!("client {process} had not released the lock between them")
             }
             _ => format!(
-                "client {process} had not given back what it had with {}: {}",
+                "client {process} still held the lock from {}: {}",
                 case.label(first),
-                words::listed(&gave_back)
+                words::listed(&nested_releases)
             ),
         };
         let explanation = format!(
-            "{} was granted, and so was {}, and {why}.",
+            "{} was granted, and so was {}, but {why}.",
             case.capital_one(first),
             case.one(second)
         );
@@ -302,68 +319,71 @@ impl LockObject<'_> {
     fn unheld_release(&self, case: &Case<'_>, release: u32) -> Told {
         let operation = case.operation(release);
         let process = operation.process;
-        let had = case.whole().filter(|(_, other)| {
+        let earlier_acquires = case.whole().filter(|(_, other)| {
             other.function == Function::Acquire && other.ended_before(operation)
         });
-        let own = had
+        let own = earlier_acquires
             .clone()
             .filter(|(_, other)| other.process == process && other.outcome == Outcome::Ok);
         let why = match own.last().map(|(acquire, _)| (acquire, self.partner(acquire))) {
             None => format!("client {process} had never acquired it"),
             Some((acquire, Some(earlier))) => format!(
-                "what client {process} had acquired with {} it had given back with {}",
+                "client {process} had already ended its hold from {} with {}",
                 case.quoted(acquire),
                 case.quoted(earlier)
             ),
             Some((_, None)) => format!("client {process} did not hold it"),
         };
-        let mut explanation = format!("{} was granted, and {why}.", case.capital_one(release));
-        let holds = |&(index, other): &Named<'_>| {
+        let mut explanation = format!("{} was granted, but {why}.", case.capital_one(release));
+        let holds = |&(index, other): &Indexed<'_>| {
             let release = self.partner(index).map(|release| case.operation(release));
             let is_held = release.is_none_or(|release| release.invoked > operation.completed);
             other.process != process && is_held
         };
-        if let Some((acquire, other)) = had.into_iter().find(holds) {
+        if let Some((acquire, other)) = earlier_acquires.into_iter().find(holds) {
             let holder = words::capital(&words::client(other));
-            explanation.push_str(&format!(" {holder} held it, by {}.", case.quoted(acquire)));
+            explanation
+                .push_str(&format!(" {holder} held the lock, from {}.", case.quoted(acquire)));
         }
         Told::new("unheld-release", "A client released a lock that it did not hold.", explanation)
     }
 }
 
-/// Kinds of violations of a semaphore: what was granted, counted.
-fn too_many(case: &Case<'_>, permits: usize) -> Told {
-    let names = |operations: &[Named<'_>]| {
+/// Explains a semaphore violation by counting acquires and releases.
+fn explain_semaphore(case: &Case<'_>, permits: usize) -> Told {
+    let names = |operations: &[Indexed<'_>]| {
         case.several(&operations.iter().map(|(index, _)| *index).collect::<Vec<_>>())
     };
-    let only = |operations: &[Named<'_>]| match operations {
+    let only = |operations: &[Indexed<'_>]| match operations {
         [] => "nothing".to_owned(),
         some => format!("only {}", names(some)),
     };
-    let (acquired, released) = (granted(case), of(case, Function::Release));
+    let (acquired, released) = (granted(case), with_function(case, Function::Release));
     if acquired.len() > permits + released.len() {
         let explanation = format!(
-            "{} were granted, of {permits} in all, and {} can have given a permit back between them.",
+            "{} were granted, but the limit is {permits}, and {} can have released a permit \
+             between them.",
             words::capital(&names(&acquired)),
             only(&released),
         );
-        let headline = "More permits of a semaphore were out than there are.";
+        let headline = "More permits of a semaphore were in use than it has.";
         return Told::new("too-many-permits", headline, explanation);
     }
-    let taken = of(case, Function::Acquire);
+    let taken = with_function(case, Function::Acquire);
     let mut given = released;
     given.retain(|(_, operation)| operation.outcome == Outcome::Ok);
     if given.len() > taken.len() {
         let explanation = format!(
-            "{} {} granted, each gives a permit back, and {} can have taken one before.",
+            "{} {} granted. Each release needs a permit, but {} can have taken one before.",
             words::capital(&names(&given)),
             if given.len() == 1 { "was" } else { "were" },
             only(&taken),
         );
-        let headline = "A permit of a semaphore was given back that nobody had.";
+        let headline = "A client released a semaphore permit that was not in use.";
         return Told::new("unheld-release", headline, explanation);
     }
     case.fallback(&format!(
-        "At most {permits} permits are out at a time, and a release gives back one that is out."
+        "The number of permits in use must not exceed {permits}, and only a permit in use can be \
+         released."
     ))
 }

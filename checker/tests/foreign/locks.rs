@@ -56,8 +56,8 @@ fn each_kind_of_lock_has_its_own_rule() {
 #[test]
 fn what_is_out_of_turn_is_told_with_who_has_the_lock_and_with_nothing_else() {
     let nobody = Options::default();
-    let by_another = "Client 0’s “release” (D) was granted, and what client 0 had acquired with “acquire” (A) it had given back \
-                      with “release” (B). Client 1 held it, by “acquire” (C).";
+    let by_another = "Client 0’s “release” (D) was granted, but client 0 had already ended its hold from “acquire” (A) \
+                      with “release” (B). Client 1 held the lock, from “acquire” (C).";
     let released_by_another = "0 acquire, 0 release, 1 acquire, 0 release";
     for (options, script, anomaly, operations, says) in [
         (
@@ -79,7 +79,7 @@ fn what_is_out_of_turn_is_told_with_who_has_the_lock_and_with_nothing_else() {
             "1 release",
             "unheld-release",
             "1 release",
-            "Client 1’s “release” (A) was granted, and client 1 had never acquired it.",
+            "Client 1’s “release” (A) was granted, but client 1 had never acquired it.",
         ),
         // What is acquired twice has to be released twice.
         (
@@ -87,16 +87,16 @@ fn what_is_out_of_turn_is_told_with_who_has_the_lock_and_with_nothing_else() {
             "0 acquire, 0 acquire, 0 release, 1 acquire",
             "double-acquire",
             "0 acquire, 0 acquire, 0 release, 1 acquire",
-            "Client 0’s “acquire” (A) was granted, and so was client 1’s “acquire” (D), and client 0 had not given back what \
-             it had with (A): its “release” (C) gave back “acquire” (B).",
+            "Client 0’s “acquire” (A) was granted, and so was client 1’s “acquire” (D), but client 0 still held the lock \
+             from (A): its “release” (C) belongs to “acquire” (B).",
         ),
         (
             &asked(locks::semaphore(2)),
             "0 acquire, 0 release, 1 acquire, 2 acquire, 3 acquire",
             "too-many-permits",
             "1 acquire, 2 acquire, 3 acquire",
-            "Client 1’s “acquire” (A), client 2’s “acquire” (B) and client 3’s “acquire” (C) were granted, of 2 in all, and \
-             nothing can have given a permit back between them.",
+            "Client 1’s “acquire” (A), client 2’s “acquire” (B) and client 3’s “acquire” (C) were granted, but the limit is 2, and \
+             nothing can have released a permit between them.",
         ),
         (
             &asked(locks::semaphore(2)),

@@ -140,7 +140,7 @@ fn null_is_a_value_and_no_value_is_none() {
     passes(&null);
     refused(
         &lines("0 enqueue, 1 dequeue"),
-        &["file:1: enqueue needs an element; null is what a dequeue says that found none"],
+        &["file:1: enqueue needs an element; null is the result of a dequeue on an empty queue"],
     );
 }
 

@@ -1,18 +1,22 @@
-//! Queues without an order, and drains.
+//! Queue histories from start to finish: both models, drains, timeouts, and long simulated runs.
 
+#[path = "../../examples/queue_history/simulation.rs"]
+mod simulation;
+
+use whitewater_checker::analysis::Finding;
 use whitewater_checker::object::{ModelKind, locks, queue};
 use whitewater_checker::{Options, Verdict};
 
 use crate::judge;
 use crate::written::{exported, lines, refusal, verdict};
 
-fn asked(model: ModelKind) -> Options {
+fn with_model(model: ModelKind) -> Options {
     Options { model: Some(model), ..Options::default() }
 }
 
-/// Anomaly, explanation, and `process text` of the operations that are the proof.
-fn told(text: &str, model: ModelKind) -> (String, String, Vec<String>) {
-    let (analysis, _) = judge(text, &asked(model)).expect("a good history");
+/// Returns the anomaly, the explanation, and `process text` for each operation of the proof.
+fn violation(text: &str, model: ModelKind) -> (String, String, Vec<String>) {
+    let (analysis, _) = judge(text, &with_model(model)).expect("a valid history");
     assert_eq!(analysis.verdict, Verdict::Violation, "{text}");
     let finding = &analysis.checks[0].findings[0];
     let operations = &finding.witness.as_ref().expect("a witness").operations;
@@ -21,15 +25,15 @@ fn told(text: &str, model: ModelKind) -> (String, String, Vec<String>) {
     (finding.anomaly.clone(), finding.explanation.clone(), texts)
 }
 
-/// Enqueues of 1 and 2, and what came then.
+/// A history that enqueues 1 and 2 and then runs `script`.
 fn after_two(script: &str) -> String {
     lines(&format!("0 enqueue 1, 1 enqueue 2, {script}"))
 }
 
 #[test]
-fn a_drain_is_the_dequeues_it_stands_for() {
+fn a_drain_is_a_sequence_of_dequeues() {
     let drained = |list: &str| after_two(&format!("0 drain null {list}"));
-    let (unordered, ordered) = (asked(queue::UNORDERED), asked(queue::KIND));
+    let (unordered, ordered) = (with_model(queue::UNORDERED), with_model(queue::KIND));
     for (list, in_any_order, in_order) in [
         ("[1,2]", Verdict::Pass, Verdict::Pass),
         ("[2,1]", Verdict::Pass, Verdict::Violation),
@@ -43,85 +47,90 @@ fn a_drain_is_the_dequeues_it_stands_for() {
         assert_eq!(verdict(&drained(list), &unordered), in_any_order, "{list}");
         assert_eq!(verdict(&drained(list), &ordered), in_order, "{list}");
     }
-    // A queue that is drained is taken for one without an order.
+    // A history with a drain defaults to the unordered model.
     let (_, report) = judge(&drained("[2,1]"), &Options::default()).unwrap();
     assert_eq!(report.model, "unordered-queue");
     assert_eq!(report.operations, 4, "one for each element");
 }
 
 #[test]
-fn others_may_take_elements_while_a_drain_goes_on() {
-    // 1 is drained first, 2 taken by another client meanwhile: at no one moment did the drain take all of [1, 3].
+fn other_clients_may_dequeue_during_a_drain() {
+    // The drain takes 1, another client takes 2, and the drain takes 3. The queue never held
+    // exactly [1, 3].
     let text = after_two("0 invoke drain, 1 dequeue null 2, 1 enqueue 3, 0 ok drain [1,3]");
-    assert_eq!(verdict(&text, &asked(queue::KIND)), Verdict::Pass);
-    // The other way round 3 would be taken before 1.
+    assert_eq!(verdict(&text, &with_model(queue::KIND)), Verdict::Pass);
+    // In this order, 3 would overtake 1.
     let text = text.replace("[1,3]", "[3,1]");
-    assert_eq!(verdict(&text, &asked(queue::KIND)), Verdict::Violation);
-    assert_eq!(verdict(&text, &asked(queue::UNORDERED)), Verdict::Pass);
+    assert_eq!(verdict(&text, &with_model(queue::KIND)), Verdict::Violation);
+    assert_eq!(verdict(&text, &with_model(queue::UNORDERED)), Verdict::Pass);
 }
 
 #[test]
-fn a_drain_that_failed_took_nothing_and_one_that_nobody_knows_of_may_have_taken_all() {
+fn a_failed_drain_removes_nothing_and_a_timed_out_one_may_remove_everything() {
     for model in [queue::KIND, queue::UNORDERED] {
-        for (script, known) in [
+        for (script, expected) in [
             ("0 invoke drain, 0 info drain, 2 dequeue", Verdict::Pass),
             ("0 invoke drain, 0 fail drain, 2 dequeue", Verdict::Violation),
-            // It may have taken one now and one much later, for two that found the queue empty.
+            // The drain may remove elements at different times, and so explain both empty dequeues.
             ("0 invoke drain, 0 info drain, 2 dequeue, 2 enqueue 3, 2 dequeue", Verdict::Pass),
         ] {
-            assert_eq!(verdict(&after_two(script), &asked(model)), known, "{model}: {script}");
+            assert_eq!(
+                verdict(&after_two(script), &with_model(model)),
+                expected,
+                "{model}: {script}"
+            );
         }
     }
 }
 
 #[test]
-fn what_a_queue_without_an_order_promises_is_told_with_the_right_elements() {
+fn violations_of_an_unordered_queue_name_the_right_elements() {
     let model = queue::UNORDERED;
     let (anomaly, explanation, operations) =
-        told(&after_two("2 dequeue null 1, 3 drain null [2,1]"), model);
+        violation(&after_two("2 dequeue null 1, 3 drain null [2,1]"), model);
     assert_eq!(anomaly, "duplicate-apply");
     assert_eq!(operations, ["0 enqueue 1", "2 dequeue → 1", "3 drain → 1"]);
     assert!(explanation.starts_with("1 was enqueued once, by client 0’s"), "{explanation}");
 
-    let (anomaly, _, operations) = told(&after_two("2 dequeue null 7"), model);
+    let (anomaly, _, operations) = violation(&after_two("2 dequeue null 7"), model);
     assert_eq!((anomaly.as_str(), operations.len()), ("never-written", 1));
 
     let (anomaly, explanation, operations) =
-        told(&after_two("2 dequeue null 1, 2 dequeue, 2 dequeue null 2"), model);
+        violation(&after_two("2 dequeue null 1, 2 dequeue, 2 dequeue null 2"), model);
     assert_eq!(anomaly, "not-empty");
     assert_eq!(operations, ["1 enqueue 2", "2 dequeue → empty", "2 dequeue → 2"]);
     assert!(explanation.contains("found the queue empty, with 2 in it"), "{explanation}");
     assert!(explanation.contains("It came out later, by client 2’s"), "{explanation}");
 
-    // The second time it comes out before it goes in a second time.
+    // The element is dequeued a second time before its second enqueue.
     let (anomaly, explanation, _) =
-        told(&lines("0 enqueue 1, 1 dequeue null 1, 1 dequeue null 1, 0 enqueue 1"), model);
+        violation(&lines("0 enqueue 1, 1 dequeue null 1, 1 dequeue null 1, 0 enqueue 1"), model);
     assert_eq!(anomaly, "duplicate-apply");
     assert!(explanation.starts_with("1 came out twice: "), "{explanation}");
     assert!(
-        explanation.contains("By then it had been put in once, by client 0’s"),
+        explanation.contains("By then it had been enqueued once, by client 0’s"),
         "{explanation}"
     );
 }
 
 #[test]
-fn no_single_element_has_to_be_in_all_the_time() {
-    // 1 is in until 2 is: the queue is never empty while client 3 looks. Or 2 goes in only while 1 comes out, and
-    // then it may come a moment later.
+fn several_elements_in_turn_can_keep_a_queue_from_being_empty() {
+    // In the first history, 1 stays until 2 has arrived, so the queue is never empty during client
+    // 3's dequeue. In the second, 1 may leave just before 2 arrives.
     let looked = |then: &str| {
         lines(&format!(
             "0 enqueue 1, 3 invoke dequeue, 0 invoke enqueue 2, {then}, 3 ok dequeue, 1 dequeue null 2"
         ))
     };
     let in_all_the_time = looked("0 ok enqueue 2, 1 dequeue null 1");
-    let (anomaly, _, operations) = told(&in_all_the_time, queue::UNORDERED);
+    let (anomaly, _, operations) = violation(&in_all_the_time, queue::UNORDERED);
     assert_eq!((anomaly.as_str(), operations.len()), ("not-linearizable", 5));
     let a_moment_later = looked("1 invoke dequeue, 0 ok enqueue 2, 1 ok dequeue 1");
-    assert_eq!(verdict(&a_moment_later, &asked(queue::UNORDERED)), Verdict::Pass);
+    assert_eq!(verdict(&a_moment_later, &with_model(queue::UNORDERED)), Verdict::Pass);
 }
 
 #[test]
-fn long_queues_without_an_order_need_no_search() {
+fn long_unordered_queues_need_no_search() {
     let enqueue = |number: u64| format!("{} enqueue {}, ", number % 7, number / 2);
     let enqueued: String = (0..3000).map(enqueue).collect();
     let taken: Vec<String> =
@@ -134,7 +143,7 @@ fn long_queues_without_an_order_need_no_search() {
 }
 
 #[test]
-fn what_a_drain_cannot_have_taken_is_refused_with_line_and_column() {
+fn an_invalid_drain_result_is_rejected_with_line_and_column() {
     let drained = |list: &str| {
         let text = after_two(&format!("0 drain null {list}"));
         refusal(&text, &Options::default())
@@ -143,12 +152,12 @@ fn what_a_drain_cannot_have_taken_is_refused_with_line_and_column() {
     assert!(error.contains("6:48: drain needs a list of the elements it took, not 5"), "{error}");
     let error = drained("[1,null]");
     assert!(error.contains("6:48: drain took null, which is no element: [1,null]"), "{error}");
-    let error = refusal(&after_two("0 drain null [1]"), &asked(locks::MUTEX));
+    let error = refusal(&after_two("0 drain null [1]"), &with_model(locks::MUTEX));
     assert!(error.contains("enqueue is no operation of a mutex"), "{error}");
 }
 
 #[test]
-fn a_queue_that_only_lacks_an_order_says_which_model_it_keeps() {
+fn a_fifo_violation_suggests_the_unordered_model_if_that_passes() {
     let text = after_two("2 dequeue null 2");
     let (analysis, report) = judge(&text, &Options::default()).unwrap();
     assert_eq!(analysis.verdict, Verdict::Violation);
@@ -159,21 +168,109 @@ fn a_queue_that_only_lacks_an_order_says_which_model_it_keeps() {
           --model unordered-queue"
         ]
     );
-    // Who asked for a queue gets no advice, and what no queue explains neither.
-    let (_, report) = judge(&text, &asked(queue::KIND)).unwrap();
+    // There is no hint if the user chose the model, or if the other model fails too.
+    let (_, report) = judge(&text, &with_model(queue::KIND)).unwrap();
     assert!(report.notes.is_empty());
     let (_, report) = judge(&after_two("2 dequeue null 3"), &Options::default()).unwrap();
     assert!(report.notes.is_empty());
 }
 
 #[test]
-fn a_drain_is_exported_as_one() {
+fn a_drain_is_exported_as_one_operation() {
     let text = after_two("0 drain null [2,1], 1 drain null [], 2 invoke drain, 2 info drain");
     let (history, edn) = exported(&text);
     assert_eq!(edn.matches(":f :drain").count(), 5, "{edn}");
     assert!(edn.contains(":type :ok, :process 0, :f :drain, :value [\"k\" [2 1]]"), "{edn}");
     assert_eq!(exported(&edn).0.operations.len(), history.operations.len());
-    for (model, known) in [(queue::KIND, Verdict::Violation), (queue::UNORDERED, Verdict::Pass)] {
-        assert_eq!(verdict(&edn, &asked(model)), known);
+    for (model, expected) in [(queue::KIND, Verdict::Violation), (queue::UNORDERED, Verdict::Pass)]
+    {
+        assert_eq!(verdict(&edn, &with_model(model)), expected);
     }
+}
+
+#[test]
+fn a_timed_out_dequeue_explains_one_missing_element_after_its_invocation() {
+    let timeout = |process: u32| format!("{process} invoke dequeue, {process} info dequeue");
+    let (one, two) = (timeout(8), timeout(9));
+    for model in [queue::KIND, queue::UNORDERED] {
+        let verdict = |script: String| verdict(&after_two(&script), &with_model(model));
+        assert_eq!(verdict(format!("{one}, {two}, 2 dequeue")), Verdict::Pass);
+        assert_eq!(verdict(format!("{one}, 2 dequeue, {two}")), Verdict::Violation);
+    }
+    let script = format!("{one}, 0 enqueue 3, 2 dequeue null 3, {two}");
+    let (_, explanation, operations) = violation(&after_two(&script), queue::KIND);
+    assert_eq!(operations.len(), 5, "the later timeout is irrelevant: {operations:?}");
+    assert!(explanation.contains("returned 3 too early. 2 elements"), "{explanation}");
+    assert!(explanation.contains("Only 1 dequeue with an unknown outcome"), "{explanation}");
+}
+
+fn simulated(settings: &str) -> String {
+    let mut text = Vec::new();
+    simulation::write(&format!("operations=3000 {settings}").parse().unwrap(), &mut text).unwrap();
+    String::from_utf8(text).unwrap()
+}
+
+/// Checks a history that must be decided without a search, and returns its finding if it has one.
+fn decided_directly(text: &str, model: ModelKind) -> Option<Finding> {
+    let (mut analysis, report) = judge(text, &with_model(model)).unwrap();
+    assert_eq!(report.configurations, 0);
+    let finding = analysis.checks[0].findings.pop();
+    let expected = if finding.is_some() { Verdict::Violation } else { Verdict::Pass };
+    assert_eq!(analysis.verdict, expected, "{finding:?}");
+    finding
+}
+
+#[test]
+fn long_correct_histories_pass_without_a_search() {
+    for (model, order) in [(queue::KIND, "order=fifo"), (queue::UNORDERED, "order=any")] {
+        for settings in [
+            "",
+            "timeouts=20 clients=100",
+            "timeouts=5 initial=500",
+            "timeouts=5 enqueues=70 drain=true",
+            "timeouts=5 tick=1000",
+            "timeouts=2 retries=true",
+        ] {
+            let finding = decided_directly(&simulated(&format!("{order} {settings}")), model);
+            assert!(finding.is_none(), "{order} {settings}: {finding:?}");
+        }
+    }
+}
+
+#[test]
+fn faults_in_long_histories_are_found_without_a_search() {
+    for (model, settings, anomaly, shown) in [
+        (queue::KIND, "fault=duplicated", "duplicate-apply", 3),
+        (queue::KIND, "fault=reordered", "not-linearizable", 4),
+        (queue::KIND, "fault=reordered initial=500 tick=100", "not-linearizable", 4),
+        (queue::KIND, "fault=empty retries=true", "not-empty", 3),
+        (queue::UNORDERED, "order=any fault=duplicated", "duplicate-apply", 3),
+        (queue::UNORDERED, "order=any fault=empty", "not-empty", 3),
+    ] {
+        let text = simulated(&format!("timeouts=5 {settings}"));
+        let finding = decided_directly(&text, model).expect(settings);
+        let operations = finding.witness.unwrap().operations;
+        assert_eq!((finding.anomaly.as_str(), operations.len()), (anomaly, shown), "{settings}");
+    }
+}
+
+/// Any timed-out dequeue may have removed the lost element, so the proof needs all of them.
+#[test]
+fn an_element_lost_among_many_timeouts_is_found_by_counting() {
+    for (model, order) in [(queue::KIND, "order=fifo"), (queue::UNORDERED, "order=any")] {
+        let text =
+            simulated(&format!("{order} timeouts=20 enqueues=30 initial=400 fault=lost clients=2"));
+        let finding = decided_directly(&text, model).expect("a violation");
+        assert!(finding.explanation.contains("too few to remove them all"), "{finding:?}");
+        let witness = finding.witness.unwrap();
+        assert!(witness.operations.len() <= 3 && witness.file.operations.len() > 50);
+    }
+}
+
+#[test]
+fn a_repeated_element_that_is_dequeued_too_often_is_found_by_counting() {
+    let script = "0 enqueue 1, 1 dequeue null 1, ".repeat(100) + "2 dequeue null 1";
+    let finding = decided_directly(&lines(&script), queue::KIND).expect("a violation");
+    assert_eq!(finding.anomaly, "duplicate-apply");
+    assert!(finding.explanation.contains("dequeued by then: 101"), "{finding:?}");
 }

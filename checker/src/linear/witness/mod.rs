@@ -17,7 +17,7 @@ use super::search::{Budget, search};
 use super::setting::{Decision, Known, Setting};
 use crate::analysis::Finding;
 use crate::history::{History, Operation, Value};
-pub(crate) use explain::{Nouns, Told};
+pub(crate) use explain::{Nouns, Told, labelled, named};
 
 /// How long the second opinion may take beyond shrinking.
 const CONFIRM_TIME: Duration = Duration::from_secs(2);

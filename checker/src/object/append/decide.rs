@@ -1,15 +1,17 @@
-//! Append lists decided: by the order that reads show, as registers of prefixes, else by search over prefixes.
+//! Decides an append list, by reducing it to a register if possible and by a search over prefixes
+//! otherwise.
 //!
-//! A key whose elements are appended once each becomes register calls: an append that some read shows at place k of a list is a
-//! compare-and-set from the list's first k−1 elements to its first k, with prefixes as values. Each prefix is a value that is
-//! written once, so the zones decide it in O(n log n), and where lists are deleted, which makes "empty" a value written more than
-//! once, the register search does. An append that no read shows can only stand where no read of the same list comes after it: it
-//! acts as a write of a value that nobody reads.
+//! If every element is appended once, the key becomes a register whose values are prefixes. An
+//! append that a read shows at position k is a compare-and-set from the first k−1 elements to the
+//! first k. Each prefix is written once, so the zone algorithm decides the key in O(n log n). If
+//! lists are deleted, the empty list is written more than once, and the register search decides
+//! instead. An append that no read shows cannot be followed by a read of the same list, so it acts
+//! as a write of a value that is never read.
 //!
-//! Where elements are repeated, the search has a machine with as few states as possible: the prefixes that reads showed, and one for
-//! everything else. A list that is no prefix of anything shown can never be read, and neither can anything appended to it, so all such
-//! lists are one state, [`LOST`]. An element that was put in no more often than it is shown in different places cannot have got lost:
-//! each of its operations made one of those places.
+//! If elements are repeated, the search uses a machine with few states: the prefixes that reads
+//! showed, and [`LOST`] for all other lists. Such a list can never be read, and neither can any
+//! extension of it. An element cannot be lost if reads show it in at least as many positions as it
+//! was appended, because each of its appends then accounts for one position.
 
 use hashbrown::{HashMap, HashSet};
 
@@ -27,8 +29,8 @@ const METHOD: &str = "list-order";
 pub(super) fn decide(setting: &Setting<'_>, operations: &[u32]) -> Decision {
     let history = setting.history;
     if let Ok(lists) = Lists::new(history, operations) {
-        let shown = Shown::new(history, operations, &lists);
-        match shown.all_put_in_once() {
+        let shown = Reads::new(history, operations, &lists);
+        match shown.all_appended_once() {
             Ok(true) => {
                 let decision = decide_calls(setting, &shown.calls(), METHOD);
                 let core = decision.core.map(|core| shown.with_reads(core));
@@ -44,17 +46,17 @@ pub(super) fn decide(setting: &Setting<'_>, operations: &[u32]) -> Decision {
 
 const EMPTY: u32 = NIL;
 
-/// The lists that reads showed, by their prefixes, which are numbered as they come.
+/// A prefix tree of the lists that reads returned. Prefixes are numbered in order of appearance.
 #[derive(Clone, Debug, Default)]
 struct Tree {
-    /// (prefix, element) to the prefix one longer.
+    /// Maps a prefix and an element to the prefix extended by that element.
     longer: HashMap<(u32, u32), u32>,
-    /// Behind which prefixes each element stands, and which it makes there.
+    /// For each element, the pairs of prefixes before and after it.
     places: HashMap<u32, Vec<(u32, u32)>>,
 }
 
 impl Tree {
-    /// The prefixes of a list, the empty one left out.
+    /// Adds a list and returns its non-empty prefixes.
     fn add(&mut self, elements: &[u32]) -> Vec<u32> {
         let mut prefix = EMPTY;
         let mut next = |&element: &u32| {
@@ -73,8 +75,8 @@ impl Tree {
     }
 }
 
-/// What the reads of a key showed.
-struct Shown<'a> {
+/// The lists that the reads of one key returned.
+struct Reads<'a> {
     history: &'a History,
     operations: &'a [u32],
     lists: &'a Lists,
@@ -83,17 +85,18 @@ struct Shown<'a> {
     prefixes: Vec<Vec<u32>>,
 }
 
-impl<'a> Shown<'a> {
-    fn new(history: &'a History, operations: &'a [u32], lists: &'a Lists) -> Shown<'a> {
+impl<'a> Reads<'a> {
+    fn new(history: &'a History, operations: &'a [u32], lists: &'a Lists) -> Reads<'a> {
         let mut tree = Tree::default();
         let sequences = lists.sequences.iter();
         let prefixes = sequences.map(|sequence| tree.add(&sequence.elements)).collect();
-        Shown { history, operations, lists, tree, prefixes }
+        Reads { history, operations, lists, tree, prefixes }
     }
 
-    /// Whether each element that was shown was put in once: of several operations the reads do not tell which it was. Fails with
-    /// the reads that show one in more places than it was put in.
-    fn all_put_in_once(&self) -> Result<bool, Vec<u32>> {
+    /// Whether every element that was read was appended exactly once. Otherwise the reads do not
+    /// identify the append. The error lists reads that show an element in more positions than it
+    /// was appended.
+    fn all_appended_once(&self) -> Result<bool, Vec<u32>> {
         let mut made: HashMap<u32, usize> = HashMap::new();
         for element in self.lists.element_of.values().flatten() {
             *made.entry(*element).or_default() += 1;
@@ -110,7 +113,7 @@ impl<'a> Shown<'a> {
         Ok(all_once)
     }
 
-    /// The prefixes of the list that an operation showed.
+    /// The prefixes of the list that a read returned.
     fn shown(&self, index: u32) -> &[u32] {
         match self.lists.shown.get(&index) {
             Some(shown) if shown.length > 0 => {
@@ -120,16 +123,16 @@ impl<'a> Shown<'a> {
         }
     }
 
-    /// The first read that shows a prefix.
+    /// The earliest read to complete whose list has this prefix.
     fn read_of(&self, prefix: u32) -> Option<u32> {
         let shows = |index: &u32| self.shown(*index).contains(&prefix);
         let reads = self.operations.iter().copied().filter(shows);
         reads.min_by_key(|&index| self.history[index].completed)
     }
 
-    /// Register calls that have a valid order exactly if the lists have one.
+    /// Register calls that are linearizable exactly if the list operations are.
     fn calls(&self) -> Vec<Call> {
-        // What nobody read is a value of its own.
+        // Each append that no read shows writes a fresh value.
         let mut unread = self.tree.longer.len() as u32;
         let mut call = |&index: &u32| {
             let operation = &self.history[index];
@@ -142,7 +145,7 @@ impl<'a> Shown<'a> {
                 }
                 (Function::Append, _, Some(&(before, after))) => (Effect::Cas, before, after),
                 (Function::Write, _, Some(&(EMPTY, after))) => (Effect::Write, after, NIL),
-                // Appending nothing changes nothing; writing nothing deletes.
+                // An empty append changes nothing, and an empty write is a delete.
                 (Function::Append, ..) if element.is_none() => return None,
                 _ if element.is_none() => (Effect::Write, EMPTY, NIL),
                 (_, Outcome::Info, _) => return None,
@@ -157,7 +160,7 @@ impl<'a> Shown<'a> {
         self.operations.iter().filter_map(&mut call).collect()
     }
 
-    /// A conflict of prefixes is only one together with the reads that showed them.
+    /// Adds the reads that showed the prefixes of a conflict. The proof needs them.
     fn with_reads(&self, core: Vec<u32>) -> Vec<u32> {
         let prefixes = core.iter().flat_map(|index| {
             let element = self.lists.element_of.get(index).copied().flatten();
@@ -169,11 +172,11 @@ impl<'a> Shown<'a> {
     }
 }
 
-/// Any list that no read showed and that no shown one begins with.
+/// The state for every list that is not a prefix of any read.
 const LOST: u32 = u32::MAX - 1;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Act {
+enum PrefixOperation {
     Read(u32),
     Append(Vec<u32>),
     Write(Vec<u32>),
@@ -182,19 +185,19 @@ enum Act {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Prefixes {
-    acts: Vec<Act>,
+    acts: Vec<PrefixOperation>,
     longer: HashMap<(u32, u32), u32>,
-    /// Elements that cannot have got lost.
+    /// The elements that cannot have been lost.
     kept: HashSet<u32>,
 }
 
 impl Prefixes {
-    /// Calls are given with the indices of their operations.
+    /// Each call comes with the index of its operation.
     pub(crate) fn problem(history: &History, calls: &[(u32, ListOperation)]) -> Problem<Prefixes> {
         let mut tree = Tree::default();
         let mut made: HashMap<u32, usize> = HashMap::new();
         let mut one_by_one = true;
-        let mut put_in = |elements: &[u32]| {
+        let mut count_appended = |elements: &[u32]| {
             one_by_one &= elements.len() <= 1;
             elements.iter().for_each(|element| *made.entry(*element).or_default() += 1);
             elements.to_vec()
@@ -202,15 +205,17 @@ impl Prefixes {
         let mut act = |(index, call): &(u32, ListOperation)| {
             let act = match call {
                 ListOperation::Read(elements) => {
-                    Act::Read(tree.add(elements).last().copied().unwrap_or(EMPTY))
+                    PrefixOperation::Read(tree.add(elements).last().copied().unwrap_or(EMPTY))
                 }
-                ListOperation::Append(elements) => Act::Append(put_in(elements)),
-                ListOperation::Write(elements) => Act::Write(put_in(elements)),
-                ListOperation::Impossible => Act::Impossible,
+                ListOperation::Append(elements) => {
+                    PrefixOperation::Append(count_appended(elements))
+                }
+                ListOperation::Write(elements) => PrefixOperation::Write(count_appended(elements)),
+                ListOperation::Impossible => PrefixOperation::Impossible,
             };
             (*index, act)
         };
-        let acts: Vec<(u32, Act)> = calls.iter().map(&mut act).collect();
+        let acts: Vec<(u32, PrefixOperation)> = calls.iter().map(&mut act).collect();
         let stays = |(element, made): (u32, usize)| {
             (one_by_one && made <= tree.places(element).len()).then_some(element)
         };
@@ -219,7 +224,8 @@ impl Prefixes {
         Problem::new(placed(history, acts.into_iter()), machine)
     }
 
-    /// The state after elements were added to a prefix; `None` if one that must be seen would be lost.
+    /// The state after appending elements to a prefix, or `None` if that would lose an element that
+    /// cannot be lost.
     fn with(&self, prefix: u32, elements: &[u32]) -> Option<u32> {
         elements.iter().try_fold(prefix, |prefix, element| {
             match self.longer.get(&(prefix, *element)) {
@@ -237,21 +243,26 @@ impl Machine for Prefixes {
 
     fn step(&mut self, state: u32, operation: u32) -> Option<u32> {
         match &self.acts[operation as usize] {
-            Act::Read(prefix) => (state == *prefix).then_some(state),
-            Act::Append(elements) => self.with(state, elements),
-            Act::Write(elements) => self.with(EMPTY, elements),
-            Act::Impossible => None,
+            PrefixOperation::Read(prefix) => (state == *prefix).then_some(state),
+            PrefixOperation::Append(elements) => self.with(state, elements),
+            PrefixOperation::Write(elements) => self.with(EMPTY, elements),
+            PrefixOperation::Impossible => None,
         }
     }
 
     fn observes(&self, operation: u32) -> bool {
-        matches!(self.acts[operation as usize], Act::Read(_) | Act::Impossible)
+        matches!(
+            self.acts[operation as usize],
+            PrefixOperation::Read(_) | PrefixOperation::Impossible
+        )
     }
 
     fn overwrites(&self, operation: u32) -> bool {
         match &self.acts[operation as usize] {
-            Act::Write(elements) => self.with(EMPTY, elements).is_some(),
-            Act::Read(_) | Act::Append(_) | Act::Impossible => false,
+            PrefixOperation::Write(elements) => self.with(EMPTY, elements).is_some(),
+            PrefixOperation::Read(_) | PrefixOperation::Append(_) | PrefixOperation::Impossible => {
+                false
+            }
         }
     }
 

@@ -1,4 +1,5 @@
-//! Reads of a list taken apart into elements, each long list stored once.
+//! Splits the reads of an append list into elements. Reads that are prefixes of the same list share
+//! its storage.
 
 use std::collections::BTreeSet;
 
@@ -7,18 +8,18 @@ use serde_json::Value as Json;
 
 use crate::history::{Function, History, Outcome, Value};
 
-/// A list that some read showed; shorter reads are its prefixes.
+/// A list that a read returned. Shorter reads refer to its prefixes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sequence {
     pub(crate) elements: Vec<u32>,
-    /// In strings: the text, and where each element ends.
+    /// For lists stored as strings: the text, and the offset at which each element ends.
     text: String,
     ends: Vec<usize>,
 }
 
-/// What a read showed: the first `length` elements of a sequence.
+/// The result of a read: the first `length` elements of a sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Shown {
+pub(crate) struct ReadPrefix {
     pub(crate) sequence: u32,
     pub(crate) length: u32,
 }
@@ -26,24 +27,25 @@ pub(crate) struct Shown {
 #[derive(Debug, Default)]
 pub(crate) struct Lists {
     pub(crate) sequences: Vec<Sequence>,
-    pub(crate) shown: HashMap<u32, Shown>,
-    /// The element that each append or write stands for, by operation; `None`: the empty list.
+    pub(crate) shown: HashMap<u32, ReadPrefix>,
+    /// Maps each append or write to its element, or to `None` if its value is empty.
     pub(crate) element_of: HashMap<u32, Option<u32>>,
-    /// Elements without any operation: no list can hold them.
+    /// Elements that reads returned but no operation added. No valid list contains them.
     pub(crate) unknown: Vec<u32>,
     elements: HashMap<String, u32>,
-    /// The elements that are whole numbers, by number: lists of those need not be written out as text.
+    /// A cache for integer elements, so that they need not be formatted as text for each look-up.
     numbers: HashMap<i64, u32>,
 }
 
-/// Why reads could not be taken apart: a text can be read in several ways, or lists were written whole.
+/// The reads cannot be split into elements: a string has several possible splits, or a write stored
+/// a whole list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Ambiguous;
 
 impl Lists {
     pub(crate) fn new(history: &History, operations: &[u32]) -> Result<Lists, Ambiguous> {
         let mut lists = Lists::default();
-        let mut words = Words::default();
+        let mut words = Dictionary::default();
         let is_of_members = is_of_members(history, operations);
         for &index in operations {
             let operation = &history[index];
@@ -57,7 +59,8 @@ impl Lists {
                 Function::Append | Function::Write => {
                     let json = history.values.json(operation.value);
                     let text = text_of(&json);
-                    // An empty text puts nothing into a string, but is a member of a list like any other.
+                    // An empty string adds nothing to a string, but it is an ordinary member of a
+                    // list.
                     let is_member = is_of_members && operation.function == Function::Append;
                     let element =
                         (is_member || !text.is_empty()).then(|| lists.element(&name_of(&json)));
@@ -78,41 +81,46 @@ impl Lists {
         Ok(lists)
     }
 
-    pub(crate) fn elements(&self, shown: Shown) -> &[u32] {
+    pub(crate) fn elements(&self, shown: ReadPrefix) -> &[u32] {
         match self.sequences.get(shown.sequence as usize) {
             Some(sequence) => &sequence.elements[..shown.length as usize],
             None => &[],
         }
     }
 
-    /// An element's name: the text of what was appended, or of what no operation explains.
+    /// The text of an element, whether an operation added it or not.
     pub(crate) fn name(&self, element: u32) -> Option<&str> {
         let mut names = self.elements.iter();
         names.find(|&(_, &number)| number == element).map(|(name, _)| name.as_str())
     }
 
-    /// A written text and an appended one are the same element: so are the lists they make.
+    /// Returns the number of an element. Writing and appending the same text give the same element.
     fn element(&mut self, text: &str) -> u32 {
         let next = self.elements.len() as u32;
         *self.elements.entry(text.to_owned()).or_insert(next)
     }
 
-    fn show(&mut self, history: &History, value: Value, words: &Words) -> Result<Shown, Ambiguous> {
+    fn show(
+        &mut self,
+        history: &History,
+        value: Value,
+        words: &Dictionary,
+    ) -> Result<ReadPrefix, Ambiguous> {
         match history.values.json(value) {
-            Json::Null => Ok(Shown { sequence: u32::MAX, length: 0 }),
+            Json::Null => Ok(ReadPrefix { sequence: u32::MAX, length: 0 }),
             Json::Array(members) => Ok(self.show_list(&members)),
             other => self.show_text(&text_of(&other), words),
         }
     }
 
-    fn show_list(&mut self, members: &[Json]) -> Shown {
+    fn show_list(&mut self, members: &[Json]) -> ReadPrefix {
         let elements = members.iter().map(|member| self.member(member)).collect();
         let length = members.len() as u32;
         self.sequences.push(Sequence { elements, ..Sequence::default() });
         self.merge_last(length)
     }
 
-    /// The element of a list's member; one that no operation stands for is told as unknown.
+    /// Returns the element for a list member, and records it as unknown if no operation added it.
     fn member(&mut self, member: &Json) -> u32 {
         let number = member.as_i64();
         if let Some(&element) = number.and_then(|number| self.numbers.get(&number)) {
@@ -128,8 +136,8 @@ impl Lists {
         element
     }
 
-    /// If the newest sequence continues another, or is continued by it, one of the two is enough.
-    fn merge_last(&mut self, length: u32) -> Shown {
+    /// Merges the newest sequence with an earlier one if either is a prefix of the other.
+    fn merge_last(&mut self, length: u32) -> ReadPrefix {
         let last = self.sequences.len() - 1;
         let (before, new) = self.sequences.split_at_mut(last);
         let new = &mut new[0];
@@ -140,44 +148,46 @@ impl Lists {
                     std::mem::swap(new, other);
                 }
                 self.sequences.pop();
-                return Shown { sequence: number as u32, length };
+                return ReadPrefix { sequence: number as u32, length };
             }
         }
-        Shown { sequence: last as u32, length }
+        ReadPrefix { sequence: last as u32, length }
     }
 
-    fn show_text(&mut self, text: &str, words: &Words) -> Result<Shown, Ambiguous> {
+    fn show_text(&mut self, text: &str, words: &Dictionary) -> Result<ReadPrefix, Ambiguous> {
         if text.is_empty() {
-            return Ok(Shown { sequence: u32::MAX, length: 0 });
+            return Ok(ReadPrefix { sequence: u32::MAX, length: 0 });
         }
         for (number, sequence) in self.sequences.iter_mut().enumerate().rev() {
             if sequence.text.is_empty() {
-                // It ends in something unknown; nothing continues it.
+                // This sequence ends in an unknown element, so it cannot be extended.
                 continue;
             }
             if sequence.text.starts_with(text) {
                 if let Ok(place) = sequence.ends.binary_search(&text.len()) {
-                    return Ok(Shown { sequence: number as u32, length: place as u32 + 1 });
+                    return Ok(ReadPrefix { sequence: number as u32, length: place as u32 + 1 });
                 }
             } else if text.starts_with(sequence.text.as_str()) {
                 let unknown = words.split(text, sequence)?;
                 let length = sequence.elements.len() as u32;
-                let shown = Shown { sequence: number as u32, length };
+                let shown = ReadPrefix { sequence: number as u32, length };
                 return Ok(self.with_unknown(shown, unknown));
             }
         }
         let mut sequence = Sequence::default();
         let unknown = words.split(text, &mut sequence)?;
-        let shown =
-            Shown { sequence: self.sequences.len() as u32, length: sequence.elements.len() as u32 };
+        let shown = ReadPrefix {
+            sequence: self.sequences.len() as u32,
+            length: sequence.elements.len() as u32,
+        };
         self.sequences.push(sequence);
         Ok(self.with_unknown(shown, unknown))
     }
 
-    /// Adds the rest of a text that no element explains as an element that does not exist.
-    fn with_unknown(&mut self, shown: Shown, unknown: Option<String>) -> Shown {
+    /// Appends the unexplained rest of a string as one unknown element.
+    fn with_unknown(&mut self, shown: ReadPrefix, unknown: Option<String>) -> ReadPrefix {
         let Some(rest) = unknown else { return shown };
-        // No text of an operation begins like it, so it is new.
+        // The rest does not start with the text of any operation, so this creates a new element.
         let element = self.element(&rest);
         self.unknown.push(element);
         let sequence = &self.sequences[shown.sequence as usize];
@@ -185,11 +195,11 @@ impl Lists {
         elements.push(element);
         let length = elements.len() as u32;
         self.sequences.push(Sequence { elements, ..Sequence::default() });
-        Shown { sequence: self.sequences.len() as u32 - 1, length }
+        ReadPrefix { sequence: self.sequences.len() as u32 - 1, length }
     }
 }
 
-/// Its elements could be anybody's.
+/// Whether a write stores a non-empty list. Its members cannot be told apart from appended ones.
 fn is_written_list(json: &Json) -> bool {
     json.as_array().is_some_and(|members| !members.is_empty())
 }
@@ -199,13 +209,14 @@ pub(crate) fn is_of_members(history: &History, operations: &[u32]) -> bool {
     shown.any(|value| history.values.is_list(value))
 }
 
-/// A value's name among the elements. Those that put no text into a string have names as well, and different ones.
+/// The name that identifies a value as an element. Values with empty text, such as `null` and `[]`,
+/// get distinct names.
 pub(super) fn name_of(json: &Json) -> String {
     let text = text_of(json);
     if text.is_empty() { format!("\0{json}") } else { text }
 }
 
-/// A value as the text it puts into a string.
+/// The text that a value adds to a string.
 pub(crate) fn text_of(json: &Json) -> String {
     match json {
         Json::Null => String::new(),
@@ -215,30 +226,30 @@ pub(crate) fn text_of(json: &Json) -> String {
     }
 }
 
-/// All texts that operations put into a string, and how long there are any.
+/// The texts that operations add to a string, and the set of their lengths.
 #[derive(Debug, Default)]
-struct Words {
+struct Dictionary {
     elements: HashMap<String, u32>,
     lengths: BTreeSet<usize>,
 }
 
-impl Words {
+impl Dictionary {
     fn add(&mut self, text: &str, element: u32) {
         self.elements.insert(text.to_owned(), element);
         self.lengths.insert(text.len());
     }
 
-    /// Those that a text begins with, each with its length.
-    fn beginnings(&self, text: &str) -> Vec<(usize, u32)> {
+    /// The length and element of each known text that is a prefix of `text`.
+    fn matching_prefixes(&self, text: &str) -> Vec<(usize, u32)> {
         let known = |&length: &usize| Some((length, *self.elements.get(text.get(..length)?)?));
         self.lengths.iter().filter_map(known).collect()
     }
 
-    /// Continues a sequence up to a whole text; returns the rest that no element explains.
+    /// Extends a sequence to cover `text`. Returns the rest of the text if no element matches it.
     fn split(&self, text: &str, sequence: &mut Sequence) -> Result<Option<String>, Ambiguous> {
         let mut at = sequence.text.len();
         while at < text.len() {
-            match self.beginnings(&text[at..]).as_slice() {
+            match self.matching_prefixes(&text[at..]).as_slice() {
                 [] => {
                     text[..at].clone_into(&mut sequence.text);
                     return Ok(Some(text[at..].to_owned()));
@@ -260,8 +271,8 @@ impl Words {
 mod tests {
     use super::*;
 
-    fn words(texts: &[&str]) -> Words {
-        let mut words = Words::default();
+    fn words(texts: &[&str]) -> Dictionary {
+        let mut words = Dictionary::default();
         for (element, text) in texts.iter().enumerate() {
             words.add(text, element as u32);
         }
@@ -269,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_is_split_where_it_can_be_in_one_way_only() {
+    fn a_text_with_one_possible_split_is_split() {
         let words = words(&["x1y", "x2y", "x12y"]);
         let mut sequence = Sequence::default();
         assert_eq!(words.split("x2yx12yx1y", &mut sequence), Ok(None));

@@ -1,6 +1,7 @@
-//! Append lists: every read shows the order of everything before it, so the history almost orders itself.
+//! Append lists. Every read reveals the order of all earlier appends, so little is left to search
+//! for.
 //!
-//! `lists` takes reads apart into elements, and `decide` goes by the order that they show.
+//! `lists` splits reads into elements, and `decide` checks the order that they reveal.
 
 mod decide;
 mod lists;
@@ -19,7 +20,7 @@ use crate::numbers::times;
 pub(crate) use decide::Prefixes;
 use lists::{Lists, is_of_members, name_of, text_of};
 
-/// The model's name.
+/// The append list model.
 pub const KIND: ModelKind = CARD.kind();
 
 pub(crate) const CARD: Card = Card {
@@ -29,9 +30,8 @@ pub(crate) const CARD: Card = Card {
     functions: &[Function::Append, Function::Read, Function::Write, Function::Delete],
     tells: |history| history.census().has(Function::Append),
     begins: |_| {
-        Err(
-            "empty: what a list holds at first is a write, or an append, at the head of the history",
-        )
+        Err("empty: to give a list initial contents, put a write or an append at the start of \
+             the history")
     },
     trouble: None,
     other: None,
@@ -39,20 +39,20 @@ pub(crate) const CARD: Card = Card {
     confirm: |asked| confirm(&ListObject::new(asked.setting.history, asked.all), asked),
 };
 
-/// A list of elements given by number.
+/// A list whose elements are identified by numbers.
 #[derive(Clone, Debug, Default)]
 pub struct List;
 
-/// What a list can do.
+/// An operation on a list, with its result.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum ListOperation {
-    /// It was this.
+    /// A read that returned this list.
     Read(Vec<u32>),
-    /// These are its last elements now.
+    /// Appends these elements.
     Append(Vec<u32>),
-    /// It is this now; a delete leaves it empty.
+    /// Replaces the list. A delete is a write of the empty list.
     Write(Vec<u32>),
-    /// A read whose answer no list can give.
+    /// An operation that is invalid in every state.
     Impossible,
 }
 
@@ -92,12 +92,14 @@ impl Model for List {
 
 pub(crate) struct ListObject<'a> {
     history: &'a History,
-    /// The reads taken apart; `None`: they cannot be, and are compared byte by byte.
+    /// The reads split into elements. If they cannot be split, this is `None` and they are compared
+    /// as bytes or members.
     pub(crate) lists: Option<Lists>,
-    makers: ByElement,
+    producers: ByElement,
     changing: Vec<u32>,
     emptying: Vec<u32>,
-    /// Where reads cannot be taken apart: whether they are lists of members, and the members' numbers.
+    /// Used only if reads cannot be split: whether they are lists rather than strings, and a number
+    /// for each member.
     is_of_members: bool,
     members: HashMap<String, u32>,
 }
@@ -105,13 +107,13 @@ pub(crate) struct ListObject<'a> {
 impl<'a> ListObject<'a> {
     pub(crate) fn new(history: &'a History, operations: &[u32]) -> Self {
         let lists = Lists::new(history, operations).ok();
-        let mut makers = Vec::new();
+        let mut producers = Vec::new();
         let mut emptying = Vec::new();
         for (index, operation) in effective(history, operations) {
             let element = lists.as_ref().and_then(|lists| lists.element_of.get(&index));
             match (operation.function, element) {
                 (Function::Delete, _) | (Function::Write, Some(None)) => emptying.push(index),
-                (_, Some(Some(element))) => makers.push((*element, index)),
+                (_, Some(Some(element))) => producers.push((*element, index)),
                 _ => {}
             }
         }
@@ -123,22 +125,23 @@ impl<'a> ListObject<'a> {
             Some(_) => (false, HashMap::new()),
             None => (is_of_members(history, operations), number_members(history, operations)),
         };
-        let makers = ByElement::new(makers.into_iter());
-        ListObject { history, lists, makers, changing, emptying, is_of_members, members }
+        let producers = ByElement::new(producers.into_iter());
+        ListObject { history, lists, producers, changing, emptying, is_of_members, members }
     }
 
     pub(crate) fn element(&self, element: u32) -> String {
-        let Some(&maker) = self.makers(element).first() else {
-            return "something nobody put in".to_owned();
+        let Some(&producer) = self.producers(element).first() else {
+            return "an element that no client appended".to_owned();
         };
-        self.history.values.words(self.history[maker].value)
+        self.history.values.words(self.history[producer].value)
     }
 
-    pub(crate) fn makers(&self, element: u32) -> &[u32] {
-        self.makers.of(element)
+    pub(crate) fn producers(&self, element: u32) -> &[u32] {
+        self.producers.of(element)
     }
 
-    /// The calls of some operations. Reads are seen through the elements in view.
+    /// The model calls for some operations. Elements whose appends are not all among them are
+    /// removed from the reads.
     pub(crate) fn calls(&self, operations: &[u32]) -> Vec<(u32, ListOperation)> {
         let mut calls = Vec::with_capacity(operations.len());
         for (index, operation) in effective(self.history, operations) {
@@ -152,7 +155,7 @@ impl<'a> ListObject<'a> {
                         Function::Read => lists.elements(lists.shown[&index]).to_vec(),
                         _ => lists.element_of.get(&index).copied().flatten().into_iter().collect(),
                     };
-                    elements.retain(|&element| self.makers.is_in_view(element, operations));
+                    elements.retain(|&element| self.producers.is_in_view(element, operations));
                     elements
                 }
             };
@@ -161,7 +164,8 @@ impl<'a> ListObject<'a> {
         calls
     }
 
-    /// What a value is made of, where reads cannot be taken apart: members where reads are lists, bytes else.
+    /// Used if reads cannot be split. Returns a value's members if reads are lists, and its bytes
+    /// otherwise.
     fn raw(&self, function: Function, value: Value) -> Vec<u32> {
         let json = self.history.values.json(value);
         if !self.is_of_members {
@@ -180,7 +184,7 @@ impl<'a> ListObject<'a> {
     }
 }
 
-/// Numbers for the members of all lists, and for what is appended to them.
+/// Numbers the members of all lists and all appended values.
 fn number_members(history: &History, operations: &[u32]) -> HashMap<String, u32> {
     let mut members = HashMap::new();
     for (_, operation) in effective(history, operations) {
@@ -214,65 +218,67 @@ impl Object for ListObject<'_> {
         list_words(true, &members)
     }
 
-    /// Appended elements are independent of each other: one that is left out is left out of all reads. A
-    /// list that was written, or emptied, goes only with all reads of what came after.
+    /// Appended elements are independent, so an element that is left out is removed from all reads.
+    /// If a write or a delete is left out, so are the reads that may depend on it.
     fn close(&self, operations: &[u32]) -> Option<Vec<u32>> {
         let is_kept = |index: &u32| operations.binary_search(index).is_ok();
         let Some(lists) = &self.lists else {
-            // Bytes cannot be left out, reads can.
+            // Individual bytes cannot be left out, so only reads may be dropped.
             return self.changing.iter().all(is_kept).then(|| operations.to_vec());
         };
         let all_empty = self.emptying.iter().all(is_kept);
         let stays = |index: &u32| {
             let Some(&shown) = lists.shown.get(index) else { return true };
             let Some(&first) = lists.elements(shown).first() else { return all_empty };
-            let makers = self.makers(first);
-            let is_write = |maker: &u32| self.history[*maker].function == Function::Write;
-            // What was appended stands first where the list was empty.
-            let is_written = !makers.is_empty() && makers.iter().all(is_write);
-            let has_makers = makers.iter().all(is_kept);
-            match makers.iter().any(is_write) {
-                true => has_makers && (is_written || all_empty),
+            let producers = self.producers(first);
+            let is_write = |producer: &u32| self.history[*producer].function == Function::Write;
+            // If the first element was appended, the list must have been empty before.
+            let is_written = !producers.is_empty() && producers.iter().all(is_write);
+            let has_producers = producers.iter().all(is_kept);
+            match producers.iter().any(is_write) {
+                true => has_producers && (is_written || all_empty),
                 false => all_empty,
             }
         };
         Some(operations.iter().copied().filter(stays).collect())
     }
 
-    /// Without the appends of what a read shows its text could not be taken apart.
+    /// A string can be split only if the appends of its elements are present.
     fn read_with(&self, operations: &[u32]) -> Vec<u32> {
         self.complete(operations)
     }
 
-    /// Adds what the reads show.
+    /// Adds the appends of the elements that the reads returned, and the operations that empty the
+    /// list.
     fn complete(&self, operations: &[u32]) -> Vec<u32> {
         let Some(lists) = &self.lists else { return self.changing.clone() };
         let mut complete: Vec<u32> = operations.to_vec();
         complete.extend(&self.emptying);
         for index in operations {
             if let Some(&shown) = lists.shown.get(index) {
-                let makers = lists.elements(shown).iter().flat_map(|&element| self.makers(element));
-                complete.extend(makers);
+                let producers =
+                    lists.elements(shown).iter().flat_map(|&element| self.producers(element));
+                complete.extend(producers);
             }
         }
         by_invocation(complete)
     }
 
-    /// Kinds of violations of lists. Only elements in view are told of: those whose operations are all in the minimal set, and those
-    /// that have none. The proof leaves the others out of every read.
+    /// Classifies the violation. It considers only elements whose operations are all in the minimal
+    /// set, or that have no operations. The proof removes all other elements from every read.
     fn explain(&self, case: &Case<'_>) -> Told {
-        let view = self.lists.as_ref().map(|lists| View { object: self, lists, case });
+        let view = self.lists.as_ref().map(|lists| Explainer { object: self, lists, case });
         let shown = view.as_ref().and_then(|view| Some((view, view.shown(case.blocked)?)));
         let Some((view, elements)) = shown.filter(|_| case.is_blocked) else {
             return case.fallback("");
         };
         let is_unknown = |element: &&u32| view.lists.unknown.contains(element);
         let mut unknown = elements.iter().filter(is_unknown);
-        let told = unknown.find_map(|&element| view.unmade(element));
-        let told = told.or_else(|| view.repeated(&elements));
-        let told = told.or_else(|| elements.iter().find_map(|&element| view.unmade(element)));
-        let told = told.or_else(|| view.missing(&elements)).or_else(|| view.split(&elements));
-        told.unwrap_or_else(|| case.fallback(&view.out_of_order(&elements).unwrap_or_default()))
+        let found = unknown.find_map(|&element| view.unmade(element));
+        let found = found.or_else(|| view.repeated(&elements));
+        let found = found.or_else(|| elements.iter().find_map(|&element| view.unmade(element)));
+        let found = found.or_else(|| view.missing(&elements)).or_else(|| view.split(&elements));
+        found.unwrap_or_else(|| case.fallback(&view.out_of_order(&elements).unwrap_or_default()))
     }
 }
 
@@ -282,21 +288,21 @@ fn call(function: Function, elements: Vec<u32>) -> ListOperation {
         Function::Append => ListOperation::Append(elements),
         Function::Write => ListOperation::Write(elements),
         Function::Delete => ListOperation::Write(Vec::new()),
-        // Other functions never get here: a history with them has another model.
+        // Unreachable in practice: a history with other functions has a different model.
         _ => ListOperation::Impossible,
     }
 }
 
-struct View<'a> {
+struct Explainer<'a> {
     object: &'a ListObject<'a>,
     lists: &'a Lists,
     case: &'a Case<'a>,
 }
 
-impl View<'_> {
+impl Explainer<'_> {
     fn shown(&self, read: u32) -> Option<Vec<u32>> {
         let mut shown = self.lists.elements(*self.lists.shown.get(&read)?).to_vec();
-        shown.retain(|&element| self.object.makers.is_in_view(element, self.case.operations));
+        shown.retain(|&element| self.object.producers.is_in_view(element, self.case.operations));
         Some(shown)
     }
 
@@ -306,20 +312,23 @@ impl View<'_> {
     }
 
     fn is_only_appended(&self) -> bool {
-        !self.case.own().any(|(_, operation)| View::replaces(operation))
+        !self.case.own().any(|(_, operation)| Explainer::replaces(operation))
     }
 
-    /// An element that nobody can have put in by then.
+    /// The read returned an element that no client can have appended by then.
     fn unmade(&self, element: u32) -> Option<Told> {
         const NOUNS: Nouns = Nouns {
             unmade: [
-                "A read shows what nobody had appended.",
-                "shows #, which no client appended by then",
+                "A read returned an element that was never appended.",
+                "returned #, which no client appended",
             ],
-            failed: ["A read shows an append that had been reported as failed.", "shows it"],
+            failed: [
+                "A read returned an element whose append had been reported as failed.",
+                "shows it",
+            ],
             early: [
-                "A read shows an append before anybody began it.",
-                "ended with #, and no client had begun to append it by then",
+                "A read returned an element before its append began.",
+                "returned #, and no client had begun to append it by then",
             ],
         };
         let name = self.lists.name(element).unwrap_or_default();
@@ -332,36 +341,41 @@ impl View<'_> {
         };
         let makes = |index: u32, operation: &Operation| match operation.outcome {
             Outcome::Fail => would_make(operation),
-            _ => self.object.makers(element).contains(&index),
+            _ => self.object.producers(element).contains(&index),
         };
-        let shown = match self.object.makers(element) {
+        let shown = match self.object.producers(element) {
             [] => format!("“{name}”"),
             _ => self.object.element(element),
         };
         self.case.unmade(&NOUNS, &shown, makes)
     }
 
-    /// An element stands in the read more often than it was appended.
+    /// The read contains an element more often than it was appended.
     fn repeated(&self, elements: &[u32]) -> Option<Told> {
         let case = self.case;
         let count = |element: u32| elements.iter().filter(|&&other| other == element).count();
-        let makers = |element: u32| self.object.makers(element);
+        let producers = |element: u32| self.object.producers(element);
         let is_repeated = |element: &&u32| {
-            !makers(**element).is_empty() && count(**element) > makers(**element).len()
+            !producers(**element).is_empty() && count(**element) > producers(**element).len()
         };
         let &element = elements.iter().find(is_repeated)?;
         let explanation = format!(
             "{} was appended {}, by {}, and {} shows it {}.",
             words::capital(&self.object.element(element)),
-            times(makers(element).len() as u64),
-            case.several(makers(element)),
+            times(producers(element).len() as u64),
+            case.several(producers(element)),
             case.one(case.blocked),
             times(count(element) as u64),
         );
-        Some(Told::new("duplicate-apply", "A read shows an append more than once.", explanation))
+        Some(Told::new(
+            "duplicate-apply",
+            "A read returned an element more often than it was appended.",
+            explanation,
+        ))
     }
 
-    /// An element that was acknowledged, or shown, before the read began and is not in it.
+    /// The read lacks an element that was acknowledged, or returned by another read, before it
+    /// began.
     fn missing(&self, elements: &[u32]) -> Option<Told> {
         let case = self.case;
         let blocked = case.blocked();
@@ -369,7 +383,7 @@ impl View<'_> {
         let stays = |index: u32, operation: &Operation| {
             !case.others().any(|(other, replacing)| {
                 other != index
-                    && View::replaces(replacing)
+                    && Explainer::replaces(replacing)
                     && replacing.completed > operation.invoked
                     && replacing.invoked < blocked.completed
             })
@@ -389,7 +403,7 @@ impl View<'_> {
         let (index, operation, element) = found?;
         let name = self.object.element(element);
         let lacks = format!(", and {name} is not in it");
-        let stale = "A client read a list without what it already held.";
+        let stale = "A read is missing an element that was already in the list.";
         if operation.function == Function::Read {
             let (read, began) = (case.capital_one(index), case.began(index));
             let explanation = format!("{read} had shown {name}. {began}{lacks}.");
@@ -399,17 +413,17 @@ impl View<'_> {
             let shown = self.lists.shown.get(&other);
             shown.is_some_and(|&shown| self.lists.elements(shown).contains(&element))
         };
-        let replaces = |_: u32, operation: &Operation| View::replaces(operation);
+        let replaces = |_: u32, operation: &Operation| Explainer::replaces(operation);
         let headlines = [
             stale,
             "An append was acknowledged and then lost.",
             "An append was acknowledged, and no later read shows it.",
         ];
-        let told = case.acknowledged(index, &lacks);
-        Some(case.lacking(headlines, (index, &name, told), shows, replaces))
+        let text = case.acknowledged(index, &lacks);
+        Some(case.lacking(headlines, (index, &name, text), shows, replaces))
     }
 
-    /// Two reads that do not begin alike.
+    /// Two reads of which neither is a prefix of the other.
     fn split(&self, elements: &[u32]) -> Option<Told> {
         let case = self.case;
         if !self.is_only_appended() {
@@ -421,7 +435,8 @@ impl View<'_> {
             elements[..common] != other[..common]
         })?;
         let explanation = format!(
-            "{} and {} do not begin alike, but a list only grows at its end.",
+            "{} and {} disagree: neither list is a prefix of the other, but a list only grows at \
+             its end.",
             case.capital_one(other),
             case.one(case.blocked),
         );
@@ -429,20 +444,20 @@ impl View<'_> {
         Some(Told::new("split-read", headline, explanation))
     }
 
-    /// Two elements in the read whose appends came the other way round.
+    /// Two adjacent elements of the read whose appends happened in the opposite order.
     fn out_of_order(&self, elements: &[u32]) -> Option<String> {
         if !self.is_only_appended() {
             return None;
         }
-        let makers: Vec<u32> = elements
+        let producers: Vec<u32> = elements
             .iter()
-            .filter_map(|&element| match self.object.makers(element) {
+            .filter_map(|&element| match self.object.producers(element) {
                 [alone] => Some(*alone),
                 _ => None,
             })
             .collect();
         let case = self.case;
-        let pairs = makers.windows(2).map(|pair| (pair[0], pair[1]));
+        let pairs = producers.windows(2).map(|pair| (pair[0], pair[1]));
         let mut wrong = pairs.filter(|&(first, then)| case.history.ended_before(then, first));
         wrong.next().map(|(first, then)| {
             format!(

@@ -1,226 +1,178 @@
-//! Queues decided in O(n log n), without a search: by the order of their elements, or, where there is none, by how often each was put
-//! in and taken out.
+//! Decides in O(n log n) whether a set of [`Item`]s has a valid order.
 //!
-//! # With an order: elements that are all different, where every dequeue has an answer
+//! An item is *certainly queued* from the completion of its enqueue to the invocation of its dequeue. If every operation
+//! completes, a history of distinct elements is linearizable exactly if
 //!
-//! A history of enqueues and successful dequeues of distinct elements has a valid order exactly if
+//! 1. every element is dequeued at most once, and not before its enqueue is invoked (checked in [`super::items`]);
+//! 2. FIFO only: there are no items x and y such that x's enqueue precedes y's, and y's dequeue precedes x's;
+//! 3. every empty dequeue includes a moment at which no item is certainly queued.
 //!
-//! - no element comes out that nobody put in, or twice, or before its enqueue began, and
-//! - there are no a and b with a's enqueue ended before b's began, and b's dequeue ended before a's
-//!   began (or a never came out).
+//! For FIFO queues this is the theorem of Henzinger, Sezgin and Vafeiadis, "Aspect-oriented linearizability proofs",
+//! CONCUR 2013. In an unordered queue the items are independent, and each can be kept out of the queue at all times when
+//! it is not certainly queued.
 //!
-//! Source: Henzinger, Sezgin, Vafeiadis, "Aspect-oriented linearizability proofs", CONCUR 2013. An
-//! indeterminate enqueue whose element never came out can be left out; one whose element did, returns at
-//! infinity. So can a dequeue without an answer, unless it is needed to explain what became of an element.
-//! Dequeues that found the queue empty are left to the search, but what is wrong without them stays wrong
-//! with them.
+//! # Unanswered dequeues
 //!
-//! A drain's elements come out one behind the other, though each has the whole drain's interval: b before a in a drain is "b's
-//! dequeue ended before a's began". The theorem needs only one of the two orders to be of intervals, and that of the enqueues is: a
-//! cycle of both orders alternates between them, x before y by dequeues, y before x' by enqueues, x' before y' by dequeues, y'
-//! before x by enqueues, …, and of intervals y before x or y' before x', which is a cycle of two. A drain without an answer may
-//! have taken anything, as a dequeue without one.
+//! An unanswered dequeue may have removed an *orphan*: an acknowledged item that no dequeue returned. It is enough to try
+//! one assignment, in which the i-th orphan to be acknowledged goes to the i-th unanswered dequeue to be invoked. Removing
+//! an orphan never does harm, because such a dequeue may take effect arbitrarily late. And if the earlier of two orphans
+//! has the later dequeue, swapping the dequeues breaks neither condition: whatever is behind the later orphan is also
+//! behind the earlier one, and the time during which one of them is certainly queued can only shrink.
 //!
-//! # Without an order: all, but for repeated elements where somebody found the queue empty
+//! # Drains
 //!
-//! Elements are independent of each other, and an element is best put in as early and taken out as late as it can be. So
-//! there is an order of enqueues and answered dequeues exactly if no element has come out more often, at any return, than it
-//! had begun to be put in. Enqueues whose outcome nobody knows count from their invocation; what a dequeue or a drain
-//! without an answer took was never needed by anybody.
-//!
-//! A dequeue that found nothing is one moment for all elements. An element was surely in from the end of its enqueue to the
-//! beginning of its dequeue, and at any other moment it may have been out: where it is put in and taken out at overlapping
-//! times, both may happen with nothing between. So, elements all different, the moment can be any in the
-//! dequeue's interval at which no element was surely in, and the answer is wrong exactly if there is none. Where dequeues or
-//! drains without an answer may have taken what stands in the way, the search decides.
+//! The parts of a drain share one interval but happen in sequence, so a part cannot happen before the enqueues of the
+//! earlier parts are invoked. In a FIFO queue, an item that is certainly queued by then has been overtaken. In an
+//! unordered queue, it stays certainly queued until then.
 
 use std::collections::HashMap;
 
-use super::QueueObject;
-use crate::history::{Function, History, NEVER, Outcome, Value};
-use crate::linear::setting::{Decision, Setting, Settled};
-use crate::linear::witness::Object;
-use crate::object::by_invocation;
+use super::items::{Item, Window};
+use super::object::{QueueObject, capacity};
+use crate::history::{NEVER, Value};
 
-/// The operations on an element: by invocation its enqueues, by return the dequeues and parts of drains that took it.
-#[derive(Debug, Default)]
-struct Element {
-    enqueues: Vec<u32>,
-    dequeues: Vec<u32>,
+/// A violation of one of the conditions.
+#[derive(Debug)]
+pub(super) struct Conflict {
+    /// The dequeue whose answer is impossible.
+    pub(super) dequeue: u32,
+    /// The elements whose operations prove it.
+    pub(super) elements: Vec<Value>,
+    /// Whether the proof is that there are too few unanswered dequeues for the orphans among `elements`.
+    pub(super) has_orphans: bool,
 }
 
-impl Element {
-    fn operations(&self) -> Vec<u32> {
-        by_invocation([&self.enqueues[..], &self.dequeues].concat())
+impl Conflict {
+    /// An orphan is stuck only because the earlier orphans use up the earlier unanswered dequeues, so they are added.
+    fn new(dequeue: u32, culprits: &[Item], items: &[Item]) -> Conflict {
+        let last = culprits.iter().filter(|it| it.is_orphan()).map(|it| it.enqueue.end).max();
+        let earlier = items.iter().filter(|it| it.is_orphan() && Some(it.enqueue.end) <= last);
+        let elements = culprits.iter().chain(earlier).map(|item| item.value).collect();
+        Conflict { dequeue, elements, has_orphans: last.is_some() }
     }
 }
 
-pub(super) fn decide(setting: &Setting<'_>, operations: &[u32]) -> Decision {
-    let has_order = setting.model == super::KIND;
-    let method = if has_order { "queue-order" } else { "element-counts" };
-    let settled = settle(setting.history, operations, has_order);
-    Decision::settled(method, settled).unwrap_or_else(|| {
-        setting.search(&QueueObject::new(setting, operations).problem(operations))
-    })
-}
-
-fn settle(history: &History, operations: &[u32], has_order: bool) -> Settled {
-    if history.initial_of(operations) != Value::NIL {
-        return Ok(false);
-    }
-    let mut numbers: HashMap<Value, usize> = HashMap::new();
-    let mut elements: Vec<Element> = Vec::new();
-    let mut found_empty: Vec<u32> = Vec::new();
-    let (mut has_unanswered, mut drained) = (false, Vec::new());
-    for &index in operations {
-        let operation = &history[index];
-        match (operation.function, operation.outcome) {
-            (_, Outcome::Fail) => continue,
-            (Function::Enqueue, _) => {}
-            (_, Outcome::Info) => {
-                has_unanswered = true;
-                continue;
-            }
-            (Function::Drain, _) if operation.part().is_none() => continue,
-            (Function::Drain, _) => drained.push(index),
-            _ if operation.value == Value::NIL => {
-                found_empty.push(index);
-                continue;
-            }
-            _ => {}
+/// Checks conditions 2 and 3.
+pub(super) fn check(queue: &QueueObject<'_>, mut items: Vec<Item>) -> Result<(), Conflict> {
+    assign_unanswered(queue, &mut items);
+    let delayed_by = sequence_drains(queue, &mut items)?;
+    let check = |items: &mut [Item]| {
+        if queue.has_order {
+            check_fifo(items)?;
         }
-        let number = *numbers.entry(operation.value).or_insert(elements.len());
-        if number == elements.len() {
-            elements.push(Element::default());
-        }
-        match operation.function {
-            Function::Enqueue => elements[number].enqueues.push(index),
-            _ => elements[number].dequeues.push(index),
-        }
-    }
-    for element in &mut elements {
-        element.dequeues.sort_by_key(|&index| history[index].completed);
-        came_out_as_often_as_put_in(history, element)?;
-    }
-    let is_distinct = elements.iter().all(|element| element.enqueues.len() == 1);
-    if !has_order {
-        // The order among the elements of a drain matters to who finds the queue empty meanwhile.
-        let is_simple = is_distinct && !has_unanswered && drained.is_empty();
-        return match found_empty.is_empty() {
-            false if is_simple => was_empty(history, &elements, &found_empty).map(|()| true),
-            is_settled => Ok(is_settled),
-        };
-    }
-    if !is_distinct {
-        return Ok(false);
-    }
-    let drained = drained.iter().map(|&index| (index, &elements[numbers[&history[index].value]]));
-    drained_in_order(history, drained)?;
-    let Err(proof) = in_order(history, elements.iter()) else { return Ok(found_empty.is_empty()) };
-    if !has_unanswered {
-        return Err(proof);
-    }
-    // A dequeue without an answer may have taken what nobody was seen to take.
-    in_order(history, elements.iter().filter(|element| !element.dequeues.is_empty()))
-        .map(|()| false)
-}
-
-/// At any return, an element has come out no more often than it had begun to be put in.
-fn came_out_as_often_as_put_in(history: &History, element: &Element) -> Result<(), Vec<u32>> {
-    for (taken, &dequeue) in element.dequeues.iter().enumerate() {
-        let enqueue = element.enqueues.get(taken);
-        if enqueue.is_none_or(|&enqueue| history[enqueue].invoked > history[dequeue].completed) {
-            return Err(element.operations());
-        }
-    }
-    Ok(())
-}
-
-/// No element of a drain, given with the index of its part, went in before one that the drain took earlier.
-fn drained_in_order<'a>(
-    history: &History,
-    drained: impl Iterator<Item = (u32, &'a Element)>,
-) -> Result<(), Vec<u32>> {
-    let put_in = |element: &Element| &history[element.enqueues[0]];
-    // Of the elements that the drain at hand took so far, the one that began to go in last.
-    let mut last_in: Option<&Element> = None;
-    for (index, element) in drained {
-        last_in = last_in.filter(|_| history[index].part() > Some(0));
-        if let Some(taken) = last_in
-            && put_in(element).completed < put_in(taken).invoked
-        {
-            return Err(by_invocation([taken.operations(), element.operations()].concat()));
-        }
-        if last_in.is_none_or(|taken| put_in(element).invoked > put_in(taken).invoked) {
-            last_in = Some(element);
-        }
-    }
-    Ok(())
-}
-
-/// No element went in later than another and came out earlier.
-fn in_order<'a>(
-    history: &History,
-    elements: impl Iterator<Item = &'a Element> + Clone,
-) -> Result<(), Vec<u32>> {
-    let put_in = |element: &Element| &history[element.enqueues[0]];
-    let began_out =
-        |element: &Element| element.dequeues.first().map_or(NEVER, |&index| history[index].invoked);
-    let mut by_return: Vec<&Element> = elements.clone().collect();
-    by_return.sort_unstable_by_key(|element| put_in(element).completed);
-    let mut taken: Vec<&Element> =
-        elements.filter(|element| !element.dequeues.is_empty()).collect();
-    taken.sort_unstable_by_key(|element| put_in(element).invoked);
-    // Of all elements that were in before this one began to go in, the one that began to come out last.
-    let mut last_out: Option<&Element> = None;
-    let mut before = by_return.into_iter().peekable();
-    for later in taken {
-        let was_in = |earlier: &&Element| put_in(earlier).completed < put_in(later).invoked;
-        while let Some(earlier) = before.next_if(was_in) {
-            if last_out.is_none_or(|last| began_out(earlier) > began_out(last)) {
-                last_out = Some(earlier);
-            }
-        }
-        if let Some(earlier) = last_out
-            && history[later.dequeues[0]].completed < began_out(earlier)
-        {
-            return Err(by_invocation([earlier.operations(), later.operations()].concat()));
-        }
-    }
-    Ok(())
-}
-
-/// At some moment of each dequeue that found nothing no element was surely in; else the elements that show it.
-fn was_empty(history: &History, elements: &[Element], found_empty: &[u32]) -> Result<(), Vec<u32>> {
-    // From the position whose event ends the enqueue up to the one whose event begins the dequeue.
-    let mut surely_in: Vec<(u32, u32, &Element)> = elements
-        .iter()
-        .map(|element| {
-            let to = element.dequeues.first().map_or(NEVER, |&index| history[index].invoked);
-            (history[element.enqueues[0]].completed, to, element)
+        check_empty(queue, items).map_err(|mut conflict| {
+            let causes = conflict.elements.iter().filter_map(|element| delayed_by.get(element));
+            let causes: Vec<Value> = causes.flatten().copied().collect();
+            conflict.elements.extend(causes);
+            conflict
         })
-        .filter(|(from, to, _)| from < to)
-        .collect();
-    surely_in.sort_unstable_by_key(|&(from, ..)| from);
-    // For each, the one among those that begin no later which stays longest.
-    let mut longest: Vec<usize> = Vec::with_capacity(surely_in.len());
-    for (place, entry) in surely_in.iter().enumerate() {
-        let best = longest.last().copied().filter(|&best| surely_in[best].1 >= entry.1);
-        longest.push(best.unwrap_or(place));
+    };
+    let Err(conflict) = check(&mut items) else { return Ok(()) };
+    // A proof with orphans includes all earlier unanswered dequeues. Look for a shorter one.
+    if conflict.has_orphans && !queue.unanswered.is_empty() {
+        items.retain(|item| !item.is_orphan());
+        check(&mut items)?;
     }
-    let never_empty = found_empty.iter().find_map(|&index| {
-        let (mut at, end) = (history[index].invoked, history[index].completed);
-        let mut core = vec![index];
-        while at < end {
-            let begun = surely_in.partition_point(|&(from, ..)| from <= at);
-            let (_, to, element) = surely_in[longest[begun.checked_sub(1)?]];
-            if to <= at {
-                return None;
-            }
-            core.extend(element.operations());
-            at = to;
-        }
-        Some(by_invocation(core))
+    Err(conflict)
+}
+
+fn assign_unanswered(queue: &QueueObject<'_>, items: &mut [Item]) {
+    let mut orphans: Vec<&mut Item> = items.iter_mut().filter(|item| item.is_orphan()).collect();
+    orphans.sort_unstable_by_key(|orphan| orphan.enqueue.end);
+    let starts = queue.unanswered.iter().flat_map(|&index| {
+        std::iter::repeat_n(queue.window(index).start, capacity(&queue.history[index]))
     });
-    never_empty.map_or(Ok(()), Err)
+    orphans.into_iter().zip(starts).for_each(|(orphan, start)| orphan.dequeue.start = start);
+}
+
+/// Applies the order within each drain. Returns, for each element whose dequeue had to be delayed, the elements that
+/// caused the delay.
+fn sequence_drains(
+    queue: &QueueObject<'_>,
+    items: &mut [Item],
+) -> Result<HashMap<Value, Vec<Value>>, Conflict> {
+    let mut parts: Vec<&mut Item> = items.iter_mut().filter(|item| item.is_drained).collect();
+    parts.sort_unstable_by_key(|part| part.taken_by);
+    let mut delayed_by: HashMap<Value, Vec<Value>> = HashMap::new();
+    for drain in parts.chunk_by_mut(|one, next| one.dequeue.end == next.dequeue.end) {
+        // Among the parts so far, the one whose enqueue was invoked last.
+        let mut newest = *drain[0];
+        for part in drain {
+            if part.enqueue.start > newest.enqueue.start {
+                newest = **part;
+            } else if part.enqueue.end < newest.enqueue.start && queue.has_order {
+                return Err(Conflict::new(newest.taken_by, &[newest, **part], &[]));
+            } else if part.enqueue.end.max(part.dequeue.start) < newest.enqueue.start {
+                part.dequeue.start = newest.enqueue.start;
+                delayed_by.entry(part.value).or_default().push(newest.value);
+            }
+        }
+    }
+    Ok(delayed_by)
+}
+
+/// Condition 2. Reports the earliest item that was overtaken.
+fn check_fifo(items: &mut [Item]) -> Result<(), Conflict> {
+    items.sort_unstable_by_key(|item| item.enqueue.start);
+    let starts: Vec<u32> = items.iter().map(|item| item.enqueue.start).collect();
+    // `first_out[i]` is the earliest completion of a dequeue among `items[i..]`.
+    let mut first_out = vec![NEVER; items.len() + 1];
+    for (at, item) in items.iter().enumerate().rev() {
+        first_out[at] = first_out[at + 1].min(item.dequeue.end);
+    }
+    let behind = |item: &Item| starts.partition_point(|&start| start <= item.enqueue.end);
+    // The first test needs no binary search and rules out most items.
+    let overtaken = items.iter().zip(&first_out).filter(|&(item, &bound)| {
+        bound < item.dequeue.start && first_out[behind(item)] < item.dequeue.start
+    });
+    let Some((&overtaken, _)) = overtaken.min_by_key(|(item, _)| item.enqueue.end) else {
+        return Ok(());
+    };
+    let overtaker = items[behind(&overtaken)..].iter().min_by_key(|item| item.dequeue.end);
+    let overtaker = *overtaker.expect("`first_out` has found one");
+    Err(Conflict::new(overtaker.taken_by, &[overtaken, overtaker], items))
+}
+
+/// Condition 3. Reports the first dequeue that cannot have found the queue empty.
+fn check_empty(queue: &QueueObject<'_>, items: &[Item]) -> Result<(), Conflict> {
+    if queue.empty.is_empty() {
+        return Ok(());
+    }
+    let queued = items.iter().filter(|item| item.enqueue.end < item.dequeue.start);
+    let mut occupied: Vec<Window> =
+        queued.map(|item| Window { start: item.enqueue.end, end: item.dequeue.start }).collect();
+    occupied.sort_unstable_by_key(|window| window.start);
+    occupied.dedup_by(|next, merged| {
+        let overlaps = next.start < merged.end;
+        if overlaps {
+            merged.end = merged.end.max(next.end);
+        }
+        overlaps
+    });
+    let mut occupied = occupied.into_iter().peekable();
+    for &index in &queue.empty {
+        let empty = queue.window(index);
+        while occupied.next_if(|window| window.end < empty.start).is_some() {}
+        if occupied.peek().is_some_and(|it| it.start < empty.start && empty.end < it.end) {
+            return Err(Conflict::new(index, &cover(items, empty), items));
+        }
+    }
+    Ok(())
+}
+
+/// A shortest chain of items of which one is certainly queued at every moment of `window`. Such a chain must exist.
+fn cover(items: &[Item], window: Window) -> Vec<Item> {
+    let overlaps = |it: &&Item| it.enqueue.end < window.end && window.start < it.dequeue.start;
+    let mut candidates: Vec<&Item> = items.iter().filter(overlaps).collect();
+    candidates.sort_unstable_by_key(|item| item.enqueue.end);
+    let mut candidates = candidates.into_iter().peekable();
+    let (mut chain, mut covered) = (Vec::new(), window.start);
+    while covered < window.end {
+        let queued = std::iter::from_fn(|| candidates.next_if(|it| it.enqueue.end < covered));
+        let longest = queued.min_by_key(|item| window.end.saturating_sub(item.dequeue.start));
+        let longest = *longest.expect("the window is covered");
+        covered = longest.dequeue.start;
+        chain.push(longest);
+    }
+    chain
 }

@@ -1,0 +1,208 @@
+//! Explains queue violations in words.
+
+use super::counting::{Backlog, Refutation, refute};
+use super::object::{QueueObject, Role};
+use crate::history::{Function, Operation, Outcome, Value};
+use crate::linear::witness::{Case, Nouns, Told, tiny, words};
+use crate::numbers::times;
+
+const FIFO_RULE: &str = "Elements must come out in the order in which they went in.";
+
+const TOO_OFTEN: &str = "An element was dequeued more often than it had been enqueued.";
+
+const NOT_EMPTY: &str = "A client found a queue empty while an element was in it.";
+
+const NOUNS: Nouns = Nouns {
+    unmade: [
+        "A dequeue returned an element that was never enqueued.",
+        "returned #, which no client had enqueued",
+    ],
+    failed: [
+        "A dequeue returned an element whose enqueue had been reported as failed.",
+        "returned its element",
+    ],
+    early: [
+        "A dequeue returned an element before its enqueue began.",
+        "returned #, and no client had begun to enqueue it by then",
+    ],
+};
+
+/// Explains a minimal set of operations that has no valid order.
+pub(super) fn explain(queue: &QueueObject<'_>, case: &Case<'_>) -> Told {
+    let specific = match queue.role(case.blocked) {
+        Role::Empty if case.is_blocked => one_element_was_queued(case),
+        Role::Dequeue if case.is_blocked && !queue.initial.contains(&case.blocked().value) => {
+            not_enqueued(case)
+        }
+        _ => None,
+    };
+    specific.or_else(|| by_counting(queue, case)).unwrap_or_else(|| {
+        case.fallback(match queue.role(case.blocked) {
+            Role::Empty => "It found the queue empty, but an element must have been in it.",
+            _ if queue.has_order => FIFO_RULE,
+            _ => "",
+        })
+    })
+}
+
+/// Looks for a dequeue that overtook other elements or wrongly found the queue empty, starting with the blocked one.
+fn by_counting(queue: &QueueObject<'_>, case: &Case<'_>) -> Option<Told> {
+    let others = case.operations.iter().copied().take(tiny::STEPS_MAX);
+    std::iter::once(case.blocked).chain(others).find_map(|blocked| {
+        let refutation = refute(queue, case.operations, blocked)?;
+        Some(refuted(queue, &Case { blocked, ..*case }, &refutation))
+    })
+}
+
+/// Explains why counting refutes the blocked operation.
+pub(super) fn refuted(queue: &QueueObject<'_>, case: &Case<'_>, refutation: &Refutation) -> Told {
+    let (dequeue, value) = (case.capital_one(case.blocked), case.blocked().value);
+    let element = words::value(case.history, value);
+    match refutation {
+        Refutation::Excess { dequeued, enqueued } => {
+            let explanation = format!(
+                "{dequeue} returned {element}. Number of times it had been dequeued by then: {dequeued}. \
+                 Number of times it can have entered the queue: {enqueued}."
+            );
+            // The anomaly is part of the signature, and it has always been this one for initial elements.
+            let is_initial = queue.initial.contains(&value);
+            let anomaly = if is_initial { "not-linearizable" } else { "duplicate-apply" };
+            Told::new(anomaly, TOO_OFTEN, explanation)
+        }
+        Refutation::Overtook { enqueue, ahead } => {
+            let entered = match enqueue {
+                Some(index) => format!("before {} began", case.one(*index)),
+                None => format!("ahead of {element} from the start"),
+            };
+            let explanation = format!(
+                "{dequeue} returned {element} too early. {} {FIFO_RULE}",
+                backlog(queue, case, ahead, &entered),
+            );
+            let headline = "A dequeue skipped an element that was ahead in the queue.";
+            Told::new("not-linearizable", headline, explanation)
+        }
+        Refutation::NotEmpty(queued) => {
+            let explanation = format!(
+                "{dequeue} found the queue empty, but the queue held an element at every moment of that call. {}",
+                backlog(queue, case, queued, "before the call ended"),
+            );
+            Told::new("not-linearizable", NOT_EMPTY, explanation)
+        }
+    }
+}
+
+/// Describes the elements that cannot have left the queue. `entered` says when they were in it.
+fn backlog(queue: &QueueObject<'_>, case: &Case<'_>, backlog: &Backlog, entered: &str) -> String {
+    let Backlog { elements, unanswered } = backlog;
+    let end = case.blocked().completed;
+    let own = |role: Role| {
+        case.own().filter(move |(_, operation)| {
+            Role::new(operation) == role && elements.binary_search(&operation.value).is_ok()
+        })
+    };
+    let is_repeated = |element: Value| queue.elements.get(element).len() > 2;
+    let enqueue = own(Role::Enqueue).filter(|(_, it)| it.completed < end && !is_repeated(it.value));
+    let enqueue = enqueue.max_by_key(|(_, operation)| operation.completed);
+    let value = enqueue.map_or(elements[0], |(_, operation)| operation.value);
+    let mut example = words::value(case.history, value);
+    if let Some((index, _)) = enqueue {
+        example = format!("{example}, from {},", case.one(index));
+    }
+    if *unanswered > 0 {
+        let dequeues = if *unanswered == 1 { "dequeue" } else { "dequeues" };
+        return format!(
+            "{} elements, {example} among them, had entered the queue {entered}, and no dequeue had returned them. \
+             Only {unanswered} {dequeues} with an unknown outcome had begun by then, too few to remove them all.",
+            elements.len(),
+        );
+    }
+    let later = own(Role::Dequeue).find(|(_, it)| it.value == value && it.invoked > end);
+    let fate = match later {
+        Some((index, _)) => {
+            format!(
+                "It was not removed until {}, which began {}.",
+                case.one(index),
+                case.later(case.blocked, index)
+            )
+        }
+        None if is_repeated(value) => "No dequeue can have removed that copy.".to_owned(),
+        None => "No dequeue can have removed it.".to_owned(),
+    };
+    format!("The element {example} was in the queue {entered}. {fate}")
+}
+
+/// The blocked dequeue returned an element that had not been enqueued, or not often enough.
+fn not_enqueued(case: &Case<'_>) -> Option<Told> {
+    let value = case.blocked().value;
+    let shown = words::value(case.history, value);
+    let own = |role: Role| -> Vec<u32> {
+        let own = case.own().filter(|(_, it)| it.value == value && Role::new(it) == role);
+        own.map(|(index, _)| index).collect()
+    };
+    let (enqueued, mut dequeued) = (own(Role::Enqueue), own(Role::Dequeue));
+    if !enqueued.is_empty() && dequeued.len() > enqueued.len() {
+        let explanation = format!(
+            "{shown} was enqueued {}, by {}, and came out {}: {}.",
+            times(enqueued.len() as u64),
+            case.several(&enqueued),
+            times(dequeued.len() as u64),
+            case.several(&dequeued),
+        );
+        return Some(Told::new("duplicate-apply", TOO_OFTEN, explanation));
+    }
+    let enqueues = |_: u32, it: &Operation| it.function == Function::Enqueue && it.value == value;
+    dequeued.sort_by_key(|&index| case.operation(index).completed);
+    case.unmade(&NOUNS, &shown, enqueues).or_else(|| too_early(case, &enqueued, &dequeued))
+}
+
+/// An element was dequeued again before it was enqueued again. `dequeued` is sorted by completion.
+fn too_early(case: &Case<'_>, enqueued: &[u32], dequeued: &[u32]) -> Option<Told> {
+    dequeued.iter().enumerate().find_map(|(before, &dequeue)| {
+        let end = case.operation(dequeue).completed;
+        let (begun, later): (Vec<u32>, Vec<u32>) =
+            enqueued.iter().partition(|&&index| case.operation(index).invoked < end);
+        if begun.len() > before {
+            return None;
+        }
+        let explanation = format!(
+            "{} came out {}: {}. By then it had been enqueued {}, by {}; {} began {}.",
+            words::value(case.history, case.blocked().value),
+            times((before + 1) as u64),
+            case.several(&dequeued[..=before]),
+            times(begun.len() as u64),
+            case.several(&begun),
+            case.one(*later.first()?),
+            case.later(dequeue, *later.first()?),
+        );
+        Some(Told::new("duplicate-apply", TOO_OFTEN, explanation))
+    })
+}
+
+/// The blocked dequeue found the queue empty, although one particular element was in it for the whole call.
+fn one_element_was_queued(case: &Case<'_>) -> Option<Told> {
+    if case.own().any(|(_, operation)| operation.outcome == Outcome::Info) {
+        return None;
+    }
+    let blocked = case.blocked();
+    let own = |role: Role, element: Value| {
+        case.own().filter(move |(_, it)| it.value == element && Role::new(it) == role)
+    };
+    let (enqueue, operation) = case.others().find(|(_, operation)| {
+        operation.function == Function::Enqueue
+            && operation.ended_before(blocked)
+            && own(Role::Enqueue, operation.value).count() == 1
+            && own(Role::Dequeue, operation.value).all(|(_, it)| it.invoked > blocked.completed)
+    })?;
+    let element = words::value(case.history, operation.value);
+    let found = format!(" and found the queue empty, with {element} in it");
+    let fate = match own(Role::Dequeue, operation.value).next() {
+        Some((index, _)) => format!(
+            "It came out later, by {}, which began {}.",
+            case.one(index),
+            case.later(case.blocked, index),
+        ),
+        None => "No dequeue returned it.".to_owned(),
+    };
+    let explanation = format!("{} {fate}", case.acknowledged(enqueue, &found));
+    Some(Told::new("not-empty", NOT_EMPTY, explanation))
+}
