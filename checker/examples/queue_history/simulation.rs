@@ -15,7 +15,8 @@ const BACKLOG_PER_CLIENT: usize = 4;
 enum Fault {
     #[default]
     None,
-    /// The front element vanishes. To make this a violation, every dequeue that times out removes an element.
+    /// The front element vanishes. To make this a violation, every dequeue that times out removes an
+    /// acknowledged element, and no enqueue that times out takes effect.
     Lost,
     /// A dequeue returns the front element without removing it.
     Duplicated,
@@ -198,8 +199,12 @@ impl<W: Write> Simulation<'_, W> {
     }
 
     fn apply(&mut self, client: &mut Client) -> u64 {
-        let may_vanish = client.times_out && self.settings.fault != Fault::Lost;
-        if may_vanish && self.random.below(2) == 0 {
+        let has_effect = match self.settings.fault {
+            _ if !client.times_out => true,
+            Fault::Lost => !client.is_enqueue,
+            _ => self.random.below(2) == 0,
+        };
+        if !has_effect {
             return client.end;
         }
         if client.is_enqueue {

@@ -274,3 +274,9 @@ fn a_repeated_element_that_is_dequeued_too_often_is_found_by_counting() {
     assert_eq!(finding.anomaly, "duplicate-apply");
     assert!(finding.explanation.contains("dequeued by then: 101"), "{finding:?}");
 }
+
+#[test]
+fn an_element_that_is_dequeued_many_times_but_never_enqueued_is_reported_as_such() {
+    let script = "1 dequeue null 7, ".repeat(20) + "0 enqueue 1";
+    assert_eq!(violation(&lines(&script), queue::KIND).0, "never-written");
+}

@@ -59,6 +59,9 @@ pub(super) fn refuted(queue: &QueueObject<'_>, case: &Case<'_>, refutation: &Ref
     let (dequeue, value) = (case.capital_one(case.blocked), case.blocked().value);
     let element = words::value(case.history, value);
     match refutation {
+        Refutation::Excess { enqueued: 0, .. } => {
+            never_enqueued(case).unwrap_or_else(|| case.fallback(""))
+        }
         Refutation::Excess { dequeued, enqueued } => {
             let explanation = format!(
                 "{dequeue} returned {element}. Number of times it had been dequeued by then: {dequeued}. \
@@ -72,7 +75,7 @@ pub(super) fn refuted(queue: &QueueObject<'_>, case: &Case<'_>, refutation: &Ref
         Refutation::Overtook { enqueue, ahead } => {
             let entered = match enqueue {
                 Some(index) => format!("before {} began", case.one(*index)),
-                None => format!("ahead of {element} from the start"),
+                None => format!("ahead of {element}, in its initial contents"),
             };
             let explanation = format!(
                 "{dequeue} returned {element} too early. {} {FIFO_RULE}",
@@ -91,7 +94,7 @@ pub(super) fn refuted(queue: &QueueObject<'_>, case: &Case<'_>, refutation: &Ref
     }
 }
 
-/// Describes the elements that cannot have left the queue. `entered` says when they were in it.
+/// Describes the elements that cannot have left the queue. `entered` says when they entered it.
 fn backlog(queue: &QueueObject<'_>, case: &Case<'_>, backlog: &Backlog, entered: &str) -> String {
     let Backlog { elements, unanswered } = backlog;
     let end = case.blocked().completed;
@@ -100,18 +103,21 @@ fn backlog(queue: &QueueObject<'_>, case: &Case<'_>, backlog: &Backlog, entered:
             Role::new(operation) == role && elements.binary_search(&operation.value).is_ok()
         })
     };
-    let is_repeated = |element: Value| queue.elements.get(element).len() > 2;
+    let is_repeated = |element: Value| {
+        let enqueues = queue.elements.get(element).filter(|&it| queue.role(it) == Role::Enqueue);
+        queue.offsets.get(element).chain(enqueues).nth(1).is_some()
+    };
     let enqueue = own(Role::Enqueue).filter(|(_, it)| it.completed < end && !is_repeated(it.value));
     let enqueue = enqueue.max_by_key(|(_, operation)| operation.completed);
     let value = enqueue.map_or(elements[0], |(_, operation)| operation.value);
-    let mut example = words::value(case.history, value);
-    if let Some((index, _)) = enqueue {
-        example = format!("{example}, from {},", case.one(index));
-    }
+    let example = words::value(case.history, value);
+    let source = enqueue.map(|(index, _)| format!(" It came from {}.", case.one(index)));
+    let source = source.unwrap_or_default();
     if *unanswered > 0 {
         let dequeues = if *unanswered == 1 { "dequeue" } else { "dequeues" };
         return format!(
-            "{} elements, {example} among them, had entered the queue {entered}, and no dequeue had returned them. \
+            "{} elements had entered the queue {entered}, and no dequeue had returned them. \
+             One of them is {example}.{source} \
              Only {unanswered} {dequeues} with an unknown outcome had begun by then, too few to remove them all.",
             elements.len(),
         );
@@ -128,7 +134,7 @@ fn backlog(queue: &QueueObject<'_>, case: &Case<'_>, backlog: &Backlog, entered:
         None if is_repeated(value) => "No dequeue can have removed that copy.".to_owned(),
         None => "No dequeue can have removed it.".to_owned(),
     };
-    format!("The element {example} was in the queue {entered}. {fate}")
+    format!("The element {example} had entered the queue {entered}.{source} {fate}")
 }
 
 /// The blocked dequeue returned an element that had not been enqueued, or not often enough.
@@ -150,9 +156,15 @@ fn not_enqueued(case: &Case<'_>) -> Option<Told> {
         );
         return Some(Told::new("duplicate-apply", TOO_OFTEN, explanation));
     }
-    let enqueues = |_: u32, it: &Operation| it.function == Function::Enqueue && it.value == value;
     dequeued.sort_by_key(|&index| case.operation(index).completed);
-    case.unmade(&NOUNS, &shown, enqueues).or_else(|| too_early(case, &enqueued, &dequeued))
+    never_enqueued(case).or_else(|| too_early(case, &enqueued, &dequeued))
+}
+
+/// No enqueue of the blocked dequeue's element that can have taken effect had begun when it returned.
+fn never_enqueued(case: &Case<'_>) -> Option<Told> {
+    let value = case.blocked().value;
+    let enqueues = |_: u32, it: &Operation| it.function == Function::Enqueue && it.value == value;
+    case.unmade(&NOUNS, &words::value(case.history, value), enqueues)
 }
 
 /// An element was dequeued again before it was enqueued again. `dequeued` is sorted by completion.
