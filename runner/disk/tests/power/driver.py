@@ -3,6 +3,10 @@
 A command is the name of a method of Driver followed by its arguments. The reply is "ok" with the
 result, or the name of the error. The driver works in the current directory, or after `prepare` on
 an ext4 image, which requires a private mount namespace.
+
+Recent kernels cache several pages in one large folio if memory allows, and write them back
+together. The emulation works with single pages, so on ext4 the driver avoids large folios: it writes
+page by page and disables readahead.
 """
 
 import ctypes
@@ -212,6 +216,7 @@ class Driver:
         flags = os.O_RDWR + sum(getattr(os, f"O_{name}") for name in names)
         self.close(slot)
         self.files[slot] = os.open(path, flags, 0o644)
+        os.posix_fadvise(self.files[slot], 0, 0, os.POSIX_FADV_RANDOM)
 
     def tmpfile(self, slot: str) -> None:
         self.open(slot, ".", "TMPFILE")
@@ -224,9 +229,13 @@ class Driver:
 
     def write(self, slot: str, offset: str, length: str) -> int:
         fd = self.fd(slot)
-        start = os.fstat(fd).st_size if offset == "end" else int(offset)
-        written = os.pwrite(fd, self.data(int(length)), start)
-        if fcntl.fcntl(fd, fcntl.F_GETFL) & os.O_DSYNC:
+        flags, data = fcntl.fcntl(fd, fcntl.F_GETFL), self.data(int(length))
+        start = os.fstat(fd).st_size if offset == "end" or flags & os.O_APPEND else int(offset)
+        written = 0
+        while written < len(data):
+            size = PAGE - (start + written) % PAGE if self.is_ext4 else len(data)
+            written += os.pwrite(fd, data[written : written + size], start + written)
+        if flags & os.O_DSYNC:
             self.synced(slot)
         return written
 
@@ -248,6 +257,7 @@ class Driver:
         data = self.data(max(0, min(int(length), size - start)))
         # Python's mmap would duplicate the descriptor and close the duplicate.
         address = call("mmap", 0, size, mmap.PROT_WRITE, mmap.MAP_SHARED, self.fd(slot), 0)
+        call("madvise", address, size, mmap.MADV_RANDOM)
         ctypes.memmove(address + start, data, len(data))
         if msync:
             call("msync", address, size, MS_SYNC)
