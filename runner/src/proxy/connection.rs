@@ -1,7 +1,7 @@
-//! One proxied TCP connection: two pumps and the rules they obey.
+//! One proxied TCP connection: a pump for each direction, which follows that direction's rule.
 //!
-//! A stalled connection is never repaired by dropping bytes in its middle and going on: a byte
-//! stream with a hole is a failure no network produces. It is held, and reset when the block ends.
+//! A blocked connection never resumes with bytes missing, because no real network leaves a gap in a
+//! TCP stream. It stalls during the block, and is reset when the block ends.
 
 use std::collections::VecDeque;
 use std::io;
@@ -17,27 +17,29 @@ use tokio::time::Instant;
 use super::rule::{Direction, Rule, Schedule};
 use crate::dice::Dice;
 
-/// Read size: one HTTP/2 frame of the largest default size, with room for its header.
+/// The size of a read: enough for an HTTP/2 frame of the default maximum size, with its header.
 const READ_BYTES: usize = 32 * 1024;
-/// How much a delayed direction holds before it stops reading. Enough for a second of replication;
-/// beyond it the sender feels back-pressure, as it would from a full router.
+/// The number of bytes that a delayed direction buffers before it stops reading. This is enough for
+/// a second of replication. Beyond it the sender gets back-pressure, as from a congested router.
 const QUEUE_BYTES: usize = 4 * 1024 * 1024;
-/// A paused server's kernel accepts for it, so only a full backlog takes longer than an instant.
+/// The kernel accepts connections even for a paused server, so connecting is only slow if the
+/// backlog is full.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Where a link leads, and its two directions, seen from the side that connects.
+/// The destination of a link and its two directions, from the point of view of the connecting side.
 #[derive(Clone, Debug)]
 pub(super) struct Path {
-    /// The server's own address.
+    /// The server's real address.
     pub(super) target: SocketAddr,
-    /// The address from which the server is to see itself called, so that it can tell callers apart; `None`: any.
+    /// The source address that the server sees, so that it can distinguish its callers. `None`
+    /// means any address.
     pub(super) source: Option<IpAddr>,
     pub(super) forward: Arc<Direction>,
     pub(super) backward: Arc<Direction>,
 }
 
 impl Path {
-    /// The direction that is blocked, or the first of them.
+    /// Returns a blocked direction, if there is one. The forward direction comes first.
     pub(super) fn blocking(&self) -> Option<&Direction> {
         let directions = [&self.forward, &self.backward].into_iter();
         directions.map(AsRef::as_ref).find(|direction| direction.current() == Rule::Block)
@@ -80,21 +82,21 @@ impl Path {
     }
 }
 
-/// Carries one accepted connection to its end. Where its caller has not ended it, it is returned to be dropped, by which he
-/// learns of it.
+/// Proxies an accepted connection until it ends. Unless the caller closed it, returns the caller's
+/// socket: the caller only sees the end when that is dropped.
 pub(super) async fn carry(near: TcpStream, path: Path, mut dice: Dice) -> Option<TcpStream> {
     if path.is_reset() {
         path.count_reset();
         return Some(to_reset(near));
     }
     if path.is_blocked() {
-        // It was made in the moment before the listener became deaf.
+        // The connection was accepted just before the listener started dropping SYNs.
         hold_new(&near, &path).await;
         return Some(to_reset(near));
     }
     let far = match tokio::time::timeout(CONNECT_TIMEOUT, path.connect()).await {
         Ok(Ok(far)) => far,
-        // The server went in the same moment.
+        // The server has only just gone down.
         Ok(Err(_)) | Err(_) => return Some(to_reset(near)),
     };
     let _ = near.set_nodelay(true);
@@ -108,7 +110,7 @@ pub(super) async fn carry(near: TcpStream, path: Path, mut dice: Dice) -> Option
         }
     };
     if path.is_blocked() {
-        // One side ended while the other must not learn of it yet.
+        // One side has closed the connection, but the other must not see that during the block.
         path.healed().await;
         drop(to_reset(far));
         return Some(to_reset(near));
@@ -123,18 +125,18 @@ pub(super) async fn carry(near: TcpStream, path: Path, mut dice: Dice) -> Option
     }
 }
 
-/// Stalls a connection that was made against a block, until the block is lifted.
+/// Stalls a connection that was accepted during a block, until the block ends.
 async fn hold_new(near: &TcpStream, path: &Path) {
     let Some(blocked) = path.blocking() else { return };
     blocked.count(|it| it.connections_blocked += 1);
     tokio::select! {
         () = path.healed() => {}
-        () = swallow(near, blocked) => path.healed().await,
+        () = discard(near, blocked) => path.healed().await,
     }
 }
 
-/// Reads and discards until the connection ends.
-async fn swallow(from: &TcpStream, direction: &Direction) {
+/// Reads and discards data until the connection ends.
+async fn discard(from: &TcpStream, direction: &Direction) {
     let mut buffer = BytesMut::with_capacity(READ_BYTES);
     while let Ok(length @ 1..) = read(from, &mut buffer).await {
         direction.count(|it| it.blocked += length as u64);
@@ -142,7 +144,8 @@ async fn swallow(from: &TcpStream, direction: &Direction) {
     }
 }
 
-/// One that ends with RST instead of FIN when it is dropped, so that its owner sees a failure, not an end.
+/// Makes a socket send RST instead of FIN when it is dropped, so that its peer sees an error and
+/// not a clean close.
 pub(super) fn to_reset(stream: TcpStream) -> TcpStream {
     let _ = stream.set_zero_linger();
     stream
@@ -161,9 +164,9 @@ async fn read(from: &TcpStream, buffer: &mut BytesMut) -> io::Result<usize> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
-    /// One side closed it, and everything it had sent was handed on.
+    /// One side closed the connection, and all its data has been forwarded.
     Closed,
-    /// A rule, or a side's failure, breaks it.
+    /// A rule or an error on one side broke the connection.
     Reset,
 }
 
@@ -211,7 +214,7 @@ impl<'a> Pump<'a> {
         }
     }
 
-    /// One read or one round of writes; `Some` when the connection has ended.
+    /// Performs one read or one round of writes. Returns `Some` if the connection has ended.
     async fn step(&mut self, rule: Rule) -> Option<End> {
         if self.is_ended && self.queue.is_empty() {
             return Some(End::Closed);
@@ -239,13 +242,13 @@ impl<'a> Pump<'a> {
         }
     }
 
-    /// Writes what is due, until the rule changes.
+    /// Writes the data that is due, and stops early if the rule changes.
     async fn write_due(&mut self) -> Result<(), End> {
         while self.queue.front().is_some_and(|(due, _)| *due <= Instant::now()) {
             match self.try_write() {
                 Ok(Some(0)) => return Err(End::Reset),
                 Ok(Some(_)) => {}
-                // The rule changed: `run` decides anew.
+                // The rule has changed, so `run` has to look at it again.
                 Ok(None) => return Ok(()),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     tokio::select! {
@@ -259,8 +262,8 @@ impl<'a> Pump<'a> {
         Ok(())
     }
 
-    /// Hands the front piece to the kernel while looking at the rule; `None` where the rule stops
-    /// it. The look is what makes a block leak-proof (see [`Direction`]).
+    /// Writes the first queued piece, or returns `None` if the rule forbids it. The rule stays
+    /// borrowed during the write, which keeps a block from leaking (see [`Direction`]).
     fn try_write(&mut self) -> io::Result<Option<usize>> {
         let Some((_, piece)) = self.queue.front_mut() else { return Ok(None) };
         let rule = self.rules.borrow();
@@ -279,7 +282,7 @@ impl<'a> Pump<'a> {
         Ok(Some(written))
     }
 
-    /// Holds the connection during a block: what was under way and what is still sent is lost.
+    /// Stalls the connection during a block. Buffered data and newly sent data are discarded.
     async fn stall(&mut self) {
         self.direction.count(|it| {
             it.connections_blocked += 1;
@@ -292,13 +295,13 @@ impl<'a> Pump<'a> {
         tokio::pin!(healed);
         tokio::select! {
             _ = &mut healed => return,
-            () = swallow(self.from, self.direction) => {}
+            () = discard(self.from, self.direction) => {}
         }
         let _ = healed.await;
     }
 }
 
-/// Sleeps until a piece is due; for ever where there is none.
+/// Sleeps until `due`, or forever if it is `None`.
 async fn sleep_until(due: Option<Instant>) {
     match due {
         Some(due) if due <= Instant::now() => {}

@@ -1,4 +1,5 @@
-//! The dials of nodes that are told each other's real addresses: sent through the proxies, and counted.
+//! Redirects the outgoing connections of nodes to the proxies, and counts them. This is used for
+//! targets that are configured with each other's real addresses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr, UdpSocket};
@@ -9,15 +10,16 @@ use whitewater_redirect::{Dial, Dials};
 
 use super::{Network, Party};
 
-/// Addresses told of by name that are no node's, of all nodes together.
+/// The maximum number of addresses outside the cluster that are reported individually, over all
+/// nodes.
 const ELSEWHERE_MAX: usize = 64;
-/// Kinds of trouble told of.
+/// The maximum number of distinct errors that are reported.
 const TROUBLE_MAX: usize = 16;
 
-/// Of a dial that went where it was meant to.
-const UNREAD: &str = "not read";
+/// Marks a connection attempt that could not be inspected, and so bypassed the proxies.
+const UNREAD: &str = "not inspected";
 
-/// What was seen of the dials of all nodes.
+/// The connection attempts of all nodes.
 #[derive(Debug, Default)]
 pub(crate) struct Dialled(Mutex<Counts>);
 
@@ -26,13 +28,13 @@ struct Counts {
     redirected: BTreeMap<(u32, u32), u64>,
     elsewhere: BTreeMap<(u32, SocketAddr), u64>,
     elsewhere_more: u64,
-    /// Dials of other nodes on ports that nobody declared: from whom, and where to.
+    /// Connections to undeclared ports of other nodes, as (source node, destination node, port).
     undeclared: BTreeSet<(u32, u32, u16)>,
     trouble: BTreeMap<String, u64>,
 }
 
 impl Dialled {
-    /// What answers the dials of node `from`.
+    /// Returns the handler for the connection attempts of node `from`.
     pub(crate) fn of(self: &Arc<Self>, from: u32, network: &Network) -> Arc<dyn Dials> {
         let mut routes = BTreeMap::new();
         for (to, addresses) in &network.nodes {
@@ -43,8 +45,8 @@ impl Dialled {
         }
         let mut by_port: BTreeMap<u16, (u32, Option<SocketAddr>)> = BTreeMap::new();
         let mut shared = BTreeSet::new();
-        for (address, place) in &routes {
-            if by_port.insert(address.port(), *place).is_some() {
+        for (address, target) in &routes {
+            if by_port.insert(address.port(), *target).is_some() {
                 shared.insert(address.port());
             }
         }
@@ -56,15 +58,18 @@ impl Dialled {
         self.counts().redirected.keys().copied().collect()
     }
 
-    /// What no partition could cut: nodes that were dialled on ports that the target does not declare, in words.
+    /// Describes the connections to ports that the target does not declare. A partition cannot cut
+    /// them.
     pub(crate) fn undeclared(&self) -> Vec<String> {
         let counts = self.counts();
-        let told =
-            |(from, to, port): &(u32, u32, u16)| format!("n{from} dialled n{to} on port {port}");
-        counts.undeclared.iter().map(told).collect()
+        let text = |(from, to, port): &(u32, u32, u16)| {
+            format!("n{from} connected to n{to} on port {port}")
+        };
+        counts.undeclared.iter().map(text).collect()
     }
 
-    /// What no partition could cut either: dials that nobody could read, in words.
+    /// Describes the connection attempts that could not be inspected. A partition cannot cut them
+    /// either.
     pub(crate) fn unread(&self) -> Vec<String> {
         let counts = self.counts();
         counts.trouble.keys().filter(|it| it.contains(UNREAD)).cloned().collect()
@@ -80,13 +85,14 @@ impl Dialled {
         }
     }
 
-    /// How much of it there was, of `nodes` nodes.
+    /// Summarizes the connection attempts in a cluster of `nodes` nodes.
     pub(crate) fn summary(&self, nodes: usize) -> String {
         let counts = self.counts();
         let (seen, all) = (counts.redirected.len(), nodes * nodes.saturating_sub(1));
         let elsewhere = counts.elsewhere.values().sum::<u64>() + counts.elsewhere_more;
         format!(
-            "{seen} of {all} pairs of nodes were seen to dial, {elsewhere} dials went elsewhere"
+            "{seen} of {all} pairs of nodes connected through the proxies, and {elsewhere} \
+             connection attempts went to other addresses"
         )
     }
 
@@ -99,7 +105,8 @@ fn named<K>(counts: &BTreeMap<K, u64>, name: impl Fn(&K) -> String) -> BTreeMap<
     counts.iter().map(|(key, count)| (name(key), *count)).collect()
 }
 
-/// Counts under a key, as long as there are not too many; whether it was counted.
+/// Increments the count for a key, unless that would exceed `keys_max` keys. Returns whether it
+/// did.
 fn count<K: Ord>(counts: &mut BTreeMap<K, u64>, key: K, keys_max: usize) -> bool {
     let is_room = counts.len() < keys_max || counts.contains_key(&key);
     if is_room {
@@ -110,41 +117,41 @@ fn count<K: Ord>(counts: &mut BTreeMap<K, u64>, key: K, keys_max: usize) -> bool
 
 struct NodeDials {
     from: u32,
-    /// The node that each address belongs to, and the proxy before it; `None`: it is the node's own.
+    /// Maps each address to its node and its proxy. This node's own addresses have no proxy.
     routes: BTreeMap<SocketAddr, (u32, Option<SocketAddr>)>,
-    /// The same by port, of those that one node alone has: a server may listen on every address of this machine, and tell others
-    /// another one than it was given.
+    /// The same by port, for ports that only one node uses. A server may listen on all local
+    /// addresses, and advertise a different one from the one that it was configured with.
     by_port: BTreeMap<u16, (u32, Option<SocketAddr>)>,
     all: Arc<Dialled>,
 }
 
 impl NodeDials {
-    /// The node that is dialled, and the proxy before it.
-    fn place(&self, destination: &SocketAddr) -> Option<(u32, Option<SocketAddr>)> {
+    /// The node at a destination address, and the proxy in front of it.
+    fn target(&self, destination: &SocketAddr) -> Option<(u32, Option<SocketAddr>)> {
         let known = self.routes.get(destination).copied();
         known.or_else(|| {
-            let place = self.by_port.get(&destination.port()).copied()?;
-            is_here(destination.ip()).then_some(place)
+            let target = self.by_port.get(&destination.port()).copied()?;
+            is_local(destination.ip()).then_some(target)
         })
     }
 }
 
-/// Whether an address is one of this machine, on which nobody else's servers are.
-fn is_here(ip: IpAddr) -> bool {
+/// Whether an address belongs to this machine.
+fn is_local(ip: IpAddr) -> bool {
     ip.is_ipv4() && (ip.is_loopback() || UdpSocket::bind((ip, 0)).is_ok())
 }
 
 impl Dials for NodeDials {
     fn route(&self, destination: SocketAddr) -> Option<SocketAddr> {
-        self.place(&destination)?.1
+        self.target(&destination)?.1
     }
 
     fn note(&self, dial: Dial) {
         let mut counts = self.all.counts();
-        let node_at = |address| self.place(address).map(|(node, _)| node);
+        let node_at = |address| self.target(address).map(|(node, _)| node);
         match &dial {
             Dial::Redirected(to) => {
-                let to = node_at(to).expect("what is redirected has a route");
+                let to = node_at(to).expect("a redirected connection has a route");
                 count(&mut counts.redirected, (self.from, to), usize::MAX);
             }
             Dial::Passed(to) if node_at(to).is_some() => {}
@@ -152,7 +159,8 @@ impl Dials for NodeDials {
                 let mut of_nodes =
                     self.routes.iter().filter(|(address, _)| address.ip() == to.ip());
                 let peer = of_nodes.next().map(|(_, (node, _))| *node);
-                // Where nodes share an address, its other ports are anybody's.
+                // If several nodes share an IP address, an undeclared port cannot be attributed to
+                // one of them.
                 let is_alone = of_nodes.all(|(_, (node, _))| Some(*node) == peer);
                 if let Some(peer) = peer.filter(|peer| is_alone && *peer != self.from) {
                     counts.undeclared.insert((self.from, peer, to.port()));
@@ -163,7 +171,7 @@ impl Dials for NodeDials {
             }
             Dial::Refused(_, reason) | Dial::Unread(reason) => {
                 let verb = if matches!(dial, Dial::Unread(_)) { UNREAD } else { "refused" };
-                let reason = format!("n{}: a dial was {verb}: {reason}", self.from);
+                let reason = format!("n{}: a connection attempt was {verb}: {reason}", self.from);
                 count(&mut counts.trouble, reason, TROUBLE_MAX);
             }
         }
@@ -178,7 +186,7 @@ mod tests {
     use crate::dice::Dice;
 
     #[tokio::test]
-    async fn every_port_of_every_other_node_is_routed_and_what_is_seen_is_counted() {
+    async fn connections_to_all_ports_of_other_nodes_are_redirected_and_counted() {
         let at = |text: &str| text.parse::<SocketAddr>().unwrap();
         let (one, two) =
             (vec![at("127.7.7.1:7100")], vec![at("127.7.7.2:7100"), at("127.7.7.2:7116")]);
@@ -194,27 +202,39 @@ mod tests {
         }
         assert_eq!(dials.route(one[0]), None, "a node reaches itself without a proxy");
         let of_two = network.proxy(Party::Node(1), two[1]);
-        assert_eq!(dials.route(at("127.0.0.1:7116")), of_two, "by another address of this machine");
-        assert_eq!(dials.route(at("127.0.0.1:7100")), None, "that port is nobody's alone");
-        assert_eq!(dials.route(at("203.0.113.1:7116")), None, "that is another machine");
+        assert_eq!(
+            dials.route(at("127.0.0.1:7116")),
+            of_two,
+            "another local address reaches the same node"
+        );
+        assert_eq!(dials.route(at("127.0.0.1:7100")), None, "several nodes use this port");
+        assert_eq!(
+            dials.route(at("203.0.113.1:7116")),
+            None,
+            "the address belongs to another machine"
+        );
         dials.note(Dial::Passed(one[0]));
         for port in 1..=100 {
             dials.note(Dial::Passed(SocketAddr::from((Ipv4Addr::new(10, 0, 0, 1), port))));
         }
         assert!(dialled.undeclared().is_empty());
         dials.note(Dial::Passed(at("127.7.7.2:9000")));
-        assert_eq!(dialled.undeclared(), ["n1 dialled n2 on port 9000"]);
+        assert_eq!(dialled.undeclared(), ["n1 connected to n2 on port 9000"]);
         assert!(dialled.unread().is_empty());
-        dials.note(Dial::Unread("no rights".into()));
-        assert_eq!(dialled.unread(), ["n1: a dial was not read: no rights"]);
-        let told = "1 of 2 pairs of nodes were seen to dial, 101 dials went elsewhere";
-        assert_eq!(dialled.summary(2), told);
+        dials.note(Dial::Unread("permission denied".into()));
+        assert_eq!(
+            dialled.unread(),
+            ["n1: a connection attempt was not inspected: permission denied"]
+        );
+        let text = "1 of 2 pairs of nodes connected through the proxies, and 101 connection attempts \
+             went to other addresses";
+        assert_eq!(dialled.summary(2), text);
         let Fact::Dials { redirected, elsewhere, elsewhere_more, trouble } = dialled.fact() else {
-            panic!("a fact of another kind");
+            panic!("expected `Fact::Dials`");
         };
         assert_eq!(redirected, BTreeMap::from([("n1>n2".to_owned(), 2)]));
         assert_eq!((elsewhere.len(), elsewhere_more), (64, 37));
         assert_eq!(elsewhere["n1>10.0.0.1:7"], 1);
-        assert_eq!(trouble["n1: a dial was not read: no rights"], 1);
+        assert_eq!(trouble["n1: a connection attempt was not inspected: permission denied"], 1);
     }
 }

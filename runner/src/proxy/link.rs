@@ -1,5 +1,7 @@
-//! One listener in front of one server, for one party that calls it. It refuses and hears as the server's own would: nobody
-//! is there where no server listens, and against a block it is deaf.
+//! The proxy listener for one caller and one server address.
+//!
+//! It behaves like the server's own listener: it refuses connections while the server is not
+//! listening, and it drops connection attempts during a block.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -18,31 +20,33 @@ use whitewater_redirect::connections_dropped;
 use super::connection::{Path, carry, to_reset};
 use crate::dice::Dice;
 
-/// Connections one link holds at a time. Far above what a client pool or a peer opens; a caller that
-/// reconnects without end during a block is reset beyond it.
+/// The maximum number of open connections on one link, far more than a client pool or a peer needs.
+/// A caller that keeps reconnecting during a block is reset once it exceeds this.
 const CONNECTIONS_MAX: usize = 512;
-/// Before the next try where there is no descriptor to be had: a loop without a pause would eat a core.
+/// The delay before a retry when file descriptors have run out. Retrying at once would occupy a
+/// whole core.
 const PAUSE: Duration = Duration::from_millis(10);
-/// Attempts that wait to be accepted while nothing is blocked; what the standard library asks for.
-const QUEUE: u16 = 1024;
-/// How often it is looked whether attempts were lost.
-const LOSS_LOOK_EVERY: Duration = Duration::from_millis(10);
-/// On loopback a connection is there at once, unless somebody else's has filled the queue already.
+/// The listen backlog while there is no block. This is the standard library's default.
+const BACKLOG: u16 = 1024;
+/// How often the count of dropped connection attempts is read.
+const DROP_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Connecting over loopback is immediate, unless another connection has already filled the backlog.
 const FILL_TIMEOUT: Duration = Duration::from_millis(20);
-/// How often it is looked. One look takes some 50 µs.
-const LISTENER_LOOK_EVERY: Duration = Duration::from_millis(10);
+/// How often the listening sockets are polled. One poll takes about 50 µs.
+const LISTENER_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// A running listener; ends, with its connections, when dropped.
+/// A running listener. Dropping it closes it and all its connections.
 #[derive(Debug)]
 pub(super) struct Link {
     pub(super) address: SocketAddr,
     task: AbortHandle,
-    /// Bound and never listening: it keeps the port while nobody listens on it.
-    _place: TcpSocket,
+    /// A socket that is bound but never listens. It reserves the port while the listener is closed.
+    _reserved: TcpSocket,
 }
 
 impl Link {
-    /// Listens on a free port of `ip`, as long as somebody listens where `path` leads, and carries what connects there to him.
+    /// Starts a proxy on a free port of `ip`. It listens whenever the server at the end of `path`
+    /// does.
     pub(super) fn listen(
         ip: IpAddr,
         path: Path,
@@ -50,18 +54,18 @@ impl Link {
         dice: Dice,
     ) -> io::Result<Self> {
         let open = || {
-            let place = bound(SocketAddr::new(ip, 0))?;
-            let address = place.local_addr()?;
+            let reserved = bound(SocketAddr::new(ip, 0))?;
+            let address = reserved.local_addr()?;
             let is_open = servers.is_open(path.target);
-            let listener = is_open.then(|| bound(address)?.listen(QUEUE.into())).transpose()?;
-            Ok::<_, io::Error>((place, address, listener))
+            let listener = is_open.then(|| bound(address)?.listen(BACKLOG.into())).transpose()?;
+            Ok::<_, io::Error>((reserved, address, listener))
         };
-        let (place, address, listener) = open().map_err(|error| {
+        let (reserved, address, listener) = open().map_err(|error| {
             io::Error::new(error.kind(), format!("listen on a free port of {ip}: {error}"))
         })?;
-        let door = Door { address, listener, path, servers };
-        let task = tokio::spawn(serve(door, dice)).abort_handle();
-        Ok(Self { address, task, _place: place })
+        let gate = Gate { address, listener, path, servers };
+        let task = tokio::spawn(serve(gate, dice)).abort_handle();
+        Ok(Self { address, task, _reserved: reserved })
     }
 }
 
@@ -71,7 +75,7 @@ impl Drop for Link {
     }
 }
 
-/// A socket that may share its address with another one, as long as that does not listen.
+/// Binds a socket that can share its address with another one, as long as only one of them listens.
 fn bound(address: SocketAddr) -> io::Result<TcpSocket> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
     socket.set_reuseaddr(true)?;
@@ -79,28 +83,30 @@ fn bound(address: SocketAddr) -> io::Result<TcpSocket> {
     Ok(socket)
 }
 
-/// The listener in front of a server, which is there as long as the server's own is: without one the kernel refuses whoever
-/// calls.
-struct Door {
+/// The proxy's listener, which only exists while the server listens. Without it the kernel refuses
+/// connections.
+struct Gate {
     address: SocketAddr,
     listener: Option<TcpListener>,
     path: Path,
     servers: Arc<Listening>,
 }
 
-impl Door {
-    /// Opens or closes it. Against a block attempts are lost, whether there is a server or not.
+impl Gate {
+    /// Opens or closes the listener. It stays open during a block, so that attempts are dropped and
+    /// not refused even if the server is down.
     fn settle(&mut self) {
         let is_open = self.path.blocking().is_some() || self.servers.is_open(self.path.target);
         if !is_open {
             self.listener = None;
         } else if self.listener.is_none() {
             let socket = bound(self.address);
-            self.listener = socket.and_then(|socket| socket.listen(QUEUE.into())).ok();
+            self.listener = socket.and_then(|socket| socket.listen(BACKLOG.into())).ok();
         }
     }
 
-    /// The next connection; `None`: first it is to be looked again whether there is a server.
+    /// Accepts the next connection. Returns `None` if the caller should first check again whether
+    /// the server is listening.
     async fn next(&self) -> Option<TcpStream> {
         let target = self.path.target;
         let Some(listener) = &self.listener else {
@@ -124,84 +130,85 @@ impl Door {
     }
 }
 
-async fn serve(mut door: Door, mut dice: Dice) {
+async fn serve(mut gate: Gate, mut dice: Dice) {
     let mut connections: JoinSet<Option<TcpStream>> = JoinSet::new();
     loop {
-        door.settle();
+        gate.settle();
         let near = tokio::select! {
             biased;
-            () = door.path.blocked() => {
-                door.settle();
-                match &door.listener {
-                    // The handshake of a new connection needs both directions.
-                    Some(listener) => deaf_until_healed(listener, &door.path).await,
+            () = gate.path.blocked() => {
+                gate.settle();
+                match &gate.listener {
+                    // A TCP handshake needs both directions.
+                    Some(listener) => deaf_until_healed(listener, &gate.path).await,
                     None => sleep(PAUSE).await,
                 }
                 continue;
             }
             Some(ended) = connections.join_next() => {
                 if let Ok(Some(near)) = ended {
-                    // Whoever learns that its server is gone finds nobody there at its next try.
-                    door.servers.look();
-                    door.settle();
+                    // Close the listener first, so that a caller that sees its server go away is
+                    // refused when it reconnects.
+                    gate.servers.look();
+                    gate.settle();
                     drop(near);
                 }
                 continue;
             }
-            near = door.next() => near,
+            near = gate.next() => near,
         };
         let Some(near) = near else { continue };
         if connections.len() >= CONNECTIONS_MAX {
             drop(to_reset(near));
             continue;
         }
-        connections.spawn(carry(near, door.path.clone(), Dice::new(dice.draw(), 0)));
+        connections.spawn(carry(near, gate.path.clone(), Dice::new(dice.draw(), 0)));
     }
 }
 
-/// Hears nothing until the path is no longer blocked, and counts what was not heard: so a connection attempt is lost as it is
-/// when packets are.
+/// Drops and counts connection attempts until the block ends, as a network that loses packets
+/// would.
 ///
-/// Linux drops the SYN of a connection for which a listener's queue has no room, and the caller's kernel sends it again
-/// after a second, and again. So a listener whose queue holds one connection, which nobody accepts, and has room
-/// for no other, is as silent as a cut cable; and when the queue is emptied, attempts that wait get through by
-/// themselves, by TCP's own repetition.
+/// Linux drops a SYN if the listener's backlog is full, and the caller's kernel retransmits it
+/// after a second and then repeatedly. A listener with a backlog of one, filled by a connection
+/// that is never accepted, is therefore as silent as a cut cable. Once the backlog is emptied,
+/// pending attempts succeed through TCP's own retransmission.
 pub(super) async fn deaf_until_healed(listener: &TcpListener, path: &Path) {
-    set_queue(listener, 0);
+    set_backlog(listener, 0);
     let filler = fill(listener).await;
-    let mut heard_not = connections_dropped(listener).unwrap_or_default();
-    let mut looks = tokio::time::interval(LOSS_LOOK_EVERY);
+    let mut dropped = connections_dropped(listener).unwrap_or_default();
+    let mut polls = tokio::time::interval(DROP_POLL_INTERVAL);
     let mut is_healed = false;
     while !is_healed {
         let blocked = path.blocking();
         is_healed = tokio::select! {
             () = path.healed() => true,
-            _ = looks.tick() => false,
+            _ = polls.tick() => false,
         };
-        let now = connections_dropped(listener).unwrap_or(heard_not);
-        let lost = now.wrapping_sub(heard_not);
+        let now = connections_dropped(listener).unwrap_or(dropped);
+        let lost = now.wrapping_sub(dropped);
         if let Some(blocked) = blocked.filter(|_| lost > 0) {
             blocked.count(|it| it.connections_blocked += u64::from(lost));
         }
-        heard_not = now;
+        dropped = now;
     }
     drop(filler);
-    // What was queued was connected against the block.
+    // The connections in the backlog were made during the block.
     while let Some(queued) = take_queued(listener).await {
         drop(to_reset(queued));
     }
-    set_queue(listener, QUEUE.into());
+    set_backlog(listener, BACKLOG.into());
 }
 
-/// The kernel takes a new limit for a socket that listens already. Where it does not, connections made against a
-/// block are accepted, and stall.
-fn set_queue(listener: &TcpListener, limit: i32) {
+/// Changes the backlog of a listening socket. If the kernel does not allow this, connections made
+/// during a block are accepted and then stall.
+fn set_backlog(listener: &TcpListener, limit: i32) {
     if let Ok(limit) = Backlog::new(limit) {
         let _ = listen(listener, limit);
     }
 }
 
-/// A queue of limit 0 has room for one.
+/// Fills the backlog. With a limit of 0, it holds one connection.
 async fn fill(listener: &TcpListener) -> io::Result<TcpStream> {
     let own = listener.local_addr()?;
     tokio::time::timeout(FILL_TIMEOUT, TcpStream::connect(own)).await?
@@ -215,7 +222,8 @@ async fn take_queued(listener: &TcpListener) -> Option<TcpStream> {
     }
 }
 
-/// Which addresses of nodes take connections: where a server would refuse one, its proxies do.
+/// Tracks which node addresses are listening, so that a proxy can refuse connections whenever its
+/// server would.
 #[derive(Debug)]
 pub(super) struct Listening {
     addresses: Vec<SocketAddr>,
@@ -223,7 +231,7 @@ pub(super) struct Listening {
 }
 
 impl Listening {
-    /// Looks at these addresses, and again and again until it is dropped.
+    /// Polls these addresses until the result is dropped.
     pub(super) fn at(addresses: Vec<SocketAddr>) -> Arc<Self> {
         let all = Arc::new(Self { addresses, open: watch::Sender::default() });
         all.look();
@@ -232,13 +240,13 @@ impl Listening {
             while let Some(all) = watched.upgrade() {
                 all.look();
                 drop(all);
-                tokio::time::sleep(LISTENER_LOOK_EVERY).await;
+                tokio::time::sleep(LISTENER_POLL_INTERVAL).await;
             }
         });
         all
     }
 
-    /// Looks now. Where the kernel does not tell, everything counts as open.
+    /// Polls now. If the kernel cannot list its listening sockets, all addresses count as open.
     fn look(&self) {
         let listeners = listeners();
         let is_open = |address: &&SocketAddr| match &listeners {
@@ -260,9 +268,9 @@ impl Listening {
         self.open.borrow().contains(&address)
     }
 
-    /// Waits until somebody listens there, or nobody does.
+    /// Waits until an address starts or stops listening.
     async fn becomes(&self, address: SocketAddr, is_open: bool) {
-        // The sender lives in `self`, so this does not end early.
+        // `self` owns the sender, so the wait cannot fail.
         let _ = self.open.subscribe().wait_for(|open| open.contains(&address) == is_open).await;
     }
 }

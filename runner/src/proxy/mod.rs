@@ -1,17 +1,18 @@
-//! The network between the parties of a run: TCP proxies that obey rules per direction.
+//! The network of a real run: TCP proxies that inject faults according to a rule for each
+//! direction.
 //!
-//! There is one proxy for every ordered pair of nodes and for every pair of a client and a node.
-//! A *direction* is what travels from one party to another, on whichever connection: requests on
-//! the connections the sender opened, replies on those the receiver opened. Rules are per direction,
-//! so a one-way partition is just one rule.
+//! There is a proxy for every ordered pair of nodes, and for every pair of a client and a node. A
+//! *direction* covers all traffic from one endpoint to another: requests on the connections that
+//! the sender opened, and replies on those that the receiver opened. A one-way partition is
+//! therefore a single rule.
 //!
-//! A connection attempt against a block is lost, as it is in a real network, and one is refused where no server
-//! listens ([`link`]). Of what a server is called from, the address is that of the node that calls.
+//! As in a real network, a connection attempt is dropped during a block, and refused if the server
+//! is not listening ([`link`]). A server sees the address of the calling node as the source.
 //!
-//! Nodes that speak on their standard input and output have no addresses: a [`Router`] carries their messages under the same rules.
-//! Between nodes that have networks of their own a [`switch`] carries packets.
-//!
-//! Proxies work for any user, in any container. What they cannot do is act on packets: a byte stream is never lossy.
+//! Proxies need no privileges and work in any container. They cannot act on packets, so a byte
+//! stream is never lossy. Two other transports apply the same rules: a [`Router`] for nodes that
+//! communicate over standard input and output, and a packet [`switch`] for nodes in their own
+//! network namespaces.
 
 mod connection;
 mod dials;
@@ -38,15 +39,15 @@ use crate::dice::Dice;
 use connection::Path;
 use link::{Link, Listening};
 
-/// Who sends or receives.
+/// An endpoint of network traffic.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize,
 )]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Party {
-    /// A server, by number from 1.
+    /// A server, numbered from 1.
     Node(u32),
-    /// A client, by number from 0.
+    /// A client, numbered from 0.
     Client(u32),
 }
 
@@ -62,18 +63,20 @@ impl fmt::Display for Party {
 #[derive(Debug, Default)]
 pub(crate) struct Network {
     directions: BTreeMap<(Party, Party), Arc<Direction>>,
-    /// By who connects, and to which address of a node that leads.
+    /// Keyed by the connecting endpoint and the real address that it wants to reach.
     links: BTreeMap<(Party, SocketAddr), Link>,
     nodes: BTreeMap<u32, Vec<SocketAddr>>,
-    /// Whether packets are carried, of any protocol, and not bytes of connections.
+    /// Whether this network forwards packets of any protocol, instead of proxying TCP streams.
     pub(crate) has_packets: bool,
 }
 
 impl Network {
-    /// Opens the proxies in front of `nodes`: number, and the addresses at which it really listens, all of one IP
-    /// address, the clients' first. There is one before each address for each other node, and one before the
-    /// first for each of the clients 0 to `clients` - 1. All proxies between two parties obey one rule, and
-    /// count together. They listen on free ports of `ip`.
+    /// Starts proxies on free ports of `ip`.
+    ///
+    /// `nodes` maps each node to its real addresses, which share one IP address, with the client
+    /// port first. Every other node gets a proxy to each of these addresses. Clients 0 to `clients`
+    /// - 1 each get a proxy to the first one. All proxies between two endpoints share their rules
+    /// and counters.
     pub(crate) async fn open(
         ip: IpAddr,
         nodes: &BTreeMap<u32, Vec<SocketAddr>>,
@@ -101,7 +104,8 @@ impl Network {
         Ok(network)
     }
 
-    /// Of nodes 1 to `nodes`, whose messages a [`Router`] carries: nobody listens.
+    /// Creates the rules for nodes 1 to `nodes`, whose messages a [`Router`] delivers. No proxies
+    /// are started.
     pub(crate) fn of_messages(nodes: u32, clients: u32) -> Self {
         let mut network = Self::default();
         for to in (1..=nodes).map(Party::Node) {
@@ -114,8 +118,8 @@ impl Network {
         network
     }
 
-    /// In front of nodes that have networks of their own, whose addresses are 10.0.0.N. `wires` lead there, the first one to this
-    /// process.
+    /// Starts a packet switch for nodes in their own network namespaces, with the addresses
+    /// 10.0.0.N. `wires` are their interfaces, preceded by that of this process.
     pub(crate) fn of_packets(
         nodes: BTreeMap<u32, Vec<SocketAddr>>,
         clients: u32,
@@ -128,7 +132,7 @@ impl Network {
         Ok(network)
     }
 
-    /// What is counted where rules do harm.
+    /// The unit in which affected traffic is counted.
     pub(crate) fn unit(&self) -> &'static str {
         if self.has_packets { "packets" } else { "bytes" }
     }
@@ -137,7 +141,7 @@ impl Network {
         self.directions.entry((from, to)).or_default().clone()
     }
 
-    /// Where `from` reaches node `to`.
+    /// The address at which `from` reaches node `to`.
     pub(crate) fn address(&self, from: Party, to: u32) -> Option<SocketAddr> {
         let address = *self.nodes.get(&to)?.first()?;
         match from {
@@ -149,7 +153,7 @@ impl Network {
         }
     }
 
-    /// Where `from` reaches what listens on that address of a node.
+    /// The proxy through which `from` reaches this real address of a node.
     pub(crate) fn proxy(&self, from: Party, target: SocketAddr) -> Option<SocketAddr> {
         self.links.get(&(from, target)).map(|link| link.address)
     }
@@ -158,7 +162,7 @@ impl Network {
         self.directions.get(&(from, to))
     }
 
-    /// How much the first of every two nodes has sent to the second.
+    /// The amount of traffic delivered for each (sender, receiver) pair of nodes.
     pub(crate) fn sent(&self) -> BTreeMap<(u32, u32), u64> {
         let of_nodes = self.directions.iter().filter_map(|(way, direction)| match way {
             (Party::Node(from), Party::Node(to)) => {
@@ -169,7 +173,7 @@ impl Network {
         of_nodes.collect()
     }
 
-    /// Every two nodes of which the first has sent something to the second.
+    /// The (sender, receiver) pairs of nodes between which any traffic was delivered.
     pub(crate) fn pairs(&self) -> BTreeSet<(u32, u32)> {
         self.sent().into_iter().filter_map(|(pair, sent)| (sent > 0).then_some(pair)).collect()
     }

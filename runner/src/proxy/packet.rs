@@ -1,19 +1,21 @@
-//! One packet as it comes over a wire of a node's own network: for whom it is, and how it is led there.
+//! Parses and rewrites the IP packets of nodes that run in their own network namespaces.
 //!
-//! Nodes have the addresses 10.0.0.N, and the runner with all its clients one more. So that rules can tell clients apart, each
-//! reaches node N at an address of its own, 10.x.y.N, and is seen by it as another one: x and y are the client's. What
-//! comes with 0 there is the runner's own question, which no rule touches.
+//! Node N has the address 10.0.0.N, and the runner with all its clients has one more address. Rules
+//! must distinguish the clients, so each client reaches node N at its own alias 10.x.y.N, where x
+//! and y encode the client's number. The node sees a source address with the same x and y. Packets
+//! with x = y = 0 are the runner's own requests, to which no rule applies.
 
 use std::net::Ipv4Addr;
 
 use super::Party;
 
-/// Where the runner is among the nodes.
+/// The last byte of the runner's address.
 pub(super) const RUNNER: u8 = 253;
 
-/// A `virtio_net_hdr` and a header of Ethernet stand before the packet.
+/// The offset of the IP packet, after a `virtio_net_hdr` and an Ethernet header.
 const IP: usize = 10 + 14;
-/// Of that header's flags: who gets the packet need not check its sum, of which only the part for the addresses is there.
+/// `VIRTIO_NET_HDR_F_NEEDS_CSUM`: the checksum field only covers the pseudo-header, and the
+/// receiver does not verify it.
 const IS_PARTIAL: u8 = 1;
 const TCP: u8 = 6;
 const UDP: u8 = 17;
@@ -22,7 +24,7 @@ const SYN: u8 = 2;
 const RST: u8 = 4;
 const ACK: u8 = 16;
 
-/// Where a client reaches a node.
+/// The alias at which a client reaches a node.
 pub(super) fn seen_by(client: u32, node: u8) -> Ipv4Addr {
     let [_, _, high, low] = (client + 1).to_be_bytes();
     Ipv4Addr::new(10, high, low, node)
@@ -30,25 +32,26 @@ pub(super) fn seen_by(client: u32, node: u8) -> Ipv4Addr {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Course {
-    /// The wire to send it over: 0 is the runner's, any other the node's of this number.
+    /// The interface to send the packet to: 0 for the runner, otherwise the node's number.
     pub(super) wire: u8,
-    /// From whom to whom; `None`: the runner asks, or is answered.
+    /// The sender and the receiver. `None` for the runner's own requests and their replies.
     pub(super) way: Option<(Party, Party)>,
 }
 
-/// A whole frame that holds an IPv4 packet.
+/// A complete frame that contains an IPv4 packet.
 #[derive(Debug)]
 pub(super) struct Packet<'a>(&'a mut [u8]);
 
 impl<'a> Packet<'a> {
-    /// `None`: it is none, or too short to be one.
+    /// Returns `None` if the frame is not IPv4 or is too short.
     pub(super) fn of(frame: &'a mut [u8]) -> Option<Self> {
         let is_whole = frame.len() >= IP + 20 && frame[IP] >> 4 == 4;
         let packet = Self(frame);
-        (is_whole && packet.0.len() >= packet.load()).then_some(packet)
+        (is_whole && packet.0.len() >= packet.payload_offset()).then_some(packet)
     }
 
-    /// Finds out whom it is for that came over this wire, and has it carry the addresses that they know each other by.
+    /// Finds the destination of a packet that arrived on this interface, and rewrites its addresses
+    /// to those that the receiver expects.
     pub(super) fn direct(&mut self, wire: u8) -> Option<Course> {
         let [_, high, low, last] = self.0[IP + 16..IP + 20].try_into().ok()?;
         let to = if last == RUNNER { 0 } else { last };
@@ -72,21 +75,23 @@ impl<'a> Packet<'a> {
         self.tcp().is_some_and(|tcp| tcp[13] & (SYN | ACK) == SYN)
     }
 
-    /// What tells its sender that there is no such connection; `None`: it belongs to none, or says that itself.
+    /// Builds the TCP RST that answers this packet. Returns `None` if it is not TCP, or is itself
+    /// an RST.
     pub(super) fn refusal(&self) -> Option<Vec<u8>> {
         let tcp = self.tcp().filter(|tcp| tcp[13] & RST == 0)?;
         let length = usize::from(u16::from_be_bytes([self.0[IP + 2], self.0[IP + 3]]));
-        let header = self.load() - IP + usize::from(tcp[12] >> 4) * 4;
+        let header = self.payload_offset() - IP + usize::from(tcp[12] >> 4) * 4;
         let ends = u32::from(tcp[13] & SYN != 0) + u32::from(tcp[13] & FIN != 0);
         let sent = u32::try_from(length.saturating_sub(header)).unwrap_or(0) + ends;
         let sequence = u32::from_be_bytes(tcp[4..8].try_into().ok()?).wrapping_add(sent);
-        // RFC 9293, section 3.5.2: who said what he has got is answered with that, anybody else by what he sent.
+        // RFC 9293, section 3.5.2: if the segment has an ACK, the RST takes its sequence number
+        // from that. Otherwise the RST acknowledges the segment.
         let (numbers, flags) = match tcp[13] & ACK {
             0 => ([[0; 4], sequence.to_be_bytes()].concat(), RST | ACK),
             _ => ([&tcp[8..12], &[0; 4]].concat(), RST),
         };
         let mut frame = vec![0; IP + 40];
-        // The sum of the segment begins at its header, and stands 16 bytes behind that.
+        // The TCP checksum starts at the TCP header, and is stored 16 bytes into it.
         frame[0] = IS_PARTIAL;
         frame[6..8].copy_from_slice(&(14_u16 + 20).to_ne_bytes());
         frame[8..10].copy_from_slice(&16_u16.to_ne_bytes());
@@ -111,55 +116,56 @@ impl<'a> Packet<'a> {
         self.0
     }
 
-    /// Where what it carries begins.
-    fn load(&self) -> usize {
+    /// The offset of the IP payload.
+    fn payload_offset(&self) -> usize {
         IP + usize::from(self.0[IP] & 15) * 4
     }
 
-    /// Whether what it carries begins in it, and is not the rest of an earlier one.
+    /// Whether this is an unfragmented packet or a first fragment.
     fn is_first(&self) -> bool {
         u16::from_be_bytes([self.0[IP + 6], self.0[IP + 7]]) & 0x1fff == 0
     }
 
     fn tcp(&self) -> Option<&[u8]> {
-        let segment = &self.0[self.load()..];
+        let segment = &self.0[self.payload_offset()..];
         (self.0[IP + 9] == TCP && self.is_first() && segment.len() >= 20).then_some(segment)
     }
 
-    /// Puts other addresses in, the sender's and the receiver's, and mends the sums that they are part of.
+    /// Replaces the source and destination addresses, and updates the checksums that cover them.
     fn readdress(&mut self, new: [u8; 8]) {
-        let old: [u8; 8] = self.0[IP + 12..IP + 20].try_into().expect("they are as long");
+        let old: [u8; 8] = self.0[IP + 12..IP + 20].try_into().expect("the slice has 8 bytes");
         self.0[IP + 12..IP + 20].copy_from_slice(&new);
-        self.mend(IP + 10, old, new, false);
-        let load = self.load();
+        self.update_checksum(IP + 10, old, new, false);
+        let payload_offset = self.payload_offset();
         let is_partial = self.0[0] & IS_PARTIAL != 0;
         match (self.is_first(), self.0[IP + 9]) {
-            (true, TCP) => self.mend(load + 16, old, new, is_partial),
-            // A datagram may do without.
-            (true, UDP) if self.0.get(load + 6..load + 8) != Some(&[0, 0]) => {
-                self.mend(load + 6, old, new, is_partial);
+            (true, TCP) => self.update_checksum(payload_offset + 16, old, new, is_partial),
+            // The checksum is optional in UDP.
+            (true, UDP) if self.0.get(payload_offset + 6..payload_offset + 8) != Some(&[0, 0]) => {
+                self.update_checksum(payload_offset + 6, old, new, is_partial);
             }
             _ => {}
         }
     }
 
-    /// RFC 1624: a sum is mended by the difference. It is stored as its complement, unless it is a part.
-    fn mend(&mut self, at: usize, old: [u8; 8], new: [u8; 8], is_partial: bool) {
+    /// Updates a checksum incrementally (RFC 1624). A complete checksum is stored as its
+    /// complement, and a partial one is not.
+    fn update_checksum(&mut self, at: usize, old: [u8; 8], new: [u8; 8], is_partial: bool) {
         let Some(field) = self.0.get_mut(at..at + 2) else { return };
         let stored = u16::from_be_bytes([field[0], field[1]]);
         let plain = if is_partial { stored } else { !stored };
-        let mended = sum(sum(plain, &old.map(|byte| !byte)), &new);
-        let stored = if is_partial { mended } else { !mended };
+        let updated = sum(sum(plain, &old.map(|byte| !byte)), &new);
+        let stored = if is_partial { updated } else { !updated };
         field.copy_from_slice(&stored.to_be_bytes());
     }
 }
 
-/// The sum of the internet's protocols (RFC 1071), of an even number of bytes.
+/// The Internet checksum (RFC 1071) of an even number of bytes.
 fn sum(before: u16, bytes: &[u8]) -> u16 {
     let words = bytes.chunks_exact(2).map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]])));
     let total = words.sum::<u32>() + u32::from(before);
     let folded = (total >> 16) + (total & 0xffff);
-    u16::try_from((folded >> 16) + (folded & 0xffff)).expect("it is folded")
+    u16::try_from((folded >> 16) + (folded & 0xffff)).expect("the sum is folded to 16 bits")
 }
 
 #[cfg(test)]
@@ -170,7 +176,7 @@ mod tests {
     const B: [u8; 4] = [10, 0, 0, 2];
     const US: [u8; 4] = [10, 0, 0, RUNNER];
 
-    /// A frame with a segment of TCP, or a datagram of UDP, of seven bytes.
+    /// A TCP or UDP frame with seven bytes of payload.
     fn frame(protocol: u8, from: [u8; 4], to: [u8; 4], flags: u8, is_partial: bool) -> Vec<u8> {
         let header = if protocol == TCP { 20 } else { 8 };
         let length = 20 + header + 7;
@@ -199,7 +205,7 @@ mod tests {
         frame
     }
 
-    /// What addresses, protocol and length come to.
+    /// The checksum of the pseudo-header.
     fn addresses(frame: &[u8]) -> u16 {
         let length = u16::try_from(frame.len() - IP - 20).unwrap();
         let own = sum(frame[IP + 9].into(), &frame[IP + 12..IP + 20]);
@@ -212,8 +218,8 @@ mod tests {
         sum(addresses(frame), &segment)
     }
 
-    /// Whether a kernel takes it.
-    fn is_sound(frame: &[u8]) -> bool {
+    /// Whether a kernel would accept the checksums.
+    fn has_valid_checksums(frame: &[u8]) -> bool {
         let field = IP + 20 + if frame[IP + 9] == TCP { 16 } else { 6 };
         let is_ours = match frame[0] & IS_PARTIAL {
             0 => segment_sum(frame) == 0xffff,
@@ -223,12 +229,12 @@ mod tests {
     }
 
     fn ends(frame: &[u8]) -> ([u8; 4], [u8; 4]) {
-        let at = |place: usize| frame[place..place + 4].try_into().unwrap();
+        let at = |offset: usize| frame[offset..offset + 4].try_into().unwrap();
         (at(IP + 12), at(IP + 16))
     }
 
     #[test]
-    fn everybody_is_reached_and_seen_by_the_address_that_rules_know_him_by() {
+    fn packets_are_routed_and_rewritten_with_valid_checksums() {
         let (client, node) = (Party::Client(299), Party::Node);
         let (there, back) = ([10, 1, 44, 2], [10, 1, 44, RUNNER]);
         assert_eq!(seen_by(299, 2).octets(), there);
@@ -243,7 +249,7 @@ mod tests {
         ] {
             for (protocol, is_partial) in [(TCP, true), (TCP, false), (UDP, true), (UDP, false)] {
                 let mut frame = frame(protocol, from, to, ACK, is_partial);
-                assert!(is_sound(&frame));
+                assert!(has_valid_checksums(&frame));
                 let found = Packet::of(&mut frame).unwrap().direct(wire);
                 assert_eq!(
                     found,
@@ -251,13 +257,13 @@ mod tests {
                     "{from:?} {to:?}"
                 );
                 assert_eq!(ends(&frame), seen);
-                assert!(is_sound(&frame), "{from:?} {to:?} {protocol} {is_partial}");
+                assert!(has_valid_checksums(&frame), "{from:?} {to:?} {protocol} {is_partial}");
             }
         }
     }
 
     #[test]
-    fn a_refusal_answers_what_was_sent_and_is_never_refused() {
+    fn an_rst_matches_its_segment_and_is_never_answered_with_another() {
         for (flags, numbers, expected) in [
             (SYN, [0, 0, 0, 0, 0, 0, 1, 8], RST | ACK),
             (ACK, [0, 0, 2, 0, 0, 0, 0, 0], RST),
@@ -267,7 +273,7 @@ mod tests {
             let packet = Packet::of(&mut sent).unwrap();
             assert_eq!(packet.is_attempt(), flags == SYN);
             let mut refusal = packet.refusal().unwrap();
-            assert!(is_sound(&refusal));
+            assert!(has_valid_checksums(&refusal));
             assert_eq!(ends(&refusal), (B, A));
             assert_eq!(refusal[IP + 20..IP + 24], [0x90, 0x01, 0x1b, 0xbc]);
             assert_eq!(refusal[IP + 24..IP + 32], numbers);
@@ -278,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_whole_packet_is_none() {
+    fn truncated_and_ipv6_frames_are_rejected() {
         let whole = frame(TCP, A, B, ACK, false);
         for length in 0..IP + 20 {
             assert!(Packet::of(&mut whole[..length].to_vec()).is_none(), "{length}");

@@ -1,4 +1,4 @@
-//! What happens to bytes on their way from one party to another: the rule in force, and what it did.
+//! The rules for traffic from one endpoint to another, and counters of their effects.
 
 use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -14,38 +14,39 @@ use crate::dice::Dice;
 pub(crate) enum Rule {
     #[default]
     Pass,
-    /// Nothing arrives. Connections stall, as they do when packets are lost; those that were open
-    /// during the block are reset when it is lifted, so that nothing held back arrives late.
+    /// Nothing is delivered. Connections stall, as they do when packets are lost. Connections that
+    /// were open during the block are reset when it ends, so that no old data arrives late.
     Block,
-    /// Connections are reset, old and new.
+    /// Existing and new connections are reset.
     Reset,
     Slow {
-        /// How much later at least.
+        /// The minimum delay.
         delay: Duration,
-        /// Up to how much more, drawn anew for each piece. Order is kept: this is a byte stream.
+        /// The maximum extra delay, chosen at random for each piece of data. A byte stream keeps
+        /// its order.
         jitter: Duration,
-        /// No faster than this, before the delay; not 0. `None`: as fast as they come.
+        /// The bandwidth limit, applied before the delay. It must not be 0. `None` means unlimited.
         bytes_per_s: Option<u64>,
     },
-    /// Of messages, some never arrive and some arrive twice, the second time later. A byte stream passes: what carries
-    /// it repeats what was lost.
+    /// Some messages are dropped, and some are delivered again later. A byte stream is not
+    /// affected, because TCP would retransmit lost data.
     Unreliable { lost_percent: u8, doubled_percent: u8 },
 }
 
 impl Rule {
-    /// Bytes arrive so much later, or up to `jitter` more.
+    /// Delays traffic by `delay` plus up to `jitter`.
     pub(crate) const fn late(delay: Duration, jitter: Duration) -> Rule {
         Rule::Slow { delay, jitter, bytes_per_s: None }
     }
 
-    /// Bytes arrive no faster than this, which is not 0.
+    /// Limits the bandwidth. The limit must not be 0.
     pub(crate) const fn narrow(bytes_per_s: u64) -> Rule {
         let none = Duration::ZERO;
         Rule::Slow { delay: none, jitter: none, bytes_per_s: Some(bytes_per_s) }
     }
 
-    /// Both rules in force: what one of them stops is stopped, and what is slow under both is as slow as if it went
-    /// through one after the other.
+    /// Combines two rules. Traffic is stopped if either rule stops it. Two slow rules act like two
+    /// slow links in series.
     pub(crate) fn and(self, other: Rule) -> Rule {
         match (self, other) {
             (Rule::Block, _) | (_, Rule::Block) => Rule::Block,
@@ -70,18 +71,18 @@ pub(crate) enum Fate {
     Now,
     Lost,
     Late(Instant),
-    /// It arrives at once, and then again.
+    /// The message is delivered now, and again at this time.
     Twice(Instant),
 }
 
-/// A message that arrives twice comes again within this: after others that were sent behind it.
+/// The maximum delay of a duplicate. It is long enough for later messages to arrive first.
 const AGAIN_WITHIN: Duration = Duration::from_millis(50);
 
-/// When the next piece of one connection may leave, in order.
+/// Decides when the data of one connection or direction is delivered.
 #[derive(Debug)]
 pub(crate) struct Schedule {
     last_due: Instant,
-    /// When all that came before is through where it is narrow.
+    /// The time at which all earlier data will have passed the bandwidth limit.
     free: Instant,
     dice: Dice,
 }
@@ -91,19 +92,20 @@ impl Schedule {
         Self { last_due: now, free: now, dice }
     }
 
-    /// The time at which `length` bytes that arrived now are due. Never earlier than what came
-    /// before them.
+    /// The time at which `length` bytes of a stream that arrived now are due. They never overtake
+    /// earlier data.
     pub(crate) fn due(&mut self, rule: Rule, now: Instant, length: usize) -> Instant {
         self.last_due = self.last_due.max(self.due_alone(rule, now, length));
         self.last_due
     }
 
-    /// Whether so much still waits where it is narrow.
+    /// Whether the queue at the bandwidth limit takes longer than `wait` to drain.
     pub(crate) fn is_behind(&self, now: Instant, wait: Duration) -> bool {
         self.free > now + wait
     }
 
-    /// What becomes of a message that arrived now. It is late by itself: those after it may overtake it.
+    /// Decides the fate of a message that arrived now. Each message is delayed separately, so later
+    /// ones may overtake it.
     pub(crate) fn fate(&mut self, rule: Rule, now: Instant, length: usize) -> Fate {
         match rule {
             Rule::Pass => Fate::Now,
@@ -138,36 +140,35 @@ impl Schedule {
     }
 }
 
-/// The rule for bytes from one party to another, on whichever connection they travel, and what was
-/// seen to happen to them.
+/// The rule and the counters for traffic from one endpoint to another, on any connection.
 ///
-/// - A writer hands bytes to the kernel only while it holds a look at the rule (`rule.borrow()`),
-///   and changing the rule waits for such looks to end. So after [`Direction::set`] returned, no
-///   byte crosses against the new rule.
+/// A writer only passes bytes to the kernel while it holds `rule.borrow()`, and changing the rule
+/// waits for all such borrows. After [`Direction::set`] returns, no byte can pass in violation of
+/// the new rule.
 #[derive(Debug, Default)]
 pub(crate) struct Direction {
     pub(super) rule: watch::Sender<Rule>,
     touched: Mutex<Touched>,
 }
 
-/// What rules did to what travels one way: bytes on connections, or messages.
+/// Counts the traffic of one direction that rules have affected, in bytes, packets or messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Touched {
     pub(crate) passed: u64,
     pub(crate) blocked: u64,
-    /// Connections that stood open against a block, and attempts to make one: each SYN that was lost.
+    /// Connections that were stalled by a block, plus each SYN that was dropped.
     pub(crate) connections_blocked: u64,
-    /// What arrived later than it would have.
+    /// Traffic that was delayed.
     pub(crate) slowed: u64,
-    /// Connections that were reset, or messages that were lost with them.
+    /// Connections that were reset, or messages that a reset rule dropped.
     pub(crate) reset: u64,
     pub(crate) doubled: u64,
-    /// When the newest thing happened that a rule touched; 0: none did.
+    /// When a rule last affected any traffic, or 0 if none has.
     pub(crate) last_ns: u64,
 }
 
 impl Direction {
-    /// Puts a rule in force. When this returns, nothing crosses that the rule stops.
+    /// Activates a rule. Once this returns, no traffic that the rule forbids can pass.
     pub(crate) fn set(&self, rule: Rule) {
         self.rule.send_replace(rule);
     }
@@ -190,10 +191,11 @@ impl Direction {
         touched.last_ns = monotonic_ns();
     }
 
-    /// Hands one message of so many bytes over while it is sure that no rule stops it, and counts it once that is done.
+    /// Delivers a message by calling `hand_over` while the rule cannot change, and counts it if
+    /// that succeeds.
     ///
     /// # Errors
-    /// The rule under which it is lost, which is still to be counted.
+    /// Returns the rule if it drops the message. The caller has to count the loss.
     pub(super) fn pass<T>(
         &self,
         bytes: usize,
@@ -210,7 +212,7 @@ impl Direction {
         Ok(handed)
     }
 
-    /// Counts a message that was lost under this rule.
+    /// Counts a message that this rule dropped.
     pub(super) fn count_lost(&self, rule: Rule, bytes: usize) {
         self.count(|it| {
             it.blocked += bytes as u64;
@@ -222,9 +224,9 @@ impl Direction {
         self.touched().passed += bytes as u64;
     }
 
-    /// Waits until the rule is such a one.
+    /// Waits until the rule satisfies a condition.
     pub(super) async fn obeys(&self, is_such: impl Fn(Rule) -> bool) {
-        // The sender lives in `self`, so this does not end early.
+        // `self` owns the sender, so the wait cannot fail.
         let _ = self.rule.subscribe().wait_for(|rule| is_such(*rule)).await;
     }
 }
@@ -249,7 +251,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn of_messages_some_are_lost_and_some_arrive_twice_while_a_stream_passes() {
+    async fn an_unreliable_rule_drops_and_duplicates_messages_but_not_streams() {
         let now = Instant::now();
         let rule = Rule::Unreliable { lost_percent: 20, doubled_percent: 10 };
         let mut schedule = schedule(now);
@@ -264,7 +266,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn messages_overtake_each_other_where_streams_do_not() {
+    async fn jitter_reorders_messages() {
         let now = Instant::now();
         let rule = Rule::late(Duration::from_millis(20), Duration::from_millis(30));
         let mut schedule = schedule(now);
@@ -291,7 +293,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn two_slow_rules_are_slow_one_after_the_other() {
+    async fn two_slow_rules_act_in_series() {
         let now = Instant::now();
         let late = Rule::late(Duration::from_millis(20), Duration::ZERO);
         let both = late.and(Rule::narrow(1_000_000)).and(Rule::narrow(2_000_000)).and(late);

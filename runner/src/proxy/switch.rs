@@ -1,7 +1,9 @@
-//! Carries packets between nodes that have networks of their own, under the rules that hold for connections elsewhere.
+//! A packet switch for nodes that run in their own network namespaces. It applies the same rules as
+//! the TCP proxies.
 //!
-//! What only packets can have is had here: some are lost, arrive twice or overtake others, of TCP as of UDP, and a block is a
-//! cable that was cut. What becomes of a connection then is the kernels' business.
+//! Working on packets allows faults that a proxy cannot inject: TCP and UDP packets can be lost,
+//! duplicated or reordered. A block acts like a cut cable, and the kernels decide what happens to
+//! the connections.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -20,13 +22,15 @@ use super::packet::{Course, Packet};
 use super::rule::{Direction, Fate, Rule, Schedule};
 use crate::dice::Dice;
 
-/// The longest that a kernel hands over in one piece, with what stands before it.
+/// The largest frame that the kernel delivers, including its headers.
 const FRAME_BYTES_MAX: usize = (64 << 10) + 64;
-/// What would wait longer is lost, as in a full router: else a narrow link would go on for minutes after its rule.
+/// A packet that would be queued for longer is dropped, as in a congested router. Otherwise a
+/// bandwidth limit could keep delaying packets for minutes after it was lifted.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 const WAITING_MAX: usize = 10_000;
 
-/// Carries what comes over these wires, the runner's first, until the networks behind them end.
+/// Starts the threads that forward packets between these interfaces, the first of which is the
+/// runner's. They run until the network namespaces are gone.
 pub(super) fn start(
     directions: &BTreeMap<(Party, Party), Arc<Direction>>,
     wires: Vec<File>,
@@ -47,13 +51,13 @@ pub(super) fn start(
 
 struct Switch {
     directions: BTreeMap<(Party, Party), Arc<Direction>>,
-    /// By node; the runner's is the first.
+    /// Indexed by node number. Index 0 is the runner's interface.
     wires: Vec<File>,
     late: mpsc::Sender<Reverse<Late>>,
     waiting: AtomicUsize,
 }
 
-/// A packet on its way, in the order in which they are due.
+/// A delayed packet. These are ordered by their due time.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Late {
     due: Instant,
@@ -63,7 +67,7 @@ struct Late {
 }
 
 impl Switch {
-    /// Carries what one network sends, until it ends.
+    /// Forwards the packets from one interface until it is closed.
     fn carry(&self, wire: u8, mut dice: Dice) {
         let mut frame = vec![0; FRAME_BYTES_MAX];
         let mut schedules = BTreeMap::new();
@@ -72,7 +76,7 @@ impl Switch {
             let Some(Course { wire: to, way }) = packet.direct(wire) else { continue };
             let ruled = way.and_then(|way| Some((way, self.directions.get(&way)?)));
             let Some((way, direction)) = ruled else {
-                let _ = self.hand(to, packet.frame());
+                let _ = self.send_frame(to, packet.frame());
                 continue;
             };
             let schedule = schedules
@@ -82,7 +86,7 @@ impl Switch {
             let wait = |due: Instant| {
                 self.waiting.fetch_add(1, Ordering::Relaxed);
                 let frame = packet.frame().to_vec();
-                // Who takes them lives as long as this.
+                // The receiving thread lives as long as the switch.
                 let _ = self.late.send(Reverse(Late { due, wire: to, way, frame }));
             };
             let is_full = schedule.is_behind(now, WAIT_MAX)
@@ -111,33 +115,34 @@ impl Switch {
         }
     }
 
-    /// Hands a packet over, unless a rule has come between.
+    /// Delivers a packet, unless the rule has changed to one that stops it.
     fn pass(&self, direction: &Direction, to: u8, frame: &[u8]) -> Result<(), Rule> {
-        // What a network does not take is lost there.
-        direction.pass(frame.len(), || self.hand(to, frame)).map(drop)
+        // If the interface refuses the packet, it is simply lost.
+        direction.pass(frame.len(), || self.send_frame(to, frame)).map(drop)
     }
 
-    fn hand(&self, to: u8, frame: &[u8]) -> io::Result<()> {
+    fn send_frame(&self, to: u8, frame: &[u8]) -> io::Result<()> {
         let wire = self.wires.get(usize::from(to)).ok_or(io::ErrorKind::HostUnreachable)?;
         (&*wire).write_all(frame)
     }
 
-    /// A packet that does not arrive. Where connections are reset, who sent it is told that there is none, and may say so himself.
+    /// Drops a packet. Under a reset rule, the sender gets an RST, and packets that cannot be
+    /// answered with an RST are delivered.
     fn lose(&self, direction: &Direction, rule: Rule, (from, to): (u8, u8), packet: &Packet<'_>) {
         if rule == Rule::Reset {
             let Some(mut refusal) = packet.refusal() else {
-                let _ = self.hand(to, packet.frame());
+                let _ = self.send_frame(to, packet.frame());
                 return;
             };
             if Packet::of(&mut refusal).is_some_and(|mut it| it.direct(to).is_some()) {
-                let _ = self.hand(from, &refusal);
+                let _ = self.send_frame(from, &refusal);
             }
         }
         direction.count_lost(rule, 1);
         direction.count(|it| it.connections_blocked += u64::from(packet.is_attempt()));
     }
 
-    /// Hands over what was held up, when it is due.
+    /// Delivers the delayed packets when they are due.
     fn deliver(&self, waits: &mpsc::Receiver<Reverse<Late>>) {
         let mut waiting = BinaryHeap::new();
         loop {

@@ -1,4 +1,5 @@
-//! Partitions must not leak, must heal, and must show their effect: checked with real sockets.
+//! Tests with real sockets that partitions do not leak, that they heal, and that their effects are
+//! counted.
 
 use std::io::ErrorKind;
 use std::net::Ipv4Addr;
@@ -14,7 +15,7 @@ const DEADLINE: Duration = Duration::from_secs(5);
 const A: Party = Party::Client(0);
 const B: Party = Party::Node(1);
 
-/// A server that reports each byte it receives and answers it, behind a proxy.
+/// An echo server behind a proxy. It also reports each byte that it receives.
 struct Bench {
     network: Network,
     received: mpsc::UnboundedReceiver<u8>,
@@ -54,14 +55,16 @@ impl Bench {
         self.network.direction(from, to).unwrap().counters()
     }
 
-    /// Waits until `fact` holds.
-    async fn until(&self, what: &str, fact: impl Fn(&Self) -> bool) {
+    /// Waits until a condition holds.
+    async fn until(&self, condition: &str, holds: impl Fn(&Self) -> bool) {
         let waiting = async {
-            while !fact(self) {
+            while !holds(self) {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         };
-        tokio::time::timeout(DEADLINE, waiting).await.unwrap_or_else(|_| panic!("awaited: {what}"));
+        tokio::time::timeout(DEADLINE, waiting)
+            .await
+            .unwrap_or_else(|_| panic!("timed out waiting for {condition}"));
     }
 }
 
@@ -69,7 +72,7 @@ async fn echo(stream: &mut TcpStream, byte: u8) -> std::io::Result<u8> {
     stream.write_all(&[byte]).await?;
     let mut answer = [0];
     let read = tokio::time::timeout(DEADLINE, stream.read_exact(&mut answer));
-    read.await.expect("an answer or an error was awaited")?;
+    read.await.expect("timed out waiting for a reply or an error")?;
     Ok(answer[0])
 }
 
@@ -110,23 +113,25 @@ async fn a_one_way_block_stops_answers_and_lets_requests_arrive() {
     bench.set(B, A, Rule::Block);
     stream.write_all(&[2]).await.unwrap();
     assert_eq!(bench.received.recv().await, Some(2), "requests still arrive");
-    bench.until("the answer blocked", |bench| bench.counters(B, A).blocked == 1).await;
+    bench.until("the blocked reply", |bench| bench.counters(B, A).blocked == 1).await;
     assert_eq!(bench.counters(A, B).blocked, 0);
 }
 
 #[tokio::test]
-async fn an_attempt_during_a_block_is_lost_and_gets_through_by_itself_after_it() {
+async fn a_syn_is_dropped_during_a_block_and_retransmitted_after_it() {
     for (from, to) in [(A, B), (B, A)] {
         let mut bench = Bench::new().await;
         bench.set(from, to, Rule::Block);
-        // The first may still be accepted in the moment before the listener is deaf.
+        // The first attempt may still be accepted before the listener starts dropping SYNs.
         let address = bench.network.address(A, 1).unwrap();
         let dials: Vec<_> = (0..3).map(|_| tokio::spawn(TcpStream::connect(address))).collect();
         bench.until("lost", |bench| bench.counters(from, to).connections_blocked >= 2).await;
         assert_eq!(bench.counters(to, from).connections_blocked, 0);
         let mut waiting: Vec<_> = dials.into_iter().filter(|dial| !dial.is_finished()).collect();
         bench.network.heal();
-        let dial = waiting.pop().expect("at most the queue's one and an early one are connected");
+        let dial = waiting
+            .pop()
+            .expect("at most two attempts connect: one early and one into the backlog");
         let connected = tokio::time::timeout(DEADLINE, dial).await.unwrap();
         assert_eq!(echo(&mut connected.unwrap().unwrap(), 7).await.unwrap(), 7);
         assert_eq!(bench.received.recv().await, Some(7));
@@ -134,7 +139,7 @@ async fn an_attempt_during_a_block_is_lost_and_gets_through_by_itself_after_it()
 }
 
 #[tokio::test]
-async fn a_listener_that_was_deaf_has_its_whole_queue_back() {
+async fn the_backlog_is_restored_after_a_block() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let target = listener.local_addr().unwrap();
     let (forward, backward) = (Arc::new(Direction::default()), Arc::new(Direction::default()));
@@ -142,7 +147,7 @@ async fn a_listener_that_was_deaf_has_its_whole_queue_back() {
     let mut waiting = Vec::new();
     for _ in 0..64 {
         let dial = tokio::time::timeout(DEADLINE, TcpStream::connect(target));
-        waiting.push(dial.await.expect("there is room for it in the queue").unwrap());
+        waiting.push(dial.await.expect("the backlog has room for the connection").unwrap());
     }
 }
 
@@ -159,16 +164,16 @@ async fn a_connection_accepted_just_before_a_block_is_reset_by_the_heal() {
     let path = Path { target, source: None, forward, backward };
     tokio::spawn(connection::carry(near, path, Dice::new(1, 0)));
     stream.write_all(&[9]).await.unwrap();
-    bench.until("its byte swallowed", |bench| bench.counters(A, B).blocked == 1).await;
+    bench.until("the byte to be discarded", |bench| bench.counters(A, B).blocked == 1).await;
     assert_eq!(bench.counters(A, B).connections_blocked, 1);
     bench.network.heal();
     let mut answer = [0];
     assert!(tokio::time::timeout(DEADLINE, stream.read(&mut answer)).await.unwrap().is_err());
-    assert!(bench.received.try_recv().is_err(), "the server never saw it");
+    assert!(bench.received.try_recv().is_err(), "the server must not receive the byte");
 }
 
 #[tokio::test]
-async fn nothing_crosses_a_thousand_blocks_and_nothing_held_back_arrives_after_them() {
+async fn no_byte_leaks_during_or_after_a_thousand_blocks() {
     let open = || std::fs::read_dir("/proc/self/fd").unwrap().count();
     let mut bench = Bench::new().await;
     let before = open();
@@ -183,14 +188,14 @@ async fn nothing_crosses_a_thousand_blocks_and_nothing_held_back_arrives_after_t
         bench.network.heal();
         let mut answer = [0];
         let read = tokio::time::timeout(DEADLINE, stream.read(&mut answer)).await.unwrap();
-        assert!(read.is_err(), "the connection of the block must be reset, not go on: {read:?}");
+        assert!(read.is_err(), "a blocked connection must be reset when the block ends: {read:?}");
         dial.abort();
-        assert!(bench.received.try_recv().is_err(), "a byte of the block arrived in cycle {cycle}");
+        assert!(bench.received.try_recv().is_err(), "a blocked byte arrived in cycle {cycle}");
     }
     assert!(bench.counters(A, B).blocked == 1000 && bench.counters(A, B).last_ns > 0);
-    // Other tests run beside this one, and open some of their own.
+    // Other tests run in the same process and open descriptors too.
     let most = before + 300;
-    bench.until("descriptors closed again", |_| open() < most).await;
+    bench.until("the descriptors to be closed", |_| open() < most).await;
 }
 
 #[tokio::test]
@@ -207,8 +212,8 @@ async fn a_node_has_one_rule_for_all_its_ports_and_is_called_from_the_callers_ad
     let network = Network::open(proxies, &nodes, 1, Dice::new(1, 0)).await.unwrap();
     let (n1, n2) = (Party::Node(1), Party::Node(2));
     assert_eq!(network.address(n1, 2), network.proxy(n1, two[0]));
-    assert_eq!(network.proxy(A, two[1]), None, "clients reach the first port alone");
-    assert_eq!(network.proxy(n2, two[0]), None, "nobody needs a way to himself");
+    assert_eq!(network.proxy(A, two[1]), None, "clients only reach the first port");
+    assert_eq!(network.proxy(n2, two[0]), None, "a node has no proxy to itself");
     assert!(network.proxy(n2, one[0]).is_some());
     for (listener, target) in listeners.iter().zip(&two) {
         let _stream = TcpStream::connect(network.proxy(n1, *target).unwrap()).await.unwrap();
@@ -271,7 +276,7 @@ async fn delay_and_rate_slow_bytes_without_losing_any() {
 }
 
 #[tokio::test]
-async fn a_server_that_is_gone_refuses_whoever_missed_it_until_it_is_back() {
+async fn connections_are_refused_while_the_server_is_down() {
     let mut server = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let target = server.local_addr().unwrap();
     let nodes = BTreeMap::from([(1, vec![target])]);
@@ -296,9 +301,9 @@ async fn a_server_that_is_gone_refuses_whoever_missed_it_until_it_is_back() {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         };
-        stream = tokio::time::timeout(DEADLINE, back).await.expect("it is back");
+        stream = tokio::time::timeout(DEADLINE, back).await.expect("the server is reachable again");
     }
-    // Against a block nobody is told that there is no server.
+    // During a block, a caller cannot find out that the server is down.
     drop(server);
     let direction = network.direction(A, B).unwrap();
     direction.set(Rule::Block);
@@ -308,9 +313,12 @@ async fn a_server_that_is_gone_refuses_whoever_missed_it_until_it_is_back() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };
-    tokio::time::timeout(DEADLINE, lost).await.expect("attempts are lost");
+    tokio::time::timeout(DEADLINE, lost).await.expect("the attempts are dropped");
     let waiting: Vec<_> = dials.into_iter().filter(|dial| !dial.is_finished()).collect();
-    assert!(!waiting.is_empty(), "at most the queue's one and an early one are connected");
+    assert!(
+        !waiting.is_empty(),
+        "at most two attempts connect: one early and one into the backlog"
+    );
     network.heal();
     for dial in waiting {
         let dialled = tokio::time::timeout(DEADLINE, dial).await.unwrap().unwrap();

@@ -1,9 +1,13 @@
-//! Finds a smaller plan under which a run still fails in the same way: as a value.
+//! Finds a smaller plan that still causes the same violation. This module is pure logic and
+//! executes no runs itself.
 //!
-//! [`smaller`] is delta debugging (Zeller and Hildebrandt, 2002) over faults, then over what is left of the plan. It
-//! begins anew each time, goes as far as what was decided by then leads it, and ends with the plan to be tried next. Real
-//! processes are not deterministic, so a plan fails where enough of its [`Tries`] do. Whoever drives a [`Shrink`] makes
-//! the runs that it asks for, and may keep it on disk between any two of them: it goes on where it was.
+//! [`smaller`] applies delta debugging (Zeller and Hildebrandt, 2002) to the faults, and then to
+//! the other dimensions of the plan. Each call replays the search from the start, using the results
+//! known so far, and stops at the first plan that has not been tried.
+//!
+//! Real runs are not deterministic, so a plan counts as failing if enough of its [`Tries`] fail.
+//! The caller executes the runs that a [`Shrink`] asks for. It can save the search between any two
+//! runs, and resume it later.
 
 #[cfg(test)]
 mod tests;
@@ -17,31 +21,32 @@ use crate::nemesis::{PlannedFault, find};
 use crate::plan::Plan;
 use crate::workload::catalogue::cards;
 
-/// A plan on its way to a smaller one.
+/// The state of a search for a smaller plan.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Shrink {
     wanted: MinHits,
     original: Plan,
-    /// So many of the original's faults had begun when its violation was certain.
+    /// The number of the original plan's faults that had started when the violation became certain.
     suspects: usize,
     stage: Stage,
-    /// Of the plan that is tried now.
+    /// The runs of the current plan so far.
     tries: Tries,
-    /// Whether each plan fails that was tried in the search.
+    /// Each plan that the search has tried, and whether it fails.
     decided: Vec<(Plan, bool)>,
-    /// By these, the smallest that fails.
+    /// The smallest failing plan so far.
     smallest: Plan,
-    /// And the next to be tried; `None`: nothing smaller is left.
+    /// The next plan to try, or `None` if the search is exhausted.
     candidate: Option<Plan>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Stage {
-    /// Does the original plan fail often enough to tell whether a smaller one does?
+    /// Checks that the original plan fails often enough for the search to be meaningful.
     Original,
     Search,
-    /// Of many plans one may have been lucky: the smallest one is tried again, for its rate.
+    /// Runs the smallest plan again to measure its failure rate, because one of many plans may have
+    /// failed by chance.
     Confirm,
     Shrunk,
     Seldom,
@@ -50,7 +55,7 @@ enum Stage {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Next {
     Try(Box<Plan>, u32),
-    /// This plan fails so often, and nothing smaller was found.
+    /// The smallest plan found, and its failure rate.
     Shrunk(Box<Plan>, Rate),
     Seldom(Rate),
 }
@@ -63,7 +68,8 @@ pub(crate) enum Decided {
 }
 
 impl Shrink {
-    /// Begins with a plan, so many of whose faults had begun when its violation was certain.
+    /// Starts a search. `suspects` is the number of faults that had started when the violation
+    /// became certain.
     pub(crate) fn new(original: Plan, suspects: usize, wanted: MinHits) -> Self {
         let (smallest, candidate) = smaller(&original, suspects, &[]);
         let (stage, tries, decided) = (Stage::Original, Tries::default(), Vec::new());
@@ -82,7 +88,7 @@ impl Shrink {
         &self.smallest
     }
 
-    /// What comes next; the same until it is [told](Self::told) of.
+    /// Returns the next step. It stays the same until a result is [reported](Self::told).
     pub(crate) fn next(&self) -> Next {
         let plan = self.candidate.as_ref().filter(|_| self.stage == Stage::Search);
         let plan = Box::new(plan.unwrap_or(&self.smallest).clone());
@@ -93,8 +99,8 @@ impl Shrink {
         }
     }
 
-    /// The next tries as they are asked for as long as none has the violation: they can be made at once. The first that
-    /// has it makes the rest worthless.
+    /// Predicts the next `count` runs on the assumption that none of them fails, so that they can
+    /// be executed in parallel. The first failing run invalidates the rest.
     pub(crate) fn ahead(&self, count: usize) -> Vec<(Box<Plan>, u32)> {
         let mut guess = self.clone();
         let mut tries = Vec::new();
@@ -107,7 +113,7 @@ impl Shrink {
         tries
     }
 
-    /// Whether the run failed in the same way as the original one.
+    /// Records whether a run failed in the same way as the original one.
     pub(crate) fn told(&mut self, is_hit: bool) -> Decided {
         self.tries.add(is_hit);
         let decided = match self.stage {
@@ -122,7 +128,7 @@ impl Shrink {
                 self.search();
             }
             (Stage::Confirm, true) => self.stage = Stage::Shrunk,
-            // It was lucky; the one before it is larger.
+            // The plan only failed by chance. Fall back to the previous, larger one.
             (Stage::Confirm, false) if self.smallest != self.original => {
                 self.decided.iter_mut().for_each(|(plan, fails)| *fails &= *plan != self.smallest);
                 self.search();
@@ -134,7 +140,8 @@ impl Shrink {
         if fails { Decided::Fails(tries) } else { Decided::Holds(tries) }
     }
 
-    /// No time is left to search: what was found is confirmed. False: not even the original was judged yet.
+    /// Ends the search early and moves on to confirming the smallest plan so far. Returns false if
+    /// the original plan has not been confirmed to fail yet.
     pub(crate) fn hurry(&mut self) -> bool {
         if self.stage == Stage::Search {
             self.enter(Stage::Confirm);
@@ -142,19 +149,19 @@ impl Shrink {
         self.stage != Stage::Original
     }
 
-    /// Whether the plan failed too seldom to go on. That may have been bad luck.
+    /// Whether the search gave up because the plan failed too rarely. That may have been bad luck.
     pub(crate) fn is_seldom(&self) -> bool {
         self.stage == Stage::Seldom
     }
 
-    /// Goes on with the search where time had ended it.
+    /// Resumes a search that was ended early.
     pub(crate) fn resume(&mut self) {
         if matches!(self.stage, Stage::Confirm | Stage::Shrunk) && self.candidate.is_some() {
             self.enter(Stage::Search);
         }
     }
 
-    /// Goes as far as what was decided leads.
+    /// Advances the search as far as the known results allow.
     fn search(&mut self) {
         (self.smallest, self.candidate) = smaller(&self.original, self.suspects, &self.decided);
         self.enter(if self.candidate.is_some() { Stage::Search } else { Stage::Confirm });
@@ -165,10 +172,11 @@ impl Shrink {
     }
 }
 
-/// More tries of one plan than anybody waits for.
+/// An upper limit for the runs of one plan, above any practical value.
 const TRIES_MAX: u32 = 100;
 
-/// `2/3`: of three tries two must fail in the same way.
+/// The threshold at which a plan counts as failing. `2/3` means that two of three runs must fail in
+/// the same way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct MinHits {
     hits: u32,
@@ -176,9 +184,9 @@ pub(crate) struct MinHits {
 }
 
 impl MinHits {
-    /// For runs of which each tells everything: simulated ones.
+    /// For simulated runs, which are deterministic.
     pub(crate) const EXACT: MinHits = MinHits { hits: 1, tries: 1 };
-    /// For real processes, where nobody says otherwise.
+    /// The default for real runs.
     pub(crate) const USUAL: MinHits = MinHits { hits: 2, tries: 3 };
 }
 
@@ -192,7 +200,7 @@ impl std::str::FromStr for MinHits {
         match parsed {
             Some(it) if (1..=it.tries).contains(&it.hits) && it.tries <= TRIES_MAX => Ok(it),
             _ => Err(format!(
-                "expected so many hits of so many tries, such as 2/3, of at most {TRIES_MAX}"
+                "expected HITS/TRIES, such as 2/3, with 1 <= HITS <= TRIES <= {TRIES_MAX}"
             )),
         }
     }
@@ -220,7 +228,7 @@ impl Tries {
         self.hits + self.misses
     }
 
-    /// Whether the plan fails, as soon as no more tries could change that.
+    /// Returns whether the plan fails, as soon as further runs cannot change the answer.
     fn decided(self, wanted: MinHits) -> Option<bool> {
         match (self.hits >= wanted.hits, self.misses > wanted.tries - wanted.hits) {
             (true, _) => Some(true),
@@ -229,7 +237,8 @@ impl Tries {
         }
     }
 
-    /// The same where every try is made, so that their rate says how often the plan fails.
+    /// Returns whether the plan fails, but only after all runs, so that the failure rate is
+    /// unbiased.
     fn counted(self, wanted: MinHits) -> Option<bool> {
         (self.made() >= wanted.tries).then_some(self.hits >= wanted.hits)
     }
@@ -239,7 +248,8 @@ impl Tries {
     }
 }
 
-/// The smallest plan that fails, as far as is decided, and the next to be tried; `None`: nothing smaller is left.
+/// Returns the smallest plan that is known to fail, and the next plan to try. The latter is `None`
+/// if the search is exhausted.
 fn smaller(original: &Plan, suspects: usize, decided: &[(Plan, bool)]) -> (Plan, Option<Plan>) {
     let mut search = Search { plan: original.clone(), is_smaller: false, packs: true, decided };
     let open = search.all(suspects).err();
@@ -248,14 +258,14 @@ fn smaller(original: &Plan, suspects: usize, decided: &[(Plan, bool)]) -> (Plan,
 
 struct Search<'a> {
     plan: Plan,
-    /// Whether it became smaller since everything was tried last.
+    /// Whether the plan has shrunk in the current pass.
     is_smaller: bool,
-    /// Whether faults that are left move to where removed ones were.
+    /// Whether the remaining faults move forward into the time that removed faults have freed.
     packs: bool,
     decided: &'a [(Plan, bool)],
 }
 
-/// `Err`: a plan that nobody has decided yet.
+/// An `Err` stops the search at a plan that has not been tried yet.
 type Searched<T> = Result<T, Box<Plan>>;
 
 impl Search<'_> {
@@ -265,7 +275,7 @@ impl Search<'_> {
         loop {
             self.fewer_faults(chunk)?;
             Dimension::ALL.into_iter().try_for_each(|dimension| self.less(dimension))?;
-            // What is smaller now may need even less of the rest.
+            // Shrinking one dimension may allow the others to shrink further.
             if !std::mem::take(&mut self.is_smaller) {
                 return Ok(());
             }
@@ -273,7 +283,7 @@ impl Search<'_> {
         }
     }
 
-    /// Whether a plan fails, which is gone on with then.
+    /// Returns whether a plan fails. If it does, the search continues from it.
     fn fails(&mut self, plan: Plan) -> Searched<bool> {
         if plan == self.plan || plan.validate().is_err() {
             return Ok(false);
@@ -286,7 +296,8 @@ impl Search<'_> {
         Ok(fails)
     }
 
-    /// Only the last faults before the violation: mostly it was the last one.
+    /// Tries to keep only the last few faults before the violation. Usually the last one is the
+    /// cause.
     fn last_faults(&mut self, suspects: usize) -> Searched<()> {
         let mut count = suspects.min(1);
         while count > 0 {
@@ -294,21 +305,22 @@ impl Search<'_> {
             if self.fails(keeping(&self.plan, &last, self.packs))? {
                 return Ok(());
             }
-            // When they struck mattered, where all of them are not enough.
+            // If the plan passes even with all suspects, their timing matters, so stop moving them.
             self.packs = count < suspects;
             count = if self.packs { (2 * count).min(suspects) } else { 0 };
         }
         Ok(())
     }
 
-    /// Without so many faults at a time, from each place on; then without fewer.
+    /// Tries to remove each run of `chunk` consecutive faults, and then repeats with smaller
+    /// chunks.
     fn fewer_faults(&mut self, mut chunk: usize) -> Searched<()> {
         loop {
             let mut at = 0;
             while at < self.plan.faults.len() {
                 let all = 0..self.plan.faults.len();
                 let rest: Vec<usize> =
-                    all.filter(|place| !(at..at + chunk).contains(place)).collect();
+                    all.filter(|index| !(at..at + chunk).contains(index)).collect();
                 if !self.fails(keeping(&self.plan, &rest, self.packs))? {
                     at += chunk;
                 }
@@ -317,7 +329,7 @@ impl Search<'_> {
             let count = self.plan.faults.len();
             chunk = match chunk {
                 2.. => chunk.div_ceil(2),
-                // Perhaps one was needed only so that another one struck at its time.
+                // A fault may only have been needed to keep another one at its original time.
                 _ if self.packs && count > 1 => {
                     self.packs = false;
                     count.div_ceil(2)
@@ -340,16 +352,17 @@ impl Search<'_> {
     }
 }
 
-/// The first fault strikes within this, milliseconds, as in plans that are drawn.
+/// The latest start of the first fault, as in generated plans.
 const FIRST_MS: u64 = 400;
-/// Between two faults no more time is left than this: an election and a moment of work.
+/// The longest gap between two faults: enough for an election and a few operations.
 const BETWEEN_MS: u64 = 1_200;
-/// After the last one clients work on for so long, before the recovery, in which they do as well.
+/// How long the fault phase continues after the last fault. Clients also keep running during the
+/// recovery phase.
 const TAIL_MS: u64 = 500;
-/// No fault is made shorter than this: a heartbeat or two.
-const DURATION_LEAST_MS: u64 = 100;
-/// No fault phase is.
-const TIME_LEAST_MS: u64 = 500;
+/// The minimum duration of a fault: one or two heartbeats.
+const DURATION_MIN_MS: u64 = 100;
+/// The minimum length of the fault phase.
+const TIME_MIN_MS: u64 = 500;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Dimension {
@@ -361,7 +374,7 @@ enum Dimension {
 }
 
 impl Dimension {
-    /// In the order in which they are tried: what makes runs shorter comes first.
+    /// The order in which dimensions are tried. Those that make runs shorter come first.
     const ALL: [Dimension; 5] = [
         Dimension::Time,
         Dimension::Durations,
@@ -370,7 +383,7 @@ impl Dimension {
         Dimension::Keys,
     ];
 
-    /// Plans that are smaller in this, the smallest first.
+    /// Returns plans that are smaller in this dimension, smallest first.
     fn ladder(self, plan: &Plan, packs: bool) -> Vec<Plan> {
         let with = |change: &dyn Fn(&mut Plan)| {
             let mut smaller = plan.clone();
@@ -381,12 +394,12 @@ impl Dimension {
             Dimension::Durations => {
                 let mut shorter = plan.clone();
                 for fault in &mut shorter.faults {
-                    fault.duration_ms = halved(fault.duration_ms, DURATION_LEAST_MS);
+                    fault.duration_ms = halved(fault.duration_ms, DURATION_MIN_MS);
                 }
                 let all: Vec<usize> = (0..plan.faults.len()).collect();
                 vec![keeping(&shorter, &all, packs)]
             }
-            // An even number of nodes bears no more than the odd one below it.
+            // An even number of nodes tolerates no more failures than the odd number below it.
             Dimension::Nodes => (3..plan.nodes)
                 .step_by(2)
                 .map(|nodes| {
@@ -405,15 +418,15 @@ impl Dimension {
             Dimension::Keys => fewer(plan.workload.keys)
                 .map(|keys| with(&|smaller| smaller.workload.keys = keys))
                 .collect(),
-            // With faults in it a phase ends with the last of them.
+            // A fault phase that has faults already ends with the last of them.
             Dimension::Time if plan.faults.is_empty() => {
-                vec![with(&|smaller| smaller.time_ms = halved(smaller.time_ms, TIME_LEAST_MS))]
+                vec![with(&|smaller| smaller.time_ms = halved(smaller.time_ms, TIME_MIN_MS))]
             }
             Dimension::Time => Vec::new(),
         }
     }
 
-    /// Whether a plan that was accepted is made smaller in the same way at once.
+    /// Whether this dimension is halved again immediately after a successful step.
     fn is_halved(self) -> bool {
         matches!(self, Dimension::Durations | Dimension::Time)
     }
@@ -423,20 +436,20 @@ fn halved(value: u64, least: u64) -> u64 {
     (value / 2).max(least).min(value)
 }
 
-/// One, a quarter and a half of them.
+/// The smaller counts to try: one, a quarter, and a half.
 fn fewer(count: u32) -> impl Iterator<Item = u32> {
     let mut steps = vec![1, count / 4, count / 2];
     steps.dedup();
     steps.into_iter().filter(move |step| (1..count).contains(step))
 }
 
-/// The plan with these of its faults, and a fault phase that ends with the last of them. `packs`: they move to where
-/// removed ones were, so that a run of it is short.
+/// Returns the plan with only these faults, and ends its fault phase after the last of them. If
+/// `packs` is set, the faults move forward into the freed time, which shortens the run.
 fn keeping(plan: &Plan, kept: &[usize], packs: bool) -> Plan {
     let mut faults: Vec<PlannedFault> = Vec::new();
-    for (place, at) in kept.iter().enumerate() {
+    for (index, at) in kept.iter().enumerate() {
         let fault = &plan.faults[*at];
-        let at_ms = match faults.last().zip(place.checked_sub(1)) {
+        let at_ms = match faults.last().zip(index.checked_sub(1)) {
             _ if !packs => fault.at_ms,
             None => fault.at_ms.min(FIRST_MS),
             Some((moved, before)) => {
@@ -445,28 +458,28 @@ fn keeping(plan: &Plan, kept: &[usize], packs: bool) -> Plan {
                 moved.at_ms + (fault.at_ms - before.at_ms).min(lasts_ms + BETWEEN_MS)
             }
         };
-        faults.push(PlannedFault { id: place as u32 + 1, at_ms, ..fault.clone() });
+        faults.push(PlannedFault { id: index as u32 + 1, at_ms, ..fault.clone() });
     }
     let end_ms = faults.iter().map(|fault| fault.end_ms().saturating_add(TAIL_MS)).max();
     let time_ms = end_ms.unwrap_or(plan.time_ms).min(plan.time_ms);
     fitted(Plan { faults, time_ms, ..plan.clone() })
 }
 
-/// The plan with the clients and keys that a violation was seen by. Clients are told apart by their numbers, so that
-/// all up to the last one stay.
+/// Reduces a plan to the clients and keys that appear in a witness. A client's behavior depends on
+/// its number, so all clients up to the highest one are kept.
 pub(crate) fn of_witness(plan: &Plan, witness: &Witness) -> Plan {
     let clients = u64::from(plan.workload.clients.max(1));
     let processes = clients + u64::from(plan.workload.scrutiny.watchers);
     let last = witness.operations.iter().map(|operation| operation.process % processes).max();
     let mut smaller = plan.clone();
-    // Watchers come after all of the clients.
+    // Watchers are numbered after the clients.
     smaller.workload.clients = last.map_or(clients, |last| (last + 1).min(clients)) as u32;
-    // Each key is judged by itself, so a witness has one, of one of the workloads.
+    // Keys are checked independently, so a witness has only one. Keep one key for each workload.
     smaller.workload.keys = cards(&plan.workload.name).len() as u32;
     fitted(smaller)
 }
 
-/// The plan with what follows from its faults and sizes: what it is asked to show.
+/// Recomputes a plan's fault families and requirements from its faults and sizes.
 fn fitted(plan: Plan) -> Plan {
     let families =
         plan.faults.iter().filter_map(|fault| Some(find(&fault.fault)?.0.name.to_owned()));

@@ -1,12 +1,12 @@
-//! Searches over servers that are told when to fail.
+//! Tests the search against fake runs whose failures the test controls.
 
 use super::*;
 use crate::nemesis::{PlannedFault, default_families, find};
 use crate::plan::{PlanSettings, ServerSettings, WorkloadPlan};
 use crate::tempo::Tempo;
 
-/// A plan of a dozen faults and more, as a run draws it.
-fn drawn(seed: u64) -> Plan {
+/// A generated plan with at least a dozen faults.
+fn generated(seed: u64) -> Plan {
     let settings = PlanSettings {
         seed,
         nodes: 5,
@@ -21,22 +21,23 @@ fn drawn(seed: u64) -> Plan {
     Plan::new(settings).unwrap()
 }
 
-/// What the search comes to where `fails` says of each run whether it has the violation, and how many runs it took.
+/// Runs a search to its end, with `fails` deciding whether each run has the violation. Returns the
+/// result and the number of runs.
 fn searched(shrink: &mut Shrink, mut fails: impl FnMut(&Plan, u32) -> bool) -> (Next, u32) {
     for runs in 0..2_000 {
         let Next::Try(plan, attempt) = shrink.next() else { return (shrink.next(), runs) };
-        assert_eq!(plan.validate(), Ok(()), "only what can be carried out is tried");
+        assert_eq!(plan.validate(), Ok(()), "only valid plans are tried");
         shrink.told(fails(&plan, attempt));
     }
-    panic!("it does not end");
+    panic!("the search does not terminate");
 }
 
 fn has(plan: &Plan, pick: u64) -> bool {
     plan.faults.iter().any(|fault| fault.pick == pick)
 }
 
-/// The least nodes on which a plan's faults mean something, as far as the search goes.
-fn least_nodes(plan: &Plan) -> u32 {
+/// The smallest cluster that the search can reach with the faults of this plan.
+fn min_nodes(plan: &Plan) -> u32 {
     let needed = plan.faults.iter().filter_map(|it| Some(find(&it.fault)?.1.nodes_min())).max();
     needed.unwrap_or(0).max(3) | 1
 }
@@ -49,15 +50,15 @@ fn smallest(next: &Next) -> &Plan {
 #[test]
 fn one_fault_of_many_is_found_whichever_it_is() {
     for seed in [1, 4] {
-        let plan = drawn(seed);
+        let plan = generated(seed);
         assert!(plan.faults.len() >= 12, "{}", plan.faults.len());
-        for (place, needed) in plan.faults.iter().enumerate() {
-            let mut shrink = Shrink::new(plan.clone(), place + 1, MinHits::USUAL);
+        for (index, needed) in plan.faults.iter().enumerate() {
+            let mut shrink = Shrink::new(plan.clone(), index + 1, MinHits::USUAL);
             let (end, runs) = searched(&mut shrink, |plan, _| has(plan, needed.pick));
             let found = smallest(&end);
             assert_eq!(found.faults.len(), 1);
             assert_eq!((found.workload.clients, found.workload.keys), (1, 1));
-            assert_eq!(found.nodes, least_nodes(found));
+            assert_eq!(found.nodes, min_nodes(found));
             let waits_ms = found.faults[0].trigger.map_or(0, |it| it.within_ms + it.after_ms);
             assert!(found.time_ms < 1_500 + waits_ms, "{}", found.size());
             assert!(runs <= 40, "the last fault before the violation is tried first: {runs}");
@@ -67,36 +68,36 @@ fn one_fault_of_many_is_found_whichever_it_is() {
 
 #[test]
 fn faults_that_are_needed_together_stay_together() {
-    let plan = drawn(3);
+    let plan = generated(3);
     let all = plan.faults.len();
     for (one, other) in [(0, all - 1), (2, 3), (all - 2, all - 1)] {
-        let picks = [one, other].map(|place| plan.faults[place].pick);
+        let picks = [one, other].map(|index| plan.faults[index].pick);
         let mut shrink = Shrink::new(plan.clone(), all, MinHits::EXACT);
         let fails = |plan: &Plan, _| picks.iter().all(|pick| has(plan, *pick)) && plan.nodes == 5;
         let (end, _) = searched(&mut shrink, fails);
         let found = smallest(&end);
         assert_eq!(found.faults.iter().map(|it| it.pick).collect::<Vec<_>>(), picks);
         assert_eq!(found.faults.iter().map(|it| it.id).collect::<Vec<_>>(), [1, 2]);
-        assert_eq!(found.nodes, 5, "fewer do not fail");
+        assert_eq!(found.nodes, 5, "smaller clusters do not fail");
     }
 }
 
-/// Where a fault has to strike at its time, faults stay where they are.
+/// If the violation depends on the time of a fault, the search must not move that fault.
 #[test]
-fn faults_move_only_where_the_violation_moves_with_them() {
-    let plan = drawn(4);
+fn faults_are_not_moved_if_their_timing_matters() {
+    let plan = generated(4);
     let needed = plan.faults[6].clone();
     let is_there = |it: &PlannedFault| it.pick == needed.pick && it.at_ms == needed.at_ms;
     let mut shrink = Shrink::new(plan.clone(), 9, MinHits::EXACT);
     let (end, _) = searched(&mut shrink, |plan, _| plan.faults.iter().any(is_there));
     let found = smallest(&end);
     assert_eq!(found.faults.len(), 1, "{}", found.size());
-    assert!(found.time_ms < plan.time_ms, "what comes after it is cut off");
+    assert!(found.time_ms < plan.time_ms, "the time after the fault is removed");
 }
 
 #[test]
 fn a_violation_that_comes_four_times_of_five_is_still_found() {
-    let plan = drawn(5);
+    let plan = generated(5);
     let needed = plan.faults[4].pick;
     for salt in 0..8 {
         let mut dice = crate::dice::Dice::new(salt, 0);
@@ -104,10 +105,13 @@ fn a_violation_that_comes_four_times_of_five_is_still_found() {
         let (end, _) = searched(&mut shrink, |plan, _| has(plan, needed) && !dice.once_in(5));
         match &end {
             Next::Shrunk(plan, rate) => {
-                assert!(has(plan, needed), "a plan without its cause never fails");
-                assert!(rate.runs == 3 && rate.hits >= 2, "it was tried anew: {rate}");
+                assert!(has(plan, needed), "a plan without the causing fault never fails");
+                assert!(
+                    rate.runs == 3 && rate.hits >= 2,
+                    "the result was confirmed with new runs: {rate}"
+                );
             }
-            // Of ten originals one misses twice at the beginning.
+            // About one time in ten, the original plan passes twice in its first three runs.
             Next::Seldom(rate) => assert!(rate.hits < 2, "{rate}"),
             Next::Try(..) => unreachable!(),
         }
@@ -115,18 +119,18 @@ fn a_violation_that_comes_four_times_of_five_is_still_found() {
 }
 
 #[test]
-fn a_plan_that_hardly_fails_is_given_up_at_once() {
-    let mut shrink = Shrink::new(drawn(1), 3, MinHits::USUAL);
+fn a_plan_that_rarely_fails_is_abandoned_at_once() {
+    let mut shrink = Shrink::new(generated(1), 3, MinHits::USUAL);
     let (end, runs) = searched(&mut shrink, |_, _| false);
     assert_eq!((end, runs), (Next::Seldom(Rate { hits: 0, runs: 2 }), 2));
 }
 
 #[test]
 fn a_lucky_plan_is_not_confirmed_and_the_one_before_it_is() {
-    let plan = drawn(2);
+    let plan = generated(2);
     let needed = plan.faults[0].pick;
     let mut shrink = Shrink::new(plan, 1, MinHits::USUAL);
-    // Without any fault it fails twice, and never again.
+    // The plan without faults fails twice, and then never again.
     let mut luck = 2;
     let (end, _) = searched(&mut shrink, |plan, _| {
         has(plan, needed)
@@ -137,20 +141,24 @@ fn a_lucky_plan_is_not_confirmed_and_the_one_before_it_is() {
 }
 
 #[test]
-fn time_that_is_over_ends_the_search_and_more_of_it_goes_on() {
-    let plan = drawn(1);
+fn a_search_can_be_ended_early_and_resumed() {
+    let plan = generated(1);
     let needed = plan.faults[5].pick;
     let mut shrink = Shrink::new(plan, 6, MinHits::EXACT);
-    assert!(!shrink.hurry(), "not even the original was tried");
+    assert!(!shrink.hurry(), "the original plan has not been tried yet");
     for _ in 0..2 {
-        let Next::Try(plan, _) = shrink.next() else { panic!("it ended") };
+        let Next::Try(plan, _) = shrink.next() else { panic!("the search ended early") };
         shrink.told(has(&plan, needed));
     }
     assert!(shrink.hurry());
     let (end, runs) = searched(&mut shrink, |plan, _| has(plan, needed));
     let early = smallest(&end).clone();
-    assert_eq!((early.faults.len(), early.nodes, runs), (1, 5, 1), "confirmed as it was");
-    // As it is kept on disk, and read by whoever goes on.
+    assert_eq!(
+        (early.faults.len(), early.nodes, runs),
+        (1, 5, 1),
+        "the smallest plan so far is confirmed"
+    );
+    // Save and reload the search, as an interrupted command would.
     let kept = serde_json::to_string(&shrink).unwrap();
     shrink = serde_json::from_str(&kept).unwrap();
     shrink.resume();
@@ -158,12 +166,12 @@ fn time_that_is_over_ends_the_search_and_more_of_it_goes_on() {
     assert_eq!(smallest(&end).workload.clients, 1);
     let done = shrink.clone();
     shrink.resume();
-    assert_eq!(shrink, done, "nothing is left to do");
+    assert_eq!(shrink, done, "a finished search has nothing to resume");
 }
 
 #[test]
-fn runs_made_ahead_come_to_the_same_as_one_after_the_other() {
-    let plan = drawn(3);
+fn parallel_runs_give_the_same_result_as_sequential_ones() {
+    let plan = generated(3);
     let needed = plan.faults[7].pick;
     let fails = |plan: &Plan| has(plan, needed);
     let mut single = Shrink::new(plan.clone(), 12, MinHits::EXACT);
@@ -171,7 +179,7 @@ fn runs_made_ahead_come_to_the_same_as_one_after_the_other() {
     for cores in [1, 2, 7] {
         let mut shrink = Shrink::new(plan.clone(), 12, MinHits::EXACT);
         for round in 0.. {
-            assert!(round < 200, "it does not end");
+            assert!(round < 200, "the search does not terminate");
             let tries = shrink.ahead(cores);
             if tries.is_empty() {
                 break;
@@ -205,10 +213,11 @@ fn a_plan_is_decided_as_soon_as_the_rest_could_not_change_it() {
     }
 }
 
-/// Held to the timeouts of usual settings, a sound server with shorter ones would break `election-timeouts`.
+/// If the bounds came from the default settings, a correct server with shorter timeouts would
+/// violate `election-timeouts`.
 #[test]
-fn fewer_nodes_are_held_to_what_the_plans_settings_promise() {
-    let plan = Plan { server_settings: Some(ServerSettings::of(1)), ..drawn(1) };
+fn a_smaller_cluster_keeps_the_bounds_of_the_plans_settings() {
+    let plan = Plan { server_settings: Some(ServerSettings::of(1)), ..generated(1) };
     let bounds = plan.bounding(whitewater_target::promises(BUNDLED, 5).unwrap());
     let fewer = Dimension::Nodes.ladder(&plan.within(Some(bounds)), true).remove(0);
     let kept = fewer.bounds.unwrap();

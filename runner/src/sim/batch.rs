@@ -1,6 +1,6 @@
-//! Many seeds: simulates and judges each, on as many threads as there are, and counts.
+//! Simulates and checks a range of seeds in parallel, and collects the results.
 //!
-//! Seeds do not know of each other, so the outcome of one never depends on the batch it ran in.
+//! Seeds are independent, so the outcome of a seed never depends on the batch that it ran in.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -23,33 +23,33 @@ use crate::tempo::Tempo;
 #[derive(Clone, Debug)]
 pub(crate) struct Batch {
     pub(crate) seeds: RangeInclusive<u64>,
-    /// Number of nodes; `None`: each seed draws its own.
+    /// The number of nodes. If `None`, each seed chooses its own.
     pub(crate) nodes: Option<u32>,
-    /// Length of each fault phase.
+    /// The length of each run's fault phase.
     pub(crate) time_ms: u64,
     pub(crate) workload: WorkloadPlan,
     pub(crate) families: Vec<String>,
-    /// A plan that every seed carries out in place of its own.
+    /// If set, every seed executes this plan instead of generating its own.
     pub(crate) given: Option<Plan>,
-    /// Nothing strikes but the faults of the plan.
+    /// Injects only the faults in the plan, without random background faults.
     pub(crate) is_calm: bool,
     pub(crate) mutant: Option<Mutant>,
     pub(crate) threads: usize,
 }
 
-/// What became of one seed.
+/// The result of simulating one seed.
 #[derive(Clone, Debug)]
 pub(crate) struct SeedOutcome {
     pub(crate) seed: u64,
     pub(crate) nodes: u32,
     pub(crate) verdict: Verdict,
-    /// Stands for its history.
+    /// The hash of the run's history.
     pub(crate) hash: u64,
     pub(crate) simulated: Duration,
     pub(crate) happened: u64,
-    /// Every check that found a violation in it.
+    /// The names of the checks that found a violation.
     pub(crate) broken: Vec<String>,
-    /// Where it did not pass: the finding that leads its report.
+    /// The main finding of the report, if the run did not pass.
     pub(crate) finding: Option<Found>,
 }
 
@@ -58,7 +58,7 @@ pub(crate) struct Found {
     pub(crate) check: String,
     pub(crate) anomaly: String,
     pub(crate) headline: String,
-    /// How far into the run it became certain; `None`: at its end.
+    /// The time into the run at which the finding became certain. `None` means at the end.
     pub(crate) after: Option<Duration>,
 }
 
@@ -66,13 +66,13 @@ pub(crate) struct Found {
 pub(crate) struct Summary {
     pub(crate) seeds: Vec<SeedOutcome>,
     pub(crate) wall: Duration,
-    /// Time of all cores together, simulating and judging.
+    /// CPU time for simulating and checking, summed over all cores.
     pub(crate) cpu: Duration,
     pub(crate) threads: usize,
 }
 
 impl Batch {
-    /// One seed that carries this plan out.
+    /// A batch that executes this plan with a single seed.
     fn of_plan(plan: &Plan, seed: u64, mutant: Option<Mutant>) -> Self {
         Self {
             seeds: seed..=seed,
@@ -101,7 +101,7 @@ impl Batch {
                 time_ms: self.time_ms,
                 workload: self.workload.clone(),
                 families: self.families.clone(),
-                extras: if self.is_calm { Vec::new() } else { beside(&self.families) },
+                extras: if self.is_calm { Vec::new() } else { extra_families(&self.families) },
                 is_led: true,
                 tempo: Tempo::default(),
                 snapshot_entries: None,
@@ -110,13 +110,14 @@ impl Batch {
         if self.given.is_none() && !self.is_calm {
             ambushes::lay(&mut plan);
         }
-        // An ambush may have a node down that another fault was to strike. So that the leader was hit and spared is
-        // asked of all families together, as every seed has to be judged.
+        // A triggered fault may take down the node that another fault was aimed at. To keep such a
+        // seed from being undecided, require a hit on the leader and a spared leader from the run
+        // as a whole, not from each fault family.
         let families = std::mem::take(&mut plan.requirements.families);
         plan.requirements.leader_hit = families.values().any(|it| it.leader_hit);
         plan.requirements.leader_spared = families.values().any(|it| it.leader_spared);
-        // Ambushes and the weather take their time too, and a seed is to be judged: half of what a run has to come to is
-        // enough.
+        // Triggered and background faults also cost throughput. Halve the minimum number of
+        // successful operations, so that the seed still gets a verdict.
         for minimum in plan.requirements.operations_ok_min.values_mut() {
             minimum.during /= 2;
         }
@@ -125,9 +126,11 @@ impl Batch {
         Ok(plan.within(Some(promises)))
     }
 
-    /// Simulates every seed. `tell` hears of each as it is done, in no order.
-    pub(crate) fn run(&self, tell: impl Fn(&SeedOutcome) + Sync) -> Result<Summary, String> {
-        // Each is checked before the first is lived through: how many nodes there are differs.
+    /// Simulates every seed. The callback receives each outcome as soon as it is ready, in no
+    /// particular order.
+    pub(crate) fn run(&self, on_outcome: impl Fn(&SeedOutcome) + Sync) -> Result<Summary, String> {
+        // Validate all plans before simulating any. Seeds differ in cluster size, so only some may
+        // be invalid.
         self.seeds.clone().try_for_each(|seed| self.plan(seed).map(drop))?;
         let (started, cpu_before) = (Instant::now(), cpu_time());
         let next = AtomicU64::new(*self.seeds.start());
@@ -142,7 +145,7 @@ impl Batch {
                             return;
                         }
                         let outcome = self.seed(seed);
-                        tell(&outcome);
+                        on_outcome(&outcome);
                         outcomes.lock().unwrap_or_else(PoisonError::into_inner).push(outcome);
                     }
                 });
@@ -155,7 +158,7 @@ impl Batch {
     }
 
     fn seed(&self, seed: u64) -> SeedOutcome {
-        let plan = self.plan(seed).expect("every seed's plan was made once before");
+        let plan = self.plan(seed).expect("all plans were validated before the batch started");
         let run = simulate(&plan, self.mutant);
         let analysis = judge(&plan, &run);
         SeedOutcome {
@@ -171,19 +174,20 @@ impl Batch {
     }
 }
 
-/// The families that strike beside those asked for, as in real runs that ask for none.
-fn beside(families: &[String]) -> Vec<String> {
-    let is_it = |family: &&&Family| {
+/// The default fault families that were not requested. They are injected too, as in a real run
+/// without `--faults`.
+fn extra_families(families: &[String]) -> Vec<String> {
+    let is_extra = |family: &&&Family| {
         let is_usual = !family.is_asked_for() && family.needs != Needs::OtherBuild;
         is_usual && !families.iter().any(|name| name == family.name)
     };
-    FAMILIES.iter().filter(is_it).map(|family| family.name.to_owned()).collect()
+    FAMILIES.iter().filter(is_extra).map(|family| family.name.to_owned()).collect()
 }
 
-/// One run of a plan, in the weather of a seed.
+/// Simulates a plan once, with the background faults of this seed.
 ///
 /// # Errors
-/// Where such a plan cannot be carried out.
+/// Fails if the simulator cannot execute the plan.
 pub(crate) fn outcome(
     plan: &Plan,
     seed: u64,
@@ -194,7 +198,7 @@ pub(crate) fn outcome(
     Ok(batch.seed(seed))
 }
 
-/// The plan as it is carried out in the weather of a seed.
+/// Returns the plan as the simulator executes it for this seed.
 ///
 /// # Errors
 /// See [`outcome`].
@@ -202,7 +206,7 @@ pub(crate) fn carried_out(plan: &Plan, seed: u64) -> Result<Plan, String> {
     Batch::of_plan(plan, seed, None).plan(seed)
 }
 
-/// The time that this process has used of all cores.
+/// The CPU time that this process has used, summed over all cores.
 fn cpu_time() -> Duration {
     use nix::sys::resource::{UsageWho, getrusage};
     let Ok(usage) = getrusage(UsageWho::RUSAGE_SELF) else { return Duration::ZERO };
@@ -225,7 +229,7 @@ fn found(analysis: &Analysis) -> Option<Found> {
 }
 
 impl Summary {
-    /// The seeds whose run came to this.
+    /// The seeds that ended with this verdict.
     pub(crate) fn of(&self, verdict: Verdict) -> impl Iterator<Item = &SeedOutcome> {
         self.seeds.iter().filter(move |outcome| outcome.verdict == verdict)
     }
@@ -234,7 +238,7 @@ impl Summary {
         self.seeds.iter().map(|outcome| outcome.verdict).max().unwrap_or(Verdict::Undecided)
     }
 
-    /// Every check that found a violation in some seed.
+    /// The names of the checks that found a violation in any seed.
     pub(crate) fn broken(&self) -> Vec<String> {
         let names: BTreeSet<&String> = self.seeds.iter().flat_map(|seed| &seed.broken).collect();
         names.into_iter().cloned().collect()
@@ -244,8 +248,7 @@ impl Summary {
         self.seeds.iter().map(|outcome| outcome.simulated).sum()
     }
 
-    /// Simulated seconds for each second that one core worked; what else the machine does meanwhile
-    /// does not count.
+    /// Simulated seconds per CPU second. Other load on the machine does not affect this figure.
     pub(crate) fn speed(&self) -> f64 {
         self.simulated().as_secs_f64() / self.cpu.as_secs_f64().max(1e-9)
     }

@@ -1,14 +1,15 @@
-//! The simulator's own draws: many, and cheap.
+//! A fast random number generator for the simulator.
 //!
-//! Plans draw from [`crate::dice`], whose stream is part of the plan's format. A simulated minute needs
-//! a hundred thousand draws for delays alone, and nothing outside one build depends on them.
+//! Plans use [`crate::dice`], whose output is part of the plan format. The simulator needs about
+//! 100,000 random numbers per simulated minute for delays alone, and they only have to be stable
+//! within one build.
 
 /// SplitMix64 (Steele, Lea, Flood 2014).
 #[derive(Clone, Debug, Default)]
 pub(super) struct Chance(u64);
 
 impl Chance {
-    /// The stream of a seed that is set aside for a purpose.
+    /// Creates an independent stream for this seed and purpose.
     pub(super) fn new(seed: u64, purpose: u64) -> Self {
         let mut chance = Self(seed ^ purpose.wrapping_mul(0xD1B5_4A32_D192_ED03));
         chance.draw();
@@ -23,13 +24,13 @@ impl Chance {
         z ^ (z >> 31)
     }
 
-    /// A number below `end`; 0 where that is 0.
+    /// Returns a number below `end`, or 0 if `end` is 0.
     pub(super) fn below(&mut self, end: u64) -> u64 {
         let product = u128::from(self.draw()) * u128::from(end);
         u64::try_from(product >> 64).expect("the high half fits")
     }
 
-    /// A number from `from` to `to`, both possible.
+    /// Returns a number from `from` to `to`, inclusive.
     pub(super) fn between(&mut self, (from, to): (u64, u64)) -> u64 {
         from + self.below(to.saturating_sub(from) + 1)
     }

@@ -1,4 +1,4 @@
-//! Puts a simulated run into a run folder, as a real run would have left it, with its report.
+//! Writes a simulated run and its report to a run folder, in the same format as a real run.
 
 use std::path::Path;
 
@@ -23,38 +23,39 @@ use crate::progress::Loudness;
 use crate::store::keeping;
 use crate::store::{RunFolder, Store};
 
-/// How much a simulated server's log tells: elections too, for they are what one looks for here.
+/// The verbosity of simulated server logs. It includes elections, because readers usually look for
+/// them.
 const LOG_VERBOSITY: u8 = 1;
 
 const TIER: &str =
-    "simulator: virtual clock, network and disk; the same seed is the same run, bit for bit";
+    "simulator: virtual clock, network and disk; the same seed reproduces the run exactly";
 
-/// How the run was asked for, for the record.
+/// How the run was started. This is stored in the run's record.
 #[derive(Clone, Debug)]
 pub(crate) struct Origin {
-    /// The command line that repeats it.
+    /// The command line that reproduces the run.
     pub(crate) command: String,
     pub(crate) mutant: Option<String>,
 }
 
-/// A simulated run has the fault families that one build of the server is enough for.
+/// Returns why the simulator cannot inject a fault family, if it cannot.
 fn hindrance(family: &Family) -> Option<String> {
     let is_hindered = family.needs == Needs::OtherBuild;
-    is_hindered.then(|| "the simulator has one build of the server".to_owned())
+    is_hindered.then(|| "the simulator cannot run a second build of the server".to_owned())
 }
 
-/// Writes everything, judges it from there, and writes the report. Returns where it is.
+/// Writes the run to a new run folder, checks it from those files, and writes the report.
 pub(crate) fn keep(
     store: &Store,
     plan: &Plan,
     run: &Simulated,
     origin: &Origin,
 ) -> anyhow::Result<RunFolder> {
-    let work = LongWork::begin("judging the run that is kept", Loudness::default());
+    let work = LongWork::begin("checking the saved run", Loudness::default());
     let started = jiff::Timestamp::now();
     let folder = store.create(started, plan.nodes)?;
     let _held = folder.hold();
-    // There are no data folders: simulated disks leave nothing behind.
+    // Simulated disks exist only in memory, so there are no data folders.
     std::fs::remove_dir_all(folder.join(DATA)).context("remove the data folder")?;
     let recording = &run.recording;
     folder.write_json(PLAN, plan)?;
@@ -66,8 +67,8 @@ pub(crate) fn keep(
     for node in 1..=plan.nodes {
         let own = recording.trace.iter().filter(|record| record.node == u64::from(node));
         trace(&node_name(node)).write(&folder.path, own.clone())?;
-        let told = own.filter_map(|record| line(record, LOG_VERBOSITY));
-        let lines: String = told.map(|line| line + "\n").collect();
+        let entries = own.filter_map(|record| line(record, LOG_VERBOSITY));
+        let lines: String = entries.map(|line| line + "\n").collect();
         let path = folder.join(log(&node_name(node)));
         write_whole(&path, lines.as_bytes())
             .with_context(|| format!("write {}", path.display()))?;

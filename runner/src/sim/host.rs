@@ -1,7 +1,8 @@
-//! A machine: its disk, and the server process on it while there is one.
+//! A simulated machine: its disk, and its server process while that is running.
 //!
-//! The process is the shipped node on the shipped log. Here is what it stands on: the thread that does its disk work, one
-//! batch at a time, and what it wants done, laid out for the world to carry on virtual time.
+//! The process runs the real node and write-ahead log code. This module replaces their environment:
+//! the disk thread, which executes one batch of jobs at a time, and an outbox of effects, which the
+//! world executes in virtual time.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -30,42 +31,42 @@ use super::volume::{Crash, MemoryVolume};
 use super::weather::Weather;
 use crate::plan::Plan;
 
-/// What every process of a run is started with.
+/// The settings with which every process of a run is started.
 pub(super) struct Build<'a> {
     pub(super) plan: &'a Plan,
     pub(super) mutant: Option<Mutant>,
     pub(super) weather: Weather,
-    /// Where journals go, if they are wanted.
+    /// The destination of the journals, if they are recorded.
     pub(super) journals: Option<Journals>,
 }
 
-/// The place of a node's machine.
+/// The index of a node's machine.
 pub(super) fn host_of(node: u32) -> usize {
-    usize::try_from(node - 1).expect("a small cluster")
+    usize::try_from(node - 1).expect("clusters are small")
 }
 
-/// The number of the node on a machine.
+/// The ID of the node on the machine with this index.
 pub(super) fn node_of(host: usize) -> u32 {
-    u32::try_from(host + 1).expect("a small cluster")
+    u32::try_from(host + 1).expect("clusters are small")
 }
 
-/// A node's number, by what the protocol knows it by.
+/// Converts a Raft node ID to the runner's node ID.
 pub(super) fn number_of(id: NodeId) -> u32 {
-    u32::try_from(id).expect("a small cluster")
+    u32::try_from(id).expect("clusters are small")
 }
 
 pub(super) struct Host {
     pub(super) node: u32,
     pub(super) boot: u64,
     pub(super) volume: MemoryVolume,
-    /// Length of a tick on this machine's clock.
+    /// The length of a tick on this machine's clock.
     pub(super) tick_ns: u64,
     pub(super) process: Option<Process>,
-    /// What a process that is being started found, before it runs.
+    /// The result of recovery, held while the process is still starting.
     found: Option<Found>,
-    /// Its disk was emptied: it starts with no members, to be added.
+    /// The disk was wiped, so the server starts without a membership and waits to be added.
     pub(super) joins: bool,
-    /// How its last process ended.
+    /// How the last process ended.
     pub(super) ended: String,
 }
 
@@ -74,31 +75,31 @@ pub(super) struct Process {
     disk: Box<dyn Disk>,
     queued: VecDeque<Job>,
     is_writing: bool,
-    /// Stopped by SIGSTOP: inputs wait.
+    /// The process is stopped, as by SIGSTOP. Its inputs are held until it resumes.
     pub(super) is_paused: bool,
-    /// The requests that this process sent are numbered from and to.
+    /// The lowest and highest request number that this process has sent.
     requests: Option<(u64, u64)>,
-    /// Snapshots on their way.
-    mail: Mail,
+    /// Snapshot transfers in progress.
+    transfers: Transfers,
 }
 
-/// What a process found on its disk, and the disk.
+/// The state recovered from a disk, together with the disk.
 type Found = Result<(Recovered, Box<dyn Disk>), StorageError>;
 
 #[derive(Debug)]
 pub(super) struct Batch {
     pub(super) done_ns: u64,
     pub(super) reports: Vec<Report>,
-    /// Set where the disk failed, which ends the process.
+    /// Set if the disk failed, which ends the process.
     pub(super) failure: Option<StorageError>,
 }
 
-/// Why a server did not start.
+/// The reason why a server did not start.
 #[derive(Debug)]
 pub(super) enum NotStarted {
-    /// The weather's doing: the disk failed it.
+    /// A background fault made the disk fail during recovery.
     DiskFailed(String),
-    /// It refused what it found.
+    /// The server rejected the data on its disk.
     Refused(String),
 }
 
@@ -109,12 +110,12 @@ impl Host {
         Self { node, boot, volume, tick_ns, process, found, joins: false, ended }
     }
 
-    /// Whether a server runs, or is being started.
+    /// Whether a server is running or starting.
     pub(super) fn is_up(&self) -> bool {
         self.process.is_some() || self.found.is_some()
     }
 
-    /// Begins to start the server: it reads its disk. When that is done.
+    /// Starts the server's recovery from disk. Returns the time at which it finishes.
     pub(super) fn start(&mut self, now_ns: u64, build: &Build<'_>) -> u64 {
         self.boot += 1;
         self.volume.begin(now_ns);
@@ -126,7 +127,8 @@ impl Host {
         self.volume.now_ns()
     }
 
-    /// The disk is read: the server runs, or refuses to. `None`: it was killed meanwhile.
+    /// Finishes starting the server after recovery. Returns `None` if it was killed in the
+    /// meantime.
     pub(super) fn run(&mut self, now_ns: u64, build: &Build<'_>) -> Option<Result<(), NotStarted>> {
         let found = self.found.take()?;
         Some(self.process_of(now_ns, build, found).map(|process| self.process = Some(process)))
@@ -147,8 +149,8 @@ impl Host {
         let node = node.map_err(|error| NotStarted::Refused(error.to_string()))?;
         let queued = VecDeque::new();
         let (is_writing, is_paused, requests) = (false, false, None);
-        let mail = Mail::new(self.boot, build.mutant);
-        Ok(Process { node, disk, queued, is_writing, is_paused, requests, mail })
+        let transfers = Transfers::new(self.boot, build.mutant);
+        Ok(Process { node, disk, queued, is_writing, is_paused, requests, transfers })
     }
 
     fn setup(&self, build: &Build<'_>) -> Setup {
@@ -168,7 +170,8 @@ impl Host {
                 append_entries_max: 64,
                 append_bytes_max: 1 << 16,
                 appends_in_flight_max: 16,
-                // Every other seed gathers, as real servers do; the others have more on the way.
+                // Half of the seeds batch appends, as real servers do. The others have more
+                // messages in flight.
                 append_entries_min: if plan.seed.is_multiple_of(2) { 1 } else { 8 },
                 seed: plan.seed ^ (id << 48) ^ (self.boot << 32),
                 rules: Mutant::rules(mutant),
@@ -188,7 +191,7 @@ impl Host {
         }
     }
 
-    /// Ends the process as it stands, and its machine's power with it if so told.
+    /// Ends the process immediately. `crash` decides what happens to unsynced data.
     pub(super) fn crash(&mut self, now_ns: u64, how: &str, crash: Crash) {
         how.clone_into(&mut self.ended);
         self.process = None;
@@ -198,7 +201,7 @@ impl Host {
 }
 
 impl Process {
-    /// Queues the disk work that the node wants done, and begins it where the disk is idle.
+    /// Queues the node's disk jobs, and executes them as one batch if the disk is idle.
     pub(super) fn write(&mut self, volume: &MemoryVolume, now_ns: u64) -> Option<Batch> {
         self.queued.extend(mem::take(&mut self.node.effects().jobs));
         if self.is_writing || self.queued.is_empty() {
@@ -218,7 +221,9 @@ impl Process {
             match report {
                 Report::Persisted(number) => self.node.persisted(number),
                 Report::Snapshotted(meta) => self.node.snapshot_saved(meta),
-                Report::Failed(error) => unreachable!("a batch tells its failure apart: {error}"),
+                Report::Failed(error) => {
+                    unreachable!("a batch returns its failure separately: {error}")
+                }
             }
         }
     }
@@ -228,29 +233,30 @@ impl Process {
         (*first, *last) = ((*first).min(request), (*last).max(request));
     }
 
-    /// Whether a message is one that this process waits for: a request, or the reply to one of its
-    /// own. A reply to an earlier process of this machine died with that one's connection.
+    /// Whether this process should receive a message: any request, or a reply to one of its own
+    /// requests. A reply to an earlier process on this machine was lost with that process's
+    /// connection.
     pub(super) fn expects(&self, message: &Message) -> bool {
         let is_own = |(first, last)| (first..=last).contains(&message.request);
         !message.body.is_reply() || self.requests.is_some_and(is_own)
     }
 }
 
-/// The way back to a client's call.
+/// Identifies a client's call, so that the reply can be routed back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Call {
     pub(super) client: usize,
-    /// Its call's number; a client has one open call at most.
+    /// The sequence number of the call. A client has at most one call open.
     pub(super) number: u64,
-    /// When the client stops waiting.
+    /// The time at which the client stops waiting.
     pub(super) deadline_ns: u64,
 }
 
-/// What a node wants done, in order.
+/// The effects that a node has requested, in order.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
     pub(super) now_ns: u64,
-    /// What its process is told in place of it.
+    /// The process's clocks, which clock faults can shift away from `now_ns`.
     pub(super) clocks: Clocks,
     pub(super) records: Vec<Record>,
     pub(super) messages: Vec<Message>,
@@ -268,7 +274,7 @@ impl Effects for Outbox {
 
     fn wall_ms(&self) -> u64 {
         let now_ns = self.now_ns.try_into().unwrap_or(i64::MAX);
-        // As for the server a clock before its beginning says that it is the beginning.
+        // As in the real server, a time before the epoch counts as zero.
         u64::try_from(self.clocks.wall.at(now_ns)).unwrap_or(0) / MILLISECOND
     }
 
@@ -309,35 +315,37 @@ impl Effects for Outbox {
     }
 }
 
-/// A chunk on its way.
+/// A snapshot chunk in flight.
 #[derive(Clone, Debug)]
 pub(super) struct Parcel {
-    /// The message that the whole snapshot belongs to.
+    /// The Raft message that the whole snapshot belongs to.
     pub(super) message: Message,
     pub(super) chunk: Chunk,
-    /// Numbers the chunks that this process has sent, so that a late answer is not taken for another one.
+    /// Numbers the chunks sent by this process, so that a late acknowledgement is not matched to
+    /// the wrong chunk.
     pub(super) attempt: u64,
-    /// The sender's process.
+    /// The boot number of the sending process.
     boot: u64,
 }
 
-/// The answer to a chunk that was not the last one.
+/// The acknowledgement of a chunk other than the last one.
 #[derive(Clone, Debug)]
 pub(super) struct Receipt {
     pub(super) from: NodeId,
     pub(super) to: NodeId,
     attempt: u64,
-    /// The process that asked: another one does not know of it.
+    /// The boot number of the process that sent the chunk. A later process ignores the
+    /// acknowledgement.
     pub(super) boot: u64,
     is_in_order: bool,
     next_offset: u64,
 }
 
-/// A process's snapshots: those on their way to peers, at most one to each, and those that come in.
+/// A process's snapshot transfers: at most one outgoing transfer per peer, and the incoming one.
 #[derive(Debug, Default)]
-struct Mail {
+struct Transfers {
     boot: u64,
-    sent: BTreeMap<NodeId, Sent>,
+    sent: BTreeMap<NodeId, Transfer>,
     attempts: u64,
     incoming: Incoming,
     parcels: Vec<Parcel>,
@@ -345,22 +353,22 @@ struct Mail {
 }
 
 #[derive(Debug)]
-struct Sent {
+struct Transfer {
     message: Message,
     outgoing: Outgoing,
     attempt: u64,
 }
 
-impl Mail {
+impl Transfers {
     fn new(boot: u64, mutant: Option<Mutant>) -> Self {
         Self { boot, incoming: Incoming::new(Mutant::rules(mutant)), ..Self::default() }
     }
 
-    /// A snapshot leaves for a peer, instead of one that was on its way there.
+    /// Starts sending a snapshot to a peer, replacing any transfer to that peer.
     fn begin(&mut self, message: Message, data: Bytes, chunk_bytes: usize) {
         let peer = message.to;
         let outgoing = Outgoing::new(data, chunk_bytes);
-        self.sent.insert(peer, Sent { message, outgoing, attempt: 0 });
+        self.sent.insert(peer, Transfer { message, outgoing, attempt: 0 });
         self.send(peer);
     }
 
@@ -374,7 +382,8 @@ impl Mail {
 }
 
 impl Process {
-    /// Begins to send these snapshots. What leaves now: their chunks, and what follows from what came in.
+    /// Starts sending these snapshots. Returns all chunks and acknowledgements that are ready to be
+    /// sent.
     pub(super) fn post(
         &mut self,
         snapshots: Vec<(Message, Bytes)>,
@@ -382,76 +391,84 @@ impl Process {
     ) -> (Vec<Parcel>, Vec<Receipt>) {
         for (message, data) in snapshots {
             self.asked(message.request);
-            self.mail.begin(message, data, chunk_bytes);
+            self.transfers.begin(message, data, chunk_bytes);
         }
-        (mem::take(&mut self.mail.parcels), mem::take(&mut self.mail.receipts))
+        (mem::take(&mut self.transfers.parcels), mem::take(&mut self.transfers.receipts))
     }
 
-    /// A snapshot arrived at a peer, or was given up. Only the one on its way there now can.
+    /// Ends the transfer to a peer, because it was delivered or abandoned. Does nothing unless
+    /// `request` belongs to the current transfer.
     pub(super) fn snapshot_ended(&mut self, peer: NodeId, request: u64, is_delivered: bool) {
-        if self.mail.sent.get(&peer).is_some_and(|sent| sent.message.request == request) {
-            self.mail.sent.remove(&peer);
+        if self.transfers.sent.get(&peer).is_some_and(|sent| sent.message.request == request) {
+            self.transfers.sent.remove(&peer);
             self.node.snapshot_sent(peer, is_delivered);
         }
     }
 
-    /// A chunk came in. The last one makes the message that the core is told.
+    /// Receives a chunk. After the last one, passes the complete snapshot to the Raft core.
     pub(super) fn take_parcel(&mut self, parcel: Parcel) {
         let Parcel { message, chunk, attempt, boot } = parcel;
         let Body::Snapshot { meta, .. } = &message.body else { return };
         let (from, term) = (message.from, message.term);
-        // What is refused is not answered here: its sender finds out by waiting.
-        let Ok(received) = self.mail.incoming.receive(from, term, meta, &chunk) else { return };
+        // A rejected chunk gets no reply, so its sender times out.
+        let Ok(received) = self.transfers.incoming.receive(from, term, meta, &chunk) else {
+            return;
+        };
         let (is_in_order, next_offset) = (received.is_in_order, received.next_offset);
         match received.complete {
             Some(data) => self.node.step(message, Some(data)),
             None => {
                 let (to, from) = (message.from, message.to);
                 let receipt = Receipt { from, to, attempt, boot, is_in_order, next_offset };
-                self.mail.receipts.push(receipt);
+                self.transfers.receipts.push(receipt);
             }
         }
     }
 
-    /// A peer has told what it wants next.
+    /// Handles an acknowledgement, which says which offset the peer expects next.
     pub(super) fn take_receipt(&mut self, receipt: &Receipt) {
         let (peer, next_offset) = (receipt.from, receipt.next_offset);
-        self.go_on(peer, receipt.attempt, |outgoing| {
+        self.continue_transfer(peer, receipt.attempt, |outgoing| {
             outgoing.answered(receipt.is_in_order, next_offset)
         });
     }
 
-    /// A chunk's answer has taken too long.
+    /// Handles the timeout of a chunk's acknowledgement.
     pub(super) fn chunk_overdue(&mut self, peer: NodeId, attempt: u64) {
-        self.go_on(peer, attempt, Outgoing::failed);
+        self.continue_transfer(peer, attempt, Outgoing::failed);
     }
 
-    fn go_on(&mut self, peer: NodeId, attempt: u64, next: impl FnOnce(&mut Outgoing) -> bool) {
-        let Some(sent) = self.mail.sent.get_mut(&peer).filter(|sent| sent.attempt == attempt)
+    fn continue_transfer(
+        &mut self,
+        peer: NodeId,
+        attempt: u64,
+        next: impl FnOnce(&mut Outgoing) -> bool,
+    ) {
+        let Some(sent) = self.transfers.sent.get_mut(&peer).filter(|sent| sent.attempt == attempt)
         else {
             return;
         };
         let request = sent.message.request;
         if next(&mut sent.outgoing) {
-            self.mail.send(peer);
+            self.transfers.send(peer);
         } else {
             self.snapshot_ended(peer, request, false);
         }
     }
 }
 
-/// A simulated server may panic: a mutant breaks an invariant that the core asserts. On a real machine the process ends
-/// and its log says why; here the panic is caught and becomes that.
+/// Runs simulated server code, and returns the message as an error if it panics.
 ///
-/// Runs a piece of a simulated server. The error is the panic's text.
+/// A mutant can break an invariant that the core asserts. On a real machine the process would exit
+/// and log the reason. The caller simulates that.
 pub(super) fn guarded<R>(work: impl FnOnce() -> R) -> Result<R, String> {
     HOOK.call_once(|| {
         let usual = take_hook();
         set_hook(Box::new(move |info| {
-            let is_simulated = LAST_WORDS.with_borrow_mut(|words| match words {
+            let is_simulated = PANIC_MESSAGE.with_borrow_mut(|message| match message {
                 None => false,
-                Some(words) => {
-                    *words = info.to_string();
+                Some(message) => {
+                    *message = info.to_string();
                     true
                 }
             });
@@ -460,15 +477,15 @@ pub(super) fn guarded<R>(work: impl FnOnce() -> R) -> Result<R, String> {
             }
         }));
     });
-    LAST_WORDS.set(Some(String::new()));
+    PANIC_MESSAGE.set(Some(String::new()));
     let result = catch_unwind(AssertUnwindSafe(work));
-    let words = LAST_WORDS.take().unwrap_or_default();
-    result.map_err(|_| words)
+    let message = PANIC_MESSAGE.take().unwrap_or_default();
+    result.map_err(|_| message)
 }
 
 thread_local! {
-    /// `Some` while a simulated server runs on this thread: the text of its panic goes there.
-    static LAST_WORDS: RefCell<Option<String>> = const { RefCell::new(None) };
+    /// `Some` while a simulated server runs on this thread. The panic hook stores its message here.
+    static PANIC_MESSAGE: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
 static HOOK: Once = Once::new();
@@ -499,27 +516,27 @@ mod tests {
         disk.flush().unwrap();
     }
 
-    /// A disk on which one entry is durable, and one was written by a process that was killed before its
-    /// sync came to an end.
+    /// A disk with one durable entry, and a second entry whose writer was killed before its sync
+    /// finished.
     fn killed_before_a_sync(seed: u64) -> MemoryVolume {
         let volume = MemoryVolume::calm(seed);
         let (mut disk, _) = recover(&volume);
         write(&mut disk, 1);
         write(&mut disk, 2);
-        // The call that began the sync had returned; the millisecond that it takes had not passed.
+        // Crash halfway through the sync, which takes one millisecond.
         volume.crash(volume.now_ns() - 500_000, Crash::Process);
         volume
     }
 
     #[test]
-    fn what_a_restarted_node_may_acknowledge_survives_a_power_loss() {
+    fn recovered_entries_survive_a_later_power_loss() {
         for seed in 0..60 {
             let volume = killed_before_a_sync(seed);
             let (_, found) = recover(&volume);
             assert_eq!(
                 found.entries.len(),
                 2,
-                "seed {seed}: a kill loses nothing that was written"
+                "seed {seed}: killing a process must not lose written data"
             );
             volume.crash(volume.now_ns(), Crash::Power);
             let (_, left) = recover(&volume);
@@ -568,43 +585,44 @@ mod tests {
         );
     }
 
-    /// What a node was told to be durable, or found at its start and has built on since.
+    /// The state that the node may rely on: it was reported durable, or it was recovered at
+    /// startup.
     #[derive(Clone, Copy, Debug, Default)]
-    struct Promised {
+    struct Durable {
         last: u64,
         snapshot: u64,
         term: u64,
     }
 
-    /// The next thing that a node does with its disk, as the writer's thread does it. Whoever is told of it may rely on
-    /// it from then on.
-    fn work(disk: &mut FileDisk, promised: &mut Promised, kind: u64) -> Result<(), StorageError> {
+    /// Executes one disk job as the writer thread would, and records the state that is durable
+    /// afterwards.
+    fn work(disk: &mut FileDisk, durable: &mut Durable, kind: u64) -> Result<(), StorageError> {
         let meta = |index| SnapshotMeta {
             last: Position { index, term: 1 },
             chain: Chain(7),
             membership: Membership::default(),
         };
         let persist = Persist { number: 1, hard_state: None, entries: Vec::new(), snapshot: None };
-        let Promised { last, snapshot, term } = *promised;
+        let Durable { last, snapshot, term } = *durable;
         match kind {
             0 if last > snapshot => {
                 disk.save_snapshot(&meta(last), b"own")?;
-                promised.snapshot = last;
+                durable.snapshot = last;
                 disk.compact(last)
             }
             1 => {
                 let index = last + 5;
-                disk.save_snapshot(&meta(index), b"a leader's")?;
+                disk.save_snapshot(&meta(index), b"from the leader")?;
                 disk.append(&Persist { snapshot: Some(meta(index)), ..persist })?;
                 disk.flush()?;
-                (promised.last, promised.snapshot) = (index, index);
+                (durable.last, durable.snapshot) = (index, index);
                 Ok(())
             }
             2 => {
                 let hard_state = Some(HardState { term: term + 1, vote: None });
                 disk.append(&Persist { hard_state, ..persist })?;
                 disk.flush()?;
-                promised.term = term + 1;
+                durable.term = term + 1;
                 Ok(())
             }
             _ => {
@@ -612,43 +630,44 @@ mod tests {
                 let entries = vec![Entry { index: last + 1, term: 1, payload }];
                 disk.append(&Persist { entries, ..persist })?;
                 disk.flush()?;
-                promised.last = last + 1;
+                durable.last = last + 1;
                 Ok(())
             }
         }
     }
 
-    /// Syncs fail of files and of the directory, in the middle of the work and in the middle of a recovery; servers end
-    /// with them and are started again, on the same page cache or after a power loss.
+    /// Syncs of files and of the directory fail, both in normal operation and during recovery. Each
+    /// failure ends the server, which restarts either with the same page cache or after a power
+    /// loss.
     #[test]
-    fn whatever_fails_to_be_synced_nothing_that_was_promised_is_lost() {
+    fn failed_syncs_never_lose_acknowledged_state() {
         let mut failures = 0;
         for seed in 0..400 {
             let mut chance = Chance::new(seed, 2);
             let volume = MemoryVolume::calm(seed);
-            let mut promised = Promised::default();
-            for life in 0..12 {
-                volume.fail_syncs(if life % 3 == 2 { 0 } else { 150_000 });
+            let mut durable = Durable::default();
+            for boot in 0..12 {
+                volume.fail_syncs(if boot % 3 == 2 { 0 } else { 150_000 });
                 volume.begin(volume.now_ns());
                 let mut disk = FileDisk::on(Arc::new(volume.clone()), OPTIONS);
                 match disk.recover() {
                     Err(StorageError::Io { .. }) => failures += 1,
-                    Err(error) => panic!("seed {seed}, life {life}: {error}"),
+                    Err(error) => panic!("seed {seed}, boot {boot}: {error}"),
                     Ok(found) => {
                         let snapshot = found.snapshot.map_or(0, |(meta, _)| meta.last.index);
                         let last = found.entries.last().map_or(snapshot, |entry| entry.index);
                         let term = found.hard_state.term;
                         assert!(
-                            last >= promised.last
-                                && snapshot >= promised.snapshot
-                                && term >= promised.term,
-                            "seed {seed}, life {life}: {promised:?} was promised, and there is \
-                             last {last}, snapshot {snapshot}, term {term}"
+                            last >= durable.last
+                                && snapshot >= durable.snapshot
+                                && term >= durable.term,
+                            "seed {seed}, boot {boot}: {durable:?} was durable, but recovery \
+                             found last {last}, snapshot {snapshot}, term {term}"
                         );
-                        promised = Promised { last, snapshot, term };
+                        durable = Durable { last, snapshot, term };
                         let mut jobs = (0..chance.below(20)).map(|_| chance.below(8));
                         let is_broken =
-                            jobs.any(|kind| work(&mut disk, &mut promised, kind).is_err());
+                            jobs.any(|kind| work(&mut disk, &mut durable, kind).is_err());
                         failures += u32::from(is_broken);
                     }
                 }
@@ -660,9 +679,9 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_of_a_simulated_server_is_its_last_words() {
+    fn the_panic_message_of_a_simulated_server_is_captured() {
         assert_eq!(guarded(|| 7), Ok(7));
-        let words = guarded(|| assert_eq!(1, 2, "the log has a gap")).unwrap_err();
-        assert!(words.contains("the log has a gap"), "{words}");
+        let message = guarded(|| assert_eq!(1, 2, "the log has a gap")).unwrap_err();
+        assert!(message.contains("the log has a gap"), "{message}");
     }
 }

@@ -1,11 +1,12 @@
-//! The simulator: whole runs on a virtual clock, network and disk, bit for bit the same for a seed.
+//! A deterministic simulator: it executes whole runs on a virtual clock, network and disk. A seed
+//! always produces the same run.
 //!
-//! What runs is what ships: the protocol core, the node around it, the state machine and its sessions,
-//! the log and its recovery. The plan, the workload, the formats, the checker and the report are those
-//! of real runs. What is not here is gRPC, and the threads and processes of a real machine.
+//! The simulator runs the production code: the Raft core, the node around it, the state machine
+//! with its sessions, and the log with its recovery. It shares plans, workloads, file formats, the
+//! checker and reports with real runs. It does not cover gRPC, or real threads and processes.
 //!
-//! [`World`] holds everything; [`Weather`] is what a seed adds to its
-//! plan: how bad links, disks and clocks are.
+//! [`World`] holds the state of a run. [`Weather`] holds the background faults of links, disks and
+//! clocks that a seed adds to its plan.
 
 mod ambushes;
 mod batch;
@@ -40,19 +41,19 @@ pub(crate) struct Simulated {
     recording: Recording,
     ending: Ending,
     log: Log,
-    /// What the cores were told and answered, where it was wanted.
+    /// The inputs and outputs of each Raft core, if they were recorded.
     pub(crate) journals: Option<Journals>,
     pub(crate) simulated_ns: u64,
     pub(crate) happened: u64,
 }
 
 impl Simulated {
-    /// Stands for the whole history: two runs with the same hash were the same.
+    /// A hash of the whole history. Two runs with the same hash are considered identical.
     pub(crate) fn hash(&self) -> u64 {
         self.recording.hash()
     }
 
-    /// In which situations its cluster was.
+    /// The state coverage of the run.
     pub(crate) fn situations(&self) -> Situations {
         let Recording { trace, processes, faults, .. } = &self.recording;
         Statistics::of_recording(&Cluster::of_cluster(trace, processes, faults)).situations
@@ -63,7 +64,7 @@ pub(crate) fn simulate(plan: &Plan, mutant: Option<Mutant>) -> Simulated {
     live(plan, mutant, None)
 }
 
-/// Lives through a plan, with every core's journal.
+/// Simulates a plan and records the journal of every Raft core.
 pub(crate) fn simulate_with_journals(plan: &Plan, mutant: Option<Mutant>) -> Simulated {
     live(plan, mutant, Some(Journals::default()))
 }
@@ -74,17 +75,17 @@ fn live(plan: &Plan, mutant: Option<Mutant>, journals: Option<Journals>) -> Simu
     let (ending, log) = world.live();
     let (simulated_ns, happened) = (world.now_ns, world.happened);
     let recording = std::mem::take(&mut world.recording);
-    // Processes that still run write the rest of their journals as they end.
+    // Running processes flush their journals when they are dropped.
     drop(world);
     Simulated { recording, ending, log, journals, simulated_ns, happened }
 }
 
-/// In which situations a cluster is under a plan.
+/// Simulates a plan and returns the names of the cluster states that it covers.
 pub(crate) fn situations(plan: &Plan) -> BTreeSet<String> {
     simulate(plan, None).situations().met
 }
 
-/// What a run comes to, by the checker of real runs, without a folder in between.
+/// Checks a run with the same checker as real runs, but in memory.
 pub(crate) fn judge(plan: &Plan, run: &Simulated) -> Analysis {
     let recording = &run.recording;
     let recorded = Recorded {
@@ -96,7 +97,7 @@ pub(crate) fn judge(plan: &Plan, run: &Simulated) -> Analysis {
         requirements: Some(&plan.requirements),
         promises: plan.bounds,
     };
-    // One run is small and many are judged at once, each on its own thread.
+    // Runs are small, and a batch already checks one run per thread.
     let options = Options { threads: 1, ..Options::default() };
     check_recorded(&recorded, &options).expect("a simulated history is well-formed")
 }

@@ -1,8 +1,9 @@
-//! Messages on their way: delayed, lost, doubled, overtaken, or stopped by a partition.
+//! The simulated network, which delays, drops, duplicates, reorders and partitions messages.
 //!
-//! Every directed pair of parties has a link of its own. Peers' links suffer from the weather of the
-//! seed; clients' links are short, for what a client does not see in time hides what it could have seen, and
-//! lose little. There is no stream: each message takes its own time, so messages overtake each other.
+//! Each ordered pair of endpoints has its own link. Links between nodes are subject to the seed's
+//! background faults. Client links are fast and rarely drop messages, because a lost or late reply
+//! hides a result that could have revealed a bug. There are no streams: each message gets its own
+//! delay, so messages can overtake each other.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,20 +16,20 @@ use crate::proxy::{Party, Rule, Touched};
 
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub(super) struct LinkHabits {
-    /// Shortest and longest usual delay.
+    /// The minimum and maximum normal delay.
     pub(super) delay_ns: (u64, u64),
-    /// So many messages in a million take much longer.
+    /// The number of messages per million that are delayed much longer.
     pub(super) late_in_a_million: u32,
-    /// How long those take.
+    /// The minimum and maximum delay of those messages.
     pub(super) late_ns: (u64, u64),
     pub(super) lost_in_a_million: u32,
     pub(super) doubled_in_a_million: u32,
     pub(super) client_lost_in_a_million: u32,
 }
 
-/// A narrow way holds what takes it so long to carry; beyond that its queue is full.
+/// The queue of a bandwidth-limited link is full when draining it would take this long.
 const QUEUE_NS: u64 = 2_000_000_000;
-/// Shortest and longest delay between a client and a node.
+/// The minimum and maximum delay between a client and a node.
 const CLIENT_DELAY_NS: (u64, u64) = (50_000, 500_000);
 
 #[derive(Debug, Default)]
@@ -36,9 +37,9 @@ pub(super) struct Network {
     habits: LinkHabits,
     chance: Chance,
     rules: BTreeMap<Way, Rule>,
-    /// What rules did, since the beginning.
+    /// How many messages the rules have affected on each link since the start of the run.
     touched: BTreeMap<Way, Touched>,
-    /// When a narrow way has carried what was sent on it.
+    /// The time at which each bandwidth-limited link will have drained its queue.
     free_ns: BTreeMap<Way, u64>,
 }
 
@@ -47,22 +48,23 @@ impl Network {
         Self { habits, chance, ..Self::default() }
     }
 
-    /// When a message between nodes that leaves now arrives: never, once, or twice.
+    /// Returns the arrival times of a message sent now between two nodes. It arrives zero, one or
+    /// two times.
     pub(super) fn peer(&mut self, now_ns: u64, from: u32, to: u32, bytes: u64) -> [Option<u64>; 2] {
         let way = (Party::Node(from), Party::Node(to));
-        let Some(late_ns) = self.obey(now_ns, way, bytes) else { return [None, None] };
+        let Some(late_ns) = self.apply_rule(now_ns, way, bytes) else { return [None, None] };
         if self.chance.in_a_million(self.habits.lost_in_a_million) {
             return [None, None];
         }
         let first = now_ns + late_ns + self.delay_ns();
         let second =
-            self.repeats(way) || self.chance.in_a_million(self.habits.doubled_in_a_million);
+            self.is_duplicated(way) || self.chance.in_a_million(self.habits.doubled_in_a_million);
         [Some(first), second.then(|| now_ns + late_ns + self.delay_ns())]
     }
 
-    /// When a message from or to a client arrives, if it does.
+    /// Returns the arrival time of a message to or from a client, or `None` if it is dropped.
     pub(super) fn client(&mut self, now_ns: u64, from: Party, to: Party) -> Option<u64> {
-        let late_ns = self.obey(now_ns, (from, to), 0)?;
+        let late_ns = self.apply_rule(now_ns, (from, to), 0)?;
         if self.chance.in_a_million(self.habits.client_lost_in_a_million) {
             return None;
         }
@@ -74,8 +76,9 @@ impl Network {
         self.chance.between(if is_late { self.habits.late_ns } else { self.habits.delay_ns })
     }
 
-    /// How much later than usual the rule on its way lets a message arrive; `None`: not at all. Counts it.
-    fn obey(&mut self, now_ns: u64, way: Way, bytes: u64) -> Option<u64> {
+    /// Applies the link's rule to a message and counts the effect. Returns the extra delay, or
+    /// `None` if the message is dropped.
+    fn apply_rule(&mut self, now_ns: u64, way: Way, bytes: u64) -> Option<u64> {
         let Some(rule) = self.rules.get(&way).copied() else { return Some(0) };
         let touched = self.touched.entry(way).or_default();
         touched.last_ns = now_ns;
@@ -85,7 +88,7 @@ impl Network {
                 touched.blocked += 1;
                 None
             }
-            // Whatever a connection carried is lost with it, and its owner tries again.
+            // A reset loses the messages in flight, and the sender has to retry.
             Rule::Reset => {
                 touched.reset += 1;
                 None
@@ -105,7 +108,7 @@ impl Network {
                 let takes_ns = bytes * 1_000_000_000 / bytes_per_s.max(1);
                 let free_ns = self.free_ns.entry(way).or_default();
                 let done_ns = (*free_ns).max(now_ns) + takes_ns;
-                // A queue that is full drops what comes next.
+                // A full queue drops new messages.
                 if done_ns - now_ns > QUEUE_NS {
                     return None;
                 }
@@ -115,8 +118,8 @@ impl Network {
         }
     }
 
-    /// Whether the rule on its way has a message that arrives arrive twice. Counts it.
-    fn repeats(&mut self, way: Way) -> bool {
+    /// Decides whether the link's rule duplicates a message, and counts it if so.
+    fn is_duplicated(&mut self, way: Way) -> bool {
         let Some(Rule::Unreliable { doubled_percent, .. }) = self.rules.get(&way) else {
             return false;
         };
@@ -125,7 +128,7 @@ impl Network {
         is_doubled
     }
 
-    /// What rules did to what travelled there, since the beginning.
+    /// Returns how many messages the rules have affected on this link since the start of the run.
     pub(super) fn touched(&self, way: Way) -> Touched {
         self.touched.get(&way).copied().unwrap_or_default()
     }
@@ -138,7 +141,7 @@ impl Network {
         self.free_ns.remove(&way);
     }
 
-    /// From here on links between nodes are good.
+    /// Stops the random message loss and long delays.
     pub(super) fn calm_down(&mut self) {
         self.habits.late_in_a_million = 0;
         self.habits.lost_in_a_million = 0;
@@ -156,13 +159,13 @@ mod tests {
 
     const WAY: Way = (Party::Node(1), Party::Node(2));
 
-    /// Links of these habits, and of the same delay.
+    /// A network with these settings and a fixed delay range.
     fn network(habits: LinkHabits) -> Network {
         Network::new(LinkHabits { delay_ns: (100, 200), ..habits }, Chance::new(1, 0))
     }
 
     #[test]
-    fn a_rule_is_obeyed_one_way_and_what_it_does_is_counted() {
+    fn a_rule_applies_in_one_direction_and_its_effects_are_counted() {
         let mut network = network(LinkHabits::default());
         network.set_rule(WAY, Rule::Block);
         assert_eq!(network.peer(7, 1, 2, 100), [None, None]);
@@ -178,7 +181,7 @@ mod tests {
         let (lost, doubled) = (network.touched(WAY).blocked - 1, network.touched(WAY).doubled);
         assert_eq!(fates.iter().filter(|fate| fate[0].is_none()).count() as u64, lost);
         assert_eq!(fates.iter().filter(|fate| fate[1].is_some()).count() as u64, doubled);
-        assert!(lost > 20 && doubled > 10, "{lost} lost, {doubled} doubled");
+        assert!(lost > 20 && doubled > 10, "{lost} lost, {doubled} duplicated");
         network.set_rule(WAY, Rule::Pass);
         assert!(network.peer(10, 1, 2, 100)[0].unwrap() <= 210);
         let touched = Touched {
@@ -194,20 +197,24 @@ mod tests {
     }
 
     #[test]
-    fn a_narrow_way_carries_one_message_after_the_other_until_its_queue_is_full() {
+    fn a_bandwidth_limit_queues_messages_until_the_queue_is_full() {
         let mut network = network(LinkHabits::default());
         network.set_rule(WAY, Rule::narrow(1_000));
         let mut arrives = |bytes| network.peer(0, 1, 2, bytes)[0].map(|at_ns| at_ns / 1_000_000);
         assert_eq!([arrives(500), arrives(1_000), arrives(1_000)], [Some(500), Some(1_500), None]);
-        assert_eq!(arrives(400), Some(1_900), "what was dropped took no time");
+        assert_eq!(arrives(400), Some(1_900), "a dropped message uses no bandwidth");
         let late = Rule::late(Duration::from_millis(30), Duration::ZERO);
         network.set_rule(WAY, Rule::narrow(1_000).and(late));
         let mut arrives = |bytes| network.peer(0, 1, 2, bytes)[0].map(|at_ns| at_ns / 1_000_000);
-        assert_eq!([arrives(500), arrives(500)], [Some(530), Some(1_030)], "both hold");
+        assert_eq!(
+            [arrives(500), arrives(500)],
+            [Some(530), Some(1_030)],
+            "both the limit and the delay apply"
+        );
     }
 
     #[test]
-    fn messages_are_lost_and_doubled_as_often_as_told() {
+    fn messages_are_lost_and_duplicated_at_the_configured_rates() {
         let (lost_in_a_million, doubled_in_a_million) = (100_000, 200_000);
         let habits =
             LinkHabits { lost_in_a_million, doubled_in_a_million, ..LinkHabits::default() };
@@ -216,12 +223,12 @@ mod tests {
         let lost = arrivals.iter().filter(|arrival| arrival[0].is_none()).count();
         let doubled = arrivals.iter().filter(|arrival| arrival[1].is_some()).count();
         assert!((800..1_200).contains(&lost), "{lost} of 10,000 lost");
-        assert!((1_600..2_000).contains(&doubled), "{doubled} of 10,000 doubled");
+        assert!((1_600..2_000).contains(&doubled), "{doubled} of 10,000 duplicated");
         assert!(arrivals.iter().flatten().flatten().all(|at_ns| (1_100..=1_200).contains(at_ns)));
     }
 
     #[test]
-    fn clients_lose_messages_until_the_weather_clears_up() {
+    fn clients_lose_messages_until_background_faults_stop() {
         let client_lost_in_a_million = 100_000;
         let mut network = network(LinkHabits { client_lost_in_a_million, ..LinkHabits::default() });
         let (client, server) = (Party::Client(0), Party::Node(1));

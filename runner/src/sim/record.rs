@@ -1,5 +1,5 @@
-//! What a simulated run leaves behind, in memory: the same history, trace, faults and observations as
-//! a real one writes to its folder.
+//! The in-memory record of a simulated run: the same history, trace, faults and observations that a
+//! real run writes to its run folder.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -21,9 +21,9 @@ use crate::record::HistoryWriter;
 
 #[derive(Debug, Default)]
 pub(super) struct Recording {
-    /// What clients and the nemesis did.
+    /// The operations of the clients and the nemesis.
     pub(super) history: Vec<Event>,
-    /// What nodes told of themselves, in order of time over all nodes.
+    /// The trace records of all nodes, in time order.
     pub(super) trace: Vec<Record>,
     pub(super) faults: Vec<FaultRecord>,
     pub(super) processes: Vec<ProcessEvent>,
@@ -36,13 +36,13 @@ impl Recording {
         Now { now_ns, recording: self }
     }
 
-    /// Stands for the whole history: two runs with the same hash were the same.
+    /// A hash of the whole history. Two runs with the same hash are considered identical.
     pub(super) fn hash(&self) -> u64 {
         self.hash.finish()
     }
 }
 
-/// The history at one moment of virtual time.
+/// A history writer that stamps events with a fixed virtual time.
 #[derive(Debug)]
 pub(super) struct Now<'a> {
     now_ns: u64,
@@ -58,7 +58,7 @@ impl HistoryWriter for Now<'_> {
     }
 }
 
-/// FNV-1a over everything written to it: the same in every build, unlike the standard library's.
+/// The FNV-1a hash. Unlike the standard library's hasher, it is the same in every build.
 #[derive(Clone, Copy, Debug)]
 struct Fnv(u64);
 
@@ -75,7 +75,7 @@ impl Fnv {
     }
 }
 
-/// The hash of a run whose history was read from its folder.
+/// Computes the hash of a history that was read from a run folder.
 pub(crate) fn hash_of<'a>(history: impl IntoIterator<Item = &'a Event>) -> u64 {
     let mut hash = Fnv::default();
     history.into_iter().for_each(|event| hash.add(event));
@@ -94,7 +94,8 @@ impl Hasher for Fnv {
     }
 }
 
-/// Every boot's journal by its file's name, in memory until somebody wants them as files. Clones are the same.
+/// The journal of every boot, by file name. Journals stay in memory until they are written to a run
+/// folder. Clones share the same data.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Journals(Arc<Mutex<BTreeMap<String, Vec<u8>>>>);
 
@@ -105,15 +106,15 @@ impl Journals {
         Recorder::to(Box::new(Growing { name, journals: self.clone() }))
     }
 
-    /// What was noted until now.
+    /// Returns the journals recorded so far.
     pub(crate) fn files(&self) -> BTreeMap<String, Vec<u8>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Writes them into a run's folder.
+    /// Writes the journals to a run folder.
     pub(super) fn write(&self, folder: &Path) -> anyhow::Result<()> {
         let folder = folder.join(JOURNALS);
-        fs::create_dir_all(&folder).with_context(|| format!("make {}", folder.display()))?;
+        fs::create_dir_all(&folder).with_context(|| format!("create {}", folder.display()))?;
         for (name, bytes) in self.files() {
             let path = folder.join(name);
             fs::write(&path, bytes).with_context(|| format!("write {}", path.display()))?;

@@ -1,5 +1,5 @@
-//! Small plans of `runner/plans`, each of which brings out the mutant that it is named after. `whitewater shrink`
-//! found most of them; docs/replay.md says how one comes here.
+//! Tests the small plans in `runner/plans`. Each one exposes the mutant that it is named after.
+//! Most were found with `whitewater shrink`; docs/replay.md explains how to add one.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,7 +11,7 @@ use whitewater_checker::Verdict;
 use super::outcome;
 use crate::plan::Plan;
 
-/// The mutant, and the signature of what its plan shows.
+/// Each mutant, with the signature of the violation that its plan produces.
 const PLANS: [(&str, &str); 14] = [
     ("ack-before-flush", "boot-equals-disk/disk-forgot"),
     ("ack-beyond-match", "log-matching/unmatched-entry"),
@@ -28,7 +28,8 @@ const PLANS: [(&str, &str); 14] = [
     ("truncate-always", "append-entries/needless-truncate"),
     ("vote-volatile", "boot-equals-disk/disk-forgot"),
 ];
-/// A change of the server makes another run of the same seed: it may take the next one, or the one after that.
+/// The number of seeds to try. A change to the server alters the run of a seed, so the plan's own
+/// seed may stop exposing the bug.
 const SEEDS: u64 = 3;
 
 fn folder() -> PathBuf {
@@ -39,7 +40,7 @@ fn plan(mutant: &str) -> Plan {
     Plan::of_json(&fs::read(folder().join(format!("{mutant}.json"))).unwrap()).unwrap()
 }
 
-fn brings_out_its_bug(mutant: &str, signature: &str) {
+fn assert_exposes_mutant(mutant: &str, signature: &str) {
     let plan = plan(mutant);
     let mut seen = Vec::new();
     for seed in plan.seed..plan.seed + SEEDS {
@@ -54,10 +55,10 @@ fn brings_out_its_bug(mutant: &str, signature: &str) {
 }
 
 #[test]
-fn small_plans_bring_out_their_bugs() {
+fn small_plans_expose_their_mutants() {
     thread::scope(|scope| {
         for (mutant, signature) in PLANS {
-            scope.spawn(move || brings_out_its_bug(mutant, signature));
+            scope.spawn(move || assert_exposes_mutant(mutant, signature));
         }
     });
 }
@@ -76,12 +77,12 @@ fn the_server_without_a_bug_passes_small_plans() {
 }
 
 #[test]
-fn every_small_plan_is_tried_and_calm() {
+fn every_small_plan_is_tested_and_has_no_background_faults() {
     let files = folder().read_dir().unwrap().map(|entry| entry.unwrap().path());
     let files: BTreeSet<String> =
         files.map(|path| path.file_stem().unwrap().to_string_lossy().into_owned()).collect();
     let named: BTreeSet<String> = PLANS.iter().map(|(mutant, _)| (*mutant).to_owned()).collect();
     assert_eq!(files, named);
-    // Else the weather, not the plan, may be what brings the bug out.
+    // Otherwise a background fault, and not the plan, might be exposing the bug.
     assert!(named.iter().all(|mutant| plan(mutant).is_calm));
 }

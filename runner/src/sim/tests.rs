@@ -1,5 +1,5 @@
-//! The simulator as a whole: the same seed is the same run, a clean server passes, bugs are found, and a
-//! failing seed leaves a folder that can be judged and read.
+//! End-to-end tests of the simulator: runs are deterministic, the correct server passes, mutants
+//! are caught, and a failing seed leaves a run folder that can be checked and read.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -63,15 +63,15 @@ fn a_batch_gives_each_seed_the_outcome_it_has_alone() {
 
 #[test]
 fn several_workloads_share_a_run_and_each_shows_a_bug_on_its_own_keys() {
-    let judged = |mutant, workloads| {
+    let checked = |mutant, workloads| {
         let batch = Batch { is_calm: true, ..batch(mutant, workloads, 10_000) };
         let mut plan = batch.plan(1).unwrap();
         plan.workload.scrutiny.repeats_once_in = 2;
         plan.workload.scrutiny.sessionless = 1;
         judge(&plan, &simulate(&plan, mutant))
     };
-    assert_eq!(judged(None, "register,append").verdict, Verdict::Pass);
-    let broken = judged(Some(Mutant::NoDedupe), "register,append");
+    assert_eq!(checked(None, "register,append").verdict, Verdict::Pass);
+    let broken = checked(Some(Mutant::NoDedupe), "register,append");
     let check = broken.checks.iter().find(|it| it.name == "linearizability").unwrap();
     let keys = check.findings.iter().filter_map(|it| it.key.as_deref()?.split('-').next());
     assert_eq!(keys.collect::<BTreeSet<_>>(), ["append", "register"].into());
@@ -83,16 +83,16 @@ fn several_workloads_share_a_run_and_each_shows_a_bug_on_its_own_keys() {
 
 #[test]
 fn members_and_leaders_change_on_request_and_all_are_back_at_the_end() {
-    every_fault_has_its_effect_and_nothing_is_wrong(&["membership", "transfer"], 4);
+    assert_faults_take_effect_and_pass(&["membership", "transfer"], 4);
 }
 
 #[test]
-fn disks_fail_and_lie_and_a_correct_server_survives() {
-    every_fault_has_its_effect_and_nothing_is_wrong(&["disk", "corruption"], 12);
+fn a_correct_server_survives_disk_faults_and_corruption() {
+    assert_faults_take_effect_and_pass(&["disk", "corruption"], 12);
 }
 
-/// Every kind of these families, in turn.
-fn every_fault_has_its_effect_and_nothing_is_wrong(families: &[&str], seeds: u64) {
+/// Checks that every fault of these families takes effect in some seed, and that all seeds pass.
+fn assert_faults_take_effect_and_pass(families: &[&str], seeds: u64) {
     let mut batch = Batch { is_calm: true, ..batch(None, "register", 20_000) };
     batch.families = families.iter().map(|name| (*name).to_owned()).collect();
     let mut seen = BTreeSet::new();
@@ -111,13 +111,14 @@ fn every_fault_has_its_effect_and_nothing_is_wrong(families: &[&str], seeds: u64
     let drawn = asked.flat_map(|it| it.faults).filter(|it| it.victims.aim == Aim::ByRole);
     let names = drawn.map(Fault::name);
     let missing: Vec<String> = names.filter(|name| !seen.contains(name)).collect();
-    assert_eq!(missing, [""; 0], "seen were {seen:?}");
+    assert_eq!(missing, [""; 0], "the effective faults were {seen:?}");
 }
 
-/// Whatever strikes stands in the plan, so that it can be replayed and shrunk. A calm one has no ambushes.
+/// Every injected fault is in the plan, so that it can be replayed and shrunk. A calm plan gets no
+/// triggered faults.
 #[test]
-fn nothing_strikes_a_run_beside_its_plan() {
-    let struck = |is_calm| {
+fn every_injected_fault_is_in_the_plan() {
+    let injected = |is_calm| {
         let batch = Batch { is_calm, ..batch(None, "register", 8_000) };
         let count = |seed| {
             let plan = batch.plan(seed).unwrap();
@@ -128,15 +129,16 @@ fn nothing_strikes_a_run_beside_its_plan() {
         batch.seeds.clone().map(count).sum::<usize>()
     };
     assert!(
-        struck(false) > struck(true),
-        "no ambush in seeds {:?}",
+        injected(false) > injected(true),
+        "no triggered fault was added in seeds {:?}",
         batch(None, "register", 1).seeds
     );
 }
 
-/// Ordinary seeds lose members too, and a server that decides with one of two majorities is caught.
+/// Default seeds change the membership too, and catch a server that accepts only one of the two
+/// majorities of a joint configuration.
 #[test]
-fn some_seeds_lose_members_and_joint_majorities_are_watched() {
+fn default_seeds_change_membership_and_check_joint_majorities() {
     let batch = batch(Some(Mutant::JointOneMajority), "register", 20_000);
     let leaves = |seed: &u64| {
         let run = simulate(&batch.plan(*seed).unwrap(), None);
@@ -161,7 +163,7 @@ fn clusters_have_several_sizes() {
     assert_eq!(sizes, [3, 4, 5, 6].into());
 }
 
-/// Snapshots come in many chunks, while leaders and receivers are struck between two of them.
+/// Snapshots are sent in many chunks, and faults hit leaders and receivers between chunks.
 #[test]
 fn snapshots_are_installed_from_chunks() {
     let batch = batch(None, "register", 20_000);
@@ -176,7 +178,7 @@ fn snapshots_are_installed_from_chunks() {
             |record: &&Record| matches!(record.event, Event::SnapshotInstalled { .. });
         installed += run.recording.trace.iter().filter(is_installed).count();
     }
-    assert!(installed > 0, "no snapshot arrived whole");
+    assert!(installed > 0, "no snapshot was installed");
 }
 
 #[test]
@@ -192,7 +194,7 @@ fn a_server_that_panics_ends_and_the_run_goes_on() {
 }
 
 #[test]
-fn a_kept_run_is_judged_alike_from_its_folder() {
+fn a_saved_run_gets_the_same_verdicts_from_its_folder() {
     let runs = tempfile::tempdir().unwrap();
     let plan = batch(None, "register", 8_000).plan(2).unwrap();
     let mutant = Some(Mutant::AckOnAppend);
@@ -217,12 +219,13 @@ fn a_kept_run_is_judged_alike_from_its_folder() {
     }
 }
 
-/// Replays every journal of a simulated run: the steps, and where each that differs does so first.
+/// Replays every journal of a simulated run. Returns the total number of steps, and the first
+/// divergence of each journal that has one.
 fn replayed(journals: &Journals, rules: UnderRules) -> (u64, Vec<(String, Divergence)>) {
     let (mut steps, mut found) = (0, Vec::new());
     for (name, bytes) in journals.files() {
         let replayed = replay_bytes(name.as_ref(), &bytes, rules).unwrap();
-        assert_eq!(replayed.torn, None, "{name} was written to its end");
+        assert_eq!(replayed.torn, None, "{name} must be complete");
         steps += replayed.steps;
         found.extend(replayed.divergence.map(|divergence| (name, divergence)));
     }
@@ -235,8 +238,12 @@ fn journals_of_the_clean_server_replay_alike_over_kills_restarts_and_snapshots()
         let plan = batch(None, "register", 8_000).plan(seed).unwrap();
         let run = simulate_with_journals(&plan, None);
         let journals = run.journals.as_ref().unwrap();
-        assert_eq!(run.hash(), simulate(&plan, None).hash(), "a journal changes nothing");
-        assert!(journals.files().len() > 5, "seed {seed}: nobody was started again");
+        assert_eq!(
+            run.hash(),
+            simulate(&plan, None).hash(),
+            "recording journals must not change the run"
+        );
+        assert!(journals.files().len() > 5, "seed {seed}: no node was restarted");
         let (steps, found) = replayed(journals, UnderRules::Of(None));
         assert!(steps > 10_000, "seed {seed}: only {steps} steps");
         assert_eq!(found, [], "whitewater sim --nodes 5 --seeds {seed} --time 8s --keep --journal");
@@ -244,7 +251,7 @@ fn journals_of_the_clean_server_replay_alike_over_kills_restarts_and_snapshots()
 }
 
 #[test]
-fn a_mutants_journals_part_from_the_papers_rules_where_it_broke_one() {
+fn a_mutants_journals_diverge_at_the_rule_that_it_breaks() {
     for (mutant, words) in [
         (Mutant::QuorumOffByOne, "vote for me"),
         (Mutant::VoteErased, "no vote"),
@@ -254,13 +261,18 @@ fn a_mutants_journals_part_from_the_papers_rules_where_it_broke_one() {
         (Mutant::CommitNoMin, "hands out as committed"),
         (Mutant::LeaderLocalRead, "lets read"),
     ] {
-        // A rule that is broken makes a difference only where it is asked the right question.
-        let is_told = |seed: u64| {
+        // A broken rule only makes a difference in runs that exercise it, so several seeds are
+        // tried.
+        let is_reported = |seed: u64| {
             let plan = batch(Some(mutant), "register", 20_000).plan(seed).unwrap();
             let run = simulate_with_journals(&plan, Some(mutant));
             let journals = run.journals.as_ref().unwrap();
             let (_, found) = replayed(journals, UnderRules::Recorded);
-            assert_eq!(found, [], "by its own rules {mutant} is repeatable, seed {seed}");
+            assert_eq!(
+                found,
+                [],
+                "{mutant} must replay identically under its own rules, seed {seed}"
+            );
             let (_, found) = replayed(journals, UnderRules::Of(None));
             println!(
                 "{mutant}, seed {seed}: {} of {} journals",
@@ -275,7 +287,7 @@ fn a_mutants_journals_part_from_the_papers_rules_where_it_broke_one() {
         let line = format!(
             "whitewater sim --nodes 5 --seeds 1 --time 20s --mutant {mutant} --keep --journal"
         );
-        assert!((1..=10).any(is_told), "seeds 1 to 10, such as {line}");
+        assert!((1..=10).any(is_reported), "seeds 1 to 10, such as {line}");
     }
 }
 
@@ -285,16 +297,17 @@ fn a_bug_outside_the_core_leaves_journals_that_replay_alike() {
     let run = simulate_with_journals(&plan, Some(Mutant::NoDedupe));
     let (steps, found) = replayed(run.journals.as_ref().unwrap(), UnderRules::Of(None));
     assert!(steps > 10_000, "only {steps} steps");
-    assert_eq!(found, [], "the sessions are not the core's");
+    assert_eq!(found, [], "sessions are outside the Raft core");
 }
 
-/// Some faults come when a node is down already, because something else killed it: those had no effect and say so.
+/// A fault may be due when something else has already killed its node. It must be recorded as
+/// having no effect.
 #[test]
 fn a_fault_on_a_node_that_is_down_already_has_no_effect() {
     let batch = batch(None, "register", 20_000);
-    let mut in_vain = Vec::new();
+    let mut ineffective = Vec::new();
     for seed in 1..=60 {
-        if seed > 6 && !in_vain.is_empty() {
+        if seed > 6 && !ineffective.is_empty() {
             break;
         }
         let run = simulate(&batch.plan(seed).unwrap(), None);
@@ -303,25 +316,26 @@ fn a_fault_on_a_node_that_is_down_already_has_no_effect() {
             match &fault.status {
                 FaultStatus::Installed => assert!(fault.effective, "{seed}: {fault:?}"),
                 FaultStatus::Skipped { .. } => assert!(!fault.effective, "{seed}: {fault:?}"),
-                // Of several nodes some may have been struck.
+                // A fault with several targets may have hit only some of them.
                 FaultStatus::Indeterminate { .. } if fault.nodes.len() > 1 => {}
-                // It was struck, and ended by something else before the fault was over.
+                // The node was paused, and something else killed it before the fault ended.
                 FaultStatus::Indeterminate { reason } if fault.effective => {
                     assert!(reason.contains("when it was to be resumed"), "{seed}: {fault:?}");
                 }
                 FaultStatus::Indeterminate { .. } => {
                     assert!(fault.effective_at_ns.is_none(), "{fault:?}");
-                    in_vain.push(seed);
+                    ineffective.push(seed);
                 }
             }
         }
     }
-    assert!(!in_vain.is_empty(), "in 60 seeds no fault came too late");
+    assert!(!ineffective.is_empty(), "no fault hit a node that was already down in 60 seeds");
 }
 
-/// Whom it is about may be down, as who is behind often is: the fault strikes in vain then, but it strikes.
+/// The node that a trigger refers to may be down, as lagging nodes often are. The fault then has no
+/// effect, but it is still injected.
 #[test]
-fn every_kind_of_moment_comes_in_some_simulated_run_and_is_struck_at_once() {
+fn every_kind_of_trigger_fires_and_injects_its_fault_at_once() {
     let kinds = [
         ("new-leader", " led term "),
         ("snapshot-sent", " a snapshot"),
@@ -347,18 +361,18 @@ fn every_kind_of_moment_comes_in_some_simulated_run_and_is_struck_at_once() {
         ]);
         plan.faults = serde_json::from_value(faults).unwrap();
         plan.is_calm = true;
-        let struck = simulate(&plan, None).recording.faults.into_iter().find(|it| it.id == 2);
-        struck.filter(|it| !matches!(it.status, FaultStatus::Skipped { .. }))
+        let injected = simulate(&plan, None).recording.faults.into_iter().find(|it| it.id == 2);
+        injected.filter(|it| !matches!(it.status, FaultStatus::Skipped { .. }))
     };
     for (on, words) in kinds {
-        let struck = (1..=10).find_map(|seed| waits(on, seed)).unwrap_or_else(|| panic!("{on}"));
-        let told = &struck.effects[0];
-        assert!(told.starts_with("struck 0.0 ms after n") && told.contains(words), "{told}");
+        let injected = (1..=10).find_map(|seed| waits(on, seed)).unwrap_or_else(|| panic!("{on}"));
+        let result = &injected.effects[0];
+        assert!(result.starts_with("struck 0.0 ms after n") && result.contains(words), "{result}");
     }
 }
 
-/// Mutants that few seeds find.
-const SELDOM: [Mutant; 14] = [
+/// Mutants that only a few seeds expose.
+const RARELY_FOUND: [Mutant; 14] = [
     Mutant::StaleVoteCounted,
     Mutant::LeaseAcrossPause,
     Mutant::LeaseNoVoteRefusal,
@@ -375,9 +389,10 @@ const SELDOM: [Mutant; 14] = [
     Mutant::LeaseOnWallClock,
 ];
 
-/// The report of every mutant begins with what the bug breaks, not with what comes of that.
+/// For every mutant, the report must start with the broken invariant and not with one of its
+/// consequences.
 #[test]
-fn what_a_card_names_leads_the_report() {
+fn a_mutants_report_starts_with_a_check_from_its_spec() {
     let next = std::sync::atomic::AtomicUsize::new(0);
     let wrong = std::sync::Mutex::new(Vec::new());
     std::thread::scope(|scope| {
@@ -385,13 +400,13 @@ fn what_a_card_names_leads_the_report() {
             scope.spawn(|| {
                 loop {
                     let at = next.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-                    let Some(card) = CATALOGUE.get(at) else { return };
-                    let told = match SELDOM.contains(&card.mutant) {
-                        true => told(card, 1..=2).unwrap_or(Ok(())),
-                        false => told(card, 1..=4)
-                            .unwrap_or_else(|| Err(format!("{}: found by no seed", card.name))),
+                    let Some(spec) = CATALOGUE.get(at) else { return };
+                    let result = match RARELY_FOUND.contains(&spec.mutant) {
+                        true => check_main_finding(spec, 1..=2).unwrap_or(Ok(())),
+                        false => check_main_finding(spec, 1..=4)
+                            .unwrap_or_else(|| Err(format!("{}: no seed exposed it", spec.name))),
                     };
-                    wrong.lock().unwrap().extend(told.err());
+                    wrong.lock().unwrap().extend(result.err());
                 }
             });
         }
@@ -399,14 +414,14 @@ fn what_a_card_names_leads_the_report() {
     assert_eq!(wrong.into_inner().unwrap(), [""; 0]);
 }
 
-/// A rule leads the report, and the operations that clients saw go wrong are a history of their own, which is
-/// judged as the report has it.
+/// Even if a Raft invariant leads the report, the anomaly that clients saw is saved as a separate
+/// history. Checking that history must give the same finding as the report.
 #[test]
-fn the_kept_witness_is_judged_as_the_report_tells_it_whoever_leads() {
+fn the_saved_witness_gives_the_same_finding_as_the_report() {
     let runs = tempfile::tempdir().unwrap();
     let store = Store::new(runs.path().to_owned());
     for mutant in [Mutant::NoLogCheck, Mutant::QuorumOffByOne, Mutant::LeaderLocalRead] {
-        let is_told = |seed: u64| {
+        let is_reported = |seed: u64| {
             let plan = batch(Some(mutant), "register", 30_000).plan(seed).unwrap();
             let run = simulate(&plan, Some(mutant));
             let origin = Origin { command: "whitewater sim".into(), mutant: None };
@@ -419,20 +434,20 @@ fn the_kept_witness_is_judged_as_the_report_tells_it_whoever_leads() {
                 return false;
             };
             let (alone, _) = check_history(&witness, &Options::default()).unwrap();
-            let (_, told) = ranking::leading(&alone).unwrap();
+            let (_, result) = ranking::leading(&alone).unwrap();
             let sentences = |finding: &Finding| {
                 [&finding.anomaly, &finding.headline, &finding.explanation].map(Clone::clone)
             };
-            assert_eq!(sentences(told), sentences(seen), "{mutant}, seed {seed}");
+            assert_eq!(sentences(result), sentences(seen), "{mutant}, seed {seed}");
             let page = std::fs::read_to_string(folder.join("report.html")).unwrap();
             assert!(page.contains(r#"<svg id="clients-picture""#), "{mutant}, seed {seed}");
             true
         };
-        assert!((1..=12).any(is_told), "{mutant}: clients saw nothing in seeds 1 to 12");
+        assert!((1..=12).any(is_reported), "{mutant}: clients saw no anomaly in seeds 1 to 12");
     }
 }
 
-/// Words of Rust where words for people belong: `Some(3)`, `Kill { after_ns: 5 }`.
+/// Finds `Debug` output, such as `Some(3)` or `Kill { after_ns: 5 }`, in text meant for users.
 fn debug_text(text: &str) -> Option<&str> {
     let is_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
     let found = ["Some(", " { "].into_iter().flat_map(|sign| text.match_indices(sign));
@@ -444,8 +459,8 @@ fn debug_text(text: &str) -> Option<&str> {
     )
 }
 
-/// A page without its style and its script.
-fn said(page: &str) -> String {
+/// Removes the styles and scripts from a page.
+fn visible_text(page: &str) -> String {
     let mut text = page.to_owned();
     for element in ["style", "script"] {
         while let Some(from) = text.find(&format!("<{element}")) {
@@ -458,7 +473,7 @@ fn said(page: &str) -> String {
 }
 
 #[test]
-fn no_output_of_a_simulated_run_shows_how_the_tool_is_written_and_faults_stand_in_time_order() {
+fn reports_contain_no_debug_output_and_list_faults_in_time_order() {
     assert_eq!(debug_text("n1, Kill { after_ns: 5 }"), Some("Kill { "));
     assert_eq!(debug_text("(its term: Some(3))"), Some("Some("));
     assert_eq!(debug_text("a set { 1 } of some (three)"), None);
@@ -470,7 +485,7 @@ fn no_output_of_a_simulated_run_shows_how_the_tool_is_written_and_faults_stand_i
     let folder = keep(&store, &plan, &run, &origin).unwrap();
     for name in ["report.html", "summary.md", "junit.xml", "faults.jsonl", "logs/n1.log"] {
         let text = std::fs::read_to_string(folder.join(name)).unwrap();
-        assert_eq!(debug_text(&said(&text)), None, "{name}");
+        assert_eq!(debug_text(&visible_text(&text)), None, "{name}");
     }
     let recording = Recording::read(&folder.path).unwrap();
     let begins: Vec<u64> =
@@ -478,9 +493,10 @@ fn no_output_of_a_simulated_run_shows_how_the_tool_is_written_and_faults_stand_i
     assert!(begins.is_sorted(), "{begins:?}");
 }
 
-/// What leads in the first seed that finds a bug, and whether that is one of its card's checks.
-fn told(card: &Card, seeds: RangeInclusive<u64>) -> Option<Result<(), String>> {
-    let batch = batch(Some(card.mutant), "register", 30_000);
+/// Finds the first seed that exposes a mutant, and checks that the report starts with one of the
+/// checks in the mutant's spec.
+fn check_main_finding(spec: &Card, seeds: RangeInclusive<u64>) -> Option<Result<(), String>> {
+    let batch = batch(Some(spec.mutant), "register", 30_000);
     for seed in seeds {
         let plan = batch.plan(seed).unwrap();
         let analysis = judge(&plan, &simulate(&plan, batch.mutant));
@@ -489,10 +505,12 @@ fn told(card: &Card, seeds: RangeInclusive<u64>) -> Option<Result<(), String>> {
         }
         let (check, finding) = ranking::leading(&analysis).expect("a violation has a finding");
         let line =
-            format!("whitewater sim --nodes 5 --seeds {seed} --time 30s --mutant {}", card.name);
-        return Some(match card.leads.contains(&check.name.as_str()) {
+            format!("whitewater sim --nodes 5 --seeds {seed} --time 30s --mutant {}", spec.name);
+        return Some(match spec.leads.contains(&check.name.as_str()) {
             true => Ok(()),
-            false => Err(format!("{line}: {} leads ({})", check.name, finding.headline)),
+            false => {
+                Err(format!("{line}: the report starts with {} ({})", check.name, finding.headline))
+            }
         });
     }
     None

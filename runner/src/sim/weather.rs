@@ -1,7 +1,8 @@
-//! What a seed is like beside its planned faults: how links, disks and clocks behave.
+//! The background conditions of a seed: how links, disks and clocks behave apart from the planned
+//! faults.
 //!
-//! Every seed draws its own weather, from calm to foul, so that a thousand seeds are not a thousand
-//! times the same afternoon.
+//! Each seed chooses its own conditions, from benign to hostile, so that different seeds explore
+//! different behavior.
 
 use serde::Serialize;
 use whitewater_checker::MILLISECOND;
@@ -14,52 +15,55 @@ use super::volume::DiskHabits;
 use crate::plan::{Plan, ServerSettings};
 
 const MICROSECOND: u64 = 1_000;
-/// The server's tick.
+/// The length of a server tick.
 pub(super) const TICK_NS: u64 = 10 * MILLISECOND;
-/// How long a session may lie idle where that is not drawn: longer than any run.
+/// The default idle timeout of a session. It is longer than any run.
 const SESSION_EXPIRY_MS: u64 = 3_600_000;
-/// A client finds the leader within an operation's deadline and is answered within another.
+/// The time a client needs: one operation deadline to find the leader, and another to get a reply.
 const CLIENT_MS: u64 = 2_000;
 
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(super) struct Weather {
     pub(super) links: LinkHabits,
     pub(super) disks: DiskHabits,
-    /// So many crashes in a million take what was not synced; the others are of the process alone.
+    /// The number of crashes per million that are power losses. The others only kill the process.
     pub(super) power_in_a_million: u32,
     pub(super) snapshot_entries: u64,
-    /// Size of a snapshot's chunk: from a few values to more than there are.
+    /// The size of a snapshot chunk. It ranges from a few values to more than a whole snapshot.
     pub(super) chunk_bytes: usize,
     pub(super) segment_bytes: usize,
-    /// Shortest and longest election timeout, and time between heartbeats, in ticks.
+    /// The minimum and maximum election timeout, in ticks.
     pub(super) election_ticks: (u32, u32),
     pub(super) heartbeat_ticks: u32,
-    /// Whether elections are tried before they are held.
+    /// Whether pre-vote is enabled.
     pub(super) pre_vote: bool,
-    /// Whether leaders have leases, and step down without a quorum.
+    /// Whether CheckQuorum is enabled: leaders hold leases, and step down if they lose their
+    /// quorum.
     pub(super) check_quorum: bool,
-    /// How many times slower than the fastest disk the slowest one is.
+    /// How many times slower the slowest disk may be than the fastest.
     pub(super) disk_spread: u64,
-    /// How much faster or slower than the others a node's clock may run, in a thousand.
+    /// The maximum drift of a node's clock, in parts per thousand.
     pub(super) drift_in_a_thousand: u64,
-    /// How long a session may lie idle, in log time.
+    /// The idle timeout of a session, measured by the timestamps in the log.
     pub(super) session_expiry_ms: u64,
-    /// So many rests of a client in a million outlast its session.
+    /// The number of client pauses per million that last longer than the session timeout.
     pub(super) doze_in_a_million: u32,
-    /// All clocks tick at the same moments and at the same rate.
+    /// All clocks tick at the same instants and at the same rate.
     pub(super) is_in_step: bool,
 }
 
 impl Weather {
-    /// The weather that a plan is carried out in.
+    /// The conditions under which a plan is executed.
     pub(super) fn over(plan: &Plan) -> Self {
         let weather = Self::of(plan.seed);
-        let weather = plan.server_settings.map_or(weather, |settings| weather.set_up(settings));
-        if plan.is_calm { weather.calmed() } else { weather }
+        let weather =
+            plan.server_settings.map_or(weather, |settings| weather.with_settings(settings));
+        if plan.is_calm { weather.without_faults() } else { weather }
     }
 
-    /// With servers as a plan has them: its faults are timed for their elections.
-    fn set_up(self, settings: ServerSettings) -> Self {
+    /// Applies the plan's server settings, because its faults are timed for those election
+    /// timeouts.
+    fn with_settings(self, settings: ServerSettings) -> Self {
         let ticks = |ms: u64| u32::try_from(ms.div_ceil(TICK_NS / MILLISECOND)).unwrap_or(u32::MAX);
         Self {
             snapshot_entries: settings.snapshot_entries(1),
@@ -76,9 +80,9 @@ impl Weather {
         }
     }
 
-    /// The same settings of the servers, and nothing that strikes beside the plan: links and disks are as usual, and clocks
-    /// agree.
-    fn calmed(self) -> Self {
+    /// Keeps the server settings but removes all background faults: links and disks are healthy,
+    /// and clocks agree.
+    fn without_faults(self) -> Self {
         let links = LinkHabits {
             late_in_a_million: 0,
             lost_in_a_million: 0,
@@ -100,17 +104,17 @@ impl Weather {
 
     pub(super) fn of(seed: u64) -> Self {
         let mut weather = Self::new(&mut Chance::new(seed, 0));
-        // A stream of their own: what older seeds drew from the first one stays as it was.
+        // Use a separate random stream, so that existing seeds keep the values from the first one.
         weather.add_sessions(&mut Chance::new(seed, 4));
-        // Snapshots every few entries in some seeds, down to every one: each is taken, sent and installed while the log around
-        // it moves.
+        // Some seeds take a snapshot every few entries, or after every entry. Snapshots are then
+        // taken, sent and installed while the log is changing.
         let chance = &mut Chance::new(seed, 6);
         if chance.below(8) == 0 {
             weather.snapshot_entries = chance.between((1, 12));
         }
-        // Chunks from a few values to whole snapshots.
+        // Chunk sizes range from a few values to a whole snapshot.
         weather.chunk_bytes = 64 << Chance::new(seed, 7).below(8);
-        // Disks that fail a sync now and then.
+        // In some seeds, disks occasionally fail a sync.
         let chance = &mut Chance::new(seed, 10);
         if chance.below(4) == 0 {
             weather.disks.failing_in_a_million = in_a_million(chance, (200, 2_000));
@@ -118,7 +122,7 @@ impl Weather {
         weather
     }
 
-    /// Sessions that expire, clients' links that lose, and clocks in step.
+    /// Chooses session expiry, message loss on client links, and whether clocks tick in lockstep.
     fn add_sessions(&mut self, chance: &mut Chance) {
         if chance.below(4) == 0 {
             self.session_expiry_ms = chance.between((300, 2_000));
@@ -133,7 +137,7 @@ impl Weather {
         }
     }
 
-    /// How many nodes the cluster of a seed has where nobody says: mostly five.
+    /// The cluster size of a seed if the user does not set one. Most seeds have five nodes.
     pub(super) fn nodes(seed: u64) -> u32 {
         match Chance::new(seed, 9).below(8) {
             0 => 3,
@@ -143,11 +147,11 @@ impl Weather {
         }
     }
 
-    /// What a correct server promises in this weather.
+    /// The liveness bounds that a correct server meets under these conditions.
     pub(super) fn promises(&self, nodes: u32) -> Promises {
         let tick_ms = TICK_NS / MILLISECOND;
         let (shortest, longest) = self.election_ticks;
-        // A clock may run slow; whole milliseconds err to the longer side.
+        // Allow for a slow clock, and round up to whole milliseconds.
         let slowest = |ticks: u32| {
             (u64::from(ticks) * tick_ms * (1_000 + self.drift_in_a_thousand)).div_ceil(1_000)
         };
@@ -166,8 +170,8 @@ impl Weather {
     }
 
     fn new(chance: &mut Chance) -> Self {
-        let foul = chance.below(4);
-        let rarely = |chance: &mut Chance, most: u64| in_a_million(chance, (0, most * foul));
+        let severity = chance.below(4);
+        let rarely = |chance: &mut Chance, most: u64| in_a_million(chance, (0, most * severity));
         let shortest = chance.between((50 * MICROSECOND, 500 * MICROSECOND));
         let longest = shortest + chance.between((100 * MICROSECOND, 2 * MILLISECOND));
         let (shortest_ticks, heartbeat_ticks) = match chance.below(3) {
@@ -180,7 +184,7 @@ impl Weather {
             links: LinkHabits {
                 delay_ns: (shortest, longest),
                 late_in_a_million: rarely(chance, 4_000),
-                late_ns: (10 * MILLISECOND, 200 * MILLISECOND * (foul + 1)),
+                late_ns: (10 * MILLISECOND, 200 * MILLISECOND * (severity + 1)),
                 lost_in_a_million: rarely(chance, 4_000),
                 doubled_in_a_million: rarely(chance, 8_000),
                 client_lost_in_a_million: 0,
@@ -209,5 +213,5 @@ impl Weather {
 }
 
 fn in_a_million(chance: &mut Chance, range: (u64, u64)) -> u32 {
-    u32::try_from(chance.between(range)).expect("below a million")
+    u32::try_from(chance.between(range)).expect("the range is below a million")
 }

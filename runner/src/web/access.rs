@@ -1,8 +1,9 @@
-//! Which request is answered, and with which file: decided from what it says, and from where the server listens.
+//! Access control: decides whether a request is allowed, and which file it refers to.
 //!
-//! A page of somebody else's, open in the same browser, can send requests to this machine, and by a name of its own that
-//! leads here it could read the answers. So the name that a request was sent to has to be one of this machine. Where others
-//! can reach it, they need a token as well.
+//! Any web page that is open in the user's browser can send requests to this machine. With a DNS
+//! name that resolves to this machine (DNS rebinding), it could also read the responses. The `Host`
+//! header must therefore name this machine. If the server is reachable from other machines,
+//! requests also need a token.
 
 use std::fs;
 use std::net::IpAddr;
@@ -13,26 +14,27 @@ use whitewater_checker::run_folder::{DATA, INDEX, plain_name};
 
 pub(super) const COOKIE: &str = "whitewater";
 
-/// A token that can be guessed is none.
+/// A shorter token could be guessed.
 pub(crate) const TOKEN_LENGTH_MIN: usize = 16;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Access {
     pub(crate) address: IpAddr,
-    /// What this machine calls itself.
+    /// The host name of this machine.
     pub(crate) machine: String,
-    /// What a request has to show; `None`: nothing, on this machine alone.
+    /// The token that requests must present. `None` is only used when the server listens on
+    /// loopback.
     pub(crate) token: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Admission {
     Granted,
-    /// It showed the token in the address, which is to be forgotten: the same again, with a cookie.
+    /// The token is in the URL. The client is redirected to the same path with a cookie instead.
     Welcome,
-    /// It was sent to a name that is not this machine's.
+    /// The `Host` header does not name this machine.
     WrongHost,
-    /// It has no token, or a wrong one.
+    /// The token is missing or wrong.
     NoToken,
 }
 
@@ -64,7 +66,7 @@ impl Access {
             return true;
         }
         if let Ok(address) = name.parse::<IpAddr>() {
-            // An address is no name that somebody could lead here.
+            // DNS rebinding needs a name, so it cannot abuse an IP address.
             return address.is_loopback() || !self.address.is_loopback();
         }
         let machine = &self.machine;
@@ -75,7 +77,7 @@ impl Access {
     }
 }
 
-/// Compares in the same time wherever two differ.
+/// Compares two strings in a time that does not depend on where they differ.
 fn is_same(shown: &str, token: &str) -> bool {
     let differences =
         shown.bytes().zip(token.bytes()).fold(0, |all, (one, other)| all | (one ^ other));
@@ -86,11 +88,12 @@ fn is_same(shown: &str, token: &str) -> bool {
 pub(super) struct Stored {
     pub(super) path: PathBuf,
     pub(super) kind: &'static str,
-    /// It is gzip, and a browser is to see what is in it.
+    /// The file is stored with gzip, and the browser should show its decompressed contents.
     pub(super) is_compressed: bool,
 }
 
-/// What is sent at all, by the ends of names: what runs and their pages are made of, and no node's disk.
+/// The file extensions that are served, with their content types. They cover reports and run
+/// records, but not the nodes' data files.
 const KINDS: [(&str, &str); 8] = [
     ("html", "text/html; charset=utf-8"),
     ("json", "application/json"),
@@ -102,11 +105,11 @@ const KINDS: [(&str, &str); 8] = [
     ("xml", "text/xml; charset=utf-8"),
 ];
 
-/// The file that a request's path means; `None`: there is none that may be sent.
+/// Finds the file for a request path. Returns `None` if it does not exist or must not be served.
 pub(super) fn find(root: &Path, asked: &str) -> Option<Stored> {
     let asked = asked.strip_prefix('/')?;
     let name = if asked.is_empty() { INDEX } else { asked };
-    // Names of runs and their files have none of the characters that an address has to escape.
+    // The names of runs and their files never need URL escaping.
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "/_-.".contains(c);
     let is_inside = |part: Component| match part {
         Component::Normal(part) => !part.to_string_lossy().starts_with('.'),
@@ -115,7 +118,7 @@ pub(super) fn find(root: &Path, asked: &str) -> Option<Stored> {
     if !name.chars().all(is_plain) || !Path::new(name).components().all(is_inside) {
         return None;
     }
-    // A server may call the files of its disk as it likes.
+    // A server's data files can have any extension, so exclude the data folder by name.
     if Path::new(name).iter().skip(1).any(|part| part == DATA) {
         return None;
     }
@@ -123,10 +126,10 @@ pub(super) fn find(root: &Path, asked: &str) -> Option<Stored> {
     let (_, kind) = KINDS
         .iter()
         .find(|(end, _)| Path::new(plain).extension().is_some_and(|extension| extension == *end))?;
-    // A stream that was compressed is found by the name that it had.
+    // A compressed file is also found under its original name.
     let found =
         [root.join(name), root.join(format!("{name}.gz"))].into_iter().find(|it| it.is_file())?;
-    // `latest` is a link, and leads to a run; one that leads elsewhere is followed by nobody.
+    // Follow symbolic links such as `latest`, but only if they stay inside the root.
     let path = fs::canonicalize(found).ok()?;
     let is_below = path.starts_with(fs::canonicalize(root).ok()?);
     let is_compressed = plain_name(path.to_str()?) != path.to_str()?;

@@ -1,4 +1,4 @@
-//! Follows a run that is going on: what it has recorded since the last look, put together for the page.
+//! Follows a run in progress, and summarizes its newly recorded lines for the live page.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -20,7 +20,7 @@ pub(super) struct Follower {
     live: Live,
 }
 
-/// What the page shows, as JSON. Times are milliseconds since the run began.
+/// The data for the live page, sent as JSON. Times are milliseconds since the start of the run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub(super) struct Live {
     run: String,
@@ -30,7 +30,7 @@ pub(super) struct Live {
     verdict: Option<Verdict>,
     headline: String,
     now_ms: u64,
-    /// Operations that ended: ok, rejected, unknown.
+    /// The numbers of completed operations: successful, failed, and with an unknown outcome.
     operations: [u64; 3],
     seconds: Vec<[u64; 3]>,
     nodes: Vec<Node>,
@@ -42,7 +42,7 @@ pub(super) struct Live {
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 struct Node {
     name: String,
-    /// Since when it was what, in which term.
+    /// The node's role changes, as (time, role, term).
     turns: Vec<(u64, &'static str, u64)>,
 }
 
@@ -57,7 +57,7 @@ struct Fault {
     to_ms: Option<u64>,
 }
 
-/// What a line changes in the picture.
+/// The update that one recorded line makes to the page's data.
 type Change = Box<dyn FnOnce(&mut Live)>;
 
 impl Follower {
@@ -85,12 +85,12 @@ impl Follower {
 
     pub(super) fn look(&mut self) -> &Live {
         self.live.is_running = self.folder.is_running();
-        // Its record is there once it was judged, and its files are compressed then.
+        // The run's record exists once it has been checked. By then its files are compressed.
         if let Ok(Some(record)) = read_record(&self.folder) {
             self.live.verdict = Some(record.verdict);
             self.live.headline = whitewater_reports::sentences(&record).0;
         }
-        // With their times: files are read one after the other.
+        // The files are read one after another, so their updates have to be sorted by time.
         let mut news: Vec<(u64, Change)> = Vec::new();
         for event in lines::<Event>(&mut self.history) {
             news.push((event.time_ns, Box::new(move |live| live.event(&event))));
@@ -107,7 +107,8 @@ impl Follower {
     }
 }
 
-/// The lines that are new. What cannot be read is passed over: this is a picture.
+/// Parses the new lines of a file. Invalid lines are skipped, because this view does not affect the
+/// verdict.
 fn lines<T: DeserializeOwned>(tail: &mut Tail) -> Vec<T> {
     let bytes = tail.news().unwrap_or_default();
     let parsed = bytes.split(|byte| *byte == b'\n').map(serde_json::from_slice);
@@ -121,7 +122,8 @@ impl Node {
 
     fn turn(&mut self, at_ms: u64, role: &'static str, term: u64) {
         let last = self.turns.last();
-        // Files are read one after the other: what comes late is old news.
+        // The files are read one after another, so an update may arrive after a newer one. Ignore
+        // it then.
         let is_late = last.is_some_and(|(from_ms, ..)| *from_ms > at_ms);
         let is_known = last.is_some_and(|(_, known, its)| (*known, *its) == (role, term));
         if !is_late && !is_known {
@@ -240,7 +242,7 @@ mod tests {
 "#;
 
     #[test]
-    fn a_run_is_told_as_far_as_it_has_come_and_each_line_once() {
+    fn the_live_view_shows_the_progress_and_counts_each_line_once() {
         let folder = tempfile::tempdir().unwrap();
         let store = Store::new(folder.path().to_owned());
         let run = store.create("2026-11-24T06:40:00Z".parse().unwrap(), 2).unwrap();
@@ -260,7 +262,7 @@ mod tests {
         assert_eq!(live.nodes[0].turns, [(50, "leader", 3), (2_000, "down", 3)]);
         assert_eq!(live.nodes[1].turns, [(160, "follower", 3), (1_500, "paused", 3)]);
         assert_eq!((live.faults[0].from_ms, live.faults[0].to_ms), (1_500, None));
-        assert_eq!(*follower.look(), live, "there is nothing new");
+        assert_eq!(*follower.look(), live, "there are no new lines");
         drop(held);
         assert!(!follower.look().is_running);
     }

@@ -1,7 +1,8 @@
-//! Shows the runs of a folder to browsers: their pages and files, and the run that is going on.
+//! A read-only web server for a folder of runs: their reports, their files, and a live view of the
+//! run in progress.
 //!
-//! It reads and never writes. [`access`] decides who may read, and which file a path means, [`follow`] puts together
-//! what a run has recorded so far; here a request becomes an answer.
+//! [`access`] decides who may read and which file a path refers to. [`follow`] collects the data
+//! for the live view. This module turns requests into responses.
 
 mod access;
 mod follow;
@@ -25,15 +26,16 @@ use follow::Follower;
 
 use crate::store::Store;
 
-/// The page of the run that is going on, and what it asks for.
+/// The paths of the live page and of the data that it polls.
 pub(crate) const LIVE: &str = "/live";
 const LIVE_JSON: &str = "/live.json";
 
-/// What every page may do, beside what it says itself: run its own script, ask this server, and nothing else.
+/// The content security policy of every page, in addition to its own. A page may only run its
+/// inline script and contact this server.
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src 'self'; \
                       img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-/// The largest file that is sent: it is in memory meanwhile.
+/// The size limit for a file, because a response is held in memory.
 const BYTES_MAX: u64 = 256 << 20;
 
 struct Site {
@@ -42,7 +44,7 @@ struct Site {
     follower: Mutex<Option<Follower>>,
 }
 
-/// Serves a folder of runs until it is dropped.
+/// Serves a folder of runs until the future is dropped.
 pub(crate) async fn serve(
     listener: TcpListener,
     root: PathBuf,
@@ -76,25 +78,30 @@ async fn respond(site: &Arc<Site>, head: &Parts) -> Response {
         Admission::WrongHost => {
             return refuse(
                 StatusCode::FORBIDDEN,
-                "this name is not this machine's; use its address",
+                "the host name in the URL does not belong to this machine; use its IP address \
+                 instead",
             );
         }
         Admission::NoToken => {
-            let told = "a token is needed: add ?token=TOKEN to the address, as `whitewater serve` printed it";
-            return refuse(StatusCode::UNAUTHORIZED, told);
+            let message = "missing or wrong access token; use the URL with ?token=TOKEN that `whitewater \
+                 serve` printed";
+            return refuse(StatusCode::UNAUTHORIZED, message);
         }
     }
     if ![Method::GET, Method::HEAD].contains(&head.method) {
-        return refuse(StatusCode::METHOD_NOT_ALLOWED, "runs can be read here, and nothing else");
+        return refuse(StatusCode::METHOD_NOT_ALLOWED, "this server is read-only; use GET or HEAD");
     }
     match path {
         LIVE => Html(whitewater_reports::live_page()).into_response(),
         LIVE_JSON => live(site.clone()).await,
         _ => match access::find(&site.root, path) {
             Some(stored) => send(stored, headers).await,
-            // Before the first run has ended there is no index.
+            // There is no index until the first run has finished.
             None if path == "/" => Redirect::to(LIVE).into_response(),
-            None => refuse(StatusCode::NOT_FOUND, "no file of a run has this name"),
+            None => refuse(
+                StatusCode::NOT_FOUND,
+                "not found: this path is not a report or a file of a run",
+            ),
         },
     }
 }
@@ -103,17 +110,19 @@ fn refuse(status: StatusCode, why: &str) -> Response {
     (status, format!("{why}\n")).into_response()
 }
 
-/// Puts the token where no link or screenshot shows it. It has to come along where the address was a link in somebody's page,
-/// and there is nothing here but to read.
+/// Moves the token from the URL into a cookie, so that links and screenshots do not reveal it. The
+/// cookie is `SameSite=Lax` so that links from other sites work. That is safe because the server is
+/// read-only.
 fn welcome(path: &str, token: Option<&str>) -> Response {
     let cookie = format!("{COOKIE}={}; HttpOnly; SameSite=Lax; Path=/", token.unwrap_or_default());
-    // Two slashes would lead to another host.
+    // A path that starts with two slashes would redirect to another host.
     let to = format!("/{}", path.trim_start_matches('/'));
     let headers = [(header::LOCATION, to), (header::SET_COOKIE, cookie)];
     (StatusCode::SEE_OTHER, headers).into_response()
 }
 
-/// What the newest run that is going on has recorded; of one that was followed to its end, what it came to.
+/// Returns the live data of the newest run in progress, or the result of the run that was followed
+/// until it finished.
 async fn live(site: Arc<Site>) -> Response {
     let look = move || {
         let mut follower = site.follower.lock().unwrap_or_else(PoisonError::into_inner);
@@ -130,37 +139,38 @@ async fn live(site: Arc<Site>) -> Response {
     };
     match tokio::task::spawn_blocking(look).await {
         Ok(Ok(text)) => ([(header::CONTENT_TYPE, "application/json")], text).into_response(),
-        _ => refuse(StatusCode::INTERNAL_SERVER_ERROR, "the run cannot be followed"),
+        _ => refuse(StatusCode::INTERNAL_SERVER_ERROR, "failed to read the progress of the run"),
     }
 }
 
-/// Sends a file. What is compressed goes as it is to whoever undoes that, as every browser does.
+/// Sends a file. A compressed file is sent unchanged if the client accepts gzip, as all browsers
+/// do.
 async fn send(stored: Stored, headers: &HeaderMap) -> Response {
     let accepted = headers.get(header::ACCEPT_ENCODING).and_then(|value| value.to_str().ok());
     let takes_gzip = accepted.is_some_and(|accepted| accepted.contains("gzip"));
-    let as_it_is = stored.is_compressed && takes_gzip;
+    let as_gzip = stored.is_compressed && takes_gzip;
     let kind = stored.kind;
-    let content = match tokio::task::spawn_blocking(move || read(&stored, as_it_is)).await {
+    let content = match tokio::task::spawn_blocking(move || read(&stored, as_gzip)).await {
         Ok(Ok(Some(content))) => content,
         Ok(Ok(None)) => {
-            let told = "this file is too large to be shown; open it in the folder of runs";
-            return refuse(StatusCode::PAYLOAD_TOO_LARGE, told);
+            let message = "this file is too large to serve; open it directly in the run folder";
+            return refuse(StatusCode::PAYLOAD_TOO_LARGE, message);
         }
-        _ => return refuse(StatusCode::INTERNAL_SERVER_ERROR, "this file cannot be read"),
+        _ => return refuse(StatusCode::INTERNAL_SERVER_ERROR, "failed to read this file"),
     };
     let mut response = content.into_response();
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
-    if as_it_is {
+    if as_gzip {
         response.headers_mut().insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     }
     response
 }
 
-/// What is to be sent of a file; `None`: it is too large.
-fn read(stored: &Stored, as_it_is: bool) -> anyhow::Result<Option<Vec<u8>>> {
+/// Reads the response body for a file. Returns `None` if the file is too large.
+fn read(stored: &Stored, as_gzip: bool) -> anyhow::Result<Option<Vec<u8>>> {
     let mut content = Vec::new();
     let limit = BYTES_MAX + 1;
-    match as_it_is {
+    match as_gzip {
         true => std::fs::File::open(&stored.path)?.take(limit).read_to_end(&mut content)?,
         false => file_text(&stored.path)?.take(limit).read_to_end(&mut content)?,
     };

@@ -1,36 +1,38 @@
-//! Maelstrom's messages, one JSON object a line, as values: who is meant, and what is no message.
+//! Parses and builds Maelstrom messages, which are JSON objects, one per line.
 
 use serde_json::{Value, json};
 
 use super::super::Party;
 
-/// Who sends `init`; clients are called from the next number on.
+/// The sender of `init`. Clients are numbered from c1.
 const RUNNER: &str = "c0";
-/// The `msg_id` of `init`; those of requests are greater.
+/// The `msg_id` of `init`. Requests have higher IDs.
 pub(super) const INIT: u64 = 1;
-/// So much of a line is shown.
+/// The number of characters of a line that error messages quote.
 const SHOWN_CHARS: usize = 120;
 
-/// Whom a node's message is for.
+/// A message from a node, classified by its destination.
 #[derive(Debug, PartialEq)]
 pub(super) enum Heard {
-    /// Another node, or itself: the line goes on as it is, and this is what it says.
+    /// A message to a node, possibly the sender itself, with its body. The line is forwarded
+    /// unchanged.
     Node(u32, Value),
-    /// A client, with the request that is answered.
+    /// A reply to a client's request.
     Answer {
         client: u32,
         /// The `msg_id` of the request.
         request: u64,
         body: Value,
     },
-    /// It was told who it is, and says that it is ready.
+    /// The reply to `init`.
     Ready,
 }
 
-/// Reads a line that one of so many nodes printed.
+/// Parses a line that a node printed in a cluster of `nodes` nodes. An error completes the phrase
+/// "a line, which ...".
 pub(super) fn heard(line: &[u8], nodes: u32) -> Result<Heard, String> {
     let mut message: Value =
-        serde_json::from_slice(line).map_err(|error| format!("is no JSON ({error})"))?;
+        serde_json::from_slice(line).map_err(|error| format!("is not JSON ({error})"))?;
     let to = message["dest"].as_str().ok_or("has no `dest`")?.to_owned();
     let body = message["body"].take();
     if !body.is_object() {
@@ -40,14 +42,18 @@ pub(super) fn heard(line: &[u8], nodes: u32) -> Result<Heard, String> {
         return Ok(Heard::Node(node, body));
     }
     let Some(client) = number(&to, 'c') else {
-        let says = format!("is for `{to}`, and here are only nodes n1 to n{nodes} and clients");
-        return Err(says);
+        let reason = format!(
+            "is addressed to `{to}`, but the only valid destinations are nodes n1 to n{nodes} \
+             and clients"
+        );
+        return Err(reason);
     };
-    let request = body["in_reply_to"].as_u64().ok_or("is for a client and has no `in_reply_to`")?;
+    let request =
+        body["in_reply_to"].as_u64().ok_or("is addressed to a client but has no `in_reply_to`")?;
     match client.checked_sub(1) {
         Some(client) => Ok(Heard::Answer { client, request, body }),
         None if body["type"] == "init_ok" => Ok(Heard::Ready),
-        None => Err(format!("answers init with {body}")),
+        None => Err(format!("replies to `init` with {body} instead of `init_ok`")),
     }
 }
 
@@ -62,7 +68,7 @@ fn name(party: Party) -> String {
     }
 }
 
-/// The line that tells a node who it is.
+/// The `init` message, which gives a node its ID and the IDs of all nodes.
 pub(super) fn init(node: u32, nodes: u32) -> Vec<u8> {
     let own = name(Party::Node(node));
     let all: Vec<String> = (1..=nodes).map(|node| name(Party::Node(node))).collect();
@@ -79,7 +85,7 @@ fn line(from: &str, to: &str, id: u64, body: &Value) -> Vec<u8> {
     format!("{}\n", json!({ "id": id, "src": from, "dest": to, "body": body })).into_bytes()
 }
 
-/// The beginning of a line, in quotes.
+/// Quotes the beginning of a line.
 pub(super) fn shown(line: &[u8]) -> String {
     let text = String::from_utf8_lossy(&line[..line.len().min(4 * SHOWN_CHARS)]).into_owned();
     let start: String = text.trim_end().chars().take(SHOWN_CHARS).collect();
@@ -95,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_clients_and_the_runner_are_told_apart_by_dest() {
+    fn messages_are_classified_by_dest() {
         let to_node = r#"{"src":"n1","dest":"n3","body":{"type":"append_entries"}}"#;
         assert_eq!(read(to_node), Ok(Heard::Node(3, json!({ "type": "append_entries" }))));
         let body = json!({ "type": "read_ok", "in_reply_to": 7, "value": 1 });
@@ -107,15 +113,15 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_message_is_told_by_what_it_lacks() {
+    fn an_invalid_message_is_rejected_with_the_reason() {
         for (line, lacks) in [
-            ("starting raft", "is no JSON"),
+            ("starting raft", "is not JSON"),
             ("17", "has no `dest`"),
             (r#"{"dest":"n2"}"#, "has no `body`"),
-            (r#"{"dest":"n4","body":{}}"#, "is for `n4`"),
-            (r#"{"dest":"lin-kv","body":{}}"#, "only nodes n1 to n3 and clients"),
+            (r#"{"dest":"n4","body":{}}"#, "is addressed to `n4`"),
+            (r#"{"dest":"lin-kv","body":{}}"#, "nodes n1 to n3 and clients"),
             (r#"{"dest":"c1","body":{"type":"read_ok"}}"#, "no `in_reply_to`"),
-            (r#"{"dest":"c0","body":{"type":"error","in_reply_to":1}}"#, "answers init with"),
+            (r#"{"dest":"c0","body":{"type":"error","in_reply_to":1}}"#, "replies to `init` with"),
         ] {
             let why = read(line).unwrap_err();
             assert!(why.contains(lacks), "{line}: {why}");
@@ -125,14 +131,14 @@ mod tests {
     }
 
     #[test]
-    fn requests_and_init_are_lines_that_a_node_of_maelstrom_knows() {
+    fn requests_and_init_follow_the_maelstrom_format() {
         let line = request(0, 2, 9, json!({ "type": "read", "key": 3 }));
-        let told: Value = serde_json::from_slice(&line).unwrap();
+        let parsed: Value = serde_json::from_slice(&line).unwrap();
         let body = json!({ "type": "read", "key": 3, "msg_id": 9 });
-        assert_eq!(told, json!({ "id": 9, "src": "c1", "dest": "n2", "body": body }));
-        let told: Value = serde_json::from_slice(&init(2, 3)).unwrap();
-        assert_eq!(told["body"]["node_ids"], json!(["n1", "n2", "n3"]));
-        assert_eq!((&told["src"], &told["body"]["node_id"]), (&json!("c0"), &json!("n2")));
+        assert_eq!(parsed, json!({ "id": 9, "src": "c1", "dest": "n2", "body": body }));
+        let parsed: Value = serde_json::from_slice(&init(2, 3)).unwrap();
+        assert_eq!(parsed["body"]["node_ids"], json!(["n1", "n2", "n3"]));
+        assert_eq!((&parsed["src"], &parsed["body"]["node_id"]), (&json!("c0"), &json!("n2")));
         assert!(line.ends_with(b"\n"));
     }
 }

@@ -1,10 +1,14 @@
-//! The network of nodes that speak Maelstrom's protocol on their standard input and output: their messages are carried here.
+//! Routes messages between nodes that speak Maelstrom's protocol on their standard input and
+//! output.
 //!
-//! A message obeys the rule of its direction, as bytes do in a proxy, and is counted with it: one against a block is lost, and so
-//! is one while connections are reset; one that is slow is late by itself, so that others overtake it. Where links are unreliable, some are lost and some arrive
-//! twice. What nodes tell each other is shown to a [`Listener`], where the target has one: nobody else knows who leads.
+//! Messages follow the rule of their direction and are counted there, like bytes in a proxy. A
+//! block or reset rule drops them. A slow rule delays each message separately, so messages can
+//! overtake each other. An unreliable rule drops some and duplicates others. If the target has a
+//! [`Listener`], it sees all messages between nodes, because that is the only way to learn which
+//! node is the leader.
 //!
-//! A node is always read, and never waited for: what does not fit into its inbox is lost, and told in the notes.
+//! The router always reads a node's output, and never waits for a node. Messages that do not fit
+//! into a node's inbox are dropped and reported in the run's notes.
 
 mod message;
 
@@ -28,21 +32,21 @@ use super::{Direction, Network, Party};
 use crate::dice::Dice;
 use message::{Heard, shown};
 
-/// Lines that wait to be read by one node.
+/// The maximum number of lines that wait for one node to read them.
 const INBOX_MAX: usize = 4_096;
-/// Messages of all nodes that are under way where links are slow.
+/// The maximum number of delayed messages in the whole cluster.
 const LATE_MAX: usize = 16_384;
-/// Longest line; what goes on is no message.
+/// A longer line is an invalid message.
 const LINE_BYTES_MAX: u64 = 4 << 20;
-/// So many lines that are no messages are told in the node's log.
-const STRAYS_LOGGED_MAX: u32 = 20;
+/// The maximum number of invalid messages that are written to a node's log.
+const INVALID_LOGGED_MAX: u32 = 20;
 
 #[derive(Debug)]
 pub(crate) struct Router {
     network: Arc<Network>,
     nodes: u32,
     listener: Option<Arc<dyn Listener>>,
-    /// Never held while a rule is looked at.
+    /// Never held while a rule is borrowed.
     state: Mutex<State>,
 }
 
@@ -50,16 +54,16 @@ pub(crate) struct Router {
 struct State {
     dice: Dice,
     schedules: BTreeMap<(Party, Party), Schedule>,
-    lives: BTreeMap<u32, Life>,
-    lives_begun: u64,
+    sessions: BTreeMap<u32, Session>,
+    sessions_started: u64,
     waiting: BTreeMap<u64, Waiting>,
     requests: u64,
     late: usize,
-    oddities: BTreeMap<u32, Oddities>,
+    problems: BTreeMap<u32, Problems>,
 }
 
 #[derive(Debug)]
-struct Life {
+struct Session {
     number: u64,
     inbox: mpsc::Sender<Parcel>,
     is_ready: bool,
@@ -68,36 +72,36 @@ struct Life {
 #[derive(Debug)]
 struct Waiting {
     client: u32,
-    of: Name,
+    of: SessionId,
     answer: oneshot::Sender<Result<Value, String>>,
 }
 
 #[derive(Debug, Default)]
-struct Oddities {
-    strays: u64,
-    last_stray: String,
-    overflown: u64,
+struct Problems {
+    invalid: u64,
+    last_invalid: String,
+    overflowed: u64,
 }
 
-/// A node in one of its lives.
+/// Identifies one process of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Name {
+struct SessionId {
     node: u32,
-    life: u64,
+    session: u64,
 }
 
 #[derive(Clone)]
-enum Load {
+enum Payload {
     Line(Vec<u8>),
-    /// What answers this request, of so many bytes.
+    /// The request ID, the body of its reply, and the size of the reply in bytes.
     Answer(u64, Value, usize),
 }
 
-impl Load {
+impl Payload {
     fn bytes(&self) -> usize {
         match self {
-            Load::Line(line) => line.len(),
-            Load::Answer(_, _, bytes) => *bytes,
+            Payload::Line(line) => line.len(),
+            Payload::Answer(_, _, bytes) => *bytes,
         }
     }
 }
@@ -108,7 +112,8 @@ enum Undelivered {
 }
 
 impl Router {
-    /// Of nodes 1 to `nodes`, none of which lives yet, under the rules of this network.
+    /// Creates a router for nodes 1 to `nodes` that applies the network's rules. No node is
+    /// attached yet.
     pub(crate) fn new(
         network: Arc<Network>,
         nodes: u32,
@@ -118,49 +123,49 @@ impl Router {
         let state = State {
             dice,
             schedules: BTreeMap::new(),
-            lives: BTreeMap::new(),
-            lives_begun: 0,
+            sessions: BTreeMap::new(),
+            sessions_started: 0,
             waiting: BTreeMap::new(),
             requests: message::INIT,
             late: 0,
-            oddities: BTreeMap::new(),
+            problems: BTreeMap::new(),
         };
         Self { network, nodes, listener, state: Mutex::new(state) }
     }
 
-    /// Who knows from the nodes' messages which of them leads.
+    /// The listener that infers the leader from the nodes' messages.
     pub(crate) fn listener(&self) -> Option<&Arc<dyn Listener>> {
         self.listener.as_ref()
     }
 
-    /// Begins a life of a node, whose process was just started, by telling it who it is.
+    /// Attaches a node's newly started process, and sends it `init`.
     pub(crate) fn attach(self: &Arc<Self>, node: u32, pipes: Pipes, log: &Path) -> io::Result<()> {
         let log = OpenOptions::new().append(true).create(true).open(log)?;
         let stdin = pipe::Sender::from_owned_fd(pipes.stdin.into())?;
         let stdout = pipe::Receiver::from_owned_fd(pipes.stdout.into())?;
         let (inbox, parcels) = mpsc::channel(INBOX_MAX);
         let init = Parcel { line: message::init(node, self.nodes), direction: None };
-        inbox.try_send(init).expect("an inbox is empty at first");
+        inbox.try_send(init).expect("a new inbox is empty");
         let name = {
             let mut state = self.state();
-            state.lives_begun += 1;
-            let number = state.lives_begun;
-            state.lives.insert(node, Life { number, inbox, is_ready: false });
-            Name { node, life: number }
+            state.sessions_started += 1;
+            let number = state.sessions_started;
+            state.sessions.insert(node, Session { number, inbox, is_ready: false });
+            SessionId { node, session: number }
         };
-        tokio::spawn(tell(stdin, parcels));
-        tokio::spawn(hear(self.clone(), name, stdout, log));
+        tokio::spawn(write_inbox(stdin, parcels));
+        tokio::spawn(read_output(self.clone(), name, stdout, log));
         Ok(())
     }
 
     pub(crate) fn look(&self, node: u32) -> Result<(), String> {
         let state = self.state();
-        if state.lives.get(&node).is_some_and(|life| life.is_ready) {
+        if state.sessions.get(&node).is_some_and(|session| session.is_ready) {
             return Ok(());
         }
-        Err(match state.oddities.get(&node).filter(|it| it.strays > 0) {
-            None => "it has not answered init".into(),
-            Some(it) => format!("it has not answered init, and said {}", it.last_stray),
+        Err(match state.problems.get(&node).filter(|it| it.invalid > 0) {
+            None => "it has not replied to `init`".into(),
+            Some(it) => format!("it has not replied to `init`, but printed {}", it.last_invalid),
         })
     }
 
@@ -170,59 +175,60 @@ impl Router {
 
     pub(crate) fn notes(&self) -> Vec<String> {
         let state = self.state();
-        let notes = state.oddities.iter().flat_map(|(node, it)| {
-            let strays = (it.strays > 0).then(|| {
-                let (count, last) = (it.strays, &it.last_stray);
-                format!("n{node} printed {count} lines that are no messages, at last {last}")
+        let notes = state.problems.iter().flat_map(|(node, it)| {
+            let invalid = (it.invalid > 0).then(|| {
+                let (count, last) = (it.invalid, &it.last_invalid);
+                format!("n{node} printed {count} invalid messages; the last one was {last}")
             });
-            let overflown = (it.overflown > 0).then(|| {
-                let count = it.overflown;
+            let overflowed = (it.overflowed > 0).then(|| {
+                let count = it.overflowed;
                 format!(
-                    "n{node} read too slowly: {count} messages to it were lost, as {INBOX_MAX} waited"
+                    "n{node} read too slowly: {count} messages to it were dropped because \
+                     {INBOX_MAX} were already waiting"
                 )
             });
-            strays.into_iter().chain(overflown)
+            invalid.into_iter().chain(overflowed)
         });
         notes.collect()
     }
 
-    /// Does what a line of a node asks for; why it is no message, where it is none.
-    fn heard(self: &Arc<Self>, name: Name, line: &[u8]) -> Result<(), String> {
+    /// Routes a line that a node printed. If it is not a valid message, returns the reason.
+    fn heard(self: &Arc<Self>, name: SessionId, line: &[u8]) -> Result<(), String> {
         let from = Party::Node(name.node);
         match message::heard(line, self.nodes)? {
             Heard::Node(to, body) => {
                 self.listener.iter().for_each(|listener| listener.heard(name.node, &body));
-                let sent = self.send(from, Party::Node(to), Load::Line(line.to_owned()));
+                let sent = self.send(from, Party::Node(to), Payload::Line(line.to_owned()));
                 if let Err(Undelivered::Full(_)) = sent {
-                    self.state().oddities.entry(to).or_default().overflown += 1;
+                    self.state().problems.entry(to).or_default().overflowed += 1;
                 }
             }
             Heard::Answer { client, request, body } => {
-                // One that comes late or twice is awaited by nobody.
+                // No client is waiting for a late or duplicate reply.
                 let is_awaited =
                     self.state().waiting.get(&request).is_some_and(|it| it.client == client);
                 if is_awaited {
-                    let load = Load::Answer(request, body, line.len());
-                    let _ = self.send(from, Party::Client(client), load);
+                    let payload = Payload::Answer(request, body, line.len());
+                    let _ = self.send(from, Party::Client(client), payload);
                 }
             }
             Heard::Ready => {
-                if let Some(life) = self.state().lives.get_mut(&name.node)
-                    && life.number == name.life
+                if let Some(session) = self.state().sessions.get_mut(&name.node)
+                    && session.number == name.session
                 {
-                    life.is_ready = true;
+                    session.is_ready = true;
                 }
             }
         }
         Ok(())
     }
 
-    /// Sends something on its way, on which it may be lost.
-    fn send(self: &Arc<Self>, from: Party, to: Party, load: Load) -> Result<(), Undelivered> {
+    /// Sends a message under the rule of its direction, which may drop it.
+    fn send(self: &Arc<Self>, from: Party, to: Party, payload: Payload) -> Result<(), Undelivered> {
         let Some(direction) = self.network.direction(from, to) else {
-            return self.hand(to, None, load);
+            return self.deliver(to, None, payload);
         };
-        let (rule, bytes) = (direction.current(), load.bytes());
+        let (rule, bytes) = (direction.current(), payload.bytes());
         let fate = {
             let state = &mut *self.state();
             let now = Instant::now();
@@ -241,51 +247,52 @@ impl Router {
             }
         };
         match fate {
-            Fate::Now => return self.hand(to, Some(direction), load),
+            Fate::Now => return self.deliver(to, Some(direction), payload),
             Fate::Lost => direction.count_lost(rule, bytes),
             Fate::Late(due) => {
                 direction.count(|it| it.slowed += bytes as u64);
-                self.hand_later(from, to, load, due);
+                self.deliver_later(from, to, payload, due);
             }
             Fate::Twice(due) => {
                 direction.count(|it| it.doubled += 1);
-                self.hand_later(from, to, load.clone(), due);
-                return self.hand(to, Some(direction), load);
+                self.deliver_later(from, to, payload.clone(), due);
+                return self.deliver(to, Some(direction), payload);
             }
         }
         Ok(())
     }
 
-    /// Hands something over then. Who ended meanwhile gets nothing.
-    fn hand_later(self: &Arc<Self>, from: Party, to: Party, load: Load, due: Instant) {
+    /// Delivers a message at `due`, unless the receiver is down by then.
+    fn deliver_later(self: &Arc<Self>, from: Party, to: Party, payload: Payload, due: Instant) {
         let router = self.clone();
         tokio::spawn(async move {
             sleep_until(due).await;
             router.state().late -= 1;
             let direction = router.network.direction(from, to);
-            let _ = router.hand(to, direction, load);
+            let _ = router.deliver(to, direction, payload);
         });
     }
 
-    fn hand(
+    fn deliver(
         &self,
         to: Party,
         direction: Option<&Arc<Direction>>,
-        load: Load,
+        payload: Payload,
     ) -> Result<(), Undelivered> {
-        match (to, load) {
-            (Party::Node(node), Load::Line(line)) => {
+        match (to, payload) {
+            (Party::Node(node), Payload::Line(line)) => {
                 let state = self.state();
-                let life = state.lives.get(&node).ok_or_else(|| down(node))?;
+                let session = state.sessions.get(&node).ok_or_else(|| down(node))?;
                 let parcel = Parcel { line, direction: direction.cloned() };
-                life.inbox.try_send(parcel).map_err(|error| match error {
+                session.inbox.try_send(parcel).map_err(|error| match error {
                     mpsc::error::TrySendError::Closed(_) => down(node),
                     mpsc::error::TrySendError::Full(_) => Undelivered::Full(format!(
-                        "n{node} reads too slowly: {INBOX_MAX} messages wait for it"
+                        "n{node} reads too slowly: {INBOX_MAX} messages are already waiting for \
+                         it"
                     )),
                 })
             }
-            (_, Load::Answer(request, body, bytes)) => {
+            (_, Payload::Answer(request, body, bytes)) => {
                 let answer = || {
                     if let Some(waiting) = self.state().waiting.remove(&request) {
                         let _ = waiting.answer.send(Ok(body));
@@ -304,7 +311,7 @@ impl Router {
                 }
                 Ok(())
             }
-            (Party::Client(_), Load::Line(_)) => Ok(()),
+            (Party::Client(_), Payload::Line(_)) => Ok(()),
         }
     }
 
@@ -314,33 +321,33 @@ impl Router {
         node: u32,
     ) -> Result<(u64, oneshot::Receiver<Result<Value, String>>), String> {
         let state = &mut *self.state();
-        let life = state.lives.get(&node).ok_or_else(|| format!("n{node} does not run"))?;
-        if !life.is_ready {
-            return Err(format!("n{node} has not answered init yet"));
+        let session = state.sessions.get(&node).ok_or_else(|| format!("n{node} is not running"))?;
+        if !session.is_ready {
+            return Err(format!("n{node} has not replied to `init` yet"));
         }
-        let of = Name { node, life: life.number };
+        let of = SessionId { node, session: session.number };
         let (answer, answered) = oneshot::channel();
         state.requests += 1;
         state.waiting.insert(state.requests, Waiting { client, of, answer });
         Ok((state.requests, answered))
     }
 
-    fn note_stray(&self, node: u32, told: String) {
+    fn note_invalid(&self, node: u32, text: String) {
         let mut state = self.state();
-        let oddities = state.oddities.entry(node).or_default();
-        oddities.strays += 1;
-        oddities.last_stray = told;
+        let problems = state.problems.entry(node).or_default();
+        problems.invalid += 1;
+        problems.last_invalid = text;
     }
 
-    /// A life is over: whoever waits for an answer of it waits in vain.
-    fn ended(&self, name: Name) {
+    /// Detaches a process that has exited, and fails the requests that are waiting for it.
+    fn ended(&self, name: SessionId) {
         let mut state = self.state();
-        if state.lives.get(&name.node).is_some_and(|life| life.number == name.life) {
-            state.lives.remove(&name.node);
+        if state.sessions.get(&name.node).is_some_and(|session| session.number == name.session) {
+            state.sessions.remove(&name.node);
         }
         let waiting = state.waiting.extract_if(.., |_, waiting| waiting.of == name);
         for (_, waiting) in waiting {
-            let _ = waiting.answer.send(Err(format!("n{} ended before it answered", name.node)));
+            let _ = waiting.answer.send(Err(format!("n{} exited before it replied", name.node)));
         }
     }
 
@@ -350,7 +357,7 @@ impl Router {
 }
 
 fn down(node: u32) -> Undelivered {
-    Undelivered::Down(format!("n{node} does not run, or reads nothing"))
+    Undelivered::Down(format!("n{node} is not running or has closed its standard input"))
 }
 
 struct Caller {
@@ -372,12 +379,12 @@ impl Caller {
         let lost = |reason: String| Unanswered { is_sent: true, reason };
         let (id, answered) = self.router.await_answer(self.client, node).map_err(unsent)?;
         let _awaited = Awaited(&self.router, id);
-        let line = Load::Line(message::request(self.client, node, id, body));
+        let line = Payload::Line(message::request(self.client, node, id, body));
         let sent = self.router.send(Party::Client(self.client), Party::Node(node), line);
         sent.map_err(|(Undelivered::Down(reason) | Undelivered::Full(reason))| unsent(reason))?;
         match timeout(time, answered).await {
             Ok(Ok(answer)) => answer.map_err(lost),
-            Ok(Err(_)) => Err(lost("the router has ended".into())),
+            Ok(Err(_)) => Err(lost("the router has shut down".into())),
             Err(_) => Err(lost(format!("no answer within {} ms", time.as_millis()))),
         }
     }
@@ -396,18 +403,19 @@ impl Wire for Caller {
 
 #[derive(Debug)]
 struct Parcel {
-    /// With its end.
+    /// Includes the trailing newline.
     line: Vec<u8>,
-    /// Whose rule it obeys; `None`: nobody's, it is from the runner or the node itself.
+    /// The direction whose rule applies. `None` for messages from the runner or from the node
+    /// itself.
     direction: Option<Arc<Direction>>,
 }
 
-/// Tells the node what there is to tell, until it reads no more.
-async fn tell(stdin: pipe::Sender, mut inbox: mpsc::Receiver<Parcel>) {
+/// Writes the inbox to the node's standard input, until the node closes it.
+async fn write_inbox(stdin: pipe::Sender, mut inbox: mpsc::Receiver<Parcel>) {
     while let Some(parcel) = inbox.recv().await {
         let mut written = 0;
         while written < parcel.line.len() {
-            // A node that is paused reads nothing, and may be cut off meanwhile.
+            // A paused node does not read, and a partition may begin while the line is waiting.
             let more = match stdin.writable().await {
                 Ok(()) => write_some(&stdin, &parcel, written),
                 Err(error) => Err(error),
@@ -422,8 +430,9 @@ async fn tell(stdin: pipe::Sender, mut inbox: mpsc::Receiver<Parcel>) {
     }
 }
 
-/// Writes while it holds a look at the rule; `None`: the rule let nothing pass. A line that has begun is written to its end, as
-/// half of it would spoil the next.
+/// Writes while holding a borrow of the rule, so that the rule cannot change. Returns `None` if the
+/// rule drops the line. A line that has been started is always finished, because a partial line
+/// would corrupt the next one.
 fn write_some(stdin: &pipe::Sender, parcel: &Parcel, written: usize) -> io::Result<Option<usize>> {
     let rest = &parcel.line[written..];
     let Some(direction) = parcel.direction.as_ref().filter(|_| written == 0) else {
@@ -439,18 +448,18 @@ fn write_some(stdin: &pipe::Sender, parcel: &Parcel, written: usize) -> io::Resu
     }
 }
 
-/// Hears what the node prints, to its end.
-async fn hear(router: Arc<Router>, name: Name, stdout: pipe::Receiver, mut log: File) {
+/// Reads and routes the node's standard output until it is closed.
+async fn read_output(router: Arc<Router>, name: SessionId, stdout: pipe::Receiver, mut log: File) {
     let mut stdout = BufReader::new(stdout);
-    let (mut line, mut is_amidst, mut strays) = (Vec::new(), false, 0);
+    let (mut line, mut is_mid_line, mut invalid) = (Vec::new(), false, 0);
     loop {
         line.clear();
         let read = (&mut stdout).take(LINE_BYTES_MAX).read_until(b'\n', &mut line).await;
         if !matches!(read, Ok(1..)) {
             break;
         }
-        let (is_rest, is_whole) = (is_amidst, line.ends_with(b"\n"));
-        is_amidst = !is_whole;
+        let (is_rest, is_whole) = (is_mid_line, line.ends_with(b"\n"));
+        is_mid_line = !is_whole;
         let is_too_long = !is_whole && line.len() as u64 == LINE_BYTES_MAX;
         let trouble = match (is_rest, is_whole) {
             (true, _) => continue,
@@ -458,17 +467,17 @@ async fn hear(router: Arc<Router>, name: Name, stdout: pipe::Receiver, mut log: 
             (false, false) if is_too_long => {
                 Err(format!("is longer than {} MiB", LINE_BYTES_MAX >> 20))
             }
-            // It ended in the midst of a line.
+            // The node exited in the middle of a line.
             (false, false) => continue,
         };
         let Err(why) = trouble else { continue };
-        strays += 1;
-        let told = format!("{} on stdout, which {why}", shown(&line));
-        if strays <= STRAYS_LOGGED_MAX {
-            // The router's notes have it as well.
-            let _ = writeln!(log, "whitewater: no message: {told}");
+        invalid += 1;
+        let text = format!("{} on stdout, which {why}", shown(&line));
+        if invalid <= INVALID_LOGGED_MAX {
+            // A write error is harmless, because the run's notes report this too.
+            let _ = writeln!(log, "whitewater: invalid message: {text}");
         }
-        router.note_stray(name.node, told);
+        router.note_invalid(name.node, text);
     }
     router.ended(name);
 }

@@ -1,4 +1,5 @@
-//! Messages obey rules, answers find who asked, and no node can hold the router up: checked with real pipes.
+//! Tests with real pipes that messages follow the rules, that replies reach the right client, and
+//! that no node can block the router.
 
 use std::collections::BTreeSet;
 use std::io::{PipeReader, PipeWriter};
@@ -12,7 +13,7 @@ use crate::proxy::Rule;
 
 const DEADLINE: Duration = Duration::from_secs(5);
 
-/// A node's ends of its pipes.
+/// The node's ends of its pipes.
 struct Node {
     stdin: Lines<BufReader<pipe::Receiver>>,
     stdout: PipeWriter,
@@ -20,7 +21,8 @@ struct Node {
 
 impl Node {
     async fn reads(&mut self) -> Value {
-        let line = timeout(DEADLINE, self.stdin.next_line()).await.expect("a line was awaited");
+        let line =
+            timeout(DEADLINE, self.stdin.next_line()).await.expect("timed out waiting for a line");
         serde_json::from_str(&line.unwrap().unwrap()).unwrap()
     }
 
@@ -46,7 +48,7 @@ impl Bench {
         self.folder.path().join("log")
     }
 
-    /// A node of which nothing is read yet.
+    /// Attaches a node that does not read its input yet.
     fn unread(&self, node: u32) -> (PipeReader, PipeWriter) {
         let (theirs, stdin) = io::pipe().unwrap();
         let (stdout, out) = io::pipe().unwrap();
@@ -54,7 +56,7 @@ impl Bench {
         (theirs, out)
     }
 
-    /// A node that has not answered init.
+    /// Attaches a node that has not replied to `init`.
     fn unready(&self, node: u32) -> Node {
         let (theirs, stdout) = self.unread(node);
         let stdin = pipe::Receiver::from_owned_fd(theirs.into()).unwrap();
@@ -81,13 +83,15 @@ impl Bench {
         self.router.network.direction(from, to).unwrap().counters().blocked
     }
 
-    async fn until(&self, what: &str, fact: impl Fn() -> bool) {
+    async fn until(&self, condition: &str, holds: impl Fn() -> bool) {
         let waiting = async {
-            while !fact() {
+            while !holds() {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         };
-        timeout(DEADLINE, waiting).await.unwrap_or_else(|_| panic!("{what} was awaited"));
+        timeout(DEADLINE, waiting)
+            .await
+            .unwrap_or_else(|_| panic!("timed out waiting for {condition}"));
     }
 }
 
@@ -99,14 +103,14 @@ fn read() -> Value {
 }
 
 #[tokio::test]
-async fn nobody_is_asked_before_it_is_ready_and_answers_find_who_asked() {
+async fn requests_need_a_ready_node_and_replies_reach_their_caller() {
     let bench = Bench::new();
     let mut caller = bench.router.caller(1);
     let lost = caller.ask(1, read(), DEADLINE).await.unwrap_err();
-    assert!(!lost.is_sent && lost.reason.contains("does not run"), "{lost:?}");
+    assert!(!lost.is_sent && lost.reason.contains("is not running"), "{lost:?}");
     let unready = bench.unready(2);
     let lost = caller.ask(2, read(), DEADLINE).await.unwrap_err();
-    assert!(!lost.is_sent && lost.reason.contains("not answered init"), "{lost:?}");
+    assert!(!lost.is_sent && lost.reason.contains("has not replied to `init`"), "{lost:?}");
     drop(unready);
     let mut node = bench.ready(1).await;
     for value in [7, 8] {
@@ -115,7 +119,8 @@ async fn nobody_is_asked_before_it_is_ready_and_answers_find_who_asked() {
             assert_eq!(request["src"], "c2");
             let asked = request["body"]["msg_id"].as_u64().unwrap();
             let answer = |to: u64, value: u32| json!({ "type": "read_ok", "in_reply_to": to, "value": value });
-            // To somebody else, to an earlier request, and twice.
+            // A reply to another client, a reply to an earlier request, the right reply, and a
+            // duplicate.
             node.prints("c1", &answer(asked, 99));
             node.prints("c2", &answer(asked - 1, 98));
             node.prints("c2", &answer(asked, value));
@@ -128,7 +133,7 @@ async fn nobody_is_asked_before_it_is_ready_and_answers_find_who_asked() {
 }
 
 #[tokio::test]
-async fn a_message_against_a_block_is_lost_and_counted_and_the_other_way_is_open() {
+async fn a_block_drops_and_counts_messages_in_one_direction_only() {
     let bench = Bench::new();
     let (mut one, mut two) = (bench.ready(1).await, bench.ready(2).await);
     let note = |number: u32| json!({ "type": "note", "number": number });
@@ -140,16 +145,16 @@ async fn a_message_against_a_block_is_lost_and_counted_and_the_other_way_is_open
     assert_eq!(bench.router.network.pairs(), BTreeSet::from([(2, 1)]));
     bench.set(N1, N2, Rule::Pass);
     one.prints("n2", &note(3));
-    assert_eq!(two.reads().await["body"]["number"], 3, "what was blocked does not come later");
+    assert_eq!(two.reads().await["body"]["number"], 3, "a blocked message is not delivered later");
     bench.set(Party::Client(0), N1, Rule::Block);
     let lost = bench.router.caller(0).ask(1, read(), Duration::from_millis(20)).await.unwrap_err();
-    assert!(lost.is_sent, "who waits for an answer cannot know that nothing arrived");
+    assert!(lost.is_sent, "the client cannot know that its request was dropped");
     one.prints("n1", &note(4));
-    assert_eq!(one.reads().await["body"]["number"], 4, "a node reaches itself");
+    assert_eq!(one.reads().await["body"]["number"], 4, "a node can send to itself");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_paused_node_has_not_read_is_lost_when_it_is_cut_off_but_for_what_is_in_its_pipe() {
+async fn a_block_drops_the_inbox_of_a_paused_node_but_not_its_pipe() {
     let bench = Bench::new();
     let mut one = bench.ready(1).await;
     let (unread, _out) = bench.unread(2);
@@ -164,7 +169,7 @@ async fn what_a_paused_node_has_not_read_is_lost_when_it_is_cut_off_but_for_what
     let (mut unread, mut read) = (unread, io::sink());
     std::thread::spawn(move || io::copy(&mut unread, &mut read));
     bench.until("a message to be blocked", || bench.blocked(N1, N2) > 0).await;
-    assert_eq!(carried(), before, "nothing crosses against the rule");
+    assert_eq!(carried(), before, "nothing is delivered during the block");
 }
 
 #[tokio::test]
@@ -184,7 +189,7 @@ async fn slow_messages_arrive_late_and_those_that_are_reset_do_not() {
 }
 
 #[tokio::test]
-async fn what_is_no_message_is_told_in_the_log_and_the_notes_and_a_flood_holds_nobody_up() {
+async fn invalid_messages_are_reported_and_a_flood_blocks_no_node() {
     let bench = Bench::new();
     let mut one = bench.ready(1).await;
     let (_unread, _out) = bench.unread(2);
@@ -204,17 +209,17 @@ async fn what_is_no_message_is_told_in_the_log_and_the_notes_and_a_flood_holds_n
     one.prints("n1", &json!({ "type": "after" }));
     assert_eq!(one.reads().await["body"]["type"], "after");
     let notes = bench.router.notes();
-    assert!(notes[0].contains("n1 printed 2 lines that are no messages"), "{notes:?}");
+    assert!(notes[0].contains("n1 printed 2 invalid messages"), "{notes:?}");
     assert!(notes[0].contains("longer than 4 MiB"), "{notes:?}");
     assert!(notes[1].contains("n2 read too slowly"), "{notes:?}");
     let log = std::fs::read_to_string(bench.log()).unwrap();
-    assert!(log.contains("no message: “hello” on stdout, which is no JSON"), "{log}");
+    assert!(log.contains("invalid message: “hello” on stdout, which is not JSON"), "{log}");
     let error = bench.router.look(2).unwrap_err();
-    assert_eq!(error, "it has not answered init");
+    assert_eq!(error, "it has not replied to `init`");
 }
 
 #[tokio::test]
-async fn who_waits_for_a_node_that_ends_is_told_at_once_and_its_next_life_is_another() {
+async fn requests_fail_at_once_when_a_node_exits_and_it_can_be_attached_again() {
     let bench = Bench::new();
     let mut node = bench.ready(1).await;
     let mut caller = bench.router.caller(0);
@@ -224,7 +229,7 @@ async fn who_waits_for_a_node_that_ends_is_told_at_once_and_its_next_life_is_ano
     };
     let (lost, ()) = tokio::join!(caller.ask(1, read(), 10 * DEADLINE), ends);
     let lost = lost.unwrap_err();
-    assert!(lost.is_sent && lost.reason == "n1 ended before it answered", "{lost:?}");
+    assert!(lost.is_sent && lost.reason == "n1 exited before it replied", "{lost:?}");
     assert!(bench.router.look(1).is_err());
     let _again = bench.ready(1).await;
 }

@@ -1,4 +1,5 @@
-//! The files on a simulated disk: what processes see, and what a crash leaves of that.
+//! The files on a simulated disk: the contents that processes see, and the contents that survive a
+//! crash.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -10,57 +11,60 @@ use whitewater_disk::{Renames, SECTOR_BYTES};
 use super::Crash;
 use crate::sim::chance::Chance;
 
-/// A file, whatever it is called.
+/// Identifies a file regardless of its name.
 pub(super) type Inode = u64;
 
-/// A sync that succeeds makes sure of the changes before it. One that fails takes them for written without having written
-/// them, as kernels do (Rebello et al., ATC 2020): no later sync speaks of them again. Only who writes the same bytes once
-/// more, or sets the same name, and syncs that, is sure.
+/// The files of one disk.
+///
+/// A successful sync makes the earlier changes durable. A failed sync marks them as written without
+/// writing them, as real kernels do (Rebello et al., ATC 2020), so later syncs skip them. To make
+/// such a change durable, a program has to repeat it and sync again.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Files {
     pub(super) names: BTreeMap<String, Inode>,
     renames: Renames<String, Inode>,
-    /// What is surely on the disk.
+    /// The durable contents of each file.
     contents: BTreeMap<Inode, Arc<Vec<u8>>>,
-    /// What may not be, in order.
+    /// The writes that may not be durable, in order.
     writes: Vec<Write>,
 }
 
 #[derive(Clone, Debug)]
 struct Write {
     inode: Inode,
-    sureness: Sureness,
+    state: SyncState,
     change: Change,
 }
 
-/// How sure it is that a write is on the disk.
+/// Whether a write is known to be on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Sureness {
-    /// No sync came after it.
+enum SyncState {
+    /// No sync has followed the write.
     Unsynced,
-    /// The sync after it failed: the page cache takes it for written, and it need not be.
+    /// The following sync failed. The page cache treats the write as done, but it may not be on
+    /// disk.
     Failed,
-    /// The sync after it succeeded.
+    /// The following sync succeeded.
     Synced,
 }
 
 #[derive(Clone, Debug)]
 pub(super) enum Change {
     Bytes(usize, Arc<[u8]>),
-    /// The file is this long: cut off, or filled up with zeros.
+    /// Truncates the file to this length, or extends it with zeros.
     Length(usize),
 }
 
 impl Files {
-    /// As processes read it.
+    /// The contents of a file as processes see them.
     pub(super) fn content(&self, inode: Inode) -> Vec<u8> {
         let mut bytes = self.contents.get(&inode).map_or_else(Vec::new, |it| it.to_vec());
         let writes = self.writes.iter().filter(|it| it.inode == inode);
-        writes.for_each(|it| it.change.carry_out(&mut bytes));
+        writes.for_each(|it| it.change.apply(&mut bytes));
         bytes
     }
 
-    /// These names now stand for these files, or for none. They change together.
+    /// Atomically points each name at a file, or removes the name.
     pub(super) fn rename(&mut self, at_ns: u64, names: Vec<(String, Option<Inode>)>) {
         let changed = |(name, after): (String, Option<Inode>)| {
             let before = match after {
@@ -74,26 +78,27 @@ impl Files {
     }
 
     pub(super) fn write(&mut self, inode: Inode, change: Change) {
-        self.writes.push(Write { inode, sureness: Sureness::Unsynced, change });
+        self.writes.push(Write { inode, state: SyncState::Unsynced, change });
     }
 
-    /// Whether a sync of it has something to write.
+    /// Whether a sync of this file has anything to write.
     pub(super) fn is_dirty(&self, inode: Inode) -> bool {
-        self.writes.iter().any(|it| it.inode == inode && it.sureness == Sureness::Unsynced)
+        self.writes.iter().any(|it| it.inode == inode && it.state == SyncState::Unsynced)
     }
 
-    /// A file's content was synced, or all names were; or that failed.
+    /// Records a successful or failed sync of a file, or of the directory if `file` is `None`.
     pub(super) fn sync(&mut self, file: Option<Inode>, is_ok: bool) {
         let Some(inode) = file else {
             return if is_ok { self.renames.commit(|_| true) } else { self.renames.fail() };
         };
-        let sureness = if is_ok { Sureness::Synced } else { Sureness::Failed };
+        let state = if is_ok { SyncState::Synced } else { SyncState::Failed };
         let writes = self.writes.iter_mut().filter(|it| it.inode == inode);
-        writes.filter(|it| it.sureness == Sureness::Unsynced).for_each(|it| it.sureness = sureness);
+        writes.filter(|it| it.state == SyncState::Unsynced).for_each(|it| it.state = state);
     }
 
-    /// What was synced is on the disk, and a crash decides about the rest: one of the machine about names as well, a torn
-    /// write about what is in files, and one of the process about what the page cache takes for written.
+    /// Applies the synced writes to the durable contents, and resolves the others according to the
+    /// crash. A power loss resolves both names and contents. A torn write resolves only contents. A
+    /// process crash may resolve writes whose sync failed.
     pub(super) fn settle(&mut self, crash: Option<Crash>, chance: &mut Chance) {
         if crash == Some(Crash::Power) {
             let kept = |row: usize| chance.between((0, row as u64)) as usize;
@@ -105,41 +110,43 @@ impl Files {
             }
         }
         let is_lost = matches!(crash, Some(Crash::Power | Crash::Torn));
-        self.decide(chance, |_, sureness, is_first| match sureness {
-            Sureness::Synced => is_first,
-            Sureness::Unsynced | Sureness::Failed => is_lost,
+        self.decide(chance, |_, state, is_first| match state {
+            SyncState::Synced => is_first,
+            SyncState::Unsynced | SyncState::Failed => is_lost,
         });
         self.forget_unnamed();
         if crash == Some(Crash::Process) {
-            // Such pages may leave the kernel's memory whenever it likes, and are read from the disk again.
-            self.decide(chance, |chance, sureness, is_first| {
-                is_first && sureness == Sureness::Failed && chance.below(2) == 0
+            // The kernel may evict the pages of a failed sync at any time, and then reads them from
+            // the disk again.
+            self.decide(chance, |chance, state, is_first| {
+                is_first && state == SyncState::Failed && chance.below(2) == 0
             });
         }
     }
 
-    /// Takes the writes about which something is decided. Those of a file stay in order: it is told whether one is the first.
+    /// Resolves the writes that `is_decided` selects. Its last argument says whether a write is the
+    /// first unresolved one of its file, so that it can keep a file's writes in order.
     fn decide(
         &mut self,
         chance: &mut Chance,
-        is_decided: impl Fn(&mut Chance, Sureness, bool) -> bool,
+        is_decided: impl Fn(&mut Chance, SyncState, bool) -> bool,
     ) {
         let mut waiting = BTreeSet::new();
         for write in mem::take(&mut self.writes) {
-            if !is_decided(chance, write.sureness, !waiting.contains(&write.inode)) {
+            if !is_decided(chance, write.state, !waiting.contains(&write.inode)) {
                 waiting.insert(write.inode);
                 self.writes.push(write);
                 continue;
             }
             let content = Arc::make_mut(self.contents.entry(write.inode).or_default());
-            match write.sureness {
-                Sureness::Synced => write.change.carry_out(content),
-                Sureness::Unsynced | Sureness::Failed => write.change.survive(content, chance),
+            match write.state {
+                SyncState::Synced => write.change.apply(content),
+                SyncState::Unsynced | SyncState::Failed => write.change.survive(content, chance),
             }
         }
     }
 
-    /// Drops what is in files that have no name, and will have none whatever crash comes.
+    /// Drops the files that have no name and cannot get one back through a crash.
     fn forget_unnamed(&mut self) {
         let changed = self.renames.iter().flat_map(|it| &it.names);
         let changed = changed.flat_map(|(_, before, after)| [*before, *after]).flatten();
@@ -148,7 +155,7 @@ impl Files {
         self.writes.retain(|write| named.contains(&write.inode));
     }
 
-    /// A file has this, and all of it is on the disk.
+    /// Replaces the contents of a file and makes them durable.
     pub(super) fn put(&mut self, inode: Inode, content: Vec<u8>) {
         self.writes.retain(|write| write.inode != inode);
         self.contents.insert(inode, content.into());
@@ -156,17 +163,18 @@ impl Files {
 }
 
 impl Change {
-    fn carry_out(&self, content: &mut Vec<u8>) {
+    fn apply(&self, content: &mut Vec<u8>) {
         match self {
             Change::Bytes(offset, bytes) => write(content, *offset, bytes),
             Change::Length(bytes) => content.resize(*bytes, 0),
         }
     }
 
-    /// What a power loss leaves of it where it was not sure: all, nothing, its beginning or some sectors.
+    /// Applies the part of an unsynced change that survives a power loss: all, nothing, a prefix,
+    /// or random sectors.
     fn survive(&self, content: &mut Vec<u8>, chance: &mut Chance) {
         match (chance.below(4), self) {
-            (0, _) => self.carry_out(content),
+            (0, _) => self.apply(content),
             (1, _) | (_, Change::Length(_)) => {}
             (2, Change::Bytes(offset, bytes)) => {
                 let kept = chance.below(bytes.len() as u64) as usize;

@@ -1,11 +1,14 @@
-//! A disk in memory, as the shipped log and snapshot code sees it, that forgets what was not synced.
+//! An in-memory disk for the server's log and snapshot code, which can lose unsynced data.
 //!
-//! Operations take virtual time, and a sync makes them durable. A crash strikes at a moment: operations that
-//! were still to come did not happen. One of the machine keeps, loses or tears each unsynced one before it. One
-//! of the process alone leaves them in the page cache: whoever comes next reads them, and a later crash of the
-//! machine may still lose them. A sync may fail: what it was to make durable never is, whatever succeeds after
-//! it, until it is written anew. Names (created, renamed, removed) reach the disk in order, as on a journaling
-//! file system.
+//! Operations take virtual time, and a sync makes them durable. A crash happens at a point in time,
+//! and operations after that point are undone.
+//!
+//! - A power loss keeps, loses or tears each unsynced write.
+//! - A process crash leaves unsynced writes in the page cache. The next process reads them, but a
+//!   later power loss can still lose them.
+//! - After a failed sync, its data is not guaranteed to be durable until it is written again, even
+//!   if later syncs succeed.
+//! - Creations, renames and removals reach the disk in order, as on a journaling file system.
 
 mod files;
 
@@ -23,43 +26,44 @@ use super::chance::Chance;
 use crate::cluster::FileChange;
 use crate::nemesis::DiskFault;
 
-/// How long a call takes that does not wait for the disk.
+/// The duration of a call that does not wait for the disk.
 const CALL_NS: u64 = 10_000;
-/// How much longer a sync takes on a disk that a fault makes slow.
+/// The extra time that a sync takes while the slow-disk fault is active.
 const SLOW_NS: u64 = 100_000_000;
 
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub(super) struct DiskHabits {
-    /// Shortest and longest usual time of a sync.
+    /// The minimum and maximum duration of a normal sync.
     pub(super) sync_ns: (u64, u64),
-    /// So many syncs in a million are slow.
+    /// The number of syncs per million that are slow.
     pub(super) slow_in_a_million: u32,
-    /// How long a slow one takes.
+    /// The minimum and maximum duration of a slow sync.
     pub(super) slow_ns: (u64, u64),
-    /// So many syncs in a million fail: of a file or of the directory.
+    /// The number of file and directory syncs per million that fail.
     pub(super) failing_in_a_million: u32,
 }
 
 impl DiskHabits {
-    /// A disk that is so many times slower.
+    /// Multiplies the duration of normal syncs.
     pub(super) fn slower(mut self, times: u64) -> Self {
         self.sync_ns = (self.sync_ns.0 * times, self.sync_ns.1 * times);
         self
     }
 }
 
-/// What dies in a crash.
+/// The kind of a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Crash {
-    /// The process: everything written can be read, and is no more durable than it was.
+    /// The process dies. All written data stays readable, but unsynced data is still not durable.
     Process,
-    /// The machine: what was not synced may be lost, whichever process wrote it.
+    /// The machine loses power. Unsynced data may be lost, no matter which process wrote it.
     Power,
-    /// The process, in the midst of a write: of what was not synced some may be lost, and all names are kept.
+    /// The process dies in the middle of a write. Some unsynced data may be lost, but all names are
+    /// kept.
     Torn,
 }
 
-/// A disk. Clones are the same disk.
+/// A simulated disk. Clones refer to the same disk.
 #[derive(Clone, Debug)]
 pub(super) struct MemoryVolume {
     node: u32,
@@ -72,26 +76,27 @@ impl MemoryVolume {
         Self { node, state: Arc::new(Mutex::new(state)) }
     }
 
-    /// Work on the disk begins now.
+    /// Starts a new batch of disk operations at this time.
     pub(super) fn begin(&self, now_ns: u64) {
         let mut state = self.state();
         state.settle(None);
         state.now_ns = now_ns;
     }
 
-    /// The time to which the work under way has come.
+    /// The virtual time that the current batch has reached.
     pub(super) fn now_ns(&self) -> u64 {
         self.state().now_ns
     }
 
-    /// From here on the disk does as it should.
+    /// Stops the random slow and failing syncs.
     pub(super) fn calm_down(&self) {
         let mut state = self.state();
         state.habits.failing_in_a_million = 0;
         state.habits.slow_in_a_million = 0;
     }
 
-    /// Harms what is durable in the newest file, where the disk is to lie; the node is down.
+    /// Corrupts the durable contents of the newest file, if a corruption fault is active. The node
+    /// must be down.
     pub(super) fn harm(&self, now_ns: u64) {
         let mut state = self.state();
         let newest = state.files.names.values().copied().max();
@@ -106,7 +111,7 @@ impl MemoryVolume {
         }
     }
 
-    /// A file that was harmed is what it was; false: none was.
+    /// Restores the corrupted file. Returns false if there is none.
     pub(super) fn restore(&self) -> bool {
         let mut state = self.state();
         let Some((inode, whole)) = state.harmed.take() else { return false };
@@ -114,37 +119,38 @@ impl MemoryVolume {
         true
     }
 
-    /// Where the disk is to tear a write, and the work under way has one: the last moment at which it is not durable.
+    /// If a torn-write fault is active and the current batch syncs a write, returns the last
+    /// instant at which that write is not durable.
     pub(super) fn tears_at(&self) -> Option<u64> {
         let state = self.state();
         state.durable_ns.filter(|_| state.fault == Some(DiskFault::Torn)).map(|at_ns| at_ns - 1)
     }
 
-    /// One on which every sync takes a millisecond, and none fails.
+    /// A disk on which every sync takes one millisecond and succeeds.
     #[cfg(test)]
     pub(super) fn calm(seed: u64) -> Self {
         let habits = DiskHabits { sync_ns: (1_000_000, 1_000_000), ..DiskHabits::default() };
         Self::new(1, habits, Chance::new(seed, 0))
     }
 
-    /// So many syncs in a million fail from here on.
+    /// Sets the number of syncs per million that fail.
     #[cfg(test)]
     pub(super) fn fail_syncs(&self, in_a_million: u32) {
         self.state().habits.failing_in_a_million = in_a_million;
     }
 
-    /// What the work under way does to names, and when.
+    /// The directory changes of the current batch, with their times.
     pub(super) fn changes(&self) -> Vec<(u64, FileChange, String)> {
         self.state().changes.clone()
     }
 
-    /// Everything on it is removed, and the disk has forgotten it ever was there.
+    /// Erases the disk completely.
     pub(super) fn wipe(&self) {
         self.state().files = Files::default();
     }
 
-    /// A crash at this time: what is left of the work that was under way then, and of what was never synced, is what a
-    /// restarted node finds.
+    /// Crashes at this time. Undoes the later operations of the current batch, and decides which
+    /// unsynced data a restarted node finds.
     pub(super) fn crash(&self, now_ns: u64, crash: Crash) {
         let mut state = self.state();
         if let Some(next) = state.past.iter().position(|(at_ns, _)| *at_ns > now_ns) {
@@ -217,7 +223,7 @@ impl Volume for MemoryVolume {
     }
 
     fn wait(&self, time: Duration) {
-        self.state().now_ns += u64::try_from(time.as_nanos()).expect("a short wait");
+        self.state().now_ns += u64::try_from(time.as_nanos()).expect("waits are short");
     }
 }
 
@@ -247,26 +253,28 @@ impl VolumeFile for MemoryFile {
     }
 }
 
-/// The files, and what the weather and planned faults do to them.
+/// The files of a disk, and the background and planned faults that affect it.
 #[derive(Debug, Default)]
 pub(super) struct State {
     files: Files,
-    /// What they were before each call of the work under way, and when that was done.
+    /// For each call in the current batch, its completion time and the files as they were before
+    /// it.
     past: Vec<(u64, Files)>,
-    /// What that work did to names.
+    /// The directory changes of the current batch.
     changes: Vec<(u64, FileChange, String)>,
-    /// When it last made something durable that it wrote.
+    /// When the current batch last synced written data.
     durable_ns: Option<u64>,
-    /// How many files there ever were.
+    /// The number of files created so far.
     inodes: Inode,
-    /// The virtual time, as far as the work under way has come.
+    /// The virtual time that the current batch has reached.
     now_ns: u64,
     habits: DiskHabits,
     chance: Chance,
-    /// What a planned fault does to it, since when it showed, and how often.
+    /// The active planned fault. `failed` holds when it first had an effect, and how often.
     pub(super) fault: Option<DiskFault>,
     pub(super) failed: Option<(u64, u64)>,
-    /// A file that a planned fault harmed, and what it had, until somebody has read it and taken it for right.
+    /// The file that a planned fault corrupted, with its original contents. Cleared when the server
+    /// accepts the corrupted file.
     pub(super) harmed: Option<(Inode, Vec<u8>)>,
 }
 
@@ -276,7 +284,7 @@ impl State {
         self.files.names.get(name).copied().ok_or_else(missing)
     }
 
-    /// A call that does not wait for the disk does something to the files.
+    /// Accounts for a call that does not wait for the disk, and returns the files for it to change.
     fn call(&mut self) -> &mut Files {
         self.now_ns += CALL_NS;
         self.past.push((self.now_ns, self.files.clone()));
@@ -289,14 +297,14 @@ impl State {
         self.call().rename(at_ns, names);
     }
 
-    /// A sync takes its time, and may fail: of a file, or of the names.
+    /// Syncs a file, or the directory if `file` is `None`. This takes time and may fail.
     fn sync(&mut self, file: Option<Inode>) -> io::Result<()> {
         let DiskHabits { sync_ns, slow_in_a_million, slow_ns, failing_in_a_million } = self.habits;
         let is_slow = self.chance.in_a_million(slow_in_a_million);
         self.now_ns += self.chance.between(if is_slow { slow_ns } else { sync_ns });
-        let is_weather = self.chance.in_a_million(failing_in_a_million);
+        let is_random_failure = self.chance.in_a_million(failing_in_a_million);
         let is_dirty = file.is_some_and(|inode| self.files.is_dirty(inode));
-        let is_ok = !self.fails(is_dirty) && !is_weather;
+        let is_ok = !self.fails(is_dirty) && !is_random_failure;
         self.call().sync(file, is_ok);
         if is_dirty {
             self.durable_ns = Some(self.now_ns);
@@ -304,7 +312,8 @@ impl State {
         if is_ok { Ok(()) } else { Err(io::Error::other("simulated input/output error")) }
     }
 
-    /// Whether a planned fault fails this sync; a slow one takes longer. Where nothing is to be written, nothing fails.
+    /// Applies the planned fault to a sync, and returns whether the sync fails. A slow disk only
+    /// delays it. A sync that has nothing to write never fails.
     fn fails(&mut self, is_dirty: bool) -> bool {
         let is_failing = matches!(self.fault, Some(DiskFault::Fails(_))) && is_dirty;
         if self.fault == Some(DiskFault::Slow) {
@@ -316,7 +325,7 @@ impl State {
         is_failing
     }
 
-    /// The work under way is over.
+    /// Ends the current batch.
     fn settle(&mut self, crash: Option<Crash>) {
         (self.past, self.changes, self.durable_ns) = (Vec::new(), Vec::new(), None);
         self.files.settle(crash, &mut self.chance);

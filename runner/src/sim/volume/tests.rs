@@ -1,11 +1,11 @@
-//! The disk against what may be on it after a crash.
+//! Tests which states the simulated disk can be in after a crash.
 
 use std::collections::BTreeSet;
 
 use super::*;
 
 #[test]
-fn what_was_synced_survives_and_the_rest_is_kept_lost_or_torn() {
+fn synced_data_survives_and_the_rest_is_kept_lost_or_torn() {
     let mut left = BTreeSet::new();
     for seed in 0..60 {
         let volume = MemoryVolume::calm(seed);
@@ -23,7 +23,7 @@ fn what_was_synced_survives_and_the_rest_is_kept_lost_or_torn() {
 }
 
 #[test]
-fn a_crash_comes_before_what_had_still_to_happen() {
+fn a_crash_undoes_later_operations() {
     let volume = MemoryVolume::calm(1);
     volume.begin(5_000_000);
     let mut file = volume.create("a").unwrap();
@@ -37,7 +37,7 @@ fn a_crash_comes_before_what_had_still_to_happen() {
 }
 
 #[test]
-fn what_a_killed_process_did_not_sync_is_read_by_the_next_and_lost_by_a_power_loss() {
+fn unsynced_data_survives_a_kill_but_not_a_later_power_loss() {
     let mut left = BTreeSet::new();
     for seed in 0..60 {
         let volume = MemoryVolume::calm(seed);
@@ -66,7 +66,7 @@ fn what_a_killed_process_did_not_sync_is_read_by_the_next_and_lost_by_a_power_lo
 }
 
 #[test]
-fn whoever_syncs_a_file_makes_durable_what_a_killed_process_left_in_it() {
+fn a_sync_also_covers_the_writes_of_a_killed_process() {
     for seed in 0..20 {
         let volume = MemoryVolume::calm(seed);
         let mut file = volume.create("a").unwrap();
@@ -79,7 +79,7 @@ fn whoever_syncs_a_file_makes_durable_what_a_killed_process_left_in_it() {
     }
 }
 
-/// Two renames over the same name, neither of them synced: a power loss may leave the first one.
+/// Two unsynced renames replace the same name. A power loss may keep only the first one.
 #[test]
 fn a_name_that_comes_back_brings_its_content() {
     let mut found = BTreeSet::new();
@@ -127,8 +127,8 @@ fn a_sync_can_fail() {
     assert!(volume.create("b").unwrap().sync().is_ok());
 }
 
-/// Does what a script says: one step a line or between semicolons, `fail` for a sync that fails.
-fn carry_out(volume: &MemoryVolume, script: &str) {
+/// Executes a script whose steps are separated by semicolons. `fail` is a sync that fails.
+fn execute(volume: &MemoryVolume, script: &str) {
     for step in script.split(';').map(str::trim) {
         let words: Vec<&str> = step.split(' ').collect();
         match words[..] {
@@ -160,8 +160,8 @@ fn carry_out(volume: &MemoryVolume, script: &str) {
     }
 }
 
-/// Every file and its content, as a process reads them.
-fn seen(volume: &MemoryVolume) -> String {
+/// Lists every file with its contents, as a process would read them.
+fn list_files(volume: &MemoryVolume) -> String {
     let mut names = volume.names().unwrap();
     names.sort();
     let file = |name: &String| {
@@ -171,24 +171,28 @@ fn seen(volume: &MemoryVolume) -> String {
     names.iter().map(file).collect::<Vec<_>>().join(" ")
 }
 
-/// What may be there after a script, whatever the disk does.
+/// The states that a script can leave, collected over many seeds.
 fn possible(script: &str) -> BTreeSet<String> {
     let states = (0..400).map(|seed| {
         let volume = MemoryVolume::calm(seed);
-        carry_out(&volume, script);
-        let first = seen(&volume);
+        execute(&volume, script);
+        let first = list_files(&volume);
         volume.begin(volume.now_ns());
-        assert_eq!(seen(&volume), first, "{script}: what was read once is read again");
+        assert_eq!(
+            list_files(&volume),
+            first,
+            "{script}: a second read must return the same contents"
+        );
         first
     });
     states.collect()
 }
 
-/// After a sync that failed nothing that succeeds later makes durable what it was to.
+/// After a failed sync, later successful syncs do not make its changes durable.
 #[test]
-fn what_failed_to_be_synced_is_durable_only_when_it_is_done_again() {
+fn a_change_whose_sync_failed_is_durable_only_if_repeated() {
     for (script, expected) in [
-        // Bytes.
+        // File contents.
         ("create a; sync; write a x 0; sync a; cut", &["a=x"][..]),
         ("create a; sync; write a x 0; fail a; cut", &["a=", "a=x"]),
         ("create a; sync; write a x 0; fail a; sync a; cut", &["a=", "a=x"]),
@@ -196,29 +200,29 @@ fn what_failed_to_be_synced_is_durable_only_when_it_is_done_again() {
         ("create a; sync; write a x 0; fail a; kill; sync a; cut", &["a=", "a=x"]),
         ("create a; sync; write a x 0; fail a; write a x 0; sync a; cut", &["a=x"]),
         ("create a; sync; write a x 0; fail a; write a x 0; fail a; sync a; cut", &["a=", "a=x"]),
-        // What was sure before stays, and what is written behind it becomes sure.
+        // Data that was durable before stays, and data written afterwards becomes durable.
         ("create a; sync; write a x 0; sync a; write a y 1; fail a; sync a; cut", &["a=x", "a=xy"]),
         ("create a; sync; write a x 0; fail a; write a y 1; sync a; cut", &["a=0y", "a=xy"]),
         ("create a; sync; write a xx 0; fail a; write a y 0; sync a; cut", &["a=y", "a=yx"]),
-        // One file's failure says nothing of another one.
+        // A failure in one file does not affect another file.
         (
             "create a; create b; sync; write a x 0; write b y 0; fail a; sync b; cut",
             &["a= b=y", "a=x b=y"],
         ),
-        // Lengths: filled up, and cut off.
+        // Extending and truncating a file.
         ("create a; sync; allocate a 2; fail a; sync a; cut", &["a=", "a=00"]),
         ("create a; sync; write a x 0; sync a; create a; sync a; cut", &["a="]),
         ("create a; sync; write a x 0; sync a; create a; fail a; sync a; cut", &["a=", "a=x"]),
-        // Names: created, renamed, removed.
+        // Creating, renaming and removing a file.
         ("create a; fail; sync; cut", &["", "a="]),
         ("create a; sync; rename a b; fail; sync; cut", &["a=", "b="]),
         ("create a; sync; rename a b; fail; kill; sync; cut", &["a=", "b="]),
         ("create a; sync; rename a b; fail; rename b c; sync; cut", &["a= c=", "c="]),
         ("create a; sync; remove a; fail; sync; cut", &["", "a="]),
         ("create a; sync; remove a; fail; create b; sync; cut", &["a= b=", "b="]),
-        // Done again, under the same name.
+        // Repeating the change under the same name makes it durable.
         ("create t; sync t; rename t a; fail; create t; sync t; rename t a; sync; cut", &["a="]),
-        // In order: the second one is never there without the first one.
+        // Renames stay in order: the second one never survives without the first.
         (
             "create a; create b; sync; rename a c; rename b d; fail; sync; cut",
             &["a= b=", "b= c=", "c= d="],
@@ -229,9 +233,9 @@ fn what_failed_to_be_synced_is_durable_only_when_it_is_done_again() {
     }
 }
 
-/// The page cache may drop what it takes for written, so the next process reads one or the other.
+/// The page cache may evict pages whose sync failed, so the next process can read either version.
 #[test]
-fn what_failed_to_be_synced_may_be_gone_for_the_next_process_too() {
+fn a_write_whose_sync_failed_may_be_lost_without_a_power_loss() {
     let script = "create a; sync; write a x 0; fail a; kill";
     assert_eq!(possible(script), ["a=", "a=x"].map(String::from).into());
     let unsynced = "create a; sync; write a x 0; kill";

@@ -1,5 +1,5 @@
-//! Does on the simulated cluster what clients want: requests and answers travel over virtual links, and waits
-//! end at a virtual time.
+//! Executes the clients' steps on the simulated cluster. Requests and replies travel over virtual
+//! links, and timers run in virtual time.
 
 use std::mem;
 use std::time::Duration;
@@ -18,23 +18,23 @@ use crate::sim::weather::Weather;
 use crate::workload::{Client, ClientSetup, Doze, Habit, Input, Step};
 use whitewater_target::{ANSWER_GRACE, Answer, Answered, Change, Next, Request, Setback};
 
-/// A broken connection is noticed after this.
+/// The time until a client notices a broken connection.
 const BREAK_NS: u64 = 200_000;
 
 #[derive(Debug)]
 pub(super) struct Worker {
     client: Client,
-    /// Counts what it waited for: what ends an earlier wait comes too late.
+    /// Numbers the client's waits, so that an event for an earlier wait can be ignored.
     turn: u64,
-    /// The node it waits for.
+    /// The node whose reply the client is waiting for.
     asked: Option<u32>,
-    /// Whether it found nothing left to do.
+    /// The client has no work left.
     is_idle: bool,
-    /// Whether it was cut off in the midst of something.
+    /// The client was stopped in the middle of an operation.
     is_gone: bool,
 }
 
-/// The clients of a plan, with nothing done yet.
+/// Creates the idle clients of a plan.
 pub(super) fn workers(plan: &Plan, weather: &Weather) -> Vec<Worker> {
     let in_a_million = weather.doze_in_a_million;
     let for_ns = weather.session_expiry_ms * MILLISECOND * 5 / 4;
@@ -47,7 +47,7 @@ pub(super) fn workers(plan: &Plan, weather: &Weather) -> Vec<Worker> {
 }
 
 impl World<'_> {
-    /// Sets idle clients to work on what there is to do, which may take that long for each operation.
+    /// Wakes the idle clients. If `each_ns` is set, it becomes their deadline per operation.
     pub(super) fn work(&mut self, each_ns: Option<u64>) {
         for client in 0..self.clients.len() {
             let worker = &mut self.clients[client];
@@ -69,7 +69,7 @@ impl World<'_> {
         }
     }
 
-    /// What a client waits for now ends then.
+    /// Schedules an input that ends the client's current wait.
     fn later(&mut self, client: usize, at_ns: u64, input: Input) {
         let turn = self.clients[client].turn;
         self.queue.push(at_ns, Happening::Client { client, turn, input });
@@ -82,10 +82,10 @@ impl World<'_> {
         }
         worker.turn += 1;
         worker.asked = None;
-        let (now_ns, place) = (self.now_ns, self.recording.history.len());
+        let (now_ns, index) = (self.now_ns, self.recording.history.len());
         let mut history = self.recording.at(now_ns);
         let step = worker.client.step(now_ns, input, &mut self.shared, &mut history);
-        self.hear_client(place);
+        self.hear_client(index);
         let worker = &mut self.clients[client];
         match step {
             Step::Rest => worker.is_idle = true,
@@ -98,9 +98,9 @@ impl World<'_> {
 
     fn ask(&mut self, client: usize, node: u32, request: Request, deadline_ns: u64) {
         self.clients[client].asked = Some(node);
-        let patience = Duration::from_nanos(deadline_ns.saturating_sub(self.now_ns));
-        let is_change = matches!(request, Request::Write { .. });
-        let silence = Input::Settled(Err(Setback::silence(is_change, patience)));
+        let timeout = Duration::from_nanos(deadline_ns.saturating_sub(self.now_ns));
+        let is_write = matches!(request, Request::Write { .. });
+        let silence = Input::Settled(Err(Setback::silence(is_write, timeout)));
         self.later(client, deadline_ns + grace_ns(), silence);
         let number = self.clients[client].turn;
         let call = Call { client, number, deadline_ns };
@@ -112,18 +112,18 @@ impl World<'_> {
         }
     }
 
-    /// Nothing listens there: the request was never sent.
+    /// Refuses a connection to a node that is down. The client knows that its request was not sent.
     pub(super) fn refuse(&mut self, node: u32, call: Call) {
         let refused = Setback::unreachable(false, "connection refused");
         self.reply(node, call, Err(refused));
     }
 
-    /// A node answers a client, or the operator.
+    /// Delivers a node's reply to a client or to the nemesis.
     pub(super) fn answer_client(&mut self, node: u32, call: Call, answer: answer::Answer) {
         if call.client == OPERATOR {
             return self.nemesis.answered(call.number, &answer);
         }
-        self.reply(node, call, understand(node, answer));
+        self.reply(node, call, convert_reply(node, answer));
     }
 
     fn reply(&mut self, node: u32, call: Call, result: Result<Answer, Setback>) {
@@ -136,9 +136,9 @@ impl World<'_> {
         }
     }
 
-    /// As whom a client asks a node.
+    /// The network endpoint from which a client contacts a node.
     fn party(&self, client: usize, node: u32) -> Party {
-        let number = u32::try_from(client).expect("a few clients");
+        let number = u32::try_from(client).expect("there are few clients");
         let clients = self.build.plan.workload.clients;
         Party::Client(if number < clients { number } else { Habit::beside(node, clients) })
     }
@@ -154,7 +154,7 @@ impl World<'_> {
 }
 
 fn grace_ns() -> u64 {
-    u64::try_from(ANSWER_GRACE.as_nanos()).expect("a moment")
+    u64::try_from(ANSWER_GRACE.as_nanos()).expect("the grace period is short")
 }
 
 pub(super) fn hand_over(
@@ -181,18 +181,18 @@ pub(super) fn hand_over(
     process.node.write(command, call);
 }
 
-fn understand(node: u32, answer: answer::Answer) -> Result<Answer, Setback> {
+fn convert_reply(node: u32, answer: answer::Answer) -> Result<Answer, Setback> {
     let result = match answer.outcome {
         Outcome::Value(value) => Answered::Value(value),
         Outcome::Reply(Reply::Opened(id)) => Answered::Opened(id),
         Outcome::Reply(Reply::Effect(Effect::Mismatch { seen })) => Answered::Mismatch(seen),
         Outcome::Reply(_) | Outcome::Changed => Answered::Written,
-        Outcome::Failure(failure) => return Err(setback(failure)),
+        Outcome::Failure(failure) => return Err(client_error(failure)),
     };
     Ok(Answer { result, node, term: (answer.term > 0).then_some(answer.term) })
 }
 
-fn setback(failure: Failure) -> Setback {
+fn client_error(failure: Failure) -> Setback {
     let leader = failure.leader.and_then(|leader| u32::try_from(leader).ok());
     let next = match (failure.kind, leader) {
         (FailureKind::NotLeader, Some(node)) => Next::Leader { node, address: String::new() },

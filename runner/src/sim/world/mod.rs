@@ -1,8 +1,7 @@
-//! The simulated world: machines, links and clients, and what happens among them next, from a run's first moment to its
-//! last.
+//! The event loop of a simulated run, with its machines, links and clients.
 //!
-//! One thread, one queue. Whatever a node wants done lands in its [`Outbox`]; the world carries it to
-//! where it goes, in as much virtual time as weather and faults make it take.
+//! There is one thread and one event queue. A node puts its effects into its [`Outbox`]. The world
+//! delivers them after a virtual delay that depends on the background and planned faults.
 
 mod clients;
 mod nemesis;
@@ -40,60 +39,65 @@ use clients::{Worker, hand_over, workers};
 use nemesis::Nemesis;
 use whitewater_target::{Request, Tells, Wish};
 
-/// How long a chunk's answer is waited for, which for the last one comes from the disk.
+/// The timeout for a snapshot chunk's acknowledgement. For the last chunk, it includes writing the
+/// snapshot to disk.
 const CHUNK_DEADLINE_NS: u64 = 600 * MILLISECOND;
-/// What everything weighs beside its payload.
+/// The size of a message or log entry without its payload.
 const HEAD_BYTES: u64 = 64;
-/// Pause between two rounds of status polls.
+/// The interval between status polls.
 const POLL_NS: u64 = 75 * MILLISECOND;
-/// What waited for a paused process reaches it within this.
+/// Inputs held for a paused process reach it within this time after it resumes.
 const RESUME_NS: u64 = 2 * MILLISECOND;
-/// What reaches it within this is taken in one turn of the server's loop, before anything is carried out.
+/// Held inputs that arrive within this time are handled in one iteration of the server's loop,
+/// before any effects are executed.
 const TURN_NS: u64 = MILLISECOND / 2;
-/// No client: the operator.
+/// The pseudo client number of admin requests.
 const OPERATOR: usize = usize::MAX;
 
 #[derive(Debug)]
 enum Happening {
-    /// Something reaches a machine; with a boot, only that process.
+    /// An input reaches a machine. If `boot` is set, only that process may receive it.
     At { host: usize, boot: Option<u64>, arrival: Arrival },
     /// A client's wait ends.
     Client { client: usize, turn: u64, input: Input },
-    /// The nodes are asked for their status.
+    /// The status of all nodes is polled.
     Poll,
-    /// The nemesis looks, and does what is due.
+    /// The nemesis runs a step.
     Nemesis,
-    /// An operator's question reaches a node.
+    /// An admin request reaches a node.
     Ask { question: u64, node: u32, wish: Wish },
-    /// A supervisor starts a machine's server, if it does not run.
+    /// A supervisor starts a machine's server, unless it is running.
     Restart(usize),
-    /// A node has done something to a file, where the process is still that one.
+    /// A node has created, renamed or removed a file. Ignored if that process has ended.
     Filed { host: usize, boot: u64, moment: Moment },
-    /// A write is torn, where the process is still that one.
+    /// A write is torn. Ignored if that process has ended.
     Tear { host: usize, boot: Option<u64> },
 }
 
 #[derive(Debug)]
 enum Arrival {
-    /// Its server has read its disk.
+    /// The server has finished recovering from its disk.
     Recovered,
-    /// Its clock ticks.
     Tick,
-    /// A peer's message.
+    /// A message from a peer.
     Message(Message),
-    /// A peer's piece of a snapshot.
+    /// A snapshot chunk from a peer.
     Chunk(Parcel),
-    /// The answer to one.
+    /// The acknowledgement of a chunk.
     Receipt(Receipt),
-    /// One that was not answered in time.
-    ChunkOverdue { peer: NodeId, attempt: u64 },
-    /// A client's request.
-    Request { call: Call, request: Request },
-    /// A batch of disk work is done.
+    /// A chunk was not acknowledged in time.
+    ChunkOverdue {
+        peer: NodeId,
+        attempt: u64,
+    },
+    Request {
+        call: Call,
+        request: Request,
+    },
+    /// A batch of disk jobs has finished.
     Disk(Vec<Report>),
-    /// The disk failed.
     DiskFailed(String),
-    /// What gathered while it stood still, in the order in which it takes them.
+    /// Inputs that were held during a pause, in the order in which the process handles them.
     Together(Vec<Arrival>),
 }
 
@@ -108,7 +112,7 @@ pub(super) struct World<'a> {
     pub(super) recording: Recording,
     nemesis: Nemesis,
     chance: Chance,
-    /// What waits for a paused process, by machine.
+    /// The inputs held for each machine's paused process.
     held: Vec<Vec<Arrival>>,
     pub(super) happened: u64,
 }
@@ -167,12 +171,12 @@ impl<'a> World<'a> {
             nodes: Ground::nodes(self),
             view: if awaits_nodes { Ground::view(self) } else { View::default() },
             obituary: None,
-            // Whoever ended by itself is started again.
+            // A server that exits by itself is always restarted.
             is_lost: false,
             is_idle: self.is_idle(),
             is_calm: self.nemesis.faults.injector.is_over(),
             mended: mem::take(&mut self.nemesis.mended),
-            // A simulated run is over before anybody could have looked.
+            // A simulated run is too fast for checking it while it runs to be useful.
             certain: None,
         }
     }
@@ -197,7 +201,7 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Lets things happen until then, or until the nodes were asked for their status.
+    /// Handles events until this time, or until the next status poll.
     fn run(&mut self, until_ns: u64) {
         while let Some((at_ns, happening)) = self.queue.pop() {
             if at_ns > until_ns {
@@ -235,29 +239,30 @@ impl<'a> World<'a> {
         self.queue.push(self.now_ns + POLL_NS, Happening::Poll);
     }
 
-    /// Starts a machine's server, which first reads its disk.
+    /// Starts a machine's server, which first recovers from its disk.
     fn start_host(&mut self, host: usize) {
         let ready_ns = self.hosts[host].start(self.now_ns, &self.build);
         self.note(host, ProcessChange::Started);
         self.arrives(ready_ns, host, Arrival::Recovered);
     }
 
-    /// Records what became of a machine's process.
+    /// Records a change in the state of a machine's process.
     fn note(&mut self, host: usize, change: ProcessChange) {
         let Host { node, boot, .. } = self.hosts[host];
-        // A simulated process has no number; its boot tells it apart as well.
+        // A simulated process has no PID. Its boot number identifies it just as well.
         let pid = u32::try_from(boot).unwrap_or(u32::MAX);
         let event = ProcessEvent { node: node_name(node), time_ns: self.now_ns, pid, change };
         self.recording.processes.push(event);
     }
 
-    /// Something reaches a machine's process then, if that is still the same one.
+    /// Schedules an input for a machine's current process. It is dropped if that process ends
+    /// first.
     fn arrives(&mut self, at_ns: u64, host: usize, arrival: Arrival) {
         let boot = Some(self.hosts[host].boot);
         self.queue.push(at_ns, Happening::At { host, boot, arrival });
     }
 
-    /// A server has read its disk, and runs. Where it refuses to, that is recorded.
+    /// Finishes starting a server after recovery, or records why it did not start.
     fn recovered(&mut self, host: usize) {
         let Some(result) = self.hosts[host].run(self.now_ns, &self.build) else { return };
         if let Err(error) = result {
@@ -272,9 +277,11 @@ impl<'a> World<'a> {
         self.drain(host, None);
     }
 
-    /// A server that its disk failed is started again; one that refuses what it found would again.
+    /// Restarts a server whose disk failed. A server that rejected its data stays down, because it
+    /// would reject it again.
     fn not_started(&mut self, host: usize, error: NotStarted) {
-        // Whoever refuses what a lying disk gives it is right, and is started by whoever undoes that.
+        // Rejecting a corrupted disk is correct. The nemesis restarts the server when it heals the
+        // corruption.
         let is_harmed = self.hosts[host].volume.state().harmed.is_some();
         let (expected, how, last_words) = match error {
             NotStarted::DiskFailed(error) => (true, format!("exit code 4: {error}"), Vec::new()),
@@ -290,14 +297,15 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Ends a machine's server from outside.
+    /// Kills a machine's server.
     fn crash_host(&mut self, host: usize, how: &str, crash: Crash) {
         if self.hosts[host].is_up() {
             self.end_host(host, how.to_owned(), Vec::new(), crash);
         }
     }
 
-    /// A server ends. It has last words where nobody ended it.
+    /// Ends a server. `last_words` is empty if it was killed, and otherwise explains the unexpected
+    /// exit.
     fn end_host(&mut self, host: usize, how: String, last_words: Vec<String>, crash: Crash) {
         let expected = last_words.is_empty();
         self.note(host, ProcessChange::Exited { how: how.clone(), expected, last_words });
@@ -306,21 +314,21 @@ impl<'a> World<'a> {
         self.break_connections(node_of(host));
     }
 
-    /// Stops a process, or lets it go on. False: there is none.
+    /// Pauses or resumes a process. Returns false if there is no process.
     fn pause_host(&mut self, host: usize, is_paused: bool) -> bool {
         let Some(process) = &mut self.hosts[host].process else { return false };
         process.is_paused = is_paused;
         if is_paused {
             return true;
         }
-        self.let_in(host);
+        self.release_held(host);
         true
     }
 
-    /// What waited for a process reaches it now, in whatever order the server's threads run in; what comes within a
-    /// turn of its loop is taken before anything is carried out. A resumed server does not make up for the ticks that
-    /// it slept through.
-    fn let_in(&mut self, host: usize) {
+    /// Delivers the inputs held for a process that resumes. Their order is random, like the
+    /// scheduling of a real server's threads. Inputs that arrive within one loop iteration are
+    /// handled together, before any effects are executed. Missed ticks are dropped.
+    fn release_held(&mut self, host: usize) {
         let mut turns: BTreeMap<u64, Vec<(u64, Arrival)>> = BTreeMap::new();
         for arrival in mem::take(&mut self.held[host]) {
             if matches!(arrival, Arrival::Tick) {
@@ -328,7 +336,7 @@ impl<'a> World<'a> {
             }
             let after_ns = self.chance.below(RESUME_NS);
             if matches!(arrival, Arrival::DiskFailed(_)) {
-                // It ends the process, whatever else there is to take.
+                // A disk failure ends the process, so it is not grouped with other inputs.
                 self.arrives(self.now_ns + after_ns, host, arrival);
             } else {
                 turns.entry(after_ns / TURN_NS).or_default().push((after_ns, arrival));
@@ -367,7 +375,7 @@ impl<'a> World<'a> {
         }
     }
 
-    /// A running process takes an input, and carries out what follows from it.
+    /// Passes an input to a running process, and executes the resulting effects.
     fn take(&mut self, host: usize, arrival: Arrival) {
         if let Arrival::DiskFailed(error) = arrival {
             return self.disk_failed(host, &error);
@@ -384,31 +392,32 @@ impl<'a> World<'a> {
         });
         match result {
             Ok(batch) => self.drain(host, batch),
-            Err(words) => self.panicked(host, words),
+            Err(message) => self.panicked(host, message),
         }
     }
 
-    /// A node does something that no input told it to.
-    fn prompt(&mut self, host: usize, what: impl FnOnce(&mut Node<Outbox>)) {
+    /// Calls a node directly, without an input event, and executes the resulting effects.
+    fn prompt(&mut self, host: usize, call: impl FnOnce(&mut Node<Outbox>)) {
         let now_ns = self.now_ns;
         let machine = &mut self.hosts[host];
         let Some(process) = &mut machine.process else { return };
         process.node.effects().now_ns = now_ns;
-        what(&mut process.node);
+        call(&mut process.node);
         process.node.advance();
         let batch = process.write(&machine.volume, now_ns);
         self.drain(host, batch);
     }
 
-    /// A server that broke its own rules ends, and whoever looks after it starts it again.
-    fn panicked(&mut self, host: usize, words: String) {
+    /// Ends a server that panicked, and schedules its restart.
+    fn panicked(&mut self, host: usize, message: String) {
         let how = "panicked".to_owned();
-        self.end_host(host, how, vec![words], Crash::Process);
+        self.end_host(host, how, vec![message], Crash::Process);
         self.restart_later(host);
     }
 
-    /// A server whose disk failed ends, and whoever looks after it starts it again: with the power off in between,
-    /// or on the same page cache, which has taken for written what was not.
+    /// Ends a server whose disk failed, and schedules its restart. Either the machine loses power
+    /// in between, or the server restarts with the same page cache, in which the failed writes look
+    /// complete.
     fn disk_failed(&mut self, host: usize, error: &str) {
         let crash = self.draw_crash();
         self.crash_host(host, &format!("exit code 4: {error}"), crash);
@@ -457,11 +466,12 @@ impl<'a> World<'a> {
         {
             process.asked(message.request);
         }
-        let bytes = weight(&message);
+        let bytes = size_in_bytes(&message);
         self.carry((message.from, message.to), None, (message, bytes), Arrival::Message);
     }
 
-    /// Carries a process's snapshots: those that its node sends now, and the chunks that follow from what came in.
+    /// Starts these snapshot transfers, and sends the process's pending chunks and
+    /// acknowledgements.
     fn carry_snapshots(&mut self, host: usize, snapshots: Vec<(Message, Bytes)>) {
         let chunk_bytes = self.build.weather.chunk_bytes;
         let Some(process) = &mut self.hosts[host].process else { return };
@@ -481,7 +491,7 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Carries something of so many bytes between two nodes, as often as the network lets it arrive.
+    /// Sends an item of the given size between two nodes. The network may drop or duplicate it.
     fn carry<T: Clone>(
         &mut self,
         (from, to): (NodeId, NodeId),
@@ -492,7 +502,8 @@ impl<'a> World<'a> {
         let (from, to) = (number_of(from), number_of(to));
         let host = host_of(to);
         let [first, second] = self.network.peer(self.now_ns, from, to, bytes);
-        // The second first: what happens at the same time happens in the order it was queued.
+        // Queue the duplicate first. Events with the same time are handled in the order in which
+        // they were queued.
         if let Some(at_ns) = second {
             let arrival = arrival(item.clone());
             self.queue.push(at_ns, Happening::At { host, boot, arrival });
@@ -503,7 +514,7 @@ impl<'a> World<'a> {
         }
     }
 
-    /// The status of a machine's node, where it would answer.
+    /// The status of a machine's node, or `None` if it is down or paused.
     fn status(&self, host: usize) -> Option<Status> {
         let process = self.hosts[host].process.as_ref()?;
         (!process.is_paused).then(|| process.node.status())
@@ -553,8 +564,8 @@ fn take_input(process: &mut Process, arrival: Arrival, now_ns: u64, expiry_ms: u
     }
 }
 
-/// What a message weighs on a narrow link.
-fn weight(message: &Message) -> u64 {
+/// The size of a message on a bandwidth-limited link.
+fn size_in_bytes(message: &Message) -> u64 {
     let Body::Append { entries, .. } = &message.body else { return HEAD_BYTES };
     let length = |entry: &Entry| match &entry.payload {
         Payload::Command(command) => HEAD_BYTES + command.len() as u64,
@@ -563,11 +574,11 @@ fn weight(message: &Message) -> u64 {
     HEAD_BYTES + entries.iter().map(length).sum::<u64>()
 }
 
-/// The virtual clock: what happens next, and when. Happenings at one moment come in the order in which they were
-/// scheduled, so a run is a function of its seed.
+/// The event queue, which drives the virtual clock. Events with the same time are handled in the
+/// order in which they were scheduled, so a run depends only on its seed.
 #[derive(Debug)]
 struct Queue<T> {
-    /// By time and order of scheduling.
+    /// Keyed by time and then by scheduling order.
     happenings: BTreeMap<(u64, u64), T>,
     scheduled: u64,
 }

@@ -1,5 +1,5 @@
-//! The nemesis of a simulated run. The same [`Injector`] as on real clusters decides what is done and when it has been
-//! seen; the world is the ground on which it acts.
+//! The nemesis of a simulated run. The same [`Injector`] as in real runs decides which faults to
+//! inject and when they have taken effect. The simulated world is its fault backend.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -27,21 +27,21 @@ use crate::sim::volume::Crash;
 use whitewater_processes::{Told, Warp};
 use whitewater_target::{Members, NodeStatus, Wish};
 
-/// A supervisor starts a failed server again after this.
+/// The delay before a supervisor restarts a server that has failed.
 const RESTART_NS: (u64, u64) = (50 * MILLISECOND, 500 * MILLISECOND);
-/// How long an operator's question may be answered.
+/// The deadline of an admin request.
 const ANSWER_DEADLINE_NS: u64 = 500 * MILLISECOND;
 
 #[derive(Default)]
 pub(super) struct Nemesis {
     pub(super) faults: Faults,
-    /// What could not be lifted, in words, when all was that could be.
+    /// Set when healing has finished. Describes the faults that could not be healed.
     pub(super) mended: Option<Vec<String>>,
-    /// When it looks again.
+    /// The time of the next scheduled step.
     again_ns: Option<u64>,
     leaders: Vec<Led>,
     asked: u64,
-    /// Who waits for an answer to which of them.
+    /// The reply channels of the open admin requests, by request number.
     waiting: BTreeMap<u64, oneshot::Sender<Result<(), String>>>,
     traffic: Traffic,
     has_triggers: bool,
@@ -49,7 +49,8 @@ pub(super) struct Nemesis {
     is_active: bool,
 }
 
-/// What decides, and what it holds in force. It is taken out of the world while it acts on that.
+/// The injector and its active faults. They are moved out of the world during a step, because the
+/// step borrows the world mutably.
 #[derive(Default)]
 pub(super) struct Faults {
     pub(super) injector: Injector,
@@ -64,13 +65,13 @@ impl Nemesis {
     }
 
     pub(super) fn answered(&mut self, question: u64, answer: &Answer) {
-        let said = match &answer.outcome {
+        let result = match &answer.outcome {
             Outcome::Failure(failure) => Err(failure.message.clone()),
             Outcome::Changed | Outcome::Reply(_) | Outcome::Value(_) => Ok(()),
         };
         if let Some(waiting) = self.waiting.remove(&question) {
-            // Who asked may have given up.
-            let _ = waiting.send(said);
+            // The requester may have timed out.
+            let _ = waiting.send(result);
         }
     }
 }
@@ -83,7 +84,7 @@ impl World<'_> {
         self.look();
     }
 
-    /// The fault phase is over: everything is healed, and the weather clears up.
+    /// Ends the fault phase: heals all faults and stops the background faults.
     pub(super) fn heal_everything(&mut self) {
         self.nemesis.is_active = false;
         self.nemesis.faults.injector.stop();
@@ -98,7 +99,7 @@ impl World<'_> {
         self.look();
     }
 
-    /// The nemesis looks and does what is due.
+    /// Runs one step of the nemesis, and schedules the next one.
     pub(super) fn look(&mut self) {
         let mut faults = mem::take(&mut self.nemesis.faults);
         let mut again_ns = faults.injector.step(self, &mut faults.in_force);
@@ -129,14 +130,14 @@ impl World<'_> {
         }
     }
 
-    /// It is time to look again, unless that was done meanwhile.
+    /// Runs a scheduled step, unless it has been rescheduled since.
     pub(super) fn look_again(&mut self) {
         if self.nemesis.again_ns == Some(self.now_ns) {
             self.look();
         }
     }
 
-    /// A node told of something.
+    /// Handles a trace record from a node.
     pub(super) fn hear_node(&mut self, host: usize, record: &Record) {
         if let Event::Leader { .. } = record.event {
             let led = Led { at_ns: self.now_ns, node: node_of(host), term: record.term };
@@ -149,22 +150,24 @@ impl World<'_> {
         }
     }
 
-    /// A moment that a planned fault may have waited for.
+    /// Passes an event to the injector, because a planned fault may be waiting for it as its
+    /// trigger.
     pub(super) fn notice(&mut self, moment: &Moment) {
         if self.nemesis.has_triggers && self.nemesis.faults.injector.notice(self.now_ns, moment) {
             self.look();
         }
     }
 
-    /// A client's step is in the history from that place on: perhaps it was served.
-    pub(super) fn hear_client(&mut self, place: usize) {
-        let served = self.recording.history[place..].iter().find_map(Moment::of_client);
+    /// Looks for a successful client operation in the history from this index on, as a possible
+    /// trigger.
+    pub(super) fn hear_client(&mut self, index: usize) {
+        let served = self.recording.history[index..].iter().find_map(Moment::of_client);
         if let Some(moment) = served {
             self.notice(&moment);
         }
     }
 
-    /// A node sent another one so many bytes.
+    /// Records traffic between two nodes, as a possible trigger.
     pub(super) fn hear_traffic(&mut self, way: (u32, u32), bytes: u64) {
         if self.nemesis.has_triggers
             && let Some(moment) = self.nemesis.traffic.carried(self.now_ns, way, bytes)
@@ -173,7 +176,8 @@ impl World<'_> {
         }
     }
 
-    /// A node's work on its disk has begun, and what it will do to its files by when is known.
+    /// Schedules a trigger event for each directory change in the disk batch that a node has just
+    /// started.
     pub(super) fn hear_files(&mut self, host: usize) {
         if !self.nemesis.has_triggers || !self.nemesis.is_active {
             return;
@@ -185,14 +189,14 @@ impl World<'_> {
         }
     }
 
-    /// It has done that, if it was not ended before.
+    /// Fires the trigger event of a directory change, unless the process ended before making it.
     pub(super) fn filed(&mut self, host: usize, boot: u64, moment: &Moment) {
         if self.hosts[host].boot == boot && self.hosts[host].process.is_some() {
             self.notice(moment);
         }
     }
 
-    /// A process ends in the midst of a write, if the disk is still to tear one.
+    /// Kills a process in the middle of a write, if the torn-write fault is still active.
     pub(super) fn tear(&mut self, host: usize, boot: Option<u64>) {
         let machine = &self.hosts[host];
         if Some(machine.boot) == boot && machine.volume.state().fault == Some(DiskFault::Torn) {
@@ -210,16 +214,16 @@ impl World<'_> {
         self.queue.push(at_ns, Happening::Restart(host));
     }
 
-    /// A supervisor looks after its server, unless a fault keeps that down.
+    /// Restarts a server as a supervisor would, unless a fault is keeping it down.
     pub(super) fn restart(&mut self, host: usize) {
         let node = node_of(host);
         if self.nemesis.faults.in_force.wanted(node) != Wanted::Down {
-            // A simulated start cannot fail at once.
+            // A simulated start never fails immediately.
             let _ = Ground::start(self, node);
         }
     }
 
-    /// An operator's question reaches a node, past every link.
+    /// Delivers an admin request to a node, bypassing the network.
     pub(super) fn hear(&mut self, question: u64, node: u32, wish: Wish) {
         let host = host_of(node);
         if self.status(host).is_none() {
@@ -288,7 +292,8 @@ impl Ground for World<'_> {
         Ok(())
     }
 
-    /// Whether a last write is torn is drawn with the rest of what such a disk does.
+    /// Ignores the kind of power loss, because the simulated disk decides at random whether a write
+    /// is torn.
     fn cut_power(&mut self, node: u32, _: Left) -> Result<(), String> {
         self.crash_host(host_of(node), "signal 9", Crash::Power);
         Ok(())
@@ -305,7 +310,7 @@ impl Ground for World<'_> {
     fn pause(&mut self, node: u32) -> Result<(), String> {
         match self.pause_host(host_of(node), true) {
             true => Ok(()),
-            false => Err("it is only being started".into()),
+            false => Err("the node is still starting".into()),
         }
     }
 
@@ -316,16 +321,17 @@ impl Ground for World<'_> {
 
     fn warp(&mut self, node: u32, warp: Warp) -> Result<Option<Told>, String> {
         let host = host_of(node);
-        let host_ns = i64::try_from(self.now_ns).expect("a run of less than centuries");
+        let host_ns = i64::try_from(self.now_ns).expect("a run lasts less than 292 years");
         let Some(process) = &mut self.hosts[host].process else {
             let is_right = warp == Warp::Right;
-            return is_right.then_some(None).ok_or_else(|| "it is only being started".into());
+            return is_right.then_some(None).ok_or_else(|| "the node is still starting".into());
         };
         let clocks = &mut process.node.effects().clocks;
         *clocks = clocks.after(warp, host_ns);
         let ahead_ns = clocks.of(warp).at(host_ns) - host_ns;
         if let (Warp::Leap(_), false) = (warp, process.is_paused) {
-            // Whatever it waits for is due at once; of ticks that were missed one is made up for.
+            // The jump makes the node's timer expire at once. It catches up on only one of the
+            // missed ticks.
             self.take(host, Arrival::Tick);
         }
         Ok(Some(Told { ahead_ns, after_ns: 0 }))
@@ -355,7 +361,7 @@ impl Ground for World<'_> {
     }
 
     fn accepts_disk(&mut self, node: u32, _has_read: bool) -> bool {
-        // It reads before it answers.
+        // The server reads its whole disk before it answers any request.
         self.hosts[host_of(node)].volume.state().harmed = None;
         true
     }
@@ -368,8 +374,9 @@ impl Ground for World<'_> {
 
     fn disk_seen(&self, node: u32) -> Result<(u64, String), String> {
         let failed = self.hosts[host_of(node)].volume.state().failed;
-        let (first_ns, count) = failed.ok_or("no sync to fail was seen")?;
-        Ok((first_ns, format!("{count} syncs failed or were late")))
+        let (first_ns, count) =
+            failed.ok_or("the node made no sync that the fault could affect")?;
+        Ok((first_ns, format!("{count} syncs failed or were delayed")))
     }
 
     fn set_rule(&mut self, way: Way, rule: Rule) {
@@ -389,7 +396,7 @@ impl Ground for World<'_> {
         self.nemesis.asked += 1;
         let question = self.nemesis.asked;
         self.nemesis.waiting.insert(question, waiting);
-        // It is heard when what is happening now has happened.
+        // The request is delivered after the current event has been handled.
         self.queue.push(self.now_ns, Happening::Ask { question, node, wish });
         answer
     }
