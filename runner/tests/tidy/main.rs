@@ -205,7 +205,9 @@ const CARDS: [&str; 5] = [
     "runner/src/sim/ambushes.rs",
 ];
 /// Where such a word means something else.
-const OTHER_MEANINGS: [(&str, &str); 3] = [
+const OTHER_MEANINGS: [(&str, &str); 4] = [
+    // The alias of the `mutation-test` command.
+    ("runner/src/cli.rs", "power"),
     // What the benchmark is at.
     ("runner/src/command/bench.rs", "kill"),
     // A known failure's link to what is written of it.
