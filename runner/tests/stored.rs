@@ -1,6 +1,6 @@
-//! Stored runs of every ending, and of an older version: each command says the same of each.
+//! All commands must agree about a stored run, however it ended and whichever version recorded it.
 
-#![expect(clippy::unwrap_used, reason = "what is missing here fails the test")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use std::fs::{self, File};
 use std::io;
@@ -13,7 +13,7 @@ use whitewater_checker::fact::Fact;
 const RECORDING: Fact = Fact::Recording { schema_version: 2, canary: false };
 const ID: &str = "2026-11-28T04-42-15Z-1516";
 
-/// A folder of runs with one run in it.
+/// A runs directory that contains one run.
 struct Stored {
     runs: tempfile::TempDir,
 }
@@ -22,7 +22,7 @@ impl Stored {
     fn new() -> Stored {
         let stored = Stored { runs: tempfile::tempdir().unwrap() };
         fs::create_dir(stored.run()).unwrap();
-        // A plan that requires nothing.
+        // A plan without requirements.
         fs::write(stored.run().join("plan.json"), "{}").unwrap();
         stored
     }
@@ -54,7 +54,7 @@ impl Stored {
         })
     }
 
-    /// Asserts that every command says this verdict and these broken checks.
+    /// Asserts that every command reports this verdict and these broken checks.
     fn agree(&self, name: &str, verdict: &str, broken: &[&str], exit: i32) {
         assert_eq!(self.call(&format!("check {ID}")).0, exit, "{name}");
         let checked = self.json(&format!("check {ID} --json"));
@@ -95,7 +95,7 @@ fn names(checks: &Value) -> Vec<String> {
     broken.map(|check| check["name"].as_str().unwrap().to_owned()).collect()
 }
 
-/// A history of a write and a read of `seen`, in the phases of a whole run, with facts.
+/// Writes a history with one write, one read that returns `seen`, the run phases and `facts`.
 fn write_history(run: &Path, seen: u64, facts: &[Fact]) {
     let phase = |name: &str| {
         format!(
@@ -124,7 +124,7 @@ fn write_history(run: &Path, seen: u64, facts: &[Fact]) {
 type Ending = (&'static str, u64, Vec<Fact>, &'static str, &'static [&'static str], i32);
 
 #[test]
-fn every_command_says_the_same_of_every_ending() {
+fn all_commands_agree_however_a_run_ended() {
     let text = || "n3 is no voter again".to_owned();
     let end = || Fact::End {};
     let interrupted = || Fact::Interrupted { signal: "SIGTERM".to_owned() };
@@ -149,7 +149,7 @@ fn every_command_says_the_same_of_every_ending() {
     for (name, seen, facts, verdict, broken, exit) in endings {
         let stored = Stored::new();
         write_history(&stored.run(), seen, &facts);
-        // Without a record, as after a kill; then with the one that `check --write` makes.
+        // First without `run.json`, as after a kill, then with the one from `check --write`.
         stored.agree(name, verdict, broken, exit);
         assert_eq!(stored.call(&format!("check {ID} --write")).0, exit, "{name}");
         let record: Value =
@@ -161,7 +161,7 @@ fn every_command_says_the_same_of_every_ending() {
 }
 
 #[test]
-fn journals_that_part_from_the_rules_are_judged_from_their_file() {
+fn a_stored_journal_divergence_is_a_violation() {
     let stored = Stored::new();
     write_history(&stored.run(), 1, &[Fact::End {}]);
     let line = r#"{"schema_version":1,"journal":"n1-boot1.journal","node":"n1","boot":1,"steps":7,"entries":0,"torn":false,"divergence":{"step":7,"headline":"the recorded node says no vote","lines":[]}}"#;
@@ -173,8 +173,9 @@ fn journals_that_part_from_the_rules_are_judged_from_their_file() {
     assert!(stderr.contains("conformance.jsonl: schema_version 9 is newer than 1"), "{stderr}");
 }
 
-/// Runs as releases left them, with what each came to: verdict, signature and headline. The first is 6bbf3ca's: three nodes, two
-/// kills, too few cas for a pass. The others are edb8913's, simulated.
+/// Runs recorded by earlier releases, with their verdict, signature and headline. The first is from
+/// 6bbf3ca: three nodes, two kills, and too few cas operations to pass. The others are simulated
+/// runs from edb8913.
 const LEFT: [(&str, &str, Option<&str>, &str); 3] = [
     ("version_1/run", "undecided", None, "Too little happened for a pass to mean something"),
     (
@@ -202,13 +203,13 @@ fn version_1() -> Stored {
 }
 
 #[test]
-fn what_releases_left_comes_to_the_same() {
+fn runs_from_earlier_releases_keep_their_results() {
     for (name, verdict, signature, headline) in LEFT {
         let stored = left(name);
         let read = |file: &str| -> Value {
             serde_json::from_slice(&fs::read(stored.run().join(file)).unwrap()).unwrap()
         };
-        // First as it was recorded, then judged again.
+        // First as recorded, then after checking again.
         for again in ["report", "check --write"] {
             stored.call(&format!("{again} {ID}"));
             let (record, figures) = (read("run.json"), read("figures.json"));
@@ -258,9 +259,9 @@ fn a_run_that_has_lost_a_part_is_no_pass_and_keeps_its_violation() {
     }
 }
 
-/// As a copy that was cut leaves them, or a look at a run that goes on.
+/// Traces are truncated in an incomplete copy, or while the run is still in progress.
 #[test]
-fn traces_that_end_earlier_make_no_violation_and_no_pass() {
+fn truncated_traces_are_undecided() {
     for (name, ..) in &LEFT[..2] {
         for (node, tenths) in (1..=3).flat_map(|node| [1, 4, 7, 9].map(|tenths| (node, tenths))) {
             let stored = left(name);
@@ -277,7 +278,7 @@ fn traces_that_end_earlier_make_no_violation_and_no_pass() {
     }
 }
 
-/// Copies a folder; what is compressed in the repository is not in a run.
+/// Copies a folder and decompresses the files that the repository stores as `.gz`.
 fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
@@ -313,9 +314,10 @@ fn a_run_of_version_1_opens_in_every_command() {
 }
 
 #[test]
-fn a_run_that_is_compressed_is_judged_and_told_as_before() {
+fn compressing_a_run_does_not_change_its_result() {
     let stored = version_1();
-    // A node whose term goes back at the end: what proves it is read from the trace once more.
+    // Make a node's term decrease at the end. The evidence requires reading the trace a second
+    // time.
     let trace = stored.run().join("trace/n1.jsonl");
     let text = fs::read_to_string(&trace).unwrap();
     let mut last: Value = serde_json::from_str(text.lines().last().unwrap()).unwrap();
@@ -327,7 +329,7 @@ fn a_run_that_is_compressed_is_judged_and_told_as_before() {
         for measured in ["parse_ms", "check_ms", "slowest"] {
             told[measured] = Value::Null;
         }
-        // It has a duration.
+        // The summary contains a duration.
         told["checks"][0]["summary"] = Value::Null;
         told
     };
@@ -341,13 +343,13 @@ fn a_run_that_is_compressed_is_judged_and_told_as_before() {
     }
     assert!(!trace.exists(), "traces are compressed too");
     assert_eq!(judged(), before);
-    // The file itself, by its name.
+    // The compressed history can also be checked directly.
     let file = stored.run().join("history.jsonl.gz");
     assert_eq!(stored.json(&format!("check {} --json", file.display()))["verdict"], "pass");
 }
 
 #[test]
-fn another_verdict_than_the_records_is_said_with_both_builds_and_budgets() {
+fn a_changed_verdict_is_reported_with_both_builds_and_budgets() {
     let stored = version_1();
     let path = stored.run().join("run.json");
     let record = fs::read_to_string(&path).unwrap();
@@ -380,7 +382,7 @@ fn a_newer_version_is_refused_with_both_named() {
     fs::write(stored.run().join("run.json"), r#"{"schema_version":3,"verdict":[]}"#).unwrap();
     let refused = |stored: &Stored, file: &str| {
         let said = format!("{file}: schema_version 3 is newer than 2");
-        // What was recorded by other rules would be judged by the wrong ones.
+        // A newer recording would be checked by the wrong rules.
         for command in ["show", "report", "check"] {
             let (exit, _, stderr) = stored.call(&format!("{command} {ID}"));
             assert_eq!(exit, 2, "{command}: {stderr}");
@@ -389,7 +391,7 @@ fn a_newer_version_is_refused_with_both_named() {
     };
     refused(&stored, "run.json");
     assert!(stored.call("ls").1.contains("schema_version 3 is newer than 2"));
-    // A runner that was killed leaves the version in the history alone.
+    // If the runner was killed, only the history contains the version.
     let killed = Stored::new();
     write_history(&killed.run(), 1, &[]);
     let path = killed.run().join("history.jsonl");
@@ -401,8 +403,9 @@ fn a_newer_version_is_refused_with_both_named() {
     assert_eq!(refused.0, 2, "{refused:?}");
 }
 
-/// A run of eight operations on three keys (five ok, one rejected, two unknown, of which one has no
-/// completion) and three faults (two with an effect, one skipped). A read of k2 saw `seen`.
+/// Writes a run with eight operations on three keys (five ok, one rejected, two unknown, one of
+/// them never completed) and three faults (two effective, one skipped). A read of k2 returns
+/// `seen`.
 fn write_counted(run: &Path, seen: u64) {
     let mut lines = vec![serde_json::to_string(&RECORDING.event()).unwrap()];
     let mut line = |process: u64, kind: &str, f: &str, key: &str, value: &str| {
@@ -440,7 +443,7 @@ fn write_counted(run: &Path, seen: u64) {
 }
 
 #[test]
-fn every_surface_counts_the_same() {
+fn all_outputs_show_the_same_counts() {
     for (seen, verdict) in [(3, "pass"), (9, "violation")] {
         let stored = Stored::new();
         write_counted(&stored.run(), seen);
@@ -455,7 +458,7 @@ fn every_surface_counts_the_same() {
         let summary = read("summary.md");
         let words = ["5 ok, 1 rejected, 2 unknown", "3 faults, 2 with an observed effect"];
         words.iter().for_each(|words| assert!(summary.contains(words), "{words}: {summary}"));
-        // What the index tells.
+        // The figures that the index shows.
         let figures: Value = serde_json::from_str(&read("figures.json")).unwrap();
         let counted = ["ok", "fail", "info", "faults", "faults_effective"];
         assert_eq!(counted.map(|name| figures[name].as_u64().unwrap()), [5, 1, 2, 3, 2]);
@@ -476,7 +479,7 @@ fn every_surface_counts_the_same() {
 }
 
 #[test]
-fn an_exported_run_opens_anywhere_and_says_nothing_of_where_it_was_made() {
+fn an_exported_run_is_portable_and_anonymized() {
     let stored = version_1();
     let run = stored.run();
     let record = fs::read_to_string(run.join("run.json")).unwrap();
@@ -514,7 +517,7 @@ fn an_exported_run_opens_anywhere_and_says_nothing_of_where_it_was_made() {
         let at = text.find(private).map(|at| text[at.saturating_sub(200)..].get(..300));
         assert_eq!(at, None, "{private}");
     }
-    // Where nobody has the run.
+    // The archive must work without the original run.
     fs::remove_dir_all(&run).unwrap();
     let name = file.display();
     assert_eq!(stored.call(&format!("check {name}")).0, 3);
@@ -528,7 +531,7 @@ fn an_exported_run_opens_anywhere_and_says_nothing_of_where_it_was_made() {
 }
 
 #[test]
-fn what_nobody_wants_is_removed_and_what_must_stay_is_told() {
+fn prune_removes_old_runs_and_explains_the_ones_it_keeps() {
     let stored = version_1();
     let record: Value =
         serde_json::from_slice(&fs::read(stored.run().join("run.json")).unwrap()).unwrap();
@@ -567,5 +570,5 @@ fn what_nobody_wants_is_removed_and_what_must_stay_is_told() {
     assert_eq!(there(), ["0002", "0004", "1516", "copy"]);
     let (exit, _, errors) = stored.call("prune --keep soon");
     assert!(exit == 2 && errors.contains("an age such as 30d"), "{errors}");
-    assert_eq!(stored.call("prune").0, 2, "what is to be kept has to be said");
+    assert_eq!(stored.call("prune").0, 2, "prune requires --keep");
 }

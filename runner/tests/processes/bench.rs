@@ -1,5 +1,5 @@
-//! `whitewater bench` on real processes, with windows too short to say anything about speed: that it measures,
-//! what it prints, and that it leaves nothing behind, also when it is interrupted.
+//! `whitewater bench` on real processes. The runs are too short to measure speed. They test the
+//! output, and that nothing is left behind even after an interrupt.
 
 use std::fs;
 use std::process::Child;
@@ -15,7 +15,7 @@ fn line_of(bench: &Bench, arguments: &str) -> String {
     format!("bench {arguments} --runs-dir {}", folder.display())
 }
 
-/// Whether a benchmark cannot be run here, which is said.
+/// Returns true, and prints why, if the benchmark cannot run on this machine.
 fn is_skipped(errors: &str) -> bool {
     let is_skipped = errors.contains("is on tmpfs") || errors.contains("no `etcd` on PATH");
     if is_skipped {
@@ -24,8 +24,8 @@ fn is_skipped(errors: &str) -> bool {
     is_skipped
 }
 
-/// What a benchmark came to that has to end so, after which nothing is left of it, and the objects that it printed; `None`: it
-/// cannot be run here.
+/// Runs a benchmark, asserts its exit code and that it cleaned up, and returns its outcome and JSON
+/// lines. Returns `None` if it cannot run on this machine.
 fn measure(arguments: &str, exit: i32) -> Option<(Outcome, Vec<Value>)> {
     let (_turn, bench) = (alone(), Bench::on_disk());
     let outcome = bench.call(&line_of(&bench, arguments));
@@ -38,8 +38,8 @@ fn measure(arguments: &str, exit: i32) -> Option<(Outcome, Vec<Value>)> {
     Some((outcome, lines))
 }
 
-/// Every node names its data folder on its command line. The benchmark itself does too, so a process
-/// counts only where it names a folder inside.
+/// Finds nodes by the data folder on their command line. The benchmark's own command line has the
+/// parent folder, so only subfolders match.
 fn nodes(bench: &Bench) -> Vec<u32> {
     processes(bench.path("runs/bench-").to_str().unwrap())
 }
@@ -94,8 +94,8 @@ fn a_killed_leader_is_replaced_and_comes_back() {
 }
 
 #[test]
-fn a_soak_weighs_every_node_and_a_missed_objective_is_exit_code_5_and_named() {
-    // No server fits into a mebibyte.
+fn a_soak_measures_every_node_and_a_missed_objective_exits_with_5() {
+    // No server fits in 1 MiB.
     let line = "soak --rate 200 --time 2s --interval 1s --pause-follower-half --json \
                 --worst-share-min 0.01 --rss-mib-max 1";
     let Some((_, lines)) = measure(line, 5) else { return };
@@ -118,7 +118,7 @@ fn a_soak_weighs_every_node_and_a_missed_objective_is_exit_code_5_and_named() {
     }
 }
 
-/// Starts a benchmark that would take a minute, and waits until all of its nodes run.
+/// Starts a one-minute benchmark and waits until all its nodes are running.
 fn interrupted_benchmark(bench: &Bench) -> Option<Child> {
     let line = line_of(bench, "server --target bundled --clients 2 --time 60s");
     let mut child = bench.command(&line).spawn().unwrap();
@@ -143,7 +143,7 @@ fn an_interrupted_benchmark_leaves_no_process_and_no_data() {
         finish(child, how.as_str()).expect(code);
         assert_nothing_is_left(&bench);
     }
-    // Nor do nodes outlive one that is killed.
+    // Nodes must not outlive a killed benchmark either.
     let Some(mut child) = interrupted_benchmark(&bench) else { return };
     child.kill().unwrap();
     child.wait().unwrap();
@@ -151,7 +151,7 @@ fn an_interrupted_benchmark_leaves_no_process_and_no_data() {
 }
 
 #[test]
-fn an_absent_etcd_is_said_with_what_to_do() {
+fn a_missing_etcd_gets_an_installation_hint() {
     let bench = Bench::on_disk();
     let line = line_of(&bench, "server --target both");
     let mut command = bench.command(&line);

@@ -1,4 +1,4 @@
-//! Two builds, one after the other under the same plans, and what builds one.
+//! Interrupting `whitewater compare` and a target's build command.
 
 use std::fs;
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::harness::{Bench, WHITEWATER, finish, signal, turn, until};
 
 #[test]
-fn a_comparison_that_is_interrupted_is_judged_by_what_there_is() {
+fn an_interrupted_comparison_reports_its_finished_runs() {
     let (_turn, bench) = (turn(), Bench::new());
     let line = format!(
         "compare --a {WHITEWATER} --b {WHITEWATER} --runs 9 --time 1s --nodes 3 --faults none --seed 1"
@@ -32,7 +32,7 @@ fn a_comparison_that_is_interrupted_is_judged_by_what_there_is() {
 }
 
 #[test]
-fn a_build_under_way_ends_with_whoever_asked_for_it() {
+fn a_build_ends_when_the_runner_is_killed() {
     let bench = Bench::new();
     let description = "ports = ['client']\ncommand = 'x'\n[client.etcd]\n[build]\nprogram = 'x'\n\
                        command = ['sh', '-c', 'sleep 600 & echo $! > building; wait']\n";
@@ -43,8 +43,8 @@ fn a_build_under_way_ends_with_whoever_asked_for_it() {
     let pid = until("the build's own child", pid);
     let process = PathBuf::from("/proc").join(pid.trim());
     assert!(process.exists());
-    // Not even SIGKILL, after which nothing of the tool's runs any more, leaves it behind.
+    // The build must end even after SIGKILL, which gives the runner no chance to clean up.
     child.kill().unwrap();
     child.wait().unwrap();
-    until("its end", || (!process.exists()).then_some(()));
+    until("the build to exit", || (!process.exists()).then_some(()));
 }

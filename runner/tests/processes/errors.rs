@@ -1,11 +1,11 @@
-//! Every way to make the tool end with an error: each is told in one sentence that says what, where and what
-//! to do, in no language of a library.
+//! Error messages: each is one line that says what happened, where, and what to do, without leaking
+//! library jargon.
 
 use std::fs;
 
 use crate::harness::{Bench, Outcome};
 
-/// Words of libraries and of Rust that mean nothing to whoever called.
+/// Rust and library jargon that must not reach the user.
 const FOREIGN: [&str; 13] = [
     "os error",
     "struct ",
@@ -22,10 +22,10 @@ const FOREIGN: [&str; 13] = [
     "stream did not contain",
 ];
 
-/// The sentence of an outcome.
+/// Returns the `error:` line, and asserts that only usage text or indented details follow it.
 fn sentence(outcome: &Outcome) -> &str {
     let line = outcome.stderr.lines().find(|line| line.starts_with("error: "));
-    let line = line.unwrap_or_else(|| panic!("no sentence: {outcome:?}"));
+    let line = line.unwrap_or_else(|| panic!("no error line: {outcome:?}"));
     let more = outcome.stderr.lines().skip_while(|it| *it != line).skip(1);
     let is_usage = |it: &&str| {
         it.is_empty()
@@ -34,15 +34,15 @@ fn sentence(outcome: &Outcome) -> &str {
             || it.starts_with("For more")
     };
     let more: Vec<&str> = more.filter(|it| !is_usage(it)).collect();
-    assert!(more.is_empty(), "more than one sentence: {more:?} in {outcome:?}");
+    assert!(more.is_empty(), "more than one error line: {more:?} in {outcome:?}");
     line
 }
 
-/// The call, with the folder of the test as `HERE`, its exit code, and what the sentence has to name.
+/// The command (`HERE` is the test's folder), its exit code, and text that the error must contain.
 type Case = (&'static str, i32, &'static [&'static str]);
 
-/// Files and folders that are not what they should be.
-const OF_READING: &[Case] = &[
+/// Missing or malformed files and folders.
+const FILE_ERRORS: &[Case] = &[
     (
         "run --plan HERE/missing.json",
         2,
@@ -88,8 +88,8 @@ const OF_READING: &[Case] = &[
     ("replay-journal HERE/words.json", 2, &["is no journal"]),
 ];
 
-/// Servers and those who talk to them.
-const OF_TALKING: &[Case] = &[
+/// Errors from servers and their clients.
+const SERVER_ERRORS: &[Case] = &[
     (
         "kv --endpoints 127.0.0.1:1 --timeout 100ms get a",
         4,
@@ -117,8 +117,8 @@ const OF_TALKING: &[Case] = &[
     ("frobnicate", 2, &["'frobnicate'"]),
 ];
 
-/// Runs that cannot be what was asked for.
-const OF_RUNNING: &[Case] = &[
+/// Runs with impossible settings.
+const RUN_ERRORS: &[Case] = &[
     (
         "run --server /nowhere",
         2,
@@ -180,7 +180,7 @@ fn every_error_is_one_sentence_that_says_what_where_and_what_to_do() {
     let mut wrong = Vec::new();
     let here = bench.path("");
     let here = here.to_str().unwrap().trim_end_matches('/');
-    for (call, exit, names) in [OF_READING, OF_TALKING, OF_RUNNING].concat() {
+    for (call, exit, names) in [FILE_ERRORS, SERVER_ERRORS, RUN_ERRORS].concat() {
         let outcome = bench.call(&call.replace("HERE", here));
         if outcome.exit != exit {
             wrong.push(format!("exit {} of `{call}`: {}", outcome.exit, outcome.stderr));

@@ -1,14 +1,14 @@
-//! The targets that come with the toolkit, from one end to the other, where their servers are installed.
+//! End-to-end tests of the built-in targets.
 //!
-//! What is not installed is skipped, and said so in a line that begins with `skipped:`.
+//! If a server is not installed, its test prints a line starting with `skipped:` and returns.
 
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use crate::harness::{Bench, processes};
 
-/// What names a program to a run: as a variable of the environment does, or nothing for that of PATH. `None`: there is
-/// none, and the test is skipped.
+/// Returns the arguments that select a program: `--server PATH` if `variable` is set, or an empty
+/// string to use PATH. Returns `None` if the program cannot run, and the test should be skipped.
 fn installed(variable: &str, name: &str, arguments: &[&str]) -> Option<String> {
     let named = std::env::var_os(variable).map(PathBuf::from);
     let program = named.clone().unwrap_or_else(|| PathBuf::from(name));
@@ -21,13 +21,13 @@ fn installed(variable: &str, name: &str, arguments: &[&str]) -> Option<String> {
     }
     let words = arguments.join(" ");
     eprintln!(
-        "skipped: `{} {words}` does not run here ({variable} names another)",
+        "skipped: cannot run `{} {words}` (set {variable} to use another program)",
         program.display()
     );
     None
 }
 
-/// A run of it that is decided, after which no process is left.
+/// Runs until the verdict is decided, and asserts that no process is left.
 fn run(line: &str, exit: i32) -> serde_json::Value {
     let bench = Bench::new();
     let verdict = bench.run_decided(line).expect(exit).json();
@@ -36,9 +36,9 @@ fn run(line: &str, exit: i32) -> serde_json::Value {
     verdict
 }
 
-/// Nobody tells when a node of this server is back but its port.
+/// This server reports no status, so only its open port shows that a node has restarted.
 #[test]
-fn a_server_that_tells_nothing_of_itself_is_killed_and_comes_back() {
+fn a_server_without_status_is_killed_and_restarted() {
     if installed("WHITEWATER_TEST_PYTHON", "python3", &["--version"]).is_some() {
         let line = "--target minimal --nodes 1 --time 4s --seed 1 --faults kill --clients 12 --keys 100 --rate 300";
         let verdict = run(line, 0);

@@ -1,6 +1,7 @@
-//! Runs the real binary in a folder of its own, with a deadline for everything.
+//! Runs the real binary in a temporary folder, with a deadline on every wait.
 //!
-//! Two cores carry five servers and ten clients once, and of smaller clusters two at a time, across all test processes.
+//! Two cores can run one cluster of five servers and ten clients, or two smaller clusters. File
+//! locks enforce this limit across all test processes.
 
 use std::fs::{self, File};
 use std::io::Read;
@@ -18,21 +19,22 @@ use serde_json::Value;
 pub(crate) const WHITEWATER: &str = env!("CARGO_BIN_EXE_whitewater");
 /// Longer than anything in these tests takes on a loaded machine.
 const DEADLINE: Duration = Duration::from_secs(150);
-/// Attempts at a run that must be decided, each longer than the one before: on a busy machine less happens in the same time.
+/// Attempts to get a decided run. Each is longer than the last, because a busy machine completes
+/// fewer operations in the same time.
 pub(crate) const ATTEMPTS: u32 = 3;
 
-/// A folder of runs that is removed at the end.
+/// A temporary runs directory, removed on drop.
 pub(crate) struct Bench {
     folder: tempfile::TempDir,
 }
 
-/// What a command came to.
+/// The exit code and output of a command.
 #[derive(Debug)]
 pub(crate) struct Outcome {
     pub(crate) exit: i32,
     pub(crate) stdout: String,
     pub(crate) stderr: String,
-    /// What was called, to be pasted.
+    /// The command line, for reproducing a failure.
     pub(crate) line: String,
 }
 
@@ -43,7 +45,7 @@ impl Outcome {
         serde_json::from_str(last).unwrap_or_else(|error| panic!("{error} in {self:?}"))
     }
 
-    /// Fails the test unless the exit code is this one.
+    /// Asserts the exit code.
     pub(crate) fn expect(self, exit: i32) -> Self {
         assert_eq!(self.exit, exit, "{}\n{}\n{}", self.line, self.stdout, self.stderr);
         self
@@ -55,7 +57,7 @@ impl Bench {
         Self { folder: tempfile::tempdir().unwrap() }
     }
 
-    /// On the disk that holds the build: benchmarks refuse folders in memory.
+    /// Uses the build's disk, because benchmarks reject in-memory file systems.
     pub(crate) fn on_disk() -> Self {
         Self { folder: tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap() }
     }
@@ -64,7 +66,7 @@ impl Bench {
         self.folder.path().join(name)
     }
 
-    /// The command, with this folder of runs.
+    /// Builds a command that uses this runs directory.
     pub(crate) fn command(&self, arguments: &str) -> Command {
         let mut command = Command::new(WHITEWATER);
         command.args(arguments.split_whitespace());
@@ -74,12 +76,12 @@ impl Bench {
         command
     }
 
-    /// Runs a command to its end.
+    /// Runs a command to completion.
     pub(crate) fn call(&self, arguments: &str) -> Outcome {
         finish(self.command(arguments).spawn().unwrap(), arguments)
     }
 
-    /// Runs a run until it is decided: neither undecided nor spoilt by the machine.
+    /// Repeats `whitewater run` until the result is neither undecided nor an environment error.
     pub(crate) fn run_decided(&self, arguments: &str) -> Outcome {
         let _turn = if arguments.contains("--nodes") { turn() } else { alone() };
         let mut outcomes = Vec::new();
@@ -96,27 +98,27 @@ impl Bench {
         )
     }
 
-    /// The newest run's folder.
+    /// Returns the latest run folder.
     pub(crate) fn latest(&self) -> PathBuf {
         self.path("runs/latest").canonicalize().unwrap()
     }
 
-    /// A file of the newest run.
+    /// Reads a file of the latest run.
     pub(crate) fn read(&self, name: &str) -> String {
         text(&self.latest().join(name)).unwrap_or_else(|error| panic!("{name}: {error}"))
     }
 
-    /// What the newest run is on record with.
+    /// Returns the latest run's `run.json`.
     pub(crate) fn record(&self) -> Value {
         serde_json::from_str(&self.read("run.json")).unwrap()
     }
 
-    /// Servers of the newest run that live.
+    /// Returns the process ids of the latest run's live servers.
     pub(crate) fn servers(&self) -> Vec<u32> {
         servers(self.latest().file_name().unwrap().to_str().unwrap())
     }
 
-    /// An executable script of a shell.
+    /// Writes an executable shell script.
     pub(crate) fn script(&self, text: &str) -> PathBuf {
         let script = self.path("server.sh");
         fs::write(&script, format!("#!/bin/sh\n{text}\n")).unwrap();
@@ -129,7 +131,7 @@ pub(crate) fn signal(child: &Child, signal: Signal) {
     kill(Pid::from_raw(child.id().cast_signed()), signal).unwrap();
 }
 
-/// The same command for so many times as long, where it has a `--time` in seconds.
+/// Multiplies the command's `--time` by `times`, if it has one in seconds.
 pub(crate) fn prolonged(line: &str, times: u32) -> String {
     let Some((head, (seconds, tail))) =
         line.split_once("--time ").and_then(|(head, tail)| Some((head, tail.split_once('s')?)))
@@ -139,7 +141,7 @@ pub(crate) fn prolonged(line: &str, times: u32) -> String {
     format!("{head}--time {}s{tail}", seconds.parse::<u32>().unwrap() * times)
 }
 
-/// The text of a file of a run, whether the run was judged, and the file compressed, or not.
+/// Reads a run file, which is compressed once the run has been checked.
 pub(crate) fn text(path: &Path) -> std::io::Result<String> {
     let mut text = String::new();
     match File::open(path) {
@@ -152,13 +154,13 @@ pub(crate) fn text(path: &Path) -> std::io::Result<String> {
     Ok(text)
 }
 
-/// The JSON lines of one.
+/// Reads a run file as JSON lines.
 pub(crate) fn lines(path: &Path) -> Vec<Value> {
     let text = text(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
-/// Waits for a process with a deadline, collecting what it says.
+/// Waits for a process with a deadline and collects its output.
 pub(crate) fn finish(mut child: Child, arguments: &str) -> Outcome {
     let collect = |stream: Option<Box<dyn Read + Send>>| {
         thread::spawn(move || {
@@ -192,7 +194,7 @@ fn wait(child: &mut Child) -> ExitStatus {
     }
 }
 
-/// Waits until `fact` gives something.
+/// Polls `fact` until it returns `Some`.
 pub(crate) fn until<T>(what: &str, fact: impl FnMut() -> Option<T>) -> T {
     within(DEADLINE, what, fact)
 }
@@ -203,19 +205,19 @@ fn within<T>(deadline: Duration, what: &str, mut fact: impl FnMut() -> Option<T>
         if let Some(result) = fact() {
             return result;
         }
-        assert!(Instant::now() < end, "awaited for {deadline:?}: {what}");
+        assert!(Instant::now() < end, "timed out after {deadline:?} waiting for: {what}");
         thread::sleep(Duration::from_millis(10));
     }
 }
 
-/// Process ids of the servers whose command line contains `mark`, zombies left out.
+/// Returns the ids of the servers whose command line contains `mark`, excluding zombies.
 pub(crate) fn servers(mark: &str) -> Vec<u32> {
     let mut found = processes(mark);
     found.retain(|pid| command_line(*pid).contains("server"));
     found
 }
 
-/// Those of all processes of which that is so.
+/// Returns the ids of all processes whose command line contains `mark`.
 pub(crate) fn processes(mark: &str) -> Vec<u32> {
     let entries = fs::read_dir("/proc").unwrap().flatten();
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
@@ -233,21 +235,21 @@ pub(crate) fn state(pid: u32) -> Option<char> {
     stat.rsplit_once(')')?.1.trim_start().chars().next()
 }
 
-/// Permissions to run a cluster, held until they are dropped.
+/// Locks that permit running a cluster, released on drop.
 pub(crate) type Turn = Vec<File>;
 
-/// For a small cluster, beside another one.
+/// Waits for a slot for a small cluster. Two can run at a time.
 pub(crate) fn turn() -> Turn {
     let shared = lock("all");
     shared.lock_shared().unwrap();
     let places = ["first", "second"].map(lock);
-    let free = within(Duration::from_secs(3_600), "a place for a cluster", || {
+    let free = within(Duration::from_secs(3_600), "a free cluster slot", || {
         places.iter().position(|place| place.try_lock().is_ok())
     });
     vec![shared, places.into_iter().nth(free).unwrap()]
 }
 
-/// For a cluster that nothing may run beside.
+/// Waits for exclusive use of the machine.
 pub(crate) fn alone() -> Turn {
     let all = lock("all");
     all.lock().unwrap();

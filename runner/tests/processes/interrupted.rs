@@ -1,4 +1,4 @@
-//! Commands that are ended before they have done what they were asked for: nothing of them is left.
+//! Interrupted commands must leave no processes or temporary files behind.
 
 use std::fs;
 
@@ -7,7 +7,7 @@ use nix::sys::signal::Signal;
 use crate::habits::{FILES, python_is_there};
 use crate::harness::{Bench, finish, processes, turn, until};
 
-/// A server that never answers, so that whoever tries it is at it when the signal comes.
+/// A server that never responds, so `whitewater try` is still waiting when the signal arrives.
 const SILENT: &str = r#"
 ports = ["http"]
 command = "sleep 61234 {http}"
@@ -21,7 +21,7 @@ restart = "60s"
 "#;
 
 #[test]
-fn a_trial_that_a_signal_ends_leaves_no_folder_and_no_server() {
+fn an_interrupted_try_leaves_no_folder_and_no_server() {
     for (signal, exit) in [(Signal::SIGINT, 130), (Signal::SIGTERM, 143)] {
         let bench = Bench::new();
         let (target, folder) = (bench.path("silent.toml"), bench.path("temporary"));
@@ -41,7 +41,7 @@ fn a_trial_that_a_signal_ends_leaves_no_folder_and_no_server() {
     }
 }
 
-/// A shim that starts something of its own.
+/// A target whose shim starts a child process.
 const WITH_A_SHIM: &str = r#"
 ports = ["http"]
 command = "python3 {here}/habits.py none {id} {dir} {all.http}"
@@ -51,7 +51,7 @@ command = "sh shim.sh"
 "#;
 
 #[test]
-fn what_a_shim_started_ends_with_a_runner_that_is_killed() {
+fn children_of_a_shim_end_when_the_runner_is_killed() {
     if !python_is_there() {
         return;
     }
@@ -60,15 +60,15 @@ fn what_a_shim_started_ends_with_a_runner_that_is_killed() {
     for (name, text) in FILES {
         fs::write(bench.path(name), text).unwrap();
     }
-    // Whoever only reads its standard input ends with the runner in any case.
+    // The child ignores stdin. One that reads it would exit with the runner anyway.
     let mark = "sleep 61235";
     let script = format!("{mark} &\nexec python3 habits_shim.py chats\n");
     fs::write(bench.path("shim.sh"), script).unwrap();
     fs::write(bench.path("t.toml"), WITH_A_SHIM).unwrap();
     let line = "run --target t.toml --nodes 1 --time 60s --faults none --clients 2 --rate 40";
     let mut runner = bench.command(line).current_dir(bench.path("")).spawn().unwrap();
-    until("what a shim started", || (!processes(mark).is_empty()).then_some(()));
+    until("the shim's child to start", || (!processes(mark).is_empty()).then_some(()));
     runner.kill().unwrap();
     runner.wait().unwrap();
-    until("nothing left of a shim", || processes(mark).is_empty().then_some(()));
+    until("the shim's child to exit", || processes(mark).is_empty().then_some(()));
 }

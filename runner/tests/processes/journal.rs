@@ -1,5 +1,5 @@
-//! Journals of real nodes: a clean cluster's replay alike over kills, a mutant's do not, and files that are none
-//! are refused with a clear word.
+//! Journal replay on real nodes: a correct server's journals replay identically across kills, a
+//! mutant's diverge, and invalid files are rejected with a clear error.
 
 use std::fs;
 
@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::harness::Bench;
 use crate::run::{a_missed_objective_leaves_the_verdict, dials, tier};
 
-/// The check of this name in the newest run's record.
+/// Returns the named check from the latest run's record.
 fn check(bench: &Bench, name: &str) -> Value {
     let record = bench.record();
     let checks = record["analysis"]["checks"].as_array().unwrap();
@@ -16,22 +16,26 @@ fn check(bench: &Bench, name: &str) -> Value {
     found.unwrap_or_else(|| panic!("no check {name} in {checks:#?}")).clone()
 }
 
-/// Its servers are told of proxies, and are cut off by them as well.
+/// Also covers the proxy tier, in which servers are given proxy addresses for their peers.
 #[test]
-fn a_clean_clusters_journals_replay_alike_and_a_missed_objective_makes_its_pass_exit_with_5() {
+fn clean_journals_replay_identically_and_a_missed_objective_exits_with_5() {
     const RUN: &str = "--nodes 3 --time 6s --seed 11 --rate 300 --faults kill,partition --tier proxy \
                        --journal --slo p99<1us --slo p99<9s";
     let bench = Bench::new();
     let told = bench.run_decided(RUN).expect(5).json();
     assert!(told["faults_effective"]["partition"].as_u64().unwrap() >= 1, "{told}");
-    assert_eq!((tier(&bench).as_str(), dials(&bench)), ("proxy", None), "nobody looks at dials");
+    assert_eq!(
+        (tier(&bench).as_str(), dials(&bench)),
+        ("proxy", None),
+        "the proxy tier does not record connections"
+    );
     assert_eq!(bench.servers(), [0; 0]);
     let conformance = check(&bench, "conformance");
     assert_eq!(conformance["state"], "holds", "{conformance:#}: whitewater run {RUN}");
     let replayed = bench.call("replay-journal latest --json").expect(0);
     let journals: Vec<Value> =
         replayed.stdout.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
-    assert!(journals.len() > 3, "nobody was started again: {}", replayed.stdout);
+    assert!(journals.len() > 3, "no node was restarted: {}", replayed.stdout);
     for journal in &journals {
         assert!(journal["steps"].as_u64().unwrap() > 50, "{journal}");
         assert_eq!(journal["divergence"], Value::Null, "{journal}");
@@ -66,7 +70,7 @@ fn files_that_cannot_be_replayed_are_refused(bench: &Bench) {
 }
 
 #[test]
-fn a_mutants_journals_say_where_it_left_the_rules() {
+fn a_mutants_journals_show_where_it_diverged() {
     const RUN: &str =
         "--nodes 3 --time 4s --seed 1 --rate 300 --faults none --mutant ack-on-append --journal";
     let bench = Bench::new();

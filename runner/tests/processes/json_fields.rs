@@ -1,5 +1,6 @@
-//! What programs hold on to is a promise: commands, flags and their values, exit codes, and the names that `--json` prints. All of them
-//! are added to, never renamed and never taken away. The lists are those of releases 6bbf3ca and edb8913.
+//! The stable interface for scripts: commands, flags and their values, exit codes and `--json`
+//! fields. These may be added to, but never renamed or removed. The lists come from releases
+//! 6bbf3ca and edb8913.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,12 +9,12 @@ use serde_json::Value;
 
 use crate::harness::{Bench, finish, turn};
 
-/// `COMMAND EVENT path`, one a line; EVENT is `-` where there is none.
+/// One `COMMAND EVENT path` per line. EVENT is `-` for output without an event.
 const GOLDEN: &str = include_str!("../json_fields.txt");
 const PAGE: &str = include_str!("../../../docs/formats.md");
-/// A command a line, and below it its flags as `-h` has them, with the variables and values that they know.
+/// Each command, followed by its flags as `-h` shows them, with environment variables and values.
 const FLAGS: &str = include_str!("../flags.txt");
-/// Bugs that a positive control may ask for.
+/// Mutant names that users may rely on for positive controls.
 const MUTANTS: &str = "\
     ack-before-flush ack-beyond-match ack-on-append applied-off-by-one cas-at-propose commit-no-min commit-old-term \
     commit-regress fixed-timeout fsync-retried joint-one-majority leader-counts-unsynced leader-local-read \
@@ -21,12 +22,12 @@ const MUTANTS: &str = "\
     no-pre-vote-check-quorum no-prev-check no-truncate purge-before-durable quorum-off-by-one readindex-no-noop \
     snapshot-drops-sessions snapshot-in-place snapshot-regress stale-vote-counted term-regress term-volatile \
     torn-tail-fatal truncate-always vote-erased vote-volatile";
-/// Objects whose names are data: families, methods, checks.
+/// Objects whose keys are data (fault families, methods) and not field names.
 const BY_NAME: [&str; 2] = ["faults_effective", "keys_by_method"];
-/// A witness stands in two places, and is described once.
+/// A witness appears under two paths but is documented once.
 const SAME: (&str, &str) = ("checks[].findings[].witness.operations[]", "witness[]");
 
-/// A write that was acknowledged and is not read any more.
+/// A history in which an acknowledged write is lost.
 const LOST: &str = r#"{"process":1,"type":"invoke","f":"write","key":"k","value":1,"time_ns":1000000,"node":"n1"}
 {"process":1,"type":"ok","f":"write","key":"k","value":1,"time_ns":2000000,"node":"n1","term":1}
 {"process":1,"type":"invoke","f":"write","key":"k","value":2,"time_ns":3000000}
@@ -35,7 +36,7 @@ const LOST: &str = r#"{"process":1,"type":"invoke","f":"write","key":"k","value"
 {"process":2,"type":"ok","f":"read","key":"k","value":1,"time_ns":6000000}
 "#;
 
-/// Every name in a value, with the way to it: `checks[].findings[].key`.
+/// Collects the path of every field in `value`, such as `checks[].findings[].key`.
 fn names(value: &Value, path: &str, found: &mut BTreeSet<String>) {
     match value {
         Value::Object(fields) => {
@@ -59,7 +60,7 @@ fn names(value: &Value, path: &str, found: &mut BTreeSet<String>) {
     }
 }
 
-/// `COMMAND EVENT path` of everything that a command printed.
+/// Returns `COMMAND EVENT path` for every field that a command printed.
 fn printed(command: &str, stdout: &str) -> BTreeSet<String> {
     let mut all = BTreeSet::new();
     assert!(!stdout.is_empty(), "{command} printed nothing");
@@ -74,7 +75,7 @@ fn printed(command: &str, stdout: &str) -> BTreeSet<String> {
     all
 }
 
-/// Everything that the commands print, of small real calls.
+/// Runs each command briefly and collects all the fields they print.
 fn all_printed() -> BTreeSet<String> {
     let (turn, bench) = (turn(), Bench::new());
     let file = bench.path("lost.jsonl");
@@ -92,14 +93,14 @@ fn all_printed() -> BTreeSet<String> {
         "check latest",
         &judged,
         "sim --seeds 1..2 --time 8s --mutant leader-local-read",
-        // Of the simulated run that was kept.
+        // These use the simulated run that was just saved.
         "replay latest",
         "shrink latest",
     ];
     real.into_iter().chain(others.map(printed)).flatten().collect()
 }
 
-/// The part of the page about a command.
+/// Returns the section of docs/formats.md for a command.
 fn section(command: &str) -> &'static str {
     let head = format!("\n### `{command} --json`\n");
     let (_, rest) = PAGE.split_once(&head).unwrap_or_else(|| panic!("no {head}"));
@@ -110,10 +111,10 @@ fn section(command: &str) -> &'static str {
 fn fields_are_only_added_and_each_is_described() {
     let printed = all_printed();
     let golden: BTreeSet<String> = GOLDEN.lines().map(str::to_owned).collect();
-    // A run on a fast machine is over before it tells how far it is.
+    // On a fast machine the run ends before it reports progress.
     let is_certain = |line: &&String| !line.starts_with("run progress ");
     let gone: Vec<&String> = golden.difference(&printed).filter(is_certain).collect();
-    assert!(gone.is_empty(), "taken away or renamed, which breaks who reads it: {gone:#?}");
+    assert!(gone.is_empty(), "removed or renamed, which breaks scripts: {gone:#?}");
     let new: Vec<&String> = printed.difference(&golden).collect();
     assert!(
         new.is_empty(),
@@ -121,19 +122,19 @@ fn fields_are_only_added_and_each_is_described() {
     );
 }
 
-/// A flag as its line has it, whatever its value is called: `-q, --quiet`, `--nodes <>`.
+/// Returns the flag of a help line without its value name: `-q, --quiet`, `--nodes <>`.
 fn flag(line: &str) -> String {
     let flag = line.trim().split("  ").next().unwrap();
     flag.split(['<', '>']).step_by(2).collect::<Vec<_>>().join("<>")
 }
 
 #[test]
-fn every_command_flag_and_value_is_taken() {
+fn every_command_flag_and_value_is_accepted() {
     let (bench, mut command, mut help) = (Bench::new(), "", String::new());
     for line in FLAGS.lines() {
         if !line.starts_with(' ') {
             command = line;
-            // As wide as it likes.
+            // A wide terminal prevents line wrapping.
             let mut asked = bench.command(&format!("{command} -h"));
             help = finish(asked.env("COLUMNS", "5000").spawn().unwrap(), line).expect(0).stdout;
             continue;
@@ -153,7 +154,7 @@ fn every_command_flag_and_value_is_taken() {
 }
 
 #[test]
-fn exit_codes_mean_what_they_meant() {
+fn exit_codes_are_stable() {
     let bench = Bench::new();
     let write = |name: &str, text: &str| fs::write(bench.path(name), text).unwrap();
     write("lost.jsonl", LOST);
@@ -168,7 +169,7 @@ fn exit_codes_mean_what_they_meant() {
         (format!("check {path}/no-such-file"), 2),
         (format!("check {path}/silent.jsonl"), 3),
         (format!("check {path}/kept.jsonl --report {path}/no/page.html"), 4),
-        // What could not be written takes nothing from a violation.
+        // A violation takes precedence over a failure to write a report.
         (format!("check {path}/lost.jsonl --report {path}/no/page.html"), 1),
         (format!("check {path}/lost.jsonl --junit {path}/no/junit.xml"), 1),
         (format!("check {path}/lost.jsonl --export {path}/no/history.edn"), 1),

@@ -1,6 +1,6 @@
-//! The real binary with real processes: whole runs, mutants, and everything people do wrong.
+//! End-to-end tests of the binary with real processes: full runs, mutants and user errors.
 
-#![expect(clippy::unwrap_used, reason = "what is missing here fails the test")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod bench;
 mod cli;

@@ -1,15 +1,15 @@
-//! A mutant on real processes is found by what clients saw, and explained as what it is.
+//! Mutants running as real processes must be detected and correctly explained.
 
 use crate::harness::{Bench, turn};
 use serde_json::Value;
 
-/// Seeds tried before the bug counts as missed. Mostly it shows in the first.
+/// Seeds to try before the bug counts as missed. The first usually finds it.
 const SEEDS: u64 = 6;
-/// What clients can see of it needs a leader that is cut off, so that is what these runs do.
+/// Clients only see this bug when the leader is isolated, so these runs inject partitions.
 const RUN: &str = "--nodes 3 --time 6s --rate 400 --faults partition --mutant leader-local-read \
                    --fail-fast=linearizability/stale-read";
 
-/// The stale read that a run's record tells of. A run may also be a violation by its traces alone.
+/// Returns the run's stale-read finding, if any. The traces alone can also cause a violation.
 fn stale_read(seed: u64) -> Option<Value> {
     let bench = Bench::new();
     let outcome = bench.run_decided(&format!("{RUN} --seed {seed}"));
@@ -32,20 +32,20 @@ fn leader_local_read_is_a_stale_read() {
     assert!(witness["operations"].as_array().unwrap().len() >= 3, "{stale}");
     assert!(witness["gap"]["gap_ns"].as_u64().unwrap() > 0, "{stale}");
     let explanation = stale["explanation"].as_str().unwrap();
-    // The read, the two values, and how much too late it was.
+    // The explanation gives the read, both values and how late the read was.
     assert!(explanation.contains("ms") || explanation.contains(" s later"), "{explanation}");
     assert!(explanation.contains("read → "), "{explanation}");
-    // And why the value is older.
+    // It also says why the value is stale.
     let reasons = ["which is older: ", " had replaced", "with which the key began"];
     assert!(reasons.iter().any(|reason| explanation.contains(reason)), "{explanation}");
 }
 
-/// Its plan has the servers hold no trials, so this is also seen to reach them.
+/// The mutant's plan disables pre-vote, so this also checks that the setting reaches the servers.
 #[test]
-fn an_aimed_run_finds_a_stale_vote_and_the_page_leads_to_its_report() {
+fn a_targeted_run_finds_a_stale_vote_and_the_page_links_to_its_report() {
     let bench = Bench::new();
     let _turn = turn();
-    // Each call goes on with one more run.
+    // Each call resumes the series and adds one run.
     let measured = |runs| {
         let line = format!("power --aimed --mutants stale-vote-counted --json --runs {runs}");
         bench.call(&line).expect(0).json()

@@ -1,4 +1,4 @@
-//! A night of real runs, which is killed in its midst and gone on with: its controls, and what it leaves.
+//! Kills and resumes a nightly campaign of real runs, then checks its controls and output files.
 
 use std::fs;
 use std::path::Path;
@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::harness::{Bench, Outcome, finish, servers, turn, until};
 
-/// Nights at most; a busy machine leaves one undecided now and then.
+/// Maximum number of campaigns. On a busy machine one is occasionally undecided.
 const ATTEMPTS: u32 = 3;
 const FILE: &str = "[defaults]\nnodes = 3\nrate = 300\n\n[scenarios.kills]\nfaults = [\"kill\"]\n";
 
@@ -17,17 +17,18 @@ fn runs_of(record: &Path) -> Vec<Value> {
     record["runs"].as_array().cloned().unwrap_or_default()
 }
 
-/// A night that is killed once its first run has ended, and its second part; what the first run was, before and after.
+/// Kills a campaign after its first run and resumes it. Returns the outcome, and the record of the
+/// first run before and after resuming.
 fn killed_and_resumed(bench: &Bench, name: &str) -> (Outcome, [Value; 2]) {
     let words = format!("nightly --night {name} --seeds 1 --time 4s --time-budget 10m");
     let record = bench.path(&format!("runs/nights/{name}/shard-1-of-1.json"));
     let mut child = bench.command(&words).current_dir(bench.path("")).spawn().unwrap();
-    let first = until("the first run of the night", || {
+    let first = until("the first run of the campaign", || {
         runs_of(&record).into_iter().next().filter(|run| !run["ended"].is_null())
     });
     child.kill().unwrap();
     child.wait().unwrap();
-    // The run that was under way heals what it broke and stops its servers by itself.
+    // The run in progress heals its faults and stops its servers by itself.
     until("no server left", || {
         servers(bench.path("runs").to_str().unwrap()).is_empty().then_some(())
     });
@@ -38,14 +39,14 @@ fn killed_and_resumed(bench: &Bench, name: &str) -> (Outcome, [Value; 2]) {
 }
 
 #[test]
-fn a_night_that_was_killed_goes_on_and_its_controls_say_whether_to_believe_it() {
+fn a_killed_campaign_resumes_and_reports_its_controls() {
     let (_turn, bench) = (turn(), Bench::new());
     fs::write(bench.path("whitewater.toml"), FILE).unwrap();
     let mut undecided = Vec::new();
     for attempt in 1..=ATTEMPTS {
         let night = format!("n{attempt}");
         let (outcome, [before, after]) = killed_and_resumed(&bench, &night);
-        assert_eq!(before, after, "what had run is not made again");
+        assert_eq!(before, after, "finished runs must not be repeated");
         if outcome.exit == 3 {
             undecided.push(outcome.stdout);
             continue;
@@ -62,5 +63,5 @@ fn a_night_that_was_killed_goes_on_and_its_controls_say_whether_to_believe_it() 
         assert!(junit.contains("kills") && bench.path("runs/index.html").is_file());
         return;
     }
-    panic!("environment too slow: {ATTEMPTS} nights undecided: {undecided:#?}");
+    panic!("environment too slow: {ATTEMPTS} campaigns undecided: {undecided:#?}");
 }

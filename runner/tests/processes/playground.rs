@@ -1,4 +1,4 @@
-//! `whitewater cluster` and `whitewater kv`, as a person uses them, with real processes.
+//! End-to-end tests of `whitewater cluster` and `whitewater kv`.
 
 use std::process::Child;
 
@@ -6,10 +6,10 @@ use nix::sys::signal::Signal;
 
 use crate::harness::{Bench, Outcome, finish, servers, signal, turn, until};
 
-/// Far from the default, so that a cluster somebody plays with is not in the way.
+/// Far from the default, to avoid a cluster that the developer has running.
 const BASE_PORT: u16 = 27_101;
 
-/// A cluster in the foreground of another terminal.
+/// A `whitewater cluster` process, as if run in another terminal.
 struct Playground<'a> {
     bench: &'a Bench,
     cluster: Child,
@@ -30,7 +30,7 @@ impl<'a> Playground<'a> {
         self.bench.call(&format!("kv --timeout 60s --endpoints {} {request}", ports.join(",")))
     }
 
-    /// Whether no server of this playground is left.
+    /// Returns true if all of its servers have exited.
     fn is_empty(&self) -> bool {
         servers(&self.bench.path("data").display().to_string()).is_empty()
     }
@@ -62,7 +62,7 @@ fn a_person_starts_a_cluster_talks_to_it_and_leaves_nothing() {
     for words in ["n3", "put greeting hello", "leads with the votes", "MUTANT no-dedupe"] {
         assert!(said.stdout.contains(words), "{words} is not in {}", said.stdout);
     }
-    // Nor does a cluster that is killed.
+    // A killed cluster leaves no servers behind either.
     let mut playground = Playground::start(&bench);
     playground.kv("put greeting hello").expect(0);
     assert!(!playground.is_empty());

@@ -1,5 +1,5 @@
-//! Whole runs with real processes: a clean server passes, a run that is cut short leaves nothing behind
-//! and can still be judged.
+//! Full runs with real processes. A correct server passes, and an interrupted run leaves no
+//! processes behind and can still be checked.
 
 use std::fs;
 use std::process::{Child, Command};
@@ -40,9 +40,12 @@ fn a_clean_server_passes_under_every_fault_family() {
     assert_eq!(bench.servers(), [0; 0]);
     every_fault_is_recorded_with_its_effect(&bench);
     let faults = bench.read("faults.jsonl");
-    assert!(faults.contains("exit by signal 9 as it wrote "), "no kill sprang its trap: {faults}");
+    assert!(
+        faults.contains("exit by signal 9 as it wrote "),
+        "no kill hit its crash point: {faults}"
+    );
     all_states_are_equal_at_the_end(&bench);
-    assert_eq!(tier(&bench), "redirect", "where tests run, it works");
+    assert_eq!(tier(&bench), "redirect", "the test machine must support redirection");
     let redirected = &dials(&bench).expect("dials are recorded")["redirected"];
     let pairs = redirected.as_object().unwrap();
     assert!(pairs.len() >= 10 && pairs.values().all(|count| count.as_u64() > Some(0)), "{pairs:?}");
@@ -57,14 +60,14 @@ pub(crate) fn tier(bench: &Bench) -> String {
     name
 }
 
-/// Who was seen to dial whom.
+/// Returns the recorded connections between nodes.
 pub(crate) fn dials(bench: &Bench) -> Option<Value> {
     let events = lines(&bench.latest().join("history.jsonl"));
     events.into_iter().find(|event| event["f"] == "dials").map(|mut event| event["value"].take())
 }
 
 #[test]
-fn packets_of_unmodified_servers_are_stopped_lost_and_doubled() {
+fn packets_of_unmodified_servers_are_blocked_lost_and_duplicated() {
     let bench = Bench::new();
     let tried = bench.call("doctor --namespaces");
     if tried.exit != 0 {
@@ -114,7 +117,8 @@ pub(crate) fn all_states_are_equal_at_the_end(bench: &Bench) {
     }
 }
 
-/// Of the newest run, which was to have `p99<1us` and `p99<9s`: what it told, and every place that it is told in.
+/// Checks that every output reports the missed objective. The latest run must have had the
+/// objectives `p99<1us` and `p99<9s`.
 pub(crate) fn a_missed_objective_leaves_the_verdict(bench: &Bench, told: &Value) {
     assert_eq!(told["verdict"], "pass");
     let record = bench.record();
@@ -125,7 +129,7 @@ pub(crate) fn a_missed_objective_leaves_the_verdict(bench: &Bench, told: &Value)
     assert!(seen.ends_with("ms") || seen.ends_with("us") || seen.ends_with('s'), "{seen}");
     assert_eq!(record["objectives_met"][0]["objective"], "p99<9s");
     assert_eq!(told["objectives"]["objectives_missed"], *missed);
-    // Judged again from the folder, the same; and what is drawn of it says so.
+    // Checking the folder again gives the same result, and the reports show it.
     let again = bench.call("check latest --json").expect(5).json();
     assert_eq!(again["objectives"]["objectives_missed"], *missed);
     let words = format!("objective missed: p99<1us, seen {seen}");
@@ -134,7 +138,7 @@ pub(crate) fn a_missed_objective_leaves_the_verdict(bench: &Bench, told: &Value)
     assert!(bench.read("report.html").contains("objective missed"));
     let summary = bench.read("summary.md");
     assert!(summary.contains("- objective missed"), "{summary}");
-    // The plan says what is wanted, so another plan is held against the same recording.
+    // Objectives come from the plan, so editing it applies new ones to the same recording.
     let mut planned: Value = serde_json::from_str(&bench.read("plan.json")).unwrap();
     assert_eq!(planned["objectives"], serde_json::json!(["p99<1us", "p99<9s"]));
     let mut check = |objective: &str, exit| {
@@ -147,7 +151,7 @@ pub(crate) fn a_missed_objective_leaves_the_verdict(bench: &Bench, told: &Value)
     assert!(refused.stderr.contains("such as p99<50ms"), "{}", refused.stderr);
 }
 
-/// Starts a run of three nodes that would take a minute, and waits until one of its servers is paused.
+/// Starts a one-minute run with three nodes and waits until one server is paused.
 fn with_a_paused_server(bench: &Bench, server: &str) -> (Child, Vec<u32>) {
     let line = "run --time 60s --seed 3 --nodes 3 --faults pause --rate 100 --json";
     let child = bench.command(&format!("{line} {server}")).spawn().unwrap();
@@ -160,8 +164,8 @@ fn with_a_paused_server(bench: &Bench, server: &str) -> (Child, Vec<u32>) {
 }
 
 #[test]
-fn nothing_survives_a_kill_9_of_the_runner_and_the_record_can_be_judged() {
-    // Servers that a script starts, and that leave its session, are nobody's children any more.
+fn nothing_survives_a_kill_9_of_the_runner_and_the_run_can_be_checked() {
+    // Servers started by a script, especially in a new session, are not the runner's children.
     let starts = ["", "setsid"].map(|start| {
         thread::spawn(move || {
             let (_turn, bench) = (turn(), Bench::new());
@@ -176,7 +180,10 @@ fn nothing_survives_a_kill_9_of_the_runner_and_the_record_can_be_judged() {
                 (!pids.iter().any(is_left) && bench.servers().is_empty()).then_some(())
             });
             let judged = bench.call("check latest --json");
-            assert!(matches!(judged.exit, 0 | 3), "a true record is no violation: {judged:?}");
+            assert!(
+                matches!(judged.exit, 0 | 3),
+                "a truncated run must not be a violation: {judged:?}"
+            );
             assert!(judged.json()["operations"].as_u64().unwrap() > 0);
         })
     });
@@ -184,12 +191,12 @@ fn nothing_survives_a_kill_9_of_the_runner_and_the_record_can_be_judged() {
 }
 
 #[test]
-fn a_signal_ends_the_run_in_good_order() {
+fn a_signal_ends_the_run_cleanly() {
     let signals = [(Signal::SIGINT, 130), (Signal::SIGTERM, 143)].map(|(how, code)| {
         thread::spawn(move || {
             let (_turn, bench) = (turn(), Bench::new());
             let (child, _) = with_a_paused_server(&bench, "");
-            // Twice, as `timeout` does it with a process and its group: that is one request.
+            // `timeout` signals both the process and its group. That must count as one request.
             (0..2).for_each(|_| signal(&child, how));
             let outcome = finish(child, "run (interrupted)").expect(code);
             assert_eq!(bench.servers(), [0; 0]);
@@ -202,7 +209,7 @@ fn a_signal_ends_the_run_in_good_order() {
 }
 
 #[test]
-fn a_majority_that_somebody_stops_by_hand_never_passes() {
+fn a_run_with_an_externally_stopped_majority_never_passes() {
     let (_turn, bench) = (turn(), Bench::new());
     let line = "run --time 8s --seed 23 --nodes 3 --faults kill --rate 200 --json";
     let child = bench.command(line).spawn().unwrap();
@@ -221,8 +228,8 @@ fn a_majority_that_somebody_stops_by_hand_never_passes() {
     assert_eq!(bench.servers(), [0; 0]);
 }
 
-/// Servers that outlive their killed starter, each in a session of its own, without a parent of the run and with an environment
-/// of its own: ended when this is dropped.
+/// Restart loops that survive the kill of their start script, because each has its own session,
+/// parent and environment. They are killed on drop.
 struct Loops(std::path::PathBuf);
 
 impl Drop for Loops {

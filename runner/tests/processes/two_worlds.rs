@@ -1,5 +1,5 @@
-//! One small plan, carried out on real processes and in the simulator: what was struck and recorded is the same, only
-//! times differ.
+//! Executes one small plan on real processes and in the simulator. Both must inject and record the
+//! same faults; only the times may differ.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -10,11 +10,11 @@ use serde_json::{Value, json};
 use crate::harness::{Bench, lines};
 use crate::run::{all_states_are_equal_at_the_end, every_fault_is_recorded_with_its_effect};
 
-/// A seed whose weather leaves the plan's faults alone.
+/// A seed whose background faults do not interfere with the planned ones.
 const CALM_SEED: u64 = 3;
 const FAMILIES: [&str; 6] = ["kill", "link", "membership", "partition", "pause", "transfer"];
 
-/// Every family; two that overlap; one that waits for a moment.
+/// A plan with every fault family, two overlapping faults and one triggered fault.
 fn plan() -> Value {
     let fault = |id: u64, fault: &str, at_ms: u64, duration_ms: u64| json!({"id": id, "fault": fault, "at_ms": at_ms, "duration_ms": duration_ms, "pick": id});
     let mut waits = fault(8, "pause-follower", 13_000, 600);
@@ -44,7 +44,7 @@ fn plan() -> Value {
     })
 }
 
-/// What a run's records say of the plan's faults, without times and names of nodes.
+/// Returns the records of the planned faults, without times and node names.
 fn recorded(run: &Path) -> Vec<Value> {
     let mut records = lines(&run.join("faults.jsonl"));
     records.retain(|record| record["id"].as_u64().unwrap() <= 9);
@@ -68,7 +68,7 @@ fn recorded(run: &Path) -> Vec<Value> {
     records.iter().map(told).collect()
 }
 
-/// What the history tells of them: which began and which ended, each list in the order of the plan.
+/// Returns the ids of the planned faults that the history shows as started and as healed.
 fn told(run: &Path) -> [BTreeSet<u64>; 2] {
     let history = lines(&run.join("history.jsonl"));
     ["start", "heal"].map(|f| {
@@ -79,7 +79,7 @@ fn told(run: &Path) -> [BTreeSet<u64>; 2] {
     })
 }
 
-/// The overlapping two were in force at the same time.
+/// Returns true if faults 6 and 7 were active at the same time.
 fn overlaps(run: &Path) -> bool {
     let records = lines(&run.join("faults.jsonl"));
     let time = |id: u64, field: &str| {
@@ -90,8 +90,8 @@ fn overlaps(run: &Path) -> bool {
         && time(7, "effective_at_ns") < time(6, "healed_at_ns")
 }
 
-/// Whoever was removed, and whoever was sent a snapshot.
-fn everybody_is_back_at_the_end(bench: &Bench) {
+/// Includes the nodes that were removed or were sent a snapshot.
+fn all_nodes_recover(bench: &Bench) {
     assert_eq!(bench.record()["settings"]["snapshot_entries"], 100);
     for node in 1..=5 {
         let trace = bench.read(&format!("trace/n{node}.jsonl"));
@@ -106,13 +106,13 @@ fn everybody_is_back_at_the_end(bench: &Bench) {
 }
 
 #[test]
-fn a_plan_strikes_and_is_recorded_alike_on_real_processes_and_in_the_simulator() {
+fn a_plan_injects_the_same_faults_on_real_processes_and_in_the_simulator() {
     let bench = Bench::new();
     let path = bench.path("plan.json");
     fs::write(&path, plan().to_string()).unwrap();
     bench.run_decided(&format!("--plan {}", path.display())).expect(0);
     let real = bench.latest();
-    everybody_is_back_at_the_end(&bench);
+    all_nodes_recover(&bench);
     let stored: Value = serde_json::from_str(&bench.read("plan.json")).unwrap();
     for key in ["seed", "nodes", "time_ms", "families"] {
         assert_eq!(stored[key], plan()[key]);

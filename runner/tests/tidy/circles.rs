@@ -1,22 +1,22 @@
-//! Finds files of a crate that need each other: circles of imports.
+//! Finds import cycles between the files of a crate.
 //!
-//! It reads words, not meaning. An arrow runs from a file to the one that defines what it names by a path: in a
-//! `use`, by `crate::`, `super::` or `self::`, or behind the name of a module that it declares or imports.
-//! A `pub use` hands on, so it is no arrow of its own; who takes the name is led to where it is defined. Methods and
-//! macros are not seen, nor names behind a glob. Tests are left out.
+//! The analysis is textual. A file has an edge to the file that defines each item it names by path:
+//! in a `use`, through `crate::`, `super::` or `self::`, or through a module that it declares or
+//! imports. A `pub use` adds no edge; its users are linked to the defining file instead. Methods,
+//! macros, glob imports and tests are ignored.
 //!
-//! A module may use what is under it, and that may take the module's own names (a trait, say, and the types that have
-//! it): a face and its rooms. So there is no arrow from a module down to what is under it.
+//! A module and its submodules may use each other (for example, a trait and its implementations),
+//! so there are no edges from a module to its submodules.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
 use regex::Regex;
 
-/// A name goes through so many hands at most.
-const HANDS_MAX: u32 = 8;
+/// Maximum length of a chain of re-exports.
+const REEXPORT_DEPTH_MAX: u32 = 8;
 
-/// The way to a module or a name from its crate's root.
+/// The path of a module or item from the crate root.
 type Path = Vec<String>;
 
 /// A crate's files by module.
@@ -26,29 +26,29 @@ pub(crate) struct Crate {
 
 struct File {
     name: String,
-    /// What it names by a path.
+    /// Paths used in the code.
     named: Vec<Path>,
-    /// What it imports: the name here, and the path it stands for.
+    /// Imports, as the local name and its path.
     imports: Vec<(String, Path)>,
-    /// The same of what it hands on.
-    hands_on: Vec<(String, Path)>,
+    /// Re-exports, in the same form.
+    reexports: Vec<(String, Path)>,
 }
 
 impl Crate {
-    /// From the files under a crate's `src`, each with its path from there.
+    /// Parses the files of a crate, given as their path relative to `src` and their text.
     pub(crate) fn new<'a>(sources: impl Iterator<Item = (&'a str, &'a str)>) -> Crate {
         let mut files = BTreeMap::new();
         for (name, text) in sources.filter(|(name, _)| !name.ends_with("tests.rs")) {
-            let (text, imports, hands_on) = split(text);
+            let (text, imports, reexports) = split(text);
             files.insert(
                 module(name),
-                File { name: name.to_owned(), named: named(&text), imports, hands_on },
+                File { name: name.to_owned(), named: named(&text), imports, reexports },
             );
         }
         Crate { files }
     }
 
-    /// The circles: files that each reach all others of theirs.
+    /// Returns the cycles, as sets of files that all reach each other.
     pub(crate) fn circles(&self) -> BTreeSet<BTreeSet<String>> {
         let arrows: BTreeMap<&str, BTreeSet<&str>> = self
             .files
@@ -64,9 +64,9 @@ impl Crate {
         arrows.keys().map(circle).filter(|circle| !circle.is_empty()).collect()
     }
 
-    /// The files that a file names something of.
+    /// Returns the files that `file` depends on.
     fn arrows(&self, module: &Path, file: &File) -> BTreeSet<&str> {
-        // Of a module that is imported only what is named behind it counts.
+        // Importing a module is not a dependency; using an item from it is.
         let is_module =
             |path: &Path| self.module_of(module, path).is_some_and(|(_, rest)| rest.is_empty());
         let imported = file.imports.iter().map(|(_, path)| path.clone());
@@ -76,24 +76,25 @@ impl Crate {
         });
         let paths = imported.filter(|path| !is_module(path)).chain(named);
         let definers = paths.filter_map(|path| self.definer(module, &path, 0));
-        // Itself, and what is under it.
+        // Exclude the module itself and its submodules.
         let others = definers.filter(|(other, _)| !other.starts_with(module));
         others.map(|(_, name)| name).collect()
     }
 
-    /// The file that defines what a path in a module stands for; `None`: another crate's.
+    /// Returns the file that defines `path` as seen from module `from`, or `None` for another
+    /// crate.
     fn definer(&self, from: &Path, path: &[String], depth: u32) -> Option<(&Path, &str)> {
         let (module, rest) = self.module_of(from, path)?;
         let (module, file) = self.files.get_key_value(&module)?;
         let handed =
-            rest.first().and_then(|name| file.hands_on.iter().find(|(own, _)| own == name));
+            rest.first().and_then(|name| file.reexports.iter().find(|(own, _)| own == name));
         match handed {
-            Some((_, path)) if depth < HANDS_MAX => self.definer(module, path, depth + 1),
+            Some((_, path)) if depth < REEXPORT_DEPTH_MAX => self.definer(module, path, depth + 1),
             _ => Some((module, &file.name)),
         }
     }
 
-    /// The innermost module on a path, and what of the path is within it.
+    /// Splits a path into its innermost module and the remainder.
     fn module_of(&self, from: &Path, path: &[String]) -> Option<(Path, Path)> {
         let (mut at, mut rest) = match path.first()?.as_str() {
             "crate" => (Vec::new(), &path[1..]),
@@ -143,22 +144,22 @@ fn module(name: &str) -> Path {
     }
 }
 
-/// The text without comments, tests and imports, and these apart.
-#[expect(clippy::type_complexity, reason = "three parts of one text, taken apart at once")]
+/// Returns the code without comments, tests and imports, then the imports and the re-exports.
+#[expect(clippy::type_complexity, reason = "a private function with one caller")]
 fn split(text: &str) -> (String, Vec<(String, Path)>, Vec<(String, Path)>) {
     let text = &text[..text.find("#[cfg(test)]\nmod tests {").unwrap_or(text.len())];
     let code = |line: &&str| !line.trim_start().starts_with("//");
     let text: String = text.lines().filter(code).flat_map(|line| [line, "\n"]).collect();
-    let (mut rest, mut imports, mut hands_on) = (String::new(), Vec::new(), Vec::new());
+    let (mut rest, mut imports, mut reexports) = (String::new(), Vec::new(), Vec::new());
     let mut left = text.as_str();
     while let Some(line) = left.split_inclusive('\n').next() {
         let start = line.trim_start();
         let is_import = start.starts_with("use ");
-        let is_handed = start.starts_with("pub") && start.contains(" use ");
-        if is_import || is_handed {
+        let is_reexport = start.starts_with("pub") && start.contains(" use ");
+        if is_import || is_reexport {
             let end = left.find(';').map_or(left.len(), |end| end + 1);
             let tree = left[..end].trim_end_matches(';').split_once("use ").map_or("", |it| it.1);
-            let list = if is_handed { &mut hands_on } else { &mut imports };
+            let list = if is_reexport { &mut reexports } else { &mut imports };
             expand(&tree.split_whitespace().collect::<Vec<_>>().join(" "), &[], list);
             left = &left[end..];
         } else {
@@ -166,10 +167,10 @@ fn split(text: &str) -> (String, Vec<(String, Path)>, Vec<(String, Path)>) {
             left = &left[line.len()..];
         }
     }
-    (rest, imports, hands_on)
+    (rest, imports, reexports)
 }
 
-/// The paths of a `use` tree: `a::{b, c as d}` is `a::b` by the name of b, and `a::c` by the name of d.
+/// Flattens a `use` tree: `a::{b, c as d}` gives `a::b` named b and `a::c` named d.
 fn expand(tree: &str, before: &[String], list: &mut Vec<(String, Path)>) {
     if let Some((head, group)) = tree.split_once('{') {
         let head = head.split("::").map(str::trim).filter(|it| !it.is_empty()).map(str::to_owned);
@@ -193,7 +194,7 @@ fn expand(tree: &str, before: &[String], list: &mut Vec<(String, Path)>) {
     }
 }
 
-/// The paths of several words in a text.
+/// Returns all paths with at least two segments.
 fn named(text: &str) -> Vec<Path> {
     static PATH: LazyLock<Regex> = LazyLock::new(|| {
         Regex::new(r"(?:^|[^[:word:]:.])([[:word:]]+(?:::[[:word:]]+)+)").unwrap()
@@ -203,7 +204,7 @@ fn named(text: &str) -> Vec<Path> {
 }
 
 #[test]
-fn a_circle_is_found_through_what_a_module_hands_on() {
+fn a_cycle_through_a_reexport_is_found() {
     let house = |third: &'static str| {
         let sources = [
             ("lib.rs", "mod a;\nmod b;\npub use a::One;\n"),

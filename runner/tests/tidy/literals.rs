@@ -1,8 +1,8 @@
-//! What stands between quotes in a source, its tests left out.
+//! Extracts string literals from non-test Rust source.
 
 use std::path::Path;
 
-/// The string literals of a file outside its tests, each with its line; escapes stand as they are written.
+/// Returns each string literal outside tests with its line number. Escapes are not decoded.
 pub(crate) fn of(path: &Path, text: &str) -> Vec<(usize, String)> {
     let is_test = path.components().any(|part| part.as_os_str() == "tests");
     if is_test || path.file_name().is_some_and(|name| name == "tests.rs") {
@@ -41,14 +41,14 @@ fn line(text: &str, at: usize) -> usize {
     text[..at].matches('\n').count() + 1
 }
 
-/// Where a raw string's text begins, and what ends it.
+/// If `rest` starts with a raw string, returns the offset of its text and its closing delimiter.
 fn raw(rest: &str) -> Option<(usize, String)> {
     let marks = rest.strip_prefix('r')?.bytes().take_while(|byte| *byte == b'#').count();
     (rest.as_bytes().get(marks + 1) == Some(&b'"'))
         .then(|| (marks + 2, format!("\"{}", "#".repeat(marks))))
 }
 
-/// Where a string that begins here ends.
+/// Returns the offset of the closing quote of the string that `rest` starts with.
 fn quoted(rest: &str) -> usize {
     let mut is_escaped = false;
     let end = rest[1..].bytes().position(|byte| {
@@ -59,7 +59,7 @@ fn quoted(rest: &str) -> usize {
     end.map_or(rest.len(), |end| end + 1)
 }
 
-/// The length of a character literal, or of the mark of a lifetime.
+/// Returns the length of a character literal, or 1 for the quote of a lifetime.
 fn character(rest: &str) -> usize {
     let mut chars = rest[1..].chars();
     match (chars.next(), chars.next()) {
@@ -70,7 +70,7 @@ fn character(rest: &str) -> usize {
 }
 
 #[test]
-fn literals_are_told_from_what_only_looks_like_one() {
+fn only_real_string_literals_are_extracted() {
     let text = r##"
 //! "a comment"
 const A: &str = "one \" two"; // "three"

@@ -1,6 +1,6 @@
-//! Style as a test: what every source file of the workspace has to look like.
+//! Structural rules for the workspace's source files and documentation.
 
-#![expect(clippy::unwrap_used, reason = "what is missing here fails the test")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod circles;
 mod literals;
@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Names that say nothing: a thing lives where its noun lives.
+/// Module names that do not describe their contents.
 const BANNED_NAMES: [&str; 7] = ["util", "utils", "common", "helper", "helpers", "misc", "manager"];
 /// Crates whose sources are examined.
 const FOLDERS: [&str; 5] = ["proto", "server", "checker", "reports", "runner"];
@@ -18,7 +18,7 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
 }
 
-/// Every Rust source of the workspace, with its path from the root.
+/// Returns every Rust file in the workspace, with its path relative to the root.
 fn sources() -> Vec<(PathBuf, String)> {
     let mut found = Vec::new();
     let mut folders: Vec<PathBuf> = FOLDERS.iter().map(|folder| root().join(folder)).collect();
@@ -47,7 +47,7 @@ fn assert_none(what: &str, offenders: Vec<String>) {
     assert!(offenders.is_empty(), "{what}:\n  {}", offenders.join("\n  "));
 }
 
-/// Fails with all sources of which that is so.
+/// Fails with every file whose path and text match the predicate.
 fn assert_no_source(what: &str, is_so: impl Fn(&str, &str) -> bool) {
     let names = sources().into_iter().map(|(path, text)| (path.display().to_string(), text));
     let offenders = names.filter(|(path, text)| is_so(path, text));
@@ -55,23 +55,23 @@ fn assert_no_source(what: &str, is_so: impl Fn(&str, &str) -> bool) {
 }
 
 #[test]
-fn every_file_opens_by_saying_what_it_is() {
+fn every_file_starts_with_a_module_comment() {
     assert_no_source("no `//!` in the first line", |_, text| !text.starts_with("//!"));
 }
 
 #[test]
 fn no_file_is_a_grab_bag() {
-    assert_no_source("a name that says nothing", |path, _| {
+    assert_no_source("vague file or folder names", |path, _| {
         let mut names = path.trim_end_matches(".rs").split('/');
         names.any(|name| BANNED_NAMES.contains(&name))
     });
 }
 
 #[test]
-fn generated_types_stay_behind_their_doors() {
+fn generated_types_stay_in_the_rpc_layer() {
     let doors =
         ["server/src/rpc/", "runner/client/src/node.rs", "runner/client/src/member.rs", "proto/"];
-    assert_no_source("generated types outside their doors", |path, text| {
+    assert_no_source("generated types used outside the RPC layer", |path, text| {
         let is_door = doors.iter().any(|door| path.starts_with(door)) || path.contains("/tests/");
         !is_door && text.contains(concat!("whitewater_", "proto"))
     });
@@ -102,7 +102,7 @@ fn dependencies_point_down() {
 }
 
 #[test]
-fn unsafe_code_has_one_home() {
+fn unsafe_code_is_in_one_file() {
     let home = "runner/redirect/src/kernel.rs";
     let crates = CRATES.map(|sources| root().join(sources).with_file_name("Cargo.toml"));
     let inherits =
@@ -110,9 +110,9 @@ fn unsafe_code_has_one_home() {
     let (bound, others): (Vec<PathBuf>, Vec<PathBuf>) = crates.into_iter().partition(inherits);
     assert!(
         bound.len() + 1 == CRATES.len(),
-        "the lints of the workspace do not hold in {others:?}"
+        "these crates do not inherit the workspace lints: {others:?}"
     );
-    assert_no_source("unsafe code outside its home", |path, text| {
+    assert_no_source("unsafe code outside kernel.rs", |path, text| {
         let is_unsafe = [concat!("unsafe", " {"), concat!("unsafe", " fn")];
         path != home && is_unsafe.iter().any(|code| text.contains(code))
     });
@@ -120,7 +120,7 @@ fn unsafe_code_has_one_home() {
 
 #[test]
 fn the_checker_takes_only_event_types_from_the_protocol() {
-    // The trace vocabulary and the plain values that its fields are made of; nothing that acts.
+    // Only trace events and the plain values in their fields, so no protocol logic.
     let allowed =
         ["event", "Chain", "HardState", "Index", "Membership", "NodeId", "Position", "Term"];
     let mut offenders = Vec::new();
@@ -147,7 +147,7 @@ fn the_checker_takes_only_event_types_from_the_protocol() {
             }
         }
     }
-    assert_none("more than the trace vocabulary", offenders);
+    assert_none("imports from the Raft crate other than trace types", offenders);
 }
 
 /// The sources of each crate.
@@ -166,7 +166,7 @@ const CRATES: [&str; 11] = [
 ];
 
 #[test]
-fn files_form_no_circle() {
+fn there_are_no_import_cycles() {
     let sources = sources();
     let mut found = Vec::new();
     for folder in CRATES {
@@ -178,7 +178,7 @@ fn files_form_no_circle() {
         found.extend(circles.into_iter().map(|circle| (folder, circle)));
     }
     assert_none(
-        "files that need each other (move what both need to a file of its own)",
+        "import cycles (move the shared items to their own file)",
         found.iter().map(|(folder, circle)| format!("{folder}: {circle:?}")).collect(),
     );
 }
@@ -195,33 +195,33 @@ fn a_module_with_files_of_its_own_begins_in_its_folder() {
     );
 }
 
-/// Where the names of faults, workloads and finished targets are given.
-const CARDS: [&str; 5] = [
+/// The files that define the names of faults, workloads and built-in targets.
+const SPECS: [&str; 5] = [
     "runner/src/nemesis/",
     "runner/src/workload/",
     "runner/target/src/found.rs",
-    // Sequences of faults, which are drawn as one.
+    // Fault sequences, which are scheduled as a unit.
     "runner/src/plan/scenes.rs",
     "runner/src/sim/ambushes.rs",
 ];
-/// Where such a word means something else.
+/// Places where such a name has another meaning.
 const OTHER_MEANINGS: [(&str, &str); 4] = [
     // The alias of the `mutation-test` command.
     ("runner/src/cli.rs", "power"),
-    // What the benchmark is at.
+    // A benchmark event.
     ("runner/src/command/bench.rs", "kill"),
-    // A known failure's link to what is written of it.
+    // The URL of a known failure.
     ("runner/src/configuration/mod.rs", "link"),
-    // A file that keeps two commands from building at once.
+    // A lock file that prevents concurrent builds.
     ("runner/src/command/compare/side.rs", "lock"),
 ];
 
 #[test]
-fn faults_workloads_and_targets_are_named_only_by_their_cards() {
+fn faults_workloads_and_targets_are_named_only_by_their_specs() {
     let sources = sources();
-    let is_card = |path: &Path| CARDS.iter().any(|place| path.starts_with(place));
+    let is_spec = |path: &Path| SPECS.iter().any(|place| path.starts_with(place));
     let mut names = BTreeSet::new();
-    for (path, text) in sources.iter().filter(|(path, _)| is_card(path)) {
+    for (path, text) in sources.iter().filter(|(path, _)| is_spec(path)) {
         for (line, literal) in literals::of(path, text) {
             let code = text.lines().nth(line - 1).unwrap();
             let is_name = ["name: \"", "slug: \"", "NAME: &str = \""];
@@ -237,7 +237,7 @@ fn faults_workloads_and_targets_are_named_only_by_their_cards() {
     }
     let mut offenders = Vec::new();
     for (path, text) in &sources {
-        if !path.starts_with("runner/src") || is_card(path) {
+        if !path.starts_with("runner/src") || is_spec(path) {
             continue;
         }
         for (line, literal) in literals::of(path, text) {
@@ -250,7 +250,7 @@ fn faults_workloads_and_targets_are_named_only_by_their_cards() {
             }
         }
     }
-    assert_none("a name that its card gives (take it from there)", offenders);
+    assert_none("names repeated outside their spec (refer to the spec instead)", offenders);
 }
 
 #[test]
@@ -267,7 +267,7 @@ fn only_the_run_folder_names_its_files() {
     let mut offenders = Vec::new();
     for (path, text) in sources().iter().filter(|(path, _)| path != owner) {
         for (line, literal) in literals::of(path, text) {
-            // A command line that a person may copy is written as a whole.
+            // Example commands for the user may spell out the path.
             let said = literal.replace("runs/latest/plan.json", "");
             // Plans that come with a target are called `TARGET-AIM.plan.json`.
             let names_file =
@@ -292,7 +292,7 @@ fn documents() -> Vec<(PathBuf, String)> {
     all.map(|path| (path.clone(), fs::read_to_string(path).unwrap())).collect()
 }
 
-/// What a document names as a path of this repository: a word that begins with a crate's folder.
+/// Returns the repository paths in a document: words that start with a crate's folder.
 fn paths_named(text: &str) -> Vec<&str> {
     let is_part = |c: char| c.is_alphanumeric() || "/_.-".contains(c);
     let words = text.split(|c: char| !is_part(c)).map(|word| word.trim_end_matches(['.', '-']));
@@ -319,14 +319,14 @@ fn paths_in_the_documents_exist() {
     assert_none("paths that do not exist", offenders);
 }
 
-/// Where a heading is linked to.
+/// Returns the link anchor of a Markdown heading.
 fn anchor(heading: &str) -> String {
     let letters = heading.trim_matches(['#', ' ']).to_lowercase().replace(' ', "-");
     letters.chars().filter(|c| c.is_alphanumeric() || "-_".contains(*c)).collect()
 }
 
 #[test]
-fn links_between_the_documents_lead_somewhere() {
+fn links_between_the_documents_resolve() {
     let mut offenders = Vec::new();
     for (document, text) in documents() {
         let links = text.split("](").skip(1).filter_map(|rest| rest.split_once(')'));
@@ -343,7 +343,7 @@ fn links_between_the_documents_lead_somewhere() {
             }
         }
     }
-    assert_none("links to what is not there", offenders);
+    assert_none("broken links", offenders);
 }
 
 #[test]

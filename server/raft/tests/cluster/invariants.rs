@@ -1,7 +1,7 @@
-//! What must hold in any cluster at any time (paper Figure 3), checked while a schedule runs.
+//! Raft's safety properties (paper Figure 3), checked while a schedule runs.
 //!
-//! Everything is taken from the traces and the state machines, as the real checker does; the state of
-//! a node is looked at only where a leader is elected.
+//! Like the real checker, this uses traces and state machines. It inspects a node's internal state
+//! only when the node is elected.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use whitewater_raft::{Chain, Entry, Index, NodeId, Position, Term};
 
 use crate::network::Cluster;
 
-/// What was seen so far, over all nodes and boots.
+/// The observations so far, across all nodes and restarts.
 #[derive(Default)]
 pub(crate) struct Invariants {
     leaders: BTreeMap<Term, NodeId>,
@@ -19,18 +19,18 @@ pub(crate) struct Invariants {
     committed: BTreeMap<Index, Chain>,
     /// The highest entry that a leader of a term committed.
     committed_by_term: BTreeMap<Term, (Index, Chain)>,
-    /// The last term that a node told of, over all boots: a trace is in order.
+    /// The last term in each node's trace, across restarts.
     terms: BTreeMap<NodeId, Term>,
-    /// A node's commit index, in its present boot.
+    /// The commit index of each node and boot.
     commits: BTreeMap<(NodeId, u64), Index>,
     applied: BTreeMap<Index, Entry>,
     checked: BTreeMap<(NodeId, u64), usize>,
-    /// The commit index that anybody may know of when a read begins.
+    /// The highest committed index at the start of each read.
     read_floors: BTreeMap<u64, Index>,
     pub(crate) seen: Seen,
 }
 
-/// How often things happened: schedules in which nothing happens prove nothing.
+/// Event counts, used to confirm that the schedules exercise the protocol.
 #[derive(Debug, Default)]
 pub(crate) struct Seen(BTreeMap<&'static str, u64>);
 
@@ -69,12 +69,12 @@ impl Invariants {
         self.committed.keys().next_back().copied().unwrap_or(0)
     }
 
-    /// A read begins.
+    /// Records the start of a read.
     pub(crate) fn read_begins(&mut self, context: u64) {
         self.read_floors.insert(context, self.committed());
     }
 
-    /// Takes in what the nodes told and applied since the last call.
+    /// Checks the events and applied entries since the last call.
     pub(crate) fn check(&mut self, cluster: &mut Cluster) -> Result<(), String> {
         let ids: Vec<NodeId> = cluster.nodes.keys().copied().collect();
         for id in ids {
@@ -107,7 +107,7 @@ impl Invariants {
         Ok(())
     }
 
-    /// Election Safety, and Leader Completeness for what earlier terms committed.
+    /// Election Safety, and Leader Completeness for entries committed in earlier terms.
     fn leader(&mut self, cluster: &Cluster, id: NodeId, term: Term) -> Result<(), String> {
         let other = *self.leaders.entry(term).or_insert(id);
         if other != id {
@@ -123,7 +123,7 @@ impl Invariants {
         Ok(())
     }
 
-    /// One vote a term, over all boots (5.2).
+    /// At most one vote per term, even across restarts (section 5.2).
     fn vote(&mut self, id: NodeId, term: Term, candidate: NodeId) -> Result<(), String> {
         let earlier = *self.votes.entry((id, term)).or_insert(candidate);
         if earlier == candidate { Ok(()) } else { Err(format!("voted for n{earlier} before")) }
@@ -135,7 +135,7 @@ impl Invariants {
         if known == chain { Ok(()) } else { Err(format!("log matching: {known} was here")) }
     }
 
-    /// A commit index never falls, and what is committed stays.
+    /// The commit index never decreases, and committed entries never change.
     fn commit(
         &mut self,
         boot: (NodeId, u64),
@@ -179,7 +179,7 @@ impl Invariants {
         Ok(())
     }
 
-    /// A read sees every commit that anybody could know of when it began.
+    /// A read sees everything that was committed before it began.
     fn reads(&mut self, cluster: &mut Cluster, id: NodeId) -> Result<(), String> {
         let node = cluster.nodes.get_mut(&id).ok_or("no such node")?;
         for read in std::mem::take(&mut node.reads) {

@@ -1,4 +1,4 @@
-//! The protocol, exercised through its public interface by clusters in memory.
+//! Tests the protocol through its public interface, using in-memory clusters.
 
 mod invariants;
 mod mutants;

@@ -1,6 +1,6 @@
-//! Mutants that must be caught: an invariant that nothing can break checks nothing.
+//! Mutants that prove the invariant checks can fail.
 //!
-//! Random schedules catch most of them within some hundred; the rare ones have a script each.
+//! A few hundred random schedules catch most of them. The rare ones each have a script.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use whitewater_raft::{Ballot, Index, NodeId, Paper, Position, Rules, Term};
 
 use crate::random::Plan;
 
-/// The bug of a name that a script can give.
+/// Returns the rules for a mutant name used in a script.
 pub(crate) fn by_name(name: &str) -> Option<Arc<dyn Rules>> {
     Some(match name {
         "" | "paper" => Arc::new(Paper),
@@ -55,7 +55,7 @@ fn every_bug_is_caught_by_what_it_breaks() {
     cases.iter().for_each(|(plan, by)| is_caught(plan, by));
 }
 
-/// The published rules but for one.
+/// Defines mutants, each of which overrides some of the paper's rules.
 macro_rules! bugs {
     ($($name:ident { $($rule:tt)* })*) => {
         $(

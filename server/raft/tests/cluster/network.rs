@@ -1,7 +1,7 @@
-//! A cluster in memory: carries out every `Ready` by the letter of its contract.
+//! An in-memory cluster that executes every `Ready` exactly as its contract requires.
 //!
-//! Nothing happens by itself. Tests decide which message arrives, which disk write completes and which
-//! timer ticks; there is no clock. The state machine of a node is the list of entries it applied.
+//! There is no clock. Tests decide which message arrives, which disk write completes and which
+//! timer ticks. A node's state machine is the list of entries it has applied.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use whitewater_raft::{
     ReadMode, ReadOutcome, Ready, Restored, Rules, SnapshotMeta,
 };
 
-/// What survives a crash of a node.
+/// The state that survives a crash.
 #[derive(Clone, Default)]
 pub(crate) struct Disk {
     pub(crate) hard_state: HardState,
@@ -57,18 +57,19 @@ pub(crate) struct Node {
     pub(crate) disk: Disk,
     pub(crate) boot: u64,
     writes: VecDeque<Write>,
-    /// Writes complete only by [`Cluster::complete_write`].
+    /// If set, writes only complete through [`Cluster::complete_write`].
     pub(crate) is_disk_slow: bool,
-    /// What the node told since its trace was last taken.
+    /// Events since the trace was last taken.
     pub(crate) trace: Vec<Traced>,
-    /// The state machine: entry `i` at place `i - 1`.
+    /// The state machine. Entry `i` is at position `i - 1`.
     pub(crate) applied: Vec<Entry>,
-    /// Reads that settled since they were last taken.
+    /// Reads that completed since they were last taken.
     pub(crate) reads: Vec<ReadOutcome>,
 }
 
 impl Node {
-    /// A received snapshot is durable: it becomes the state machine, and is told.
+    /// Replaces the state machine with a received snapshot that is now durable, and traces the
+    /// event.
     fn install(&mut self, meta: &SnapshotMeta, data: &[Entry]) {
         let Some(raft) = &self.raft else { return };
         let event = Event::SnapshotInstalled {
@@ -86,9 +87,9 @@ impl Node {
 /// The nodes, the messages between them, and the snapshots' data.
 pub(crate) struct Cluster {
     pub(crate) nodes: BTreeMap<NodeId, Node>,
-    /// Sent and not arrived, oldest first.
+    /// Messages in flight, oldest first.
     pub(crate) network: Vec<Message>,
-    /// Nodes that nothing reaches and nothing leaves.
+    /// Nodes that can neither send nor receive.
     pub(crate) isolated: BTreeSet<NodeId>,
     pub(crate) rules: Arc<dyn Rules>,
     pub(crate) read_mode: ReadMode,
@@ -96,22 +97,22 @@ pub(crate) struct Cluster {
     pub(crate) check_quorum: bool,
     /// Shortest and longest election timeout; heartbeats go out every tick.
     pub(crate) election_ticks: (u32, u32),
-    /// Most entries of one append.
+    /// Maximum entries per append.
     pub(crate) append_entries_max: usize,
-    /// Fewest entries of an append that leaves while another one is unanswered.
+    /// Minimum entries in an append sent while another is unanswered.
     pub(crate) append_entries_min: usize,
     /// Entries kept behind a snapshot.
     pub(crate) log_tail: u64,
-    /// A seeded disk bug: the vote is not there after a crash.
+    /// A disk mutant: the vote is lost in a crash.
     pub(crate) forgets_votes: bool,
     pub(crate) seed: u64,
     bootstrap: Membership,
-    /// A snapshot's data by its chain hash, which names a log prefix.
+    /// Snapshot data by chain hash, which identifies a log prefix.
     snapshots: BTreeMap<Chain, Vec<Entry>>,
 }
 
 impl Cluster {
-    /// A cluster without nodes; set what is to be otherwise, then start the voters.
+    /// Creates an empty cluster. Adjust its settings, then start the voters.
     pub(crate) fn new(seed: u64, rules: Arc<dyn Rules>) -> Self {
         Self {
             nodes: BTreeMap::new(),
@@ -140,7 +141,7 @@ impl Cluster {
         }
     }
 
-    /// Starts a node with an empty disk. Beyond the first voters it knows of no members.
+    /// Starts a node with an empty disk. Unless it is an initial voter, it knows no members.
     pub(crate) fn add(&mut self, id: NodeId) {
         self.nodes.insert(id, Node::default());
         self.start(id);
@@ -187,7 +188,7 @@ impl Cluster {
         node.raft = Some(raft);
     }
 
-    /// Kills a node: what its disk has not completed is lost, and nobody waits for its replies.
+    /// Kills a node. Its pending writes and the replies in flight to it are lost.
     pub(crate) fn crash(&mut self, id: NodeId) {
         let node = node_mut(&mut self.nodes, id);
         node.raft = None;
@@ -195,7 +196,7 @@ impl Cluster {
         self.network.retain(|message| message.to != id || !message.body.is_reply());
     }
 
-    /// A node that was added.
+    /// Returns a node, which must have been added.
     pub(crate) fn node_mut(&mut self, id: NodeId) -> &mut Node {
         node_mut(&mut self.nodes, id)
     }
@@ -205,14 +206,14 @@ impl Cluster {
         self.nodes[&id].raft.as_ref()
     }
 
-    /// Gives an input to a node, if it is up, and carries out what follows.
+    /// Gives an input to a node, if it is up, and executes the resulting work.
     pub(crate) fn input<T>(&mut self, id: NodeId, input: impl FnOnce(&mut Raft) -> T) -> Option<T> {
         let output = self.nodes.get_mut(&id)?.raft.as_mut().map(input);
         self.carry_out(id);
         output
     }
 
-    /// Delivers a message, or loses it where the receiver is down or either side isolated.
+    /// Delivers a message, or drops it if the receiver is down or either node is isolated.
     pub(crate) fn deliver(&mut self, message: Message) {
         if self.isolated.contains(&message.from) || self.isolated.contains(&message.to) {
             return;
@@ -220,8 +221,8 @@ impl Cluster {
         self.input(message.to, |raft| raft.step(message));
     }
 
-    /// Delivers messages to one node in one turn: it takes them all before anything is carried out, as a server
-    /// does with what has gathered while it was busy or stopped.
+    /// Delivers a batch of messages before executing any resulting work, as a server does after it
+    /// was busy or paused.
     pub(crate) fn deliver_together(&mut self, to: NodeId, messages: Vec<Message>) {
         let isolated = &self.isolated;
         let arrives = |message: &Message| {
@@ -241,7 +242,7 @@ impl Cluster {
         let node = node_mut(&mut self.nodes, id);
         let Some(write) = node.writes.pop_front() else { return };
         self.finish(id, write);
-        // What came after it without a write of its own waited for nothing else.
+        // Later work without its own write was only waiting for this one.
         while let Some(write) =
             node_mut(&mut self.nodes, id).writes.pop_front_if(|write| write.persist.is_none())
         {
@@ -256,7 +257,7 @@ impl Cluster {
         let Some(raft) = &node.raft else { return };
         let Some(last) = node.applied.last().map(Entry::position) else { return };
         let Some(chain) = raft.chain_at(last.index) else { return };
-        // The harness looks for the membership where a state machine would have kept it.
+        // A real state machine would store the membership; here it comes from the applied entries.
         let membership = membership_at(&node.applied, &self.bootstrap);
         let meta = SnapshotMeta { last, chain, membership };
         self.snapshots.insert(chain, node.applied.clone());
@@ -300,7 +301,7 @@ impl Cluster {
         }
     }
 
-    /// The disk is done with a write.
+    /// Makes a write durable and releases the events and messages that waited for it.
     fn finish(&mut self, id: NodeId, write: Write) {
         let node = node_mut(&mut self.nodes, id);
         if let Some(persist) = &write.persist {

@@ -1,8 +1,8 @@
-//! Thousands of small random schedules: messages lost, doubled and reordered, nodes crashed with what
-//! their disks had not completed, members changed, logs compacted.
+//! Thousands of small random schedules with lost, duplicated and reordered messages, crashes that
+//! lose pending writes, membership changes and log compaction.
 //!
-//! Each schedule follows from its seed. The published rules must survive all of them and recover at the
-//! end of each. That the checks can fail is shown in `mutants`.
+//! A seed determines each schedule. The paper's rules must stay safe in all of them and recover at
+//! the end. The `mutants` module shows that the checks can fail.
 
 use std::sync::Arc;
 
@@ -14,14 +14,14 @@ use whitewater_raft::{
 use crate::invariants::{Invariants, Seen};
 use crate::network::Cluster;
 
-/// What a schedule is made of.
+/// The settings of a schedule.
 #[derive(Clone)]
 pub(crate) struct Plan {
     pub(crate) rules: Arc<dyn Rules>,
     pub(crate) forgets_votes: bool,
     pub(crate) read_mode: ReadMode,
     pub(crate) steps: u32,
-    /// Ticks come to all nodes together, and no timeout strikes early: what leases rest on.
+    /// All nodes tick together and no timeout fires early. Leases depend on this.
     pub(crate) keeps_time: bool,
 }
 
@@ -42,11 +42,11 @@ impl Plan {
     }
 }
 
-/// A seeded generator of its own: the schedules must not change when the core's does.
-struct Dice(u64);
+/// A separate RNG, so that the schedules do not change when the core's RNG does.
+struct Rng(u64);
 
-impl Dice {
-    /// One of `count` places.
+impl Rng {
+    /// Returns a random index below `count`.
     fn pick(&mut self, count: usize) -> usize {
         usize::try_from(self.roll(count as u64)).expect("smaller than a length")
     }
@@ -60,11 +60,11 @@ impl Dice {
     }
 }
 
-/// One schedule under way.
+/// A schedule in progress.
 struct Run {
     cluster: Cluster,
     invariants: Invariants,
-    dice: Dice,
+    rng: Rng,
     size: u64,
     keeps_time: bool,
     contexts: u64,
@@ -73,21 +73,21 @@ struct Run {
 
 impl Run {
     fn new(plan: &Plan, seed: u64) -> Self {
-        let mut dice = Dice(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1);
-        dice.roll(2);
-        let size = if dice.roll(3) == 0 { 5 } else { 3 };
+        let mut rng = Rng(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1);
+        rng.roll(2);
+        let size = if rng.roll(3) == 0 { 5 } else { 3 };
         let mut cluster = Cluster::new(seed, Arc::clone(&plan.rules));
-        cluster.pre_vote = dice.roll(2) == 0;
-        cluster.log_tail = dice.roll(2) * 3;
+        cluster.pre_vote = rng.roll(2) == 0;
+        cluster.log_tail = rng.roll(2) * 3;
         cluster.append_entries_min = 1 + 2 * (seed % 2) as usize;
         cluster.read_mode = plan.read_mode;
         cluster.forgets_votes = plan.forgets_votes;
         cluster.start_voters(size);
         let (invariants, keeps_time) = (Invariants::default(), plan.keeps_time);
-        Self { cluster, invariants, dice, size, keeps_time, contexts: 0, commands: 0 }
+        Self { cluster, invariants, rng, size, keeps_time, contexts: 0, commands: 0 }
     }
 
-    /// The whole schedule; `Err` names the invariant that broke.
+    /// Runs the whole schedule. `Err` names the violated invariant.
     fn run(&mut self, steps: u32) -> Result<(), String> {
         for _ in 0..steps {
             self.step();
@@ -97,12 +97,12 @@ impl Run {
     }
 
     fn node(&mut self) -> NodeId {
-        1 + self.dice.roll(self.cluster.nodes.len() as u64)
+        1 + self.rng.roll(self.cluster.nodes.len() as u64)
     }
 
     fn step(&mut self) {
         let id = self.node();
-        match self.dice.roll(1000) {
+        match self.rng.roll(1000) {
             0..670 => self.deliver_or_tick(id),
             670..690 => drop(self.take_message()),
             690..710 => {
@@ -126,11 +126,11 @@ impl Run {
         }
     }
 
-    /// Mostly one of the oldest messages, sometimes any.
+    /// Picks a message in flight: usually one of the oldest, sometimes any.
     fn pick(&mut self) -> Option<usize> {
         let length = self.cluster.network.len();
-        let among = if self.dice.roll(4) == 0 { length } else { length.min(4) };
-        (length > 0).then(|| self.dice.pick(among))
+        let among = if self.rng.roll(4) == 0 { length } else { length.min(4) };
+        (length > 0).then(|| self.rng.pick(among))
     }
 
     fn take_message(&mut self) -> Option<whitewater_raft::Message> {
@@ -154,11 +154,11 @@ impl Run {
         }
     }
 
-    /// Where nothing is on its way, time passes instead. Sometimes all that is on its way to a node arrives
-    /// together.
+    /// Delivers a message, or ticks if none is in flight. Sometimes delivers all of a node's
+    /// messages as one batch.
     fn deliver_or_tick(&mut self, id: NodeId) {
         match self.take_message() {
-            Some(message) if self.dice.roll(8) == 0 => {
+            Some(message) if self.rng.roll(8) == 0 => {
                 let to = message.to;
                 let others = self.cluster.network.extract_if(.., |other| other.to == to);
                 let together = std::iter::once(message).chain(others).collect();
@@ -173,7 +173,7 @@ impl Run {
         let ids = self.cluster.nodes.keys().copied();
         let waiting: Vec<NodeId> = ids.filter(|id| self.cluster.has_writes(*id)).collect();
         if !waiting.is_empty() {
-            let at = self.dice.pick(waiting.len());
+            let at = self.rng.pick(waiting.len());
             self.cluster.complete_write(waiting[at]);
         }
     }
@@ -183,7 +183,7 @@ impl Run {
         let leads =
             |id: &NodeId| self.cluster.raft(*id).is_some_and(|raft| raft.leader() == Some(*id));
         let leaders: Vec<NodeId> = self.cluster.nodes.keys().copied().filter(leads).collect();
-        let id = if leaders.is_empty() { id } else { leaders[self.dice.pick(leaders.len())] };
+        let id = if leaders.is_empty() { id } else { leaders[self.rng.pick(leaders.len())] };
         self.propose(id);
     }
 
@@ -205,7 +205,7 @@ impl Run {
         node.is_disk_slow = !node.is_disk_slow;
     }
 
-    /// One node at most is cut off; a second try heals.
+    /// Isolates the node, or heals the partition if a node is already isolated.
     fn toggle_isolation(&mut self, id: NodeId) {
         let isolated = std::mem::take(&mut self.cluster.isolated);
         if isolated.is_empty() {
@@ -222,11 +222,11 @@ impl Run {
     }
 
     fn change_membership(&mut self, leader: NodeId) {
-        let id = 1 + self.dice.roll(self.size + 1);
+        let id = 1 + self.rng.roll(self.size + 1);
         if !self.cluster.nodes.contains_key(&id) {
             self.cluster.add(id);
         }
-        let change = match self.dice.roll(3) {
+        let change = match self.rng.roll(3) {
             0 => MembershipChange::AddLearner(id),
             1 => MembershipChange::Promote(id),
             _ => MembershipChange::Remove(id),
@@ -234,7 +234,7 @@ impl Run {
         self.cluster.input(leader, |raft| raft.change_membership(change));
     }
 
-    /// Everything works from here on: the cluster must elect a leader and commit, everywhere.
+    /// Heals all faults. The cluster must then elect a leader and commit on every member.
     fn heal(&mut self) -> Result<(), String> {
         let ids: Vec<NodeId> = self.cluster.nodes.keys().copied().collect();
         for id in &ids {
@@ -280,7 +280,7 @@ impl Run {
     }
 }
 
-/// Runs schedules until an invariant breaks; the seed and what broke.
+/// Runs schedules until an invariant is violated, and returns the seed and the violation.
 fn hunt(plan: &Plan, seeds: std::ops::Range<u64>, seen: &mut Seen) -> Option<(u64, String)> {
     seeds.into_iter().find_map(|seed| {
         let mut run = Run::new(plan, seed);
@@ -290,7 +290,7 @@ fn hunt(plan: &Plan, seeds: std::ops::Range<u64>, seen: &mut Seen) -> Option<(u6
     })
 }
 
-/// `SEED=n` runs that schedule alone, `SEEDS=n` as many as that.
+/// `SEED=n` runs only schedule n, and `SEEDS=n` runs n schedules.
 #[expect(clippy::disallowed_methods, reason = "the core reads no environment; its tests may")]
 fn seeds(count: u64) -> std::ops::Range<u64> {
     let number = |name| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
@@ -300,8 +300,8 @@ fn seeds(count: u64) -> std::ops::Range<u64> {
     }
 }
 
-/// The schedules must break nothing, and must have tried what could break: an event of each of these
-/// kinds in every hundred schedules at least.
+/// Asserts that no schedule violates an invariant, and that each event in `kinds` occurs at least
+/// once per hundred schedules.
 #[track_caller]
 fn survives(plan: &Plan, test: &str, kinds: &[&str]) {
     let (seeds, mut seen) = (seeds(1000), Seen::default());
@@ -338,7 +338,7 @@ fn lease_reads_survive_while_all_clocks_agree() {
 
 #[test]
 fn the_same_schedule_ends_in_the_same_state() {
-    // What a simulator and a replay build on: no clock, no thread, no iteration order leaks in.
+    // Simulation and replay depend on this: no clock, thread or iteration order affects the result.
     for seed in 0..20 {
         let end = || {
             let mut run = Run::new(&Plan::of(Paper), seed);
@@ -357,7 +357,7 @@ fn a_node_that_has_nothing_ready_hands_out_nothing() {
         for step in 0..300 {
             run.step();
             for raft in run.cluster.nodes.values().filter_map(|node| node.raft.clone()) {
-                assert!(!raft.has_ready(), "the harness carries everything out");
+                assert!(!raft.has_ready(), "the harness executes all pending work");
                 let ready = raft.clone().ready();
                 assert_eq!(ready, Ready::default(), "schedule {seed}, step {step}");
             }

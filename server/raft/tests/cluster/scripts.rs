@@ -1,7 +1,8 @@
-//! Golden scripts: stories of a few nodes, told in commands and their outcome.
+//! Golden scripts: small cluster scenarios written as commands and their expected output.
 //!
-//! A script starts with `cluster SIZE`. Election timeouts are 10 to 30 ticks, heartbeats 1. Nothing moves but by a command; each prints the messages that
-//! arrive and what the nodes tell. `UPDATE_GOLDENFILES=1` writes the outcomes anew, for review.
+//! A script starts with `cluster SIZE`. Election timeouts are 10 to 30 ticks, with a heartbeat
+//! every tick. Only commands advance the cluster, and each prints the delivered messages and the
+//! nodes' events. Set `UPDATE_GOLDENFILES=1` to regenerate the output for review.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use crate::invariants::Invariants;
 use crate::network::{Cluster, Node};
 use crate::{mutants, words};
 
-/// What a script can say.
+/// A script command.
 #[derive(Debug, goldenscript::Command)]
 enum Step {
     /// Voters 1 to SIZE, with empty disks.
@@ -24,18 +25,18 @@ enum Step {
         pre_vote: Option<bool>,
         #[arg(key)]
         check_quorum: Option<bool>,
-        /// Fewest entries of an append that leaves while another one is unanswered.
+        /// Minimum entries in an append sent while another is unanswered.
         #[arg(key)]
         gathers: Option<usize>,
-        /// A mutant of `mutants`.
+        /// The name of a mutant from the `mutants` module.
         #[arg(key, optional)]
         rules: String,
     },
-    /// Another node with an empty disk.
+    /// Adds a node with an empty disk.
     Add(NodeId),
-    /// The node's election timeout passes.
+    /// Fires the node's election timeout.
     Campaign(NodeId),
-    /// Time passes at the node.
+    /// Advances the node's clock.
     Tick {
         id: NodeId,
         count: u32,
@@ -48,7 +49,7 @@ enum Step {
         id: NodeId,
         contexts: Vec<u64>,
     },
-    /// The messages on their way from or to a node arrive, or the first COUNT of them.
+    /// Delivers the matching messages in flight, or the first COUNT of them.
     Deliver {
         #[arg(key)]
         from: Option<NodeId>,
@@ -57,29 +58,29 @@ enum Step {
         #[arg(key)]
         count: Option<usize>,
     },
-    /// They are lost.
+    /// Drops the matching messages.
     Lose {
         #[arg(key)]
         from: Option<NodeId>,
         #[arg(key)]
         to: Option<NodeId>,
     },
-    /// They will arrive twice.
+    /// Duplicates the matching messages.
     Double {
         #[arg(key)]
         from: Option<NodeId>,
         #[arg(key)]
         to: Option<NodeId>,
     },
-    /// Messages between these nodes (all: none named) arrive until there are none; not shown.
+    /// Silently delivers messages between these nodes (default: all) until none are left.
     Settle(#[arg(many, optional)] Vec<NodeId>),
-    /// The messages on their way, not moved.
+    /// Lists the messages in flight.
     Network,
     Crash(NodeId),
     Start(NodeId),
-    /// Writes wait for `disk`.
+    /// Holds the node's writes until the `disk` command.
     SlowDisk(NodeId),
-    /// All waiting writes complete.
+    /// Completes all pending writes.
     Disk(NodeId),
     /// Compacts the node's log behind a snapshot.
     Snapshot(NodeId),
@@ -266,7 +267,7 @@ impl Script {
         Err("the nodes still talk after 1000 messages".into())
     }
 
-    /// What the nodes told since they were last asked, and the reads that settled.
+    /// Returns the events and completed reads since the last call, and checks the invariants.
     fn told(&mut self) -> Result<Vec<String>, String> {
         let mut lines = Vec::new();
         for (id, node) in &self.cluster.nodes {
@@ -296,12 +297,12 @@ impl Script {
     }
 }
 
-/// What a node said to a request of its driver.
+/// Converts a node's refusal, or the node being down, into a script error.
 fn accepted<T>(answer: Option<Result<T, Refused>>) -> Result<T, Box<dyn Error>> {
     answer.ok_or("the node is down")?.map_err(|refused| format!("{refused:?}").into())
 }
 
-/// One test for each script, and one that no script is forgotten.
+/// Defines one test per script, and a list used to check that no script is missing.
 macro_rules! scripts {
     ($($name:ident)*) => {
         const LISTED: &[&str] = &[$(stringify!($name)),*];

@@ -1,14 +1,13 @@
-//! Messages, events and logs in words, for scripts that are read by people.
+//! Formats messages, events and logs for the golden scripts.
 //!
-//! An entry is written `index@term`. Numbers that only machines need (requests, rounds, chains) are
-//! left out, so that scripts do not change with them.
+//! An entry is written as `index@term`. Internal numbers (request ids, rounds, chain hashes) are
+//! mostly omitted, so that scripts do not depend on them.
 
 use whitewater_raft::event::{Event, Traced};
 use whitewater_raft::{
     Body, Entry, Membership, Message, NodeId, Payload, Position, ReadOutcome, SnapshotMeta,
 };
 
-/// An entry's name.
 fn at(position: Position) -> String {
     format!("{}@{}", position.index, position.term)
 }
@@ -17,7 +16,7 @@ fn nodes<'a>(ids: impl IntoIterator<Item = &'a NodeId>) -> String {
     ids.into_iter().map(|id| format!("n{id}")).collect::<Vec<_>>().join(" ")
 }
 
-/// How a read ended.
+/// Formats the outcome of a read.
 pub(crate) fn read(id: NodeId, read: &ReadOutcome) -> String {
     match read.index {
         Some(index) => format!("n{id} answers read {} at {index}", read.context),
@@ -25,12 +24,12 @@ pub(crate) fn read(id: NodeId, read: &ReadOutcome) -> String {
     }
 }
 
-/// A snapshot on a disk.
+/// Formats a stored snapshot.
 pub(crate) fn snapshot(meta: &SnapshotMeta) -> String {
     format!("snapshot up to {}", at(meta.last))
 }
 
-/// A membership, voters first.
+/// Formats a membership, voters first.
 pub(crate) fn membership(membership: &Membership) -> String {
     let mut words = format!("voters {}", nodes(&membership.voters));
     if membership.is_joint() {
@@ -42,7 +41,7 @@ pub(crate) fn membership(membership: &Membership) -> String {
     words
 }
 
-/// An entry with what it says.
+/// Formats an entry and its payload.
 pub(crate) fn entry(entry: &Entry) -> String {
     let says = match &entry.payload {
         Payload::Noop => "no-op".to_owned(),
@@ -52,7 +51,7 @@ pub(crate) fn entry(entry: &Entry) -> String {
     format!("{} {says}", at(entry.position()))
 }
 
-/// A message.
+/// Formats a message with its sender, receiver and term.
 pub(crate) fn message(message: &Message) -> String {
     let Message { from, to, term, .. } = message;
     format!("n{from} → n{to} term {term}: {}", body(&message.body))
@@ -92,7 +91,7 @@ fn body(body: &Body) -> String {
     }
 }
 
-/// An event, or nothing where the script says enough.
+/// Formats a trace event.
 pub(crate) fn event(id: NodeId, traced: &Traced) -> String {
     let term = traced.term;
     let what = match &traced.event {

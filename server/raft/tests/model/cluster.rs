@@ -1,10 +1,10 @@
-//! A cluster as a state of the model: nodes with their disks, messages on their way, and what was
-//! promised so far.
+//! The model's state: nodes with their disks, messages in flight, and the history that the
+//! invariants need.
 //!
-//! The nodes are the shipped core, driven as the documentation of [`whitewater_raft::Ready`] says.
-//! Ticks do not exist: an election may begin at any moment, which covers every timing. A message that
-//! is never delivered is a lost one. Safety must not depend on timing (section 5.6), so the leases of
-//! living leaders are off, as are trial elections, which only keep elections from beginning.
+//! The nodes run the real core, driven as [`whitewater_raft::Ready`] documents. There are no ticks:
+//! an election may start at any time, which covers every timing. A message that is never delivered
+//! counts as lost. Safety must not depend on timing (section 5.6), so leader leases are off. So is
+//! pre-vote, which only prevents elections from starting.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -19,7 +19,7 @@ use whitewater_raft::{
 
 use crate::rules::Bug;
 
-/// How often what may still happen.
+/// How many more times each kind of step may happen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Budget {
     /// Elections begun.
@@ -28,11 +28,11 @@ pub(crate) struct Budget {
     pub(crate) proposals: u8,
     /// Crashes, each with a restart from disk.
     pub(crate) crashes: u8,
-    /// Messages delivered without being used up, so that they may come again.
+    /// Deliveries that leave the message in flight, so that it can arrive again.
     pub(crate) repeats: u8,
 }
 
-/// A promise of Figure 3 that was broken.
+/// A violated property from Figure 3.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Broken {
     ElectionSafety,
@@ -46,16 +46,17 @@ pub(crate) struct Server {
     pub(crate) raft: Raft,
     hard_state: HardState,
     entries: Vec<Entry>,
-    /// Written and not yet durable, with what must wait for that. Empty where disks are prompt.
+    /// Writes that are not yet durable, and the output waiting for them. Empty unless disks are
+    /// slow.
     unflushed: Vec<Unflushed>,
     boots: u64,
-    /// Requests of this life are numbered from here on.
+    /// The first request number of this boot.
     first_request: u64,
-    /// Stands for all of the above in a state's hash.
+    /// A hash of the fields above, used in the state's hash.
     fingerprint: u64,
 }
 
-/// What a flush makes durable and lets go.
+/// A pending write, and the events and messages that its flush releases.
 #[derive(Clone, Debug)]
 struct Unflushed {
     persist: Option<Persist>,
@@ -66,9 +67,9 @@ struct Unflushed {
 /// How nodes and disks behave.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rulebook {
-    /// What is wrong with them.
+    /// The mutant, if any.
     pub(crate) bug: Bug,
-    /// A write becomes durable in a step of its own, and a crash may come before it.
+    /// If set, a flush is a separate step, so a crash may come before it.
     pub(crate) has_slow_disks: bool,
 }
 
@@ -76,18 +77,18 @@ pub(crate) struct Rulebook {
 #[derive(Clone, Debug)]
 pub(crate) struct Cluster {
     pub(crate) servers: Vec<Arc<Server>>,
-    /// On their way, by a hash of their content: the order of sending does not matter.
+    /// Messages in flight, keyed by content hash because the sending order does not matter.
     pub(crate) network: BTreeMap<u64, Arc<Message>>,
     pub(crate) left: Budget,
-    /// Who led each term.
+    /// The leader of each term.
     pub(crate) leaders: BTreeMap<Term, NodeId>,
-    /// What was applied anywhere, and the lowest term in which somebody did.
+    /// Every entry applied on any node, with the lowest term in which it was applied.
     pub(crate) committed: BTreeMap<Index, (Chain, Term)>,
     pub(crate) broken: Option<Broken>,
 }
 
 impl Cluster {
-    /// A cluster that was just made.
+    /// Creates the initial state.
     pub(crate) fn new(nodes: u64, left: Budget, bug: Bug) -> Self {
         let start = |id| Server::start(id, nodes, bug, 0, HardState::default(), Vec::new());
         Cluster {
@@ -100,7 +101,7 @@ impl Cluster {
         }
     }
 
-    /// A node takes an input, and what follows from it happens.
+    /// Gives an input to a node and executes the resulting work.
     pub(crate) fn act(&mut self, id: NodeId, rules: &Rulebook, input: impl FnOnce(&mut Raft)) {
         self.with_server(id, |cluster, server| {
             input(&mut server.raft);
@@ -108,7 +109,7 @@ impl Cluster {
         });
     }
 
-    /// Everything a node wrote becomes durable, and what waited for it leaves.
+    /// Makes a node's writes durable and sends the messages that waited for them.
     pub(crate) fn flush(&mut self, id: NodeId, rules: &Rulebook) {
         self.with_server(id, |cluster, server| {
             for unflushed in mem::take(&mut server.unflushed) {
@@ -118,8 +119,7 @@ impl Cluster {
         });
     }
 
-    /// A node forgets what is not on its disk. The replies to what it asked die with it, as their
-    /// connections do.
+    /// Restarts a node from its disk. Replies to its requests are lost with their connections.
     pub(crate) fn crash(&mut self, id: NodeId, rules: &Rulebook) {
         let nodes = self.servers.len() as u64;
         let Server { hard_state, entries, boots, .. } = &*self.servers[place(id)];
@@ -133,8 +133,8 @@ impl Cluster {
         !self.servers[place(id)].unflushed.is_empty()
     }
 
-    /// Loses every message between two nodes, and every one of a term that its receiver has left
-    /// behind.
+    /// Drops all messages between two nodes, and all messages from a term older than the
+    /// receiver's.
     pub(crate) fn split(&mut self, one: NodeId, other: NodeId) {
         let term = |server: &Arc<Server>| server.raft.status().hard_state.term;
         let terms: Vec<Term> = self.servers.iter().map(term).collect();
@@ -198,7 +198,7 @@ impl Cluster {
         }
     }
 
-    /// Messages leave. A reply to an earlier life of its receiver has nowhere to go.
+    /// Sends messages, except replies to requests from an earlier boot of the receiver.
     fn send(&mut self, messages: Vec<Message>) {
         for message in messages {
             let is_awaited = |message: &Message| {
@@ -228,7 +228,7 @@ impl Cluster {
         server.raft.applied(last.index);
     }
 
-    /// Election safety and leader completeness, at the moment of election.
+    /// Checks Election Safety and Leader Completeness when a node is elected.
     fn note(&mut self, id: NodeId, server: &Server, events: &[Traced]) {
         for traced in events {
             if !matches!(traced.event, Event::Leader { .. }) {
@@ -246,7 +246,7 @@ impl Cluster {
         }
     }
 
-    /// Stands for a message in a state's hash: its number counts from its asker's latest request.
+    /// Hashes a message, with its request number taken relative to the requester's latest request.
     fn message_fingerprint(&self, message: &Message) -> u64 {
         let asker = if is_request(message) { message.from } else { message.to };
         let Server { raft, first_request, .. } = &*self.servers[place(asker)];
@@ -340,7 +340,7 @@ impl Server {
     }
 }
 
-/// Where a node stands in [`Cluster::servers`].
+/// Returns a node's position in [`Cluster::servers`].
 pub(crate) fn place(id: NodeId) -> usize {
     usize::try_from(id - 1).expect("a few nodes")
 }

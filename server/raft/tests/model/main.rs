@@ -1,10 +1,10 @@
-//! Model checking of the shipped core: every order of a few elections, proposals, crashes, losses and
-//! repetitions, by the crate stateright.
+//! Model-checks the real core with stateright, over every ordering of a few elections, proposals,
+//! crashes, and lost and duplicated messages.
 //!
-//! The clean core keeps the promises of Figure 3 that speak of states (election safety, log matching,
-//! leader completeness, state machine safety) in every state within the bounds, and four mutants
-//! are found to break one. `cargo test --release -p whitewater-raft --test model -- --nocapture` prints
-//! bounds and state counts; `-- --ignored` takes larger bounds, and minutes.
+//! The correct core must satisfy the state properties of Figure 3 (Election Safety, Log Matching,
+//! Leader Completeness, State Machine Safety) in every state within the bounds, and four mutants
+//! must each violate one. `cargo test --release -p whitewater-raft --test model -- --nocapture`
+//! prints the bounds and state counts. `-- --ignored` uses larger bounds and takes minutes.
 
 mod cluster;
 mod rules;
@@ -24,30 +24,30 @@ const ELECTION_SAFETY: &str = "election safety";
 const LOG_MATCHING: &str = "log matching";
 const LEADER_COMPLETENESS: &str = "leader completeness";
 const STATE_MACHINE_SAFETY: &str = "state machine safety";
-/// A model that takes longer than this has outgrown its test.
+/// A model that takes longer than this is too large for a test.
 const DEADLINE: Duration = Duration::from_secs(600);
 
-/// A cluster of three nodes within bounds.
+/// A bounded model of three nodes.
 #[derive(Clone, Debug)]
 struct Bounded {
     name: &'static str,
     rules: Rulebook,
     budget: Budget,
-    /// Elections beyond this term are not begun.
+    /// The highest term in which an election may start.
     terms: u64,
     elections: Elections,
     /// Only leaders crash.
     spares_followers: bool,
-    /// Nodes 1 and 3 do not hear of each other, and nobody hears of a term that it has left behind.
+    /// Nodes 1 and 3 are partitioned from each other, and messages from stale terms are dropped.
     is_split: bool,
 }
 
-/// Who begins elections.
+/// Which nodes may start elections.
 #[derive(Clone, Copy, Debug)]
 enum Elections {
-    /// Anyone, at any moment.
+    /// Any node, at any time.
     Free,
-    /// These, in this order, each at any moment.
+    /// These nodes in this order, each at any time.
     Ordered(&'static [NodeId]),
 }
 
@@ -168,7 +168,7 @@ impl Model for Bounded {
     }
 }
 
-/// What a model came to.
+/// The result of exploring a model.
 struct Explored {
     broken: Vec<&'static str>,
     has_committed: bool,
@@ -209,14 +209,14 @@ fn explore(model: Bounded) -> Explored {
 const PROMPT: Rulebook = Rulebook { bug: Bug::None, has_slow_disks: false };
 const SLOW: Rulebook = Rulebook { bug: Bug::None, has_slow_disks: true };
 
-/// Anyone campaigns and crashes at any moment.
+/// A model in which any node may campaign or crash at any time.
 fn open(name: &'static str, rules: Rulebook, terms: u64, budget: Budget) -> Bounded {
     let elections = Elections::Free;
     let (spares_followers, is_split) = (false, false);
     Bounded { name, rules, budget, terms, elections, spares_followers, is_split }
 }
 
-/// Figure 8 of the paper: two nodes that do not hear of each other lead in turn, by the vote of a third.
+/// Figure 8 of the paper: two partitioned nodes take turns as leader, using a third node's vote.
 fn figure_8(bug: Bug) -> Bounded {
     let rules = Rulebook { bug, ..PROMPT };
     let budget = Budget { campaigns: 7, proposals: 2, crashes: 2, repeats: 0 };
@@ -229,18 +229,18 @@ fn assert_clean(model: Bounded) {
     let name = model.name;
     let explored = explore(model);
     assert_eq!(explored.broken, [""; 0], "{name}");
-    assert!(explored.has_committed, "{name}: nothing was committed, so little was tried");
-    assert!(explored.states > 100, "{name}: {} states are no exploration", explored.states);
+    assert!(explored.has_committed, "{name}: nothing was committed, so the model is too small");
+    assert!(explored.states > 100, "{name}: only {} states were explored", explored.states);
 }
 
 #[test]
-fn the_core_keeps_its_promises_in_every_order_of_elections() {
+fn the_core_is_safe_in_every_order_of_elections() {
     let budget = Budget { campaigns: 2, proposals: 0, crashes: 0, repeats: 0 };
     assert_clean(open("two candidates of one term", PROMPT, 1, budget));
 }
 
 #[test]
-fn the_core_keeps_its_promises_when_a_command_is_lost_repeated_and_forgotten() {
+fn the_core_is_safe_with_crashes_and_duplicated_messages() {
     let budget = Budget { campaigns: 1, proposals: 1, crashes: 1, repeats: 0 };
     assert_clean(open("a crash", PROMPT, 1, budget));
     let budget = Budget { campaigns: 1, proposals: 1, crashes: 0, repeats: 1 };
@@ -250,7 +250,7 @@ fn the_core_keeps_its_promises_when_a_command_is_lost_repeated_and_forgotten() {
 }
 
 #[test]
-fn the_core_keeps_its_promises_in_figure_8() {
+fn the_core_is_safe_in_figure_8() {
     assert_clean(figure_8(Bug::None));
 }
 

@@ -2,23 +2,23 @@
 
 use whitewater_raft::{HardState, NodeId, Rules, Term};
 
-/// What is wrong with the cluster under the model checker.
+/// The bug in the modelled cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Bug {
-    /// Nothing.
+    /// The correct protocol.
     None,
     /// A leader commits entries of earlier terms by counting, and begins without a no-op (Figure 8).
     CommitOldTerm,
-    /// A vote for an earlier election counts for the running one (section 5.2).
+    /// A vote from an earlier election counts in the current one (section 5.2).
     StaleVoteCounted,
-    /// A vote is not on disk when it is given (thesis 3.8).
+    /// Votes are not persisted (thesis 3.8).
     VoteVolatile,
-    /// A message of the leader clears the vote of its term (section 5.2).
+    /// A message from the leader clears the vote for its term (section 5.2).
     VoteErased,
 }
 
 impl Bug {
-    /// What the disk keeps of a term and vote.
+    /// Returns the term and vote as the disk stores them.
     pub(crate) fn written(self, state: HardState) -> HardState {
         match self {
             Bug::VoteVolatile => HardState { vote: None, ..state },
@@ -44,7 +44,7 @@ impl Rules for Bug {
         *self == Bug::StaleVoteCounted || election == reply
     }
 
-    /// Safety must not depend on timing (section 5.6): elections may begin at any moment here.
+    /// Safety must not depend on timing (section 5.6), so elections may start at any time.
     fn refuses_vote_within_lease(&self) -> bool {
         false
     }
