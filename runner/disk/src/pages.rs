@@ -39,8 +39,8 @@ pub(crate) struct Versions {
     allocated: RangeSet,
     /// The allocated pages whose block holds data, and so can be overwritten in place.
     initialized: RangeSet,
-    /// The pages that ext4 writes before its next commit (`data=ordered`), because it zeroed a part
-    /// of the first and the last of them.
+    /// The pages that ext4 writes before its next commit (`data=ordered`). This one range
+    /// covers all blocks that it partly zeroed, or appended with `O_DIRECT`, in this transaction.
     ordered: Option<Range<u64>>,
     /// When the oldest write that is still waiting for writeback happened.
     dirty_since: Option<Duration>,
@@ -58,7 +58,7 @@ struct DirtyPage {
 }
 
 /// The pages that overlap a byte range.
-pub(crate) fn pages_of(bytes: &Range<u64>) -> Range<u64> {
+fn pages_of(bytes: &Range<u64>) -> Range<u64> {
     bytes.start / PAGE_BYTES..bytes.end.div_ceil(PAGE_BYTES)
 }
 
@@ -179,8 +179,21 @@ impl Versions {
     fn order(&mut self, offset: u64) {
         let page = offset / PAGE_BYTES;
         if !offset.is_multiple_of(PAGE_BYTES) && self.initialized.contains(page) {
-            let before = self.ordered.take().unwrap_or(page..page);
-            self.ordered = Some(before.start.min(page)..before.end.max(page + 1));
+            self.order_pages(page..page + 1);
+        }
+    }
+
+    fn order_pages(&mut self, pages: Range<u64>) {
+        let before = self.ordered.take().unwrap_or(pages.clone());
+        self.ordered = Some(before.start.min(pages.start)..before.end.max(pages.end));
+    }
+
+    /// Completes an `O_DIRECT` write, which [`Self::write`] has recorded, to a file that had this
+    /// length before.
+    pub(crate) fn finish_direct_write(&mut self, bytes: &Range<u64>, old_length: u64) {
+        self.write_back_pages(pages_of(bytes));
+        if bytes.end > old_length {
+            self.order_pages(pages_of(&(bytes.start.max(old_length)..bytes.end)));
         }
     }
 
@@ -189,7 +202,7 @@ impl Versions {
         self.write_back_pages(ALL_PAGES);
     }
 
-    pub(crate) fn write_back_pages(&mut self, pages: Range<u64>) {
+    fn write_back_pages(&mut self, pages: Range<u64>) {
         let pages: Vec<u64> = self.waiting(pages).collect();
         pages.into_iter().for_each(|page| self.stage(page));
         self.settle();

@@ -23,7 +23,7 @@ use rustix::fs::{FallocateFlags, fallocate};
 use crate::attributes::Attributes;
 use crate::journal::{Journal, Names};
 use crate::loss::{Left, Loss};
-use crate::pages::{PAGE_BYTES, pages_of};
+use crate::pages::PAGE_BYTES;
 use crate::tree::{Entry, Inode, Tree};
 
 /// The unit that a disk writes atomically. An interrupted overwrite ends at a sector boundary.
@@ -190,21 +190,21 @@ impl Folder {
     ) -> io::Result<()> {
         let Handle { inode, file, is_written, .. } =
             self.handles.get_mut(&handle).ok_or(Errno::EBADF)?;
-        let (inode, now, length) = (*inode, self.journal.now, file.metadata()?.len());
+        let (inode, now, old_length) = (*inode, self.journal.now, file.metadata()?.len());
         let end = offset + data.len() as u64;
         let Some(last) = end.checked_sub(1) else { return Ok(()) };
-        let versions = self.journal.modify(inode, length);
+        let versions = self.journal.modify(inode, old_length);
         // New blocks and new lengths appear atomically, so only an overwrite can tear inside a page.
-        let is_overwrite = end <= length && versions.may_be_on_disk(last);
+        let is_overwrite = end <= old_length && versions.may_be_on_disk(last);
         let unit = if is_overwrite { SECTOR_BYTES as u64 } else { PAGE_BYTES };
         let bytes = (last / unit * unit).max(offset)..end;
-        let length = if bytes.start > offset { length.max(bytes.start) } else { length };
+        let length = if bytes.start > offset { old_length.max(bytes.start) } else { old_length };
         let tail = WriteTail { inode, overwritten: read(file, bytes.clone())?, bytes, length };
 
         versions.write(now, offset..end, &|bytes| read(file, bytes))?;
         file.write_all_at(data, offset)?;
         if is_direct {
-            versions.write_back_pages(pages_of(&(offset..end)));
+            versions.finish_direct_write(&(offset..end), old_length);
         }
         (*is_written, self.last_write) = (true, Some(tail));
         self.count_write(inode);

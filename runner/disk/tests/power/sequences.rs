@@ -84,7 +84,8 @@ fn change_names(rng: &mut ChaCha8Rng) -> String {
     let [directory, second] = [(); 2].map(|()| DIRECTORIES.choose(rng).unwrap());
     let flag = ["plain", "plain", "noreplace", "exchange"].choose(rng).unwrap();
     match rng.random_range(0..18) {
-        0..3 => format!("rename {path} {other} {flag}"),
+        0..2 => format!("rename {path} {other} {flag}"),
+        2 => "rename a b exchange".to_owned(),
         3..5 => format!("rename {directory} {second} {flag}"),
         5 => format!("open 3 new CREAT; write 3 0 {length}; close 3; rename new {path} {flag}"),
         6..8 => format!("unlink {path}"),
