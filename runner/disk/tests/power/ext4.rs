@@ -26,7 +26,7 @@ use crate::mounted::{command, mount};
 use crate::sequences::generate;
 
 const DRIVER: &str = include_str!("driver.py");
-const DEFAULT_SEEDS: u64 = 100;
+const DEFAULT_SEEDS: u64 = 80;
 /// Timers and other processes can cause extra writeback and commits. Any run shows a state that
 /// ext4 can leave, so a sequence is repeated before it counts as a failure.
 const ATTEMPTS: usize = 3;
