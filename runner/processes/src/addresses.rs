@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn ports_that_are_apart_are_used_once_and_none_is_beyond_the_last() {
+    fn spread_ports_are_unique_and_in_range() {
         let ports = Ports::apart(7411, 3);
         let all: Vec<u16> = (1..=15).flat_map(|node| ports.of(node).unwrap()).collect();
         let once: std::collections::BTreeSet<u16> = all.iter().copied().collect();
@@ -424,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_that_bind_every_address_find_their_ports_free_beside_another_run() {
+    fn concurrent_runs_get_distinct_ports_for_wildcard_listeners() {
         let first = Reservation::take(None, 4713, Ports::apart(7_511, 2), 3).unwrap();
         let second = Reservation::take(None, 4714, Ports::apart(7_511, 2), 3).unwrap();
         for reservation in [&first, &second] {
@@ -468,7 +468,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_of_the_kernel_is_an_error() {
+    fn a_netlink_error_is_returned() {
         let refused = of_family(0).unwrap_err();
         assert!(refused.raw_os_error().is_some_and(|number| number > 0), "{refused:?}");
     }

@@ -103,7 +103,7 @@ mod tests {
     const SECOND: i64 = 1_000 * MILLISECOND;
 
     #[test]
-    fn a_clock_jumps_runs_and_is_right_again_and_a_leap_stays() {
+    fn wall_clock_changes_can_be_reset_but_monotonic_leaps_persist() {
         let mut clocks = Clocks::default();
         for (warp, after_1_s) in [
             (Warp::Jump(-5_000), (-4 * SECOND, SECOND)),
@@ -114,8 +114,8 @@ mod tests {
             (Warp::Right, (SECOND, 8 * SECOND + MILLISECOND)),
         ] {
             clocks = clocks.after(warp, 0);
-            let told = (clocks.wall.at(SECOND), clocks.monotonic.at(SECOND));
-            assert_eq!(told, after_1_s, "{warp:?}");
+            let reading = (clocks.wall.at(SECOND), clocks.monotonic.at(SECOND));
+            assert_eq!(reading, after_1_s, "{warp:?}");
         }
     }
 
@@ -133,8 +133,11 @@ mod tests {
     }
 
     #[test]
-    fn what_was_told_is_said_in_seconds() {
-        let told = Told { ahead_ns: -3_600 * SECOND, after_ns: 2_100_000 };
-        assert_eq!(told.to_string(), "reads a clock 3600.000 s behind, 0.002 s after it was set");
+    fn a_clock_reading_is_displayed_in_seconds() {
+        let reading = Told { ahead_ns: -3_600 * SECOND, after_ns: 2_100_000 };
+        assert_eq!(
+            reading.to_string(),
+            "reads a clock 3600.000 s behind, 0.002 s after it was set"
+        );
     }
 }

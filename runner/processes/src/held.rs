@@ -307,24 +307,27 @@ for _ in iter(sys.stdin.readline, ''):
             let mut line = String::new();
             self.stdout.read_line(&mut line).unwrap();
             let after = host();
-            let told: Vec<f64> = line.split_whitespace().map(|it| it.parse().unwrap()).collect();
-            let is_told = |told: f64, ahead: f64, before: f64, after: f64| {
+            let reading: Vec<f64> = line.split_whitespace().map(|it| it.parse().unwrap()).collect();
+            let is_within = |reading: f64, ahead: f64, before: f64, after: f64| {
                 // The printed values are rounded.
-                (before + ahead - 1e-5..=after + ahead + 1e-5).contains(&told)
+                (before + ahead - 1e-5..=after + ahead + 1e-5).contains(&reading)
             };
-            assert!(is_told(told[0], wall, before.0, after.0), "{line} {before:?} {wall}");
-            assert!(is_told(told[1], wall, before.0 - 1.01, after.0), "{line} {before:?} {wall}");
-            assert!(is_told(told[2], monotonic, before.1, after.1), "{line} {before:?}");
+            assert!(is_within(reading[0], wall, before.0, after.0), "{line} {before:?} {wall}");
+            assert!(
+                is_within(reading[1], wall, before.0 - 1.01, after.0),
+                "{line} {before:?} {wall}"
+            );
+            assert!(is_within(reading[2], monotonic, before.1, after.1), "{line} {before:?}");
         }
     }
 
     #[test]
-    fn a_running_process_is_told_another_time_and_then_the_right_one() {
-        let Some(mut teller) = Teller::start(TELLS) else {
+    fn a_running_process_reads_the_skewed_clock_until_it_is_reset() {
+        let Some(mut printer) = Teller::start(TELLS) else {
             return eprintln!("skipped: no python3");
         };
-        teller.assert_ahead(0.0, 0.0);
-        let pid = teller.child.id();
+        printer.assert_ahead(0.0, 0.0);
+        let pid = printer.child.id();
         let clocks = ClockControl::start(pid).unwrap();
         let warp = |pid, change| clocks.warp(pid, change);
         assert_eq!(warp(pid, Warp::Right), Ok(None), "nothing was changed");
@@ -336,12 +339,15 @@ for _ in iter(sys.stdin.readline, ''):
             (Warp::Leap(50_000), 0.0, 100.0),
         ] {
             assert!(warp(pid, change).unwrap().is_some(), "{change:?}");
-            teller.assert_ahead(wall, monotonic);
+            printer.assert_ahead(wall, monotonic);
         }
-        let told = warp(pid, Warp::Speed(200)).unwrap().unwrap();
-        assert!(told.after_ns >= 2_000_000 && told.ahead_ns >= told.after_ns, "{told:?}");
-        teller.child.kill().unwrap();
-        teller.child.wait().unwrap();
+        let reading = warp(pid, Warp::Speed(200)).unwrap().unwrap();
+        assert!(
+            reading.after_ns >= 2_000_000 && reading.ahead_ns >= reading.after_ns,
+            "{reading:?}"
+        );
+        printer.child.kill().unwrap();
+        printer.child.wait().unwrap();
     }
 
     #[test]
@@ -370,7 +376,7 @@ for _ in iter(sys.stdin.readline, ''):
     }
 
     #[test]
-    fn a_process_that_becomes_another_program_has_its_clocks_changed_all_the_same() {
+    fn clocks_can_be_changed_while_a_process_keeps_calling_exec() {
         let again = "exec sh -c \"$0\" \"$0\"";
         let mut child = Command::new("sh").args(["-c", again, again]).spawn().unwrap();
         let clocks = ClockControl::start(child.id()).unwrap();

@@ -402,15 +402,15 @@ impl Child {
                 self.shared.clocks.get_or_init(|| started)
             }
         };
-        let mut told = None;
+        let mut reading = None;
         for pid in self.kin.living(false).into_keys() {
             match clocks.warp(pid, warp) {
                 // A descendant has exited in the meantime.
                 Err(_) if pid != self.kin.first && kin::state(pid).is_none_or(|it| it == 'Z') => {}
-                answer => told = answer?.or(told),
+                answer => reading = answer?.or(reading),
             }
         }
-        Ok(told)
+        Ok(reading)
     }
 
     /// Waits for the exit. Returns `None` if the deadline passes first.
@@ -590,7 +590,7 @@ mod tests {
 
     #[cfg(target_arch = "x86_64")]
     #[tokio::test]
-    async fn a_child_whose_clocks_are_changed_is_waited_for_as_ever() {
+    async fn a_child_with_skewed_clocks_can_be_paused_resumed_and_reaped() {
         let (child, exits, _folder) = spawn(&["sleep", "60"]);
         for warp in [Warp::Jump(5_000), Warp::Jump(-5_000), Warp::Speed(50), Warp::Right] {
             assert!(child.warp(warp).unwrap().is_some());
@@ -638,7 +638,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_wrapper_is_no_hiding_place_from_signals() {
+    async fn signals_reach_all_descendants_of_a_wrapper() {
         let (child, exits, _folder) = spawn(&["sh", "-c", FAMILY]);
         let kin = until_kin(&child, 6).await;
         let states = |wanted: char| {
@@ -660,7 +660,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_that_runs_on_keeps_a_child_from_counting_as_stopped() {
+    async fn a_child_is_not_stopped_while_a_descendant_runs() {
         let (child, _exits, _folder) = spawn(&["sh", "-c", "sleep 60; true"]);
         let kin = until_kin(&child, 2).await;
         nix::sys::signal::kill(pid_of(child.pid()), Signal::SIGSTOP).unwrap();
@@ -677,7 +677,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_is_left_behind_is_killed_and_told_of() {
+    async fn leftover_processes_are_killed_and_reported() {
         let (child, exits, _folder) = spawn(&["sh", "-c", "setsid sleep 60 & exit 0"]);
         let how = "exit code 0, and 1 leftover process(es) were killed";
         assert_eq!(child.wait_exit(DEADLINE).await.as_deref(), Some(how));
@@ -685,7 +685,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_that_is_not_there_is_an_error_that_names_it() {
+    fn a_missing_program_is_a_not_found_error() {
         let folder = tempfile::tempdir().unwrap();
         let command = Command::new("/nowhere/server");
         let error = Spawner::new()
@@ -696,7 +696,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_told_its_peers_but_not_itself() {
+    fn server_arguments_list_only_the_other_nodes_as_peers() {
         let address = |node: u32| (node, format!("127.9.9.{node}:7301").parse().unwrap());
         let addresses = (1..=3).map(address).collect();
         let words = server_arguments(2, "one", &addresses, Path::new("/data/n2"));

@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_into_an_image_is_read_from_it() {
+    fn clock_settings_round_trip_through_a_patched_image() {
         let mut bytes = image();
         let before = Image::read(&bytes).unwrap();
         assert_eq!((before.clocks, before.jumps.len()), (None, FUNCTIONS.len()));
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn who_stands_within_what_changes_is_in_the_way_and_who_is_about_to_enter_it_is_not() {
+    fn only_offsets_inside_patched_code_block_patching() {
         let image = Image { clocks: None, code: 4_000, jumps: vec![(100, jump(100, 4_000))] };
         let places = [(99, false), (100, false), (101, true), (104, true), (105, false)];
         let ours = [(3_999, false), (4_000, true), (4_000 + TRAP - 1, true), (4_000 + TRAP, false)];

@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_that_exists_is_left_as_it_is() {
+    fn an_existing_file_is_not_overwritten() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("mine.toml");
         let arguments = |target: Option<&str>, schema| InitArguments {
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn the_schema_knows_the_keys_of_the_description_that_is_begun_with() {
+    fn the_schema_covers_the_keys_of_the_template() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("s.json");
         let arguments = InitArguments { target: None, schema: true, file: Some(file.clone()) };

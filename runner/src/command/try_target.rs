@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_advice_begins_with_its_key() {
+    fn a_suggestion_starts_with_its_key() {
         let keys =
             ["write: the request", "[[errors]] means", "[client.…] cas", "stop = \"KILL\"", "…"];
         assert_eq!(keys.map(key_of), ["write", "errors", "client", "stop", ""]);

@@ -56,7 +56,7 @@ pub(super) async fn live(
     }
     let mut run = Run { plan, stage, progress, crew, nemesis, mended: None, certain, news, inbox };
     let mut recorder = stage.recorder.clone();
-    let mut told = Instant::now();
+    let mut last_tick = Instant::now();
     loop {
         run.hear_nemesis(&mut phases.log);
         let (sight, begun) = (run.sight(phases.awaits_nodes()), phases.log.phases.len());
@@ -71,8 +71,8 @@ pub(super) async fn live(
                 }
             }
             Step::Look { until_ns } => {
-                if told.elapsed() >= TICK {
-                    told = Instant::now();
+                if last_tick.elapsed() >= TICK {
+                    last_tick = Instant::now();
                     run.tick(phases.faults_for_ns(monotonic_ns()));
                 }
                 let left = Duration::from_nanos(until_ns.saturating_sub(monotonic_ns()));
@@ -89,10 +89,10 @@ pub(super) async fn tear_down(stage: &Stage, log: &mut Log) -> Vec<String> {
     log.begin("end", None, &mut stage.recorder.clone());
     stage.field.heal_now();
     let stubborn = stage.cluster.stop().await;
-    let told = stubborn
+    let notes = stubborn
         .iter()
         .map(|node| format!("n{node} had to be killed, because it did not shut down in time"));
-    log.notes.extend(told);
+    log.notes.extend(notes);
     let (cluster, patterns) = (stage.cluster.clone(), stage.profile.panics.clone());
     // Reading long logs can block for a while.
     let complaints = tokio::task::spawn_blocking(move || cluster.note_complaints(&patterns)).await;
@@ -385,7 +385,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn looking_takes_a_tenth_of_the_time_until_something_seems_wrong() {
+    fn interim_checks_use_a_tenth_of_the_time_until_a_violation_is_likely() {
         let second = Duration::from_secs(1);
         assert_eq!(pause_after(&Look::Nothing, Duration::from_millis(20)), second);
         assert_eq!(pause_after(&Look::Nothing, second), 9 * second);
@@ -393,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn who_goes_on_after_a_run_is_not_ended_by_its_limit() {
+    fn the_time_limit_does_not_apply_after_the_run() {
         let (sender, seen) = watch::channel(None);
         drop(seen);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

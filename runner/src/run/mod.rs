@@ -84,13 +84,13 @@ pub(crate) async fn execute(mut order: Order) -> anyhow::Result<Exit> {
         "event": "start", "run": stage.folder.path, "seed": order.plan.seed,
         "nodes": order.plan.nodes, "faults_planned": order.plan.faults.len(),
     }));
-    let tempo = Tempo::of(&*order.target);
+    let timing = Tempo::of(&*order.target);
     let rest_ms = match stage.profile.promised.reads {
-        Reads::Stale => tempo.settles_within_ms(),
+        Reads::Stale => timing.settles_within_ms(),
         Reads::Linearizable => 0,
     };
     let (logs, tells) = (stage.folder.join(LOGS), stage.profile.tells);
-    let mut phases = Phases::new(&order.plan, logs, tells, tempo);
+    let mut phases = Phases::new(&order.plan, logs, tells, timing);
     phases.rest_ns = rest_ms * MILLISECOND;
     let enough = order.arguments.fail_fast.as_deref();
     let ending = tokio::select! {
@@ -152,10 +152,10 @@ fn limit(order: &Order) -> Duration {
     const PHASES: Duration = Duration::from_secs(300);
     let manner = order.target.profile().manner;
     let nodes = (manner.ready_within + manner.stop_within) * order.plan.nodes;
-    let (plan, tempo) = (&order.plan, Tempo::of(&*order.target));
-    let own = Duration::from_millis(plan.time_ms + plan.overrun_ms(tempo) + plan.final_ms());
+    let (plan, timing) = (&order.plan, Tempo::of(&*order.target));
+    let own = Duration::from_millis(plan.time_ms + plan.overrun_ms(timing) + plan.final_ms());
     // Four waits: for the first leader, the first operations, nodes still down after the faults,
     // and recovery.
-    let phases = PHASES + Duration::from_millis(4 * tempo.starts_within_ms());
+    let phases = PHASES + Duration::from_millis(4 * timing.starts_within_ms());
     own + order.arguments.check_budget + phases + nodes
 }

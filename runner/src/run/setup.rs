@@ -229,7 +229,7 @@ impl Stage {
         let nodes: Vec<u32> = (1..=plan.nodes).collect();
         let addresses: BTreeMap<u32, SocketAddr> =
             nodes.iter().map(|node| (*node, reservation.node(*node))).collect();
-        let told = tier.as_ref().map_or(Tier::Proxy, |(tier, _)| *tier);
+        let active = tier.as_ref().map_or(Tier::Proxy, |(tier, _)| *tier);
         let (network, router, networks, description) =
             ways(order, tier, &reservation, &nodes).await?;
         let place = |node: &u32| (*node, profile.place(&reservation, *node));
@@ -237,12 +237,12 @@ impl Stage {
         let journals = journals(order, &folder)?;
         let setups = nodes.iter().map(|node| NodeSetup {
             journal: journals.as_ref().map(|it| it.join(format!("n{node}.{EXTENSION}"))),
-            peers: peers(*node, &addresses, (told == Tier::Proxy).then_some(&*network)),
+            peers: peers(*node, &addresses, (active == Tier::Proxy).then_some(&*network)),
             ..node_setup(*node, &folder, &places)
         });
         let setups: Vec<NodeSetup> = setups.collect();
         let environment = surroundings(order, &setups[0], &folder, description);
-        let dialled = (told == Tier::Redirect).then(Arc::<Dialled>::default);
+        let dialled = (active == Tier::Redirect).then(Arc::<Dialled>::default);
         let spawner = Spawner::new().context("start the spawning thread")?;
         let mut cluster = Cluster::new(spawner, setups, target.clone(), recorder.clone());
         cluster.isolate(networks).context("start the nodes in their network namespaces")?;
@@ -258,8 +258,9 @@ impl Stage {
         let watch =
             Watch { probe, pace: Pace::every(profile.manner.poll_every), leader: leader.clone() };
         let observer = Arc::new(Observer::start(cluster.clone(), watch, recorder.clone()));
-        let tempo = Tempo::of(&*target);
-        let field = Field::new(cluster.clone(), network.clone(), operator, observer.clone(), tempo);
+        let timing = Tempo::of(&*target);
+        let field =
+            Field::new(cluster.clone(), network.clone(), operator, observer.clone(), timing);
         Ok(Self {
             folder,
             started,
@@ -353,13 +354,13 @@ async fn ways(
     nodes: &[u32],
 ) -> anyhow::Result<(Arc<Network>, Option<Arc<Router>>, BTreeMap<u32, File>, String)> {
     let (plan, clients) = (&order.plan, order.plan.workload.clients);
-    let (dice, block) = (Dice::new(plan.seed, PROXY_PURPOSE), reservation.block);
+    let (rng, block) = (Dice::new(plan.seed, PROXY_PURPOSE), reservation.block);
     let mut networks = BTreeMap::new();
     let Some((tier, description)) = tier else {
         let description = tier::router(order.arguments.tier)?.to_owned();
         let network = Arc::new(Network::of_messages(plan.nodes, clients));
         let listener = order.target.listener();
-        let router = Some(Arc::new(Router::new(network.clone(), plan.nodes, dice, listener)));
+        let router = Some(Arc::new(Router::new(network.clone(), plan.nodes, rng, listener)));
         return Ok((network, router, networks, description));
     };
     let addresses = addresses(reservation, nodes);
@@ -368,10 +369,10 @@ async fn ways(
         let hosts: Vec<_> = [block.proxies()].into_iter().chain(own).collect();
         let wired = wire(&hosts).context("create network namespaces for the nodes")?;
         networks = nodes.iter().copied().zip(wired.networks.into_iter().skip(1)).collect();
-        Network::of_packets(addresses, clients, wired.wires, dice)
+        Network::of_packets(addresses, clients, wired.wires, rng)
             .context("start forwarding packets between the nodes")?
     } else {
-        let opened = Network::open(block.proxies(), &addresses, clients, dice).await;
+        let opened = Network::open(block.proxies(), &addresses, clients, rng).await;
         opened.context("open the proxies")?
     };
     Ok((Arc::new(network), None, networks, description))
@@ -393,11 +394,11 @@ fn peers(
     proxies: Option<&Network>,
 ) -> BTreeMap<u32, SocketAddr> {
     let others = addresses.iter().filter(|(peer, _)| **peer != number);
-    let told = others.filter_map(|(peer, address)| match proxies {
+    let reachable = others.filter_map(|(peer, address)| match proxies {
         Some(network) => Some((*peer, network.address(Party::Node(number), *peer)?)),
         None => Some((*peer, *address)),
     });
-    told.collect()
+    reachable.collect()
 }
 
 fn node_setup(number: u32, folder: &RunFolder, places: &Arc<BTreeMap<u32, Place>>) -> NodeSetup {

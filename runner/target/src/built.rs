@@ -107,26 +107,26 @@ mod tests {
         let description = read("x.toml", &text, &|_| None).unwrap_or_else(|flaw| panic!("{flaw}"));
         let folder = tempfile::tempdir().unwrap();
         let written = description.build.unwrap();
-        // A shell stands in for `whitewater exec-node`.
+        // A shell replaces `whitewater exec-node`.
         let spawner = Spawner::through(&["sh", "-c", "shift 3; exec \"$@\""]).unwrap();
         build(&spawner, &written, folder.path())
     }
 
     #[test]
-    fn a_program_is_built_beside_its_description() {
+    fn the_build_runs_in_the_folder_of_the_target_file() {
         let program = built("command = ['sh', '-c', 'touch {here}/out']\nprogram = 'out'").unwrap();
         assert!(program.ends_with("out"));
     }
 
     #[test]
-    fn etcd_says_which_it_is_and_others_do_not() {
+    fn only_etcd_version_output_is_parsed() {
         assert_eq!(minor_version("etcd Version: 3.4.23\nGit SHA: Not provided\n"), Some((3, 4)));
         assert_eq!(minor_version("etcd Version: 3.6.0-rc.1\n"), Some((3, 6)));
         assert_eq!(minor_version("xline 0.7.0\n"), None);
     }
 
     #[test]
-    fn what_a_build_said_is_shown_where_it_fails_and_what_is_missing_is_named() {
+    fn a_failed_build_reports_its_output_or_the_missing_program() {
         for (rest, says) in [
             (
                 "command = ['sh', '-c', 'echo no such header >&2; exit 2']\nprogram = 'out'",

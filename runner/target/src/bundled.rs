@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_told_its_peers_and_its_mutant() {
+    fn the_command_line_has_the_peers_and_the_mutant() {
         let target = Bundled::new(Build { mutant: Some("no-dedupe".into()), ..Build::default() });
         let places = Arc::new(places("127.7.7", 2, &[("p", 7_100)]));
         let journal = Some("j/n2.journal".into());

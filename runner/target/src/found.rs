@@ -155,7 +155,7 @@ mod tests {
     use crate::Target;
 
     #[test]
-    fn every_description_that_comes_with_us_is_right() {
+    fn every_built_in_target_loads() {
         for finished in &FINISHED {
             let target =
                 find(finished.name, &Build::default()).unwrap_or_else(|error| panic!("{error}"));
@@ -166,7 +166,7 @@ mod tests {
 
     /// Real log lines: some report corruption, others a routine repair after a crash.
     #[test]
-    fn a_damage_is_told_from_a_repair() {
+    fn panic_patterns_match_corruption_but_not_routine_repairs() {
         for (name, line, is_panic) in [
             (
                 "etcd",
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_is_none_is_answered_with_those_that_are() {
+    fn an_unknown_target_name_lists_the_valid_ones() {
         let error = find("etdc", &Build::default()).unwrap_err();
         assert!(error.contains("unknown target `etdc`: use one of bundled, etcd"), "{error}");
         let error = find("/nowhere/x.toml", &Build::default()).unwrap_err();
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn every_beginning_is_a_description_as_it_stands_and_with_all_that_is_commented_out() {
+    fn every_template_parses_with_and_without_its_commented_out_keys() {
         for (kind, text) in KINDS {
             let none = |_: &str| None;
             read(kind, text, &none).unwrap_or_else(|flaw| panic!("{kind}: {flaw}"));

@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_is_ready_when_what_was_asked_for_is_seen_and_says_what_is_seen_instead() {
+    async fn each_readiness_check_passes_or_explains_why_not() {
         let folder = tempfile::tempdir().unwrap();
         let log = folder.path().join("log");
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nobody_listens_is_said_with_the_address() {
+    async fn a_refused_connection_is_reported_with_the_address() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let node = node(listener.local_addr().unwrap().port(), "log".as_ref());
         drop(listener);

@@ -32,7 +32,7 @@ fn described(name: &str, path: &Path) -> Result<Description, Flaw> {
 }
 
 #[test]
-fn every_right_file_is_read() {
+fn every_valid_file_is_accepted() {
     let files = [files("good"), files("../../targets")].concat();
     assert!(files.len() >= 18, "{} files", files.len());
     for (name, path) in files {
@@ -43,7 +43,7 @@ fn every_right_file_is_read() {
 }
 
 #[test]
-fn every_wrong_file_is_told_by_its_line_what_was_seen_and_what_to_write() {
+fn every_invalid_file_gets_its_expected_error() {
     let files = files("bad");
     assert!(files.len() >= 30, "{} files", files.len());
     let is_update = env::var_os("UPDATE_GOLDENFILES").is_some();
@@ -108,7 +108,7 @@ fn compare_keys(schema: &Value, place: &Value, document: &dyn Fn(&str) -> String
 }
 
 #[test]
-fn the_schema_has_the_keys_that_are_read_and_says_what_they_are_for() {
+fn the_schema_matches_the_parser_and_documents_every_key() {
     let schema: Value = serde_json::from_str(SCHEMA).unwrap();
     // Strip the braces of the inline table, and add the required keys.
     let file =

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 #[test]
-fn answers_of_servers_are_understood() {
+fn the_python_programs_interpret_server_responses() {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     for name in ["nats.py", "pysyncobj.py"] {
         let mut python = Command::new("python3");

@@ -308,7 +308,7 @@ fn workloads() -> Vec<Case> {
 }
 
 #[test]
-fn whatever_a_server_does_wrong_is_told_with_the_line_and_nothing_is_left_of_it() {
+fn every_misbehaviour_is_reported_and_leaves_no_process() {
     if !python_is_there() {
         return;
     }

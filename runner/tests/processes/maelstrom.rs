@@ -30,7 +30,7 @@ fn run(bench: &Bench, file: &str, time: &str) -> Outcome {
 }
 
 #[test]
-fn a_right_node_on_stdin_and_stdout_passes_with_partitions_and_pauses_that_were_seen() {
+fn a_correct_node_passes_under_effective_partitions_and_pauses() {
     let Some((bench, file)) = described("") else { return };
     let verdict = run(&bench, &file, "15s").expect(0).json();
     for family in ["pause", "partition"] {
@@ -58,7 +58,7 @@ fn a_node_that_answers_reads_from_its_own_copy_is_caught() {
 }
 
 #[test]
-fn two_leaders_of_one_term_are_read_off_what_nodes_tell_each_other() {
+fn two_leaders_in_one_term_are_detected_from_messages() {
     let Some((bench, file)) = described("--usurper") else { return };
     let text = fs::read_to_string(&file).unwrap();
     fs::write(&file, text + WIRE).unwrap();
@@ -72,10 +72,10 @@ fn two_leaders_of_one_term_are_read_off_what_nodes_tell_each_other() {
 }
 
 #[test]
-fn a_trial_tells_who_sent_to_whom_and_what_was_printed_that_is_no_message() {
+fn try_reports_the_traffic_and_stray_output() {
     let Some((bench, file)) = described("--rude") else { return };
     let _turn = turn();
-    let told = bench.call(&format!("try {file}")).expect(0).stdout;
+    let output = bench.call(&format!("try {file}")).expect(0).stdout;
     for line in [
         "a read through n3: the value that was written",
         "traffic between nodes: messages on 4 of 6 ordered pairs; never connected: n2-n3",
@@ -84,12 +84,12 @@ fn a_trial_tells_who_sent_to_whom_and_what_was_printed_that_is_no_message() {
         "kill -9: skipped",
         "leftover processes: none",
     ] {
-        assert!(told.contains(line), "no “{line}” in\n{told}");
+        assert!(output.contains(line), "no “{line}” in\n{output}");
     }
 }
 
 #[test]
-fn what_makes_no_sense_for_such_nodes_is_refused_and_one_that_says_nothing_is_told() {
+fn unsupported_options_are_rejected_and_a_silent_node_is_reported() {
     let Some((bench, file)) = described("") else { return };
     let _turn = turn();
     let refused = bench.call(&format!("run --target {file} --faults kill --time 8s")).expect(2);
@@ -98,7 +98,7 @@ fn what_makes_no_sense_for_such_nodes_is_refused_and_one_that_says_nothing_is_to
     assert!(refused.stderr.contains("speak on stdin and stdout"), "{}", refused.stderr);
     let text = "kind = \"maelstrom\"\ncommand = [\"sh\", \"-c\", \"echo ready; cat > all\"]\n[times]\nrestart = \"1s\"\n";
     fs::write(&file, text).unwrap();
-    let told = bench.call(&format!("try {file}")).expect(4).stdout;
+    let output = bench.call(&format!("try {file}")).expect(4).stdout;
     let line = "n1 was not ready within 1 s: it has not answered init, and said “ready” on stdout, which is no JSON";
-    assert!(told.contains(line), "{told}");
+    assert!(output.contains(line), "{output}");
 }

@@ -42,7 +42,7 @@ fn tried(bench: &Bench, name: &str, need: &str, keys: &str, line: &str) -> Outco
 }
 
 #[test]
-fn what_a_server_needs_after_a_start_is_told_by_its_answer_and_done_where_it_is_written() {
+fn after_start_is_suggested_when_needed_and_run_when_set() {
     if !python_is_there() {
         return;
     }
@@ -66,21 +66,24 @@ fn what_a_server_needs_after_a_start_is_told_by_its_answer_and_done_where_it_is_
         });
         begun.map(|case| case.join().unwrap())
     });
-    let told = never.expect(2).stdout;
-    assert!(told.contains("  - after_start: add the command"), "{told}");
+    let output = never.expect(2).stdout;
+    assert!(output.contains("  - after_start: add the command"), "{output}");
 
-    let told = once.expect(2).stdout;
-    let line = told.lines().find(|line| line.contains("a write after restarting n1"));
+    let output = once.expect(2).stdout;
+    let line = output.lines().find(|line| line.contains("a write after restarting n1"));
     let answer = "n1: PUT /keys/try-";
     let is_quoted = |line: &str| line.contains(answer) && line.contains("sealed since its start");
-    assert!(line.is_some_and(is_quoted), "{told}");
-    let first = told.lines().find(|line| line.starts_with("  - ")).unwrap_or_default();
-    assert!(first.contains("after_start: add the command"), "{told}");
-    assert!(!told.contains("[times]") && !told.contains("  - read"), "{told}");
+    assert!(line.is_some_and(is_quoted), "{output}");
+    let first = output.lines().find(|line| line.starts_with("  - ")).unwrap_or_default();
+    assert!(first.contains("after_start: add the command"), "{output}");
+    assert!(!output.contains("[times]") && !output.contains("  - read"), "{output}");
 
     always.expect(0);
-    let told = lost.expect(2).stdout;
-    assert!(told.contains("`after_start` of n1: ") && told.contains("the key is lost"), "{told}");
+    let output = lost.expect(2).stdout;
+    assert!(
+        output.contains("`after_start` of n1: ") && output.contains("the key is lost"),
+        "{output}"
+    );
 
     assert!(matches!(run.exit, 0 | 3) && !run.stdout.contains("after_start"), "{run:?}");
     let record = fs::read_to_string(bench.path("run-lost/runs/latest/run.json")).unwrap();
@@ -88,7 +91,7 @@ fn what_a_server_needs_after_a_start_is_told_by_its_answer_and_done_where_it_is_
 }
 
 #[test]
-fn steps_are_taken_in_their_order_and_one_after_every_start() {
+fn setup_steps_run_in_order_and_after_start_runs_after_every_start() {
     if !python_is_there() {
         return;
     }
@@ -115,7 +118,7 @@ fn steps_are_taken_in_their_order_and_one_after_every_start() {
 }
 
 #[test]
-fn a_server_that_is_still_starting_is_given_more_time_by_the_first_advice() {
+fn the_first_suggestion_for_a_slow_server_is_a_longer_restart_time() {
     if !python_is_there() {
         return;
     }
@@ -129,16 +132,16 @@ fn a_server_that_is_still_starting_is_given_more_time_by_the_first_advice() {
 }
 
 #[test]
-fn dials_that_nobody_may_read_are_no_reason_to_change_the_description() {
+fn unreadable_connections_are_not_blamed_on_the_target_file() {
     if nix::unistd::geteuid().is_root() {
         return eprintln!("skipped: root can inspect every process");
     }
     if python_is_there() {
         let (_turn, bench) = (turn(), Bench::new());
-        let told = tried(&bench, "shy", "shy", "", "try t.toml").expect(0).stdout;
-        assert!(told.contains("n2 and n3 could not be read (Permission denied)"), "{told}");
-        assert!(!told.contains("- ports") && !told.contains("foreground"), "{told}");
-        assert!(told.contains("--faults kill,pause"), "{told}");
+        let output = tried(&bench, "shy", "shy", "", "try t.toml").expect(0).stdout;
+        assert!(output.contains("n2 and n3 could not be read (Permission denied)"), "{output}");
+        assert!(!output.contains("- ports") && !output.contains("foreground"), "{output}");
+        assert!(output.contains("--faults kill,pause"), "{output}");
     }
 }
 
@@ -158,10 +161,13 @@ fn a_status_command_reaches_a_socket_in_the_data_folder_under_power_faults() {
 }
 
 #[test]
-fn the_server_of_the_tutorial_is_sound() {
+fn the_tutorial_server_passes_try() {
     if python_is_there() {
         let (_turn, bench) = (turn(), Bench::new());
-        let told = bench.call("try minimal").expect(0).stdout;
-        assert!(told.contains("n1 alone stores all data") && !told.contains("WRONG"), "{told}");
+        let output = bench.call("try minimal").expect(0).stdout;
+        assert!(
+            output.contains("n1 alone stores all data") && !output.contains("WRONG"),
+            "{output}"
+        );
     }
 }

@@ -21,19 +21,19 @@ fn servers_behind_a_wrapper_are_killed_paused_cut_off_and_swapped_like_any_other
     assert_eq!(bench.servers(), [0; 0]);
     let faults = lines(&bench.latest().join("faults.jsonl"));
     let restarted = format!("restarted as {other}, answered after");
-    let is_told = |fault: &Value| fault["effects"].to_string().contains(&restarted);
-    assert!(faults.iter().any(is_told), "{faults:?}");
+    let is_logged = |fault: &Value| fault["effects"].to_string().contains(&restarted);
+    assert!(faults.iter().any(is_logged), "{faults:?}");
     let refused = bench.call("run --faults swap --time 8s").expect(2);
     assert!(refused.stderr.contains("--other-server PATH"), "{}", refused.stderr);
 }
 
 #[test]
-fn a_server_that_goes_into_the_background_is_told_and_not_left_there() {
+fn a_daemonizing_server_is_reported_and_killed() {
     let (_turn, bench) = (turn(), Bench::new());
     let script = bench.script(&format!("setsid {WHITEWATER} \"$@\" &"));
     let line = "run --nodes 3 --time 8s --seed 3 --faults kill --rate 100 --json --server";
     let outcome = bench.call(&format!("{line} {}", script.display())).expect(4);
-    let told = "ended at once with exit code 0, and 1 leftover process(es) were killed";
-    assert!(bench.record().to_string().contains(told), "{}", outcome.stdout);
+    let output = "ended at once with exit code 0, and 1 leftover process(es) were killed";
+    assert!(bench.record().to_string().contains(output), "{}", outcome.stdout);
     assert_eq!(bench.servers(), [0; 0]);
 }

@@ -52,7 +52,7 @@ async fn on_stage(stage: &Stage) -> (Facts, Option<String>) {
             }
             brought_up => brought_up,
         },
-        obituary = early_end(&stage.cluster) => Err(obituary),
+        exit = early_end(&stage.cluster) => Err(exit),
     };
     let tried = match brought_up {
         Ok(()) => bench.everything(start).await,
@@ -109,7 +109,7 @@ impl<'a> Bench<'a> {
         let stage = self.stage;
         let wrote = tokio::select! {
             wrote = self.first_write(start) => wrote,
-            obituary = early_end(&stage.cluster) => return Err(obituary),
+            exit = early_end(&stage.cluster) => return Err(exit),
         };
         if !wrote {
             return Ok(());
@@ -124,8 +124,8 @@ impl<'a> Bench<'a> {
             );
             return Ok(());
         }
-        let came = self.anywhere(get("never-written")).await;
-        judge_absent(&mut self.facts, &came);
+        let result = self.anywhere(get("never-written")).await;
+        judge_absent(&mut self.facts, &result);
         self.cas().await;
         self.tell_status().await;
         self.tell_states().await;
@@ -160,12 +160,12 @@ impl<'a> Bench<'a> {
             }
             Err(answers) => answers,
         };
-        let told = self.last_answers(&answers, self.nodes[0]);
-        let seen = format!("none within {} s; last responses: {told}", within.as_secs());
+        let summary = self.last_answers(&answers, self.nodes[0]);
+        let seen = format!("none within {} s; last responses: {summary}", within.as_secs());
         let rest = "add an [[errors]] rule if a response is misclassified, or set `ready` if the nodes \
              need more time";
-        let wants_a_key = |setback: &Setback| {
-            ["returned 401", "returned 403"].iter().any(|code| setback.reason.contains(code))
+        let wants_a_key = |failure: &Setback| {
+            ["returned 401", "returned 403"].iter().any(|code| failure.reason.contains(code))
         };
         let advice = match self.stage.target.place_of("write") {
             _ if answers.values().any(wants_a_key) => AFTER_START.to_owned(),
@@ -184,26 +184,26 @@ impl<'a> Bench<'a> {
         for node in self.nodes.clone() {
             let key = self.fresh_key();
             let value = format!("{}", 1000 + node);
-            let came = self.through(node, put(&key, &value)).await;
+            let result = self.through(node, put(&key, &value)).await;
             let what = format!("a write through n{node}");
-            let wrote = match &came {
+            let wrote = match &result {
                 Ok(_) => {
                     self.facts.good(what, "acknowledged");
                     true
                 }
                 Err(Setback { next: Next::Leader { node: leader, .. }, .. }) => {
-                    self.facts.good(what, in_words(&came));
+                    self.facts.good(what, in_words(&result));
                     self.ask(*leader, put(&key, &value)).await.is_ok()
                 }
-                Err(setback) if is_sent_on(setback) => {
-                    self.facts.good(what, in_words(&came));
+                Err(failure) if is_sent_on(failure) => {
+                    self.facts.good(what, in_words(&result));
                     self.write_anywhere(&key, &value).await
                 }
-                Err(setback) => {
+                Err(failure) => {
                     self.facts.limited(
                         what,
-                        in_words(&came),
-                        if setback.is_indefinite {
+                        in_words(&result),
+                        if failure.is_indefinite {
                             "[[errors]]: add a rule with means = \"not-leader\" for this \
                              response, or set to = \"leader\" under [client.…]; otherwise every \
                              write through a follower has an unknown outcome"
@@ -235,13 +235,13 @@ impl<'a> Bench<'a> {
     }
 
     async fn read(&mut self, node: u32, key: &str, value: &str, what: String) {
-        let came = match self.is_stale() {
+        let result = match self.is_stale() {
             true => self.read_until(node, key, value).await,
             false => self.through(node, get(key)).await,
         };
-        match &came {
-            Err(setback) if is_sent_on(setback) => self.facts.good(what, in_words(&came)),
-            _ => judge_read(&mut self.facts, &what, value, &came),
+        match &result {
+            Err(failure) if is_sent_on(failure) => self.facts.good(what, in_words(&result)),
+            _ => judge_read(&mut self.facts, &what, value, &result),
         }
     }
 
@@ -284,8 +284,8 @@ impl<'a> Bench<'a> {
         }
         let names: Vec<String> = stopped.iter().map(|node| node_name(*node)).collect();
         let key = self.fresh_key();
-        let came = self.ask(asked, put(&key, "1")).await;
-        judge_without_majority(&mut self.facts, &names.join(" "), self.keeper, &came);
+        let result = self.ask(asked, put(&key, "1")).await;
+        judge_without_majority(&mut self.facts, &names.join(" "), self.keeper, &result);
         for node in &stopped {
             cluster.resume(*node)?;
         }
@@ -325,20 +325,20 @@ impl<'a> Bench<'a> {
             return Ok(false);
         }
         if wrote {
-            let came = self.read_until(node, &key, "41").await;
+            let result = self.read_until(node, &key, "41").await;
             let ms = start.elapsed().as_millis();
             let what = format!("a read through n{node} after kill -9 and restart ({ms} ms)");
-            match &came {
-                Err(setback) if is_sent_on(setback) => self.facts.good(what, in_words(&came)),
-                Err(setback) => {
+            match &result {
+                Err(failure) if is_sent_on(failure) => self.facts.good(what, in_words(&result)),
+                Err(failure) => {
                     // A write shows whether the node was unreachable or refused the request; a
                     // failed read does not.
                     let key = self.fresh_key();
                     let written = self.through(node, put(&key, "1")).await;
-                    let advice = advice_after_start(&written.err().unwrap_or(setback.clone()));
-                    self.facts.wrong(what, in_words(&came), advice);
+                    let advice = advice_after_start(&written.err().unwrap_or(failure.clone()));
+                    self.facts.wrong(what, in_words(&result), advice);
                 }
-                Ok(_) => judge_kept(&mut self.facts, &what, "41", &came),
+                Ok(_) => judge_kept(&mut self.facts, &what, "41", &result),
             }
         }
         Ok(true)
@@ -357,8 +357,8 @@ impl<'a> Bench<'a> {
             Err(mut answers) => {
                 answers.remove(&node);
                 let other = answers.keys().next().copied().unwrap_or(node);
-                let told = self.last_answers(&answers, other);
-                let seen = format!("none acknowledged within {} s; {told}", within.as_secs());
+                let summary = self.last_answers(&answers, other);
+                let seen = format!("none acknowledged within {} s; {summary}", within.as_secs());
                 if has_led {
                     let advice =
                         "[times] election: increase it if the other nodes only need more time";
@@ -400,9 +400,9 @@ impl<'a> Bench<'a> {
         let nodes = self.nodes.clone();
         self.kill(&nodes).await?;
         if self.start_again(&nodes, "after kill -9 of every node").await? {
-            let came = self.read_anywhere(&key, "42").await;
+            let result = self.read_anywhere(&key, "42").await;
             let what = "an acknowledged write, read after kill -9 of every node";
-            judge_kept(&mut self.facts, what, "42", &came);
+            judge_kept(&mut self.facts, what, "42", &result);
         }
         Ok(())
     }
@@ -462,13 +462,13 @@ impl<'a> Bench<'a> {
         self.tell_links(what, &dialled.pairs(), |pairs| format!("{pairs} connected"), DIALS);
     }
 
-    /// Reports whether partitions would have any traffic to block. `told` formats the number of
+    /// Reports whether partitions would have any traffic to block. `summary` formats the number of
     /// pairs. `advice` has the suggestions for no connected pairs and for some.
     fn tell_links(
         &mut self,
         what: &str,
         seen: &BTreeSet<(u32, u32)>,
-        told: impl Fn(String) -> String,
+        summary: impl Fn(String) -> String,
         advice: [&str; 2],
     ) {
         let all = self.nodes.len() * self.nodes.len().saturating_sub(1);
@@ -478,19 +478,19 @@ impl<'a> Bench<'a> {
         };
         let missing = pairs.filter(is_unlinked).map(|(one, other)| format!("n{one}-n{other}"));
         let missing: Vec<String> = missing.collect();
-        let told = told(format!("{} of {all} ordered pairs", seen.len()));
+        let summary = summary(format!("{} of {all} ordered pairs", seen.len()));
         match (missing.is_empty(), seen.is_empty()) {
             _ if all == 0 => {}
-            (true, _) => self.facts.good(what, format!("{told}; every two nodes are connected")),
+            (true, _) => self.facts.good(what, format!("{summary}; every two nodes are connected")),
             (_, true) => {
                 self.facts.wrong(
                     what,
-                    format!("{told}, so partitions would have no effect"),
+                    format!("{summary}, so partitions would have no effect"),
                     advice[0],
                 );
             }
             _ => {
-                let seen = format!("{told}; never connected: {}", missing.join(", "));
+                let seen = format!("{summary}; never connected: {}", missing.join(", "));
                 self.facts.limited(what, seen, advice[1]);
             }
         }
@@ -528,7 +528,7 @@ impl<'a> Bench<'a> {
             .filter(|(node, address)| !declared(*node, address.port()))
             .map(|(node, address)| format!("n{node} on {address}"))
             .collect();
-        let told = format!("{} listeners, all on declared ports", found.len());
+        let summary = format!("{} listeners, all on declared ports", found.len());
         match (found.is_empty(), strange.is_empty(), wild.is_empty()) {
             (true, ..) => self.facts.limited(
                 what,
@@ -541,8 +541,8 @@ impl<'a> Bench<'a> {
                 "ports: list every port on which nodes connect to each other; partitions do not \
                  block other ports",
             ),
-            (_, _, false) => self.facts.good(what, format!("{told}; {}", wild.join(", "))),
-            _ => self.facts.good(what, told),
+            (_, _, false) => self.facts.good(what, format!("{summary}; {}", wild.join(", "))),
+            _ => self.facts.good(what, summary),
         }
     }
 }
@@ -580,9 +580,9 @@ fn tell_complaints(facts: &mut Facts, complaints: &[String]) {
 }
 
 /// Whether the node did nothing and answered "not leader", with or without naming the leader.
-fn is_sent_on(setback: &Setback) -> bool {
-    let is_sent_on = matches!(setback.next, Next::Leader { .. } | Next::NotLeading);
-    is_sent_on && !setback.is_indefinite
+fn is_sent_on(failure: &Setback) -> bool {
+    let is_sent_on = matches!(failure.next, Next::Leader { .. } | Next::NotLeading);
+    is_sent_on && !failure.is_indefinite
 }
 
 // The tests for Maelstrom nodes and for state hashes.
@@ -754,7 +754,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_wrong_thing_spoils_it_and_advice_is_told_once() {
+    fn one_failure_fails_the_smoke_test_and_suggestions_are_deduplicated() {
         let mut facts = Facts::default();
         facts.good("a write", "acknowledged after 3 ms");
         facts.limited("status", "none", "[status.http] …");

@@ -61,11 +61,11 @@ impl Bench<'_> {
         };
         *sequence += 1;
         *command = (*session, *sequence);
-        let came = self.client.ask(node, request, REQUEST).await;
-        if came.is_err() {
+        let response = self.client.ask(node, request, REQUEST).await;
+        if response.is_err() {
             self.session = None;
         }
-        came
+        response
     }
 
     /// Sends a request to `node`, or to each node in turn, until `is_enough` accepts the result or
@@ -102,9 +102,10 @@ impl Bench<'_> {
         let is_cas = matches!(request, Request::Write { change: Change::Cas { .. }, .. });
         // Do not retry a cas after an unknown outcome, because it could see its own write. A
         // mismatch is a final answer.
-        let is_told = |setback: &Setback| setback.is_indefinite || setback.next == Next::Reread;
-        let is_answered =
-            |_, came: &Came| came.as_ref().map_or_else(|it| is_cas && is_told(it), |_| true);
+        let is_final = |failure: &Setback| failure.is_indefinite || failure.next == Next::Reread;
+        let is_answered = |_, response: &Came| {
+            response.as_ref().map_or_else(|it| is_cas && is_final(it), |_| true)
+        };
         self.ask_until(None, request, self.patience(), is_answered).await
     }
 
@@ -112,7 +113,7 @@ impl Bench<'_> {
     /// last and not know its peers yet.
     pub(super) async fn through(&mut self, node: u32, request: Request) -> Came {
         let within = self.stage.profile.manner.election * ELECTIONS_TO_JOIN;
-        let is_enough = |_, came: &Came| came.as_ref().map_or_else(is_sent_on, |_| true);
+        let is_enough = |_, response: &Came| response.as_ref().map_or_else(is_sent_on, |_| true);
         self.ask_until(Some(node), request, within, is_enough).await
     }
 
@@ -132,11 +133,11 @@ impl Bench<'_> {
 
     /// Reads through one node until the value is `wanted` or time runs out.
     pub(super) async fn read_until(&mut self, node: u32, key: &str, wanted: &str) -> Came {
-        let is_it = |_, came: &Came| match came {
+        let is_it = |_, response: &Came| match response {
             Ok(answer) => {
                 matches!(&answer.result, Answered::Value(Some(it)) if it == wanted.as_bytes())
             }
-            Err(setback) => is_sent_on(setback),
+            Err(failure) => is_sent_on(failure),
         };
         self.ask_until(Some(node), get(key), self.patience(), is_it).await
     }
@@ -149,12 +150,12 @@ impl Bench<'_> {
         within: Duration,
     ) -> Result<(u32, u128), BTreeMap<u32, Setback>> {
         let (write, mut answers, mut by) = (put(&self.fresh_key(), "1"), BTreeMap::new(), 0);
-        let is_done = |node, came: &Came| {
+        let is_done = |node, response: &Came| {
             by = node;
-            let Err(setback) = came else { return true };
+            let Err(failure) = response else { return true };
             // Keep the error of a write that was really sent, which is more informative.
-            if !(setback.is_held_back() && answers.contains_key(&node)) {
-                answers.insert(node, setback.clone());
+            if !(failure.is_held_back() && answers.contains_key(&node)) {
+                answers.insert(node, failure.clone());
             }
             false
         };
@@ -170,11 +171,11 @@ impl Bench<'_> {
         let mut all: Vec<(&u32, &Setback)> = answers.iter().collect();
         all.sort_by_key(|(node, _)| (**node != first, **node));
         let all = all.into_iter().take(ANSWERS_SHOWN);
-        let told =
-            all.map(|(node, setback)| format!("n{node}: {}", in_words(&Err(setback.clone()))));
+        let summary =
+            all.map(|(node, failure)| format!("n{node}: {}", in_words(&Err(failure.clone()))));
         let logged = self.stage.cluster.last_line(first);
         let logged = logged.map(|line| format!("last log line of n{first}: “{line}”"));
-        told.chain(logged).collect::<Vec<_>>().join("; ")
+        summary.chain(logged).collect::<Vec<_>>().join("; ")
     }
 
     /// Waits for an acknowledged write and reports how long it took. On failure, the suggestion is
@@ -192,8 +193,8 @@ impl Bench<'_> {
                 true
             }
             Err(answers) => {
-                let told = self.last_answers(&answers, touched);
-                let seen = format!("none acknowledged within {} s; {told}", within.as_secs());
+                let summary = self.last_answers(&answers, touched);
+                let seen = format!("none acknowledged within {} s; {summary}", within.as_secs());
                 self.facts.wrong(what, seen, advice(&answers[&touched]));
                 false
             }
@@ -268,8 +269,8 @@ pub(super) type Came = Result<Answer, Setback>;
 pub(super) const AFTER_START: &str = "after_start: add the command that must run after every start of a node, for example to \
      unseal it or to log in; `setup` and `join_after` run only once";
 
-pub(super) fn in_words(came: &Came) -> String {
-    match came {
+pub(super) fn in_words(response: &Came) -> String {
+    match response {
         Ok(answer) => match &answer.result {
             Answered::Opened(_) => "a session".into(),
             Answered::Value(None) => "absent".into(),
@@ -278,8 +279,8 @@ pub(super) fn in_words(came: &Came) -> String {
             Answered::Mismatch(None) => "not swapped".into(),
             Answered::Mismatch(Some(seen)) => format!("not swapped, the key holds {}", shown(seen)),
         },
-        Err(setback) => {
-            let next = match &setback.next {
+        Err(failure) => {
+            let next = match &failure.next {
                 Next::Leader { node, .. } => format!("interpreted as “retry at n{node}”"),
                 Next::Later => "interpreted as “retry later”".into(),
                 Next::Elsewhere => "interpreted as “retry at another node”".into(),
@@ -289,8 +290,8 @@ pub(super) fn in_words(came: &Came) -> String {
                 Next::GiveUp => "interpreted as “invalid request”".into(),
             };
             let certainty =
-                if setback.is_indefinite { "outcome unknown" } else { "definitely failed" };
-            format!("{} ({next}; {certainty})", setback.reason)
+                if failure.is_indefinite { "outcome unknown" } else { "definitely failed" };
+            format!("{} ({next}; {certainty})", failure.reason)
         }
     }
 }
@@ -302,9 +303,9 @@ fn shown(value: &Bytes) -> String {
     format!("`{}{more}`", text.chars().take(SHOWN_MAX).collect::<String>())
 }
 
-pub(super) fn judge_read(facts: &mut Facts, what: &str, wanted: &str, came: &Came) {
-    let seen = in_words(came);
-    match came {
+pub(super) fn judge_read(facts: &mut Facts, what: &str, wanted: &str, response: &Came) {
+    let seen = in_words(response);
+    match response {
         Ok(Answer { result: Answered::Value(Some(value)), .. }) if value == wanted.as_bytes() => {
             facts.good(what, "the value that was written");
         }
@@ -330,8 +331,8 @@ pub(super) fn judge_read(facts: &mut Facts, what: &str, wanted: &str, came: &Cam
 }
 
 /// The suggestion for a node that stopped serving after a restart, based on its error for a write.
-pub(super) fn advice_after_start(setback: &Setback) -> &'static str {
-    match setback.next {
+pub(super) fn advice_after_start(failure: &Setback) -> &'static str {
+    match failure.next {
         Next::Elsewhere => {
             "[times]: increase `election` and `restart` if the server needs more time; check \
              `after_start`, `join` and `prepare` if a restart must differ from the first start"
@@ -341,26 +342,26 @@ pub(super) fn advice_after_start(setback: &Setback) -> &'static str {
 }
 
 /// Evaluates a read of a value that was acknowledged before nodes were killed.
-pub(super) fn judge_kept(facts: &mut Facts, what: &str, wanted: &str, came: &Came) {
-    match came {
+pub(super) fn judge_kept(facts: &mut Facts, what: &str, wanted: &str, response: &Came) {
+    match response {
         Ok(Answer { result: Answered::Value(Some(value)), .. }) if value == wanted.as_bytes() => {
             facts.good(what, "still there");
         }
         _ => facts.wrong(
             what,
-            format!("{}, although a write of `{wanted}` was acknowledged", in_words(came)),
+            format!("{}, although a write of `{wanted}` was acknowledged", in_words(response)),
             "[promises]: set persistent = false if the server loses data on a crash by design; \
              otherwise this is a bug in the server",
         ),
     }
 }
 
-pub(super) fn judge_absent(facts: &mut Facts, came: &Came) {
+pub(super) fn judge_absent(facts: &mut Facts, response: &Came) {
     let what = "a read of an absent key";
-    let seen = match came {
+    let seen = match response {
         Ok(Answer { result: Answered::Value(None), .. }) => return facts.good(what, "absent"),
-        Ok(_) => format!("{}, although the key was never written", in_words(came)),
-        Err(_) => in_words(came),
+        Ok(_) => format!("{}, although the key was never written", in_words(response)),
+        Err(_) => in_words(response),
     };
     let advice = "read: describe the response for a missing key, for example with absent = { status = 404 \
          }";
@@ -407,7 +408,7 @@ pub(super) fn judge_cas(facts: &mut Facts, hit: &Came, miss: &Came, after: &Came
             format!("{}, and a read returns {}", in_words(miss), in_words(after)),
             advice,
         ),
-        Err(setback) if setback.is_indefinite => facts.wrong(
+        Err(failure) if failure.is_indefinite => facts.wrong(
             what,
             in_words(miss),
             "[[errors]]: add a rule with means = \"mismatch\" for this response; otherwise every \
@@ -429,10 +430,10 @@ pub(super) fn judge_without_majority(
     facts: &mut Facts,
     stopped: &str,
     keeper: Option<u32>,
-    came: &Came,
+    response: &Came,
 ) {
     let what = format!("a write with {stopped} paused");
-    match (came, keeper) {
+    match (response, keeper) {
         (Ok(_), Some(keeper)) => {
             facts.good(what, format!("acknowledged, because n{keeper} alone stores all data"));
         }
@@ -442,12 +443,12 @@ pub(super) fn judge_without_majority(
             "either an error response is mistaken for success (add `ok` or an [[errors]] rule), \
              or the server acknowledges writes before they are committed",
         ),
-        (Err(setback), _) if setback.is_indefinite => {
-            facts.good(what, format!("{} (outcome unknown)", setback.reason));
+        (Err(failure), _) if failure.is_indefinite => {
+            facts.good(what, format!("{} (outcome unknown)", failure.reason));
         }
-        (Err(setback), _) => facts.limited(
+        (Err(failure), _) => facts.limited(
             what,
-            format!("{} (interpreted as a definite failure)", setback.reason),
+            format!("{} (interpreted as a definite failure)", failure.reason),
             "[[errors]]: add a rule with means = \"unknown\" for this response, unless the \
              server is known to discard writes that it could not commit",
         ),
@@ -478,20 +479,20 @@ mod tests {
     }
 
     #[test]
-    fn a_read_is_good_only_where_it_shows_what_was_written() {
-        let read = |came: Came| standing(|facts| judge_read(facts, "a read", "7", &came));
+    fn a_read_passes_only_if_it_returns_the_written_value() {
+        let read = |response: Came| standing(|facts| judge_read(facts, "a read", "7", &response));
         assert_eq!(read(value("7")), Standing::Good);
         for wrong in [value("\"7\""), ok(Answered::Value(None)), no(false, Next::Later)] {
             assert_eq!(read(wrong), Standing::Wrong);
         }
-        let absent = |came: Came| standing(|facts| judge_absent(facts, &came));
+        let absent = |response: Came| standing(|facts| judge_absent(facts, &response));
         assert_eq!(absent(ok(Answered::Value(None))), Standing::Good);
         assert_eq!(absent(value("")), Standing::Wrong);
         assert_eq!(absent(no(false, Next::GiveUp)), Standing::Wrong);
     }
 
     #[test]
-    fn a_cas_that_misses_must_be_told_from_one_that_hits() {
+    fn a_cas_mismatch_must_be_distinguishable_from_success() {
         let missed = || ok(Answered::Mismatch(None));
         let cas = |hit: Came, miss: Came, after: Came| {
             let mut facts = Facts::default();
@@ -515,8 +516,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_acknowledged_without_a_majority_is_wrong() {
-        let write = |came: Came| standing(|facts| judge_without_majority(facts, "n2", None, &came));
+    fn a_write_acknowledged_without_a_majority_fails_the_test() {
+        let write =
+            |response: Came| standing(|facts| judge_without_majority(facts, "n2", None, &response));
         assert_eq!(write(ok(Answered::Written)), Standing::Wrong);
         let alone = ok(Answered::Written);
         let alone = standing(|facts| judge_without_majority(facts, "n2", Some(1), &alone));

@@ -23,40 +23,40 @@ impl Bench<'_> {
             self.facts.limited(
                 "status",
                 "not defined, so faults hit random nodes and leaders and terms are not checked",
-                "add [status.http], [status.command], [status.log] or [status.resp]",
+                "[status.…]: add [status.http], [status.command], [status.log] or [status.resp]",
             );
             return;
         }
         self.leader_seen().await;
         let view = self.stage.observer.view();
         let now_ns = monotonic_ns();
-        let said = self.nodes.iter().map(|node| match view.answers.get(node) {
+        let reported = self.nodes.iter().map(|node| match view.answers.get(node) {
             None => format!("n{node} reported no status"),
             Some((_, status)) => match tells.term {
                 true => format!("n{node} {} in term {}", status.role, status.term),
                 false => format!("n{node} {}", status.role),
             },
         });
-        let said: Vec<String> = said.collect();
+        let reported: Vec<String> = reported.collect();
         let by = match tells.source {
             "" => String::new(),
             source => format!(", from [status.{source}]"),
         };
-        let said = said.join(", ") + &by;
+        let reported = reported.join(", ") + &by;
         match (tells.leads, view.leader(now_ns)) {
             (false, _) => self.facts.limited(
                 "leader",
-                format!("{said}; the status does not identify the leader"),
+                format!("{reported}; the status does not identify the leader"),
                 "[status.…]: add `leads`, so that faults can be aimed at the leader",
             ),
             (true, Some((leader, _))) => {
-                self.facts.good("leader", format!("{said}; the leader is n{leader}"));
+                self.facts.good("leader", format!("{reported}; the leader is n{leader}"));
                 self.tell_followers().await;
             }
             (true, None) => self.facts.wrong(
                 "leader",
                 format!(
-                    "{said}; no node reports being the leader, although writes are acknowledged"
+                    "{reported}; no node reports being the leader, although writes are acknowledged"
                 ),
                 "[status.…] leads: check that it matches the leader's response",
             ),
@@ -69,14 +69,14 @@ impl Bench<'_> {
         let other = |it: &Self| it.leader().filter(|leader| *leader != killed);
         self.wait(self.patience(), |it| other(it).is_some()).await;
         let Some(leader) = other(self) else { return };
-        let (took, told) = (start.elapsed(), self.stage.profile.manner.election);
+        let (took, configured) = (start.elapsed(), self.stage.profile.manner.election);
         let what = format!("a new leader after kill -9 of n{killed}");
         let seen = format!("n{leader}, after {} ms", took.as_millis());
-        match is_far_off(told, took) {
+        match is_far_off(configured, took) {
             false => self.facts.good(what, seen),
             true => self.facts.limited(
                 what,
-                format!("{seen}, but `[times] election` is {} ms", told.as_millis()),
+                format!("{seen}, but `[times] election` is {} ms", configured.as_millis()),
                 format!(
                     "[times]: set election = \"{}\", because fault durations are derived from it",
                     written(took)
@@ -128,8 +128,8 @@ impl Bench<'_> {
 
 /// Whether the configured election time would make faults far too short or too long for the
 /// measured one.
-fn is_far_off(told: Duration, took: Duration) -> bool {
-    took > told * 2 || took * 6 < told
+fn is_far_off(configured: Duration, took: Duration) -> bool {
+    took > configured * 2 || took * 6 < configured
 }
 
 /// Formats a duration for a target file, rounded up.
@@ -145,9 +145,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_election_that_takes_far_longer_or_shorter_than_told_is_told_as_it_would_be_written() {
+    fn a_very_different_election_time_is_suggested_in_target_file_syntax() {
         let ms = Duration::from_millis;
-        for (told, took, expected) in [
+        for (configured, took, expected) in [
             (1_000, 300, None),
             (1_000, 1_900, None),
             (1_000, 2_300, Some("3s")),
@@ -155,8 +155,8 @@ mod tests {
             (8_000, 850, Some("900ms")),
             (60_000, 4_000, Some("4s")),
         ] {
-            let advice = is_far_off(ms(told), ms(took)).then(|| written(ms(took)));
-            assert_eq!(advice.as_deref(), expected, "{took} ms, configured as {told} ms");
+            let advice = is_far_off(ms(configured), ms(took)).then(|| written(ms(took)));
+            assert_eq!(advice.as_deref(), expected, "{took} ms, configured as {configured} ms");
         }
     }
 }

@@ -451,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_found_at_the_top_in_a_header_and_in_its_client() {
+    fn line_numbers_are_recorded_for_top_level_and_client_keys() {
         let text = "ports = [\"http\"]\ncommand = \"x\"\n\n[client.http]\nread = { get = \"/{key}\" }\n\
                     write = { get = \"/{key}/{value}\" }\n\n[[errors]]\nstatus = 500\nmeans = 'refused'\n";
         let lines = read("x.toml", text, &|_| None).unwrap_or_else(|flaw| panic!("{flaw}")).lines;

@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_and_values_are_numbers_where_they_can_be_and_no_two_keys_are_one() {
+    fn keys_and_values_are_sent_as_numbers_and_keys_stay_distinct() {
         let write = asked(Some(Change::Put("12".into())));
         let written = json!({ "type": "write", "key": 7, "value": 12 });
         assert_eq!(body(&write, 7).unwrap(), written);
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_mean_what_the_protocol_says_and_in_doubt_a_change_may_have_happened() {
+    fn error_codes_follow_the_protocol_and_unclear_writes_are_unknown() {
         let (read, write) = (asked(None), asked(Some(Change::Put("1".into()))));
         let value = said(&json!({ "type": "read_ok", "value": 5 }), &read).unwrap();
         assert_eq!(value, Answered::Value(Some(Bytes::from("5"))));

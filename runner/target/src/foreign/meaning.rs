@@ -548,7 +548,7 @@ mod tests {
     }
 
     #[test]
-    fn a_status_means_what_the_standard_says() {
+    fn http_statuses_have_their_standard_meaning() {
         let (places, leader) = (places("127.1.0", 2, &[("http", 80)]), LeaderSeen::default());
         let at = at(&places, &leader);
         // The meaning for a write.
@@ -587,7 +587,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_that_say_nothing_of_the_data_are_unknown() {
+    fn unrecognized_redis_errors_are_unknown() {
         assert_eq!(of_redis("MOVED 1 127.0.0.1:7000"), Means::NotLeader);
         assert_eq!(of_redis("ERR unknown command 'X'"), Means::Refused);
         assert_eq!(of_redis("ERR timeout"), Means::Unknown);
@@ -595,7 +595,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_rule_that_fits_counts() {
+    fn the_first_matching_rule_applies() {
         let text = "[[errors]]\nstatus = [500, 503]\nbody = '^not leader'\nmeans = 'not-leader'\n\
              [[errors]]\nstatus = 500\nmeans = 'refused'\n[[errors]]\nbody = 'gone'\nmeans = 'unknown'\n";
         let errors = read("x.toml", &format!("{HEAD}{text}"), &|_| None).unwrap().errors;
@@ -610,7 +610,7 @@ mod tests {
 
     /// During a run, clients use proxy addresses that the nodes do not know.
     #[test]
-    fn a_redirect_names_a_node_by_its_own_address_or_by_that_which_clients_use() {
+    fn a_redirect_may_use_the_real_or_the_proxy_address() {
         let [proxies, own] = ["127.1.0", "127.2.0"].map(|net| places(net, 3, &[("http", 80)]));
         let leader = LeaderSeen::default();
         let at = At { own: Some(&own), ..at(&proxies, &leader) };
@@ -635,7 +635,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_have_happened_is_never_called_failed() {
+    fn a_write_with_an_unknown_outcome_is_never_a_definite_failure() {
         let (places, leader) = (BTreeMap::new(), LeaderSeen::default());
         let at = at(&places, &leader);
         let change = Change::Put("1".into());

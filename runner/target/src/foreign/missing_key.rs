@@ -53,7 +53,7 @@ impl Response {
     }
 }
 
-/// What was known when a request was sent.
+/// The state of the node and the key when a request was sent.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct BeforeRequest {
     node: u32,

@@ -242,7 +242,7 @@ operations = ["read", "write", "append"]
     }
 
     #[test]
-    fn a_node_is_told_of_all_others_and_joins_only_at_its_first_start() {
+    fn a_node_gets_its_peers_and_joins_only_at_its_first_start() {
         let folder = tempfile::tempdir().unwrap();
         std::fs::write(folder.path().join("beside.cfg"), "").unwrap();
         let target = target(folder.path());
@@ -264,7 +264,7 @@ operations = ["read", "write", "append"]
     }
 
     #[test]
-    fn the_first_node_is_prepared_in_its_own_way_and_others_are_introduced_to_it() {
+    fn the_first_node_has_its_own_prepare_and_setup_commands() {
         let target = target(Path::new("/nowhere"));
         let prepared = |number| {
             let preparation = target.prepare(&setup(number, true));
@@ -285,7 +285,7 @@ operations = ["read", "write", "append"]
     }
 
     #[test]
-    fn a_profile_offers_and_tells_what_is_written_and_nothing_else() {
+    fn the_profile_has_only_the_configured_operations_and_status_fields() {
         let profile = target(Path::new("/nowhere")).profile();
         assert!(profile.offers.has(Offer::Append) && !profile.offers.has(Offer::Cas));
         assert_eq!(profile.tells, Tells::default());
@@ -294,7 +294,7 @@ operations = ["read", "write", "append"]
     }
 
     #[test]
-    fn the_program_of_a_user_takes_the_place_of_the_one_that_is_written() {
+    fn the_server_option_replaces_the_program_of_the_target_file() {
         let mut target = target(Path::new("/nowhere"));
         target.build = Build { program: Some("/own/store".into()), ..Build::default() };
         assert!(words(&target.launch(&setup(1, false))).starts_with("/own/store 127.7.7.1:8000"));

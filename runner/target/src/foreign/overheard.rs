@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn who_sends_what_only_leaders_send_leads_until_it_names_another_term() {
+    fn a_leader_only_message_makes_the_sender_leader_for_that_term() {
         let overheard = overheard();
         let now = |node| overheard.status(node, Instant::now());
         assert!(now(1).unwrap_err().contains("with a term yet"));
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_has_been_silent_for_long_says_nothing() {
+    fn a_silent_node_has_no_status() {
         let overheard = overheard();
         overheard.heard(2, &json!({ "type": "append", "term": 3 }));
         let later = Instant::now() + 2 * SILENCE;

@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_program_that_ends_is_told_by_its_code_and_what_it_printed() {
+    async fn a_program_returns_its_exit_code_and_output() {
         let reply = run(&["sh", "-c", "echo out; echo err >&2; exit 3"], 5_000).await.unwrap();
         assert_eq!((reply.status, reply.trimmed()), (3, "out"));
         let reply = run(&["sh", "-c", "echo err >&2"], 5_000).await.unwrap();
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_program_that_is_not_there_has_not_begun_and_one_that_hangs_has() {
+    async fn a_missing_program_counts_as_unsent_and_a_hanging_one_as_sent() {
         let failed = run(&["no-such-program", "x"], 5_000).await.unwrap_err();
         assert!(!failed.is_sent && failed.reason.contains("not found on PATH"), "{failed:?}");
         let failed = run(&["sh", "-c", "sleep 60 & sleep 60"], 50).await.unwrap_err();

@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_cut_off_too_long_or_another_protocol_is_an_error() {
+    async fn truncated_oversized_and_non_resp_responses_are_errors() {
         for (bytes, says) in [
             (&b""[..], "closed"),
             (b"$5\r\nab", "eof"),

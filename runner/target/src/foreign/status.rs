@@ -90,7 +90,7 @@ impl ForeignProbe {
     async fn look(&self, number: u32, time: Duration) -> Result<NodeStatus, String> {
         let (node, scope) = self.node(number)?;
         let (transport, seen) = &mut *node.kept.lock().await;
-        let told = match &self.description.status {
+        let reported = match &self.description.status {
             Some(Status::Asked(exchange)) => {
                 let reply = answer(transport, exchange, &scope, time).await?;
                 if let Some(groups) = exchange.signs.get("groups") {
@@ -101,7 +101,7 @@ impl ForeignProbe {
             Some(Status::Log(log)) => seen.look(node, log, &scope, time).await?,
             Some(Status::Wire(_)) | None => return Err("the target has no status source".into()),
         };
-        told.status(&scope)
+        reported.status(&scope)
     }
 
     async fn state_of(&self, number: u32, time: Duration) -> Result<Option<StateSeen>, String> {
@@ -132,8 +132,8 @@ impl ForeignProbe {
         let mut status =
             NodeStatus { node: scope.node, role: "follower".into(), ..NodeStatus::default() };
         let mut all = BTreeMap::new();
-        for (name, told) in groups {
-            let own = told.status(scope)?;
+        for (name, reported) in groups {
+            let own = reported.status(scope)?;
             all.insert(name.clone(), GroupStatus { term: own.term, leads: own.is_leader() });
             if name == *main {
                 status = own;
@@ -184,11 +184,11 @@ fn grouped(
     scope: &Scope<'_>,
 ) -> Result<BTreeMap<String, Told>, String> {
     let found = found(groups, "groups", reply, scope)?;
-    let told = |(name, own): (&String, &Value)| {
+    let reported = |(name, own): (&String, &Value)| {
         let own = Reply::new(reply.status, own.to_string());
         Ok((name.clone(), Told::of(&own, exchange, scope)?))
     };
-    found.as_ref().and_then(Value::as_object).into_iter().flatten().map(told).collect()
+    found.as_ref().and_then(Value::as_object).into_iter().flatten().map(reported).collect()
 }
 
 /// The read position in a log, and the status derived from it so far.
@@ -334,15 +334,16 @@ mod tests {
     }
 
     #[test]
-    fn who_follows_itself_leads_where_nothing_else_is_said() {
-        let told = Told { term: Some("7".into()), leader: Some("n2".into()), ..Told::default() };
+    fn a_node_that_names_itself_as_leader_is_the_leader() {
+        let reported =
+            Told { term: Some("7".into()), leader: Some("n2".into()), ..Told::default() };
         let places = places();
         let at = |node| Scope { places: &places, node, ..Scope::NOWHERE };
-        assert!(told.status(&at(2)).unwrap().is_leader());
-        let told = Told { leads: Some(true), ..Told::default() };
-        assert_eq!(told.status(&at(3)).unwrap().leader, Some(3));
-        let told = Told { term: Some("seven".into()), ..Told::default() };
-        assert!(told.status(&at(3)).unwrap_err().contains("“seven”"));
+        assert!(reported.status(&at(2)).unwrap().is_leader());
+        let reported = Told { leads: Some(true), ..Told::default() };
+        assert_eq!(reported.status(&at(3)).unwrap().leader, Some(3));
+        let reported = Told { term: Some("seven".into()), ..Told::default() };
+        assert!(reported.status(&at(3)).unwrap_err().contains("“seven”"));
     }
 
     #[test]

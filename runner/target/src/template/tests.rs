@@ -37,7 +37,7 @@ fn trouble(text: &str, is_lonely: bool) -> Option<Trouble> {
 }
 
 #[test]
-fn every_place_stands_for_what_the_table_says() {
+fn every_placeholder_expands_as_documented() {
     let table = [
         ("{id}", "2"),
         ("{name}", "n2"),
@@ -74,7 +74,7 @@ fn every_place_stands_for_what_the_table_says() {
 }
 
 #[test]
-fn braces_that_are_no_place_stand_for_themselves() {
+fn other_braces_are_plain_text() {
     let texts = [
         r#"{"old":"x","n":{"a":1}}"#,
         "{}",
@@ -105,7 +105,7 @@ fn braces_that_are_no_place_stand_for_themselves() {
 }
 
 #[test]
-fn the_braces_of_a_regular_expressions_classes_are_its_own() {
+fn braces_of_regex_escapes_are_not_placeholders() {
     let plain = |text: &str| match Template::parse_pattern(text).parts.as_slice() {
         [Part::Text(text)] => Some(text.clone()),
         _ => None,
@@ -174,14 +174,14 @@ fn a_cluster_of_one_has_no_others() {
 }
 
 #[test]
-fn what_is_filled_in_cannot_break_out_of_the_text_around_it() {
+fn expanded_values_are_escaped_for_their_context() {
     assert_eq!(filled("/kv/{key}?x={value}", 1, 1, Escape::Url), "/kv/k%201?x=%227%22%2F~");
     assert_eq!(filled("/{value}/x", 1, 1, Escape::Pointer), "/\"7\"~1~0/x");
     assert_eq!(filled("^{host}:{http}$", 1, 1, Escape::Pattern), r"^127\.7\.7\.1:8000$");
 }
 
 #[test]
-fn what_is_filled_in_is_not_filled_in_again() {
+fn expanded_values_are_not_expanded_again() {
     let words = [("key", "{host}".into())];
     let (places, lists) = (places(1), lists());
     let scope = Scope { places: &places, node: 1, lists: &lists, words: &words };
@@ -189,7 +189,7 @@ fn what_is_filled_in_is_not_filled_in_again() {
 }
 
 #[test]
-fn an_unknown_place_is_named_with_what_was_meant() {
+fn an_unknown_placeholder_gets_a_suggestion() {
     let table = [
         ("{htpp}", "{htpp}", "did you mean `{http}`?"),
         ("{others.rat}", "{others.rat}", "did you mean `{others.raft}`?"),
@@ -211,7 +211,7 @@ fn an_unknown_place_is_named_with_what_was_meant() {
 }
 
 #[test]
-fn filters_are_held_against_the_two_that_there_are() {
+fn unknown_and_misused_filters_are_rejected() {
     let unknown = trouble("{key|bas64}", false).unwrap();
     assert_eq!(unknown.says, "unknown filter `bas64`");
     assert_eq!(trouble("{key|}", false).unwrap().says, "unknown filter ``");
@@ -222,20 +222,20 @@ fn filters_are_held_against_the_two_that_there_are() {
 }
 
 #[test]
-fn the_place_that_is_wrong_is_told_from_the_same_before_it() {
+fn an_error_points_at_the_right_occurrence_of_a_placeholder() {
     assert_eq!(trouble("{id} {idd} {idd}", false).unwrap().before, 0);
     assert_eq!(trouble(r#"{key|json} "{key|json}""#, false).unwrap().before, 1);
 }
 
 #[test]
-fn other_nodes_are_refused_where_only_the_node_itself_is_meant() {
+fn other_nodes_are_rejected_in_a_single_node_context() {
     assert!(trouble("{all.id}", true).unwrap().help.contains("other nodes cannot be referred to"));
     assert!(trouble("{first.id}", true).is_some());
     assert_eq!(trouble("{id} {env.HOME}", true), None);
 }
 
 #[test]
-fn a_variable_of_the_environment_is_filled_in_or_missed() {
+fn an_environment_variable_is_expanded_or_reported_as_unset() {
     assert!(trouble("{env.NOPE}", false).unwrap().says.contains("`NOPE` is not set"));
     let mut template = Template::parse("{env.HOME}/x");
     let known = Vocabulary { ports: &[], lists: &[], words: &[], others: false, node: false };

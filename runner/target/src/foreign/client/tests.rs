@@ -41,7 +41,7 @@ fn cas() -> Request {
 }
 
 /// The mock server's reaction to a request.
-enum Does {
+enum Reaction {
     /// Responds and keeps the connection open.
     Says(String),
     /// Responds and closes the connection.
@@ -52,8 +52,8 @@ enum Does {
 
 /// Starts an HTTP server that reacts in the given order and repeats the last reaction. Also returns
 /// its connection count.
-async fn served(deeds: impl Into<Arc<[Does]>>) -> (SocketAddr, Arc<AtomicU32>) {
-    let deeds = deeds.into();
+async fn served(reactions: impl Into<Arc<[Reaction]>>) -> (SocketAddr, Arc<AtomicU32>) {
+    let reactions = reactions.into();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let (connections, turns) = (Arc::new(AtomicU32::new(0)), Arc::new(AtomicU32::new(0)));
@@ -61,13 +61,13 @@ async fn served(deeds: impl Into<Arc<[Does]>>) -> (SocketAddr, Arc<AtomicU32>) {
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             counted.fetch_add(1, Ordering::SeqCst);
-            tokio::spawn(serve(stream, deeds.clone(), turns.clone()));
+            tokio::spawn(serve(stream, reactions.clone(), turns.clone()));
         }
     });
     (address, connections)
 }
 
-async fn serve(stream: TcpStream, deeds: Arc<[Does]>, turns: Arc<AtomicU32>) {
+async fn serve(stream: TcpStream, reactions: Arc<[Reaction]>, turns: Arc<AtomicU32>) {
     let mut stream = BufReader::new(stream);
     loop {
         let (mut length, mut line) = (0, String::new());
@@ -85,7 +85,7 @@ async fn serve(stream: TcpStream, deeds: Arc<[Does]>, turns: Arc<AtomicU32>) {
         }
         stream.read_exact(&mut vec![0; length]).await.unwrap();
         let turn = turns.fetch_add(1, Ordering::SeqCst) as usize;
-        let (answer, is_last) = match &deeds[turn.min(deeds.len() - 1)] {
+        let (answer, is_last) = match &reactions[turn.min(reactions.len() - 1)] {
             Does::Says(answer) => (answer, false),
             Does::Leaves(answer) => (answer, true),
             Does::Hangs => std::future::pending().await,
@@ -102,18 +102,18 @@ fn http(status: &str, body: &str) -> String {
     format!("HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n{body}", body.len())
 }
 
-fn says(status: &str, body: &str) -> Does {
+fn says(status: &str, body: &str) -> Reaction {
     Does::Says(http(status, body))
 }
 
-async fn once(text: &str, deed: Does, request: Request) -> Result<Answered, Setback> {
-    let (address, _) = served([deed]).await;
+async fn once(text: &str, reaction: Reaction, request: Request) -> Result<Answered, Setback> {
+    let (address, _) = served([reaction]).await;
     let answer = client(text, &[address]).ask(1, request, Duration::from_millis(300)).await;
     answer.map(|answer| answer.result)
 }
 
 #[tokio::test]
-async fn a_foreign_server_has_no_sessions() {
+async fn a_third_party_server_has_no_sessions() {
     let answer = client(HTTP, &[]).ask(1, Request::OpenSession, TIME).await.unwrap();
     assert_eq!(answer.result, Answered::Opened(0));
 }
@@ -131,8 +131,8 @@ async fn values_are_read_by_their_pointer_and_null_is_absent() {
 }
 
 #[tokio::test]
-async fn html_half_json_and_other_answers_are_no_values() {
-    for deed in [
+async fn malformed_responses_are_failed_reads() {
+    for reaction in [
         says("200 OK", "<html>no</html>"),
         says("200 OK", r#"{"value":"#),
         says("200 OK", ""),
@@ -142,16 +142,16 @@ async fn html_half_json_and_other_answers_are_no_values() {
         Does::Leaves("+PONG\r\n".into()),
         Does::Hangs,
     ] {
-        let error = once(HTTP, deed, get()).await.unwrap_err();
+        let error = once(HTTP, reaction, get()).await.unwrap_err();
         assert!(!error.is_indefinite, "a read changes nothing: {error:?}");
         assert_eq!(error.next, Next::Elsewhere, "{error:?}");
     }
 }
 
 #[tokio::test]
-async fn a_write_is_done_at_2xx_refused_at_4xx_and_unknown_at_all_else() {
+async fn a_write_succeeds_on_2xx_fails_on_4xx_and_is_otherwise_unknown() {
     assert_eq!(once(HTTP, says("204 No Content", ""), put()).await, Ok(Answered::Written));
-    for (deed, is_indefinite, next) in [
+    for (reaction, is_indefinite, next) in [
         (says("400 Bad Request", ""), false, Next::GiveUp),
         (says("429 Too Many Requests", ""), false, Next::Later),
         (says("307 Temporary Redirect", ""), false, Next::NotLeading),
@@ -163,7 +163,7 @@ async fn a_write_is_done_at_2xx_refused_at_4xx_and_unknown_at_all_else() {
         (Does::Leaves("HTTP/1.1 2".into()), true, Next::Elsewhere),
         (Does::Hangs, true, Next::Elsewhere),
     ] {
-        let error = once(HTTP, deed, put()).await.unwrap_err();
+        let error = once(HTTP, reaction, put()).await.unwrap_err();
         assert_eq!((error.is_indefinite, &error.next), (is_indefinite, &next), "{error:?}");
     }
 }
@@ -179,7 +179,7 @@ async fn a_refused_connection_is_definite() {
 }
 
 #[tokio::test]
-async fn a_connection_is_kept_and_opened_again_where_it_was_closed_in_between() {
+async fn a_connection_is_reused_and_reopened_if_it_was_closed() {
     let ok = || says("200 OK", "{}");
     let (address, connections) = served([ok(), Does::Leaves(http("200 OK", "{}")), ok()]).await;
     let mut client = client(HTTP, &[address]);
@@ -196,7 +196,7 @@ async fn a_connection_is_kept_and_opened_again_where_it_was_closed_in_between() 
 }
 
 #[tokio::test]
-async fn a_cas_says_whether_it_changed_the_value_and_what_it_saw() {
+async fn a_cas_reports_success_or_the_actual_value() {
     let say = |body| once(HTTP, says("200 OK", body), cas());
     let done = say(r#"{"done": true"#).await;
     assert!(matches!(done, Err(Setback { is_indefinite: true, .. })), "cut off: {done:?}");
@@ -214,7 +214,7 @@ async fn a_cas_says_whether_it_changed_the_value_and_what_it_saw() {
 }
 
 #[tokio::test]
-async fn rules_of_the_description_come_before_the_usual_meaning() {
+async fn target_file_rules_override_the_default_meaning() {
     let text = format!(
         "{HTTP}[[errors]]\nstatus = 503\nbody = '^not leader'\nmeans = 'not-leader'\n\
          [[errors]]\nbody = '^Error'\nmeans = 'unknown'\n"
@@ -237,7 +237,7 @@ async fn rules_of_the_description_come_before_the_usual_meaning() {
 }
 
 #[tokio::test]
-async fn a_status_that_no_rule_names_means_what_it_usually_does() {
+async fn a_status_without_a_rule_has_its_default_meaning() {
     let text = HTTP.replace("swapped = '/done', value = '/seen'", "swapped = { status = 200 }");
     let say = |status| once(&text, says(status, ""), cas());
     assert_eq!(once(&text, says("200 OK", "{}"), cas()).await, Ok(Answered::Written));
@@ -255,7 +255,7 @@ async fn a_status_that_no_rule_names_means_what_it_usually_does() {
 }
 
 /// A client that has written `k`, read it, and probed a missing key, which got `missing`.
-async fn after_probe(missing: Does, then: Does) -> (ForeignClient, Arc<MissingKeys>) {
+async fn after_probe(missing: Reaction, then: Reaction) -> (ForeignClient, Arc<MissingKeys>) {
     let value = || says("200 OK", r#"{"value": 7}"#);
     let (address, _) = served([value(), value(), missing, then]).await;
     let keys = Arc::<MissingKeys>::default();
@@ -302,11 +302,11 @@ async fn other_responses_that_may_hide_a_lost_write_are_reported() {
 }
 
 #[tokio::test]
-async fn a_change_is_asked_for_once_whatever_its_method() {
+async fn a_write_is_never_resent_even_if_it_uses_get() {
     // The server reads the second request on the reused connection, then closes it.
     let ok = || says("200 OK", r#"{"value": 1}"#);
-    let deeds: Arc<[Does]> = [ok(), Does::Leaves("".into()), ok()].into();
-    let (address, _) = served(deeds.clone()).await;
+    let reactions: Arc<[Reaction]> = [ok(), Does::Leaves("".into()), ok()].into();
+    let (address, _) = served(reactions.clone()).await;
     let mut reader = client(HTTP, &[address]);
     reader.ask(1, get(), TIME).await.unwrap();
     reader.ask(1, get(), TIME).await.expect("a read is retried");
@@ -314,7 +314,7 @@ async fn a_change_is_asked_for_once_whatever_its_method() {
         "write = { put = '/kv/{key}', body = '{value}' }",
         "write = { get = '/set/{key}/{value}' }",
     );
-    let (address, _) = served(deeds).await;
+    let (address, _) = served(reactions).await;
     let mut writer = client(&text, &[address]);
     writer.ask(1, put(), TIME).await.unwrap();
     let broken = writer.ask(1, put(), TIME).await.unwrap_err();
@@ -332,7 +332,7 @@ async fn a_redirect_names_the_leader_by_its_address() {
 }
 
 #[tokio::test]
-async fn only_the_leader_is_asked_where_the_description_says_so() {
+async fn requests_go_only_to_the_leader_if_configured() {
     let text = format!(
         "{}[status.http]\nget = '/s'\nleads = '/l'\n",
         HTTP.replace("[client.http]", "[client.http]\nto = 'leader'")
@@ -388,7 +388,7 @@ const GROWING: [Duration; 3] =
     [Duration::from_millis(400), Duration::from_secs(2), Duration::from_secs(10)];
 
 #[tokio::test]
-async fn a_shim_that_hangs_dies_floods_or_stammers_leaves_changes_unknown() {
+async fn a_misbehaving_shim_leaves_the_outcome_of_a_write_unknown() {
     for (script, says) in [
         ("read x; sleep 60", "did not respond within"),
         ("read x; echo why >&2; exit 3", "exit status: 3); its stderr: “why”"),
@@ -397,23 +397,23 @@ async fn a_shim_that_hangs_dies_floods_or_stammers_leaves_changes_unknown() {
         ("read x; echo '{\"id\":2,\"ok\":true}'; sleep 60", "1 line(s) that are not responses"),
         ("read x; echo starting; sleep 60", "log to stderr"),
     ] {
-        let mut told = Vec::new();
+        let mut reasons = Vec::new();
         for time in GROWING {
             let error = shim(script).ask(1, put(), time).await.expect_err(script);
             assert!(error.is_indefinite, "{script}: {error:?}");
             let read = shim(script).ask(1, get(), time).await.expect_err(script);
             assert!(!read.is_indefinite, "{script}: {read:?}");
-            told.push(error.reason);
-            if told.last().is_some_and(|reason| reason.contains(says)) {
+            reasons.push(error.reason);
+            if reasons.last().is_some_and(|reason| reason.contains(says)) {
                 break;
             }
         }
-        assert!(told.last().unwrap().contains(says), "{script}: {told:?}");
+        assert!(reasons.last().unwrap().contains(says), "{script}: {reasons:?}");
     }
 }
 
 #[tokio::test]
-async fn a_shim_is_started_again_and_takes_late_answers_for_no_others() {
+async fn a_shim_is_restarted_and_late_responses_are_not_mismatched() {
     // Each shim process responds to one request and exits.
     let mut client =
         shim("read x; id=${x#*\\\"id\\\":}; echo \"{\\\"id\\\":${id%%,*},\\\"ok\\\":true}\"");
@@ -435,7 +435,7 @@ async fn a_shim_is_started_again_and_takes_late_answers_for_no_others() {
 /// If requests queued up in the pipe, each could wait for a paused node and make all later ones
 /// late.
 #[tokio::test]
-async fn a_shim_that_is_starting_is_asked_nothing_more_until_it_has_answered() {
+async fn a_starting_shim_gets_no_further_requests_until_it_responds() {
     let folder = tempfile::tempdir().unwrap();
     let mut client = shim(&format!(
         "cd {}; until test -e up; do sleep 0.01; done; {ANSWERS}",
@@ -476,7 +476,7 @@ async fn starts_until_an_answer(first: &str, time: Duration) -> Option<usize> {
 }
 
 #[tokio::test]
-async fn a_shim_that_hangs_at_its_first_request_is_started_anew_and_one_that_works_is_not() {
+async fn an_idle_silent_shim_is_restarted_but_a_busy_one_is_not() {
     for (first, starts) in [("read x; sleep 60", 2), ("until test -e enough; do :; done", 1)] {
         let mut seen = Vec::new();
         for time in GROWING {
@@ -490,7 +490,7 @@ async fn a_shim_that_hangs_at_its_first_request_is_started_anew_and_one_that_wor
 }
 
 #[tokio::test]
-async fn a_shim_that_is_not_there_was_never_asked() {
+async fn a_missing_shim_is_a_definite_failure() {
     let address = "127.0.0.1:1".parse().unwrap();
     let mut client = client("[client.shim]\ncommand = 'no-such-shim {here}'\n", &[address]);
     let error = client.ask(1, put(), TIME).await.unwrap_err();
@@ -498,7 +498,7 @@ async fn a_shim_that_is_not_there_was_never_asked() {
 }
 
 #[tokio::test]
-async fn a_program_for_each_operation_is_judged_by_its_exit_code_and_its_words() {
+async fn a_command_client_is_interpreted_by_exit_code_and_output() {
     let text = "[client.command]\nread = { run = ['sh', '-c', '''test {key} = k && cat /dev/null'''], absent = '' }\n\
                 write = ['sh', '-c', ''': {key}; {value}''']\n\
                 cas = { run = ['sh', '-c', ''': {key}; echo {old} {new}'''], swapped = '^6 7$' }\n\
