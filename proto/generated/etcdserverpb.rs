@@ -11,7 +11,7 @@ pub struct ResponseHeader {
     #[prost(uint64, tag = "4")]
     pub raft_term: u64,
 }
-/// etcd declares it in package mvccpb; names do not travel, numbers do.
+/// etcd declares this in package mvccpb. Only field numbers matter on the wire.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeyValue {
     #[prost(bytes = "bytes", tag = "1")]
@@ -20,7 +20,7 @@ pub struct KeyValue {
     pub create_revision: i64,
     #[prost(int64, tag = "3")]
     pub mod_revision: i64,
-    /// Changes since the key was created; 0 means absent.
+    /// The number of writes since the key was created; 0 means absent.
     #[prost(int64, tag = "4")]
     pub version: i64,
     #[prost(bytes = "bytes", tag = "5")]
@@ -28,7 +28,7 @@ pub struct KeyValue {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RangeRequest {
-    /// One key, as `range_end` (2) is never set.
+    /// A single key, because `range_end` (2) is never set.
     #[prost(bytes = "bytes", tag = "1")]
     pub key: ::prost::bytes::Bytes,
     #[prost(int64, tag = "3")]
@@ -203,7 +203,7 @@ pub mod response_op {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TxnRequest {
-    /// All must hold for `success` to be carried out, otherwise `failure` is.
+    /// If all comparisons hold, `success` is executed; otherwise `failure` is.
     #[prost(message, repeated, tag = "1")]
     pub compare: ::prost::alloc::vec::Vec<Compare>,
     #[prost(message, repeated, tag = "2")]

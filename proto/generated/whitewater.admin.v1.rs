@@ -36,7 +36,7 @@ pub struct StatusReply {
     /// Chain hash of the log at `applied`.
     #[prost(fixed64, tag = "14")]
     pub chain: u64,
-    /// Empty: the correct server.
+    /// The active mutant, or empty for the correct server.
     #[prost(string, tag = "15")]
     pub mutant: ::prost::alloc::string::String,
     #[prost(uint64, tag = "16")]
@@ -49,16 +49,16 @@ pub struct StatusReply {
     pub voters: ::prost::alloc::vec::Vec<u64>,
     #[prost(uint64, repeated, tag = "20")]
     pub learners: ::prost::alloc::vec::Vec<u64>,
-    /// CLOCK_MONOTONIC, nanoseconds, when this was answered.
+    /// The time of the reply, in nanoseconds of CLOCK_MONOTONIC.
     #[prost(uint64, tag = "21")]
     pub time_ns: u64,
-    /// In a joint membership: the voters that are to go, who rule together with `voters` until then.
+    /// During joint consensus, the old voters. A quorum needs a majority of both these and `voters`.
     #[prost(uint64, repeated, tag = "22")]
     pub voters_outgoing: ::prost::alloc::vec::Vec<u64>,
-    /// The entry that brought the membership in force; beyond `commit` it may still be taken back.
+    /// The log index of the current membership. If it is above `commit`, it may still be rolled back.
     #[prost(uint64, tag = "23")]
     pub membership_index: u64,
-    /// On a leader that is handing over: to whom. 0: it is not.
+    /// The target of a leadership transfer in progress, or 0 if there is none.
     #[prost(uint64, tag = "24")]
     pub transfer_target: u64,
 }
@@ -258,7 +258,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("whitewater.admin.v1.Admin", "Status"));
             self.inner.unary(req, path, codec).await
         }
-        /// Hands leadership to `target` (0: the most up-to-date peer).
+        /// Transfers leadership to `target` (0: the most up-to-date peer).
         pub async fn transfer_leadership(
             &mut self,
             request: impl tonic::IntoRequest<super::TransferLeadershipRequest>,
@@ -347,7 +347,7 @@ pub mod admin_server {
             &self,
             request: tonic::Request<super::StatusRequest>,
         ) -> std::result::Result<tonic::Response<super::StatusReply>, tonic::Status>;
-        /// Hands leadership to `target` (0: the most up-to-date peer).
+        /// Transfers leadership to `target` (0: the most up-to-date peer).
         async fn transfer_leadership(
             &self,
             request: tonic::Request<super::TransferLeadershipRequest>,
