@@ -161,8 +161,5 @@ fn a_set_says_its_elements_and_whether_it_has_one() {
         asked("true") + &lines(&format!("1 read null {answer}")).replace("_ns\":", "_ns\":1")
     };
     passes(&read("[1]"));
-    refused(
-        &read("1"),
-        &["file:6: a read of a set must return a list of its elements or null"],
-    );
+    refused(&read("1"), &["file:6: a read of a set must return a list of its elements or null"]);
 }

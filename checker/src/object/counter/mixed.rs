@@ -6,8 +6,6 @@
 //! [`Pool`]) has a cost, so it is tried only after the recent alternatives have failed. On a correct history the
 //! search rarely goes back far, and takes about linear time. If it fails, that proves nothing.
 
-use std::cmp::Ordering;
-use std::collections::BinaryHeap;
 use std::rc::Rc;
 
 use hashbrown::HashSet;
@@ -15,10 +13,14 @@ use hashbrown::HashSet;
 use super::open_calls::{Entry, OpenCalls, Slots};
 use super::pool::Pool;
 use super::timeline::Timeline;
+use crate::history::NEVER;
 use crate::linear::search::Budget;
 
-/// The cost of using an addition from the pool, in completions of progress.
-const POOL_COST: u32 = 24;
+/// The cost of using an addition from the pool, in completions of progress, for each call that is typically open.
+/// With more concurrency, a wrong step takes longer to show.
+const POOL_COST_PER_OPEN_CALL: u32 = 3;
+
+const POOL_COST_MIN: u32 = 16;
 
 /// Alternatives that are this many completions behind the furthest point are forgotten.
 const BACKTRACK_MAX: u32 = 512;
@@ -41,10 +43,10 @@ pub(super) fn construct(timeline: &Timeline, budget: &Budget) -> Result<Vec<u32>
     let mut search = Search {
         open_calls: OpenCalls::new(timeline).ok_or(None)?,
         pool: Pool::new(timeline),
+        pool_cost: POOL_COST_MIN.max(POOL_COST_PER_OPEN_CALL * median_concurrency(timeline)),
         direction: i64::from(has_amount(1)) - i64::from(has_amount(-1)),
         end: timeline.by_completion.len() as u32,
-        queue: BinaryHeap::new(),
-        queued: 0,
+        queue: Queue::default(),
         visited: HashSet::new(),
         trail: vec![(0, 0)],
         open: Vec::new(),
@@ -59,6 +61,22 @@ pub(super) fn construct(timeline: &Timeline, budget: &Budget) -> Result<Vec<u32>
     let mut order: Vec<u32> = steps.map(|step| search.trail[step as usize].1).collect();
     order.reverse();
     Ok(order)
+}
+
+/// The median number of other calls that are open when a call completes, not counting those that never complete.
+fn median_concurrency(timeline: &Timeline) -> u32 {
+    let mut invoked = timeline.calls.iter().filter(|call| call.completed != NEVER).peekable();
+    let mut open = 0;
+    let at_completion = |&number: &u32| {
+        while invoked.next_if(|call| call.invoked < timeline.call(number).completed).is_some() {
+            open += 1;
+        }
+        open -= 1;
+        open
+    };
+    let mut counts: Vec<u32> = timeline.by_completion.iter().map(at_completion).collect();
+    let middle = counts.len() / 2;
+    if counts.is_empty() { 0 } else { *counts.select_nth_unstable(middle).1 }
 }
 
 /// A prefix of an order.
@@ -80,46 +98,61 @@ struct State {
 enum Step {
     /// Place these additions, then any that are needed from the pool, then the observation in this slot.
     Place { additions: Slots, observation: Option<u8> },
-    /// Queue the steps that place an observation, with or without help from the pool.
-    Branch { uses_pool: bool },
+    /// Queue the steps that place an observation without the pool.
+    Branch,
+    /// Queue the steps that place an observation with additions from the pool.
+    BranchWithPool,
 }
 
 struct Candidate {
-    /// Progress minus cost. Of equal candidates, the newest comes first.
-    priority: (i32, u32),
+    /// Progress minus cost.
+    priority: i64,
     state: State,
     step: Step,
 }
 
-impl Ord for Candidate {
-    fn cmp(&self, other: &Self) -> Ordering {
-        self.priority.cmp(&other.priority)
-    }
+/// The steps to try, best last. Of equal steps the newest is the best.
+///
+/// A new step nearly always belongs at the end of its list, so sorted lists are faster than a heap.
+#[derive(Default)]
+struct Queue {
+    plain: Vec<Candidate>,
+    with_pool: Vec<Candidate>,
 }
 
-impl PartialOrd for Candidate {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
+impl Queue {
+    fn push(&mut self, state: State, cost: u32, step: Step) {
+        let priority = i64::from(state.rank) - i64::from(state.cost) - i64::from(cost);
+        let uses_pool = matches!(step, Step::BranchWithPool);
+        let list = if uses_pool { &mut self.with_pool } else { &mut self.plain };
+        let position = list.iter().rposition(|other| other.priority <= priority);
+        list.insert(position.map_or(0, |it| it + 1), Candidate { priority, state, step });
+    }
+
+    fn pop(&mut self) -> Option<Candidate> {
+        let best = |list: &[Candidate]| list.last().map(|candidate| candidate.priority);
+        if best(&self.with_pool) > best(&self.plain) {
+            self.with_pool.pop()
+        } else {
+            self.plain.pop()
+        }
+    }
+
+    fn forget_before(&mut self, rank: u32) {
+        self.plain.retain(|candidate| candidate.state.rank >= rank);
+        self.with_pool.retain(|candidate| candidate.state.rank >= rank);
     }
 }
-
-impl PartialEq for Candidate {
-    fn eq(&self, other: &Self) -> bool {
-        self.priority == other.priority
-    }
-}
-
-impl Eq for Candidate {}
 
 struct Search<'a> {
     open_calls: OpenCalls<'a>,
     pool: Pool,
+    pool_cost: u32,
     /// 1 if the sum only grows, -1 if it only shrinks, 0 if it can do both.
     direction: i64,
     /// The number of completions.
     end: u32,
-    queue: BinaryHeap<Candidate>,
-    queued: u32,
+    queue: Queue,
     visited: HashSet<(u32, Slots, i64)>,
     /// All prefixes as a tree of (previous position, call). Position 0 is the empty prefix.
     trail: Vec<(u32, u32)>,
@@ -146,7 +179,8 @@ impl Search<'_> {
             }
             self.load(&state);
             match step {
-                Step::Branch { uses_pool } => self.branch(&state, uses_pool),
+                Step::Branch => self.branch(&state, false),
+                Step::BranchWithPool => self.branch(&state, true),
                 Step::Place { additions, observation } => {
                     self.apply(&mut state, additions, observation);
                     if self.advance(&mut state) {
@@ -159,7 +193,7 @@ impl Search<'_> {
                 }
             }
             if furthest > pruned_at + BACKTRACK_MAX {
-                self.queue.retain(|candidate| candidate.state.rank >= pruned_at);
+                self.queue.forget_before(pruned_at);
                 self.visited.retain(|&(rank, ..)| rank >= pruned_at);
                 pruned_at = furthest;
                 if budget.is_over() {
@@ -177,17 +211,21 @@ impl Search<'_> {
     }
 
     /// Places the open reads of the current sum, which is never a mistake, and moves past the completions of placed
-    /// calls. Returns whether the order is complete.
+    /// calls. Returns whether the order is complete. If not, the new state is loaded.
     fn advance(&mut self, state: &mut State) -> bool {
         while state.rank < self.end {
             let mut next = 0;
+            self.open.clear();
             for entry in self.open_calls.at(state.rank) {
-                let is_read_of_sum = entry.amount == 0 && entry.sum_before == Some(state.sum);
-                if is_read_of_sum && state.placed & entry.bit() == 0 {
-                    place(&mut self.trail, state, entry);
-                }
                 if entry.rank == state.rank {
                     next = entry.bit();
+                }
+                if state.placed & entry.bit() != 0 {
+                    continue;
+                }
+                match entry.amount == 0 && entry.sum_before == Some(state.sum) {
+                    true => place(&mut self.trail, state, entry),
+                    false => self.open.push(*entry),
                 }
             }
             if state.placed & next == 0 {
@@ -199,9 +237,8 @@ impl Search<'_> {
         true
     }
 
-    /// Queues the steps from a state, unless it was visited before or is a dead end.
+    /// Queues the steps from the loaded state, unless it was visited before or is a dead end.
     fn visit(&mut self, state: State) {
-        self.load(&state);
         let room = self.next_observation().map(|(_, sum)| self.direction * (sum - state.sum));
         if room.is_some_and(|room| room < 0)
             || !self.visited.insert((state.rank, state.placed, state.sum))
@@ -210,13 +247,13 @@ impl Search<'_> {
         }
         if self.open.iter().any(|entry| entry.sum_before.is_some()) {
             if self.pool.groups() > 0 {
-                self.push(&state, POOL_COST, Step::Branch { uses_pool: true });
+                self.queue.push(state.clone(), self.pool_cost, Step::BranchWithPool);
             }
-            self.push(&state, 0, Step::Branch { uses_pool: false });
+            self.queue.push(state.clone(), 0, Step::Branch);
         }
         let next = self.open[0];
         if next.sum_before.is_none() && room.is_none_or(|room| next.amount.abs() <= room) {
-            self.push(&state, 0, Step::Place { additions: next.bit(), observation: None });
+            self.queue.push(state, 0, Step::Place { additions: next.bit(), observation: None });
         }
     }
 
@@ -253,7 +290,9 @@ impl Search<'_> {
                 };
                 if let Some(needed) = needed {
                     let step = Step::Place { additions, observation: Some(slot) };
-                    self.push(state, pool_cost(needed), step);
+                    // The cost is capped, because many additions may take effect at once when a partition heals.
+                    let cost = state.cost.saturating_add(self.pool_cost * u32::min(needed, 2));
+                    self.queue.push(State { cost, ..state.clone() }, 0, step);
                 }
             }
         }
@@ -294,25 +333,9 @@ impl Search<'_> {
             self.pool.take(&combination, &mut used, |call| extend(&mut self.trail, state, call));
             state.used = used.into();
             state.sum += gap;
-            state.cost += pool_cost(combination.iter().map(|it| it.1).sum());
         }
         place(&mut self.trail, state, entry);
     }
-
-    fn push(&mut self, state: &State, cost: u32, step: Step) {
-        self.queued = self.queued.wrapping_add(1);
-        let progress = state.rank.wrapping_sub(state.cost).wrapping_sub(cost) as i32;
-        self.queue.push(Candidate {
-            priority: (progress, self.queued),
-            state: state.clone(),
-            step,
-        });
-    }
-}
-
-/// The cost is capped, because many additions that timed out may take effect at once when a partition heals.
-fn pool_cost(additions: u32) -> u32 {
-    POOL_COST * additions.min(2)
 }
 
 fn place(trail: &mut Vec<(u32, u32)>, state: &mut State, entry: &Entry) {
