@@ -173,22 +173,33 @@ fn a_stored_journal_divergence_is_a_violation() {
     assert!(stderr.contains("conformance.jsonl: schema_version 9 is newer than 1"), "{stderr}");
 }
 
-/// Runs recorded by earlier releases, with their verdict, signature and headline. The first is from
+/// Runs recorded by earlier releases, with their verdict, signature and headlines. The first is from
 /// 6bbf3ca: three nodes, two kills, and too few cas operations to pass. The others are simulated
 /// runs from edb8913.
-const LEFT: [(&str, &str, Option<&str>, &str); 3] = [
-    ("version_1/run", "undecided", None, "Too little happened for a pass to mean something"),
+const LEFT: [(&str, &str, Option<&str>, [&str; 2]); 3] = [
+    (
+        "version_1/run",
+        "undecided",
+        None,
+        [
+            "Too little happened for a pass to mean something",
+            "The run did too little for a meaningful pass",
+        ],
+    ),
     (
         "version_2/pass",
         "pass",
         None,
-        "Nothing wrong in 77 ok operations under 5 faults with an effect",
+        ["No violation found in 77 ok operations with 5 effective faults"; 2],
     ),
     (
         "version_2/violation",
         "violation",
         Some("read-index/read-before-commit"),
-        "A new leader served a read before it had committed in its term",
+        [
+            "A new leader served a read before it had committed in its term",
+            "A new leader served a read before it had committed an entry of its term",
+        ],
     ),
 ];
 
@@ -204,13 +215,13 @@ fn version_1() -> Stored {
 
 #[test]
 fn runs_from_earlier_releases_keep_their_results() {
-    for (name, verdict, signature, headline) in LEFT {
+    for (name, verdict, signature, headlines) in LEFT {
         let stored = left(name);
         let read = |file: &str| -> Value {
             serde_json::from_slice(&fs::read(stored.run().join(file)).unwrap()).unwrap()
         };
-        // First as recorded, then after checking again.
-        for again in ["report", "check --write"] {
+        // `report` keeps a finding's recorded wording; checking again uses the current one.
+        for (again, headline) in ["report", "check --write"].into_iter().zip(headlines) {
             stored.call(&format!("{again} {ID}"));
             let (record, figures) = (read("run.json"), read("figures.json"));
             assert_eq!(
@@ -498,7 +509,7 @@ fn an_exported_run_is_portable_and_anonymized() {
     assert_eq!(exit, 0, "{errors}");
     assert!(said.contains("run.tgz") && said.contains("check"), "{said}");
     let (exit, _, errors) = stored.call(&export);
-    assert!(exit == 2 && errors.contains("there already"), "{errors}");
+    assert!(exit == 2 && errors.contains("already exists"), "{errors}");
     let mut text = Vec::new();
     io::copy(&mut flate2::read::GzDecoder::new(File::open(&file).unwrap()), &mut text).unwrap();
     let text = String::from_utf8_lossy(&text);
@@ -527,7 +538,7 @@ fn an_exported_run_is_portable_and_anonymized() {
     stored.call(&format!("check {name} --report {}", page.display()));
     assert!(fs::read_to_string(page).unwrap().contains(ID));
     let (exit, _, errors) = stored.call(&format!("check {name} --write"));
-    assert!(exit == 2 && errors.contains("stays as it is"), "{errors}");
+    assert!(exit == 2 && errors.contains("cannot be changed"), "{errors}");
 }
 
 #[test]
@@ -562,9 +573,7 @@ fn prune_removes_old_runs_and_explains_the_ones_it_keeps() {
     assert_eq!((exit, there()), (0, all), "{said}");
     assert!(said.contains("2 of 5 runs would be removed"), "{said}");
     let (_, said, _) = stored.call("prune --keep 1");
-    for told in
-        ["2 of 5 runs removed", "the first run with vote-once/two-votes", "nobody judged it"]
-    {
+    for told in ["2 of 5 runs removed", "the first run with vote-once/two-votes", "never checked"] {
         assert!(said.contains(told), "{told}: {said}");
     }
     assert_eq!(there(), ["0002", "0004", "1516", "copy"]);

@@ -17,7 +17,8 @@ fn line_of(bench: &Bench, arguments: &str) -> String {
 
 /// Returns true, and prints why, if the benchmark cannot run on this machine.
 fn is_skipped(errors: &str) -> bool {
-    let is_skipped = errors.contains("is on tmpfs") || errors.contains("no `etcd` on PATH");
+    let is_skipped =
+        errors.contains("is on tmpfs") || errors.contains("`etcd` was not found on the PATH");
     if is_skipped {
         eprintln!("skipped: {errors}");
     }
@@ -157,7 +158,10 @@ fn a_missing_etcd_gets_an_installation_hint() {
     let mut command = bench.command(&line);
     let errors =
         finish(command.env("PATH", bench.path("")).spawn().unwrap(), &line).expect(4).stderr;
-    assert!(errors.contains("no `etcd` on PATH") && errors.contains("etcd-server"), "{errors}");
+    assert!(
+        errors.contains("`etcd` was not found on the PATH") && errors.contains("etcd-server"),
+        "{errors}"
+    );
 }
 
 #[test]
@@ -167,7 +171,7 @@ fn a_server_build_that_does_not_start_is_quoted() {
     };
     let errors = outcome.stderr;
     assert!(
-        errors.contains("ended by itself") && errors.contains("/nowhere/whitewater"),
+        errors.contains("exited unexpectedly") && errors.contains("/nowhere/whitewater"),
         "{errors}"
     );
 }

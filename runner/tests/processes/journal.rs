@@ -52,10 +52,10 @@ fn files_that_cannot_be_replayed_are_refused(bench: &Bench) {
     damaged[40] ^= 1;
     let newer = [b"WWJOURNL\x63\0\0\0".as_slice(), &whole[12..]].concat();
     for (name, bytes, exit, says) in [
-        ("text", b"no journal\n".to_vec(), 2, "is no journal"),
+        ("text", b"no journal\n".to_vec(), 2, "is not a journal"),
         ("newer", newer, 2, "schema version 99"),
         ("damaged", damaged, 4, "is damaged at byte 12"),
-        ("start", whole[..20].to_vec(), 4, "killed as it started"),
+        ("start", whole[..20].to_vec(), 4, "killed during startup"),
     ] {
         let path = bench.path(name);
         fs::write(&path, bytes).unwrap();
@@ -81,9 +81,13 @@ fn a_mutants_journals_show_where_it_diverged() {
     let explanation = finding["explanation"].as_str().unwrap();
     assert!(explanation.contains("acknowledges it; the replayed core does not"), "{explanation}");
     let again = bench.call("check latest").expect(1);
-    assert!(again.stdout.contains("did what the reference core does not"), "{}", again.stdout);
+    assert!(
+        again.stdout.contains("behaved differently from the reference Raft core"),
+        "{}",
+        again.stdout
+    );
     bench.call("replay-journal latest").expect(0);
     let other = bench.call("replay-journal latest --mutant none").expect(1);
     assert!(other.stdout.contains("recorded under mutant ack-on-append"), "{}", other.stdout);
-    assert!(bench.read("report.html").contains("did what the reference core does not"));
+    assert!(bench.read("report.html").contains("behaved differently from the reference Raft core"));
 }

@@ -36,7 +36,7 @@ fn leader_local_read_is_a_stale_read() {
     assert!(explanation.contains("ms") || explanation.contains(" s later"), "{explanation}");
     assert!(explanation.contains("read → "), "{explanation}");
     // It also says why the value is stale.
-    let reasons = ["which is older: ", " had replaced", "with which the key began"];
+    let reasons = ["which is older: ", " had replaced", "the key's initial value"];
     assert!(reasons.iter().any(|reason| explanation.contains(reason)), "{explanation}");
 }
 

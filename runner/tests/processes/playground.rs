@@ -43,12 +43,12 @@ fn a_person_starts_a_cluster_talks_to_it_and_leaves_nothing() {
     playground.kv("put greeting hello").expect(0);
     assert_eq!(playground.kv("get greeting").expect(0).stdout, "hello\n");
     let mismatch = playground.kv("cas greeting bye --expect nothing").expect(1);
-    assert!(mismatch.stderr.contains("it is \"hello\""), "{mismatch:?}");
+    assert!(mismatch.stderr.contains("the current value is \"hello\""), "{mismatch:?}");
     playground.kv("cas greeting bye --expect hello").expect(0);
     playground.kv("append greeting !").expect(0);
     assert_eq!(playground.kv("get greeting").expect(0).stdout, "bye!\n");
     playground.kv("delete greeting").expect(0);
-    assert!(playground.kv("get greeting").expect(1).stderr.contains("absent"));
+    assert!(playground.kv("get greeting").expect(1).stderr.contains("not found"));
     playground.kv("cas other 1 --expect-absent").expect(0);
     let status = playground.kv("status --json").expect(0);
     assert_eq!(status.stdout.lines().count(), 3, "{status:?}");

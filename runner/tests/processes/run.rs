@@ -41,7 +41,7 @@ fn a_clean_server_passes_under_every_fault_family() {
     every_fault_is_recorded_with_its_effect(&bench);
     let faults = bench.read("faults.jsonl");
     assert!(
-        faults.contains("exit by signal 9 as it wrote "),
+        faults.contains("exited with signal 9 as it wrote "),
         "no kill hit its crash point: {faults}"
     );
     all_states_are_equal_at_the_end(&bench);
@@ -55,7 +55,11 @@ pub(crate) fn tier(bench: &Bench) -> String {
     let record = bench.record();
     let told = record["environment"]["fault_tier"].as_str().unwrap();
     let name = told.split(':').next().unwrap().to_owned();
-    assert_eq!(told.contains("pairs of nodes were seen to dial"), name == "redirect", "{told}");
+    assert_eq!(
+        told.contains("pairs of nodes connected through the proxies"),
+        name == "redirect",
+        "{told}"
+    );
     assert!(bench.read("report.html").contains(&told[..40]), "{told}");
     name
 }
@@ -78,7 +82,7 @@ fn packets_of_unmodified_servers_are_blocked_lost_and_duplicated() {
     assert_eq!(tier(&bench), "namespaces");
     let faults = lines(&bench.latest().join("faults.jsonl"));
     for (kind, effects) in
-        [("partition", &["packets blocked"][..]), ("loss", &["packets lost", "packets doubled"])]
+        [("partition", &["packets blocked"][..]), ("loss", &["packets lost", "packets duplicated"])]
     {
         let seen: Vec<String> = faults
             .iter()
@@ -132,7 +136,7 @@ pub(crate) fn a_missed_objective_leaves_the_verdict(bench: &Bench, told: &Value)
     // Checking the folder again gives the same result, and the reports show it.
     let again = bench.call("check latest --json").expect(5).json();
     assert_eq!(again["objectives"]["objectives_missed"], *missed);
-    let words = format!("objective missed: p99<1us, seen {seen}");
+    let words = format!("objective missed: p99<1us, measured {seen}");
     assert!(bench.call("check latest").stdout.contains(&words));
     assert!(bench.call("show latest").stdout.contains(&words));
     assert!(bench.read("report.html").contains("objective missed"));
@@ -222,7 +226,7 @@ fn a_run_with_an_externally_stopped_majority_never_passes() {
         kill(Pid::from_raw(pid.cast_signed()), Signal::SIGSTOP).unwrap();
     }
     let outcome = finish(child, "run (stopped by hand)").expect(3);
-    let is_told = bench.read("run.json").contains("was stopped though no fault had stopped it");
+    let is_told = bench.read("run.json").contains("was paused by something other than a fault");
     assert!(is_told, "{}", outcome.stdout);
     assert_eq!(bench.call("check latest").exit, 3);
     assert_eq!(bench.servers(), [0; 0]);
@@ -251,7 +255,11 @@ fn a_server_that_a_loop_keeps_alive_answers_while_it_is_down() {
     ));
     let line = "run --nodes 3 --time 3s --seed 1 --faults kill --rate 200 --json --server";
     let outcome = bench.call(&format!("{line} {}", script.display())).expect(3);
-    assert!(bench.read("run.json").contains("answered while it was down"), "{}", outcome.stdout);
+    assert!(
+        bench.read("run.json").contains("responded while it should have been down"),
+        "{}",
+        outcome.stdout
+    );
     drop(loops);
     until("no server left", || bench.servers().is_empty().then_some(()));
 }

@@ -130,6 +130,6 @@ fn a_plan_injects_the_same_faults_on_real_processes_and_in_the_simulator() {
         let records = lines(&run.join("faults.jsonl"));
         let waited = records.iter().find(|record| record["id"] == 8).unwrap();
         let fact = waited["effects"][0].as_str().unwrap();
-        assert!(fact.starts_with("struck ") && fact.ends_with("appended as leader"), "{fact}");
+        assert!(fact.starts_with("injected ") && fact.ends_with("appended as leader"), "{fact}");
     }
 }
