@@ -21,5 +21,6 @@ mod playground;
 mod power;
 mod run;
 mod sim;
+mod stores;
 mod two_worlds;
 mod wrapper;
