@@ -145,7 +145,7 @@ fn a_store_that_panics_at_a_failed_sync_passes() {
         return;
     }
     let records = run(&[("ENGINE", "log")], &[FAILED_SYNCS], 0);
-    assert!(records.contains("syncs failed with EIO"), "{records}");
+    assert!(records.contains("failed with EIO"), "{records}");
     if has_power_faults() {
         let records = run(&[("ENGINE", "log")], &[POWER_AFTER_FAILED_SYNC; 2], 0);
         assert!(records.contains("failed sync"), "{records}");

@@ -157,11 +157,14 @@ impl NodeDisk {
                 .clone()
                 .unwrap_or_else(|| "no sync to fail was seen".into()));
         };
-        let count = state.affected_syncs;
+        let syncs = match state.affected_syncs {
+            1 => "1 sync".to_owned(),
+            count => format!("{count} syncs"),
+        };
         let summary = match state.fault {
-            Some(DiskFault::Fails(errno)) => format!("{count} syncs failed with {errno:?}"),
+            Some(DiskFault::Fails(errno)) => format!("{syncs} failed with {errno:?}"),
             Some(DiskFault::Slow) => {
-                format!("{count} syncs were delayed by {} ms", SLOW_DELAY.as_millis())
+                format!("{syncs} took {} ms longer", SLOW_DELAY.as_millis())
             }
             Some(DiskFault::Torn) => "killed during a sync".to_owned(),
             Some(DiskFault::Flipped | DiskFault::Cut) | None => "a file was corrupted".to_owned(),
