@@ -211,16 +211,17 @@ pub struct WaitEvent {
 /// Fails if there is nothing to wait for. Returns `None` if `WNOHANG` is set and nothing happened.
 pub fn wait_event(thread: Option<i32>, flags: i32) -> io::Result<Option<WaitEvent>> {
     let (kind, id) = thread.map_or((libc::P_ALL, 0), |it| (libc::P_PID, it.unsigned_abs()));
-    // SAFETY: all zeros are a valid `siginfo_t`, and waitid fills the fields that are read here.
-    let (result, thread, code, status) = unsafe {
-        let mut info: libc::siginfo_t = std::mem::zeroed();
-        let result = libc::waitid(kind, id, &raw mut info, flags);
-        (result, info.si_pid(), info.si_code, info.si_status())
-    };
-    if result < 0 {
+    // SAFETY: a `siginfo_t` consists of numbers and raw pointers, so all zeros are a valid value.
+    let mut info: libc::siginfo_t = unsafe { std::mem::zeroed() };
+    // SAFETY: `info` is live and exclusively ours.
+    if unsafe { libc::waitid(kind, id, &raw mut info, flags) } < 0 {
         return Err(io::Error::last_os_error());
     }
-    let has_exited = matches!(code, libc::CLD_EXITED | libc::CLD_KILLED | libc::CLD_DUMPED);
+    // SAFETY: waitid sets this field of the union, or leaves it zero.
+    let thread = unsafe { info.si_pid() };
+    // SAFETY: as for `si_pid`.
+    let status = unsafe { info.si_status() };
+    let has_exited = matches!(info.si_code, libc::CLD_EXITED | libc::CLD_KILLED | libc::CLD_DUMPED);
     Ok((thread != 0).then_some(WaitEvent { thread, has_exited, status }))
 }
 
