@@ -280,3 +280,11 @@ fn an_element_that_is_dequeued_many_times_but_never_enqueued_is_reported_as_such
     let script = "1 dequeue null 7, ".repeat(20) + "0 enqueue 1";
     assert_eq!(violation(&lines(&script), queue::KIND).0, "never-written");
 }
+
+#[test]
+fn a_skipped_initial_element_is_named() {
+    let init = r#"{"process":"init","type":"ok","f":"init","key":"k","value":["first",2]}"#;
+    let text = format!("{init}\n{}", lines("0 dequeue null 2"));
+    let (_, explanation, _) = violation(&text, queue::KIND);
+    assert!(explanation.contains("The element \"first\" had entered"), "{explanation}");
+}

@@ -110,7 +110,7 @@ fn backlog(queue: &QueueObject<'_>, case: &Case<'_>, backlog: &Backlog, entered:
     let enqueue = own(Role::Enqueue).filter(|(_, it)| it.completed < end && !is_repeated(it.value));
     let enqueue = enqueue.max_by_key(|(_, operation)| operation.completed);
     let value = enqueue.map_or(elements[0], |(_, operation)| operation.value);
-    let example = words::value(case.history, value);
+    let example = element_words(queue, case, value);
     let source = enqueue.map(|(index, _)| format!(" It came from {}.", case.one(index)));
     let source = source.unwrap_or_default();
     if *unanswered > 0 {
@@ -135,6 +135,16 @@ fn backlog(queue: &QueueObject<'_>, case: &Case<'_>, backlog: &Backlog, entered:
         None => "No dequeue can have removed it.".to_owned(),
     };
     format!("The element {example} had entered the queue {entered}.{source} {fate}")
+}
+
+/// An initial element that no operation mentions may be missing from the history's table of values.
+fn element_words(queue: &QueueObject<'_>, case: &Case<'_>, element: Value) -> String {
+    match queue.offsets.get(element).next() {
+        Some(offset) if element == Value::UNTOLD => {
+            words::shortened(&case.history.values.json(case.initial)[offset as usize].to_string())
+        }
+        _ => words::value(case.history, element),
+    }
 }
 
 /// The blocked dequeue returned an element that had not been enqueued, or not often enough.
