@@ -362,9 +362,10 @@ impl Cluster {
         if let Some(how) = child.exit() {
             let wrote = locked(&self.node(number).wrote);
             let wrote = wrote.as_ref().map(|file| format!(" as it wrote {file}"));
-            let lost = self.power.as_ref().and_then(|power| {
-                Some(format!(" without power, which {},", power.of(number).lost()?))
-            });
+            let lost = self
+                .power
+                .as_ref()
+                .and_then(|power| Some(format!(" (power loss: {})", power.of(number).lost()?)));
             return ProcessState::Down(
                 how + &wrote.unwrap_or_default() + &lost.unwrap_or_default(),
             );

@@ -15,7 +15,7 @@ fn only_a_power_loss_shows_that_nothing_is_synced() {
     }
     bench.run_decided(&format!("{RUN} power")).expect(0);
     let faults = bench.read("faults.jsonl");
-    assert!(faults.contains("without power, which lost "), "{faults}");
+    assert!(faults.contains("(power loss: lost "), "{faults}");
     bench.run_decided(&format!("{RUN} kill --mutant fsync-skipped")).expect(0);
     bench.run_decided(&format!("{RUN} power --mutant fsync-skipped --fail-fast")).expect(1);
 }
