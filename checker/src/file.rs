@@ -6,6 +6,7 @@
 use std::fs::{File, FileType};
 use std::io::{self, BufRead, BufReader, Read, Seek, Write};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use flate2::bufread::MultiGzDecoder;
 use tempfile::SpooledTempFile;
@@ -107,13 +108,40 @@ pub(crate) fn pipe(path: &Path) -> Result<Option<File>, CheckError> {
 /// # Errors
 /// Where it cannot be read, or is packed in a way that is not undone here.
 pub(crate) fn plain<'a>(input: impl Read + Send + 'a) -> io::Result<Text<'a>> {
+    plain_until_cut(input, None)
+}
+
+/// Like [`plain`]. If `is_cut` is given, a truncated gzip stream ends early and sets it, instead of
+/// causing an error.
+pub(crate) fn plain_until_cut<'a>(
+    input: impl Read + Send + 'a,
+    is_cut: Option<&'a AtomicBool>,
+) -> io::Result<Text<'a>> {
     let (start, bytes) = begun(input, START_BYTES)?;
     if !start.starts_with(&GZIP) {
         return decoded(&start, bytes);
     }
     let bytes = BufReader::with_capacity(BUFFER_BYTES, bytes);
-    let (start, bytes) = begun(MultiGzDecoder::new(bytes), START_BYTES)?;
+    let (start, bytes) =
+        begun(UntilCut { input: MultiGzDecoder::new(bytes), is_cut }, START_BYTES)?;
     decoded(&start, bytes)
+}
+
+struct UntilCut<'a, R> {
+    input: R,
+    is_cut: Option<&'a AtomicBool>,
+}
+
+impl<R: Read> Read for UntilCut<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        match (self.input.read(buffer), self.is_cut) {
+            (Err(error), Some(is_cut)) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                is_cut.store(true, Ordering::Relaxed);
+                Ok(0)
+            }
+            (result, _) => result,
+        }
+    }
 }
 
 /// The first bytes of an input, and all of them.

@@ -9,13 +9,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::analysis::{Analysis, CheckResult, CheckState, Finding, Heading, KeyReport};
 use crate::error::CheckError;
-use crate::history::{self, History, Operation, Outcome, Source};
+use crate::history::{self, Function, History, Operation, Outcome, Source, Value};
 use crate::numbers::grouped;
 use crate::object::ModelKind;
 use crate::options::Options;
 use crate::target::{Promised, Reads};
 use crate::verdict::Verdict;
-use crate::{linear, object, sense};
+use crate::{linear, notes, object, version_check};
 
 pub(crate) const HEADING: Heading = Heading::new(
     "linearizability",
@@ -102,6 +102,7 @@ fn judge_history(
 ) -> Result<(Analysis, HistoryReport), CheckError> {
     let (check, report) = linearizability(name, source, None, options)?;
     let mut checks = vec![check, acknowledged(&source.history)];
+    checks.extend(version_check::check(&source.history));
     checks.extend(options.canary.then(canary));
     Ok((Analysis::of(checks), report))
 }
@@ -179,15 +180,12 @@ fn linearizability(
 ) -> Result<(CheckResult, HistoryReport), CheckError> {
     let history = &source.history;
     let models = object::models(name, history, options.model)?;
+    refuse_unknown_values(name, history)?;
     let begun = Instant::now();
     let found = linear::check(history, &models, traces, options);
     let check_ms = begun.elapsed().as_secs_f64() * 1e3;
     let until = begun + options.budget;
-    let senses = match models.kinds[..] {
-        [model] => sense::Found { history, model, result: &found, options, until }.notes(),
-        // Keys that name their models were written to be read here.
-        _ => Vec::new(),
-    };
+    let notes = notes::Checked { history, models: &models, result: &found, options, until }.notes();
     let report = HistoryReport {
         operations: history.operations.len() as u64,
         keys: history.keys() as u64,
@@ -199,7 +197,7 @@ fn linearizability(
         keys_by_method: found.keys_by_method.clone(),
         configurations: found.configurations,
         undecided: found.undecided,
-        notes: [history.notes.clone(), senses].concat(),
+        notes: [history.notes.clone(), notes].concat(),
         slowest: found.slowest.clone(),
     };
     if found.verdict == Verdict::Pass && history.census().telling == 0 {
@@ -220,6 +218,29 @@ fn linearizability(
         )
     };
     Ok((check, report))
+}
+
+/// Refuses an update with an unknown outcome whose value was not recorded, because it could explain
+/// any read. Null is a legal value for a write, unless other writes get their value on completion.
+fn refuse_unknown_values(name: &str, history: &History) -> Result<(), CheckError> {
+    let has_late_values = history.ambiguities.requested.iter().any(|&(index, (value, _))| {
+        history[index].function == Function::Write && value == Value::NIL
+    });
+    if !has_late_values && !history.census().has(Function::Append) {
+        return Ok(());
+    }
+    let is_unknown = |it: &&Operation| {
+        (it.outcome, it.value) == (Outcome::Info, Value::NIL)
+            && (it.function == Function::Append
+                || it.function == Function::Write && has_late_values)
+    };
+    let Some(operation) = history.operations.iter().find(is_unknown) else { return Ok(()) };
+    let message = format!(
+        "this {} has an unknown outcome and no value, so it could explain any read; record the \
+         value in its invocation",
+        operation.function.word()
+    );
+    Err(CheckError::Model { file: name.to_owned(), line: history.line(operation.invoked), message })
 }
 
 fn summary(

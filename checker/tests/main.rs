@@ -1,5 +1,6 @@
 //! The checker as its callers see it: one program, for each would be linked to the whole checker.
 
+mod ambiguities;
 mod constructed;
 mod endings;
 mod explanations;
@@ -13,6 +14,7 @@ mod promises;
 mod public_histories;
 #[path = "raft/main.rs"]
 mod raft;
+mod records;
 mod sense;
 mod values;
 mod written;

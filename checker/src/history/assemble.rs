@@ -13,13 +13,11 @@
 
 use std::collections::{HashMap, HashSet};
 
-use serde_json::Value as Json;
-
-use super::entry::{Asked, Keys};
+use super::entry::{Asked, Keys, is_acknowledgement};
 use super::line::{Chunk, CompactEvent, Initially, LineError, NONE};
 use super::operation::{Function, NEVER, NEVER_NS, NO_NODE, Operation, Outcome};
 use super::value::Value;
-use super::{ByKey, Command, History};
+use super::{Command, History};
 use crate::error::CheckError;
 use crate::event::{Event, EventType};
 use crate::fact::Fact;
@@ -93,8 +91,6 @@ pub(crate) struct Assembler {
     /// Events waiting to be sorted, and their commands by position.
     waiting: Vec<CompactEvent>,
     waiting_commands: HashMap<u32, (u64, u64)>,
-    /// Completions with another value than their invocation's.
-    replaced: Noted,
     silent: Noted,
     has_drain: bool,
     has_untold_time: bool,
@@ -200,8 +196,11 @@ impl Assembler {
         // The invocation and the completion may both tell the command.
         self.history.commands.sort_unstable_by_key(|command| command.operation);
         self.history.commands.dedup();
-        (self.history.by_key, self.history.census) =
-            ByKey::new(&self.history.operations, self.history.keys.len());
+        self.history.ambiguities.has_lock_pairs =
+            self.asked.lock_pairs > 0 && self.manner.keys == Keys::InValues;
+        self.history.split_versions();
+        self.history.accept_missing_keys();
+        self.history.reindex();
         Ok(self.history)
     }
 
@@ -298,15 +297,6 @@ impl Assembler {
                 }
             }
         }
-        let Noted { count, line } = self.replaced;
-        if count > 0 {
-            self.history.notes.push(format!(
-                "{count} {} with another value than asked for (first at line {line}): what \
-                 {} done is taken from there",
-                if count == 1 { "operation completes" } else { "operations complete" },
-                if count == 1 { "it has" } else { "they have" },
-            ));
-        }
         let Noted { count, line } = self.silent;
         if count > 0 {
             self.history.notes.push(format!(
@@ -323,13 +313,13 @@ impl Assembler {
         if asked.is_empty() && self.initial.is_empty() {
             return Ok(());
         }
-        let all = asked.all.as_ref().map_or(Value::NIL, |json| self.intern_initial(json));
+        let all = asked.all.as_ref().map_or(Value::NIL, |json| self.history.intern_initial(json));
         let mut initial = vec![all; self.history.keys.len()];
         let mut told_at: HashMap<u32, u32> = HashMap::new();
         for Initially { position, key, value } in std::mem::take(&mut self.initial) {
             // A key that nobody uses begins as whatever it likes.
             let Some(key) = self.history.keys.find(&key) else { continue };
-            let value = self.intern_initial(&value);
+            let value = self.history.intern_initial(&value);
             if let Some(first) = told_at.insert(key, position)
                 && initial[key as usize] != value
             {
@@ -344,18 +334,10 @@ impl Assembler {
                 let (file, key) = (self.file.clone(), key.clone());
                 return Err(CheckError::NoSuchKey { file, key });
             };
-            initial[number as usize] = self.intern_initial(value);
+            initial[number as usize] = self.history.intern_initial(value);
         }
         self.history.initial = initial;
         Ok(())
-    }
-
-    /// Members of a list are values of their own: a set's elements, a queue's.
-    fn intern_initial(&mut self, json: &Json) -> Value {
-        for member in json.as_array().into_iter().flatten() {
-            self.history.values.intern(member);
-        }
-        self.history.values.intern(json)
     }
 
     fn node(&mut self, name: &str) -> u16 {
@@ -417,7 +399,7 @@ impl Assembler {
             let message = self.mismatch(event, number);
             return Err(self.error_at(event, message));
         }
-        let is_replaced = complete(operation, event, self.manner.is_mismatch);
+        let is_other_value = complete(operation, event, self.manner.is_mismatch);
         if operation.outcome == Outcome::Rejected
             && operation.saw == Value::UNTOLD
             && !event.is_rejected
@@ -427,10 +409,37 @@ impl Assembler {
         {
             self.history.ambiguous.push(number);
         }
-        if is_replaced {
-            self.replaced.see(event);
+        if is_other_value {
+            self.take_completion_value(number, event);
         }
+        self.history.ambiguities.errors.extend(event.error_answer.map(|answer| (number, answer)));
         Ok(number)
+    }
+
+    /// Handles a successful update whose completion has a different value than its invocation. The
+    /// value is either the server's reply or, as in Knossos, the value that was really stored.
+    #[cold]
+    fn take_completion_value(&mut self, number: u32, event: &CompactEvent) {
+        use Function::{Acquire, Add, Delete, Enqueue, Release, Remove};
+        let reply = self.history.values.json(event.value);
+        let operation = &mut self.history.operations[number as usize];
+        let has_value = !matches!(operation.value, Value::NIL | Value::UNTOLD);
+        match operation.function {
+            // The reply of `tryLock` or `offer`.
+            Acquire | Release if reply == false => operation.outcome = Outcome::Fail,
+            Enqueue if reply == false && has_value => operation.outcome = Outcome::Fail,
+            // A fencing token, or the number of deleted keys.
+            Acquire | Release | Delete => {}
+            // Whether the set changed.
+            Add | Remove if reply == false && has_value => {}
+            Add if is_acknowledgement(&reply) => {}
+            _ if is_acknowledgement(&reply) && has_value && event.second == Value::UNTOLD => {}
+            _ => {
+                let requested = (operation.value, operation.second);
+                self.history.ambiguities.requested.push((number, requested));
+                (operation.value, operation.second) = (event.value, event.second);
+            }
+        }
     }
 
     fn mismatch(&self, event: &CompactEvent, number: u32) -> String {
@@ -497,12 +506,14 @@ fn complete(operation: &mut Operation, event: &CompactEvent, is_mismatch: bool) 
         operation.completed = event.position;
         operation.completed_at_ns = event.time_ns;
     }
-    let mut is_replaced = false;
+    let mut is_other_value = false;
     match operation.outcome {
         Outcome::Ok if event.value != Value::UNTOLD => {
             let is_other = (operation.value, operation.second) != (event.value, event.second);
-            is_replaced = is_other && !event.function.value_is_answer();
-            (operation.value, operation.second) = (event.value, event.second);
+            is_other_value = is_other && !event.function.value_is_answer();
+            if !is_other_value {
+                (operation.value, operation.second) = (event.value, event.second);
+            }
         }
         // An answer without the element that was asked for.
         Outcome::Ok if event.second != Value::UNTOLD => operation.second = event.second,
@@ -515,7 +526,7 @@ fn complete(operation: &mut Operation, event: &CompactEvent, is_mismatch: bool) 
     if event.term != 0 {
         operation.term = event.term;
     }
-    is_replaced
+    is_other_value
 }
 
 fn newer(event: &Event) -> Option<Newer> {
@@ -735,10 +746,5 @@ fn expand_drains(history: &mut History) {
         }
     }
     history.operations = after;
-    for Command { operation, .. } in &mut history.commands {
-        *operation = moved[*operation as usize];
-    }
-    for operation in &mut history.ambiguous {
-        *operation = moved[*operation as usize];
-    }
+    history.renumber(&moved);
 }

@@ -102,7 +102,7 @@ pub(super) fn length(bytes: &[u8]) -> Option<usize> {
 
 /// Tells lines and columns of ever later bytes.
 #[derive(Debug)]
-struct Places<'a> {
+pub(super) struct Places<'a> {
     bytes: &'a [u8],
     at: usize,
     line: usize,
@@ -110,12 +110,12 @@ struct Places<'a> {
 }
 
 impl<'a> Places<'a> {
-    fn new(bytes: &'a [u8]) -> Self {
+    pub(super) fn new(bytes: &'a [u8]) -> Self {
         Places { bytes, at: 0, line: 1, begin: 0 }
     }
 
     /// Line and column of a byte, both from 1. Not before the byte that was asked for last.
-    fn of(&mut self, at: usize) -> (u32, u32) {
+    pub(super) fn of(&mut self, at: usize) -> (u32, u32) {
         let at = at.min(self.bytes.len()).max(self.at);
         let between = &self.bytes[self.at..at];
         self.line += memchr_iter(b'\n', between).count();
@@ -148,7 +148,8 @@ pub(super) fn format(start: &[u8]) -> Format {
         (b'{', Some(b':')) => Format::Edn,
         (b'{', _) if is_a_line(rest) => Format::Jsonl,
         (b'{', _) => Format::Json,
-        (b'[', _) if has(line, &LEVELS) => Format::Log,
+        (b'[', _) if has(line, &LEVELS) || has_log_prefix(line) => Format::Log,
+        (b'0'..=b'9', _) if has_log_prefix(line) => Format::Log,
         (b'[', Some(b']')) => Format::Json,
         (b'[', Some(b'{')) if matches!(inside.next(), Some(b'"' | b'}')) => Format::Json,
         (b'[' | b'(' | b'#', _) => Format::Edn,
@@ -156,6 +157,17 @@ pub(super) fn format(start: &[u8]) -> Format {
         _ if start.split(|&byte| byte == b'\n').any(is_of_log) => Format::Log,
         // None of them: the JSON-lines reader words the clearest error.
         _ => Format::Jsonl,
+    }
+}
+
+/// Whether a line begins like a log line: with a date, a time, or a label in square brackets.
+fn has_log_prefix(line: &[u8]) -> bool {
+    let digits = line.iter().take_while(|byte| byte.is_ascii_digit()).count();
+    match line {
+        [b'[', first, ..] if first.is_ascii_alphanumeric() => {
+            length(line).is_some_and(|length| !line[length..].trim_ascii().is_empty())
+        }
+        _ => matches!((digits, line.get(digits)), (4, Some(b'-' | b'/')) | (2, Some(b':'))),
     }
 }
 
@@ -210,6 +222,9 @@ mod tests {
                 false,
             ),
             ("0 :invoke :read nil", Format::Log, false),
+            ("[2026-04-11 10:00:00] Running test", Format::Log, false),
+            ("[main] Running test", Format::Log, false),
+            ("10:00:00 Running test", Format::Log, false),
             ("garbage", Format::Jsonl, false),
             ("", Format::Jsonl, false),
         ] {

@@ -11,7 +11,7 @@
 
 use std::borrow::Cow;
 
-use serde::de::Error;
+use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value as Json;
 
@@ -32,6 +32,27 @@ pub(crate) fn word(value: &Json) -> Cow<'_, str> {
 /// A value that is there, null included.
 fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Json>, D::Error> {
     Json::deserialize(deserializer).map(Some)
+}
+
+/// Whether the value of a completion only says that the operation succeeded.
+pub(crate) fn is_acknowledgement(value: &Json) -> bool {
+    const WORDS: [&str; 7] = ["", "ok", "+ok", "done", "success", "stored", "ack"];
+    match value {
+        Json::String(text) => WORDS.iter().any(|word| text.eq_ignore_ascii_case(word)),
+        Json::Object(fields) => fields.is_empty(),
+        other => *other == true,
+    }
+}
+
+/// Reads a field that does not affect the verdict. It may be quoted, and is dropped if it has the
+/// wrong type.
+fn annotation<'de, D: Deserializer<'de>, T: DeserializeOwned>(
+    deserializer: D,
+) -> Result<Option<T>, D::Error> {
+    Ok(match Json::deserialize(deserializer)? {
+        Json::String(text) => serde_json::from_str(&text).ok(),
+        other => serde_json::from_value(other).ok(),
+    })
 }
 
 fn time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
@@ -76,7 +97,9 @@ pub(crate) struct Entry<'a> {
     pub(crate) rejected: Option<bool>,
     pub(crate) saw: Option<Seen>,
     pub(crate) node: Option<Json>,
+    #[serde(default, deserialize_with = "annotation")]
     pub(crate) term: Option<u64>,
+    #[serde(default, deserialize_with = "annotation")]
     pub(crate) command: Option<(u64, u64)>,
 }
 
@@ -173,6 +196,8 @@ pub(crate) struct Asked {
     /// With a key in the value: it has no other meaning that fits.
     pub(crate) with_key: u32,
     pub(crate) plainly: u32,
+    /// Lock operations with a value like `[lock, owner]`. They also count in `with_key`.
+    pub(crate) lock_pairs: u32,
 }
 
 impl Asked {
@@ -187,10 +212,19 @@ impl Asked {
         match (function, members) {
             // It may as well be a value with two members.
             (Function::Write, [_, _]) => {}
+            // Null is not a key, but the unknown version of a versioned register.
+            (_, [Json::Null, _]) => self.plainly += 1,
+            (Function::Read, [_, Json::Array(pair)]) if pair[..] == [Json::Null, Json::Null] => {
+                self.with_key += 1;
+            }
             (Function::Cas, [_, _, _]) => self.with_key += 1,
             (Function::Cas, [_, Json::Array(two)]) if two.len() == 2 => self.with_key += 1,
             (Function::Cas | Function::Write, _) => self.plainly += 1,
             (_, [_, Json::Null]) => self.with_key += 1,
+            (Function::Acquire | Function::Release, [_, _]) => {
+                self.with_key += 1;
+                self.lock_pairs += 1;
+            }
             _ => self.plainly += 1,
         }
     }
@@ -198,6 +232,7 @@ impl Asked {
     pub(crate) fn add(&mut self, other: Asked) {
         self.with_key += other.with_key;
         self.plainly += other.plainly;
+        self.lock_pairs += other.lock_pairs;
     }
 }
 

@@ -7,7 +7,8 @@ use memchr::memchr;
 use serde_json::error::Category;
 use serde_json::{Map, Value as Json};
 
-use super::entry::{Asked, Entry, INITIAL, Keys, is_asked, tells_key, word};
+use super::entry::{Asked, Entry, INITIAL, Keys, is_acknowledgement, is_asked, tells_key, word};
+use super::failure::ErrorAnswer;
 use super::operation::{Function, NO_NODE};
 use super::scan::{Fields, Scalar, scan};
 use super::value::{Interner, Value, Values};
@@ -42,6 +43,8 @@ pub(crate) struct CompactEvent {
     pub(crate) function: Function,
     pub(crate) kind: EventType,
     pub(crate) has_error: bool,
+    /// For a `fail`: the answer that its error appears to contain.
+    pub(crate) error_answer: Option<ErrorAnswer>,
     /// It says of itself that the value was another than the expected one.
     pub(crate) is_rejected: bool,
     /// It has no value, not even null, and should have one.
@@ -185,7 +188,11 @@ impl Chunk {
             node,
             function,
             kind,
-            has_error: fields.has_error,
+            has_error: !fields.error.is_empty(),
+            error_answer: match kind {
+                EventType::Fail => ErrorAnswer::classify(function, fields.error),
+                _ => None,
+            },
             is_rejected: false,
             is_silent: false,
         });
@@ -248,6 +255,12 @@ impl Chunk {
         })?;
         self.asked.count(function, &event);
         event.take_key(self.keys_are);
+        if (function, event.kind, &event.value)
+            == (Function::Cas, EventType::Ok, &Some(false.into()))
+        {
+            // The request succeeded, and its reply says that the comparison failed.
+            (event.kind, event.rejected) = (EventType::Fail, Some(true));
+        }
         // An increment is one by its name.
         let has_value = event.kind == EventType::Ok && function.value_is_answer()
             || event.kind == EventType::Invoke && event.f == "add";
@@ -262,12 +275,13 @@ impl Chunk {
         let is_error =
             |error: &Json| !matches!(error, Json::Null | Json::Bool(false)) && error != "";
         let (key, node) = (event.key.as_ref().map(word), event.node.as_ref().map(word));
+        let error = event.error.as_ref().filter(|error| is_error(error)).map(word);
         let fields = Fields {
             process: Some(process),
             key: key.as_deref().map(str::as_bytes),
             time_ns: event.time_ns,
             index: event.index,
-            has_error: event.error.as_ref().is_some_and(is_error),
+            error: error.as_deref().unwrap_or_default().as_bytes(),
             node: node.as_deref().map(str::as_bytes),
             term: event.term,
             command: event.command,
@@ -310,6 +324,7 @@ impl Chunk {
                 Ok((self.values.intern(from), self.values.intern(to)))
             }
             _ if value.is_null() && is_mere_success(function, kind) => Ok(NOTHING),
+            (Function::Cas, _) if kind == EventType::Ok && is_acknowledgement(value) => Ok(NOTHING),
             (Function::Cas, _) => needs("value of [from, to]"),
             (Function::Contains, Some([element, Json::Bool(answer)])) => {
                 Ok((self.values.intern(element), is_in(*answer)))

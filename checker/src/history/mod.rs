@@ -6,25 +6,34 @@
 //! wrong; that is for [`crate::linear`].
 
 mod assemble;
+mod assume;
 mod detect;
 mod edn;
 mod entry;
 pub mod export;
+mod failure;
 mod line;
 mod log;
 pub(crate) mod operation;
 mod part;
 mod read;
+mod records;
 mod scan;
 mod value;
+mod versioned;
 
 use std::collections::HashMap;
 use std::ops::Index;
 
+use serde_json::Value as Json;
+
 use crate::event::Event;
 use crate::spans::Span;
+use assume::Ambiguities;
 use value::Interner;
 
+pub use assume::Assumption;
+pub(crate) use assume::shell_word;
 pub(crate) use line::{Chunk, CompactEvent, NONE};
 pub(crate) use operation::Census;
 pub use operation::{Function, NEVER, NEVER_NS, Operation, Outcome};
@@ -72,6 +81,9 @@ pub struct History {
     pub notes: Vec<String>,
     /// Failed cas without a word on why: evidence that the value was another, or none, as the reader chose.
     pub(crate) ambiguous: Vec<u32>,
+    pub(crate) ambiguities: Ambiguities,
+    /// For versioned registers: operations by index, each with the version that it read or created.
+    pub(crate) versions: Vec<(u32, u64)>,
     /// The line of each position, where positions are not lines.
     lines: Vec<u32>,
     /// The lines of single positions that are not lines.
@@ -146,6 +158,38 @@ impl History {
     /// For each key, its operations' indices, in order of invocation.
     pub fn by_key(&self) -> &ByKey {
         &self.by_key
+    }
+
+    /// Sets the value that a key has before its first operation.
+    pub(crate) fn set_initial(&mut self, key: u32, json: &Json) {
+        let value = self.intern_initial(json);
+        self.initial.resize(self.keys(), Value::NIL);
+        self.initial[key as usize] = value;
+    }
+
+    /// Also interns the members of a list, because they are the elements of a set or a queue.
+    fn intern_initial(&mut self, json: &Json) -> Value {
+        for member in json.as_array().into_iter().flatten() {
+            self.values.intern(member);
+        }
+        self.values.intern(json)
+    }
+
+    /// Rebuilds the data that is derived from the operations.
+    fn reindex(&mut self) {
+        (self.by_key, self.census) = ByKey::new(&self.operations, self.keys.len());
+    }
+
+    /// Updates all references to operations, after the one at index `i` has moved to `moved[i]`.
+    fn renumber(&mut self, moved: &[u32]) {
+        let references = (self.commands.iter_mut().map(|command| &mut command.operation))
+            .chain(&mut self.ambiguous)
+            .chain(self.ambiguities.errors.iter_mut().map(|(index, _)| index))
+            .chain(self.ambiguities.requested.iter_mut().map(|(index, _)| index))
+            .chain(self.versions.iter_mut().map(|(index, _)| index));
+        references.for_each(|index| *index = moved[*index as usize]);
+        self.commands.sort_unstable_by_key(|command| command.operation);
+        self.versions.sort_unstable();
     }
 }
 

@@ -70,24 +70,6 @@ impl History {
             ..History::default()
         }
     }
-
-    /// The same operations, each on the object of its key that its value names. A release without one gives back what its
-    /// process acquired last.
-    pub(crate) fn keyed_by_value(&self) -> History {
-        let mut keys = Interner::default();
-        let mut held: HashMap<(u64, u32), Value> = HashMap::new();
-        let mut operations = self.operations.clone();
-        for operation in &mut operations {
-            let own = held.entry((operation.process, operation.key)).or_insert(Value::NIL);
-            if operation.function == Function::Acquire || operation.value != Value::NIL {
-                *own = operation.value;
-            }
-            let name = format!("{} {}", self.key(operation.key), self.values.words(*own));
-            operation.key = keys.intern(&name);
-        }
-        let (by_key, census) = ByKey::new(&operations, keys.len());
-        History { operations, by_key, census, keys, initial: Vec::new(), ..self.clone() }
-    }
 }
 
 /// Which of the two it is where a time is open.
@@ -134,10 +116,12 @@ impl History {
         (tied, from)
     }
 
-    /// The same operations in the order of their times, where that is another one than that of their indices; `None` as well where
-    /// a process goes back by it.
-    pub(crate) fn by_time(&self) -> Option<History> {
-        self.disputed_line?;
+    /// Orders the events by timestamp, if that differs from the order of their indices. Does nothing
+    /// if the timestamps of a process go backwards.
+    pub(super) fn order_by_time(&mut self) {
+        if self.disputed_line.is_none() {
+            return;
+        }
         let events = events_of(self.operations.iter());
         let mut by_time = events.clone();
         by_time.sort_by_key(|event| event.time_ns);
@@ -147,13 +131,20 @@ impl History {
             before.is_none_or(|before| before < event.position)
         };
         if !by_time.iter().all(&mut goes_on) {
-            return None;
+            return;
         }
         let mut place_of: Vec<u32> = (0..=self.events as u32).collect();
         for (event, place) in by_time.iter().zip(events) {
             place_of[event.position as usize] = place.position;
         }
-        Some(History { has_ties: true, ..self.placed(&place_of, true).0 })
+        let (placed, from) = self.placed(&place_of, true);
+        let mut moved = vec![0; from.len()];
+        from.iter().zip(0..).for_each(|(&old, new)| moved[old as usize] = new);
+        self.renumber(&moved);
+        (self.operations, self.lines) = (placed.operations, placed.lines);
+        (self.has_ties, self.disputed_line) = (true, None);
+        self.moved.clear();
+        self.indices.clear();
     }
 
     /// The same operations with their events at other positions, and where each operation stood among these; they are put in order by

@@ -5,6 +5,7 @@
 
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use rayon::prelude::*;
@@ -12,7 +13,7 @@ use rayon::prelude::*;
 use super::assemble::{Assembler, Manner, Stop};
 use super::entry::Keys;
 use super::line::Chunk;
-use super::{History, detect, edn, log};
+use super::{Assumption, History, detect, edn, log, records};
 use crate::error::CheckError;
 use crate::file::{self, Again, Kept, Text};
 use crate::options::{FailedCas, Format, Options, Progress};
@@ -45,13 +46,42 @@ pub struct Source {
 
 /// Reads a history from a file or a pipe; format, compression and encoding are told by its content.
 pub fn read(path: &Path, options: &Options) -> Result<Source, CheckError> {
+    refuse_single_etcd_client(path)?;
     match file::pipe(path)? {
         Some(pipe) => read_from(&path.display().to_string(), Box::new(pipe), options),
-        None => read_file(path, options),
+        None => read_path(path, options, true),
     }
 }
 
+/// etcd's robustness tests write one file per client. One of them alone would show reads of values
+/// that nobody wrote.
+fn refuse_single_etcd_client(path: &Path) -> Result<(), CheckError> {
+    const NAME: &str = "operations.json";
+    let is_client = |folder: &Path| {
+        folder.file_name().is_some_and(|name| name.to_string_lossy().starts_with("client-"))
+            && folder.join(NAME).is_file()
+    };
+    let absolute = std::path::absolute(path).unwrap_or_default();
+    let own = absolute.parent().filter(|folder| path.ends_with(NAME) && is_client(folder));
+    let Some(report) = own.and_then(Path::parent) else { return Ok(()) };
+    let folders = report.read_dir().into_iter().flatten().flatten();
+    if folders.filter(|entry| is_client(&entry.path())).count() < 2 {
+        return Ok(());
+    }
+    let message = format!(
+        "this file has the operations of only one client. Check all clients together: \
+         cat {}/client-*/{NAME} | whitewater check -",
+        report.display()
+    );
+    Err(CheckError::read(path)(io::Error::new(io::ErrorKind::InvalidData, message)))
+}
+
+/// Reads the history of a run. Runs compress their files atomically, so truncation is an error.
 pub(crate) fn read_file(path: &Path, options: &Options) -> Result<Source, CheckError> {
+    read_path(path, options, false)
+}
+
+fn read_path(path: &Path, options: &Options, may_be_cut: bool) -> Result<Source, CheckError> {
     let file = file::open(path)?;
     let is_compressed = file::uncompressed(path) != path;
     let bytes_total = match file.metadata() {
@@ -59,7 +89,7 @@ pub(crate) fn read_file(path: &Path, options: &Options) -> Result<Source, CheckE
         // Nobody knows how much text there is.
         _ => 0,
     };
-    Reading { file: path.display().to_string(), options, bytes_total }.read(file)
+    Reading { file: path.display().to_string(), options, bytes_total, may_be_cut }.read(file)
 }
 
 /// Reads a history from anywhere; `name` stands for the file in errors.
@@ -68,13 +98,16 @@ pub fn read_from(
     input: Box<dyn Read + Send>,
     options: &Options,
 ) -> Result<Source, CheckError> {
-    Reading { file: name.to_owned(), options, bytes_total: 0 }.read(Kept::new(input))
+    Reading { file: name.to_owned(), options, bytes_total: 0, may_be_cut: true }
+        .read(Kept::new(input))
 }
 
 struct Reading<'a> {
     file: String,
     options: &'a Options,
     bytes_total: u64,
+    /// Accept a truncated gzip stream, as a killed recorder leaves it.
+    may_be_cut: bool,
 }
 
 impl Reading<'_> {
@@ -97,11 +130,15 @@ impl Reading<'_> {
     }
 
     fn once(&self, input: &mut impl Again, manner: Manner) -> Result<Source, Stop> {
-        let (start, mut input) = file::plain(input)
+        let is_cut = AtomicBool::new(false);
+        let (start, mut input) = file::plain_until_cut(input, self.may_be_cut.then_some(&is_cut))
             .and_then(|text| file::begun(text, detect::PEEK_BYTES))
             .map_err(|error| self.failed(error))?;
         let told = detect::format(&start);
         let format = self.options.format.unwrap_or(told);
+        if matches!(format, Format::Jsonl | Format::Json) && records::is_record(&start) {
+            return self.records(input, format, &is_cut);
+        }
         let failed_cas = self.options.failed_cas.unwrap_or(format.failed_cas());
         let is_whole = manner.is_whole || detect::is_whole(format, &start);
         let manner = Manner {
@@ -121,7 +158,7 @@ impl Reading<'_> {
             assembler.take(chunk)?;
             (bytes, None)
         } else {
-            let mut lines = Lines::new(Box::new(input));
+            let mut lines = Lines::new(Box::new(input), &is_cut);
             self.lines(&mut lines, &mut assembler, (format, manner))?;
             (lines.bytes, lines.tail)
         };
@@ -129,6 +166,39 @@ impl Reading<'_> {
         history.notes.extend(tail.map(|(behind, what)| {
             format!("line {} is the last one and {what}", history.events + behind)
         }));
+        if is_cut.load(Ordering::Relaxed) {
+            let note = "the compressed file is truncated, probably because the recorder was \
+                        killed. Only the events before that point were checked";
+            history.notes.push(note.to_owned());
+        }
+        Ok(Source { history, format, bytes, parse_ms: 0.0 })
+    }
+
+    /// Reads a history that has one record per operation.
+    fn records(
+        &self,
+        mut input: impl Read,
+        format: Format,
+        is_cut: &AtomicBool,
+    ) -> Result<Source, Stop> {
+        let mut text = Vec::new();
+        input.read_to_end(&mut text).map_err(|error| self.failed(error))?;
+        if is_cut.load(Ordering::Relaxed) {
+            let message = "the compressed file is truncated. A history with one record per \
+                           operation must be complete, because a missing write looks like a violation";
+            return Err(self.failed(io::Error::new(io::ErrorKind::InvalidData, message)).into());
+        }
+        let (parsed, bytes) = (records::parse(&text), text.len() as u64);
+        drop(text);
+        let manner =
+            Manner { is_mismatch: true, is_sorted: true, is_whole: true, keys: Keys::Apart };
+        let mut assembler = Assembler::new(&self.file, manner);
+        assembler.take(parsed.chunk)?;
+        let mut history = assembler.finish(&self.options.initial)?;
+        history.notes.extend(parsed.notes);
+        if parsed.is_empty_absent {
+            history.assume(&[Assumption::Absent("".into())]);
+        }
         Ok(Source { history, format, bytes, parse_ms: 0.0 })
     }
 
@@ -187,13 +257,15 @@ struct Lines<'a> {
     carry: Vec<u8>,
     bytes: u64,
     ended: bool,
+    /// The stream is known to be truncated.
+    is_cut: &'a AtomicBool,
     /// What is to be said of the last line, and how far it is behind the last position.
     tail: Option<(u64, &'static str)>,
 }
 
 impl<'a> Lines<'a> {
-    fn new(input: Text<'a>) -> Self {
-        Lines { input, carry: Vec::new(), bytes: 0, ended: false, tail: None }
+    fn new(input: Text<'a>, is_cut: &'a AtomicBool) -> Self {
+        Lines { input, carry: Vec::new(), bytes: 0, ended: false, is_cut, tail: None }
     }
 
     fn batch(&mut self, pieces: usize) -> io::Result<Vec<Vec<u8>>> {
@@ -230,7 +302,8 @@ impl<'a> Lines<'a> {
         // It is a line without its end: whoever wrote it may have been killed on the way.
         let is_only = bytes.len() as u64 == self.bytes;
         let value = log::value(&bytes);
-        if !is_only && (is_cut(&bytes) || value.is_some_and(<[u8]>::is_empty)) {
+        let looks_cut = !is_only && (is_cut(&bytes) || value.is_some_and(<[u8]>::is_empty));
+        if looks_cut || self.is_cut.load(Ordering::Relaxed) {
             self.tail = Some((1, "was cut off: it is left out"));
             return Ok(None);
         }

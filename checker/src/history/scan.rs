@@ -25,7 +25,7 @@ pub(super) struct Fields<'a> {
     pub(super) value: Option<(Scalar<'a>, Option<Scalar<'a>>)>,
     pub(super) time_ns: Option<u64>,
     pub(super) index: Option<u64>,
-    pub(super) has_error: bool,
+    pub(super) error: &'a [u8],
     pub(super) saw: Option<Scalar<'a>>,
     pub(super) node: Option<&'a [u8]>,
     pub(super) term: Option<u64>,
@@ -62,7 +62,11 @@ fn field<'a>(cursor: &mut Cursor<'a>, fields: &mut Fields<'a>) -> Option<()> {
         b'i' if cursor.eat(b"\"index\":") => fields.index = Some(cursor.number()?),
         // Some recorders write the field on every line.
         b'e' if cursor.eat(b"\"error\":") => {
-            fields.has_error = !matches!(cursor.scalar()?, Scalar::Null | Scalar::Text(b"\"\""));
+            fields.error = match cursor.scalar()? {
+                Scalar::Null => b"",
+                Scalar::Text(quoted) => &quoted[1..quoted.len() - 1],
+                Scalar::Number(_) => return None,
+            };
         }
         b'n' if cursor.eat(b"\"node\":") => fields.node = Some(cursor.word()?),
         b't' if cursor.eat(b"\"term\":") => fields.term = Some(cursor.number()?),
@@ -249,7 +253,7 @@ mod tests {
         assert_eq!(fields.key, Some(&b"k7"[..]));
         assert_eq!(fields.value, Some((Scalar::Number(41), Some(Scalar::Null))));
         assert_eq!(fields.time_ns, Some(1203));
-        assert!(!fields.has_error);
+        assert!(fields.error.is_empty());
         assert_eq!(fields.saw, Some(Scalar::Number(9)));
         assert_eq!(fields.node, Some(&b"n2"[..]));
         assert_eq!(fields.term, Some(8));

@@ -173,7 +173,7 @@ fn read_versioned<T: DeserializeOwned>(
     expected: Option<&str>,
 ) -> Result<T, CheckError> {
     let mut text = Vec::new();
-    file::open(path)?.read_to_end(&mut text).map_err(CheckError::read(path))?;
+    file::text(path)?.read_to_end(&mut text).map_err(CheckError::read(path))?;
     // The version first: a newer form need not be one that this build can read.
     match Newer::in_json(known, &text) {
         Some(newer) => Err(CheckError::newer(path)(newer)),

@@ -1,0 +1,84 @@
+//! Translates the requests and responses in the `operations.json` files of etcd's robustness tests.
+//!
+//! Gets, puts and deletes of single keys are register operations. Requests that involve several
+//! keys, revisions or leases cannot be expressed as registers, and are refused.
+
+use serde_json::{Value as Json, json};
+
+use super::{Record, Translated};
+use crate::event::EventType;
+
+pub(super) const NOTE: &str = "this is a history of etcd's robustness tests. The values of keys \
+    were checked; revisions, delete counts and reads of past revisions were not";
+
+pub(super) fn is_request(input: &Json) -> bool {
+    input["Type"].is_string() && (input.get("Txn").is_some() || input.get("Range").is_some())
+}
+
+/// Returns `None` for a request that neither reads nor changes the current value of a key.
+pub(super) fn translate(record: &Record) -> Result<Option<Translated>, String> {
+    let Record { input, output, .. } = record;
+    let mut operation = match input["Type"].as_str().unwrap_or_default() {
+        "range" if is_set(&input["Range"]["Revision"]) => return Ok(None),
+        "range" => get(&input["Range"], &output["Range"])?,
+        "txn" => transaction(&input["Txn"], &output["Txn"])?,
+        // A put with a lease is refused, so no key can depend on these leases.
+        "leaseGrant" | "leaseRevoke" | "defragment" | "compact" => return Ok(None),
+        other => return Err(unsupported(&format!("a request of type {other:?}"))),
+    };
+    let is_answered = output["Range"].is_object() || output["Txn"].is_object();
+    if is_set(&output["Error"]) || !is_answered {
+        operation.outcome = EventType::Info;
+    }
+    Ok(Some(operation))
+}
+
+fn transaction(request: &Json, response: &Json) -> Result<Translated, String> {
+    let list = |name: &str| request[name].as_array().map_or(&[][..], Vec::as_slice);
+    if !list("Conditions").is_empty() {
+        return Err(unsupported("a transaction that compares revisions or versions"));
+    }
+    let [step] = list("OperationsOnSuccess") else {
+        return Err(unsupported("a transaction with several operations"));
+    };
+    let (put, delete) = (&step["Put"], &step["Delete"]);
+    match step["Type"].as_str().unwrap_or_default() {
+        "range-operation" => get(&step["Range"], &response["Results"][0]),
+        "put-operation" if is_set(&put["LeaseID"]) => Err(unsupported("a put with a lease")),
+        "put-operation" => Ok(Translated::new("put", Some(key(&put["Key"])?), Some(value(put)))),
+        "delete-operation" => Ok(Translated::new("delete", Some(key(&delete["Key"])?), None)),
+        other => Err(unsupported(&format!("an operation of type {other:?}"))),
+    }
+}
+
+fn get(request: &Json, response: &Json) -> Result<Translated, String> {
+    if is_set(&request["End"]) {
+        return Err(unsupported("a read of a range of keys"));
+    }
+    let result = Some(response["KVs"].get(0).map_or(Json::Null, value));
+    Ok(Translated { result, ..Translated::new("get", Some(key(&request["Start"])?), None) })
+}
+
+fn key(json: &Json) -> Result<Json, String> {
+    json.is_string().then(|| json.clone()).ok_or_else(|| unsupported("a request without a key"))
+}
+
+/// The value of a put or of a returned key. etcd records only a hash of a long value.
+fn value(holder: &Json) -> Json {
+    let value = &holder["Value"];
+    match is_set(&value["Hash"]) {
+        true => json!({"hash": value["Hash"]}),
+        false => value["Value"].as_str().unwrap_or_default().into(),
+    }
+}
+
+fn is_set(json: &Json) -> bool {
+    !(json.is_null() || *json == 0 || *json == "")
+}
+
+fn unsupported(request: &str) -> String {
+    format!(
+        "cannot check {request}. From etcd's robustness tests, only gets, puts and deletes of \
+         single keys are supported; use etcd's own validator for this history"
+    )
+}

@@ -1,0 +1,82 @@
+//! Detects a history that records the same value as a number in one place and a string in another.
+
+use std::collections::HashSet;
+
+use serde_json::Value as Json;
+
+use crate::history::{Function, History, Operation, Outcome, Value};
+
+/// Values that a key has only in another spelling: the text of a number that clients gave it, or the number of
+/// such a text.
+pub(super) fn other_spellings(history: &History) -> Option<String> {
+    let texts = || history.values.0.texts();
+    let has_numbers = texts().any(|text| !text.starts_with('"'))
+        || history.operations.iter().any(|operation| operation.value.number().is_some());
+    // A list may be one text, and is told by what its members look like.
+    let is_by_looks = history.census().has(Function::Append);
+    if is_by_looks || !has_numbers || !texts().any(has_number_as_text) {
+        return None;
+    }
+    let mut given: HashSet<(u32, String)> = HashSet::new();
+    let keys = (0..history.keys() as u32).map(|key| (key, history.initial(key)));
+    let gives = |operation: &Operation| Some((operation.key, operation.gives()?));
+    for (key, value) in keys.chain(history.operations.iter().filter_map(gives)) {
+        given.extend(members(history, value).map(|json| (key, json.to_string())));
+    }
+    let found = |operation: &Operation| {
+        let is_given = |json: &Json| given.contains(&(operation.key, json.to_string()));
+        tells(operation).into_iter().find_map(|(value, position)| {
+            let mut members = members(history, value).filter(|json| !is_given(json));
+            let pair = members.find_map(|json| Some((other(&json).filter(is_given)?, json)));
+            Some((history.line(position), pair?))
+        })
+    };
+    let (line, (given, told)) = history.operations.iter().find_map(found)?;
+    let what = match given.is_number() {
+        true => "the text of a number that clients gave this key",
+        false => "a number whose text clients gave this key",
+    };
+    Some(format!(
+        "line {line}: {told} is {what}, {given}; these are two values: record both in one way"
+    ))
+}
+
+/// A value, or the members of a list.
+fn members(history: &History, value: Value) -> impl Iterator<Item = Json> + use<> {
+    let members = match history.values.json(value) {
+        Json::Array(members) => members,
+        other => vec![other],
+    };
+    members.into_iter()
+}
+
+/// The values that an operation takes for what is in, with the positions of the events that say so.
+fn tells(operation: &Operation) -> [(Value, u32); 2] {
+    use Function::{Cas, Contains, Dequeue, Drain, Read, Remove};
+    let value = match operation.function {
+        Read | Dequeue | Drain if operation.outcome == Outcome::Ok => {
+            (operation.value, operation.completed)
+        }
+        Cas | Contains | Remove => (operation.value, operation.invoked),
+        _ => (Value::UNTOLD, 0),
+    };
+    [value, (operation.saw, operation.completed)]
+}
+
+/// The other spelling of a number.
+fn other(json: &Json) -> Option<Json> {
+    match json {
+        Json::Number(number) => Some(Json::from(number.to_string())),
+        Json::String(text) => serde_json::from_str(text).ok().filter(Json::is_number),
+        _ => None,
+    }
+}
+
+/// Whether a JSON text has a string that looks like a number.
+fn has_number_as_text(text: &str) -> bool {
+    let is_number = |part: &str| {
+        part.starts_with(|first: char| first == '-' || first.is_ascii_digit())
+            && part.parse::<f64>().is_ok()
+    };
+    text.split('"').skip(1).step_by(2).any(is_number)
+}

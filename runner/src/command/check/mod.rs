@@ -1,0 +1,239 @@
+//! `whitewater check`: checks a stored run again, or a history file from any source.
+
+mod arguments;
+mod output;
+mod record;
+
+use std::env;
+use std::fs::File;
+use std::io::{self, BufWriter, Write};
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::Command;
+use std::sync::Arc;
+
+use anyhow::Context;
+use whitewater_checker::generate::{Generate, generate};
+use whitewater_checker::history::History;
+use whitewater_checker::options::{Progress, ProgressSink};
+use whitewater_checker::run_folder::{HISTORY, RUN};
+use whitewater_checker::{
+    CheckError, Options, Verdict, check_run_with_report, check_source, history, objectives_of_run,
+};
+use whitewater_processes::OWN_PROGRAM;
+use whitewater_reports::{write_checked, write_history};
+
+use crate::exit::{Exit, Refusal, expected, usage};
+use crate::long_work::LongWork;
+use crate::progress::{Loudness, print, print_error, print_json};
+use crate::sentence::{self, failed};
+use crate::store::{archive, read_record};
+use crate::{conformance, environment};
+pub(crate) use arguments::CheckArguments;
+use output::Outcome;
+pub(super) use output::checks;
+use record::{Judgement, stays};
+
+const STANDARD_INPUT: &str = "-";
+
+pub(crate) fn run(arguments: &CheckArguments) -> anyhow::Result<Exit> {
+    if arguments.memory.is_some() {
+        give_back_at_once();
+    }
+    // Reading keeps to it as well.
+    let _ = rayon::ThreadPoolBuilder::new().num_threads(arguments.threads).build_global();
+    let path = Path::new(&arguments.subject);
+    let in_store = history::in_store(path);
+    let path = in_store.as_deref().unwrap_or(path);
+    let is_standard_input = arguments.subject == STANDARD_INPUT;
+    if is_standard_input && (arguments.generate.is_some() || arguments.export.is_some()) {
+        return Err(usage("standard input is read once; give --generate and --export a file"));
+    }
+    if let Some(settings) = arguments.generate {
+        return make_up(path, settings);
+    }
+    let is_archive = archive::is_archive(path);
+    let is_history = is_standard_input || path.exists() && !path.is_dir() && !is_archive;
+    if arguments.write && is_archive {
+        return Err(usage("--write is for a run's folder: an exported file stays as it is"));
+    }
+    if arguments.write && is_history {
+        return Err(usage(format!("--write is for a run: a history alone has no {RUN}")));
+    }
+    if !is_history && !arguments.assumptions().is_empty() {
+        return Err(usage(format!(
+            "--absent and --assume apply only to a history file; to use them on a run, check its {HISTORY}"
+        )));
+    }
+    let work = Arc::new(LongWork::begin("reading", Loudness::of(arguments.json)));
+    let options = Options { progress: Some(sink(work.clone())), ..arguments.options() };
+    let judged = match is_history {
+        true => of_history(arguments, path, &options)?,
+        false => of_run(arguments, &options, &work)?,
+    };
+    drop((options, work));
+    Ok(tell(arguments, &judged))
+}
+
+/// Tells the verdict, and after it what could not be written: that takes nothing from a violation.
+fn tell(arguments: &CheckArguments, judged: &Outcome) -> Exit {
+    let Outcome { analysis, objectives, unwritten, .. } = judged;
+    match arguments.json {
+        true => print_json(&judged.json()),
+        false => print(&judged.text(arguments.verbose)),
+    }
+    let (exit, line) =
+        expected(arguments.expect.as_ref(), analysis.verdict, &analysis.broken(), objectives);
+    line.into_iter().for_each(|line| print_error(&line));
+    unwritten.iter().for_each(|error| print_error(&format!("error: {}", sentence::of(error))));
+    Exit::worst(unwritten.iter().map(Exit::of_error).chain([exit]))
+}
+
+fn of_run(
+    arguments: &CheckArguments,
+    options: &Options,
+    work: &LongWork,
+) -> anyhow::Result<Outcome> {
+    let store = arguments.store.open();
+    let opened = store.open(&arguments.subject)?;
+    let folder = &opened.folder;
+    // What is written replaces what the run's process still adds to.
+    if arguments.write && folder.is_running() {
+        let id = &folder.id;
+        return Err(usage(format!(
+            "{id} is still going on; --write has to wait until it has ended"
+        )));
+    }
+    let _kept = arguments.write.then(|| folder.shield()).flatten();
+    let exported = arguments.export.as_deref().map(|target| {
+        let source = history::read(&HISTORY.path(&folder.path), options).map_err(refused)?;
+        export(&source.history, target)
+    });
+    let replayed = conformance::has_journals(&folder.path)
+        .then(|| conformance::replay_all(&folder.path, work));
+    let (analysis, report) =
+        check_run_with_report(&folder.path, options, replayed.clone()).map_err(refused)?;
+    let mut judged = Outcome::of((analysis, report.unwrap_or_default()));
+    if let Some(outputs) = arguments.outputs() {
+        let written = write_checked(&folder.path, &judged.analysis, outputs);
+        judged.unwritten.extend(written.context("write what was asked for").err());
+    }
+    judged.run = Some(opened.archive().unwrap_or(&folder.path).to_owned());
+    judged.objectives = objectives_of_run(&folder.path).map_err(refused)?;
+    let now = Judgement {
+        verdict: judged.analysis.verdict,
+        broken: judged.analysis.broken(),
+        judged: Some(environment::judged(options)),
+        objectives: judged.objectives.clone(),
+    };
+    // A record that cannot be read is no reason not to judge.
+    let then = read_record(folder).ok().flatten().map(Judgement::of);
+    if arguments.write {
+        let is_final = then.as_ref().is_some_and(|then| stays(then.verdict, &judged.analysis));
+        let written = match is_final {
+            true => {
+                print_error(&format!("{RUN} stays as it is; remove it to have it written anew"));
+                Ok(())
+            }
+            false => record::write(&store, folder, (&judged.analysis, &now), replayed.as_deref()),
+        };
+        judged.unwritten.extend(written.err());
+    }
+    judged.unwritten.extend(exported.and_then(Result::err));
+    judged.recorded = then.filter(|then| !then.agrees(&now)).map(|then| [then, now]);
+    Ok(judged)
+}
+
+/// Judges a history without a run around it.
+fn of_history(
+    arguments: &CheckArguments,
+    path: &Path,
+    options: &Options,
+) -> anyhow::Result<Outcome> {
+    let (name, source) = match arguments.subject == STANDARD_INPUT {
+        true => {
+            let name = "standard input".to_owned();
+            let source = history::read_from(&name, Box::new(io::stdin()), options);
+            (name, source)
+        }
+        false => (path.display().to_string(), history::read(path, options)),
+    };
+    let mut source = source.map_err(refused)?;
+    source.history.assume(&arguments.assumptions());
+    let exported = arguments.export.as_deref().map(|target| export(&source.history, target));
+    let mut judged = Outcome::of(check_source(&name, &source, options).map_err(refused)?);
+    if let Some(outputs) = arguments.outputs() {
+        let again = format!("whitewater check {}", arguments.subject);
+        let written = write_history(&source.history, &judged.analysis, (&name, &again), outputs);
+        judged.unwritten.extend(written.context("write what was asked for").err());
+    }
+    judged.unwritten.extend(exported.and_then(Result::err));
+    Ok(judged)
+}
+
+/// Tells of bytes while the history is read, then of keys.
+fn sink(work: Arc<LongWork>) -> ProgressSink {
+    ProgressSink::new(move |progress| match progress {
+        Progress::Reading { bytes, bytes_total } => {
+            work.at("reading", bytes, bytes_total, "bytes");
+        }
+        Progress::Checking { keys, keys_total } if keys == keys_total => {
+            work.at("analyzing the result", 0, 0, "");
+        }
+        Progress::Checking { keys, keys_total } => work.at("checking", keys, keys_total, "keys"),
+    })
+}
+
+fn export(history: &History, target: &Path) -> anyhow::Result<()> {
+    let write = || history::export::edn(history, &mut File::create(target)?);
+    write().map_err(|error| {
+        Refusal::Environment(failed(&format!("write {}", target.display()), &error)).into()
+    })
+}
+
+fn make_up(path: &Path, settings: Generate) -> anyhow::Result<Exit> {
+    let write = || {
+        let mut file = BufWriter::new(File::create_new(path)?);
+        let planted = generate(settings, &mut file)?;
+        file.flush()?;
+        std::io::Result::Ok(planted)
+    };
+    let planted = write().map_err(|error| {
+        Refusal::Environment(failed(&format!("write {}", path.display()), &error))
+    })?;
+    if !planted {
+        print("note: too short to plant the violation that was asked for\n");
+    }
+    print(&format!("wrote {}\n", path.display()));
+    Ok(Exit::of_verdict(Verdict::Pass))
+}
+
+/// What cannot be judged is the caller's to mend, except where the machine could not read it.
+fn refused(error: CheckError) -> anyhow::Error {
+    match error {
+        CheckError::Read { path, source } if source.kind() == io::ErrorKind::InvalidData => {
+            Refusal::Usage(format!("{}: {source}", path.display())).into()
+        }
+        CheckError::Read { path, source } => {
+            Refusal::Environment(failed(&format!("read {}", path.display()), &source)).into()
+        }
+        other => Refusal::Usage(other.to_string()).into(),
+    }
+}
+
+/// Milliseconds for which mimalloc keeps freed pages: <https://microsoft.github.io/mimalloc/environment.html>.
+const PURGE_DELAY: &str = "MIMALLOC_PURGE_DELAY";
+
+/// Starts this program again, once, so that freed memory goes back to the system at once. The allocator reads its
+/// settings before `main`; what it keeps of tables that grew would stand beside a limit that the searches hold.
+///
+/// Does nothing where the caller set the delay, or where the program cannot be started again: then it goes on as it is.
+fn give_back_at_once() {
+    if env::var_os(PURGE_DELAY).is_some() {
+        return;
+    }
+    let mut arguments = env::args_os();
+    let name = arguments.next().unwrap_or_default();
+    // Returns only where it failed.
+    let _ = Command::new(OWN_PROGRAM).arg0(name).args(arguments).env(PURGE_DELAY, "0").exec();
+}

@@ -1,0 +1,294 @@
+//! Formats the result of `whitewater check` as text or JSON.
+//!
+//! The text starts with the findings, one block each, and ends with the verdict.
+
+use std::path::PathBuf;
+
+use serde_json::{Value, json};
+use whitewater_checker::HistoryReport;
+use whitewater_checker::analysis::{Analysis, CheckResult, CheckState, Finding, WitnessOperation};
+use whitewater_checker::objectives::Outcomes;
+use whitewater_checker::ranking::{self, Found};
+use whitewater_checker::run_folder::RUN;
+use whitewater_reports::{counted, together};
+
+use super::record::{Judgement, stays};
+
+#[derive(Default)]
+pub(super) struct Outcome {
+    pub(super) analysis: Analysis,
+    pub(super) report: HistoryReport,
+    /// The run's folder, or its archive; `None`: a history alone.
+    pub(super) run: Option<PathBuf>,
+    pub(super) objectives: Outcomes,
+    /// What run.json says, where that is something else, and what is found now.
+    pub(super) recorded: Option<[Judgement; 2]>,
+    /// What was asked for beside the verdict and could not be written.
+    pub(super) unwritten: Vec<anyhow::Error>,
+}
+
+pub(crate) fn checks(analysis: &Analysis) -> Value {
+    let told = |check: &CheckResult| {
+        let mut told = json!(check);
+        told["verdict"] = json!(check.verdict);
+        told
+    };
+    analysis.checks.iter().map(told).collect()
+}
+
+/// Kinds of finding told in full; of the others the headline. A broken rule is broken over and over: the first
+/// finding of a kind tells most, and ten of one kind must not hide the only one of another.
+const KINDS_MAX: usize = 5;
+
+/// Keys named of the findings that are only counted.
+const KEYS_MAX: usize = 12;
+
+impl Outcome {
+    pub(super) fn of((analysis, report): (Analysis, HistoryReport)) -> Self {
+        Outcome { analysis, report, ..Outcome::default() }
+    }
+
+    pub(super) fn json(&self) -> Value {
+        let Outcome { analysis, report, .. } = self;
+        let findings = analysis.checks.iter().flat_map(|check| &check.findings);
+        let witness = findings.filter_map(|finding| finding.witness.as_ref()).next();
+        let mut told = json!({
+            "operations": report.operations, "keys": report.keys, "parse_ms": report.parse_ms,
+            "check_ms": report.check_ms, "format": report.format, "model": report.model,
+            "undecided": report.undecided, "keys_by_method": report.keys_by_method,
+            "configurations": report.configurations, "slowest": report.slowest, "notes": report.notes,
+            "verdict": analysis.verdict, "checks": checks(analysis),
+            "witness": witness.map_or(&[][..], |witness| &witness.operations),
+        });
+        if let Some(run) = &self.run {
+            told["run"] = json!(run);
+            told["recorded"] = self.recorded.as_ref().map_or(Value::Null, |[then, now]| {
+                let mut told = json!(then);
+                told["now"] = json!(now);
+                told
+            });
+        }
+        if !self.objectives.is_empty() {
+            told["objectives"] = json!(self.objectives);
+        }
+        told
+    }
+
+    /// For people; `is_verbose`: every check, every finding, and the lines that prove it.
+    pub(super) fn text(&self, is_verbose: bool) -> String {
+        let Outcome { analysis, report, .. } = self;
+        let mut text = findings(analysis, is_verbose) + &silent(analysis, is_verbose);
+        text.extend(report.notes.iter().map(|note| format!("note: {note}\n")));
+        text.extend(self.objectives.lines().iter().map(|line| format!("{line}\n")));
+        if let Some([then, now]) = &self.recorded {
+            let stays = match stays(then.verdict, analysis) {
+                true => ", and stays: parts of the run are missing",
+                false => " (--write replaces it)",
+            };
+            text += &format!("The record of this run says something else{stays}:\n");
+            text += &(then.line(RUN) + &now.line("now     "));
+        }
+        let verdict = analysis.verdict.word().to_uppercase();
+        let operations = counted(report.operations, "operation");
+        text + &format!("{verdict}  {operations}, {}\n", counted(report.keys, "key"))
+    }
+}
+
+fn findings(analysis: &Analysis, is_verbose: bool) -> String {
+    // The findings of one check and class together, in the order of the best of each.
+    let told = ranking::told(analysis).into_iter();
+    let kinds = together(told.map(|(check, it)| ((&check.name, &it.anomaly), (check, it))));
+    let (mut text, mut hidden) = (String::new(), 0);
+    for (place, (_, kind)) in kinds.iter().enumerate() {
+        if is_verbose {
+            text.extend(kind.iter().map(|found| in_full(*found, true) + "\n"));
+            continue;
+        }
+        let is_told = place < KINDS_MAX;
+        text += &if is_told { in_full(kind[0], false) } else { headline(kind[0]) };
+        text += &(alike(&kind[1..]) + "\n");
+        hidden += kind.len() - usize::from(is_told);
+    }
+    let listed = kinds.iter().flat_map(|(_, kind)| kind);
+    match analysis.findings_total() - listed.clone().count() as u64 {
+        0 => {}
+        1 => text += "1 more finding was counted and is not listed\n",
+        unlisted => text += &format!("{unlisted} more findings were counted and are not listed\n"),
+    }
+    let has_evidence = !is_verbose && listed.clone().any(|(_, it)| !it.evidence.is_empty());
+    text + &match (hidden, has_evidence) {
+        (0, false) => String::new(),
+        (0, true) => "-v shows the lines that prove it\n".to_owned(),
+        (1, _) => "1 more finding: -v shows it, and the lines that prove each\n".to_owned(),
+        _ => format!("{hidden} more findings: -v shows them, and the lines that prove each\n"),
+    }
+}
+
+fn in_full((check, finding): Found<'_>, has_evidence: bool) -> String {
+    let mut text = headline((check, finding));
+    let evidence = finding.evidence.iter().filter(|_| has_evidence).map(String::as_str);
+    text.extend(finding.explanation.lines().chain(evidence).map(|line| format!("  {line}\n")));
+    for operation in finding.witness.iter().flat_map(|witness| &witness.operations) {
+        let place = place(finding, operation);
+        text += &format!("    {}  {}{place}\n", operation.label, operation.text);
+    }
+    text
+}
+
+/// The checks without a finding: by their number, unless they are few or all is asked for.
+fn silent(analysis: &Analysis, is_verbose: bool) -> String {
+    const FEW: usize = 2;
+    let silent: Vec<&CheckResult> =
+        analysis.checks.iter().filter(|check| check.findings.is_empty()).collect();
+    if is_verbose || silent.len() <= FEW {
+        return silent.into_iter().map(line).collect();
+    }
+    let is_odd =
+        |check: &&CheckResult| !matches!(check.state, CheckState::Holds | CheckState::NotExercised);
+    let odd: String = silent.into_iter().filter(is_odd).map(line).collect();
+    let held = counted(analysis.count(CheckState::Holds), "check");
+    let idle = analysis.count(CheckState::NotExercised);
+    odd + &format!("{held} held, {idle} not exercised (-v lists them)\n")
+}
+
+/// How many more there are of a kind, and on which keys: every violating key is named or counted.
+fn alike(more: &[Found<'_>]) -> String {
+    if more.is_empty() {
+        return String::new();
+    }
+    let mut keys: Vec<&str> = more.iter().filter_map(|(_, it)| it.key.as_deref()).collect();
+    keys.sort_unstable();
+    keys.dedup();
+    let named = keys.iter().take(KEYS_MAX).map(|key| format!("{key:?}")).collect::<Vec<_>>();
+    let on = match (keys.len(), keys.len().saturating_sub(KEYS_MAX)) {
+        (0, _) => String::new(),
+        (1, _) => format!(", on key {}", named[0]),
+        (_, 0) => format!(", on keys {}", named.join(", ")),
+        (_, rest) => format!(", on keys {} and {rest} more", named.join(", ")),
+    };
+    format!("  {} more of this kind{on}\n", more.len())
+}
+
+fn headline((check, finding): Found<'_>) -> String {
+    let (word, title) = (check.state.word(), &check.title);
+    format!("{word:9} {title} ({})\n  {}\n", check.name, finding.headline)
+}
+
+fn line(check: &CheckResult) -> String {
+    let mut line = format!("{:13} {}", check.state.word(), check.title);
+    if !check.summary.is_empty() {
+        line += &format!(": {}", check.summary);
+    }
+    line + "\n"
+}
+
+/// Where an operation is: its process and key, and its line and index in the file.
+fn place(finding: &Finding, operation: &WitnessOperation) -> String {
+    let mut place = format!("  (client {}", operation.process);
+    if let Some(key) = &finding.key {
+        place += &format!(", key {key:?}");
+    }
+    if let Some(line) = operation.line {
+        place += &format!(", line {line}");
+    }
+    if let Some(index) = operation.index {
+        place += &format!(", :index {index}");
+    }
+    place + ")"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(name: &str, state: CheckState, findings: usize) -> CheckResult {
+        let finding = Finding {
+            headline: format!("{name} is wrong."),
+            explanation: "Here is how.".into(),
+            evidence: vec![r#"trace/n1.jsonl:7: {"node":1}"#.into()],
+            ..Finding::default()
+        };
+        CheckResult {
+            name: name.into(),
+            title: format!("the promise of {name}"),
+            state,
+            summary: "seen".into(),
+            findings: vec![finding; findings],
+            ..CheckResult::default()
+        }
+    }
+
+    fn text(checks: Vec<CheckResult>, is_verbose: bool) -> String {
+        let report = HistoryReport { operations: 7, keys: 2, ..HistoryReport::default() };
+        Outcome::of((Analysis::of(checks), report)).text(is_verbose)
+    }
+
+    #[test]
+    fn what_is_broken_comes_first_and_the_verdict_last() {
+        let mut checks: Vec<_> =
+            (0..4).map(|n| check(&format!("held-{n}"), CheckState::Holds, 0)).collect();
+        checks.push(check("idle", CheckState::NotExercised, 0));
+        checks.push(check("vote-once", CheckState::Broken, 7));
+        let short = text(checks.clone(), false);
+        assert!(short.starts_with("broken    the promise of vote-once (vote-once)\n"), "{short}");
+        assert_eq!(short.matches("vote-once is wrong.").count(), 1, "{short}");
+        assert!(short.contains("\n  6 more of this kind\n\n"), "{short}");
+        assert!(short.contains("6 more findings: -v shows them"), "{short}");
+        assert!(short.contains("4 checks held, 1 not exercised (-v lists them)\n"), "{short}");
+        assert!(!short.contains(r#"{"node""#) && !short.contains("held-1"), "{short}");
+        assert!(short.ends_with("\nVIOLATION  7 operations, 2 keys\n"), "{short}");
+        let long = text(checks, true);
+        assert_eq!(long.matches(r#"{"node":1}"#).count(), 7);
+        assert!(long.contains("holds         the promise of held-1: seen\n"), "{long}");
+        assert!(long.contains("not exercised the promise of idle: seen\n"), "{long}");
+        assert!(!long.contains("-v"), "{long}");
+    }
+
+    #[test]
+    fn what_is_counted_only_is_said_too() {
+        let mut many = check("linearizability", CheckState::Broken, 2);
+        many.unlisted = 38;
+        let text = text(vec![many], false);
+        assert!(text.contains("38 more findings were counted and are not listed\n"), "{text}");
+    }
+
+    #[test]
+    fn a_history_alone_tells_its_few_checks_and_what_is_undecided_is_never_hidden() {
+        let one = text(vec![check("linearizability", CheckState::Holds, 0)], false);
+        assert_eq!(
+            one,
+            "holds         the promise of linearizability: seen\nPASS  7 operations, 2 keys\n"
+        );
+        let mut checks: Vec<_> =
+            (0..3).map(|n| check(&format!("held-{n}"), CheckState::Holds, 0)).collect();
+        checks.push(check("open", CheckState::Undecided, 0));
+        let text = text(checks, false);
+        assert!(
+            text.starts_with("undecided     the promise of open: seen\n3 checks held"),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn many_findings_of_one_kind_hide_no_other_kind_and_their_keys_are_named() {
+        let mut many = check("linearizability", CheckState::Broken, 40);
+        for (number, finding) in many.findings.iter_mut().enumerate() {
+            finding.anomaly = "stale-read".into();
+            finding.key = Some(format!("k{:02}", number / 2));
+        }
+        many.findings
+            .push(Finding { headline: "One write was lost.".into(), ..Finding::default() });
+        let mut checks: Vec<_> =
+            (0..KINDS_MAX).map(|n| check(&format!("rule-{n}"), CheckState::Broken, 2)).collect();
+        checks.extend([many, check("conformance", CheckState::Broken, 1)]);
+        let short = text(checks.clone(), false);
+        assert!(short.contains("One write was lost."), "{short}");
+        assert!(short.contains("conformance is wrong."), "{short}");
+        assert!(short.contains("39 more of this kind, on keys \"k00\", \"k01\""), "{short}");
+        assert!(short.contains("\"k11\" and 8 more\n"), "{short}");
+        // Five of the rules in full, their twins counted; everything else by its headline.
+        assert!(short.contains("47 more findings: -v shows them"), "{short}");
+        let long = text(checks, true);
+        assert_eq!(long.matches("linearizability is wrong.").count(), 40, "{long}");
+    }
+}
