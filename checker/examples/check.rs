@@ -1,4 +1,4 @@
-//! Checks any history file and says in a sentence what is wrong with it:
+//! Checks a history file, and prints its findings and notes:
 //!
 //! ```text
 //! cargo run --release -p whitewater-checker --example check -- history.edn
@@ -29,6 +29,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
                 )?;
             }
         }
+    }
+    for note in &report.notes {
+        writeln!(out, "note: {note}")?;
     }
     writeln!(out, "{:.1} ms to read, {:.1} ms to check", report.parse_ms, report.check_ms)?;
     Ok(())

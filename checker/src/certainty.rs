@@ -1,51 +1,58 @@
-//! Whether a run that still goes on has shown a violation already, so that nobody has to wait for its end.
+//! Decides whether a run that is still going has already shown a violation, so that it can stop
+//! early.
 //!
-//! What clients saw until now is the beginning of a true history, and a history whose beginning has no order has none.
-//! What servers tell is read file by file while they write: one node's trace may be some milliseconds ahead of
-//! another's, and what is missing looks like a broken rule. So a finding of theirs counts when a later look still has
-//! it. What is judged by the end of a run, or by what is noted only when something is over, never counts here.
+//! The clients' events so far are a prefix of the history. If a prefix is not linearizable, neither
+//! is the whole history, so such a finding is certain at once.
+//!
+//! Server traces are read one by one while they are being written. One may be a few milliseconds
+//! ahead of another, and the missing events can look like a broken invariant. A finding from traces
+//! is therefore certain only if the next look finds it again.
+//!
+//! Checks that need the end of the run, or records that are written only when a fault ends, are
+//! ignored here.
 
 use std::collections::BTreeSet;
 
 use crate::analysis::{Analysis, CheckState, Finding};
 use crate::ranking::{Standing, leading, signature, standing};
 
-/// Checks of servers and clients that need more than a beginning: a fault in force is not in the record yet, and at
-/// the end every key is read anew.
+/// Checks that cannot be decided on a prefix: an active fault is not recorded yet, and the final
+/// reads have not happened.
 const NEED_MORE: [&str; 4] = ["undisturbed-leader", "outside", "agreement", "durability"];
-/// Needs more where nodes are replaced by empty ones on purpose, whose terms begin anew.
+/// This check cannot be decided on a prefix if the plan replaces nodes with empty ones, whose terms
+/// restart.
 const OF_LASTING_NODES: &str = "terms";
 
-/// Looks at a run again and again.
+/// Follows the findings of a running test from one look to the next.
 #[derive(Clone, Debug, Default)]
 pub struct Certainty {
-    /// What the last look found of servers.
+    /// The findings of the previous look.
     seen: BTreeSet<Mark>,
-    /// Nodes may be replaced by empty ones.
+    /// Whether the plan may replace nodes with empty ones.
     are_replaced: bool,
 }
 
-/// By what a finding is known again: check, class, moment and nodes.
+/// Identifies a finding across looks: check, anomaly, time and nodes.
 type Mark = (String, String, Option<u64>, Vec<String>);
 
-/// What a look came to.
+/// The result of one look at a running test.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Look {
-    /// Nothing is wrong so far.
+    /// There is no violation so far.
     Nothing,
-    /// Something seems to be wrong: another look, a moment later, will tell.
+    /// There seems to be a violation. Another look shortly afterwards will confirm or dismiss it.
     Perhaps,
-    /// A violation with this signature is certain, whatever comes.
+    /// A violation with this signature is certain, whatever happens later.
     Certain(String),
 }
 
 impl Certainty {
-    /// Of a run with a plan that may replace nodes by empty ones, or not.
+    /// `are_replaced` says whether the plan may replace nodes with empty ones.
     pub fn of_nodes_that(are_replaced: bool) -> Self {
         Self { are_replaced, ..Self::default() }
     }
 
-    /// Takes in what the checks found in everything until now.
+    /// Evaluates the analysis of everything recorded so far.
     pub fn look(&mut self, analysis: &Analysis) -> Look {
         let are_replaced = self.are_replaced;
         let of_beginning = |name: &str| {
@@ -94,17 +101,21 @@ mod tests {
     }
 
     #[test]
-    fn what_clients_saw_is_certain_at_once_and_what_servers_tell_when_it_is_still_there() {
+    fn client_findings_are_certain_at_once_and_trace_findings_on_the_second_look() {
         let stale = broken(&[("linearizability", "stale-read", 7)]);
         let certain = |signature: &str| Look::Certain(signature.to_owned());
         assert_eq!(Certainty::default().look(&stale), certain("linearizability/stale-read"));
         let votes = |at_ns| broken(&[("vote-once", "two-votes", at_ns)]);
         let mut certainty = Certainty::default();
         assert_eq!(certainty.look(&votes(7)), Look::Perhaps);
-        assert_eq!(certainty.look(&votes(9)), Look::Perhaps, "another one, for the first time");
+        assert_eq!(
+            certainty.look(&votes(9)),
+            Look::Perhaps,
+            "a different finding, seen for the first time"
+        );
         assert_eq!(certainty.look(&votes(9)), certain("vote-once/two-votes"));
         assert_eq!(certainty.look(&Analysis::default()), Look::Nothing);
-        assert_eq!(certainty.look(&votes(9)), Look::Perhaps, "it had gone");
+        assert_eq!(certainty.look(&votes(9)), Look::Perhaps, "the previous look did not have it");
     }
 
     #[test]
@@ -116,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_the_end_can_tell_never_ends_a_run() {
+    fn checks_that_need_the_whole_run_never_stop_it_early() {
         let late = ["liveness", "recovery", "final-state", "strength", "canary", "run"];
         for name in late.into_iter().chain(NEED_MORE).chain([OF_LASTING_NODES]) {
             let mut certainty = Certainty::of_nodes_that(true);

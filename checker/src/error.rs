@@ -1,40 +1,40 @@
-//! Why a check could not be made at all. A broken promise is never an error; it is a verdict.
+//! Errors that prevent a check. A violation is a verdict, never an error.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::version::Newer;
 
-/// What stopped a check.
+/// The reason why a check could not be made.
 #[derive(Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the fields say what they are")]
+#[expect(missing_docs, reason = "the field names are self-explanatory")]
 pub enum CheckError {
     /// A file could not be opened or read.
-    #[error("read {}: {source}", path.display())]
+    #[error("cannot read {}: {source}", path.display())]
     Read { path: PathBuf, source: io::Error },
-    /// What should be a file is something else, which may never end.
-    #[error("{}: this is a {what}; copy what it holds to a file", path.display())]
+    /// The path is not a regular file, so reading it might never end.
+    #[error("{}: this is a {what}; copy its content to a file", path.display())]
     NotAFile { path: PathBuf, what: &'static str },
-    /// A file's content is not what it should be.
+    /// A file's content is malformed.
     #[error("{file}:{line}:{column}: {message}")]
     Malformed { file: String, line: u64, column: u64, message: String },
-    /// A file is of a later version than this build.
+    /// A file was written by a newer version of Whitewater.
     #[error("{file}: {newer}")]
     Newer { file: String, newer: Newer },
-    /// The folder holds nothing that can be judged.
+    /// The folder contains nothing to check.
     #[error("{}: no {wanted} here; is this a run folder?", path.display())]
     NothingToCheck { path: PathBuf, wanted: String },
-    /// An event is before the one that came before it. Histories that go back are sorted, and none is refused for it; the
-    /// variant is for callers that match on it.
+    /// Events are out of order. This is no longer returned, because such histories are sorted. The
+    /// variant remains for compatibility.
     #[error("{file}:{line}: this event is before the one at line {after}")]
     Disorder { file: String, line: u64, after: u64 },
-    /// A key is named that the history does not have.
-    #[error("{file}: an initial value is given for key {key:?}, and no operation is on that key")]
+    /// An initial value was given for a key that the history does not have.
+    #[error("{file}: an initial value is given for key {key:?}, but no operation uses that key")]
     NoSuchKey { file: String, key: String },
-    /// A key cannot begin as it is said to.
+    /// An initial value is not valid for the key's data type.
     #[error("{file}: initial value of key {key:?}: {message}")]
     Initial { file: String, key: String, message: String },
-    /// The history is larger than the compact form can count.
+    /// The history exceeds a limit of the in-memory representation.
     #[error("{file}: more than {limit} {what}; split the history")]
     TooLarge { file: String, what: &'static str, limit: u64 },
     /// The operations of a history do not fit one model.
@@ -43,13 +43,13 @@ pub enum CheckError {
 }
 
 impl CheckError {
-    /// Wraps what the system said with the path it was about.
+    /// Adds the path to an I/O error.
     pub(crate) fn read(path: &Path) -> impl FnOnce(io::Error) -> CheckError + use<> {
         let path = path.to_owned();
         move |source| CheckError::Read { path, source }
     }
 
-    /// What is the matter, without the file where that is known already.
+    /// The message without the path, for callers that already show it.
     pub(crate) fn reason(&self) -> String {
         match self {
             CheckError::Read { source, .. } => source.to_string(),
@@ -57,12 +57,12 @@ impl CheckError {
         }
     }
 
-    /// A version beyond what this build knows.
+    /// Adds the path to a version error.
     pub(crate) fn newer(path: &Path) -> impl FnOnce(Newer) -> CheckError {
         |newer| CheckError::Newer { file: path.display().to_string(), newer }
     }
 
-    /// Puts the parser's words behind the place, and `expected` between them.
+    /// Converts a JSON parse error. `expected` is put in front of the parser's message.
     pub(crate) fn malformed(
         path: &Path,
         expected: Option<&str>,
@@ -79,7 +79,7 @@ impl CheckError {
     }
 }
 
-/// The parser's words without the position, which is told before them.
+/// The parser's message without its line and column, which our errors show first.
 pub(crate) fn without_place(error: &serde_json::Error) -> String {
     let text = error.to_string();
     match text.rfind(" at line ") {

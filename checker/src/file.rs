@@ -1,7 +1,7 @@
-//! Opens what is to be read. Only files: a device has no end, and a pipe without a writer no beginning.
+//! Opens input files. Special files are refused, because reading a device may never end and opening
+//! a pipe may block.
 //!
-//! What is compressed (gzip) reads as if it were not, and what is in UTF-16 as UTF-8, whatever the name: that is told by the
-//! content.
+//! gzip and UTF-16 are detected from the content, not the name, and are decoded transparently.
 
 use std::fs::{File, FileType};
 use std::io::{self, BufRead, BufReader, Read, Seek, Write};
@@ -15,18 +15,19 @@ use crate::error::CheckError;
 
 const BUFFER_BYTES: usize = 256 << 10;
 
-/// How much of a stream's copy is in memory; what is larger is in a temporary file.
+/// The copy of a stream is kept in memory up to this size, and in a temporary file beyond it.
 const COPY_MEMORY_BYTES: usize = 64 << 20;
 
-/// What a compressed file's name ends in.
+/// The suffix of a compressed file.
 const COMPRESSED: &str = ".gz";
 
 const GZIP: [u8; 2] = [0x1f, 0x8b];
 
-/// How much of a file tells what it is.
+/// How many bytes are inspected to detect the file type.
 const START_BYTES: u64 = 512;
 
-/// Files that are packed in another way: where the sign stands and what it is, what the file is, and what unpacks it.
+/// Unsupported archive formats: the offset of the magic bytes, the magic bytes, a description, and
+/// the command that unpacks them.
 const PACKED: [(usize, &[u8], &str, &str); 7] = [
     (0, b"PK\x03\x04", "a zip archive", "unzip"),
     (0, b"\xFD7zXZ\0", "compressed by xz", "xz -d"),
@@ -37,17 +38,17 @@ const PACKED: [(usize, &[u8], &str, &str); 7] = [
     (257, b"ustar", "a tar archive", "tar -xf"),
 ];
 
-/// A stream of plain text, whatever was underneath.
+/// A stream of decompressed UTF-8 text.
 pub(crate) type Plain = Text<'static>;
 
-/// The same of something that is borrowed.
+/// Like [`Plain`], for a borrowed input.
 pub(crate) type Text<'a> = Box<dyn BufRead + Send + 'a>;
 
-/// Opens a file for reading. Where it has just been compressed, that is opened: a run is compressed while others
-/// may read it.
+/// Opens a regular file. If it does not exist, its compressed form is tried, because a run may be
+/// compressed while another process reads it.
 ///
 /// # Errors
-/// Where it is not there, may not be read, or is no file but a device, a pipe, a socket or a folder.
+/// Fails if the path is missing, unreadable, or not a regular file.
 pub(crate) fn open(path: &Path) -> Result<File, CheckError> {
     let opened = std::fs::metadata(path).and_then(|metadata| match what(metadata.file_type()) {
         None => File::open(path).map(Ok),
@@ -56,14 +57,14 @@ pub(crate) fn open(path: &Path) -> Result<File, CheckError> {
     match opened {
         Ok(opened) => opened,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            // Where neither is there, what was asked for is told.
+            // If neither exists, report the path that the caller asked for.
             File::open(compressed(path)).map_err(|_| CheckError::read(path)(error))
         }
         Err(error) => Err(CheckError::read(path)(error)),
     }
 }
 
-/// The same file's name where it is compressed.
+/// The path with the `.gz` suffix added.
 pub(crate) fn compressed(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(COMPRESSED);
@@ -75,38 +76,38 @@ pub(crate) fn uncompressed(path: &Path) -> &Path {
     name.map_or(path, Path::new)
 }
 
-/// The text of a file, compressed or not.
+/// Opens a file as text, decompressing it if necessary.
 ///
 /// # Errors
-/// Where it cannot be read, or is no file.
+/// Fails if the path is unreadable or not a regular file.
 pub fn text(path: &Path) -> Result<Plain, CheckError> {
     plain(open(path)?).map_err(CheckError::read(path))
 }
 
-/// What a person wrote into a file, whatever editor or shell saved it.
+/// Reads a hand-written text file. Byte order marks and UTF-16 are accepted.
 ///
 /// # Errors
-/// Where it cannot be read, or is no text.
+/// Fails if the file is unreadable or is not text.
 pub fn text_of(path: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
     plain(File::open(path)?)?.read_to_end(&mut bytes)?;
-    let invalid = |_| io::Error::new(io::ErrorKind::InvalidData, "it is no text in UTF-8");
+    let invalid = |_| io::Error::new(io::ErrorKind::InvalidData, "the file is not valid UTF-8");
     String::from_utf8(bytes).map_err(invalid)
 }
 
-/// Opens a pipe; `None`: it is none.
+/// Opens a pipe. Returns `None` if the path is not one.
 ///
 /// # Errors
-/// Where it may not be read.
+/// Fails if the pipe cannot be opened.
 pub(crate) fn pipe(path: &Path) -> Result<Option<File>, CheckError> {
     let is_pipe = std::fs::metadata(path).is_ok_and(|it| what(it.file_type()) == Some(PIPE));
     is_pipe.then(|| File::open(path).map_err(CheckError::read(path))).transpose()
 }
 
-/// Undoes gzip and UTF-16, where the content says that it is one.
+/// Decodes gzip and UTF-16 if the content is in these formats.
 ///
 /// # Errors
-/// Where it cannot be read, or is packed in a way that is not undone here.
+/// Fails if the input is unreadable or in an unsupported archive format.
 pub(crate) fn plain<'a>(input: impl Read + Send + 'a) -> io::Result<Text<'a>> {
     plain_until_cut(input, None)
 }
@@ -144,10 +145,10 @@ impl<R: Read> Read for UntilCut<'_, R> {
     }
 }
 
-/// The first bytes of an input, and all of them.
+/// The first bytes of an input, and a reader for the whole input.
 pub(crate) type Begun<R> = (Vec<u8>, io::Chain<io::Cursor<Vec<u8>>, R>);
 
-/// Makes the number of two bytes of UTF-16.
+/// Decodes a UTF-16 code unit.
 type Number = fn([u8; 2]) -> u16;
 
 pub(crate) fn begun<R: Read>(mut input: R, bytes: u64) -> io::Result<Begun<R>> {
@@ -162,12 +163,12 @@ fn decoded<'a>(start: &[u8], bytes: impl Read + Send + 'a) -> io::Result<Text<'a
     if let Some((_, _, what, how)) = PACKED.iter().find(|(at, magic, ..)| is_here(*at, magic)) {
         return Err(invalid(format!("this is {what}; unpack it first (`{how} FILE`)")));
     }
-    // How long the mark is that editors of another system put first, and how UTF-16 has its numbers.
+    // The length of the byte order mark, and the byte order if the text is UTF-16.
     let (mark, number): (usize, Option<Number>) = match *start {
         [0xEF, 0xBB, 0xBF, ..] => (3, None),
         [0xFF, 0xFE, ..] => (2, Some(u16::from_le_bytes)),
         [0xFE, 0xFF, ..] => (2, Some(u16::from_be_bytes)),
-        // Without a mark: every other byte of what is ASCII is zero.
+        // Without a mark, ASCII text in UTF-16 has a zero in every other byte.
         [1..=255, 0, 1..=255, 0, ..] => (0, Some(u16::from_le_bytes)),
         [0, 1..=255, 0, 1..=255, ..] => (0, Some(u16::from_be_bytes)),
         _ => (0, None),
@@ -184,7 +185,7 @@ fn decoded<'a>(start: &[u8], bytes: impl Read + Send + 'a) -> io::Result<Text<'a
     Ok(Box::new(io::Cursor::new(text)))
 }
 
-/// What can be read more than once.
+/// An input that can be rewound.
 pub(crate) trait Again: Read + Send {
     fn again(&mut self) -> io::Result<()>;
 }
@@ -195,11 +196,11 @@ impl Again for File {
     }
 }
 
-/// A stream that is there once, with a copy of what was read of it.
+/// A stream that keeps a copy of the bytes read so far, so that it can be rewound.
 pub(crate) struct Kept<R> {
     input: R,
     copy: io::Result<SpooledTempFile>,
-    /// It is the copy's turn.
+    /// Whether reads currently come from the copy.
     is_again: bool,
 }
 
@@ -219,7 +220,7 @@ impl<R: Read> Read for Kept<R> {
             self.is_again = false;
         }
         let read = self.input.read(buffer)?;
-        // Most streams are read once: without room for a copy that goes on.
+        // Most streams are read only once, so a failed copy is not an error yet.
         if let Ok(copy) = &mut self.copy
             && let Err(error) = copy.write_all(&buffer[..read])
         {
@@ -236,7 +237,8 @@ impl<R: Read + Send> Again for Kept<R> {
             Ok(copy) => copy.rewind(),
             Err(error) => {
                 let message = format!(
-                    "it has to be read twice, and there was no room for a copy ({error}); put it into a file"
+                    "the input must be read twice, but there was no room for a temporary copy \
+                     ({error}); put it into a file"
                 );
                 Err(io::Error::new(error.kind(), message))
             }
@@ -244,10 +246,10 @@ impl<R: Read + Send> Again for Kept<R> {
     }
 }
 
-/// What has no name of its own in a shell: `<(zcat …)`, `/dev/stdin`.
+/// Shells pass `<(zcat …)` and `/dev/stdin` as pipes.
 const PIPE: &str = "pipe";
 
-/// What something is that is no file.
+/// The name of a file type, or `None` for a regular file.
 fn what(file_type: FileType) -> Option<&'static str> {
     if file_type.is_file() {
         return None;
@@ -292,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_person_wrote_is_read_as_any_editor_saved_it() {
+    fn text_files_are_read_in_any_common_encoding() {
         let folder = tempfile::tempdir().unwrap();
         let said = |bytes: &[u8]| {
             let path = folder.path().join("plan.json");
@@ -304,14 +306,14 @@ mod tests {
         assert_eq!(said(&wide(u16::to_le_bytes).collect::<Vec<_>>()).unwrap(), "{\"é\": 1}");
         assert_eq!(said(&wide(u16::to_be_bytes).collect::<Vec<_>>()).unwrap(), "{\"é\": 1}");
         assert_eq!(said("\u{feff}{}".as_bytes()).unwrap(), "{}");
-        assert_eq!(said(b"{\xE9}").unwrap_err(), "it is no text in UTF-8");
+        assert_eq!(said(b"{\xE9}").unwrap_err(), "the file is not valid UTF-8");
     }
 
     #[test]
     fn devices_and_folders_are_refused() {
         for (path, what) in [("/dev/full", "device"), ("/dev/null", "device"), ("/", "folder")] {
             let error = open(Path::new(path)).unwrap_err().to_string();
-            assert_eq!(error, format!("{path}: this is a {what}; copy what it holds to a file"));
+            assert_eq!(error, format!("{path}: this is a {what}; copy its content to a file"));
         }
         assert!(matches!(open(Path::new("/no/such/file")), Err(CheckError::Read { .. })));
     }

@@ -1,4 +1,4 @@
-//! Judges a history on its own, without a run around it.
+//! Checks a history on its own, without the rest of a run.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -19,40 +19,42 @@ use crate::{linear, notes, object, version_check};
 
 pub(crate) const HEADING: Heading = Heading::new(
     "linearizability",
-    "every operation takes effect at one moment between its begin and its end",
+    "every operation appears to take effect atomically between its start and its end",
 );
 
-/// Figures about a history check, for machines.
+/// Statistics about a history check.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct HistoryReport {
-    /// Client operations read.
+    /// The number of client operations.
     pub operations: u64,
-    /// Independent keys among them.
+    /// The number of keys.
     pub keys: u64,
-    /// The format the history was in: `jsonl`, `edn`, `log`.
+    /// The file format: `jsonl`, `json`, `edn` or `log`.
     pub format: String,
-    /// The model it was checked against.
+    /// The model that the history was checked against.
     pub model: String,
-    /// Bytes of the file, after decompression.
+    /// The size of the file after decompression.
     pub bytes: u64,
-    /// Time to read it into memory, milliseconds.
+    /// The time to read the file, in milliseconds.
     pub parse_ms: f64,
-    /// Time to decide every key, milliseconds; witnesses included.
+    /// The time to decide all keys and build witnesses, in milliseconds.
     pub check_ms: f64,
     /// How many keys each method decided: `zones`, `search`, ….
     pub keys_by_method: BTreeMap<String, u64>,
-    /// Configurations that all searches visited.
+    /// The number of configurations that all searches visited.
     pub configurations: u64,
-    /// Keys that are undecided.
+    /// The number of undecided keys.
     pub undecided: u64,
-    /// What a reader should know beside the verdict: what the history does not say, and the option that says it.
+    /// Notes to show next to the verdict: ambiguities in the history, and the options that resolve
+    /// them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
-    /// The keys that took longest, slowest first; at most 20.
+    /// The slowest keys, at most 20, slowest first.
     pub slowest: Vec<KeyReport>,
 }
 
-/// Judges one history file: JSON lines, Jepsen's EDN or a Knossos-style log, gzip accepted.
+/// Checks a history file. It can be JSON, Jepsen's EDN or a Jepsen log, optionally compressed with
+/// gzip.
 pub fn check_history(
     path: &Path,
     options: &Options,
@@ -63,7 +65,7 @@ pub fn check_history(
     })
 }
 
-/// Judges a history from anywhere; `name` stands for the file in errors.
+/// Checks a history from any reader. Error messages use `name` as the file name.
 pub fn check_reader(
     name: &str,
     input: Box<dyn Read + Send>,
@@ -75,7 +77,7 @@ pub fn check_reader(
     })
 }
 
-/// Judges a history that was read before; `name` stands for its file in errors.
+/// Checks a history that has already been read. Error messages use `name` as the file name.
 pub fn check_source(
     name: &str,
     source: &Source,
@@ -84,7 +86,7 @@ pub fn check_source(
     in_pool(options, || judge_history(name, source, options))
 }
 
-/// Judges a history of a target that promises this.
+/// Checks a history against the guarantees of a target.
 #[cfg(test)]
 pub(crate) fn judged(
     source: &Source,
@@ -107,47 +109,49 @@ fn judge_history(
     Ok((Analysis::of(checks), report))
 }
 
-/// The one thing that is asked of a history without a plan: that an answer tells something. Where none
-/// does, every order is as good as any other, and a pass would say nothing.
+/// Requires at least one operation that observed the state. Without one, every order is valid and a
+/// pass would be meaningless.
 fn acknowledged(history: &History) -> CheckResult {
     let operations = history.operations.len() as u64;
     let telling = history.census().telling;
-    const HEADING: Heading = Heading::new("acknowledged", "answers tell what keys held");
+    const HEADING: Heading =
+        Heading::new("acknowledged", "at least one operation observed a value");
     let summary = format!("{} of {} operations", grouped(telling), grouped(operations));
     if telling > 0 {
         return HEADING.result(CheckState::Undecided, summary, Vec::new());
     }
     let explanation = match operations {
-        0 => "The history has no operation of a client.".to_owned(),
+        0 => "The history has no client operations.".to_owned(),
         _ => {
             let count = |outcome: fn(Outcome) -> bool| {
                 let is = |operation: &&Operation| outcome(operation.outcome);
                 grouped(history.operations.iter().filter(is).count() as u64)
             };
             format!(
-                "Of {} operations {} failed and {} ended without anyone knowing how; no answer tells what a key \
-                 held, so nothing was seen that could contradict anything.",
+                "Of {} operations, {} failed and {} have an unknown outcome. None observed the \
+                 value of a key, so the history cannot reveal a violation.",
                 grouped(operations),
                 count(|outcome| matches!(outcome, Outcome::Fail | Outcome::Rejected)),
                 count(|outcome| outcome == Outcome::Info),
             )
         }
     };
-    let headline = "No answer tells what a key held, so a pass would say nothing.";
+    let headline = "No operation observed a value, so a pass would be meaningless.";
     let finding = Finding::new("nothing-acknowledged", headline, explanation);
     HEADING.result(CheckState::Undecided, summary, vec![finding])
 }
 
-/// Runs with as many workers as the options ask for.
+/// Runs a function on a thread pool of the configured size.
 pub(crate) fn in_pool<R: Send>(options: &Options, run: impl FnOnce() -> R + Send) -> R {
     match rayon::ThreadPoolBuilder::new().num_threads(options.worker_threads()).build() {
         Ok(pool) => pool.install(run),
-        // Without threads of its own it still works, on the caller's.
+        // If no threads can be created, run on the calling thread.
         Err(_) => run(),
     }
 }
 
-/// Checks linearizability as far as it is promised. `traces` tells what became of an operation's command.
+/// Checks linearizability to the extent that the target guarantees it. `traces` looks up what
+/// happened to an operation's command.
 pub(crate) fn held_to(
     promised: Promised,
     name: &str,
@@ -162,7 +166,7 @@ pub(crate) fn held_to(
     let held = Source { history, ..*source };
     let (mut check, mut report) = linearizability(name, &held, traces, options)?;
     let left_out = grouped(left_out);
-    let note = format!("{left_out} reads not held against it: the target promises no newest value");
+    let note = format!("{left_out} reads were exempt, because the target allows stale reads");
     check.summary = match check.state {
         CheckState::NotExercised => check.summary,
         _ => format!("{}; {note}", check.summary),
@@ -171,7 +175,8 @@ pub(crate) fn held_to(
     Ok((check, report))
 }
 
-/// Checks linearizability and draws up the result. `traces` tells what became of an operation's command.
+/// Checks linearizability and builds the result. `traces` looks up what happened to an operation's
+/// command.
 fn linearizability(
     name: &str,
     source: &Source,
@@ -201,11 +206,11 @@ fn linearizability(
         slowest: found.slowest.clone(),
     };
     if found.verdict == Verdict::Pass && history.census().telling == 0 {
-        let exercise = "a history in which a read is answered";
-        let why = "no answer tells what a key held";
+        let exercise = "a history with a successful read";
+        let why = "no operation observed a value";
         return Ok((HEADING.not_exercised(why, exercise), report));
     }
-    // The one that stands for all that were not explained counts as one of them.
+    // The single finding for all unexplained keys counts as one listed violation.
     let is_told = |it: &&Finding| it.witness.is_some() || it.anomaly == linear::UNEXPLAINED;
     let told = found.findings.iter().filter(is_told).count() as u64;
     let check = CheckResult {
@@ -272,14 +277,14 @@ fn summary(
     summary
 }
 
-/// The positive control: a violation that is not there.
+/// The positive control: a fake violation.
 pub(crate) fn canary() -> CheckResult {
-    const HEADING: Heading = Heading::new("canary", "the positive control stays silent");
-    let headline = "The checker was told to report a violation that is not there.";
+    const HEADING: Heading = Heading::new("canary", "no fake violation was requested");
+    let headline = "The checker was asked to report a fake violation.";
     let explanation = "This is the positive control: it shows that a violation reaches the verdict, the report and the exit \
                        code. It says nothing about the cluster.";
     let finding = Finding::new("canary", headline, explanation.to_owned());
-    HEADING.result(CheckState::Broken, "told to report a violation".to_owned(), vec![finding])
+    HEADING.result(CheckState::Broken, "a fake violation was requested".to_owned(), vec![finding])
 }
 
 #[cfg(test)]
@@ -336,15 +341,15 @@ mod tests {
             assert_eq!(states, [CheckState::NotExercised, CheckState::Undecided], "{lines:?}");
             assert!(!found.checks[1].findings[0].explanation.is_empty(), "{lines:?}");
         }
-        // One that says what it saw is an answer, as good as a read.
+        // A failed cas that reports the current value counts as a read.
         assert_eq!(judged(&[&seen[0], &seen[1]]).verdict, Verdict::Pass);
-        // And a violation outweighs what was too little.
+        // A violation takes precedence over too little activity.
         let read = [line("invoke", "read", "null", ""), line("ok", "read", "7", "")];
         assert_eq!(judged(&[&read[0], &read[1]]).verdict, Verdict::Violation);
     }
 
     #[test]
-    fn keys_that_name_their_models_are_each_judged_by_their_own() {
+    fn keys_named_after_models_are_checked_with_those_models() {
         let history = |operations: &[(&str, &str, &str)]| {
             let lines = operations.iter().flat_map(|(key, f, value)| {
                 ["invoke", "ok"].map(|kind| {
@@ -376,7 +381,7 @@ mod tests {
         }
         let stray = history(&[&sound[..], &[("set-k3", "write", "2")]].concat()).unwrap_err();
         assert!(stray.to_string().contains("told by the key's name"), "{stray}");
-        // A name alone says nothing: it may be anybody's.
+        // One key name is not enough to select a model, because any history could use that name.
         let named = history(&[("set-k1", "write", "1"), ("set-k1", "read", "1")]).unwrap();
         assert_eq!(named.1.model, "register");
     }

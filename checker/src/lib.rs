@@ -1,18 +1,52 @@
-//! Proves from a recorded history that a cluster kept its promises, or shows the smallest set of
-//! operations that says otherwise.
+//! Checks recorded histories for linearizability, and recorded Raft runs for safety and liveness.
 //!
-//! Histories and traces go in, a verdict and a witness come out. Nothing here opens a socket, starts a
-//! process or waits for one; a run can be judged while it is fresh, or a year later from its folder.
+//! The input is a history or a run folder. The output is a verdict and, for a violation, a minimal
+//! set of operations that proves it. This crate opens no sockets and starts no processes, so a run
+//! can be checked long after it ended.
 //!
-//! - [`check_run`] judges a run folder: linearizability, Raft's own promises from the nodes' traces, exits,
-//!   recovery, final states, and whether enough happened for a pass to mean something.
-//! - [`check_history`] and [`check_reader`] judge a history of any origin: JSON lines, Jepsen's EDN, Knossos-style
-//!   logs. `examples/check.rs` is a whole checker in a few lines.
-//! - [`linear::check_calls`] judges calls in memory against any [`model::Model`].
+//! # Example
 //!
-//! Where things are: [`run_folder`] names the files of a run and knows their forms; [`history`] reads and holds operations; [`linear`] decides linearizability and explains
-//! what it finds; [`model`] has the sequential objects; [`generate`] makes histories for tests and
-//! benchmarks. What comes out is [`analysis`]; verdicts merge as in [`verdict`].
+//! Client 1 reads a value that client 0 has already overwritten:
+//!
+//! ```
+//! use whitewater_checker::{Options, Verdict, check_reader};
+//!
+//! let history = r#"
+//! {"process": 0, "type": "invoke", "f": "write", "key": "x", "value": 1}
+//! {"process": 0, "type": "ok",     "f": "write", "key": "x", "value": 1}
+//! {"process": 0, "type": "invoke", "f": "write", "key": "x", "value": 2}
+//! {"process": 0, "type": "ok",     "f": "write", "key": "x", "value": 2}
+//! {"process": 1, "type": "invoke", "f": "read",  "key": "x", "value": null}
+//! {"process": 1, "type": "ok",     "f": "read",  "key": "x", "value": 1}
+//! "#;
+//! let input = Box::new(history.as_bytes());
+//! let (analysis, report) = check_reader("example", input, &Options::default())?;
+//! assert_eq!(analysis.verdict, Verdict::Violation);
+//! assert_eq!(report.operations, 3);
+//!
+//! let finding = &analysis.checks[0].findings[0];
+//! assert_eq!(finding.anomaly, "lost-write");
+//! let witness = finding.witness.as_ref().expect("a violation has a witness");
+//! let proof: Vec<&str> = witness.operations.iter().map(|it| it.text.as_str()).collect();
+//! assert_eq!(proof, ["write 1", "write 2", "read → 1"]);
+//! # Ok::<(), whitewater_checker::CheckError>(())
+//! ```
+//!
+//! # Entry points
+//!
+//! - [`check_history`] and [`check_reader`] check a history in JSON, Jepsen's EDN or log format, or
+//!   Porcupine's record form. Show [`HistoryReport::notes`] to the user: they say if the verdict
+//!   depends on an ambiguity, which [`history::History::assume`] can resolve.
+//! - [`check_run`] checks a run folder: linearizability, Raft's invariants in the nodes' traces,
+//!   process exits, recovery, final states, and whether the run did enough to count as a pass.
+//! - [`linear::check_calls`] checks operations in memory against your own [`model::Model`].
+//!
+//! # Modules
+//!
+//! - [`history`] reads histories, and [`run_folder`] defines the files of a run.
+//! - [`linear`] decides linearizability and explains violations. [`object`] has the data types.
+//! - [`analysis`] has the results, and [`verdict`] defines how verdicts combine.
+//! - [`generate`] creates histories for tests and benchmarks.
 
 pub mod analysis;
 pub mod certainty;

@@ -1,38 +1,39 @@
-//! Sequential objects: what a single client, alone, would see.
+//! Sequential specifications: how an object behaves for a single client.
 //!
-//! A model is small: a state, and what each operation *with the answer it got* does to it. Everything
-//! else (concurrency, unknown outcomes, budgets, explanations) is the checker's business. To check
-//! an object of your own, implement [`Model`] and call [`crate::linear::check_calls`].
+//! A model consists of a state and a step function. Each operation includes the result that it
+//! returned. The checker handles concurrency, unknown outcomes, budgets and explanations. To check
+//! your own object, implement [`Model`] and call [`crate::linear::check_calls`].
 
 use std::fmt::Debug;
 use std::hash::Hash;
 
-/// A sequential object.
+/// The sequential specification of an object.
 pub trait Model: Clone + Debug + Send + Sync {
-    /// What it remembers. Equal states must behave equally.
+    /// The object's state. Equal states must behave in the same way.
     type State: Clone + Debug + Eq + Hash + Send + Sync;
-    /// An operation together with its answer, so that a read is "read 3", not "read".
+    /// An operation together with its result: "read 3", not just "read".
     type Operation: Clone + Debug + Eq + Hash + Send + Sync;
 
     /// The state before the first operation.
     fn initial(&self) -> Self::State;
 
-    /// The state after the operation, or `None` if it could not have had this answer in this state.
+    /// The state after the operation, or `None` if the operation cannot have this result in this
+    /// state.
     fn step(&self, state: &Self::State, operation: &Self::Operation) -> Option<Self::State>;
 
-    /// Whether the operation never changes the state. Saying so makes searches faster; a wrong yes
-    /// makes them wrong.
+    /// Whether the operation never changes the state. Returning true speeds up the search, but
+    /// gives wrong verdicts if it is not correct.
     fn observes(&self, _operation: &Self::Operation) -> bool {
         false
     }
 
-    /// Whether the operation is possible in every state and the state after it is always the same, as
-    /// for a write. Saying so makes searches faster; a wrong yes makes them wrong.
+    /// Whether the operation is valid in every state and always leads to the same state, like a
+    /// write. Returning true speeds up the search, but gives wrong verdicts if it is not correct.
     fn overwrites(&self, _operation: &Self::Operation) -> bool {
         false
     }
 
-    /// Roughly how much a state holds on the heap, so that a memory budget means something.
+    /// The approximate heap size of a state, for the memory budget.
     fn heap_bytes(&self, _state: &Self::State) -> usize {
         0
     }

@@ -1,14 +1,14 @@
-//! Numbers as people read them, and the unit between those of records and of plans.
+//! Formats numbers for messages, and converts time units.
 
-/// A millisecond, of which plans speak, in the nanoseconds of all records.
+/// One millisecond in nanoseconds. Plans use milliseconds, and recordings use nanoseconds.
 pub const MILLISECOND: u64 = 1_000_000;
 
-/// A time for people: `12.3 s`.
+/// Formats a duration as `12.3 s`.
 pub(crate) fn seconds(nanoseconds: u64) -> String {
     format!("{:.1} s", nanoseconds as f64 / 1e9)
 }
 
-/// A number with commas between groups of three digits.
+/// Formats a number with thousands separators.
 pub fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::with_capacity(digits.len() + digits.len() / 3);

@@ -1,4 +1,4 @@
-//! What a caller may decide about a check. The defaults suit a person at a terminal.
+//! Options for a check. The defaults are meant for interactive use.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,36 +10,37 @@ use serde_json::Value as Json;
 
 pub use crate::object::kind::ModelKind;
 
-/// How long the linearizability check may search, unless told otherwise. Histories of our own
-/// workloads need milliseconds; what is not decided in a minute is rarely decided in ten.
+/// The default time limit of the linearizability check. Histories of our own workloads need
+/// milliseconds, and a history that is not decided in a minute is rarely decided in ten.
 pub const BUDGET_DEFAULT: Duration = Duration::from_secs(60);
 
-/// How much the searches may keep in memory, unless told otherwise: 2 GiB leaves room beside a
-/// browser and a cluster on an 8 GiB machine.
+/// The default memory limit of the searches. On an 8 GiB machine, 2 GiB leaves room for a browser
+/// and a cluster.
 pub const MEMORY_BYTES_DEFAULT: u64 = 2 << 30;
 
-/// How to check.
+/// Options for a check.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Wall-clock time for the whole linearizability check. At its end: undecided.
+    /// The wall-clock limit for the whole linearizability check. Keys that take longer are
+    /// undecided.
     pub budget: Duration,
-    /// Memory for all searches together, bytes; the history itself is not counted. 16 MiB of it, a quarter at most, are
-    /// left for the program, and a quarter of the rest for the allocator. At its end: undecided.
+    /// The memory limit for all searches together, in bytes. The history itself is not counted. Up
+    /// to 16 MiB, but at most a quarter, is reserved for the program, and a quarter of the rest for
+    /// the allocator. Keys that need more are undecided.
     pub memory_bytes: u64,
     /// Worker threads; 0 means one per core.
     pub threads: usize,
-    /// The objects' type; `None`: told by the operations that occur.
+    /// The data type of the keys. `None` detects it from the operations.
     pub model: Option<ModelKind>,
-    /// What keys hold before their first operation, where the history does not say it.
+    /// The values of keys before their first operation.
     pub initial: Initial,
-    /// What a cas that failed without an error says; `None`: told by the format.
+    /// The meaning of a cas that failed without an error. `None` uses the format's convention.
     pub failed_cas: Option<FailedCas>,
-    /// The history's format; `None`: told by its content.
+    /// The file format. `None` detects it from the content.
     pub format: Option<Format>,
-    /// The positive control: report a violation that is not there, so that everything behind the
-    /// checker can be seen to fail.
+    /// Report a fake violation, as a positive control for everything that consumes the verdict.
     pub canary: bool,
-    /// Called now and then during a long check, from any thread.
+    /// Receives progress updates during a long check, from any thread.
     pub progress: Option<ProgressSink>,
 }
 
@@ -69,8 +70,8 @@ impl Options {
     }
 }
 
-/// What release 6bbf3ca called the datatypes that it had.
-#[expect(non_upper_case_globals, missing_docs, reason = "they were an enum's")]
+/// The enum variants of earlier releases, kept for compatibility.
+#[expect(non_upper_case_globals, missing_docs, reason = "these were enum variants")]
 impl ModelKind {
     pub const Register: ModelKind = ModelKind::new("register", None);
     pub const Append: ModelKind = ModelKind::new("append", None);
@@ -80,24 +81,24 @@ impl ModelKind {
     pub const Mutex: ModelKind = ModelKind::new("mutex", None);
 }
 
-/// What keys hold before their first operation. A set's or a queue's is a list of its elements. Taken when a
-/// history is read.
+/// The values of keys before their first operation. For a set or a queue, give a list of its
+/// elements. The values are applied when a history is read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Initial {
-    /// Every key that nothing else is said of.
+    /// The value of every key that has no value of its own.
     pub all: Option<Json>,
-    /// Single keys, before what the file says.
+    /// The values of individual keys. They override `init` events in the file.
     pub keys: BTreeMap<String, Json>,
 }
 
 impl Initial {
-    /// Whether nothing is said.
+    /// Whether no initial value is given.
     pub fn is_empty(&self) -> bool {
         self.all.is_none() && self.keys.is_empty()
     }
 
-    /// Takes what one option on a command line says: `VALUE` for all keys, `KEY=VALUE` for one. A value is JSON, or
-    /// else a string as it stands; JSON with an equals sign is a value.
+    /// Adds a command-line argument: `VALUE` for all keys, or `KEY=VALUE` for one. A value that is
+    /// not valid JSON is a plain string. Valid JSON is never split at an equals sign.
     ///
     /// ```
     /// use whitewater_checker::options::Initial;
@@ -120,17 +121,18 @@ impl Initial {
     }
 }
 
-/// What the `fail` of a cas says that has no error and does not tell what it saw.
+/// The meaning of a failed cas that has neither an error nor an observed value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum FailedCas {
-    /// The value was another than the expected one: evidence, as in our own JSON lines.
+    /// The current value differed from the expected one. This is the convention of our JSON Lines
+    /// format.
     Mismatch,
-    /// It did not take place, for whatever reason: no evidence, as Jepsen means it.
+    /// The cas had no effect, for an unknown reason. This is Jepsen's convention.
     Nothing,
 }
 
 impl FailedCas {
-    /// The word used in flags.
+    /// The name used on the command line.
     pub fn word(self) -> &'static str {
         match self {
             FailedCas::Mismatch => "mismatch",
@@ -139,17 +141,18 @@ impl FailedCas {
     }
 }
 
-/// How a history is written.
+/// The file format of a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Format {
-    /// One JSON object a line; see [`crate::event`].
+    /// One JSON object per line; see [`crate::event`].
     Jsonl,
     /// The same objects in one JSON array.
     Json,
-    /// Jepsen's `history.edn`: one EDN map a line, or one vector of maps.
+    /// Jepsen's `history.edn`: one EDN map per line, or one vector of maps.
     Edn,
-    /// `INFO  jepsen.util - 0  :invoke  :read  nil`, as Knossos and porcupine keep them.
+    /// Log lines like `INFO  jepsen.util - 0  :invoke  :read  nil`, as used by Knossos and
+    /// Porcupine.
     Log,
 }
 
@@ -157,7 +160,7 @@ impl Format {
     /// Every format, in the order of the documentation.
     pub const ALL: [Format; 4] = [Format::Jsonl, Format::Json, Format::Edn, Format::Log];
 
-    /// What a failed cas without an error says in it.
+    /// The format's convention for a cas that failed without an error.
     pub fn failed_cas(self) -> FailedCas {
         match self {
             Format::Jsonl | Format::Json => FailedCas::Mismatch,
@@ -165,7 +168,7 @@ impl Format {
         }
     }
 
-    /// The word used in files and flags.
+    /// The name used in files and on the command line.
     pub fn word(self) -> &'static str {
         match self {
             Format::Jsonl => "jsonl",
@@ -176,26 +179,26 @@ impl Format {
     }
 }
 
-/// How far a check has got.
+/// The progress of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
     /// The history is being read.
     Reading {
         /// Bytes read so far.
         bytes: u64,
-        /// Bytes in the file; 0 where that is not known.
+        /// The size of the file in bytes, or 0 if it is unknown.
         bytes_total: u64,
     },
     /// Keys are being checked.
     Checking {
-        /// Keys decided, or given up, so far.
+        /// The number of keys that are finished.
         keys: u64,
         /// Keys in the history.
         keys_total: u64,
     },
 }
 
-/// Where progress is told.
+/// A callback for progress updates.
 #[derive(Clone)]
 pub struct ProgressSink(Arc<dyn Fn(Progress) + Send + Sync>);
 
@@ -205,7 +208,7 @@ impl ProgressSink {
         ProgressSink(Arc::new(sink))
     }
 
-    /// Tells it.
+    /// Reports progress to the callback.
     pub fn tell(&self, progress: Progress) {
         (self.0)(progress);
     }

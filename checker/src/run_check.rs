@@ -1,4 +1,4 @@
-//! Judges a run by whatever it left: in its folder, or still in memory, as a simulator has it.
+//! Checks a whole run, either from its folder or from the in-memory recording of the simulator.
 
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,17 +31,17 @@ use crate::statistics::Statistics;
 use crate::strength::Requirements;
 use crate::version::Newer;
 
-/// Judges a run folder. A check whose files are missing says that it did not look; a torn last line
-/// (the runner was killed) is tolerated.
+/// Checks a run folder. A check whose files are missing is reported as not exercised. An incomplete
+/// last line, left by a killed runner, is ignored.
 ///
 /// # Errors
-/// Where a file cannot be read, is malformed, or none of them is there.
+/// Fails if a file is unreadable or malformed, or if the folder has none of the files of a run.
 pub fn check_run(folder: &Path, options: &Options) -> Result<Analysis, CheckError> {
     check_run_with_report(folder, options, None).map(|(analysis, _)| analysis)
 }
 
-/// The same, with the figures of the history's check where there is a history. `replayed`: what a fresh
-/// replay of the journals found, in place of conformance.jsonl.
+/// Like [`check_run`], but also returns the statistics of the history check. `replayed` is the
+/// result of a fresh journal replay, to be used instead of conformance.jsonl.
 ///
 /// # Errors
 /// See [`check_run`].
@@ -79,7 +79,7 @@ pub fn check_run_with_report(
 }
 
 fn read(folder: &Path, options: &Options) -> Result<Observed, CheckError> {
-    // First, for where it is of a later version, so is everything else.
+    // Read the record first: if it is from a newer version, so are all other files.
     let (settings, record) = recorded(folder)?.unzip();
     let path = HISTORY.path(folder);
     let history = path.exists().then(|| history::read_file(&path, options)).transpose()?;
@@ -100,7 +100,8 @@ fn read(folder: &Path, options: &Options) -> Result<Observed, CheckError> {
         asked: if is_planned { asked } else { Asked::Unknown },
         promises: plan.bounds,
         target: plan.target,
-        // No verdict is taken from it, and nothing at all where it was written for a run that had left none.
+        // The record supplies facts but no verdict. Ignore it if it was written afterwards for a
+        // killed run.
         record: record.filter(|it| !has_found(it, CUT_OFF)).map(|record| facts_of_record(&record)),
         missing,
         traced,
@@ -108,15 +109,16 @@ fn read(folder: &Path, options: &Options) -> Result<Observed, CheckError> {
     })
 }
 
-/// What a run under a plan wrote and its folder has no more, in words, and how many of its nodes write traces: those of the bundled
-/// server do. Plans of version 1 do not name the server, records do.
+/// Returns a description of each file that the run wrote but that is now missing, and the number of
+/// nodes that wrote traces. Only the bundled server writes traces. Version 1 plans do not name the
+/// server, but their records do.
 fn recorded_by(
     plan: &PlanOutline,
     settings: Option<&Settings>,
     folder: &Path,
 ) -> (Vec<String>, u32) {
     let is_ours = plan.target.is_none() && settings.is_none_or(|settings| !settings.is_foreign());
-    // A run has all of these from its beginning, and lines in some as soon as there are servers.
+    // A run creates all of these at its start. Some get lines as soon as the servers are up.
     let files = [
         (HISTORY.to_string(), HISTORY.path(folder), true),
         (STATUS.to_string(), STATUS.path(folder), is_ours),
@@ -127,12 +129,12 @@ fn recorded_by(
         Err(_) => Some(format!("{name} is missing")),
         Ok(there) => (has_lines && there.len() == 0).then(|| format!("{name} is empty")),
     };
-    // A plan that is carried out has nodes.
+    // A plan without nodes was never executed.
     let missing = files.into_iter().filter(|_| plan.nodes > 0).filter_map(gone).collect();
     (missing, if is_ours { plan.nodes } else { 0 })
 }
 
-/// What became of the journals, by what a replay left.
+/// Reads the stored result of the journal replay.
 fn journals(folder: &Path) -> Result<Journals, CheckError> {
     let Some(replays) = CONFORMANCE.read(folder)? else {
         let has_journals = folder.join(JOURNALS).is_dir();
@@ -147,10 +149,10 @@ fn journals(folder: &Path) -> Result<Journals, CheckError> {
     }
 }
 
-/// What became of the objectives in a folder's plan; none where there is no plan.
+/// Evaluates the objectives in a run's plan. The result is empty if there is no plan.
 ///
 /// # Errors
-/// Where the plan, or an objective in it, is malformed, or the recording cannot be read.
+/// Fails if the plan or an objective is malformed, or if the recording is unreadable.
 pub fn objectives_of_run(folder: &Path) -> Result<Outcomes, CheckError> {
     let objectives = PlanOutline::read(folder)?.unwrap_or_default().objectives;
     if objectives.is_empty() {
@@ -160,30 +162,30 @@ pub fn objectives_of_run(folder: &Path) -> Result<Outcomes, CheckError> {
     Ok(Outcomes::of(&objectives, &statistics))
 }
 
-/// Everything that a run folder would hold.
+/// The content of a run folder, in memory.
 #[derive(Clone, Debug, Default)]
 pub struct Recorded<'a> {
-    /// What clients and the nemesis did, in real-time order.
+    /// The events of the clients and the nemesis, in real-time order.
     pub history: &'a [Event],
-    /// What nodes told, by time; each node's own lines in their order.
+    /// The nodes' trace records, ordered by time. Each node's records keep their order.
     pub trace: &'a [Record],
-    /// What nodes answered when asked for their status.
+    /// The nodes' responses to status polls.
     pub status: &'a [StatusPoll],
-    /// Starts and exits.
+    /// Process starts and exits.
     pub processes: &'a [ProcessEvent],
-    /// What was done to the cluster.
+    /// The injected faults.
     pub faults: &'a [FaultRecord],
-    /// What must have happened for a pass to mean something; `None`: nothing.
+    /// The minimum activity that the run needs in order to pass.
     pub requirements: Option<&'a Requirements>,
-    /// What the target promises beyond safety; `None`: nothing.
+    /// The target's liveness guarantees, if it has any.
     pub promises: Option<Promises>,
 }
 
-/// Judges a recorded run by the same checks as [`crate::check_run`]. Evidence names the lines that a
-/// run folder would hold.
+/// Runs the same checks as [`crate::check_run`] on a recording. Evidence refers to the lines that a
+/// run folder would have.
 ///
 /// # Errors
-/// Where the history cannot have been recorded by correct clients.
+/// Fails if correct clients cannot have recorded the history.
 pub fn check_recorded(recorded: &Recorded<'_>, options: &Options) -> Result<Analysis, CheckError> {
     in_pool(options, || {
         let nodes: BTreeSet<u64> = recorded.trace.iter().map(|record| record.node).collect();
@@ -220,7 +222,8 @@ impl Recorded<'_> {
         })
     }
 
-    /// A line of the files that there would be: one for each of these nodes, the status polls, and the history.
+    /// Formats a line of the files that a run folder would have: one trace per node, then the
+    /// status polls, then the history.
     fn line(&self, place: Place, nodes: &[u64]) -> Option<String> {
         let (file, at) = (place.file as usize, place.line as usize - 1);
         let (name, text) = match nodes.get(file) {
@@ -236,11 +239,14 @@ impl Recorded<'_> {
 }
 
 fn json<T: serde::Serialize>(item: &T) -> String {
-    serde_json::to_string(item).expect("these types have no maps with odd keys")
+    serde_json::to_string(item).expect("these types have only string map keys")
 }
 
-/// Judges everything; the report has the figures of the history's check. `traces` are those of all nodes, from so many `files`
-/// that are numbered from 0; then come the status polls and the history. `fetch` gets the text of lines that are needed as evidence.
+/// Runs all checks, and also returns the statistics of the history check.
+///
+/// `traces` yields the records of all nodes. Files are numbered from 0: first the `files` traces,
+/// then the status polls, then the history. `fetch` returns the text of the lines that are needed
+/// as evidence.
 pub(crate) fn judge<R: Borrow<Record>>(
     mut observed: Observed,
     traces: impl Iterator<Item = Result<(Place, R), CheckError>>,
@@ -259,7 +265,7 @@ pub(crate) fn judge<R: Borrow<Record>>(
     raft.end(history.into_iter().flat_map(|history| answered(history, files + 1)));
     let (mut checks, mut report) = (Vec::new(), None);
     if let Some(source) = &observed.history {
-        // What became of an operation is asked of the traces where a violation is told.
+        // The explanation of a violation uses the traces to say what happened to an operation.
         let traces = |operation| effect(&source.history, &raft.nodes, operation);
         let promised = observed.target.as_ref().map(|target| target.promises).unwrap_or_default();
         let (check, of_history) =
@@ -290,15 +296,15 @@ pub(crate) fn judge<R: Borrow<Record>>(
     Ok((Analysis::of(checks), report))
 }
 
-/// Whether a run was judged by less than it had recorded: its runner was killed, or parts are gone. A violation that was found
-/// when there was more may be in what is missing.
+/// Whether the analysis is based on an incomplete recording, because the runner was killed or files
+/// are missing. A violation that was found earlier may be in the missing part.
 pub fn is_partial(analysis: &Analysis) -> bool {
     has_found(analysis, CUT_OFF) || has_found(analysis, MISSING)
 }
 
 /// The names of all checks of a run, in the order of their results.
 ///
-/// They are what judging a run in which nothing happened comes to, so that none is ever left out.
+/// They come from checking an empty run, so the list cannot go out of date.
 pub fn check_names() -> Vec<String> {
     let traces = std::iter::empty::<Result<(Place, Record), CheckError>>();
     let options = Options { canary: true, ..Options::default() };
@@ -308,17 +314,19 @@ pub fn check_names() -> Vec<String> {
     std::iter::once(of_history).chain(checks.into_iter().map(|check| check.name)).collect()
 }
 
-/// Parts of what a run recorded are gone.
+/// The anomaly for a run whose files are partly missing.
 const MISSING: &str = "record-missing";
 
-/// What the check `run` comes to where parts of the record are gone: no pass, as nobody knows what else there was.
+/// Makes the `run` check undecided if files are missing, because they might show a violation.
 fn whole(run: CheckResult, missing: &str) -> CheckResult {
     if missing.is_empty() || run.state == CheckState::Error {
         return run;
     }
-    let headline = "Parts of what the run recorded are missing.";
-    let explanation =
-        format!("Only what is there was judged, and that may not show what was wrong: {missing}.");
+    let headline = "Parts of the run's recording are missing.";
+    let explanation = format!(
+        "Only the remaining files were checked, so a violation may have been missed: \
+             {missing}."
+    );
     let finding = Finding::new(MISSING, headline, explanation);
     CheckResult {
         state: CheckState::Undecided,
@@ -329,7 +337,8 @@ fn whole(run: CheckResult, missing: &str) -> CheckResult {
     }
 }
 
-/// What traces tell of an acknowledged operation's command; `None`: nothing.
+/// Looks up an acknowledged operation's command in the traces. Returns `None` if they have no
+/// information about it.
 fn effect(history: &History, nodes: &Nodes, operation: u32) -> Option<Effect> {
     let place =
         history.commands.binary_search_by_key(&operation, |command| command.operation).ok()?;
@@ -348,7 +357,7 @@ fn effect(history: &History, nodes: &Nodes, operation: u32) -> Option<Effect> {
     }
 }
 
-/// The operations that gave these commands.
+/// The operations that issued these commands.
 fn operations(history: &History, wanted: &BTreeSet<CommandId>) -> BTreeMap<CommandId, OperationId> {
     let given = history.commands.iter().map(|it| ((it.session, it.sequence), it.operation));
     given
@@ -361,8 +370,8 @@ fn operations(history: &History, wanted: &BTreeSet<CommandId>) -> BTreeMap<Comma
         .collect()
 }
 
-/// The commands that clients were told the end of; `file` is the number of the history's file. A cas that
-/// did not match was told what it found, which is for the history's own check.
+/// The commands whose outcome was reported to a client. `file` is the number of the history file. A
+/// rejected cas is left to the linearizability check.
 fn answered(history: &History, file: u32) -> impl Iterator<Item = Answered> {
     history.commands.iter().filter_map(move |command| {
         let operation = &history[command.operation];

@@ -1,4 +1,5 @@
-//! Histories that are linearizable by construction pass; the same ones with a planted violation do not.
+//! Generated histories are linearizable by construction and must pass. With a planted violation
+//! they must fail.
 
 use std::io::Cursor;
 

@@ -1,4 +1,5 @@
-//! How a run ended is judged from its folder: every ending gives its verdict without a run.json.
+//! The way a run ended is derived from its folder, so every ending gets its verdict without a
+//! run.json.
 
 #![expect(clippy::unwrap_used, reason = "what is missing here fails the test")]
 
@@ -17,7 +18,7 @@ fn phase(name: &str) -> String {
     )
 }
 
-/// A history with these facts, after phases and one write and one read of `seen`.
+/// A history with these phases, one write, one read that returns `seen`, and then these facts.
 fn history(phases: &[&str], seen: u64, facts: &[Fact]) -> String {
     let operation = |kind: &str, f: &str, value: &str| {
         format!(
@@ -47,7 +48,7 @@ fn state(analysis: &Analysis, name: &str) -> CheckState {
 }
 
 #[test]
-fn every_ending_is_judged_from_the_history_alone() {
+fn every_ending_is_derived_from_the_history_alone() {
     use CheckState::{Broken, Error, Holds, NotExercised, Undecided};
     let text = || "n3 is no voter again".to_owned();
     let unhealed = Fact::Unhealed { trouble: text() };
@@ -57,7 +58,8 @@ fn every_ending_is_judged_from_the_history_alone() {
     let environment = Fact::Environment { reason: text() };
     let certain = Fact::Certain { signature: "vote-once/two-votes".to_owned() };
     let (none, end) = (None, Some(Fact::End {}));
-    // Name, facts, end noted, verdict of the run, `run`, `healing`.
+    // Columns: name, facts, whether the end was recorded, the verdict, and the states of the `run`
+    // and `healing` checks.
     let endings = [
         ("as planned", vec![], &end, Verdict::Pass, Holds, NotExercised),
         ("with a note", vec![note.clone()], &end, Verdict::Pass, Holds, NotExercised),
@@ -81,7 +83,7 @@ fn every_ending_is_judged_from_the_history_alone() {
             NotExercised,
         ),
         ("environment", vec![environment], &end, Verdict::Error, Error, NotExercised),
-        // What ended it is not in the record: nobody knows what the rest would have shown.
+        // The reason for the early end was not recorded, so the rest of the run is unknown.
         ("ended early", vec![certain], &end, Verdict::Undecided, Undecided, NotExercised),
     ];
     for (name, facts, end, verdict, run, healing) in endings {
@@ -97,7 +99,7 @@ fn every_ending_is_judged_from_the_history_alone() {
             assert!(check.state == Holds || reasons > 0, "{name}: {check:?}");
             assert!(verdict != Verdict::Error || check.state != Holds, "{name}: {check:?}");
         }
-        // What was proven stays proven, however the run ended.
+        // A violation stands, however the run ended.
         fs::write(&path, history(&["warm-up", "end"], 7, &facts)).unwrap();
         let found = judged(folder.path());
         assert_eq!((found.verdict, state(&found, "linearizability")), (Verdict::Violation, Broken));
@@ -105,7 +107,7 @@ fn every_ending_is_judged_from_the_history_alone() {
 }
 
 #[test]
-fn a_run_that_ended_early_for_its_violation_has_nothing_else_held_against_it() {
+fn a_run_that_stopped_at_a_violation_fails_no_other_check() {
     let folder = tempfile::tempdir().unwrap();
     let certain = Fact::Certain { signature: "linearizability/never-written".to_owned() };
     let facts = [RECORDING, certain, Fact::End {}];
@@ -134,7 +136,7 @@ fn a_server_that_cannot_start_is_the_environment_and_not_a_crash() {
     let environment = Fact::Environment { reason: "n1 ended with exit code 2".to_owned() };
     let facts = [RECORDING, environment, Fact::End {}];
     assert_eq!(write(&["start", "end"], &facts), (Verdict::Error, CheckState::NotExercised));
-    // Once clients were served it is a crash, whatever else went wrong.
+    // After clients have been served, an exit is a crash, whatever else went wrong.
     let served = ["start", "warm-up", "end"];
     assert_eq!(write(&served, &facts), (Verdict::Violation, CheckState::Broken));
     assert_eq!(write(&served, &[RECORDING, Fact::End {}]).0, Verdict::Violation);
@@ -149,7 +151,8 @@ fn the_positive_control_is_recorded_with_the_run() {
     assert_eq!((found.verdict, state(&found, "canary")), (Verdict::Violation, CheckState::Broken));
 }
 
-/// Histories of version 1 have no facts: their phase `end` tells, and what only their record knew.
+/// Version 1 histories have no facts. The ending comes from their `end` phase and from their
+/// record.
 #[test]
 fn the_endings_of_version_1_are_those_of_its_record() {
     let folder = tempfile::tempdir().unwrap();
@@ -174,7 +177,7 @@ fn the_endings_of_version_1_are_those_of_its_record() {
         fs::write(&path, history(&["faults", "end"], 1, &[])).unwrap();
         let found = judged(folder.path());
         assert_eq!(found.verdict, verdict, "{anomaly}: {found:?}");
-        // Judged and written again by this build it knows the same.
+        // The result is the same after this build has checked the run and rewritten its record.
         let again = serde_json::json!({ "schema_version": 2, "analysis": found });
         fs::write(&run_json, again.to_string()).unwrap();
         let states = |found: &Analysis| {
@@ -182,7 +185,7 @@ fn the_endings_of_version_1_are_those_of_its_record() {
             (found.verdict, found.checks.iter().map(state).collect::<Vec<_>>())
         };
         assert_eq!(states(&judged(folder.path())), states(&found), "{anomaly}");
-        // Where the history tells of its end itself, a record is no source of facts.
+        // If the history records its own end, the record is not used for facts.
         fs::write(&path, history(&["faults", "end"], 1, &[RECORDING, Fact::End {}])).unwrap();
         assert_eq!(judged(folder.path()).verdict, Verdict::Pass);
     }

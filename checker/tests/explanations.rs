@@ -1,5 +1,5 @@
-//! Each kind of violation is called by its name and told with its values; each witness is minimal, ordered
-//! and reasoned.
+//! Each kind of violation gets the right anomaly name, an explanation with its values, and a
+//! minimal, ordered witness.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +10,11 @@ use whitewater_checker::{Options, Verdict};
 use crate::judge;
 use crate::written::in_each_format;
 
-/// A history in shorthand, one event a word group: `1+w5` process 1 begins to write 5; `1.` it succeeds; `1!`
-/// it fails with an error; `1x` it is rejected, `1x5` having
-/// seen 5; `1?` unknown; `1=5` it succeeds with the answer 5. Each
-/// event is 10 ms after the one before.
+/// Expands a shorthand history with one event per word, 10 ms apart.
+///
+/// `1+w5`: process 1 invokes a write of 5. `1.`: it succeeds. `1=5`: it succeeds with the result 5.
+/// `1!`: it fails with an error. `1x`: it is rejected. `1x5`: it is rejected and saw 5. `1?`: its
+/// outcome is unknown.
 fn history(script: &str) -> String {
     let mut text = String::new();
     let mut open: Vec<(String, String)> = vec![Default::default(); 10];
@@ -67,7 +68,7 @@ fn violation(script: &str) -> Finding {
     violation_of(&history(script))
 }
 
-/// The finding of a history, which its file tells once more.
+/// The finding for a history. Also asserts that the witness file gives the same finding.
 fn violation_of(text: &str) -> Finding {
     let judged = |text: &str| {
         let (analysis, _) = judge(text, &Options::default()).expect("a history");
@@ -86,7 +87,7 @@ fn violation_of(text: &str) -> Finding {
     finding
 }
 
-/// The file of a finding's witness.
+/// The witness file of a finding.
 fn file(finding: &Finding, text: &str) -> String {
     let file = &finding.witness.as_ref().expect("a witness").file;
     let mut lines = file.head(finding.key.as_deref());
@@ -134,7 +135,7 @@ fn stale_read() {
         witness.order.iter().map(|step| step.state.as_str()).collect::<Vec<_>>(),
         ["5", "6"]
     );
-    // C is the read that shows 6: for context.
+    // C is the read of 6, included for context.
     assert_eq!(witness.blocked.as_deref(), Some("D"));
     assert_eq!(witness.slots.len(), 3);
     assert_eq!(witness.slots[1].place, "between A and B");
@@ -152,14 +153,14 @@ fn stale_read() {
 }
 
 #[test]
-fn what_a_failed_write_would_have_left_is_shown_for_context() {
+fn a_failed_write_is_shown_for_context() {
     let finding = tells("1+w5 1! 3+r 3=5", "failed-write-read", 1, &["“read → 5” (B) saw 5"]);
     let shown = finding.witness.unwrap().operations;
     assert_eq!(shown.iter().filter(|operation| !operation.essential).count(), 1);
 }
 
 #[test]
-fn every_class_says_only_what_the_history_shows() {
+fn every_anomaly_is_explained_with_facts_from_the_history() {
     for case in TOLD.split("\n\n") {
         let mut lines = case.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
         let (script, told) = lines.next().and_then(|it| it.split_once(" => ")).expect("a script");
@@ -169,7 +170,8 @@ fn every_class_says_only_what_the_history_shows() {
     }
 }
 
-/// A history, what its violation is called and how many operations are the proof; below that, what its explanation says.
+/// Each case has a history, its anomaly and the size of its proof. The lines below it must appear
+/// in the explanation.
 const TOLD: &str = r#"
 1+w5 1. 2+w6 4+r 4=6 3+r 3=5 2. => stale-read 4
 had shown 6, from client 2 | which is older
@@ -314,7 +316,7 @@ found 2
 “add 2 (failed)”
 "#;
 
-/// The witness does not go back to the beginning of the chain.
+/// The witness does not need to include the start of the chain.
 #[test]
 fn stale_reads_of_a_long_chain_have_a_short_witness() {
     let mut script = "1+w1 1.".to_owned();
@@ -341,7 +343,7 @@ fn stale_reads_of_a_long_chain_have_a_short_witness() {
     );
 }
 
-/// The proof of a sum has every addition in it, and the read is what it is about.
+/// The witness of a wrong sum includes every addition, and the read is the blocked operation.
 #[test]
 fn however_many_operations_a_proof_has_the_one_that_it_is_about_is_told() {
     for additions in [1, 39, 40, 41, 200] {
@@ -363,7 +365,8 @@ fn however_many_operations_a_proof_has_the_one_that_it_is_about_is_told() {
     assert!(finding.explanation.contains(words), "{}", finding.explanation);
 }
 
-/// A clock that moves every 80 ms: each client does one thing after another, and nothing else has an order within a tick.
+/// With a clock that ticks every 80 ms, only each client's own operations are ordered within a
+/// tick.
 #[test]
 fn what_one_client_did_within_a_tick_is_a_proof_and_its_file_says_the_same() {
     let coarse = |script: &str| {
@@ -398,7 +401,7 @@ fn operations_in_the_file(finding: &Finding) -> usize {
 }
 
 #[test]
-fn a_file_has_what_may_have_come_between_and_nothing_that_makes_no_difference() {
+fn a_witness_file_has_only_relevant_operations() {
     let script = "1+w1 2+x 1. 2. 3+c[1,9] 3x 3+c[1,2] 3.";
     let words = ["all the time", "(A) and client 3’s “cas 1 → 2” (C)"];
     let finding = tells(script, "wrong-rejection", 3, &words);
@@ -409,7 +412,7 @@ fn a_file_has_what_may_have_come_between_and_nothing_that_makes_no_difference() 
 }
 
 #[test]
-fn a_file_begins_with_what_the_page_begins_with() {
+fn a_witness_file_has_the_initial_value_of_the_report() {
     let script = "1+c[1,2] 1. 1+c[3,2] 2+w3 3+c[2,1] 1. 2.";
     let finding = tells(script, "future-read", 2, &["(B) on n3 was the first", "the value was 2"]);
     let witness = finding.witness.as_ref().expect("a witness");
@@ -418,14 +421,14 @@ fn a_file_begins_with_what_the_page_begins_with() {
 }
 
 #[test]
-fn a_file_has_the_appends_that_take_its_texts_apart() {
+fn a_witness_file_has_the_appends_needed_to_split_its_strings() {
     let script = "3+r 1+a\"x\" 2+a\"y\" 3=\"xy\" 2. 1. 1+r 1=\"\"";
     let finding = tells(script, "stale-read", 2, &["“read → \"xy\"” (A) on n3 shows \"y\""]);
     assert_eq!(operations_in_the_file(&finding), 4);
 }
 
 #[test]
-fn a_file_says_what_its_key_is() {
+fn a_witness_file_names_its_model() {
     let finding = tells("1+a\"x\" 1. 3+r 3=\"q\"", "never-written", 1, &["no client appended"]);
     assert_eq!(operations_in_the_file(&finding), 1);
 }

@@ -1,4 +1,5 @@
-//! The checker as its callers see it: one program, for each would be linked to the whole checker.
+//! Tests of the checker's public API. They form one binary, because each binary has to link the
+//! whole checker.
 
 mod ambiguities;
 mod constructed;
@@ -24,7 +25,7 @@ use std::io::Cursor;
 use whitewater_checker::analysis::Analysis;
 use whitewater_checker::{CheckError, HistoryReport, Options, check_reader};
 
-/// Judges a text.
+/// Checks a history given as text.
 fn judge(text: &str, options: &Options) -> Result<(Analysis, HistoryReport), CheckError> {
     check_reader("file", Box::new(Cursor::new(text.as_bytes().to_vec())), options)
 }

@@ -1,8 +1,8 @@
-//! Every model on longer histories: linearizable by construction they pass, with one answer changed they
-//! do not.
+//! Tests every model on longer histories. They are linearizable by construction, and stop being so
+//! when one result is changed.
 //!
-//! Clients take turns at random; an operation takes effect when it ends, so its answer is the object's
-//! at that moment and the order of the ends is a valid one.
+//! Clients take turns at random. An operation takes effect when it ends, so the order of
+//! completions is a valid linearization.
 
 use std::io::Cursor;
 use std::time::Duration;
@@ -14,12 +14,12 @@ use whitewater_checker::{Options, Verdict, check_reader};
 
 const CLIENTS: usize = 6;
 
-/// An object that plays itself.
+/// A direct implementation of each data type.
 struct Object {
     model: ModelKind,
     members: Vec<u64>,
     sum: i64,
-    /// Who holds it, each as often as it does.
+    /// The holders of the lock, with one entry per acquire.
     held_by: Vec<usize>,
     next: u64,
 }
@@ -64,7 +64,7 @@ impl Object {
         }
     }
 
-    /// The answer, or `None` where the operation cannot end now.
+    /// The operation's result, or `None` if it cannot complete yet.
     fn end(&mut self, client: usize, f: &str, value: &Value) -> Option<Value> {
         let number = value.as_u64().unwrap_or(0);
         match f {
@@ -100,7 +100,7 @@ impl Object {
     }
 }
 
-/// Events of a history, in order: process, type, f, value.
+/// The events of a history, in order: process, type, f and value.
 type Events = Vec<(usize, &'static str, &'static str, Value)>;
 
 fn play(model: ModelKind, operations: usize, seed: u64) -> Events {
@@ -122,7 +122,7 @@ fn play(model: ModelKind, operations: usize, seed: u64) -> Events {
                 Some(answer) => events.push((client, "ok", f, answer)),
                 None => {
                     open[client] = Some((f, value));
-                    // Nobody may be able to end: then somebody begins, or the history is over.
+                    // If no operation can complete, start another one or end the history.
                     begun += usize::from(open.iter().all(Option::is_some));
                 }
             },
@@ -148,7 +148,7 @@ fn verdict(events: &Events, model: ModelKind) -> Verdict {
     analysis.verdict
 }
 
-/// Changes the last answer that can be changed into one that no order explains.
+/// Changes the last suitable result into one that no order can explain.
 fn plant(events: &mut Events) {
     let place = events.iter().rposition(|(_, kind, f, _)| {
         *kind == "ok" && matches!(*f, "read" | "dequeue" | "drain" | "contains" | "release")
@@ -159,7 +159,7 @@ fn plant(events: &mut Events) {
         ("drain", _) => *value = json!([1_000_000]),
         ("read", Value::String(text)) => *value = json!(format!("{text}{text}xnobodyy")),
         ("release", _) => {
-            // More releases than there can be acquires still under way.
+            // Add more releases than there can be pending acquires.
             for other in CLIENTS..2 * CLIENTS + 4 {
                 events.push((other, "invoke", "release", Value::Null));
                 events.push((other, "ok", "release", Value::Null));
@@ -170,7 +170,7 @@ fn plant(events: &mut Events) {
 }
 
 #[test]
-fn played_histories_pass_and_planted_ones_do_not() {
+fn simulated_histories_pass_unless_a_result_is_changed() {
     let models = ModelKind::all().filter(|model| *model != register::KIND);
     for model in models {
         for seed in 0..6 {

@@ -1,4 +1,5 @@
-//! Checks that had nothing to look at hold nothing: each says why, and what would exercise it.
+//! A check that had no input is reported as not exercised, with the reason and with advice. It
+//! never counts as holding.
 
 #![expect(clippy::unwrap_used, reason = "what is missing here fails the test")]
 
@@ -13,7 +14,7 @@ const WRITE: &str = r#"{"process":1,"type":"invoke","f":"write","key":"k","value
 {"process":1,"type":"invoke","f":"read","key":"k","value":null,"time_ns":2}
 {"process":1,"type":"ok","f":"read","key":"k","value":1,"time_ns":2}
 "#;
-/// Fits every order.
+/// A history that is valid in every order.
 const UNSEEN: &str = r#"{"process":1,"type":"invoke","f":"write","key":"k","value":1,"time_ns":1}
 {"process":1,"type":"ok","f":"write","key":"k","value":1,"time_ns":2}
 "#;
@@ -21,10 +22,10 @@ const FAILED: &str = r#"{"process":1,"type":"invoke","f":"write","key":"k","valu
 {"process":1,"type":"info","f":"write","key":"k","value":1,"time_ns":2}
 "#;
 
-/// Judges a folder with these files.
+/// Checks a folder with these files.
 fn judged(files: &[(&str, &str)]) -> Analysis {
     let folder = tempfile::tempdir().unwrap();
-    // A plan that requires nothing, where there is no other.
+    // The default plan requires nothing.
     fs::write(folder.path().join("plan.json"), "{}").unwrap();
     for (name, text) in files {
         let path = folder.path().join(name);
@@ -34,7 +35,8 @@ fn judged(files: &[(&str, &str)]) -> Analysis {
     check_run(folder.path(), &Options::default()).unwrap()
 }
 
-/// The names of the checks that hold. Whatever is idle must say why and what would change that.
+/// The names of the checks that hold. Also asserts that each unexercised check gives a reason and
+/// advice.
 fn holding(analysis: &Analysis) -> Vec<&str> {
     for check in &analysis.checks {
         if check.state == CheckState::NotExercised {
@@ -48,7 +50,7 @@ fn holding(analysis: &Analysis) -> Vec<&str> {
 }
 
 #[test]
-fn nothing_holds_of_empty_files() {
+fn no_check_holds_for_empty_files() {
     let empty = [
         ("history.jsonl", ""),
         ("status.jsonl", ""),
@@ -64,14 +66,14 @@ fn nothing_holds_of_empty_files() {
 }
 
 #[test]
-fn of_a_history_alone_only_its_own_check_holds() {
+fn a_history_alone_exercises_only_its_own_check() {
     assert_eq!(holding(&judged(&[("history.jsonl", WRITE)])), ["linearizability"]);
     assert_eq!(holding(&judged(&[("history.jsonl", FAILED)])), [""; 0]);
     assert_eq!(holding(&judged(&[("history.jsonl", UNSEEN)])), [""; 0]);
 }
 
 #[test]
-fn strength_is_judged_by_what_a_plan_requires() {
+fn strength_is_checked_against_the_plan() {
     let plan = r#"{"requirements":{"operations_ok_min":{"write":{"before":1}}}}"#;
     let found = judged(&[("history.jsonl", WRITE), ("plan.json", plan)]);
     assert_eq!(holding(&found), ["linearizability", "strength"]);
@@ -79,7 +81,7 @@ fn strength_is_judged_by_what_a_plan_requires() {
     assert_eq!(short.verdict, Verdict::Undecided);
 }
 
-/// A run without faults recovers from nothing and heals nothing.
+/// A run without faults exercises neither recovery nor healing.
 #[test]
 fn of_a_run_without_faults_what_faults_exercise_is_idle() {
     let phase = |name: &str, deadline: &str, at: u64| {
@@ -106,7 +108,7 @@ fn of_a_run_without_faults_what_faults_exercise_is_idle() {
     assert_eq!(holding(&struck), ["linearizability", "recovery", "healing", "run"]);
 }
 
-/// Its record would have been written once it was over.
+/// The replacement would have been recorded only after it finished.
 #[test]
 fn a_node_that_was_being_replaced_as_its_runner_was_killed_may_forget_its_term() {
     let poll = |at: u64, term: u64| {

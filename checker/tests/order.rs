@@ -1,5 +1,5 @@
-//! In which order events happened: what one process did is in the order of its lines, whatever its clock says, and
-//! what several did at one time overlaps.
+//! The order of events. A process's events are in line order regardless of its clock, and events of
+//! different processes with equal timestamps overlap.
 
 use whitewater_checker::Options;
 use whitewater_checker::Verdict::{self, Pass, Violation};
@@ -7,7 +7,7 @@ use whitewater_checker::Verdict::{self, Pass, Violation};
 use crate::judge;
 use crate::written::{exported, with_field};
 
-/// Events, each with the number of a field behind `@`, in the formats that have fields.
+/// Writes events in each format that has fields. The number after `@` becomes the value of `field`.
 fn in_each_format(events: &str, field: &str) -> [String; 3] {
     let (all, numbers): (Vec<&str>, Vec<&str>) =
         events.split(", ").map(|event| event.split_once('@').expect("a number")).unzip();
@@ -15,7 +15,8 @@ fn in_each_format(events: &str, field: &str) -> [String; 3] {
     [json.1, array.1, edn.1]
 }
 
-/// The verdict and the notes, or the message of a refusal; an export comes to the same verdict.
+/// The verdict and the notes, or the error message. Also asserts that an export gets the same
+/// verdict.
 fn judged(text: &str) -> Result<(Verdict, String), String> {
     let options = Options::default();
     let (analysis, report) = judge(text, &options).map_err(|error| error.to_string())?;
@@ -37,7 +38,7 @@ fn all(events: &str, field: &str, verdict: Verdict, wanted: &str) {
 }
 
 #[test]
-fn a_process_does_one_thing_after_another_whatever_its_numbers_say() {
+fn a_process_is_sequential_regardless_of_its_timestamps() {
     let back = "of process 2 go back (line 5 is before line 4)";
     for (read, [first, second, third], verdict, wanted) in [
         (5, [400, 900, 600], Violation, back),
@@ -54,7 +55,7 @@ fn a_process_does_one_thing_after_another_whatever_its_numbers_say() {
         );
         ["time", "index"].iter().for_each(|field| all(&events, field, verdict, wanted));
     }
-    // Two clients in one record, whose clock is set back by much: their lines are the order still.
+    // Two clients share a clock that is set back a long way. The line order still applies.
     for (read, verdict) in [(6, Pass), (5, Violation)] {
         let record = "1 invoke write 5@9000, 2 invoke read@9001, 1 ok write 5@9002, 2 ok read 5@9003, \
                       1 invoke write 6@1000, 1 ok write 6@1001, 2 invoke read@1002, 2 ok read";
@@ -63,29 +64,30 @@ fn a_process_does_one_thing_after_another_whatever_its_numbers_say() {
 }
 
 #[test]
-fn what_is_no_order_and_has_no_lines_in_order_is_refused() {
-    // By client, and the clock of the second one was set back: nobody knows what came when.
+fn a_file_without_any_usable_order_is_refused() {
+    // The lines are grouped by client and the second client's clock was set back, so the order is
+    // unknown.
     let events = "1 invoke write 5@500, 1 ok write 5@600, 2 invoke read@400, 2 ok read@450, 2 invoke read@300, 2 ok read 5@350";
     for text in in_each_format(events, "time") {
         let error = judged(&text).expect_err(&text);
         assert!(error.starts_with("file:5:"), "{error}");
         assert!(error.contains("the times of process 2 go back here, behind line 4"), "{error}");
     }
-    // The newest event first: all lines are turned around, and numbers put them right.
+    // The newest event comes first, and sorting restores the order.
     let events = "1 ok write 6@6, 1 invoke write 6@5, 2 ok read 5@4, 2 invoke read@3, 1 ok write 5@2, 1 invoke write 5@1";
     all(events, "time", Pass, "sorted");
     all(events, "index", Pass, "sorted");
 }
 
 #[test]
-fn what_one_process_does_within_a_millisecond_has_an_order() {
+fn a_process_is_sequential_within_one_timestamp() {
     let begin = "0 invoke write 1@123, 0 ok write 1@123, 0 invoke write 2@123, 0 ok write 2@123, 0 invoke read@123";
     for (end, verdict) in [
         ("0 ok read 1@123", Violation),
         ("0 ok read 1@124", Violation),
         ("0 ok read 2@123", Pass),
         ("0 ok read 2@124", Pass),
-        // Others overlap all of it.
+        // Other processes overlap all of these operations.
         ("1 invoke read@123, 1 ok read 1@123, 0 ok read 2@124", Pass),
         ("1 invoke read@123, 1 ok read 3@123, 0 ok read 2@124", Violation),
     ] {
@@ -93,13 +95,14 @@ fn what_one_process_does_within_a_millisecond_has_an_order() {
     }
 }
 
-/// Two clients that end one thing and begin the next at one time: what each did has an order, and nothing else has.
+/// Two clients each end one operation and begin the next at the same timestamp. Only each client's
+/// own operations are ordered.
 #[test]
 fn what_several_do_within_a_millisecond_overlaps_and_keeps_the_order_of_each() {
     for (of_other, at_last, verdict, wanted) in [
         (" 1", 2, Pass, ""),
         (" 1", 1, Violation, ""),
-        // By the lines the first write had ended before the other client began its second read.
+        // In line order, the first write ended before the other client began its second read.
         ("", 2, Pass, "taken to overlap"),
         (" 3", 2, Violation, ""),
     ] {
@@ -111,7 +114,8 @@ fn what_several_do_within_a_millisecond_overlaps_and_keeps_the_order_of_each() {
     }
 }
 
-/// A file by client whose lines were numbered: the times know better, and a note says what they come to.
+/// The lines are grouped by client and then numbered. A note gives the verdict for the timestamp
+/// order.
 #[test]
 fn where_indices_and_times_disagree_and_it_matters_a_note_says_so() {
     for (read, verdict, otherwise) in [(1, Violation, "pass"), (2, Pass, "violation")] {

@@ -1,4 +1,4 @@
-//! Whatever the bytes, the parsers answer: no panic, no hang, and errors that name their place.
+//! For any input, the parsers neither panic nor hang, and their errors give a location.
 
 use std::io::Cursor;
 
@@ -25,7 +25,7 @@ fn read(bytes: Vec<u8>, format: Option<Format>) -> Result<history::History, Chec
     history::read_from("bytes", Box::new(Cursor::new(bytes)), &options).map(|source| source.history)
 }
 
-/// Changes some bytes, in ways that parsers trip over.
+/// Changes some bytes in ways that tend to break parsers.
 fn mutate(text: &str, random: &mut Random) -> Vec<u8> {
     let mut bytes = text.as_bytes().to_vec();
     for _ in 0..=random.below(4) {
@@ -89,7 +89,7 @@ fn error(text: &str) -> String {
 }
 
 #[test]
-fn what_no_client_can_have_recorded_is_refused_with_its_line() {
+fn impossible_event_sequences_are_refused_with_their_line() {
     let line = |process: u32, kind: &str| {
         format!(
             "{{\"process\":{process},\"type\":\"{kind}\",\"f\":\"read\",\"key\":\"k\",\"value\":null,\"time_ns\":1}}\n"

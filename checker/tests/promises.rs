@@ -1,5 +1,5 @@
-//! Programs as they were written for releases 6bbf3ca and edb8913: they go on to compile, and to say the same. What stands here is only
-//! added to.
+//! Programs written for releases 6bbf3ca and edb8913 must keep compiling and giving the same
+//! results. Only add to this file.
 
 use std::io::Cursor;
 
@@ -10,7 +10,7 @@ use whitewater_checker::{
     check_source, grouped, history, objectives_of_run,
 };
 
-/// A read that sees an older value than one that was read before.
+/// A read returns an older value than an earlier read did.
 const STALE: &str = r#"{"process":1,"type":"invoke","f":"write","key":"k","value":1,"time_ns":1}
 {"process":1,"type":"ok","f":"write","key":"k","value":1,"time_ns":2}
 {"process":1,"type":"invoke","f":"write","key":"k","value":2,"time_ns":3}
@@ -19,7 +19,7 @@ const STALE: &str = r#"{"process":1,"type":"invoke","f":"write","key":"k","value
 {"process":2,"type":"ok","f":"read","key":"k","value":1,"time_ns":6}
 "#;
 
-/// The release's own `examples/check.rs`, printing into a text.
+/// That release's `examples/check.rs`, printing to a string.
 fn told(path: &std::path::Path) -> Result<String, Box<dyn std::error::Error>> {
     use std::fmt::Write;
     let (analysis, report) = check_history(path, &Options::default())?;
@@ -46,7 +46,7 @@ fn told(path: &std::path::Path) -> Result<String, Box<dyn std::error::Error>> {
 }
 
 #[test]
-fn the_example_of_then_says_what_it_said() {
+fn the_old_example_gives_the_same_result() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("stale.jsonl");
     std::fs::write(&file, STALE).unwrap();
@@ -56,7 +56,7 @@ fn the_example_of_then_says_what_it_said() {
 }
 
 #[test]
-fn every_function_of_the_root_is_called_as_then() {
+fn root_functions_keep_their_signatures() {
     let options = Options {
         model: Some(ModelKind::Register),
         threads: 1,
@@ -72,7 +72,8 @@ fn every_function_of_the_root_is_called_as_then() {
     assert_eq!(check_source("stdin", &source, &options).unwrap().0.verdict, Verdict::Violation);
     let recorded = Recorded { promises: Some(Promises::default()), ..Recorded::default() };
     assert_eq!(check_recorded(&recorded, &options).unwrap().verdict, Verdict::Pass);
-    // A folder that is none, one with nothing but a history, and what edb8913 added.
+    // A folder that is not a run, a folder with only a history, and the functions that edb8913
+    // added.
     let folder = tempfile::tempdir().unwrap();
     let refused = check_run(folder.path(), &options).unwrap_err();
     assert!(matches!(refused, CheckError::NothingToCheck { .. }), "{refused}");

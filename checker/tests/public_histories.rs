@@ -1,7 +1,8 @@
-//! Every public history with a known verdict is decided, and decided right.
+//! Every public history with a known verdict gets that verdict.
 //!
-//! The histories belong to other projects (porcupine, Knossos) and are not part of this repository. They
-//! are looked for in `../shared/histories` beside the workspace; without them this test says so and passes.
+//! The histories belong to Porcupine and Knossos and are not in this repository. The tests look for
+//! them in `../shared/histories` next to the workspace, and are skipped with a message if they are
+//! missing.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -40,7 +41,7 @@ fn every_public_history_is_decided_as_known() {
         let file = line["file"].as_str().unwrap();
         let known = match line["expected"].as_str().unwrap() {
             "Ok" => Verdict::Pass,
-            // Nothing was acknowledged in these.
+            // No operation succeeded in these histories.
             "Undecided" => Verdict::Undecided,
             "Illegal" => Verdict::Violation,
             other => panic!("{file}: expected.jsonl says `{other}`"),
@@ -59,7 +60,7 @@ fn every_public_history_is_decided_as_known() {
     say(&format!("all as known: {counts:?}"));
 }
 
-/// A history as Knossos has it: EDN in which a cas that failed says nothing beside that.
+/// Converts a history to Knossos's form: EDN in which a failed cas has no further details.
 fn as_knossos_writes_it(file: &Path) -> String {
     let source = history::read(file, &Options::default()).expect("a public history");
     let mut edn = Vec::new();
@@ -69,8 +70,8 @@ fn as_knossos_writes_it(file: &Path) -> String {
     edn.replace(", :error :no-effect", "").replace(", :rejected true", "")
 }
 
-/// In Jepsen's formats `fail` is no evidence: Knossos's good histories stay good, and where the other reading finds a
-/// violation both readings can be had, and the check says so.
+/// In Jepsen's formats a `fail` is not evidence, so Knossos's good histories pass. If the other
+/// interpretation gives a violation, a note says so and the option selects it.
 #[test]
 fn good_histories_of_knossos_stay_good_without_errors() {
     let Some(folder) = folder() else { return };

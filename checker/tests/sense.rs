@@ -1,4 +1,4 @@
-//! In which sense events were written, the same in every format.
+//! Events are interpreted in the same way in every format.
 
 use whitewater_checker::Options;
 use whitewater_checker::Verdict::{self, Pass, Violation};
@@ -7,7 +7,7 @@ use whitewater_checker::options::{FailedCas, Format};
 use crate::judge;
 use crate::written::{self, in_each_format};
 
-/// The verdict and the notes, or the message of a refusal.
+/// The verdict and the notes, or the error message.
 fn judged(text: &str) -> Result<(Verdict, String), String> {
     judged_by(text, &Options::default())
 }
@@ -17,7 +17,7 @@ fn judged_by(text: &str, options: &Options) -> Result<(Verdict, String), String>
     Ok((analysis.verdict, report.notes.join("\n")))
 }
 
-/// Judges the same operations in each format.
+/// Asserts the verdict and the notes in every format.
 #[track_caller]
 fn all(operations: &str, verdict: Verdict, wanted: &[&str]) {
     for (format, text) in in_each_format(operations) {
@@ -30,7 +30,7 @@ fn all(operations: &str, verdict: Verdict, wanted: &[&str]) {
     }
 }
 
-/// The same operations are refused in each format, at the line.
+/// Asserts that every format is refused at this line.
 #[track_caller]
 fn refused(operations: &str, line: usize, wanted: &str) {
     for (format, text) in in_each_format(operations) {
@@ -41,9 +41,9 @@ fn refused(operations: &str, line: usize, wanted: &str) {
 }
 
 #[test]
-fn a_number_that_was_read_as_text_is_said_to_be_that() {
-    let text = r#""640" is the text of a number that clients gave this key, 640"#;
-    let number = r#"640 is a number whose text clients gave this key, "640""#;
+fn a_number_read_as_a_string_gets_a_note() {
+    let text = r#""640" is a string, but clients wrote it to this key as the number 640"#;
+    let number = r#"640 is a number, but clients wrote it to this key as the string "640""#;
     for (operations, verdict, wanted) in [
         (r#"1 write 640, 2 read null "640""#, Violation, text),
         (r#"1 write "640", 2 read null 640"#, Violation, number),
@@ -56,7 +56,8 @@ fn a_number_that_was_read_as_text_is_said_to_be_that() {
         all(operations, verdict, &[wanted]);
     }
     for operations in [
-        // Who gives a key both means both, and a list in a string is made of the text of its members.
+        // A key that was given both forms has both values. A list in a string consists of its
+        // members as text.
         r#"1 write 640, 1 write "640", 2 read null "640""#,
         r#"1 append 640, 2 read null "640""#,
         r#"1 append 640, 2 read null ["640"]"#,
@@ -67,7 +68,7 @@ fn a_number_that_was_read_as_text_is_said_to_be_that() {
 }
 
 #[test]
-fn an_element_that_nobody_named_may_be_any() {
+fn an_operation_without_its_element_is_refused() {
     for operations in [
         "1 add 3, 2 add null, 3 read null []",
         "1 add 3, 2 remove null, 3 read null []",
@@ -76,22 +77,23 @@ fn an_element_that_nobody_named_may_be_any() {
     ] {
         refused(operations, 3, "needs an element");
     }
-    // It may be told when it is over.
+    // The completion may supply the element.
     let told = "1 add 3, 2 remove null 3, 3 read null []";
-    all(told, Pass, &["another value than asked for"]);
+    all(told, Pass, &["a different value than requested"]);
 }
 
 #[test]
-fn locks_that_only_their_values_tell_apart_are_said_to_be_one() {
-    let note = "`key` says which lock";
+fn locks_that_differ_only_in_their_values_get_a_note() {
+    let note = "only `key` identifies a lock";
     for (acts, verdict, wanted) in [
         (
             "1 acquire A, 2 acquire B, 1 release A, 2 release B",
             Violation,
-            &[note, "there is no violation"][..],
+            &[note, "the verdict is pass"][..],
         ),
-        ("1 acquire A, 2 release B, 3 acquire A", Pass, &[note, "there is a violation"]),
-        // Turns of one lock, whatever is beside them; and a token for each acquire.
+        ("1 acquire A, 2 release B, 3 acquire A", Pass, &[note, "the verdict is violation"]),
+        // Taking turns is valid under both interpretations, and so is a separate token for each
+        // acquire.
         ("1 acquire A, 1 release A, 2 acquire B, 2 release B", Pass, &[]),
         ("1 acquire 1, 1 release null, 2 acquire 2", Pass, &[]),
     ] {
@@ -101,16 +103,16 @@ fn locks_that_only_their_values_tell_apart_are_said_to_be_one() {
 
 #[test]
 fn a_read_of_null_is_unknown_to_knossos_and_a_note_says_where_that_matters() {
-    let note = "Knossos takes null for an answer that nobody knows";
-    all("1 write 5, 2 read null", Violation, &[note, "at line 4", "no violation"]);
+    let note = "null means that the result is unknown, as in Knossos";
+    all("1 write 5, 2 read null", Violation, &[note, "at line 4", "the verdict is pass"]);
     all("1 write 5, 2 read null 5", Pass, &[]);
     all("2 read null, 1 write 5, 2 read null 5", Pass, &[]);
-    // It is a violation either way.
+    // This is a violation under both interpretations.
     all("1 write 5, 1 write 6, 2 read null, 2 read null 5", Violation, &[]);
 }
 
 #[test]
-fn a_key_in_a_value_is_known_where_nobody_reads() {
+fn keys_in_values_are_detected_without_reads() {
     for [one, other, again] in
         [["[30,[5,6]]", "[31,[5,9]]", "[31,[5,2]]"], ["[30,5,6]", "[31,5,9]", "[31,5,2]"]]
     {
@@ -119,7 +121,8 @@ fn a_key_in_a_value_is_known_where_nobody_reads() {
         all(&format!("{good}, 1 cas {again}"), Violation, &[]);
     }
     for (operations, verdict) in [
-        // Values with two members, of one register: a read says so, and so does a write of something else.
+        // These pairs are values of a single register, as a plain read or a write of a scalar
+        // shows.
         ("0 write [5,6], 1 cas [[5,6],[7,8]], 2 read null [7,8]", Pass),
         ("0 write 1, 0 write [5,6], 1 cas [[5,6],[7,8]], 0 write 1", Pass),
         // Locks and queues.
@@ -146,14 +149,14 @@ fn operations_on_several_keys_are_refused_whatever_they_are_called() {
     all(&format!(r#"1 write {{"7":25,"8":41}}, {accounts}"#), Violation, &[]);
 }
 
-/// Every event with another field, in the formats that have fields.
+/// Adds a field to every event, in the formats that have fields.
 fn with_field(script: &str, name: &str, value: &str) -> Vec<String> {
     let texts = written::with_field(script, name, |_| value.to_owned()).into_iter();
     texts.filter(|(format, _)| *format != Format::Log).map(|(_, text)| text).collect()
 }
 
 #[test]
-fn an_error_without_text_is_none() {
+fn an_empty_error_is_no_error() {
     let events = "0 write 5, 1 invoke cas [5,6], 1 fail cas [5,6], 2 read null 5";
     let options = Options { failed_cas: Some(FailedCas::Mismatch), ..Options::default() };
     for (error, verdict) in
@@ -161,7 +164,7 @@ fn an_error_without_text_is_none() {
     {
         for text in with_field(events, "error", error) {
             assert_eq!(judged_by(&text, &options).unwrap().0, verdict, "{text}");
-            // What is unusual takes another way through the reader.
+            // An unknown field forces the slow path of the parser.
             let unusual = text.replace("\"f\":", "\"other\":{},\"f\":");
             assert_eq!(judged_by(&unusual, &options).unwrap().0, verdict, "{unusual}");
         }
@@ -169,7 +172,7 @@ fn an_error_without_text_is_none() {
 }
 
 #[test]
-fn a_value_that_is_left_out_is_said_to_be_missing() {
+fn a_missing_value_gets_a_note() {
     let without = |operations: &str, value: &str| -> Vec<String> {
         let of_edn = format!(" :value {}", value.replace("null", "nil"));
         let left_out =

@@ -1,4 +1,5 @@
-//! What values mean, however they are written: numbers in strings, values that are no text, floats that are whole.
+//! The meaning of values in different notations: numbers in strings, non-string values, and whole
+//! floats.
 
 use whitewater_checker::Options;
 use whitewater_checker::Verdict::{Pass, Violation};
@@ -7,15 +8,15 @@ use whitewater_checker::object::{append, counter};
 use crate::written::{lines, refusal, verdict};
 
 #[test]
-fn what_a_list_shows_is_its_members_however_its_texts_are_taken_apart() {
+fn lists_are_compared_by_members_however_they_are_split() {
     let options = Options { model: Some(append::KIND), ..Options::default() };
     for (changes, read, known) in [
         ("append 1, 0 append 2", "\"12\"", Pass),
-        // "1" begins like "12", so the string can be read in two ways.
+        // "1" is a prefix of "12", so the string can be split in two ways.
         ("append 1, 0 append 12", "\"112\"", Pass),
         ("append 1, 0 append 12", "\"121\"", Violation),
         ("append 1, 0 append 12", "112", Pass),
-        // What puts no text into a string is a member all the same.
+        // An element that adds no text to a string is still a member.
         ("append \"\"", "[\"\"]", Pass),
         ("append \"\"", "[\"\",\"\"]", Violation),
         ("append \"\"", "[]", Violation),
@@ -29,7 +30,7 @@ fn what_a_list_shows_is_its_members_however_its_texts_are_taken_apart() {
         ("append []", "[]", Violation),
         ("append []", "\"\"", Pass),
         ("append \"\"", "[null]", Violation),
-        // A list that was written whole.
+        // A list that was written as a whole.
         ("write [1,\"x\"], 0 append \"\", 0 append \"x\"", "[1,\"x\",\"\",\"x\"]", Pass),
         ("write [1,\"x\"], 0 append \"\", 0 append \"x\"", "[1,\"x\",\"x\"]", Violation),
         ("write \"x\"", "[\"x\"]", Pass),
@@ -48,7 +49,7 @@ fn a_counter_counts_in_whole_numbers_however_they_are_written() {
         ("2", "2.0", Pass),
         ("2", "3.0", Violation),
         ("null", "1", Pass),
-        // What it says is its doing.
+        // A non-numeric result is the server's fault, not the recorder's.
         ("2", "\"x\"", Violation),
     ] {
         assert_eq!(verdict(&text(value, read), &options), known, "{value} {read}");

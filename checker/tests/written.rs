@@ -1,6 +1,8 @@
-//! Histories as tests write them, and what they come to. A script has its events between commas: `process type f value`, or
-//! `process f value answer`, which is two of them, one behind the other; the answer may be what was asked. Values are JSON,
-//! and null where there is none.
+//! A shorthand for histories in tests.
+//!
+//! A script is a comma-separated list. Each item is either one event, `process type f value`, or a
+//! whole successful operation, `process f value result`. The result defaults to the value. Values
+//! are JSON and default to null.
 
 use std::io::Cursor;
 
@@ -30,7 +32,7 @@ fn events(script: &str) -> Vec<Event> {
     events
 }
 
-/// JSON lines about the key `k`, each a nanosecond after the one before.
+/// A script as JSON lines for the key `k`, one nanosecond apart.
 pub(crate) fn lines(script: &str) -> String {
     let line = |([process, kind, f, value], time): (Event, u64)| {
         format!(
@@ -40,13 +42,13 @@ pub(crate) fn lines(script: &str) -> String {
     events(script).into_iter().zip(1..).map(line).collect()
 }
 
-/// The verdict on a text that can be judged.
+/// The verdict for a valid history.
 #[track_caller]
 pub(crate) fn verdict(text: &str, options: &Options) -> Verdict {
     judge(text, options).unwrap_or_else(|error| panic!("{error} in\n{text}")).0.verdict
 }
 
-/// The message on a text that cannot.
+/// The error message for an invalid history.
 #[track_caller]
 pub(crate) fn refusal(text: &str, options: &Options) -> String {
     match judge(text, options) {
@@ -55,7 +57,7 @@ pub(crate) fn refusal(text: &str, options: &Options) -> String {
     }
 }
 
-/// The history of a text, and its export.
+/// The parsed history and its EDN export.
 #[track_caller]
 pub(crate) fn exported(text: &str) -> (History, String) {
     let input = Box::new(Cursor::new(text.to_owned().into_bytes()));
@@ -65,12 +67,13 @@ pub(crate) fn exported(text: &str) -> (History, String) {
     (source.history, String::from_utf8(edn).expect("EDN is text"))
 }
 
-/// The same events, without key and time, as a file of each format has them.
+/// A script in every format, without keys or timestamps.
 pub(crate) fn in_each_format(script: &str) -> [(Format, String); 4] {
     with_field(script, "", |_| String::new())
 }
 
-/// With one more field, by the number of the event. A log has no fields.
+/// Like [`in_each_format`], with an extra field whose value depends on the event's number. Logs
+/// have no fields.
 pub(crate) fn with_field(
     script: &str,
     name: &str,

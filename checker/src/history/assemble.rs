@@ -1,15 +1,21 @@
-//! Events become operations: every completion finds its invocation.
+//! Builds operations from events by matching each completion with its invocation.
 //!
-//! Chunks arrive in file order. What cannot have been recorded by a correct client is an error with
-//! its line: a completion without an invocation, an operation completed twice, a process with two open
-//! operations, an event of a process after its `info`.
+//! Chunks arrive in file order. Events that a correct client cannot have recorded are errors: a
+//! completion without an invocation, a second completion, two open operations in one process, or an
+//! event of a process after its `info`.
 //!
-//! Events are taken in the order in which they happened: by `index`, else by time, else by line, as the file has them.
-//! Files that are written as things happen are in order, and are taken as they come; at the first event that goes
-//! back the reader begins again and sorts. But a process does one thing after another, and its own lines stand in that order:
-//! numbers that say something else, as those of a clock that was set back, are no order of anything. Events of the same time
-//! keep the order of their lines, but a call comes before a return: intervals are closed, so what ends at the moment at
-//! which another process begins something overlaps it. Where a process does several things at one time, [`super::part`] tells.
+//! # Order of events
+//!
+//! Events are ordered by `index` if they have one, otherwise by time, otherwise by line. Most files
+//! are already in order and are processed as they stream in. At the first event that is out of
+//! order, the reader starts again and sorts.
+//!
+//! A process is sequential, so its own lines are always in order. If its indices or timestamps go
+//! backwards, as after a clock reset, they are not used for ordering at all.
+//!
+//! Events with the same timestamp keep their line order, except that calls come before returns:
+//! intervals are closed, so an operation that ends when another begins overlaps it. [`super::part`]
+//! handles processes that have several events with one timestamp.
 
 use std::collections::{HashMap, HashSet};
 
@@ -25,35 +31,35 @@ use crate::options::Initial;
 use crate::run_folder::SCHEMA_VERSION;
 use crate::version::Newer;
 
-/// Process numbers below this are looked up in a plain table.
+/// Process numbers below this are looked up in an array.
 const DENSE_PROCESSES: u64 = 1 << 20;
 
-/// Most events and operations: positions are 32 bits, and the highest one means "never".
+/// The maximum number of events. Positions have 32 bits, and the highest value means "never".
 const EVENTS_MAX: u64 = u32::MAX as u64 - 1;
 
 #[derive(Clone, Copy, Debug, Default)]
 enum Doing {
-    /// Nothing was heard of it.
+    /// The process has had no events.
     #[default]
     Unknown,
     Open(u32),
-    /// This operation was its last.
+    /// The process has completed this operation.
     Idle(u32),
     Retired(u32),
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Manner {
-    /// A cas that failed without an error says that the value was another.
+    /// A cas that failed without an error counts as a mismatch.
     pub(crate) is_mismatch: bool,
-    /// All events are collected and sorted, not taken as they come.
+    /// Collect and sort all events instead of streaming them.
     pub(crate) is_sorted: bool,
-    /// The file is one piece: its events are not lines.
+    /// Parse the file as one text, because it does not have one event per line.
     pub(crate) is_whole: bool,
     pub(crate) keys: Keys,
 }
 
-/// Why no history came of a file.
+/// The reason why a reading pass ended without a history.
 #[derive(Debug)]
 pub(crate) enum Stop {
     Again(Manner),
@@ -85,10 +91,10 @@ pub(crate) struct Assembler {
     manner: Manner,
     watch: Watch,
     asked: Asked,
-    /// The time of the last event, where indices are the order.
+    /// The timestamp of the previous event, if events are ordered by index.
     time_ns: u64,
     moment: Moment,
-    /// Events waiting to be sorted, and their commands by position.
+    /// The events that wait to be sorted, and their commands by position.
     waiting: Vec<CompactEvent>,
     waiting_commands: HashMap<u32, (u64, u64)>,
     silent: Noted,
@@ -97,7 +103,7 @@ pub(crate) struct Assembler {
     history: History,
     dense: Vec<Doing>,
     sparse: HashMap<u64, Doing>,
-    /// Positions of the chunks before.
+    /// The number of positions in earlier chunks.
     base: u64,
     initial: Vec<Initially>,
 }
@@ -144,7 +150,8 @@ impl Assembler {
                 return Err(Stop::Again(Manner { is_sorted: true, ..self.manner }));
             }
             match self.event(&event, command) {
-                // What nobody can have recorded may be in order by its numbers: the newest event may come first.
+                // The sequence may be valid after sorting, for example if the newest event comes
+                // first.
                 Err(_) if self.watch.by != By::Line => {
                     return Err(Stop::Again(Manner { is_sorted: true, ..self.manner }));
                 }
@@ -173,7 +180,7 @@ impl Assembler {
         }
     }
 
-    /// Asks for another reading where keys turn out to stand elsewhere.
+    /// Requests another pass if keys turn out to be stored differently than assumed.
     fn settle_keys(&self, is_end: bool) -> Result<(), Stop> {
         let keys = self.manner.keys.after(self.asked, is_end);
         match keys == self.manner.keys {
@@ -182,7 +189,8 @@ impl Assembler {
         }
     }
 
-    /// The history; operations still open count as `info`. `asked` is what the caller says that keys begin as.
+    /// Builds the history. Operations that are still open count as `info`. `asked` has the initial
+    /// values from the options.
     pub(crate) fn finish(mut self, asked: &Initial) -> Result<History, Stop> {
         self.settle_keys(self.manner.keys == Keys::InValues)?;
         self.take_sorted()?;
@@ -193,7 +201,7 @@ impl Assembler {
         }
         self.history.events = self.base;
         self.history.operations.shrink_to_fit();
-        // The invocation and the completion may both tell the command.
+        // The invocation and the completion may both record the command.
         self.history.commands.sort_unstable_by_key(|command| command.operation);
         self.history.commands.dedup();
         self.history.ambiguities.has_lock_pairs =
@@ -212,7 +220,7 @@ impl Assembler {
         let (by, notes) =
             sort(&mut events).map_err(|(event, message)| self.error_at(&event, message))?;
         self.watch.by = by;
-        // Times that are no order are no durations either.
+        // Timestamps that cannot order events cannot give durations either.
         self.has_untold_time = by == By::Line && !notes.is_empty();
         self.history.notes.extend(notes);
         self.history.lines =
@@ -280,7 +288,7 @@ impl Assembler {
         let times = operations.iter().flat_map(|one| [one.invoked_at_ns, one.completed_at_ns]);
         let mut times = times.filter(|&at| at != NONE);
         let first = times.next();
-        // A clock that never moves is none: everything would overlap.
+        // Ignore a clock that never advances, because all operations would overlap.
         let moves = times.any(|at| Some(at) != first);
         self.history.has_times = !self.has_untold_time && first.is_some() && moves;
         self.history.disputed_line = self.history.disputed_line.filter(|_| self.history.has_times);
@@ -300,15 +308,16 @@ impl Assembler {
         let Noted { count, line } = self.silent;
         if count > 0 {
             self.history.notes.push(format!(
-                "{count} {} no `value` (first at line {line}): an answer is taken for null, an addition for 1. What is 0 \
-                 or empty has to be written too",
+                "{count} {} no `value` (first at line {line}). A missing result is read as null, \
+                 and a missing amount as 1. Make sure that the recorder also writes zero and \
+                 empty values",
                 if count == 1 { "event has" } else { "events have" },
             ));
         }
     }
 
-    /// Settles what keys begin as: what the caller says of a key, else what the file says, else what the caller
-    /// says of all.
+    /// Sets the initial values. An option for one key takes precedence over the file, which takes
+    /// precedence over the option for all keys.
     fn begin_keys(&mut self, asked: &Initial) -> Result<(), CheckError> {
         if asked.is_empty() && self.initial.is_empty() {
             return Ok(());
@@ -317,14 +326,15 @@ impl Assembler {
         let mut initial = vec![all; self.history.keys.len()];
         let mut told_at: HashMap<u32, u32> = HashMap::new();
         for Initially { position, key, value } in std::mem::take(&mut self.initial) {
-            // A key that nobody uses begins as whatever it likes.
+            // The initial value of an unused key does not matter.
             let Some(key) = self.history.keys.find(&key) else { continue };
             let value = self.history.intern_initial(&value);
             if let Some(first) = told_at.insert(key, position)
                 && initial[key as usize] != value
             {
                 let name = self.history.keys.text(key);
-                let message = format!("key {name:?} begins as another value at line {first}");
+                let message =
+                    format!("key {name:?} already has a different initial value at line {first}");
                 return Err(self.error(position, 1, message));
             }
             initial[key as usize] = value;
@@ -445,7 +455,7 @@ impl Assembler {
     fn mismatch(&self, event: &CompactEvent, number: u32) -> String {
         let operation = &self.history[number];
         format!(
-            "process {} completes a {} of key {:?}, but began a {} of key {:?} at line {}",
+            "process {} completes a {} of key {:?}, but invoked a {} of key {:?} at line {}",
             event.process,
             event.function.word(),
             self.history.keys.text(event.key),
@@ -455,25 +465,25 @@ impl Assembler {
         )
     }
 
-    /// What a process cannot do that is doing this.
+    /// The error for an event that is not valid in the process's current state.
     fn out_of_turn(&self, event: &CompactEvent, doing: Doing) -> CheckError {
         let began = |operation: u32| self.history.line(self.history[operation].invoked);
         let what = match doing {
-            Doing::Unknown => "completes an operation it never began".to_owned(),
+            Doing::Unknown => "completes an operation that it never invoked".to_owned(),
             Doing::Open(open) => {
                 format!(
-                    "begins an operation while the one it began at line {} is open",
+                    "invokes an operation while its operation from line {} is still open",
                     began(open)
                 )
             }
             Doing::Idle(last) => format!(
-                "completes its operation twice: it began at line {} and was already complete at line {}",
+                "completes an operation twice: it was invoked at line {} and completed at line {}",
                 began(last),
                 self.history.line(self.history[last].completed)
             ),
             Doing::Retired(last) => format!(
-                "goes on after its operation begun at line {} ended in info; a process number is retired by info, its \
-                 client goes on under a new one",
+                "continues after its operation from line {} ended with info. That operation may \
+                 still take effect, so the client must continue with a new process number",
                 began(last)
             ),
         };
@@ -490,7 +500,8 @@ impl Assembler {
     }
 }
 
-/// Completes an operation; says whether it did something else than it was asked for.
+/// Records an operation's completion. Returns true, and leaves the value unchanged, if an update
+/// completed with a different value than it requested.
 #[inline]
 fn complete(operation: &mut Operation, event: &CompactEvent, is_mismatch: bool) -> bool {
     let is_rejection = event.saw != Value::UNTOLD || event.is_rejected || is_mismatch;
@@ -515,7 +526,7 @@ fn complete(operation: &mut Operation, event: &CompactEvent, is_mismatch: bool) 
                 (operation.value, operation.second) = (event.value, event.second);
             }
         }
-        // An answer without the element that was asked for.
+        // The result of a `contains` that does not repeat the element.
         Outcome::Ok if event.second != Value::UNTOLD => operation.second = event.second,
         Outcome::Rejected => operation.saw = event.saw,
         _ => {}
@@ -538,7 +549,7 @@ fn newer(event: &Event) -> Option<Newer> {
     }
 }
 
-/// What the order of a file's events goes by.
+/// The field that orders the events of a file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum By {
     #[default]
@@ -586,7 +597,7 @@ struct Watch {
 }
 
 impl Watch {
-    /// Whether the next event is behind the ones before, and tells its place as they do.
+    /// Whether an event comes after the previous ones and uses the same ordering field.
     #[inline]
     fn is_next(&mut self, event: &CompactEvent) -> bool {
         let by = By::of(event);
@@ -599,16 +610,18 @@ impl Watch {
     }
 }
 
-/// The events of a process that go back, though the process cannot.
+/// An event whose index or timestamp is lower than that of its process's previous event.
 struct Back {
     event: CompactEvent,
-    /// The line of the process before it.
+    /// The line of that previous event.
     after: u32,
-    /// Whether nothing else goes back: then the lines can be one record, whose clock was set back.
+    /// Whether the numbers go backwards only within processes. If so, the file can be one recording
+    /// whose clock was reset.
     is_all: bool,
 }
 
-/// Sorts all events of a file; returns what by, and what a reader should know of that. An error is about an event.
+/// Sorts all events of a file. Returns the field that was used, and notes for the user. An error
+/// includes the event that caused it.
 fn sort(events: &mut [CompactEvent]) -> Result<(By, Vec<String>), (CompactEvent, String)> {
     let mut notes = Vec::new();
     let mut last_back = None;
@@ -620,14 +633,14 @@ fn sort(events: &mut [CompactEvent]) -> Result<(By, Vec<String>), (CompactEvent,
         let Some(back) = back(events, by) else {
             events.sort_by_key(|event| by.number(event));
             notes.push(format!(
-                "the lines are not in the order of their {what} (line {line} is before line {after}): \
-                 they were sorted by them"
+                "the lines were sorted by their {what}, because they are out of order (line \
+                 {line} is before line {after})"
             ));
             return Ok((by, notes));
         };
         notes.push(format!(
-            "the {what} of process {} go back (line {} is before line {}), and a process does not: they are not taken \
-             for the order",
+            "the {what} of process {} go backwards (line {} is before line {}), so they were not \
+             used to order events",
             back.event.process, back.event.line, back.after
         ));
         last_back = Some((what, back));
@@ -635,9 +648,9 @@ fn sort(events: &mut [CompactEvent]) -> Result<(By, Vec<String>), (CompactEvent,
     match last_back {
         Some((what, Back { event, after, is_all: false })) => {
             let message = format!(
-                "the {what} of process {} go back here, behind line {after}, so they are no order, and neither are the \
-                 lines, where others go back as well. Leave the {what} out if the lines are in the order in which things \
-                 happened",
+                "the {what} of process {} go backwards here, compared with line {after}, and \
+                 those of other processes are out of order too, so the order of events is \
+                 unknown. If the lines are in the true order, remove the {what}",
                 event.process
             );
             Err((event, message))
@@ -646,7 +659,8 @@ fn sort(events: &mut [CompactEvent]) -> Result<(By, Vec<String>), (CompactEvent,
     }
 }
 
-/// Where a process goes back by these numbers. Nowhere, too, if its lines cannot be in order themselves.
+/// Finds a process whose numbers go backwards. Returns `None` also if a process starts with a
+/// completion, because then the line order is not the true order.
 fn back(events: &[CompactEvent], by: By) -> Option<Back> {
     let mut last: HashMap<u64, (u64, u32)> = HashMap::new();
     let (mut first, mut is_all, mut before) = (None, true, 0);
@@ -675,15 +689,16 @@ struct Member {
 #[derive(Debug, Default)]
 struct Moment {
     time_ns: u64,
-    /// Nearly always one.
+    /// There is almost always just one.
     members: Vec<Member>,
-    /// At some moment a process ended an operation and began the next, while others did something.
+    /// At some timestamp, a process completed one operation and invoked the next while other
+    /// processes also had events.
     has_ties: bool,
 }
 
 impl Moment {
-    /// Adds an event; gives back the moment before, if this is another one, with new positions where it has calls
-    /// behind returns.
+    /// Adds an event. If it starts a new timestamp, returns new positions for the events of the
+    /// previous one, so that calls come before returns.
     #[inline]
     fn add(&mut self, time_ns: u64, member: Member) -> Vec<(u32, Member)> {
         let mut before = Vec::new();
@@ -696,7 +711,8 @@ impl Moment {
         before
     }
 
-    /// The members, each with the position it should have; none where all have it, or where positions alone cannot say it.
+    /// The events with their correct positions. Empty if they are already correct, or if positions
+    /// cannot express their order.
     fn rearranged(&mut self) -> Vec<(u32, Member)> {
         let members = &self.members;
         if members.windows(2).all(|two| !two[0].is_return || two[1].is_return) {
@@ -714,13 +730,15 @@ impl Moment {
     }
 }
 
-/// Puts an operation for each element in the place of every drain.
+/// Replaces each successful drain with one operation per element.
 ///
-/// A client that drains a queue takes one element after another and completes once, with the list of them. Jepsen
-/// reads that as one dequeue behind the other at the moment of the completion (`expand-queue-drain-ops`); here each has the
-/// drain's whole interval, because others may take elements meanwhile, and keeps its place among them, which is their order. A
-/// drain that took nothing is one operation that says nothing, and so is one that failed. One whose end nobody knows may have
-/// taken any number of elements, at any later time.
+/// A client drains a queue one element at a time, and completes once with the list. Jepsen's
+/// `expand-queue-drain-ops` turns that into consecutive dequeues at the time of the completion.
+/// Here each element gets the drain's whole interval, because other clients may dequeue in between,
+/// and records its position in the list.
+///
+/// A drain that failed or took nothing stays a single operation without effect. A drain with an
+/// unknown outcome may take any number of elements at any later time.
 fn expand_drains(history: &mut History) {
     let is_several = |operation: &Operation| {
         operation.function == Function::Drain && operation.outcome == Outcome::Ok

@@ -1,7 +1,7 @@
-//! How a history is written, told by how it begins; and events that are not a line each: in a list, printed over several
-//! lines, or several on one.
+//! Detects the format of a history from its beginning, and splits texts that do not have one event
+//! per line: arrays, pretty-printed events, or several events on a line.
 //!
-//! Of such a text all is in memory, of its events one at a time.
+//! Such a text is held in memory as a whole, but its events are parsed one at a time.
 
 use memchr::{memchr_iter, memrchr};
 
@@ -10,9 +10,9 @@ use super::line::{Chunk, LineError, Wrong};
 use crate::options::Format;
 
 pub(super) struct Notation {
-    /// The next byte behind one at which something is said.
+    /// Skips separators from an offset, and returns the offset of the next content.
     pub(super) skip: fn(&str, usize) -> Result<usize, Wrong>,
-    /// Takes the event that begins at a byte; says where it ends.
+    /// Parses the event at an offset, and returns the offset of its end.
     pub(super) event: fn(&mut Chunk, &str, usize) -> Result<usize, Wrong>,
 }
 
@@ -32,15 +32,15 @@ pub(super) fn parse(bytes: &[u8], keys: Keys, notation: &Notation) -> Chunk {
     chunk
 }
 
-/// So many events tell where keys stand.
+/// This many events are enough to decide whether values contain keys.
 const TELLING: u32 = 1000;
 
 fn take(chunk: &mut Chunk, text: &str, notation: &Notation) -> Result<(), Wrong> {
     let mut places = Places::new(text.as_bytes());
-    // What closes the list, and where that was opened.
+    // The closing bracket of the enclosing list, and the offset of its opening bracket.
     let (mut at, mut list) = (0, None);
     loop {
-        // Where keys stand is known by then, and if that is in values, it is all read again.
+        // If values contain keys, the text will be parsed again, so stop here.
         let keys = chunk.keys_are;
         if chunk.positions == TELLING && keys.after(chunk.asked, false) != keys {
             return Ok(());
@@ -49,7 +49,7 @@ fn take(chunk: &mut Chunk, text: &str, notation: &Notation) -> Result<(), Wrong>
         match (text.as_bytes().get(at), list) {
             (None, None) => return Ok(()),
             (None, Some((_, opened_at))) => {
-                return Err((opened_at, "a bracket that nothing closes".to_owned()));
+                return Err((opened_at, "this bracket is never closed".to_owned()));
             }
             (Some(b'['), None) => (list, at) = (Some((b']', at)), at + 1),
             (Some(b'('), None) => (list, at) = (Some((b')', at)), at + 1),
@@ -63,7 +63,7 @@ fn take(chunk: &mut Chunk, text: &str, notation: &Notation) -> Result<(), Wrong>
     }
 }
 
-/// Whoever leaves out a comma, or adds one, means the same events.
+/// Missing or extra commas do not change the events, so they are tolerated.
 fn skip(text: &str, at: usize) -> Result<usize, Wrong> {
     let between = |byte: &u8| byte.is_ascii_whitespace() || *byte == b',';
     Ok(at + text.as_bytes()[at..].iter().take_while(|byte| between(byte)).count())
@@ -71,16 +71,17 @@ fn skip(text: &str, at: usize) -> Result<usize, Wrong> {
 
 fn event(chunk: &mut Chunk, text: &str, at: usize) -> Result<usize, Wrong> {
     if text.as_bytes()[at] != b'{' {
-        return Err((at, "expected an event, an object in { }".to_owned()));
+        return Err((at, "expected an event, which is a JSON object".to_owned()));
     }
     let length = length(&text.as_bytes()[at..])
-        .ok_or_else(|| (at, "an object that nothing closes".to_owned()))?;
+        .ok_or_else(|| (at, "this object is never closed".to_owned()))?;
     let event = &text.as_bytes()[at..at + length];
     chunk.line(event).map_err(|(place, message)| (at + place, message))?;
     Ok(at + length)
 }
 
-/// The length of the string, or value in brackets, that bytes begin with; `None`: they end before it does.
+/// The length of the string or bracketed value at the start of `bytes`. Returns `None` if it is not
+/// closed.
 pub(super) fn length(bytes: &[u8]) -> Option<usize> {
     let (mut depth, mut in_string, mut is_escaped) = (0_usize, false, false);
     for (place, &byte) in bytes.iter().enumerate() {
@@ -100,7 +101,7 @@ pub(super) fn length(bytes: &[u8]) -> Option<usize> {
     None
 }
 
-/// Tells lines and columns of ever later bytes.
+/// Converts increasing byte offsets to lines and columns.
 #[derive(Debug)]
 pub(super) struct Places<'a> {
     bytes: &'a [u8],
@@ -114,7 +115,7 @@ impl<'a> Places<'a> {
         Places { bytes, at: 0, line: 1, begin: 0 }
     }
 
-    /// Line and column of a byte, both from 1. Not before the byte that was asked for last.
+    /// The line and column of an offset, both from 1. Offsets must not decrease between calls.
     pub(super) fn of(&mut self, at: usize) -> (u32, u32) {
         let at = at.min(self.bytes.len()).max(self.at);
         let between = &self.bytes[self.at..at];
@@ -128,14 +129,15 @@ impl<'a> Places<'a> {
     }
 }
 
-/// How much is looked at. Enough for any preamble that logs begin with: a whole test, printed.
+/// How many bytes are inspected. This is enough for a Jepsen log that starts by printing the whole
+/// test.
 pub(super) const PEEK_BYTES: u64 = 1 << 20;
 
-/// A line of a log has one of these words: a level, or what became of an operation.
+/// A log line contains a log level or an event type.
 const LEVELS: [&[u8]; 5] = [b"INFO", b"WARN", b"ERROR", b"DEBUG", b"TRACE"];
 const KINDS: [&[u8]; 4] = [b":invoke", b":ok", b":fail", b":info"];
 
-/// The format, told by the first line that says anything.
+/// Detects the format from the first line that has content.
 pub(super) fn format(start: &[u8]) -> Format {
     let Some((line, rest)) = first(start) else { return Format::Jsonl };
     let has = |line: &[u8], known: &[&[u8]]| {
@@ -153,9 +155,9 @@ pub(super) fn format(start: &[u8]) -> Format {
         (b'[', Some(b']')) => Format::Json,
         (b'[', Some(b'{')) if matches!(inside.next(), Some(b'"' | b'}')) => Format::Json,
         (b'[' | b'(' | b'#', _) => Format::Edn,
-        // What begins with a preamble.
+        // A log that starts with a preamble.
         _ if start.split(|&byte| byte == b'\n').any(is_of_log) => Format::Log,
-        // None of them: the JSON-lines reader words the clearest error.
+        // For an unknown format, the JSON Lines reader gives the clearest error.
         _ => Format::Jsonl,
     }
 }
@@ -171,13 +173,13 @@ fn has_log_prefix(line: &[u8]) -> bool {
     }
 }
 
-/// Whether the events of a text are not a line each.
+/// Whether the text must be parsed as a whole rather than line by line.
 pub(super) fn is_whole(format: Format, start: &[u8]) -> bool {
     let is_list = || first(start).is_some_and(|(line, _)| matches!(line[0], b'[' | b'('));
     format == Format::Json || format == Format::Edn && is_list()
 }
 
-/// The first line that says anything, and all from its first byte on.
+/// The first line that is neither blank nor a comment, and the text from that line on.
 fn first(start: &[u8]) -> Option<(&[u8], &[u8])> {
     let mut rest = start.trim_ascii_start();
     while rest.first() == Some(&b';') {
@@ -188,7 +190,8 @@ fn first(start: &[u8]) -> Option<(&[u8], &[u8])> {
     (!line.is_empty()).then_some((line, rest))
 }
 
-/// Whether the object that begins here has its line for itself. One whose end is not in sight may be long.
+/// Whether the object at the start of `rest` is alone on its line. A line that is too long to see
+/// its end is assumed to be.
 fn is_a_line(rest: &[u8]) -> bool {
     let end = memchr::memchr(b'\n', rest);
     let line = &rest[..end.unwrap_or(rest.len())];
@@ -200,7 +203,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tells_the_formats_apart() {
+    fn detects_each_format() {
         for (text, known, is_one_piece) in [
             (r#"{"process":0}"#, Format::Jsonl, false),
             ("\n\n  {\"process\":0}", Format::Jsonl, false),

@@ -1,9 +1,11 @@
-//! EDN as Jepsen's `history.edn` has it: a map for each event.
+//! Reads Jepsen's `history.edn`, which has one EDN map per event.
 //!
-//! Values become JSON, so that an event becomes what it becomes there. The reader knows as much of EDN as histories use:
-//! nil, booleans, numbers, strings, keywords, symbols, lists, vectors, sets, maps, tagged values (the tag is dropped),
-//! metadata, comments and discards. A value tagged `#jepsen.independent/tuple` has its key with it, and where none is tagged
-//! [`super::entry`] tells; our own export writes a `:key` field.
+//! Values are converted to JSON, so that events are handled as in the JSON formats. The reader
+//! supports the EDN that histories use: nil, booleans, numbers, strings, keywords, symbols, lists,
+//! vectors, sets, maps, tagged values (the tag is dropped), metadata, comments and discards.
+//!
+//! A value tagged `#jepsen.independent/tuple` contains its key. For untagged values,
+//! [`super::entry`] decides. An event can also have a `:key` field.
 
 use std::borrow::Cow;
 
@@ -15,7 +17,7 @@ use super::detect::{Notation, utf8};
 use super::entry::{Entry, Keys, word};
 use super::line::{Chunk, Wrong};
 
-/// Deepest nesting. History values are flat; a file of brackets must not exhaust the stack.
+/// The maximum nesting depth, so that a file full of brackets cannot overflow the stack.
 const DEPTH_MAX: usize = 64;
 
 pub(super) const NOTATION: Notation = Notation { skip, event };
@@ -35,7 +37,7 @@ fn event(chunk: &mut Chunk, text: &str, at: usize) -> Result<usize, Wrong> {
         name == "value" && text[*value_at..].starts_with('#') && tag(*value_at).ends_with("tuple")
     });
     let fields = fields.into_iter().map(|(name, _, value)| match &*name {
-        // In JSON it has a wrapping, which tells nothing from null.
+        // The JSON format wraps this field, to distinguish null from a missing field.
         "saw" => (name, json!({ "is": value })),
         _ => (name, value),
     });
@@ -52,7 +54,7 @@ pub(super) fn line(chunk: &mut Chunk, line: &[u8]) -> Result<(), Wrong> {
     let text = utf8(line)?;
     let at = skip(text, 0)?;
     let end = if at == text.len() { at } else { skip(text, event(chunk, text, at)?)? };
-    if end == text.len() { Ok(()) } else { Err((end, "expected nothing behind the event".into())) }
+    if end == text.len() { Ok(()) } else { Err((end, "unexpected text after the event".into())) }
 }
 
 fn skip(text: &str, at: usize) -> Result<usize, Wrong> {
@@ -86,10 +88,11 @@ impl<'a> Reader<'a> {
         Err((self.at, message.into()))
     }
 
-    /// Passes over space, commas, comments and discarded values.
+    /// Skips whitespace, commas, comments and discarded values.
     #[inline]
     fn skip(&mut self) -> Result<(), Wrong> {
-        // All that is passed over begins with one of these, and little else does.
+        // A quick test: everything that is skipped starts with one of these bytes, and little else
+        // does.
         match self.peek() {
             Some(..=b',' | b';') => self.skip_all(),
             _ => Ok(()),
@@ -111,17 +114,17 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Passes over a tag, or metadata: they stand before a value and are no part of it. False: there is none.
+    /// Skips a tag or metadata in front of a value. Returns false if there is none.
     fn passes_tag(&mut self) -> Result<bool, Wrong> {
         match &self.text.as_bytes()[self.at..] {
             [b'^', ..] => {
                 self.at += 1;
                 self.value()?;
             }
-            // A set, a regular expression, and what is no number.
+            // A set, a regular expression, or a symbolic value such as `##NaN`.
             [b'#', b'{' | b'"' | b'#', ..] => return Ok(false),
             [b'#', ..] if self.token() == "#" => {
-                return self.error("a # that begins nothing known");
+                return self.error("expected a tag, a set or a regular expression after #");
             }
             [b'#', ..] => {}
             _ => return Ok(false),
@@ -136,7 +139,7 @@ impl<'a> Reader<'a> {
         self.depth += 1;
         self.skip()?;
         let value = match self.peek() {
-            None => return self.error("the text ends where a value should be"),
+            None => return self.error("unexpected end of input; expected a value"),
             Some(b'#' | b'^') if self.passes_tag()? => self.value()?,
             Some(b'"') => Json::from(self.string()?),
             Some(b'[') => self.members(b']')?.into(),
@@ -148,25 +151,25 @@ impl<'a> Reader<'a> {
                 self.at += 1;
                 match self.peek() {
                     Some(b'{') => {
-                        // A set has no order: it is written in one.
+                        // Sort the members, so that equal sets become equal lists.
                         let mut members = self.members(b'}')?;
                         members.sort_by_cached_key(Json::to_string);
                         members.into()
                     }
-                    // A regular expression is its text.
+                    // A regular expression becomes a string.
                     Some(b'"') => self.string()?.into(),
                     // `##NaN`, `##Inf`.
                     _ => self.token().into(),
                 }
             }
-            Some(b']' | b')' | b'}') => return self.error("a closing bracket that nothing opened"),
+            Some(b']' | b')' | b'}') => return self.error("unexpected closing bracket"),
             Some(_) => self.atom()?,
         };
         self.depth -= 1;
         Ok(value)
     }
 
-    /// What stands between two brackets, of which the first is here.
+    /// Parses the members of the collection that starts here.
     fn members(&mut self, close: u8) -> Result<Vec<Json>, Wrong> {
         let (opened_at, mut members) = (self.at, Vec::new());
         self.at += 1;
@@ -176,32 +179,33 @@ impl<'a> Reader<'a> {
         Ok(members)
     }
 
-    /// The names and values of the map that begins here, and where each value begins.
+    /// Parses the map that starts here. Returns each name with the offset of its value and the
+    /// value.
     fn fields(&mut self) -> Result<Vec<(Cow<'a, str>, usize, Json)>, Wrong> {
         let (opened_at, mut fields) = (self.at, Vec::new());
         self.at += 1;
         while self.has_next(b'}', opened_at)? {
             let name = match self.peek() {
-                // Nearly all are.
+                // Almost all keys are keywords.
                 Some(b':') => Cow::Borrowed(&self.token()[1..]),
                 Some(b'"') => self.string()?,
-                // What is no word becomes one: JSON has no others here.
+                // JSON keys must be strings.
                 _ => Cow::Owned(word(&self.value()?).into_owned()),
             };
             if !self.has_next(b'}', opened_at)? {
-                return Err((opened_at, "a map with a key and no value".to_owned()));
+                return Err((opened_at, "this map has a key without a value".to_owned()));
             }
             fields.push((name, self.at, self.value()?));
         }
         Ok(fields)
     }
 
-    /// Goes to the next of what stands between two brackets; false: the second one was here.
+    /// Moves to the next member of a collection. Returns false after consuming the closing bracket.
     #[inline]
     fn has_next(&mut self, close: u8, opened_at: usize) -> Result<bool, Wrong> {
         self.skip()?;
         match self.peek() {
-            None => Err((opened_at, "a bracket that nothing closes".to_owned())),
+            None => Err((opened_at, "this bracket is never closed".to_owned())),
             Some(byte) if byte == close => {
                 self.at += 1;
                 Ok(false)
@@ -218,7 +222,7 @@ impl<'a> Reader<'a> {
             let rest = &self.text[self.at..];
             let Some(plain) = memchr::memchr2(b'"', b'\\', rest.as_bytes()) else {
                 self.at = opened_at;
-                return self.error("a string that nothing closes");
+                return self.error("this string is never closed");
             };
             text += &rest[..plain];
             self.at += plain + 1;
@@ -242,11 +246,13 @@ impl<'a> Reader<'a> {
                 self.at += digits.map_or(0, str::len);
                 match code.and_then(char::from_u32) {
                     Some(character) => Ok(character),
-                    None => self.error("\\u needs four hexadecimal digits of a character"),
+                    None => self.error(
+                        "\\u must be followed by the four hexadecimal digits of a character",
+                    ),
                 }
             }
             Some(other) => Ok(other),
-            None => self.error("a string that nothing closes"),
+            None => self.error("this string is never closed"),
         }
     }
 
@@ -255,7 +261,7 @@ impl<'a> Reader<'a> {
         let rest = &self.text[self.at..];
         let ends = |byte: u8| {
             let is_bracket = matches!(byte, b'(' | b')' | b'[' | b']' | b'{' | b'}');
-            // As `skip` has it: what ends a token is passed over, or no reader gets on.
+            // This must agree with `skip`, or the reader would loop forever on a separator.
             is_bracket || byte.is_ascii_whitespace() || matches!(byte, b'"' | b',' | b';')
         };
         let length = rest.bytes().position(ends).unwrap_or(rest.len());
@@ -275,14 +281,14 @@ impl<'a> Reader<'a> {
         }
         let number = || token.trim_end_matches('M').parse::<f64>().ok().map(Json::from);
         whole_number(token).or_else(number).ok_or_else(|| {
-            let known = "known are 1, -1, 1N, 0x1f, 017, 2r101, 1/3, 1.5 and 1M";
+            let known = "supported forms are 1, -1, 1N, 0x1f, 017, 2r101, 1/3, 1.5 and 1M";
             (start, format!("not a number: {token}; {known}"))
         })
     }
 }
 
-/// A whole number as Clojure writes it, or a ratio; `None` if the token is neither. What 64 bits do not hold stays the word it is: equal
-/// words are equal numbers, and nothing is added up.
+/// Parses a Clojure integer or ratio. Ratios, and integers beyond 64 bits, become strings. That is
+/// sufficient because they are only compared, never added.
 fn whole_number(token: &str) -> Option<Json> {
     let digits = token.strip_prefix(['-', '+']).unwrap_or(token);
     let has_prefix = digits.len() > 1 && digits.starts_with('0');
@@ -328,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_what_histories_hold() {
+    fn reads_every_kind_of_edn_value() {
         let text = r##"{:a [1 -2 3N 1.5 "x\n\u0041" :k/w sym], #_ignored :b #{2 1 [3]}, ; comment
                        :c #inst "2026" :d nil :e (true false), 7 {nil 1, [8] ##NaN}, :f #"[a-z]"}"##;
         let edn = Reader::new(text, 0).next().unwrap().unwrap();
@@ -370,12 +376,12 @@ mod tests {
             (
                 "{:process 0 :type :invoke :f :read}\n{:process 0 :value [}",
                 (2, 21),
-                "nothing opened",
+                "unexpected closing bracket",
             ),
             ("{:process 0 :type :began :f :read}", (1, 1), "unknown variant `began`"),
             (" {:type :invoke :f :read}", (1, 2), "missing field `process`"),
-            ("{:process 0 :type}", (1, 1), "a key and no value"),
-            ("{:process 0 :type :invoke :f \"read}", (1, 30), "a string that nothing closes"),
+            ("{:process 0 :type}", (1, 1), "a key without a value"),
+            ("{:process 0 :type :invoke :f \"read}", (1, 30), "this string is never closed"),
         ] {
             let error = read(text).error.unwrap();
             assert_eq!((error.line, error.column), place, "{}", error.message);

@@ -1,13 +1,15 @@
-//! An event as a file tells it, before anything is made of it.
+//! A parsed event, before it is validated and compacted.
 //!
-//! [`crate::event::Event`] is what our own runs write. Files of others have less (no times), more (`index`), or the same
-//! under other names; all readers make these.
+//! Our own runs write [`crate::event::Event`]. Other tools omit fields (timestamps), add fields
+//! (`index`), or use other names. All readers produce the more tolerant [`Entry`].
 //!
-//! Keys may stand in values: `[key, value]`, as `jepsen.independent` writes them in every format.
-//! Who asks for something that has no value (a read, a dequeue, a lock) then says `[key, null]`, and a cas is
-//! `[key, [from, to]]` or `[key, from, to]`. Where all do, and all writes are of pairs, values begin with their key. The first
-//! piece of a file that asks for anything decides, and the file is read again in that manner; so it is where a later piece
-//! disagrees.
+//! # Keys inside values
+//!
+//! `jepsen.independent` writes values as `[key, value]` in every format. An invocation that takes
+//! no argument (read, dequeue, lock) then has `[key, null]`, and a cas has `[key, [from, to]]` or
+//! `[key, from, to]`. If all such invocations have this form and all writes are pairs, the first
+//! member is the key. The first chunk with evidence decides, and the file is read again in that
+//! mode. It is read once more if a later chunk disagrees.
 
 use std::borrow::Cow;
 
@@ -18,10 +20,10 @@ use serde_json::Value as Json;
 use super::operation::Function;
 use crate::event::{Event, EventType, Process, Seen};
 
-/// The process of an event that says what a key held before the first operation, and the function of that event.
+/// The process and the function of an event that gives a key's initial value.
 pub(crate) const INITIAL: &str = "init";
 
-/// A value as a plain word, for keys and errors.
+/// A value as plain text, without quotes around a string.
 pub(crate) fn word(value: &Json) -> Cow<'_, str> {
     match value {
         Json::String(text) => Cow::Borrowed(text),
@@ -29,7 +31,7 @@ pub(crate) fn word(value: &Json) -> Cow<'_, str> {
     }
 }
 
-/// A value that is there, null included.
+/// Reads a field so that null becomes `Some(Null)`, unlike a missing field.
 fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Json>, D::Error> {
     Json::deserialize(deserializer).map(Some)
 }
@@ -56,14 +58,14 @@ fn annotation<'de, D: Deserializer<'de>, T: DeserializeOwned>(
 }
 
 fn time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
-    whole(deserializer, "time must be whole nanoseconds from 0 on")
+    whole(deserializer, "time must be a non-negative integer of nanoseconds")
 }
 
 fn index<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
-    whole(deserializer, "index must be a whole number from 0 on")
+    whole(deserializer, "index must be a non-negative integer")
 }
 
-/// A whole number that is not negative, or null; `expected` is what an error says.
+/// Reads a non-negative integer or null. `expected` is the error message.
 fn whole<'de, D: Deserializer<'de>>(
     deserializer: D,
     expected: &str,
@@ -84,16 +86,16 @@ pub(crate) struct Entry<'a> {
     #[serde(borrow)]
     pub(crate) f: Cow<'a, str>,
     pub(crate) key: Option<Json>,
-    /// `None`: the event has none, which is not null.
+    /// `None` if the field is missing, which is different from null.
     #[serde(default, deserialize_with = "present")]
     pub(crate) value: Option<Json>,
-    /// Jepsen calls it `time`; nanoseconds there too.
+    /// Jepsen calls this `time`, also in nanoseconds.
     #[serde(default, alias = "time", deserialize_with = "time")]
     pub(crate) time_ns: Option<u64>,
     #[serde(default, deserialize_with = "index")]
     pub(crate) index: Option<u64>,
     pub(crate) error: Option<Json>,
-    /// On the `fail` of a cas: whether it says that the value was another than the expected one.
+    /// For a failed cas: whether it failed because the value did not match.
     pub(crate) rejected: Option<bool>,
     pub(crate) saw: Option<Seen>,
     pub(crate) node: Option<Json>,
@@ -104,7 +106,8 @@ pub(crate) struct Entry<'a> {
 }
 
 impl Entry<'_> {
-    /// A transaction of one read, write or append is that operation on its key, whatever it is called.
+    /// Unwraps a transaction with a single read, write or append into that operation, whatever its
+    /// `f` is.
     pub(crate) fn untangle(&mut self) -> Result<(), String> {
         let steps = self.value.as_ref().and_then(Json::as_array).map_or(&[][..], Vec::as_slice);
         let is_step = |it: &Json| parts(it).is_some_and(|(f, ..)| function_of(f).is_some());
@@ -112,21 +115,21 @@ impl Entry<'_> {
         if self.f != "txn" && !is_transaction {
             return Ok(());
         }
-        let expected = "a transaction of one operation: [[\"r\", key, null]], [[\"w\", key, value]] or \
-                        [[\"append\", key, value]]; longer ones are not checked";
+        let expected = "a transaction with one operation: [[\"r\", key, null]], [[\"w\", key, value]] or \
+             [[\"append\", key, value]]. Longer transactions are not supported";
         let [step @ Json::Array(_)] = steps else {
             let (f, several) = (&self.f, steps.len());
             return Err(match self.value.as_ref().unwrap_or(&Json::Null) {
                 Json::Array(_) => {
-                    format!("this {f} has {several} operations; expected is {expected}")
+                    format!("this {f} has {several} operations; expected {expected}")
                 }
-                value => format!("txn needs {expected}, not {value}"),
+                value => format!("invalid txn {value}; expected {expected}"),
             });
         };
         let (f, key, value) = parts(step)
-            .ok_or_else(|| format!("{step} is no operation of a txn; expected is {expected}"))?;
+            .ok_or_else(|| format!("{step} is not a valid txn operation; expected {expected}"))?;
         let f = function_of(f)
-            .ok_or_else(|| format!("{f:?} is no operation of a txn; expected is {expected}"))?;
+            .ok_or_else(|| format!("{f:?} is not a valid txn operation; expected {expected}"))?;
         let (key, value) = (key.clone(), value.clone());
         (self.f, self.key, self.value) = (Cow::Borrowed(f), Some(key), Some(value));
         Ok(())
@@ -166,23 +169,24 @@ fn function_of(step: &str) -> Option<&'static str> {
     }
 }
 
-/// Where keys stand.
+/// How a file stores keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Keys {
-    /// Nobody knows yet. They are looked for, and values are left as they are.
+    /// Not known yet. Evidence is collected, and values are left unchanged.
     #[default]
     Unsure,
-    /// In values, where no field names one.
+    /// As the first member of the value, unless the event has a `key` field.
     InValues,
-    /// Nowhere but in their field.
+    /// Only in the `key` field.
     Apart,
 }
 
 impl Keys {
-    /// What they are to be taken for after so many asked; `is_end`: nobody asks any more, or what comes cannot be read.
+    /// The mode to use given the evidence so far. `is_end` means that no more evidence will come,
+    /// because the file has ended or has an error.
     pub(crate) fn after(self, asked: Asked, is_end: bool) -> Keys {
         match self {
-            // What cannot be read may be a value with its key.
+            // The error may have been caused by a value that contains its key.
             Keys::Unsure if asked.plainly == 0 && (asked.with_key > 0 || is_end) => Keys::InValues,
             Keys::InValues if asked.plainly > 0 || asked.with_key == 0 && is_end => Keys::Apart,
             decided => decided,
@@ -190,10 +194,10 @@ impl Keys {
     }
 }
 
-/// How often something was asked for in a way that tells where keys stand.
+/// Counts the invocations that show how keys are stored.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Asked {
-    /// With a key in the value: it has no other meaning that fits.
+    /// Invocations that make sense only if the value contains the key.
     pub(crate) with_key: u32,
     pub(crate) plainly: u32,
     /// Lock operations with a value like `[lock, owner]`. They also count in `with_key`.
@@ -210,7 +214,7 @@ impl Asked {
             _ => &[],
         };
         match (function, members) {
-            // It may as well be a value with two members.
+            // This could also be an ordinary value with two members.
             (Function::Write, [_, _]) => {}
             // Null is not a key, but the unknown version of a versioned register.
             (_, [Json::Null, _]) => self.plainly += 1,
@@ -236,7 +240,7 @@ impl Asked {
     }
 }
 
-/// Whether an event asks for what has no value.
+/// Whether an event invokes an operation that takes no argument.
 #[inline]
 pub(crate) fn is_asked(function: Function, kind: EventType) -> bool {
     use Function::{Acquire, Delete, Dequeue, Drain, Read, Release};
@@ -251,7 +255,8 @@ pub(crate) fn tells_key(function: Function, kind: EventType) -> bool {
 }
 
 impl Entry<'_> {
-    /// Takes the key out of the value, where that is where keys are; that of a cas may be `[key, from, to]`.
+    /// Moves the key out of the value, if the file stores keys there. A cas may be `[key, from,
+    /// to]`.
     pub(crate) fn take_key(&mut self, keys: Keys) {
         if keys != Keys::InValues {
             return;

@@ -1,9 +1,8 @@
-//! A history written out as Jepsen's `history.edn`, for a second opinion by Knossos or another
-//! checker.
+//! Writes a history as Jepsen's `history.edn`, for use with Knossos or another checker.
 //!
-//! Values keep their meaning; independent keys become `[key value]` tuples, as `jepsen.independent`
-//! writes them, unless there is only one object. A cas that was rejected and said what it saw keeps that
-//! in `:saw`. The nemesis's events are left out. Where events of one time overlap, they have no `:index`, which would order them.
+//! Keys become `[key value]` tuples as in `jepsen.independent`, unless there is only one unnamed
+//! object. A rejected cas keeps the value that it saw in `:saw`. The nemesis's events are omitted.
+//! If events with equal timestamps overlap, no `:index` is written, because it would order them.
 
 use std::io::{self, Write};
 
@@ -11,10 +10,10 @@ use serde_json::Value as Json;
 
 use super::{Function, History, NEVER, Operation, Outcome, Value};
 
-/// Writes all client operations, one map a line, in real-time order.
+/// Writes all client operations, one map per line, in real-time order.
 pub fn edn(history: &History, out: &mut dyn Write) -> io::Result<()> {
     let mut events: Vec<(u32, u32, bool)> = Vec::with_capacity(2 * history.operations.len());
-    // Of a drain only the first element's: its event tells them all.
+    // A drain is written once, for its first element, with the list of all elements.
     let told = |operation: &Operation| {
         operation.function != Function::Drain
             || operation.second.number().is_none_or(|place| place == 0)
@@ -61,9 +60,9 @@ pub fn edn(history: &History, out: &mut dyn Write) -> io::Result<()> {
         fields.push(format!(":type :{kind}, :process {process}, :f :{f}, :value {value}"));
         fields.extend(match (operation.outcome, operation.saw) {
             _ if is_invocation => None,
-            // Without it, a failed cas would say that the value was another.
+            // Without an error, a failed cas could be read as a mismatch.
             (Outcome::Fail, _) => Some(":error :no-effect".to_owned()),
-            // Jepsen's `fail` says nothing about the value; this one does.
+            // Jepsen's `fail` says nothing about the value, so mark the mismatch explicitly.
             (Outcome::Rejected, Value::UNTOLD) => Some(":rejected true".to_owned()),
             (_, Value::UNTOLD) => None,
             (_, saw) => Some(format!(":saw {}", text(&history.values.json(saw)))),
@@ -111,7 +110,7 @@ fn text(json: &Json) -> String {
     }
 }
 
-/// The operations of the drain that some operations begin with.
+/// The parts of the drain at the start of `operations`.
 fn drained(operations: &[Operation]) -> &[Operation] {
     let Some(first) = operations.first() else { return operations };
     let is_part = |operation: &&Operation| {

@@ -1,7 +1,7 @@
-//! One chunk of a JSON-lines history: lines in, events in compact form out.
+//! Parses one chunk of a history into compact events.
 //!
-//! Chunks are parsed in parallel, so every number in a chunk's events (keys, nodes, table values) is
-//! the chunk's own until [`super::assemble`] translates it.
+//! Chunks are parsed in parallel, so each has its own numbering of keys, nodes and table values.
+//! [`super::assemble`] translates them.
 
 use memchr::memchr;
 use serde_json::error::Category;
@@ -15,23 +15,24 @@ use super::value::{Interner, Value, Values};
 use crate::error::without_place;
 use crate::event::{Event, EventType};
 
-/// The two values of an event that has none.
+/// The two values of an event that carries no value.
 const NOTHING: (Value, Value) = (Value::UNTOLD, Value::UNTOLD);
 
-/// A number that a file does not tell.
+/// Marks a number that the file does not provide.
 pub(crate) const NONE: u64 = u64::MAX;
 
-/// An event in the size of a cache line: a million operations are two million events, each written by one thread and read by
-/// another. Of a chunk, its numbers (lines and positions too) are the chunk's.
+/// An event in about one cache line. Size matters because a million operations are two million
+/// events, each written by one thread and read by another. Inside a chunk, all numbers, including
+/// lines and positions, are relative to the chunk.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CompactEvent {
     pub(crate) process: u64,
     pub(crate) time_ns: u64,
-    /// Its place in the order of events; [`NONE`] if the file does not tell it.
+    /// The `index` field, or [`NONE`].
     pub(crate) index: u64,
-    /// Its position, from 1: for lines, the line's number.
+    /// The position, from 1. With one event per line, it is the line number.
     pub(crate) position: u32,
-    /// Where it begins: the line, from 1, and the byte in it, from 1.
+    /// The line and the byte column at which the event starts, both from 1.
     pub(crate) line: u32,
     pub(crate) column: u32,
     pub(crate) key: u32,
@@ -45,16 +46,16 @@ pub(crate) struct CompactEvent {
     pub(crate) has_error: bool,
     /// For a `fail`: the answer that its error appears to contain.
     pub(crate) error_answer: Option<ErrorAnswer>,
-    /// It says of itself that the value was another than the expected one.
+    /// The event explicitly says that a cas did not match.
     pub(crate) is_rejected: bool,
-    /// It has no value, not even null, and should have one.
+    /// The event should have a value, but the field is missing.
     pub(crate) is_silent: bool,
 }
 
-/// A byte of a text, and what is wrong there.
+/// A parse error: a byte offset and a message.
 pub(crate) type Wrong = (usize, String);
 
-/// The same with its line in the chunk and its column, both from 1.
+/// A parse error with its line in the chunk and its column, both from 1.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct LineError {
     pub(crate) line: u32,
@@ -72,16 +73,16 @@ pub(crate) struct Initially {
 #[derive(Debug, Default)]
 pub(crate) struct Chunk {
     pub(crate) events: Vec<CompactEvent>,
-    /// Index into `events`; session and sequence.
+    /// An index into `events`, with the session and the sequence number.
     pub(crate) commands: Vec<(u32, (u64, u64))>,
     pub(crate) nemesis: Vec<(u32, Event)>,
     pub(crate) initial: Vec<Initially>,
     pub(crate) keys: Interner,
     pub(crate) nodes: Interner,
     pub(crate) values: Values,
-    /// Positions used up, blank lines included.
+    /// The number of positions used, including blank lines.
     pub(crate) positions: u32,
-    /// Where the event that is taken begins, if that is not a line of its own.
+    /// The line and column of the current event, if the file does not have one event per line.
     pub(crate) place: Option<(u32, u32)>,
     pub(crate) keys_are: Keys,
     pub(crate) asked: Asked,
@@ -93,7 +94,7 @@ impl Chunk {
         Chunk { keys_are, ..Chunk::default() }
     }
 
-    /// Takes whole lines, one after the other, by `take`. Stops at the first bad one.
+    /// Parses whole lines with `take`, and stops at the first error.
     pub(crate) fn of_lines(
         bytes: &[u8],
         keys: Keys,
@@ -123,19 +124,19 @@ impl Chunk {
             return Ok(());
         }
         if let Some(at) = long_number(line) {
-            let message = "a whole number that 64 bits do not hold, and that would be rounded: expected a smaller one, or \
-                           a string";
+            let message =
+                "this integer does not fit in 64 bits and would be rounded; record it as a string";
             return Err((at, message.to_owned()));
         }
         let entry: Entry<'_> =
             serde_json::from_slice(line).map_err(|error| match memchr(0, line) {
-                Some(at) => (at, "a zero byte: expected JSON in UTF-8".to_owned()),
+                Some(at) => (at, "unexpected zero byte; expected JSON in UTF-8".to_owned()),
                 None => wrong(line, &error),
             })?;
         self.entry(entry).map_err(|(field, message)| (place_of(line, field), message))
     }
 
-    /// Takes a line of the usual form; `None` leaves it to the careful path.
+    /// The fast path for a typical line. Returns `None` if the full parser is needed.
     #[inline]
     fn usual(&mut self, fields: &Fields<'_>) -> Option<()> {
         let kind = EventType::of_word(fields.kind)?;
@@ -155,7 +156,7 @@ impl Chunk {
         Some(())
     }
 
-    /// Adds an event with these values: two of its own, and what it saw.
+    /// Adds an event with its two values and the value that a rejected cas saw.
     #[inline]
     fn push(
         &mut self,
@@ -166,7 +167,7 @@ impl Chunk {
         let process = fields.process?;
         let key = self.keys.intern_bytes(fields.key.unwrap_or(b""))?;
         let node = match fields.node {
-            // A cluster of 65,535 nodes is not a cluster of ours; the rest share one number.
+            // Nodes beyond the first 65,535 are not distinguished.
             Some(name) => u16::try_from(self.nodes.intern_bytes(name)?).unwrap_or(NO_NODE),
             None => NO_NODE,
         };
@@ -230,7 +231,7 @@ impl Chunk {
         }
     }
 
-    /// Takes an event. An error names the field it is about.
+    /// Validates and adds an event. An error includes the name of the field that caused it.
     pub(crate) fn entry(&mut self, mut event: Entry<'_>) -> Result<(), (&'static str, String)> {
         if event.process == "nemesis" {
             self.nemesis.push((self.positions, event.of_nemesis()));
@@ -240,7 +241,7 @@ impl Chunk {
         let function = Function::of_word(event.f.as_bytes());
         let process = match (&event.process, function) {
             (Json::String(name), _) if name == INITIAL => return self.initially(event),
-            // Another thread may do anything but what clients do.
+            // Ignore named processes, such as extra nemeses, unless they perform client operations.
             (Json::String(_), None) => return Ok(()),
             (process, _) => process.as_u64().ok_or_else(|| {
                 let message = format!(
@@ -251,7 +252,7 @@ impl Chunk {
         };
         let function = function.ok_or_else(|| {
             let known: Vec<&str> = Function::WORDS.iter().map(|(_, words)| words[0]).collect();
-            ("f", format!("unknown operation `{}`; known are {}", event.f, known.join(", ")))
+            ("f", format!("unknown operation `{}`; expected one of {}", event.f, known.join(", ")))
         })?;
         self.asked.count(function, &event);
         event.take_key(self.keys_are);
@@ -261,13 +262,13 @@ impl Chunk {
             // The request succeeded, and its reply says that the comparison failed.
             (event.kind, event.rejected) = (EventType::Fail, Some(true));
         }
-        // An increment is one by its name.
+        // Only `add` needs an amount; `increment` implies 1.
         let has_value = event.kind == EventType::Ok && function.value_is_answer()
             || event.kind == EventType::Invoke && event.f == "add";
         let is_silent = has_value && event.value.is_none();
         let (value, second) = match &event.value {
             Some(value) => self.value(function, event.kind, value)?,
-            // Who writes null says so.
+            // A write of null must be explicit.
             None if matches!(function, Function::Write | Function::Append) => NOTHING,
             None => self.value(function, event.kind, &Json::Null)?,
         };
@@ -296,8 +297,10 @@ impl Chunk {
     fn initially(&mut self, mut event: Entry<'_>) -> Result<(), (&'static str, String)> {
         event.take_key(self.keys_are);
         if event.f != INITIAL {
-            let message =
-                format!("process {INITIAL:?} has one operation, {INITIAL:?}, not {:?}", event.f);
+            let message = format!(
+                "the only operation of process {INITIAL:?} is {INITIAL:?}, not {:?}",
+                event.f
+            );
             return Err(("f", message));
         }
         let key = event.key.as_ref().map(word).unwrap_or_default().into_owned();
@@ -330,14 +333,14 @@ impl Chunk {
                 Ok((self.values.intern(element), is_in(*answer)))
             }
             (Function::Contains, _) if kind == EventType::Ok => match value {
-                // The element is the invocation's.
+                // The element is taken from the invocation.
                 Json::Bool(answer) => Ok((Value::UNTOLD, is_in(*answer))),
                 _ => needs("value of [element, true or false]"),
             },
             (Function::Drain, Some(taken)) if taken.contains(&Json::Null) => {
-                Err(("value", format!("drain took null, which is no element: {value}")))
+                Err(("value", format!("drain returned null, which is not an element: {value}")))
             }
-            // Nothing was taken, or nobody knows what.
+            // The drain returned no elements, or did not record them.
             (Function::Drain, Some([])) => Ok(NOTHING),
             (Function::Drain, None) if value.is_null() => Ok(NOTHING),
             (Function::Drain, None) => needs("list of the elements it took"),
@@ -346,8 +349,8 @@ impl Chunk {
     }
 }
 
-/// Whether an event's value means something: an invocation's does unless the value is the answer, and an ok's does:
-/// it is the answer, or what was done, if that is another value than the one asked for.
+/// Whether an event's value is meaningful. An invocation's value is, if the operation takes an
+/// argument. An `ok`'s value is the result, or the value that was stored.
 #[inline]
 fn carries_value(function: Function, kind: EventType) -> bool {
     match kind {
@@ -359,20 +362,20 @@ fn carries_value(function: Function, kind: EventType) -> bool {
     }
 }
 
-/// Whether such an event says that something was done, and its value only what, if that is another than the one asked for. Many
-/// clients have null there.
+/// Whether the event only confirms an update. Many clients record null as its value.
 #[inline]
 fn is_mere_success(function: Function, kind: EventType) -> bool {
     kind == EventType::Ok && !function.value_is_answer()
 }
 
-/// What the JSON parser says of an event.
+/// Converts a JSON error into an offset and a message.
 fn wrong(event: &[u8], error: &serde_json::Error) -> Wrong {
     let said = without_place(error);
     let lines_before = event.split_inclusive(|&byte| byte == b'\n').take(error.line().max(1) - 1);
     let at = lines_before.map(<[u8]>::len).sum::<usize>() + error.column().max(1) - 1;
     match error.classify() {
-        // A field is missing from where the event begins; the parser is at its end then.
+        // The parser notices a missing field at the end of the event, but the start is more
+        // helpful.
         Category::Data if said.starts_with("missing field") => {
             let fields: Map<String, Json> = serde_json::from_slice(event).unwrap_or_default();
             let names: Vec<&str> = fields.keys().map(String::as_str).collect();
@@ -385,11 +388,11 @@ fn wrong(event: &[u8], error: &serde_json::Error) -> Wrong {
     }
 }
 
-/// Where a whole number stands that has more digits than 64 bits ever have, outside strings.
+/// The offset of an integer, outside strings, that does not fit in 64 bits.
 fn long_number(line: &[u8]) -> Option<usize> {
     const DIGITS_MAX: usize = 20;
     let (mut in_string, mut is_escaped, mut digits) = (false, false, 0);
-    // A last byte that is none ends a number at the end.
+    // The extra byte terminates a number at the end of the line.
     for (at, &byte) in line.iter().chain(b" ").enumerate() {
         match byte {
             b'0'..=b'9' if !in_string => {
@@ -415,7 +418,7 @@ fn long_number(line: &[u8]) -> Option<usize> {
     None
 }
 
-/// Where a field stands in a line that is known to be JSON; 0 where it cannot be told.
+/// The offset of a field in a valid JSON line, or 0 if it is not found.
 fn place_of(line: &[u8], field: &str) -> usize {
     memchr::memmem::find(line, format!("\"{field}\"").as_bytes()).unwrap_or(0)
 }
@@ -444,7 +447,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_say_line_column_and_what_was_expected() {
+    fn errors_give_line_column_and_the_expected_form() {
         let good = r#"{"process":3,"type":"invoke","f":"read","key":"k","value":null,"time_ns":1}"#;
         let bad = error(&format!("{good}\n\n{{\"process\":3,"));
         assert_eq!((bad.line, bad.column), (3, 13));
@@ -454,7 +457,7 @@ mod tests {
         assert!(bad.message.contains("unknown variant `started`, expected one of `invoke`"));
         let bad = error(&good.replace("read", "nap"));
         assert_eq!(bad.column, 30);
-        assert!(bad.message.starts_with("unknown operation `nap`; known are read, write"));
+        assert!(bad.message.starts_with("unknown operation `nap`; expected one of read, write"));
         let bad = error(&good.replace("read", "cas"));
         assert!(bad.message.contains("cas needs a value of [from, to], not null"));
     }

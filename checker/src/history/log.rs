@@ -1,12 +1,13 @@
-//! The log style that Knossos and porcupine keep histories in:
+//! Reads histories in Jepsen's log format, which Knossos and Porcupine also use:
 //!
 //! ```text
 //! INFO  jepsen.util - 0  :invoke  :read  nil
 //! INFO  jepsen.util - 0  :ok      :read  3
 //! ```
 //!
-//! A line counts if it holds a process, a type, a function and a value, in this order; every other line of
-//! the log (nemesis messages included) is passed over. A value of `:timed-out` marks an outcome as an error.
+//! A line is an event if it has a process, a type, a function and a value, in this order. All other
+//! lines, including the nemesis's, are skipped. A `fail` or `info` may end with an error such as
+//! `:timed-out`.
 
 use std::ops::Range;
 
@@ -27,7 +28,7 @@ pub(super) fn line(chunk: &mut Chunk, line: &[u8]) -> Result<(), Wrong> {
     let mut value = reader.next().map_err(|(_, message)| error(message))?;
     let mut failure = None;
     if matches!(found.kind, EventType::Fail | EventType::Info) {
-        // `:timed-out` and the like stand behind the value, or in its place.
+        // An error such as `:timed-out` follows the value, or replaces it.
         failure = reader.next().ok().flatten();
         if failure.is_none() && rest.starts_with(':') {
             failure = value.take();
@@ -44,7 +45,7 @@ pub(super) fn line(chunk: &mut Chunk, line: &[u8]) -> Result<(), Wrong> {
     chunk.entry(event).map_err(|(_, message)| error(message))
 }
 
-/// What a line says behind process, type and function; `None`: it tells of no operation.
+/// The text after the process, type and function. Returns `None` if the line is not an event.
 pub(super) fn value(line: &[u8]) -> Option<&[u8]> {
     event_in(line).map(|found| line[found.rest..].trim_ascii())
 }
@@ -53,7 +54,7 @@ struct Found<'a> {
     process: Json,
     kind: EventType,
     function: &'a str,
-    /// Where the value begins.
+    /// The offset of the value.
     rest: usize,
 }
 
@@ -75,7 +76,7 @@ fn event_in(line: &[u8]) -> Option<Found<'_>> {
     Some(Found { process, kind: kind(place)?, function, rest })
 }
 
-/// Where each word of a line stands.
+/// The byte range of each word in a line.
 fn words(line: &[u8]) -> Vec<Range<usize>> {
     let mut end = 0;
     let word = |word: &[u8]| {
@@ -92,7 +93,7 @@ mod tests {
     use crate::history::entry::Keys;
 
     #[test]
-    fn takes_operations_and_passes_over_the_rest() {
+    fn reads_events_and_skips_other_lines() {
         let text = "INFO  jepsen.util - 0\t:invoke\t:cas\t[1 2]\n\
                     INFO  jepsen.core - nemesis done\n\
                     INFO  jepsen.util - :nemesis\t:info\t:start\tnil\n\

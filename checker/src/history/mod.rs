@@ -1,9 +1,8 @@
-//! A history in memory: the operations of all clients in real-time order, compact enough that ten
-//! million of them are no burden.
+//! Reads histories and holds them in memory, compactly enough for ten million operations.
 //!
-//! [`read()`] turns a file into a [`History`]; [`export`] writes one out again. Keys, nodes and
-//! uncommon values are stored once and referred to by number. A history says nothing about right or
-//! wrong; that is for [`crate::linear`].
+//! [`read()`] turns a file into a [`History`], [`History::assume`] resolves its ambiguities, and
+//! [`export`] writes it out again. Keys, nodes and uncommon values are stored once and referred to
+//! by number. Checking a history is the job of [`crate::linear`].
 
 mod assemble;
 mod assume;
@@ -42,63 +41,66 @@ pub(crate) use read::read_file;
 pub use read::{Source, in_store, read, read_from};
 pub use value::{Value, Values};
 
-/// The number a client session gave a command.
+/// The ID that a client session gave to an operation's command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Command {
-    /// Index of the operation.
+    /// The index of the operation.
     pub operation: u32,
     /// The session.
     pub session: u64,
-    /// The number in the session.
+    /// The sequence number within the session.
     pub sequence: u64,
 }
 
-/// Everything that clients and the nemesis did.
+/// The operations of the clients and the events of the nemesis.
 ///
 /// - `operations` is ordered by invocation.
-/// - Positions of invocations and completions are all different.
+/// - Every invocation and completion has a different position.
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    /// The client operations by invocation.
+    /// The client operations, ordered by invocation.
     pub operations: Vec<Operation>,
-    /// The session commands of operations that told them, by operation.
+    /// The session commands of the operations that recorded one, ordered by operation.
     pub commands: Vec<Command>,
-    /// The nemesis's events with their positions.
+    /// The nemesis's events, with their positions.
     pub nemesis: Vec<(u32, Event)>,
-    /// The values that need a table.
+    /// The table of values.
     pub values: Values,
-    /// Number of events, blank lines included.
+    /// The number of events, including blank lines.
     pub events: u64,
     keys: Interner,
     nodes: Interner,
     by_key: ByKey,
     census: Census,
-    /// What each key holds before its first operation; empty where all begin absent.
+    /// The initial value of each key. Empty if all keys are initially absent.
     initial: Vec<Value>,
-    /// Whether the operations' times are the file's. If not, they only count events and say no durations.
+    /// Whether the timestamps come from the file. If not, they only count events and do not give
+    /// durations.
     pub has_times: bool,
-    /// What a reader of the history should know about how it was read.
+    /// Notes for the user about how the file was read.
     pub notes: Vec<String>,
-    /// Failed cas without a word on why: evidence that the value was another, or none, as the reader chose.
+    /// The cas operations that failed without an error. Whether they count as mismatches is an
+    /// option.
     pub(crate) ambiguous: Vec<u32>,
     pub(crate) ambiguities: Ambiguities,
     /// For versioned registers: operations by index, each with the version that it read or created.
     pub(crate) versions: Vec<(u32, u64)>,
-    /// The line of each position, where positions are not lines.
+    /// The line of each position. Empty if positions are line numbers.
     lines: Vec<u32>,
-    /// The lines of single positions that are not lines.
+    /// The lines of individual positions that were moved.
     moved: HashMap<u32, u32>,
     indices: Vec<u64>,
-    /// Where events that are in the order of their indices go back in time, if they do.
+    /// If events are ordered by index: the first line whose timestamp goes backwards.
     pub(crate) disputed_line: Option<u64>,
-    /// Events are in the order of their times, and some process does several things at one time, as others do.
+    /// Events are ordered by time, and some process has several events with a timestamp that other
+    /// processes share.
     pub(crate) has_ties: bool,
-    /// Positions do not say all that is known of such events.
+    /// Positions cannot express everything that is known about the order of those events.
     pub(crate) has_open_ties: bool,
 }
 
 impl History {
-    /// How many keys there are.
+    /// The number of keys.
     pub fn keys(&self) -> usize {
         self.keys.len()
     }
@@ -113,24 +115,25 @@ impl History {
         self.keys.find(name)
     }
 
-    /// The line of the file, from 1, that an event at a position is on.
+    /// The line, from 1, of the event at a position.
     pub fn line(&self, position: u32) -> u64 {
         let moved = self.moved.get(&position);
         let line = moved.or_else(|| self.lines.get(position as usize)).copied();
         u64::from(line.unwrap_or(position))
     }
 
-    /// The `index` that the file gives the event at a position, if it has them.
+    /// The `index` field of the event at a position, if the file has one.
     pub fn index(&self, position: u32) -> Option<u64> {
         self.indices.get(position as usize).copied().filter(|&index| index != NONE)
     }
 
-    /// What a key holds before its first operation: null unless the file or the caller says otherwise.
+    /// The value of a key before its first operation. It is null unless the file or the options set
+    /// it.
     pub fn initial(&self, key: u32) -> Value {
         self.initial.get(key as usize).copied().unwrap_or(Value::NIL)
     }
 
-    /// What the key of some operations of one key holds before the first of them.
+    /// The initial value of the key that these operations belong to.
     pub(crate) fn initial_of(&self, operations: &[u32]) -> Value {
         let first = operations.first().map(|&index| &self[index]);
         first.map_or(Value::NIL, |operation| self.initial(operation.key))
@@ -141,7 +144,7 @@ impl History {
         (operation.node != operation::NO_NODE).then(|| self.nodes.text(u32::from(operation.node)))
     }
 
-    /// The operations that began in a time.
+    /// The operations that were invoked in a time span.
     pub(crate) fn begun(&self, (from_ns, to_ns): Span) -> &[Operation] {
         let at = |time_ns| self.operations.partition_point(|it| it.invoked_at_ns < time_ns);
         &self.operations[at(from_ns)..at(to_ns.max(from_ns))]
@@ -155,7 +158,7 @@ impl History {
         self[one].ended_before(&self[other])
     }
 
-    /// For each key, its operations' indices, in order of invocation.
+    /// The operation indices of each key, ordered by invocation.
     pub fn by_key(&self) -> &ByKey {
         &self.by_key
     }
@@ -211,9 +214,9 @@ pub struct ByKey {
 }
 
 impl ByKey {
-    /// Groups operations of so many keys, and counts what there is.
+    /// Groups the operations by key, and takes their census in the same pass.
     fn new(operations: &[Operation], keys: usize) -> (ByKey, Census) {
-        // First the number of each key's operations, behind its start.
+        // A counting sort: first count each key's operations, then accumulate.
         let mut starts = vec![0u32; keys + 1];
         operations.iter().for_each(|operation| starts[operation.key as usize + 1] += 1);
         for key in 0..keys {
@@ -238,7 +241,7 @@ impl ByKey {
     }
 }
 
-/// Histories of tests.
+/// Builds histories for tests.
 #[cfg(test)]
 pub(crate) mod written {
     use serde_json::{Value, json};
@@ -248,7 +251,8 @@ pub(crate) mod written {
     use crate::generate::{Generate, generate};
     use crate::options::Options;
 
-    /// JSON lines about the key `k` for events of `process type f value`, a nanosecond apart.
+    /// Turns events written as `process type f value` into JSON lines for the key `k`, one
+    /// nanosecond apart.
     pub(crate) fn lines(events: &[impl AsRef<str>]) -> String {
         let line = |(time, event): (usize, &_)| {
             let words: Vec<&str> = AsRef::<str>::as_ref(event).splitn(4, ' ').collect();
@@ -260,19 +264,19 @@ pub(crate) mod written {
         events.iter().enumerate().map(line).collect()
     }
 
-    /// Events with times, in any order.
+    /// Events with timestamps, in any order.
     #[derive(Default)]
     pub(crate) struct Events(pub(crate) Vec<Event>);
 
     impl Events {
-        /// A phase begins, which may last ten seconds.
+        /// Starts a phase with a deadline of ten seconds.
         pub(crate) fn phase(&mut self, time_ns: u64, name: &str) {
             let value = json!({"name": name, "deadline_ms": 10_000});
             let event = Event::new(Process::Nemesis, EventType::Info, "phase", value);
             self.0.push(Event { time_ns, ..event });
         }
 
-        /// `F VALUE OUTCOME`, and where they matter the node and the key: what a client did that does nothing else.
+        /// Adds an operation by a new client. `words` is `F VALUE OUTCOME [NODE [KEY]]`.
         pub(crate) fn operation(&mut self, (from_ns, to_ns): Span, words: &str) {
             let words: Vec<&str> = words.split(' ').collect();
             let value: Value = serde_json::from_str(words[1]).expect("JSON");
@@ -298,7 +302,7 @@ pub(crate) mod written {
         }
     }
 
-    /// Operations one after the other, a line each; a line of one word begins a phase.
+    /// Sequential operations, one per line. A line with a single word starts a phase.
     pub(crate) fn script(text: &str) -> Source {
         let mut events = Events::default();
         for (line, at_ns) in text.lines().map(str::trim).zip((1_000..).step_by(1_000)) {
@@ -312,12 +316,12 @@ pub(crate) mod written {
 
     pub(crate) fn source(text: impl Into<Vec<u8>>) -> Source {
         let input = std::io::Cursor::new(text.into());
-        read_from("test", Box::new(input), &Options::default()).expect("a good history")
+        read_from("test", Box::new(input), &Options::default()).expect("the history is valid")
     }
 
     pub(crate) fn generated(settings: Generate) -> History {
         let mut text = Vec::new();
-        generate(settings, &mut text).expect("a Vec takes everything");
+        generate(settings, &mut text).expect("writing to a Vec cannot fail");
         source(text).history
     }
 }

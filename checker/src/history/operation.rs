@@ -1,42 +1,42 @@
-//! One client operation in 56 bytes, and what there is in a history of them.
+//! The compact form of a client operation (56 bytes), and summary counts over a history.
 
 use super::value::Value;
 
-/// What an operation asks for.
+/// The type of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum Function {
-    /// Register, append list, set, counter: tell the state.
+    /// Returns the state of a register, append list, set or counter.
     Read,
-    /// Register, append list: replace the state.
+    /// Replaces the state of a register or append list.
     Write,
-    /// Register: replace the state if it is what was expected.
+    /// Replaces a register's value if it equals the expected one.
     Cas,
-    /// Register, append list: make it absent.
+    /// Makes a register or append list absent.
     Delete,
-    /// Append list: put an element at the end.
+    /// Adds an element to the end of an append list.
     Append,
-    /// Set: put an element in. Counter: add a number.
+    /// Adds an element to a set, or a number to a counter.
     Add,
-    /// Set: take an element out.
+    /// Removes an element from a set.
     Remove,
-    /// Set: tell whether an element is in.
+    /// Tests whether a set contains an element.
     Contains,
-    /// Queue: put an element in at the back.
+    /// Adds an element to the back of a queue.
     Enqueue,
-    /// Queue: take the element at the front; any, if the queue has no order.
+    /// Removes the front element of a queue, or any element of an unordered queue.
     Dequeue,
-    /// Queue: take one element after another. Each that was taken is an operation of its own, of the same interval, with
-    /// its place among them as `second`.
+    /// Dequeues repeatedly. Each element becomes its own operation with the drain's interval, and
+    /// with its position in the drain as `second`.
     Drain,
-    /// Mutex: take it.
+    /// Acquires a lock.
     Acquire,
-    /// Mutex: give it back.
+    /// Releases a lock.
     Release,
 }
 
 impl Function {
-    /// Every function with the words that histories use for it; the first is ours.
+    /// Each function with the names that histories use for it. The first name is ours.
     pub(crate) const WORDS: [(Function, &'static [&'static str]); 13] = [
         (Function::Read, &["read", "get"]),
         (Function::Write, &["write", "put"]),
@@ -55,7 +55,7 @@ impl Function {
 
     #[inline]
     pub(crate) fn of_word(word: &[u8]) -> Option<Function> {
-        // The three by far most frequent ones first.
+        // Test the three most frequent names first.
         match word {
             b"read" => return Some(Function::Read),
             b"write" => return Some(Function::Write),
@@ -68,33 +68,34 @@ impl Function {
             .map(|(function, _)| *function)
     }
 
-    /// The word of our own histories.
+    /// The name used in our own histories.
     pub fn word(self) -> &'static str {
         Function::WORDS[self as usize].1[0]
     }
 
-    /// Whether the completion, not the invocation, says the value.
+    /// Whether the completion carries the operation's result.
     pub(crate) fn value_is_answer(self) -> bool {
         matches!(self, Function::Read | Function::Dequeue | Function::Drain | Function::Contains)
     }
 }
 
-/// How an operation ended.
+/// The outcome of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub enum Outcome {
     /// It took effect.
     Ok,
-    /// It took no effect and says nothing about the state.
+    /// It had no effect, and gives no information about the state.
     Fail,
-    /// A cas that took no effect because the state was not the expected one.
+    /// A cas that had no effect because the value did not match.
     Rejected,
-    /// Nobody knows; it may take effect at any later time. Also: the history ends before it does.
+    /// The outcome is unknown, and the operation may take effect at any later time. This includes
+    /// operations that are still open when the history ends.
     Info,
 }
 
 impl Outcome {
-    /// The word used in histories.
+    /// The name used in histories.
     pub fn word(self) -> &'static str {
         match self {
             Outcome::Ok => "ok",
@@ -104,56 +105,57 @@ impl Outcome {
     }
 }
 
-/// The position of a completion that never came.
+/// The completion position of an operation that never completed.
 pub const NEVER: u32 = u32::MAX;
 
-/// The moment of a completion that never came.
+/// The completion time of an operation that never completed.
 pub const NEVER_NS: u64 = u64::MAX;
 
 pub(crate) const NO_NODE: u16 = u16::MAX;
 
 /// A client operation: its invocation and, if there was one, its completion.
 ///
-/// Positions count the history's events from 1; they are the only notion of real-time order. Times
-/// are for people.
+/// Positions number the history's events from 1, and they alone define the real-time order.
+/// Timestamps are only for display.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Operation {
     /// The client process.
     pub process: u64,
-    /// When it began, CLOCK_MONOTONIC nanoseconds.
+    /// The invocation time, in CLOCK_MONOTONIC nanoseconds.
     pub invoked_at_ns: u64,
-    /// When it ended; [`NEVER_NS`] if it never did, or if nobody knows what it did.
+    /// The completion time, or [`NEVER_NS`] if the outcome is unknown.
     pub completed_at_ns: u64,
-    /// Position of the invocation.
+    /// The position of the invocation.
     pub invoked: u32,
-    /// Position of the completion; [`NEVER`] for [`Outcome::Info`].
+    /// The position of the completion, or [`NEVER`] for [`Outcome::Info`].
     pub completed: u32,
     /// The key's number.
     pub key: u32,
-    /// The value: written, read, expected by a cas, appended, ….
+    /// The value that was written, read, appended, or expected by a cas.
     pub value: Value,
-    /// A cas's new value; for `contains` whether it is in; for `drain` the place of the element among those taken;
-    /// else [`Value::UNTOLD`].
+    /// The new value of a cas, the result of a `contains`, the new sum of an add-and-get, or an
+    /// element's position in a `drain`. Otherwise [`Value::UNTOLD`].
     pub second: Value,
-    /// What a rejected cas saw instead; [`Value::UNTOLD`] if it did not say.
+    /// The value that a rejected cas saw, or [`Value::UNTOLD`] if it was not recorded.
     pub saw: Value,
-    /// The term the answering node said it was in; 0 if it did not say.
+    /// The term that the answering node reported, or 0.
     pub term: u32,
     pub(crate) node: u16,
-    /// What it asked for.
+    /// The type of the operation.
     pub function: Function,
-    /// How it ended.
+    /// The outcome.
     pub outcome: Outcome,
 }
 
 impl Operation {
-    /// Whether it had ended when another began: by their positions, or because one process does one thing after another.
+    /// Whether this operation ended before another began, either by their positions or because the
+    /// same process executed both.
     pub(crate) fn ended_before(&self, other: &Operation) -> bool {
         let is_own = self.process == other.process && self.completed != NEVER;
         self.completed < other.invoked || is_own && self.invoked < other.invoked
     }
 
-    /// The value that it puts in.
+    /// The value that the operation stores.
     pub(crate) fn gives(&self) -> Option<Value> {
         use Function::{Add, Append, Cas, Enqueue, Write};
         match self.function {
@@ -163,7 +165,7 @@ impl Operation {
         }
     }
 
-    /// What a register holds after it, if it takes effect.
+    /// The value of a register after the operation takes effect.
     pub(crate) fn written(&self) -> Option<Value> {
         match self.function {
             Function::Write => Some(self.value),
@@ -172,18 +174,18 @@ impl Operation {
         }
     }
 
-    /// What a read showed; `None`: it is none, or was not answered.
+    /// The result of a successful read. `None` for any other operation.
     pub(crate) fn shown(&self) -> Option<Value> {
         let is_answer = self.function == Function::Read && self.outcome == Outcome::Ok;
         is_answer.then_some(self.value)
     }
 
-    /// Whether it was served: that a cas did not match is an answer too.
+    /// Whether the server answered. A rejected cas counts as answered.
     pub(crate) fn is_answered(&self) -> bool {
         matches!(self.outcome, Outcome::Ok | Outcome::Rejected)
     }
 
-    /// Whether it is a write or an append that may have taken place and does not say of what.
+    /// Whether this is a write or an append that may have taken effect but has no recorded value.
     #[inline]
     pub(crate) fn is_untold_write(&self) -> bool {
         self.value == Value::UNTOLD
@@ -191,7 +193,7 @@ impl Operation {
             && self.outcome != Outcome::Fail
     }
 
-    /// Which of the elements that a drain took this is, from 0; `None`: it is no part of a drain.
+    /// For a part of a drain: the element's position in the drain, from 0.
     pub(crate) fn part(&self) -> Option<u32> {
         self.second.number().filter(|_| self.function == Function::Drain)
     }
@@ -199,12 +201,13 @@ impl Operation {
 
 const _: () = assert!(size_of::<Operation>() <= 64, "an operation fits one cache line");
 
-/// What there is in a history, counted in one pass: questions of a yes or no do not each walk through a million operations.
+/// A summary of a history, computed in one pass so that simple questions do not each scan all
+/// operations.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Census {
     functions: [bool; Function::WORDS.len()],
-    /// Answers that tell something of a key, and could contradict another one: reads, what came of a cas, who has a lock. That a
-    /// write was done fits every order.
+    /// The number of operations that observed the state, such as reads, cas results and granted
+    /// locks. An acknowledged write is not counted, because it fits every order.
     pub(crate) telling: u64,
     pub(crate) has_untold_write: bool,
 }

@@ -1,11 +1,15 @@
-//! Histories made of another one: some of its operations, as a file that holds nothing but them would be read; all of them on
-//! other keys, or at other places in the order; or all but the reads that a target may answer with what was.
+//! Derives histories from another one: a subset of one key's operations, the same operations in
+//! another order, or the history without permitted stale reads.
 //!
-//! A clock of milliseconds gives one time to many events, and their lines are an order only of what one
-//! process did: it does one thing after another. Intervals are closed: what ends at the time at which another process begins
-//! something overlaps it. Positions can say so of the events of one key and time as long as only one process ends an operation
-//! there and begins another. Where several do, the time is *open*: either some stand in an order that nobody knows, or a
-//! process overlaps itself.
+//! # Equal timestamps
+//!
+//! A millisecond clock gives many events the same timestamp. Their line order is then meaningful
+//! only within a process. Intervals are closed, so an operation that ends when another process
+//! begins one overlaps it.
+//!
+//! Positions can express this as long as, for one key and timestamp, only one process both ends an
+//! operation and begins another. If several do, the timestamp is *open*: positions must either
+//! invent an order or let a process overlap itself.
 
 use std::collections::{HashMap, HashSet};
 
@@ -16,8 +20,9 @@ use super::value::Interner;
 use super::{ByKey, Function, History, Operation, Outcome, Value, Values};
 
 impl History {
-    /// Operations of one key, ascending, with what the key holds before the first of them; `None`: what it holds in the whole
-    /// history. Values that occur nowhere among them are not known to the part. The nemesis's events are left out.
+    /// Builds the history that a file with only these operations would give. `operations` are
+    /// ascending indices of one key. `initial` overrides the key's initial value. Unused values and
+    /// the nemesis's events are dropped.
     pub(crate) fn part(&self, operations: &[u32], initial: Option<&Json>) -> History {
         let recorded = || operations.iter().map(|&index| &self[index]);
         let mut moments: Vec<u32> =
@@ -72,12 +77,12 @@ impl History {
     }
 }
 
-/// Which of the two it is where a time is open.
+/// How to order the events of an open timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ties {
-    /// An order that nobody knows: if operations so placed have a valid order, they have one.
+    /// Choose an order. If this history is linearizable, so is the real one.
     Strict,
-    /// All overlap: if operations so placed have no valid order, they have none.
+    /// Let all operations overlap. If this history is not linearizable, neither is the real one.
     Loose,
 }
 
@@ -90,8 +95,8 @@ struct Tied {
 }
 
 impl History {
-    /// The same operations with positions that let them overlap as their times do, and where each stood among these: as
-    /// here, if all are to overlap.
+    /// Repositions events so that operations with equal timestamps overlap. Also returns the
+    /// original index of each operation, which is unchanged for [`Ties::Loose`].
     pub(crate) fn tied(&self, ties: Ties) -> (History, Vec<u32>) {
         let mut is_open = false;
         let mut place_of: Vec<u32> = (0..=self.events as u32).collect();
@@ -147,8 +152,8 @@ impl History {
         self.indices.clear();
     }
 
-    /// The same operations with their events at other positions, and where each operation stood among these; they are put in order by
-    /// invocation if that may have changed.
+    /// Moves each event to a new position, and also returns the original index of each operation.
+    /// If `is_sorted`, the operations are sorted by invocation again.
     fn placed(&self, place_of: &[u32], is_sorted: bool) -> (History, Vec<u32>) {
         let moved = |at: u32| if at == NEVER { NEVER } else { place_of[at as usize] };
         let mut from: Vec<u32> = (0..self.operations.len() as u32).collect();
@@ -184,7 +189,7 @@ impl History {
     }
 }
 
-/// The events of some operations, in their order.
+/// The events of these operations, ordered by position.
 fn events_of<'a>(operations: impl Iterator<Item = &'a Operation>) -> Vec<Tied> {
     let mut events = Vec::new();
     for operation in operations {
@@ -196,18 +201,18 @@ fn events_of<'a>(operations: impl Iterator<Item = &'a Operation>) -> Vec<Tied> {
         }
     }
     events.sort_unstable_by_key(|event| event.position);
-    // The elements that a drain took are operations with the same two events.
+    // The parts of a drain share the same two events.
     events.dedup_by_key(|event| event.position);
     events
 }
 
-/// Where an event goes among those of its time.
+/// The rank of an event among those with the same timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
-    /// Calls before which their process did nothing.
+    /// A call that is its process's first event at this timestamp.
     First,
     Between,
-    /// Returns after which their process does nothing.
+    /// A return that is its process's last event at this timestamp.
     Last,
 }
 
@@ -233,9 +238,9 @@ fn ranks(moment: &[Tied], ties: Ties) -> Vec<Rank> {
 }
 
 impl History {
-    /// The same operations as a target is held to that promises stale reads: a read that shows what was written
-    /// before it ended says nothing, whatever was written since, and counts as not answered. Reads of what nobody wrote,
-    /// or only wrote later, stay. Returns how many were left out as well.
+    /// The history to check for a target that allows stale reads, and the number of reads that were
+    /// dropped. A read is dropped if its value had been written before it ended, however old it is.
+    /// Reads of values that were never written, or only written later, are kept.
     pub(crate) fn without_stale_reads(&self) -> (History, u64) {
         let begun = Begun::of(self);
         let mut kept = self.clone();
@@ -252,20 +257,20 @@ impl History {
     }
 }
 
-/// When each value of a key was first begun to be written, whole or as a part: no single operation writes the whole of what a
-/// read shows of a list, a set or a sum.
+/// The position at which each value of a key was first submitted, as a whole value or as an
+/// element. A read of a list, a set or a sum combines several operations.
 #[derive(Default)]
 struct Begun {
     whole: HashMap<(u32, Value), u32>,
     parts: HashMap<(u32, Value), u32>,
-    /// Numbers among the parts, each as often as it was added.
+    /// The numeric elements, once for each time they were added.
     numbers: HashMap<u32, Vec<(u32, i128)>>,
 }
 
 impl Begun {
     fn of(history: &History) -> Begun {
         let mut begun = Begun::default();
-        // What never took effect was never there.
+        // An operation that had no effect cannot explain a read.
         let has_effect = |it: &&Operation| !matches!(it.outcome, Outcome::Fail | Outcome::Rejected);
         for operation in history.operations.iter().filter(has_effect) {
             let (key, at) = (operation.key, operation.invoked);
@@ -284,8 +289,9 @@ impl Begun {
         begun
     }
 
-    /// Whether some of what was begun by then comes to this. In which order is not asked: another node may have applied
-    /// less of it, and a list's order is held against the reads that promise more.
+    /// Whether some subset of the updates invoked before `until` gives this value. Order is
+    /// ignored, because another node may have applied fewer of them, and the linearizable reads
+    /// check a list's order.
     fn may_be(&self, key: u32, shown: Value, until: u32, values: &mut Values) -> bool {
         let is_begun = |at: Option<&u32>| at.is_some_and(|at| *at < until);
         let parts: Vec<Json> = match values.json(shown) {
@@ -333,11 +339,11 @@ mod tests {
         let early = ["2 invoke read null", "2 ok read 1", "1 invoke write 1", "1 ok write 1"];
         assert_eq!(verdict(&early, Reads::Stale), Verdict::Violation);
         let failed = ["1 invoke write 1", "1 fail write 1", "2 invoke read null", "2 ok read 1"];
-        assert_eq!(verdict(&failed, Reads::Stale), Verdict::Violation, "it was never there");
+        assert_eq!(verdict(&failed, Reads::Stale), Verdict::Violation, "the write failed");
     }
 
     #[test]
-    fn lists_and_sums_may_be_stale_and_never_what_nobody_added() {
+    fn stale_lists_and_sums_pass_but_invented_ones_do_not() {
         for (change, stale, invented) in [
             ("append", "[1]", "[1,7]"),
             ("append", "[]", "[2,2]"),
@@ -361,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_cas_saw_is_held_against_it_all_the_same() {
+    fn a_cas_may_never_be_stale() {
         let lines = [
             "1 invoke write 1",
             "1 ok write 1",

@@ -1,7 +1,8 @@
-//! From bytes to a [`History`]: chunks of whole lines are parsed in parallel while the next ones are
-//! read and the previous ones assembled, so that memory holds a few chunks and the compact form.
+//! Reads a file into a [`History`].
 //!
-//! Events that are not a line each are one chunk, of which the text is in memory.
+//! Chunks of whole lines are parsed in parallel, while the next chunks are read and the previous
+//! ones are assembled. Memory therefore holds only a few chunks and the compact history. A file
+//! that does not have one event per line is read into memory as a single chunk.
 
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -19,32 +20,33 @@ use crate::file::{self, Again, Kept, Text};
 use crate::options::{FailedCas, Format, Options, Progress};
 use crate::run_folder::is_run;
 
-/// Lines are handed to the parsers in pieces of about this size: large enough that a piece's own
-/// tables pay off, small enough that two batches of pieces are nothing beside the history.
+/// The approximate size of a chunk. It is large enough to amortize a chunk's own tables, and small
+/// enough that two batches take little memory.
 const CHUNK_BYTES: usize = 1 << 20;
 
 const CHUNKS_PER_THREAD: usize = 4;
 
-/// The longest line. A longer one is no history line, and must not eat all memory.
+/// The maximum line length, so that a file without line breaks cannot exhaust memory.
 const LINE_BYTES_MAX: usize = 256 << 20;
 
-/// How often a file is read. Each time something is known of it that was not known before.
+/// The maximum number of passes over a file. Each pass corrects one assumption about it.
 const READINGS_MAX: usize = 8;
 
-/// A history with what is known about its file.
+/// A history with information about its file.
 #[derive(Clone, Debug)]
 pub struct Source {
     /// The history.
     pub history: History,
-    /// The format it was in.
+    /// The file format.
     pub format: Format,
-    /// Bytes of text.
+    /// The size of the text in bytes.
     pub bytes: u64,
-    /// How long reading took, milliseconds.
+    /// The time to read it, in milliseconds.
     pub parse_ms: f64,
 }
 
-/// Reads a history from a file or a pipe; format, compression and encoding are told by its content.
+/// Reads a history from a file or a pipe. Format, compression and encoding are detected from the
+/// content.
 pub fn read(path: &Path, options: &Options) -> Result<Source, CheckError> {
     refuse_single_etcd_client(path)?;
     match file::pipe(path)? {
@@ -86,13 +88,13 @@ fn read_path(path: &Path, options: &Options, may_be_cut: bool) -> Result<Source,
     let is_compressed = file::uncompressed(path) != path;
     let bytes_total = match file.metadata() {
         Ok(metadata) if !is_compressed => metadata.len(),
-        // Nobody knows how much text there is.
+        // The uncompressed size is unknown.
         _ => 0,
     };
     Reading { file: path.display().to_string(), options, bytes_total, may_be_cut }.read(file)
 }
 
-/// Reads a history from anywhere; `name` stands for the file in errors.
+/// Reads a history from any reader. Error messages use `name` as the file name.
 pub fn read_from(
     name: &str,
     input: Box<dyn Read + Send>,
@@ -111,7 +113,8 @@ struct Reading<'a> {
 }
 
 impl Reading<'_> {
-    /// Reads a history, and again as long as something turns out to be other than it was taken for.
+    /// Reads a history, and starts again whenever an assumption about the file turns out to be
+    /// wrong.
     fn read(&self, mut input: impl Again) -> Result<Source, CheckError> {
         let begun = Instant::now();
         let mut manner = Manner::default();
@@ -126,7 +129,7 @@ impl Reading<'_> {
             }
             input.again().map_err(|error| self.failed(error))?;
         }
-        panic!("{}: asked for once more, as {manner:?}", self.file);
+        panic!("{}: too many passes; the next would use {manner:?}", self.file);
     }
 
     fn once(&self, input: &mut impl Again, manner: Manner) -> Result<Source, Stop> {
@@ -163,9 +166,11 @@ impl Reading<'_> {
             (lines.bytes, lines.tail)
         };
         let mut history = assembler.finish(&self.options.initial)?;
-        history.notes.extend(tail.map(|(behind, what)| {
-            format!("line {} is the last one and {what}", history.events + behind)
-        }));
+        history.notes.extend(
+            tail.map(|(behind, what)| {
+                format!("the last line ({}) {what}", history.events + behind)
+            }),
+        );
         if is_cut.load(Ordering::Relaxed) {
             let note = "the compressed file is truncated, probably because the recorder was \
                         killed. Only the events before that point were checked";
@@ -216,7 +221,7 @@ impl Reading<'_> {
         let mut take = |chunk: Chunk| {
             let is_bad = chunk.error.is_some();
             match assembler.take(chunk) {
-                // A map may go over several lines.
+                // The error may only mean that a map spans several lines.
                 Err(Stop::Error(_)) if is_bad && format == Format::Edn => {
                     let keys = Keys::Unsure;
                     Err(Stop::Again(Manner { is_whole: true, keys, ..manner }))
@@ -250,16 +255,16 @@ impl Reading<'_> {
     }
 }
 
-/// Cuts a stream at line ends.
+/// Splits a stream into chunks at line breaks.
 struct Lines<'a> {
     input: Text<'a>,
-    /// The beginning of a line whose end was not read yet.
+    /// The start of a line whose end has not been read yet.
     carry: Vec<u8>,
     bytes: u64,
     ended: bool,
     /// The stream is known to be truncated.
     is_cut: &'a AtomicBool,
-    /// What is to be said of the last line, and how far it is behind the last position.
+    /// A remark about the last line, with that line's distance from the last position.
     tail: Option<(u64, &'static str)>,
 }
 
@@ -278,7 +283,7 @@ impl<'a> Lines<'a> {
         Ok(batch)
     }
 
-    /// Whole lines, or a last one without its end.
+    /// The next chunk: whole lines, or a last line without a line break.
     fn piece(&mut self) -> io::Result<Option<Vec<u8>>> {
         let mut bytes = std::mem::take(&mut self.carry);
         bytes.reserve(CHUNK_BYTES);
@@ -299,23 +304,24 @@ impl<'a> Lines<'a> {
         if bytes.is_empty() {
             return Ok(None);
         }
-        // It is a line without its end: whoever wrote it may have been killed on the way.
+        // The line has no line break, so the recorder may have been killed while writing it.
         let is_only = bytes.len() as u64 == self.bytes;
         let value = log::value(&bytes);
         let looks_cut = !is_only && (is_cut(&bytes) || value.is_some_and(<[u8]>::is_empty));
         if looks_cut || self.is_cut.load(Ordering::Relaxed) {
-            self.tail = Some((1, "was cut off: it is left out"));
+            self.tail = Some((1, "is incomplete and was ignored"));
             return Ok(None);
         }
         let is_word = bytes.last().is_some_and(u8::is_ascii_alphanumeric);
         if is_word && value.is_some_and(|value| value != b"nil") {
-            self.tail = Some((0, "has no line end: if it was cut off, so was its value"));
+            self.tail = Some((0, "has no line break, so its value may be incomplete"));
         }
         Ok(Some(bytes))
     }
 }
 
-/// Whether a line opens what it does not close, or has a part that never reached the disk.
+/// Whether a line has an unclosed bracket or string, or zero bytes where data never reached the
+/// disk.
 fn is_cut(line: &[u8]) -> bool {
     let mut rest = line;
     while let Some(at) = rest.iter().position(|byte| matches!(byte, b'{' | b'[' | b'"')) {
@@ -327,11 +333,12 @@ fn is_cut(line: &[u8]) -> bool {
     line.contains(&0)
 }
 
-/// The files that hold the history of a test that Jepsen keeps, the best first: one has values as they were, one has no nesting, one is a log with
-/// everything else in it. Each may have been compressed.
+/// The history files in a Jepsen store folder, best first. The EDN file has exact values, the text
+/// file has only the events, and the log mixes them with other output. Each may be compressed.
 const STORED: [&str; 3] = ["history.edn", "history.txt", "jepsen.log"];
 
-/// The history of a folder that Jepsen wrote; `None` if it is none, or a run of our own, whatever else is in it.
+/// The history file of a Jepsen store folder. Returns `None` if there is none, or if the folder is
+/// one of our own runs.
 pub fn in_store(folder: &Path) -> Option<PathBuf> {
     if !folder.is_dir() || is_run(folder) {
         return None;
@@ -358,6 +365,6 @@ mod tests {
         assert_eq!(in_store(folder.path()), Some(folder.path().join("history.edn")));
         assert_eq!(in_store(&folder.path().join("history.edn")), None);
         write("plan.json");
-        assert_eq!(in_store(folder.path()), None, "a run of ours");
+        assert_eq!(in_store(folder.path()), None, "a run folder is not a Jepsen store");
     }
 }

@@ -1,27 +1,28 @@
-//! The fast way through one line of a JSON-lines history.
+//! A fast scanner for one line of a JSON Lines history.
 //!
-//! Lines written by programs look alike: no escapes, no nesting but `[from,to]`, known field names.
-//! Such a line is taken apart here without building a tree. Of whatever looks unusual `None` comes, which says nothing about
-//! whether it is right: the caller hands the line to a real JSON parser, which also words the error if there is one. So
-//! this scanner may give up at any time, but must never accept what is not JSON or misread it.
+//! Generated lines are uniform: they have known field names, no escapes, and no nesting except
+//! `[from,to]`. This scanner splits such a line without building a tree. For anything else it
+//! returns `None`, and the caller uses a full JSON parser, which also produces the error messages.
+//! The scanner may therefore give up at any time, but it must never accept invalid JSON or misread
+//! a line.
 
-/// A value that takes no memory of its own.
+/// A value that needs no allocation.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Scalar<'a> {
     Null,
     Number(u64),
-    /// Its JSON text, quotes included.
+    /// The JSON text, including any quotes.
     Text(&'a [u8]),
 }
 
-/// The fields of a line. Empty texts: absent.
+/// The fields of a line. An empty slice means that the field is missing.
 #[derive(Debug, Default)]
 pub(super) struct Fields<'a> {
     pub(super) process: Option<u64>,
     pub(super) kind: &'a [u8],
     pub(super) function: &'a [u8],
     pub(super) key: Option<&'a [u8]>,
-    /// One, or a list of two.
+    /// A scalar, or a list of two.
     pub(super) value: Option<(Scalar<'a>, Option<Scalar<'a>>)>,
     pub(super) time_ns: Option<u64>,
     pub(super) index: Option<u64>,
@@ -32,7 +33,7 @@ pub(super) struct Fields<'a> {
     pub(super) command: Option<(u64, u64)>,
 }
 
-/// Takes a line apart, into fields that are empty: they are too many to be handed about.
+/// Scans a line into `fields`, which must be empty. The struct is too large to return efficiently.
 pub(super) fn scan<'a>(line: &'a [u8], fields: &mut Fields<'a>) -> Option<()> {
     let mut cursor = Cursor { bytes: line, at: 0 };
     cursor.take(b'{')?;
@@ -48,7 +49,7 @@ pub(super) fn scan<'a>(line: &'a [u8], fields: &mut Fields<'a>) -> Option<()> {
     (cursor.at == line.len()).then_some(())
 }
 
-/// Takes a name with its colon, between which no program puts a space, and what belongs to it.
+/// Scans one field. Generated JSON has no space between a name and its colon.
 #[inline]
 fn field<'a>(cursor: &mut Cursor<'a>, fields: &mut Fields<'a>) -> Option<()> {
     cursor.skip_space();
@@ -85,12 +86,12 @@ fn field<'a>(cursor: &mut Cursor<'a>, fields: &mut Fields<'a>) -> Option<()> {
     Some(())
 }
 
-/// The lowest bit of every byte of a word, and the highest.
+/// Masks for the lowest and the highest bit of each byte in a word.
 const LOWEST: u64 = 0x0101_0101_0101_0101;
 const HIGHEST: u64 = LOWEST << 7;
 
-/// Marks bytes that end the plain part of a string: a quote, a backslash, a control character. Marks above the lowest
-/// one mean nothing.
+/// Marks the bytes that end the plain part of a string: quotes, backslashes and control characters.
+/// Only the lowest mark is reliable.
 #[inline]
 fn ends_of_plain(word: u64) -> u64 {
     let zeros = |word: u64| word.wrapping_sub(LOWEST) & !word;
@@ -106,7 +107,8 @@ fn eight_digits(text: [u8; 8]) -> Option<u64> {
     if (values | values.wrapping_add(LOWEST * 6)) & (LOWEST * 0xf0) != 0 {
         return None;
     }
-    // Neighbours join to twos, fours and eights; the first digit is in the lowest byte.
+    // Combine neighbouring digits into groups of two, four and eight. The first digit is in the
+    // lowest byte.
     let twos = (values.wrapping_mul(10) + (values >> 8)) & 0x00ff_00ff_00ff_00ff;
     let fours = (twos.wrapping_mul(100) + (twos >> 16)) & 0x0000_ffff_0000_ffff;
     Some((fours.wrapping_mul(10_000) + (fours >> 32)) & 0xffff_ffff)
@@ -138,7 +140,7 @@ impl<'a> Cursor<'a> {
         (self.next()? == expected).then_some(())
     }
 
-    /// Steps over a text that stands here; false: another one does.
+    /// Consumes `text` if it comes next, and returns whether it did.
     #[inline]
     fn eat(&mut self, text: &[u8]) -> bool {
         let is_here = self.bytes.get(self.at..).is_some_and(|rest| rest.starts_with(text));
@@ -151,7 +153,7 @@ impl<'a> Cursor<'a> {
         self.bytes.get(self.at..)?.first_chunk().copied()
     }
 
-    /// A string without escapes or control characters, without its quotes.
+    /// A string that has no escapes or control characters. The quotes are removed.
     #[inline]
     fn string(&mut self) -> Option<&'a [u8]> {
         self.take(b'"')?;
@@ -175,7 +177,7 @@ impl<'a> Cursor<'a> {
         Some(&self.bytes[start..self.at - 1])
     }
 
-    /// A name: a string, or a number as it is written.
+    /// A name: a string, or the digits of a number.
     #[inline]
     fn word(&mut self) -> Option<&'a [u8]> {
         self.skip_space();
@@ -198,7 +200,7 @@ impl<'a> Cursor<'a> {
             self.at += 8;
         }
         while let Some(digit @ b'0'..=b'9') = self.bytes.get(self.at) {
-            // 19 digits cannot overflow; longer ones are left to the real parser.
+            // 19 digits cannot overflow. Longer numbers are left to the full parser.
             number = number.wrapping_mul(10).wrapping_add(u64::from(digit - b'0'));
             self.at += 1;
         }
@@ -261,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn gives_up_on_whatever_is_unusual() {
+    fn gives_up_on_unusual_lines() {
         for line in [
             &b""[..],
             b"{}",

@@ -6,13 +6,13 @@ use serde_json::Value as Json;
 
 use crate::history::{Function, History, Operation, Outcome, Value};
 
-/// Values that a key has only in another spelling: the text of a number that clients gave it, or the number of
-/// such a text.
+/// Looks for an observed value that matches a written one only if a number and its string form are
+/// treated as equal.
 pub(super) fn other_spellings(history: &History) -> Option<String> {
     let texts = || history.values.0.texts();
     let has_numbers = texts().any(|text| !text.starts_with('"'))
         || history.operations.iter().any(|operation| operation.value.number().is_some());
-    // A list may be one text, and is told by what its members look like.
+    // An append list can be recorded as one string, so its members are compared as text anyway.
     let is_by_looks = history.census().has(Function::Append);
     if is_by_looks || !has_numbers || !texts().any(has_number_as_text) {
         return None;
@@ -33,15 +33,16 @@ pub(super) fn other_spellings(history: &History) -> Option<String> {
     };
     let (line, (given, told)) = history.operations.iter().find_map(found)?;
     let what = match given.is_number() {
-        true => "the text of a number that clients gave this key",
-        false => "a number whose text clients gave this key",
+        true => "a string, but clients wrote it to this key as the number",
+        false => "a number, but clients wrote it to this key as the string",
     };
     Some(format!(
-        "line {line}: {told} is {what}, {given}; these are two values: record both in one way"
+        "line {line}: {told} is {what} {given}. These are different values; record both with the \
+         same type"
     ))
 }
 
-/// A value, or the members of a list.
+/// The members of a list, or the value itself.
 fn members(history: &History, value: Value) -> impl Iterator<Item = Json> + use<> {
     let members = match history.values.json(value) {
         Json::Array(members) => members,
@@ -50,7 +51,7 @@ fn members(history: &History, value: Value) -> impl Iterator<Item = Json> + use<
     members.into_iter()
 }
 
-/// The values that an operation takes for what is in, with the positions of the events that say so.
+/// The values that an operation observed or expected, each with the position of its event.
 fn tells(operation: &Operation) -> [(Value, u32); 2] {
     use Function::{Cas, Contains, Dequeue, Drain, Read, Remove};
     let value = match operation.function {
@@ -63,7 +64,7 @@ fn tells(operation: &Operation) -> [(Value, u32); 2] {
     [value, (operation.saw, operation.completed)]
 }
 
-/// The other spelling of a number.
+/// Converts a number to a string, or a numeric string to a number.
 fn other(json: &Json) -> Option<Json> {
     match json {
         Json::Number(number) => Some(Json::from(number.to_string())),
@@ -72,7 +73,7 @@ fn other(json: &Json) -> Option<Json> {
     }
 }
 
-/// Whether a JSON text has a string that looks like a number.
+/// Whether a JSON text contains a string that looks like a number.
 fn has_number_as_text(text: &str) -> bool {
     let is_number = |part: &str| {
         part.starts_with(|first: char| first == '-' || first.is_ascii_digit())

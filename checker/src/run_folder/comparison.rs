@@ -1,7 +1,7 @@
-//! A comparison: two builds under the same plans, and what that comes to.
+//! The stored result of comparing two builds under the same plans.
 //!
-//! Its file lies beside the run folders, `comparisons/NAME/compare.json`, and is written anew whenever a run has ended.
-//! So a comparison that was interrupted is judged from what there is. What the words in it mean is decided in
+//! The file is `comparisons/NAME/compare.json` in the runs directory. It is rewritten after every
+//! run, so an interrupted comparison can still be evaluated. The statistics are in
 //! [`crate::comparison`].
 
 use std::path::{Path, PathBuf};
@@ -13,41 +13,41 @@ use crate::error::CheckError;
 use crate::rate::Rate;
 use crate::verdict::Verdict;
 
-/// The version of a comparison's file.
+/// The version of the `compare.json` format.
 pub const SCHEMA_VERSION: u32 = 1;
 
 const RECORD: &str = "compare.json";
 const PAGE: &str = "compare.html";
-/// The plans that both sides carried out.
+/// The folder for the plans that both builds ran.
 const PLANS: &str = "plans";
 
-/// The folder of a comparison, below that of all runs.
+/// The folder of a comparison in the runs directory.
 pub fn folder(runs_dir: &Path, name: &str) -> PathBuf {
     runs_dir.join(COMPARISONS).join(name)
 }
 
-/// Its page.
+/// The path of a comparison's HTML report.
 pub fn page(runs_dir: &Path, name: &str) -> PathBuf {
     folder(runs_dir, name).join(PAGE)
 }
 
-/// The plan of a pair, from 1.
+/// The path of a pair's plan. Pairs are numbered from 1.
 pub fn plan(runs_dir: &Path, name: &str, pair: u32) -> PathBuf {
     folder(runs_dir, name).join(PLANS).join(format!("{pair}.json"))
 }
 
-/// One of the two builds: `a` is what was, `b` what is to be.
+/// One of the two builds that are compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Side {
-    /// The base.
+    /// The baseline.
     A,
     /// The candidate.
     B,
 }
 
 impl Side {
-    /// The other one.
+    /// The other build.
     pub fn other(self) -> Side {
         match self {
             Side::A => Side::B,
@@ -65,43 +65,45 @@ impl std::fmt::Display for Side {
     }
 }
 
-/// What two builds did, and what it comes to.
+/// The runs of both builds, and the conclusion.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ComparisonRecord {
     /// [`SCHEMA_VERSION`].
     pub schema_version: u32,
-    /// Its folder's name.
+    /// The name of the comparison's folder.
     pub name: String,
-    /// When it began, RFC 3339 in UTC.
+    /// The start time, as RFC 3339 in UTC.
     pub started_at: String,
-    /// When it ended; `None`: it goes on, or was killed.
+    /// The end time. `None` if the comparison is still running or was killed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_at: Option<String>,
-    /// Why it ended, where not all pairs were made.
+    /// The reason for stopping before all pairs had run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_early: Option<String>,
-    /// The command line that repeats it, ready to paste.
+    /// The command line that repeats the comparison.
     pub command: String,
-    /// The base.
+    /// The baseline.
     pub a: ComparedBuild,
     /// The candidate.
     pub b: ComparedBuild,
-    /// Every run began as the base, and its nodes were started again one by one as the build of its side, and back.
+    /// Whether this is a rolling upgrade test. Each run starts with the baseline, restarts the
+    /// nodes one by one with its own side's build, and then rolls them back.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_rolling: bool,
-    /// Pairs of runs that were to be made.
+    /// The number of pairs of runs that was requested.
     pub pairs_wanted: u32,
-    /// A change up to this share does not matter; [`Measure::margin`] is what it means for each.
+    /// The relative change that is too small to matter. [`Measure::margin`] scales it for each
+    /// measure.
     pub margin: f64,
-    /// Operations a second that clients were held to; 0: as fast as they are answered.
+    /// The clients' rate limit in operations per second, or 0 for no limit.
     pub rate: u32,
-    /// What is compared beside violations.
+    /// The measures that are compared, in addition to violations.
     pub measures: Vec<Measure>,
-    /// The runs, in the order in which they were made.
+    /// The runs, in the order in which they were executed.
     pub runs: Vec<ComparedRun>,
-    /// What it comes to.
+    /// The conclusion.
     pub judgement: Judgement,
-    /// A smaller plan under which B breaks, where one was found.
+    /// A smaller plan under which B fails, if one was found.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shrunk: Option<Shrunk>,
 }
@@ -109,14 +111,14 @@ pub struct ComparisonRecord {
 /// A build, and how its servers are started.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ComparedBuild {
-    /// As it was asked for: a path or a revision.
+    /// The path or revision that the user gave.
     pub name: String,
-    /// The program.
+    /// The server executable.
     pub program: PathBuf,
-    /// The commit it was built from, where it was built for this.
+    /// The commit, if the comparison built the executable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<String>,
-    /// Arguments that only its servers are given.
+    /// Arguments that only this build's servers get.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub arguments: Vec<String>,
 }
@@ -124,68 +126,69 @@ pub struct ComparedBuild {
 /// One run of a comparison.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ComparedRun {
-    /// The pair, from 1: both of its runs carry out the same plan.
+    /// The number of the pair, from 1. Both runs of a pair execute the same plan.
     pub pair: u32,
-    /// Whose run it is.
+    /// The build that was tested.
     pub side: Side,
-    /// The pair's plan once more, because B had failed under it: says whose failure it is, and measures nothing.
+    /// Whether this run repeats a plan under which B failed. Such a run shows which build is at
+    /// fault, and its measurements are not used.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub again: bool,
-    /// Its folder's name; `None`: it did not come to have one.
+    /// The name of the run folder, if one was created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<String>,
-    /// Its verdict; `None`: it left none.
+    /// The verdict, if the run reached one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verdict: Option<Verdict>,
     /// Groups failures with the same cause.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signature: Option<String>,
-    /// Why it could not be carried out.
+    /// The reason why the run could not be executed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed: Option<String>,
-    /// What was measured.
+    /// The measurements.
     pub measured: Measured,
-    /// Where and with what it ran.
+    /// The machine and the software versions.
     pub environment: Environment,
 }
 
-/// The figures of a run that two builds are compared by.
+/// The measurements of one run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Measured {
-    /// Ok operations a second while no fault was in force.
+    /// Successful operations per second while no fault was active.
     pub throughput_per_s: Option<f64>,
-    /// Median latency of ok operations that overlapped no fault.
+    /// The median latency of successful operations that overlapped no fault.
     pub latency_p50_ms: Option<f64>,
-    /// p99 of the same.
+    /// The 99th percentile of the same latencies.
     pub latency_p99_ms: Option<f64>,
-    /// From each loss of a leader to the election of the next.
+    /// The time from each loss of a leader to the election of the next.
     pub failovers_ms: Vec<f64>,
-    /// Share of the time under load that was served.
+    /// The fraction of the time under load in which the cluster was available.
     pub served: Option<f64>,
 }
 
-/// What is compared.
+/// A quantity by which two builds are compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Measure {
-    /// Ok operations a second while no fault is in force.
+    /// Successful operations per second while no fault is active.
     Throughput,
-    /// Median latency while no fault is in force.
+    /// The median latency while no fault is active.
     P50,
-    /// 99th percentile of it.
+    /// The 99th percentile latency while no fault is active.
     P99,
-    /// Mean time from the loss of a leader to the election of the next.
+    /// The mean time from the loss of a leader to the election of the next.
     Failover,
-    /// Share of the time under load that was served.
+    /// The fraction of the time under load in which the cluster was available.
     Served,
 }
 
 impl Measure {
-    /// All of them, in the order in which they are told.
+    /// All measures, in the order in which they are reported.
     pub const ALL: [Measure; 5] =
         [Measure::Throughput, Measure::P50, Measure::P99, Measure::Failover, Measure::Served];
 
-    /// Its name on the command line and in files.
+    /// The name on the command line and in files.
     pub fn name(self) -> &'static str {
         match self {
             Measure::Throughput => "throughput",
@@ -196,8 +199,9 @@ impl Measure {
         }
     }
 
-    /// The change that does not matter. Tails and failovers are made by chance (election timeouts are drawn): they are
-    /// allowed three times as much, or no number of runs that anybody makes would decide them.
+    /// The relative change that is too small to matter for this measure. Tail latencies and
+    /// failovers get three times the margin: they depend on random election timeouts, so a
+    /// practical number of runs could not decide them otherwise.
     pub fn margin(self, margin: f64) -> f64 {
         match self {
             Measure::P99 | Measure::Failover => 3.0 * margin,
@@ -206,97 +210,100 @@ impl Measure {
     }
 }
 
-/// What a comparison comes to.
+/// The overall result of a comparison.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ComparisonOutcome {
-    /// B broke a promise, and A never did.
+    /// B had a violation, and A had none.
     BBroken,
-    /// Both broke promises.
+    /// Both builds had violations.
     BothBroken,
-    /// A broke a promise; B did not, which may be luck.
+    /// A had a violation. B had none, which may be luck.
     ABroken,
-    /// Nothing was broken in B, and something is worse.
+    /// B had no violation, but at least one measure is worse.
     Worse,
-    /// Too little is known.
+    /// There is too little data.
     #[default]
     Undecided,
-    /// Whatever was compared is the same within its margin.
+    /// All measures are the same within their margins.
     Same,
-    /// Nothing is worse, and something is better.
+    /// No measure is worse, and at least one is better.
     Better,
 }
 
-/// What one measure comes to.
+/// The result for one measure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Word {
-    /// There is a change for the worse, and it is larger than the margin.
+    /// B is worse by more than the margin.
     Worse,
-    /// There is one for the better.
+    /// B is better.
     Better,
-    /// A change that is larger than the margin is ruled out.
+    /// A change larger than the margin is ruled out.
     Same,
-    /// Neither.
+    /// The data supports none of the other results.
     CantTell,
 }
 
-/// What a comparison comes to, and by what.
+/// The conclusion of a comparison, with the statistics behind it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Judgement {
-    /// In short.
+    /// The overall result.
     pub outcome: ComparisonOutcome,
-    /// Runs of A with a violation, of those that were decided.
+    /// How many of A's decided runs had a violation.
     pub violations_a: Rate,
-    /// The same of B.
+    /// How many of B's decided runs had a violation.
     pub violations_b: Rate,
-    /// Fisher's exact test, two-sided: how often chance alone would set two equal builds so far apart.
+    /// The two-sided p-value of Fisher's exact test on the two violation rates.
     pub violations_p: f64,
-    /// A violation that strikes this share of B's runs would have been seen in 19 of 20 comparisons.
+    /// A violation that occurs in this fraction of B's runs would have been seen with 95%
+    /// probability.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub violations_seen_from: Option<f64>,
-    /// A rise from none to this share of runs passes Fisher's test in 4 of 5 comparisons; `None`: no rise does.
+    /// The smallest rise from a violation rate of zero that Fisher's test detects with 80% power.
+    /// `None` if there are too few runs to detect any rise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rise_seen_from: Option<f64>,
-    /// The confidence of each interval: so high that all of them hold at once in 19 of 20 comparisons.
+    /// The confidence level of each interval, chosen so that all intervals hold together with 95%
+    /// probability.
     pub confidence: f64,
-    /// The measures.
+    /// The result for each measure.
     pub measures: Vec<ComparedMeasure>,
-    /// Measures that say nothing here, with the reason.
+    /// The measures that could not be compared, each with the reason.
     pub left_out: Vec<(Measure, String)>,
-    /// What a reader has to know before trusting the rest.
+    /// Caveats that affect how far the result can be trusted.
     pub warnings: Vec<String>,
 }
 
-/// One measure of both builds. Changes are shares of A's value: 0.1 is a tenth more.
+/// One measure for both builds. Changes are relative to A's value: 0.1 means 10% more.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ComparedMeasure {
-    /// What was measured.
+    /// The measure.
     pub measure: Measure,
-    /// Mean of A's runs (the geometric one).
+    /// The geometric mean of A's runs.
     pub a: f64,
-    /// The same of B's.
+    /// The geometric mean of B's runs.
     pub b: f64,
-    /// Pairs in which both had a value.
+    /// The number of pairs in which both runs have a value.
     pub pairs: u32,
-    /// The change from A to B, without the machine's part.
+    /// The change from A to B, corrected for variations in the machine's speed.
     pub change: f64,
-    /// What the machine had done to B's runs and not to A's, and was taken out; `None`: nothing.
+    /// The size of that correction, if one was applied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub machine: Option<f64>,
-    /// The interval of it by which `word` was said: of 90 % where it is the same, else of the judgement's confidence.
-    /// `None`: too few pairs.
+    /// The confidence interval on which `word` is based. Its level is 90% if the result is `Same`,
+    /// and [`Judgement::confidence`] otherwise. `None` if there are too few pairs.
     pub interval: Option<(f64, f64)>,
-    /// The change that does not matter.
+    /// The change that is too small to matter.
     pub margin: f64,
-    /// A change for the worse of this size would have been called so in 4 of 5 comparisons.
+    /// The smallest regression that would have been detected with 80% power.
     pub seen_from: Option<f64>,
-    /// What it comes to.
+    /// The result.
     pub word: Word,
 }
 
 impl ComparisonRecord {
-    /// A side's build.
+    /// The build of one side.
     pub fn build(&self, side: Side) -> &ComparedBuild {
         match side {
             Side::A => &self.a,
@@ -304,20 +311,20 @@ impl ComparisonRecord {
         }
     }
 
-    /// Writes it, by rename, into its folder below that of all runs, which is made where it is missing.
+    /// Writes the record atomically, and creates its folder if necessary.
     ///
     /// # Errors
-    /// What the system says.
+    /// Fails if the folder or the file cannot be written.
     pub fn write(&self, runs_dir: &Path) -> std::io::Result<()> {
         let folder = folder(runs_dir, &self.name);
         std::fs::create_dir_all(&folder)?;
         write_json(&folder.join(RECORD), self)
     }
 
-    /// The record of a comparison's folder.
+    /// Reads the record from a comparison's folder.
     ///
     /// # Errors
-    /// Where it cannot be read, is newer than this build, or is not what it should be.
+    /// Fails if the file is unreadable, malformed, or from a newer version.
     pub fn read(folder: &Path) -> Result<Self, CheckError> {
         read_versioned(&folder.join(RECORD), SCHEMA_VERSION, None)
     }

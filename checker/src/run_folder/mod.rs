@@ -1,21 +1,22 @@
-//! The run folder: what every file in it is called, what form it has, and how it is read and written.
+//! The names and formats of all files in a run folder, and the code that reads and writes them.
 //!
-//! Real runs and the simulator write through this module; checker, reports and commands read through it.
-//! No name of a file stands anywhere else. docs/formats.md is the page for people.
+//! Real and simulated runs write through this module, and the checker, reports and commands read
+//! through it. No other module contains a file name. The formats are documented in docs/formats.md.
 //!
-//! - A [`Stream`] is a file of JSON lines, written as things happen ([`Lines`]) or as a whole. Its strict reader
-//!   is for verdicts, its lenient one for pictures.
-//! - [`RunRecord`], [`PlanOutline`] and [`Figures`] are files of one JSON object.
-//! - [`compress`] makes a run small once it was judged; readers do not notice.
-//! - [`write_whole`] and [`write_json`] write what is read as a whole: nobody ever sees half of it.
+//! - A [`Stream`] is a JSON Lines file, written incrementally ([`Lines`]) or all at once. It has a
+//!   strict reader for verdicts and a lenient one for reports.
+//! - [`RunRecord`], [`PlanOutline`] and [`Figures`] are files with one JSON object.
+//! - [`compress`] shrinks a run after it has been checked. Readers handle both forms.
+//! - [`write_whole`] and [`write_json`] replace a file atomically.
 //!
 //! # Versions
 //!
-//! One number covers the folder: [`SCHEMA_VERSION`]. It stands in the first line of the history (as the fact
-//! `recording`), which is there from the beginning, and in the run's record, which is there at the end; so also
-//! status, processes, faults and traces have it. The plan ([`plan::SCHEMA_VERSION`]) and a replay of journals
-//! ([`crate::conformance::SCHEMA_VERSION`]) can be made without a run and have their own. A reader refuses
-//! what is newer ([`crate::CheckError::Newer`]) and reads what is older.
+//! [`SCHEMA_VERSION`] covers the whole folder, including status polls, processes, faults and
+//! traces. It is stored in the first line of the history (the `recording` fact), which exists from
+//! the start of a run, and in the run record, which is written at the end. Plans
+//! ([`plan::SCHEMA_VERSION`]) and journal replays ([`crate::conformance::SCHEMA_VERSION`]) can
+//! exist without a run, so they have their own versions. Readers accept older versions and refuse
+//! newer ones ([`crate::CheckError::Newer`]).
 
 pub mod comparison;
 pub mod night;
@@ -48,107 +49,108 @@ pub use record::{
 pub(crate) use stream::Numbered;
 pub use stream::{Lines, Stream, compress, write_json, write_whole};
 
-/// The version of the folder's format.
+/// The version of the run folder format.
 ///
-/// Version 2 has facts in the history, `judged` in the record, and checks with a `state` in place of a
-/// `verdict`.
+/// Version 2 added facts to the history and `judged` to the record, and replaced each check's
+/// `verdict` with a `state`.
 pub const SCHEMA_VERSION: u32 = 2;
 
-/// What clients did and saw, and what the nemesis did.
+/// The events of the clients and the nemesis.
 pub const HISTORY: Stream<Event> = Stream::large(Cow::Borrowed("history.jsonl"));
-/// What became of each fault.
+/// The outcome of each fault.
 pub const FAULTS: Stream<FaultRecord> = Stream::named("faults.jsonl");
-/// Answers of the nodes to status polls.
+/// The nodes' responses to status polls.
 pub const STATUS: Stream<StatusPoll> = Stream::large(Cow::Borrowed("status.jsonl"));
 /// Starts and exits of the servers.
 pub const PROCESSES: Stream<ProcessEvent> = Stream::named("processes.jsonl");
-/// What a replay of each journal found.
+/// The result of replaying each journal.
 pub const CONFORMANCE: Stream<JournalReplay> = Stream::named("conformance.jsonl");
 /// The smallest failing set of operations.
 pub const WITNESS: Stream<Event> = Stream::named("witness/history.jsonl");
 
-/// What was decided before the run: [`PlanOutline`] for readers who do not carry it out.
+/// The plan of the run. [`PlanOutline`] reads the parts that the checker and reports need.
 pub const PLAN: &str = "plan.json";
-/// What the seed of a simulated run drew beside the plan; for people.
+/// The background faults that a simulated run derived from its seed. For information only.
 pub const WEATHER: &str = "weather.json";
-/// The run's record, [`RunRecord`]. Written last; absent means that the run did not end.
+/// The [`RunRecord`]. It is written last, so a run without it did not finish.
 pub const RUN: &str = "run.json";
-/// What the index needs of a run: [`Figures`].
+/// The [`Figures`] that the index shows for the run.
 pub const FIGURES: &str = "figures.json";
-/// The page.
+/// The HTML report.
 pub const REPORT: &str = "report.html";
-/// The page in short, for a CI step summary.
+/// A short Markdown report, for a CI step summary.
 pub const SUMMARY: &str = "summary.md";
-/// The checks as JUnit has them.
+/// The checks as JUnit XML.
 pub const JUNIT: &str = "junit.xml";
-/// How often the same plan failed in the same way again: [`crate::rate::Rate`].
+/// How often replays of the plan reproduced the failure, as a [`crate::rate::Rate`].
 pub const REPLAYS: &str = "replays.json";
-/// The runs of these replays: a folder of runs of its own.
+/// The runs directory for those replays.
 pub const REPLAY_RUNS: &str = "replays";
-/// The plan of a replay with only the clients that saw the violation.
+/// The plan for a replay with only the clients that saw the violation.
 pub const WITNESS_PLAN: &str = "replays/witness-plan.json";
 /// The smallest plan that still fails in the same way.
 pub const SHRUNK_PLAN: &str = "shrunk/plan.json";
-/// What it is like: [`Shrunk`].
+/// The [`Shrunk`] summary of that plan.
 pub const SHRUNK: &str = "shrunk/shrunk.json";
-/// How far the search for it is, for whoever goes on with it.
+/// The progress of the shrinker, so that it can resume.
 pub const SHRINK_STEPS: &str = "shrunk/steps.json";
-/// The plan that it tries.
+/// The plan that the shrinker is currently trying.
 pub const SHRINK_CANDIDATE: &str = "shrunk/candidate.json";
-/// Its runs, of which the newest with the violation is kept: a folder of runs of its own.
+/// The runs directory of the shrinker. The newest run with the violation is kept.
 pub const SHRINK_RUNS: &str = "shrunk/runs";
-/// What the witness says, in words.
+/// The explanation of the witness, as text.
 pub const EXPLANATION: &str = "witness/explain.txt";
-/// What the runner logged.
+/// The runner's own log.
 pub const RUNNER_LOG: &str = "logs/whitewater.log";
 
 /// The folder of the nodes' traces.
 pub const TRACES: &str = "trace";
 /// The folder of the nodes' logs.
 pub const LOGS: &str = "logs";
-/// The folder of the nodes' disks.
+/// The folder of the nodes' data directories.
 pub const DATA: &str = "data";
-/// What of the nodes' disks is not kept, where they were too large.
+/// Lists the node data that was too large to keep.
 pub const DATA_LEFT_OUT: &str = "data/left-out.txt";
 /// The folder of the nodes' journals.
 pub const JOURNALS: &str = "journal";
 
-/// Beside the folders of runs: the link to the newest one.
+/// In the runs directory: a link to the newest run.
 pub const LATEST: &str = "latest";
-/// Beside the folders of runs: the link to the newest one with a violation.
+/// In the runs directory: a link to the newest run with a violation.
 pub const LAST_FAILED: &str = "last-failed";
-/// Beside the folders of runs: the page over all of them.
+/// In the runs directory: the HTML index of all runs.
 pub const INDEX: &str = "index.html";
-/// Beside the folders of runs: a line for each run that ended, also where its folder is gone.
+/// In the runs directory: one line for each finished run, kept even after its folder is deleted.
 pub const RUN_LINES: Stream<RunLine> = Stream::named("index.jsonl");
-/// Beside the folders of runs: a line for each run that was to find a bug.
+/// In the runs directory: one line for each run that measured the power to detect a bug.
 pub const POWER: Stream<PowerRun> = Stream::named("power.jsonl");
-/// Beside the folders of runs: the page of the newest measurement of that kind.
+/// In the runs directory: the report of the latest such measurement.
 pub const POWER_PAGE: &str = "power.html";
-/// Beside the folders of runs: a folder for each night, with a file for each of its shards ([`night::NightRecord`]).
+/// In the runs directory: a folder for each nightly campaign, with one [`night::NightRecord`] per
+/// shard.
 pub const NIGHTS: &str = "nights";
-/// Beside the folders of runs: a folder for each comparison of two builds ([`comparison::ComparisonRecord`]).
+/// In the runs directory: a folder for each comparison, with its [`comparison::ComparisonRecord`].
 pub const COMPARISONS: &str = "comparisons";
 
-/// What a node says of itself; `node` as `n1`.
+/// The trace of a node such as `n1`.
 pub fn trace(node: &str) -> Stream<Record> {
     Stream::large(format!("{TRACES}/{node}.jsonl").into())
 }
 
-/// What a node logged; `node` as `n1`.
+/// The path of the log of a node such as `n1`.
 pub fn log(node: &str) -> String {
     format!("{LOGS}/{node}.log")
 }
 
-/// A node's disk; `node` as `n1`.
+/// The path of the data directory of a node such as `n1`.
 pub fn data(node: &str) -> String {
     format!("{DATA}/{node}")
 }
 
-/// The traces that a folder has, by name.
+/// The traces in a run folder, sorted by name.
 ///
 /// # Errors
-/// Where there is a folder of traces and it cannot be listed.
+/// Fails if the trace folder exists but cannot be listed.
 pub fn traces(folder: &Path) -> io::Result<Vec<Stream<Record>>> {
     let traces = folder.join(TRACES);
     if !traces.is_dir() {
@@ -161,12 +163,13 @@ pub fn traces(folder: &Path) -> io::Result<Vec<Stream<Record>>> {
         nodes.extend(name.strip_suffix(".jsonl").map(str::to_owned));
     }
     nodes.sort();
-    // Where a kill left it plain and compressed.
+    // A kill during compression can leave both forms of a trace.
     nodes.dedup();
     Ok(nodes.iter().map(|node| trace(node)).collect())
 }
 
-/// A file of one JSON object, which says its version; `known` is the newest one. `expected` is put before the parser's words.
+/// Reads a file with one versioned JSON object. `known` is the newest supported version, and
+/// `expected` is a prefix for parse errors.
 fn read_versioned<T: DeserializeOwned>(
     path: &Path,
     known: u32,
@@ -174,7 +177,7 @@ fn read_versioned<T: DeserializeOwned>(
 ) -> Result<T, CheckError> {
     let mut text = Vec::new();
     file::text(path)?.read_to_end(&mut text).map_err(CheckError::read(path))?;
-    // The version first: a newer form need not be one that this build can read.
+    // Check the version first, because this build may be unable to parse a newer format.
     match Newer::in_json(known, &text) {
         Some(newer) => Err(CheckError::newer(path)(newer)),
         None => serde_json::from_slice(&text).map_err(CheckError::malformed(path, expected)),
@@ -190,16 +193,16 @@ fn if_there<T>(read: Result<T, CheckError>) -> Result<Option<T>, CheckError> {
     }
 }
 
-/// What a file is called where it is not compressed.
+/// A file name without its `.gz` suffix.
 pub fn plain_name(name: &str) -> &str {
     file::uncompressed(Path::new(name)).to_str().unwrap_or(name)
 }
 
-/// Names of links that lead to runs. An archive of a folder of runs may have folders in their place, as whoever packed it
-/// followed them: copies of runs that it has as well.
+/// The names of the links to runs. If an archiver followed the links, an archive contains folders
+/// with these names, which duplicate other runs.
 pub const LINKS: [&str; 2] = [LATEST, LAST_FAILED];
 
-/// Whether a folder holds anything that a run leaves; one that was cut short may have little of it.
+/// Whether a folder contains any file that a run writes. An interrupted run may have only a few.
 pub fn is_run(folder: &Path) -> bool {
     let names = [PLAN, RUN].map(|name| folder.join(name));
     let streams =

@@ -1,8 +1,9 @@
-//! A night: runs of many scenarios and seeds, made by one command, or by several at once that share the work.
+//! The stored state of a nightly campaign: runs of many scenarios and seeds, optionally split into
+//! shards that run in parallel.
 //!
-//! Each shard writes a file of its own beside the run folders, `nights/NIGHT/shard-K-of-N.json`, and writes it anew
-//! whenever a run has ended. So a night that was killed goes on where it stopped, and whoever joins the files of all
-//! shards sees which of them are missing or did not come to their end.
+//! Each shard has its own file, `nights/NIGHT/shard-K-of-N.json` in the runs directory, and
+//! rewrites it after every run. A killed campaign can therefore resume, and joining the files shows
+//! which shards are missing or unfinished.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,23 +15,23 @@ use crate::error::CheckError;
 use crate::rate::Rate;
 use crate::verdict::Verdict;
 
-/// The version of a shard's file.
+/// The version of the shard file format.
 pub const SCHEMA_VERSION: u32 = 1;
 
-/// A night has so many shards at most: whoever joins them names each that is missing.
+/// The maximum number of shards. It is limited because every missing shard is reported by name.
 pub const SHARDS_MAX: u32 = 1000;
 
-/// One part of a night's work: the `index`th `of` so many, from 1.
+/// One part of a nightly campaign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Shard {
-    /// Which, from 1.
+    /// The number of this shard, from 1.
     pub index: u32,
-    /// How many there are.
+    /// The total number of shards.
     pub of: u32,
 }
 
 impl Default for Shard {
-    /// All of it.
+    /// The whole campaign.
     fn default() -> Self {
         Shard { index: 1, of: 1 }
     }
@@ -41,7 +42,7 @@ impl Shard {
         format!("shard-{}-of-{}.json", self.index, self.of)
     }
 
-    /// The shard that a file of this name is of; `None`: it is no shard's.
+    /// Parses the name of a shard file.
     fn of_file(name: &str) -> Option<Shard> {
         let (index, of) = name.strip_prefix("shard-")?.strip_suffix(".json")?.split_once("-of-")?;
         let shard = Shard { index: index.parse().ok()?, of: of.parse().ok()? };
@@ -56,32 +57,33 @@ impl std::fmt::Display for Shard {
     }
 }
 
-/// What one shard was to do, and how far it is.
+/// The planned runs of one shard, and its progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NightRecord {
     /// [`SCHEMA_VERSION`].
     pub schema_version: u32,
-    /// The night's name, the same in all of its shards: `2026-12-17`, or what the CI system calls it.
+    /// The campaign's name, shared by all its shards: a date such as `2026-12-17`, or a name from
+    /// the CI system.
     pub night: String,
-    /// Which part of the night this is.
+    /// The shard that this record describes.
     pub shard: Shard,
-    /// The profile of whitewater.toml.
+    /// The profile in whitewater.toml.
     pub profile: String,
-    /// When it began, RFC 3339 in UTC.
+    /// The start time, as RFC 3339 in UTC.
     pub started_at: String,
-    /// When it ended; `None`: it goes on, or was killed.
+    /// The end time. `None` if the shard is still running or was killed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_at: Option<String>,
-    /// The command line that repeats it, ready to paste.
+    /// The command line that repeats the shard.
     pub command: String,
-    /// What followed `nightly` on it: what goes on with the night does so by the same flags.
+    /// The arguments that followed `nightly`. A resumed campaign uses the same ones.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub given: Vec<String>,
-    /// Where it ran.
+    /// The host name.
     pub host: String,
-    /// Everything that it was to do, in order.
+    /// All planned runs, in order.
     pub runs: Vec<NightRun>,
-    /// Failures that somebody knows of.
+    /// The known failures.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub known: Vec<Known>,
     /// The exit code of the command, once it has ended.
@@ -90,117 +92,122 @@ pub struct NightRecord {
 }
 
 impl NightRun {
-    /// Whether it has to find a violation. One that has to pass is a control as well, and reads like any other run.
+    /// Whether the run is expected to find a violation. A control that is expected to pass is
+    /// reported like an ordinary run.
     pub fn is_to_fail(&self) -> bool {
         self.expect.as_deref().is_some_and(|expect| expect != "pass")
     }
 }
 
-/// One run that a night has, or was to have.
+/// A planned or finished run of a nightly campaign.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NightRun {
     /// The scenario's name.
     pub scenario: String,
     /// The seed of its plan.
     pub seed: u64,
-    /// What it has to come to: `violation`, `violation:CHECK`, or `pass` where that is what shows that a failure
-    /// means something. With one it is a control; `None`: an ordinary run, which is to pass.
+    /// The expected result of a control run: `violation`, `violation:CHECK`, or `pass` for a
+    /// negative control. `None` for an ordinary run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expect: Option<String>,
-    /// The run of an earlier night that failed, because of which this one is made again.
+    /// The failed run of an earlier campaign that this run repeats.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub again: Option<String>,
     /// The signature of that failure.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub again_signature: Option<String>,
-    /// What became of it; `None`: it was not made, or not ended.
+    /// The result. `None` if the run has not started or did not finish.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended: Option<NightRunEnd>,
 }
 
-/// What became of one run of a night.
+/// The result of one run of a nightly campaign.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NightRunEnd {
-    /// Its folder's name; `None`: it did not come to have one.
+    /// The name of the run folder, if one was created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<String>,
-    /// The seed of its plan, where a search chose that.
+    /// The seed of the plan, if a search chose it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub chosen_seed: Option<u64>,
-    /// Its verdict.
+    /// The verdict.
     pub verdict: Verdict,
-    /// What it counts as in the night's exit code: a control that found its bug counts 0, one that did not 3.
+    /// The run's contribution to the campaign's exit code. For a control, it is 0 if the bug was
+    /// found and 3 if not.
     pub exit: u8,
     /// Groups failures with the same cause.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signature: Option<String>,
-    /// What it found beside a known failure and nobody knows of, by signature.
+    /// The signatures of new failures that the run found in addition to a known one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub beside: Vec<String>,
-    /// Why it could not be carried out.
+    /// The reason why the run could not be executed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed: Option<String>,
-    /// What its report says first; absent on a pass.
+    /// The headline of the report. `None` for a pass.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub headline: Option<String>,
-    /// How long it took, from the start of its process to its report, milliseconds.
+    /// Milliseconds from the start of the run's process to its report.
     #[serde(default)]
     pub took_ms: u64,
-    /// The commit of the server that it tested, where its repository is known.
+    /// The commit of the tested server, if its repository is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<String>,
-    /// Commits of the server between the last pass of the scenario and this failure, newest first: `8c1e0d2 a subject`.
+    /// The server's commits between the scenario's last pass and this failure, newest first, as in
+    /// `8c1e0d2 a subject`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub commits: Vec<String>,
-    /// What was found out about a failure afterwards; `None`: nobody looked into it, or that did not come to its end.
+    /// The result of investigating the failure. `None` if the investigation did not start or did
+    /// not finish.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub examined: Option<Examined>,
 }
 
 impl NightRun {
-    /// The seed that repeats it.
+    /// The seed that reproduces the run.
     pub fn plan_seed(&self) -> u64 {
         self.ended.as_ref().and_then(|ended| ended.chosen_seed).unwrap_or(self.seed)
     }
 }
 
-/// What looking into a failure came to.
+/// The result of replaying and shrinking a failure.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Examined {
-    /// How often the same plan failed in the same way again; `None`: no replay could be carried out.
+    /// How often replays reproduced the failure. `None` if no replay could be executed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replays: Option<Rate>,
-    /// The smallest plan that still fails, where one was found.
+    /// The smallest plan that still fails, if one was found.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shrunk: Option<Shrunk>,
-    /// Other violations that were seen on the way, each with the report of the first run that had it.
+    /// Other violations seen during the investigation, each with the report of the first run that
+    /// showed it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub others: Vec<String>,
-    /// What could not be found out, and why.
+    /// The steps that gave no result, each with the reason.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing: Vec<String>,
-    /// How long it took, milliseconds.
+    /// The duration in milliseconds.
     #[serde(default)]
     pub took_ms: u64,
 }
 
-/// A failure that somebody knows of. It is no pass: it counts as a violation, or where the night was told to allow known
-/// ones and it has not expired, as undecided.
+/// A known failure. It never counts as a pass. It counts as undecided if the campaign allows known
+/// failures and the entry has not expired, and as a violation otherwise.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Known {
     /// Its signature, as reports and the index show it: `linearizability/stale-read`.
     pub signature: String,
-    /// Who looks after it.
+    /// The person responsible for it.
     pub owner: String,
-    /// Where it is written down.
+    /// A link to its issue.
     pub link: String,
     /// The last day on which it is allowed: `2027-01-31`.
     pub expires: String,
 }
 
 impl Known {
-    /// Whether this is the failure of that signature, and is still allowed on that day (`2027-01-31`).
+    /// Whether this entry matches a signature and is still valid on a day such as `2027-01-31`.
     #[must_use]
     pub fn covers(&self, signature: &str, day: &str) -> bool {
         self.signature == signature && *day <= *self.expires
@@ -208,49 +215,49 @@ impl Known {
 }
 
 impl NightRecord {
-    /// Where a shard's file is, in a folder of runs.
+    /// The path of a shard's file in the runs directory.
     pub fn path(runs_dir: &Path, night: &str, shard: Shard) -> PathBuf {
         runs_dir.join(NIGHTS).join(night).join(shard.file_name())
     }
 
-    /// Beside it: the night in short, as a CI step summary has it.
+    /// The path of the shard's Markdown summary for CI.
     pub fn summary_path(&self, runs_dir: &Path) -> PathBuf {
         Self::path(runs_dir, &self.night, self.shard).with_extension("md")
     }
 
-    /// Beside it: the night's runs as JUnit has them.
+    /// The path of the shard's JUnit file.
     pub fn junit_path(&self, runs_dir: &Path) -> PathBuf {
         Self::path(runs_dir, &self.night, self.shard).with_extension("xml")
     }
 
-    /// Beside it: the smallest plan under which a run of the night fails.
+    /// The path of the smallest plan that reproduces a failed run.
     pub fn plan_path(runs_dir: &Path, night: &str, run: &str) -> PathBuf {
         runs_dir.join(NIGHTS).join(night).join(format!("{run}.plan"))
     }
 
-    /// Writes the shard's file.
+    /// Writes the shard's file atomically.
     ///
     /// # Errors
-    /// Where it cannot be written; then what was there before is left.
+    /// Fails if the file cannot be written. The previous content is then kept.
     pub fn write(&self, runs_dir: &Path) -> std::io::Result<()> {
         let path = Self::path(runs_dir, &self.night, self.shard);
         std::fs::create_dir_all(path.parent().unwrap_or(runs_dir))?;
         write_json(&path, self)
     }
 
-    /// Reads a shard's file; `None` where there is none.
+    /// Reads a shard's file. Returns `None` if it does not exist.
     ///
     /// # Errors
-    /// Where it cannot be read, is newer than this build, or is not what it should be.
+    /// Fails if the file is unreadable, malformed, or from a newer version.
     pub fn read(path: &Path) -> Result<Option<NightRecord>, CheckError> {
         if_there(read_versioned(path, SCHEMA_VERSION, None))
     }
 }
 
-/// The files of all shards of all nights in a folder of runs, by name.
+/// The shard files of all campaigns in a runs directory, sorted by path.
 ///
 /// # Errors
-/// Where a folder is there and cannot be listed.
+/// Fails if a folder exists but cannot be listed.
 pub fn shards(runs_dir: &Path) -> std::io::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     let nights = runs_dir.join(NIGHTS);
@@ -269,29 +276,29 @@ pub fn shards(runs_dir: &Path) -> std::io::Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// A night as a whole, joined from the files of its shards: which of them there are, which came to their end, and which
-/// nobody has heard of.
+/// A whole nightly campaign, joined from the files of its shards. It includes shards that are
+/// unfinished or missing.
 #[derive(Clone, Debug)]
 pub struct Night {
-    /// Its name.
+    /// The campaign's name.
     pub name: String,
-    /// Every shard that it was divided into, in order.
+    /// All shards, in order.
     pub shards: Vec<(Shard, ShardFile)>,
 }
 
-/// What is known of one shard.
+/// The state of one shard's file.
 #[derive(Clone, Debug)]
 pub enum ShardFile {
-    /// Its file.
+    /// The file was read.
     Read(Box<NightRecord>),
-    /// There is a file, and it cannot be read: why.
+    /// The file exists but cannot be read, for this reason.
     Unreadable(String),
-    /// There is none: it never began, or its folder never came here.
+    /// There is no file. The shard never started, or its results were not copied here.
     Missing,
 }
 
 impl Night {
-    /// The names of the nights of a folder of runs.
+    /// The names of the campaigns in a runs directory.
     pub fn names(runs_dir: &Path) -> Vec<String> {
         let folders = runs_dir.join(NIGHTS).read_dir().into_iter().flatten().flatten();
         let folders = folders.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
@@ -301,13 +308,13 @@ impl Night {
         names
     }
 
-    /// The one of these nights that began last; `None` where there is none.
+    /// Of the named campaigns, the one that started last.
     pub fn newest_of(runs_dir: &Path, names: impl Iterator<Item = String>) -> Option<Night> {
         let nights = names.filter_map(|name| Night::read(runs_dir, &name));
         nights.max_by(|one, other| one.started_at().cmp(&other.started_at()))
     }
 
-    /// A night by its name; `None` where no shard left a file.
+    /// Reads a campaign by name. Returns `None` if no shard wrote a file.
     pub fn read(runs_dir: &Path, name: &str) -> Option<Night> {
         let files = runs_dir.join(NIGHTS).join(name).read_dir().ok()?.flatten();
         let files = files.filter_map(|entry| {
@@ -322,7 +329,8 @@ impl Night {
         Night::of(name, files.collect())
     }
 
-    /// A night of what its shards' files say. Where it was divided twice, in different ways, the later division counts.
+    /// Joins shard files. If the campaign was split twice with different shard counts, the later
+    /// split is used.
     pub fn of(name: &str, files: BTreeMap<Shard, Result<NightRecord, String>>) -> Option<Night> {
         let began = |file: &Result<NightRecord, String>| {
             file.as_ref().map(|record| record.started_at.clone()).unwrap_or_default()
@@ -341,7 +349,7 @@ impl Night {
         Some(Night { name: name.to_owned(), shards: shards.collect() })
     }
 
-    /// What the shards say that can be read.
+    /// The records of all readable shards.
     pub fn records(&self) -> impl Iterator<Item = &NightRecord> {
         self.shards.iter().filter_map(|(_, file)| match file {
             ShardFile::Read(record) => Some(&**record),
@@ -349,22 +357,23 @@ impl Night {
         })
     }
 
-    /// When its first shard began.
+    /// The start time of the earliest shard.
     pub fn started_at(&self) -> Option<&str> {
         self.records().map(|record| record.started_at.as_str()).min()
     }
 
-    /// Every run that it has, or was to have, as far as is known.
+    /// The planned and finished runs of all readable shards.
     pub fn runs(&self) -> impl Iterator<Item = &NightRun> {
         self.records().flat_map(|record| &record.runs)
     }
 
-    /// The failures that somebody knew of.
+    /// The known failures of all readable shards.
     pub fn known(&self) -> impl Iterator<Item = &Known> {
         self.records().flat_map(|record| &record.known)
     }
 
-    /// All that is known of it as the record of one night that was never divided; `None`: no shard can be read.
+    /// Merges all shards into one record, as if the campaign had not been split. Returns `None` if
+    /// no shard is readable.
     pub fn joined(&self) -> Option<NightRecord> {
         let first = self.records().min_by_key(|record| &record.started_at)?;
         let ends = self.records().map(|record| record.ended_at.clone()).collect::<Option<Vec<_>>>();
@@ -375,7 +384,7 @@ impl Night {
             }
         }
         Some(NightRecord {
-            // The folder's name: whoever wrote the file may have put another into it.
+            // Use the folder's name, because the file may contain a different one.
             night: self.name.clone(),
             shard: Shard { index: 1, of: 1 },
             ended_at: ends.and_then(|ends| ends.into_iter().max()),
@@ -386,18 +395,19 @@ impl Night {
         })
     }
 
-    /// What of it is not there, a sentence for each shard: a night that is not whole is no pass.
+    /// One sentence for each shard that is missing, unreadable or unfinished. A campaign with gaps
+    /// does not pass.
     pub fn gaps(&self) -> Vec<String> {
         self.shards.iter().filter_map(|(shard, file)| file.gap(*shard)).collect()
     }
 }
 
 impl ShardFile {
-    /// What a shard lacks, in words; `None` where it came to its end.
+    /// Describes the problem with a shard. Returns `None` if the shard finished.
     fn gap(&self, shard: Shard) -> Option<String> {
         match self {
             ShardFile::Missing => {
-                Some(format!("shard {shard} is missing: nobody knows what it was to do"))
+                Some(format!("shard {shard} is missing, so its planned runs are unknown"))
             }
             ShardFile::Unreadable(why) => Some(format!("shard {shard} cannot be read: {why}")),
             ShardFile::Read(record) if record.ended_at.is_some() => None,
@@ -405,7 +415,8 @@ impl ShardFile {
                 let made = record.runs.iter().filter(|run| run.ended.is_some()).count();
                 let all = record.runs.len();
                 Some(format!(
-                    "shard {shard} has not ended: {made} of {all} runs were made; it goes on, or was killed"
+                    "shard {shard} has not ended: {made} of {all} runs were made; it is still \
+                     running or was killed"
                 ))
             }
         }

@@ -1,4 +1,4 @@
-//! What a reader wants of `plan.json` who does not carry the plan out.
+//! The parts of `plan.json` that the checker and the reports need.
 
 use std::path::Path;
 
@@ -11,63 +11,64 @@ use crate::promises::Promises;
 use crate::strength::Requirements;
 use crate::target::TargetOutline;
 
-/// The version of a plan's format. A plan that says none is from before versions, and read as the first.
+/// The version of the plan format. A plan without a version is read as version 1.
 pub const SCHEMA_VERSION: u32 = 2;
 
-/// The settings in a plan, and what it is judged by. Every field may be missing: an older plan is read as far as
-/// it goes.
+/// A plan's settings and pass criteria. All fields are optional, so that older plans can be read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PlanOutline {
-    /// Where everything random comes from.
+    /// The seed for all random choices.
     pub seed: u64,
     /// Number of nodes.
     pub nodes: u32,
-    /// Length of the fault phase, milliseconds.
+    /// The length of the fault phase in milliseconds.
     pub time_ms: u64,
-    /// What clients do.
+    /// The client workload.
     pub workload: WorkloadOutline,
-    /// The fault families asked for.
+    /// The requested fault families.
     pub families: Vec<String>,
-    /// Entries after which a node takes a snapshot; `None`: what is usual for the server.
+    /// The number of log entries between snapshots. `None` means the server's default.
     pub snapshot_entries: Option<u64>,
-    /// What must have happened for a pass to mean something; `None`: nothing.
+    /// The minimum activity that a run needs in order to pass.
     pub requirements: Option<Requirements>,
-    /// The server under test; `None`, in a plan of version 1: the bundled one.
+    /// The server under test. In a version 1 plan, `None` means the bundled server.
     pub target: Option<TargetOutline>,
-    /// Within which times the target is to work; `None`: it is not judged by that. Version 1 called it `promises`.
+    /// The time bounds for liveness. `None` means that they are not checked. Version 1 called this
+    /// field `promises`.
     #[serde(alias = "promises")]
     pub bounds: Option<Promises>,
-    /// What the run is to come to beside being right.
+    /// The performance and availability objectives.
     pub objectives: Vec<Objective>,
 }
 
-/// What clients do, by a plan.
+/// The client workload of a plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct WorkloadOutline {
-    /// `register`, `append`.
+    /// The workload's name, such as `register` or `append`.
     pub name: String,
     /// Concurrent clients.
     pub clients: u32,
     /// Keys in use at a time.
     pub keys: u32,
-    /// Operations a second, all clients together; 0: as fast as they are answered.
+    /// Operations per second for all clients together, or 0 for no limit.
     pub rate: u32,
 }
 
 impl PlanOutline {
-    /// The plan of a run's folder; `None` where there is none.
+    /// Reads the plan of a run folder. Returns `None` if there is none.
     ///
     /// # Errors
-    /// Where it cannot be read, is newer than this build, or is not what it should be.
+    /// Fails if the file is unreadable, malformed, or from a newer version.
     pub fn read(folder: &Path) -> Result<Option<PlanOutline>, CheckError> {
         let expected = Some("a plan was expected");
         let plan = read_versioned(&folder.join(PLAN), SCHEMA_VERSION, expected);
         Ok(if_there(plan)?.map(PlanOutline::with_all_that_is_required))
     }
 
-    /// What was asked for is required, also by a plan of an older version, which required what it held.
+    /// Makes every requested fault family a requirement. Older plans required only the families
+    /// that they had faults for.
     fn with_all_that_is_required(mut self) -> PlanOutline {
         if let Some(requirements) = &mut self.requirements {
             requirements.fault_kinds.extend(self.families.iter().cloned());

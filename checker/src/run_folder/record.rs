@@ -1,8 +1,10 @@
-//! What came of a run: its record and what the index needs of it, what it was part of, and what was seen of it afterwards.
+//! The stored results of a run: its record, its figures, and the results of later replays and
+//! shrinking.
 //!
-//! `run.json` is written last, by rename; absent means incomplete. `figures.json` is what the index page needs of a run without
-//! reading its history again. `index.jsonl` beside the run folders has a line for each run that ended: it outlives the folder,
-//! so that trends and "seen before" reach further back than the disk.
+//! `run.json` is written last and atomically, so a run without it is incomplete. `figures.json`
+//! lets the index page show a run without reading its history. `index.jsonl` in the runs directory
+//! has a line for each finished run. It outlives the run folders, so trends and "seen before"
+//! include deleted runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -32,48 +34,48 @@ pub struct RunRecord {
     pub verdict: Verdict,
     /// The seed of the plan.
     pub seed: u64,
-    /// How it was asked for.
+    /// The settings that the run was started with.
     pub settings: Settings,
-    /// Where and with what it ran.
+    /// The machine and the software versions.
     pub environment: Environment,
-    /// When it began, RFC 3339 in UTC.
+    /// The start time, as RFC 3339 in UTC.
     pub started_at: String,
-    /// CLOCK_MONOTONIC at the zero of every time shown, nanoseconds.
+    /// The CLOCK_MONOTONIC time, in nanoseconds, that reports show as zero.
     pub origin_ns: u64,
-    /// How long the whole run took, milliseconds.
+    /// The duration of the whole run in milliseconds.
     pub duration_ms: u64,
-    /// The phases with their beginnings: (`start`, `warm-up`, `faults`, `recovery`, `final reads`,
-    /// `quiesce`, `end`), CLOCK_MONOTONIC nanoseconds.
+    /// Each phase (`start`, `warm-up`, `faults`, `recovery`, `final reads`, `quiesce`, `end`) with
+    /// its start time, in CLOCK_MONOTONIC nanoseconds.
     pub phases: Vec<(String, u64)>,
-    /// Set when the run was cut short (`SIGINT`), with the reason.
+    /// The reason why the run was interrupted, such as `SIGINT`.
     pub interrupted: Option<String>,
-    /// What each node's status said at the end, by node name.
+    /// The final status of each node, by node name.
     pub final_status: BTreeMap<String, FinalStatus>,
-    /// Groups failures with the same cause ([`crate::ranking::signature`]); absent where no
-    /// promise was broken, and in files of older builds.
+    /// Groups failures with the same cause ([`crate::ranking::signature`]). `None` if there is no
+    /// violation, and in records of older builds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signature: Option<String>,
-    /// What the checks found.
+    /// The results of the checks.
     pub analysis: Analysis,
-    /// What judged it, and how long it was allowed to; `None` in records of version 1.
+    /// The build and the budget that produced the verdict. `None` in version 1 records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub judged: Option<Judged>,
-    /// What became of the plan's objectives; empty where it has none. They leave the verdict alone.
+    /// The results of the plan's objectives, if it has any. They do not affect the verdict.
     #[serde(flatten)]
     pub objectives: Outcomes,
 }
 
 impl RunRecord {
-    /// The record of a run's folder, brought into today's form; `None` where there is none.
+    /// Reads a run's record and upgrades it to the current format. Returns `None` if there is none.
     ///
     /// # Errors
-    /// Where it cannot be read, is newer than this build, or is not what it should be.
+    /// Fails if the file is unreadable, malformed, or from a newer version.
     pub fn read(folder: &Path) -> Result<Option<RunRecord>, CheckError> {
         let record = read_versioned(&folder.join(RUN), SCHEMA_VERSION, None);
         Ok(if_there(record)?.map(RunRecord::in_todays_form))
     }
 
-    /// Version 1 called a check that had nothing to look at a pass, and said so in its summary.
+    /// Version 1 recorded a check that was not exercised as a pass, with a remark in its summary.
     fn in_todays_form(mut self) -> RunRecord {
         const NOT_CHECKED: &str = "not checked";
         let checks = self.analysis.checks.iter_mut().filter(|_| self.schema_version == 1);
@@ -86,18 +88,18 @@ impl RunRecord {
         self
     }
 
-    /// The seed, where anybody knows it: of a history alone, and of a run whose runner was killed before it wrote its
-    /// plan, nobody does. A plan has nodes.
+    /// The seed, if there was a plan. A standalone history has none, and neither does a run that
+    /// was killed before it wrote its plan. In both cases the node count is 0.
     pub fn known_seed(&self) -> Option<u64> {
         (self.settings.nodes > 0).then_some(self.seed)
     }
 }
 
-/// How a run was asked for, and what the checks found, by a folder's record; `None` where there is none, and nothing where it cannot
-/// be read.
+/// Reads the settings and the analysis from a run's record. Returns `None` if there is no record,
+/// and default values if it is malformed.
 ///
 /// # Errors
-/// Where it is newer than this build: then so is the folder.
+/// Fails if the record is from a newer version, because then the whole folder is.
 pub(crate) fn recorded(folder: &Path) -> Result<Option<(Settings, Analysis)>, CheckError> {
     #[derive(Deserialize)]
     struct Record {
@@ -113,79 +115,82 @@ pub(crate) fn recorded(folder: &Path) -> Result<Option<(Settings, Analysis)>, Ch
     }
 }
 
-/// The build and the budget of a verdict. Another build may judge more, and a longer search may decide more.
+/// The build and the budget that produced a verdict. Another build may have more checks, and a
+/// larger budget may decide more keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Judged {
-    /// The version of the tool that judged.
+    /// The version of Whitewater.
     pub tool_version: String,
-    /// The git commit it was built from, with `-dirty`; empty where unknown.
+    /// The git commit it was built from, possibly with `-dirty`. Empty if unknown.
     pub tool_commit: String,
-    /// Time that the linearizability check could take, milliseconds.
+    /// The time limit of the linearizability check in milliseconds.
     pub budget_ms: u64,
-    /// Memory that its searches could take, bytes.
+    /// The memory limit of its searches in bytes.
     pub memory_bytes: u64,
 }
 
-/// How a run was asked for: enough to print the command that repeats it.
+/// The settings of a run. They are sufficient to print the command that repeats it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Settings {
     /// `bundled`, `etcd`, ….
     pub target: String,
-    /// The run was simulated: its times are of a virtual clock.
+    /// Whether the run was simulated. If so, its times come from a virtual clock.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub simulated: bool,
-    /// The server's executable, where one was given.
+    /// The server's executable, if one was given.
     pub server: Option<String>,
     /// The mutant, if any.
     pub mutant: Option<String>,
     /// Number of nodes.
     pub nodes: u32,
-    /// Length of the fault phase, milliseconds.
+    /// The length of the fault phase in milliseconds.
     pub time_ms: u64,
     /// `register`, `append`, ….
     pub workload: String,
-    /// Fault families asked for.
+    /// The requested fault families.
     pub faults: Vec<String>,
-    /// Every family that could have been asked for; empty in records of builds that did not write it.
+    /// All fault families that the build offered. Empty in records of older builds.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub families: Vec<String>,
-    /// The fault families that the plan has nothing of, each with the reason: the target, the machine, or the plan itself.
+    /// The fault families that the plan does not use, each with the reason: the target, the
+    /// machine, or the plan itself.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub families_left_out: BTreeMap<String, String>,
     /// Concurrent clients.
     pub clients: u32,
     /// Keys in use at a time.
     pub keys: u32,
-    /// Operations a second asked for; 0: as fast as they are answered.
+    /// The requested operations per second, or 0 for no limit.
     pub rate: u32,
-    /// Entries after which a node takes a snapshot; `None`: what is usual for the server.
+    /// The number of log entries between snapshots. `None` means the server's default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot_entries: Option<u64>,
-    /// The command line that repeats the run, ready to paste.
+    /// The command line that repeats the run.
     pub command: String,
-    /// The flags of `run` that say which server is tested, and how: with a plan beside them they make another run
-    /// like this one, from any folder. Empty in records of builds that did not write it, and of simulated runs.
+    /// The flags of `run` that select and configure the server. Together with a plan, they repeat
+    /// the run from any directory. Empty for simulated runs and in records of older builds.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub setup: Vec<String>,
-    /// What the run is part of; `None`: it was made for its own sake.
+    /// The series that the run belongs to. `None` for a standalone run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub part: Option<Part>,
 }
 
 impl Settings {
-    /// Every fault family that could have been asked for.
+    /// All fault families that the build offered.
     pub fn families(&self) -> impl Iterator<Item = &str> {
         let before = FAMILIES_BEFORE.iter().map(|(name, _)| *name);
         let before = before.filter(|_| self.families.is_empty());
         self.families.iter().map(String::as_str).chain(before)
     }
 
-    /// Whether the server was another one than ours.
+    /// Whether the run tested a third-party server.
     pub fn is_foreign(&self) -> bool {
         !self.target.is_empty() && !self.target.starts_with(BUNDLED)
     }
 
-    /// The flags of `run` that name the same server, started in the same way. Records of earlier builds tell less of it.
+    /// The flags of `run` that start the same server in the same way. They are less complete for
+    /// records of older builds.
     pub fn server_flags(&self) -> Vec<String> {
         if !self.setup.is_empty() {
             return self.setup.clone();
@@ -200,24 +205,26 @@ impl Settings {
         given.flatten().collect()
     }
 
-    /// Whether the run was simulated; records of earlier builds say so in the name of their target alone.
+    /// Whether the run was simulated. Older builds recorded this only in the target's name.
     pub fn is_simulated(&self) -> bool {
         self.simulated || self.target.ends_with("(simulated)")
     }
 }
 
-/// Where and with what a run ran.
+/// The machine and the software versions of a run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Environment {
     /// The tool's version.
     pub tool_version: String,
-    /// The git commit it was built from, with `-dirty`; empty where unknown.
+    /// The git commit it was built from, possibly with `-dirty`. Empty if unknown.
     pub tool_commit: String,
-    /// The server's version as it says itself.
+    /// The version that the server reports.
     pub server_version: String,
-    /// Length and CRC-32 of the server's program, as hex: tells builds apart. Of several files it is that of their digests.
+    /// The length and CRC-32 of the server's executable in hex, to distinguish builds. For a server
+    /// with several files, it is the digest of their digests.
     pub server_digest: String,
-    /// The digest of each file by which its builds are told apart: the program, and what an interpreter is to run.
+    /// The digest of each file that identifies the build: the executable, and any script that an
+    /// interpreter runs.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub server_files: BTreeMap<PathBuf, String>,
     /// Host name.
@@ -230,19 +237,20 @@ pub struct Environment {
     pub memory_mib: u64,
     /// File system type of the run folder.
     pub file_system: String,
-    /// `redirect` or `proxy`, what that cannot do, and why it was chosen where it was not asked for.
+    /// The network fault backend (`redirect` or `proxy`), its limitations, and the reason for
+    /// choosing it if the user did not.
     pub fault_tier: String,
-    /// The CI system and job link, where known.
+    /// The CI system and the link to the job, if known.
     pub ci: Option<String>,
-    /// How busy the machine was beside the run: load average at start and end.
+    /// The load average at the start and at the end of the run.
     pub load_average: (f64, f64),
-    /// The mean time of a fixed piece of work while the run went on, on a processor and waiting for one that a hypervisor gave to
-    /// others: how fast the machine was. `None`: nobody looked.
+    /// The machine's speed: the mean time of a fixed computation during the run, including time
+    /// stolen by a hypervisor. `None` if it was not measured.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pace_ns: Option<f64>,
 }
 
-/// A node's own account after the final phase.
+/// The status that a node reported after the final phase.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct FinalStatus {
     /// Its role.
@@ -257,18 +265,19 @@ pub struct FinalStatus {
     pub chain: String,
 }
 
-/// What a run is part of. Runs of different kinds are not compared with each other: a replay is made because a run
-/// failed, and a night's runs are made whatever the last one came to.
+/// The series that a run belongs to. Runs of different kinds are not compared, because they are
+/// selected differently: a replay happens only after a failure, while nightly runs happen
+/// regardless.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "of", rename_all = "kebab-case")]
 pub enum Part {
-    /// One run of a night.
+    /// A run of a nightly campaign.
     Night {
-        /// The night's name: `2026-12-17`, or what the CI system calls it.
+        /// The campaign's name: a date such as `2026-12-17`, or a name from the CI system.
         night: String,
         /// The scenario's name in whitewater.toml.
         scenario: String,
-        /// It has to find a violation: a positive control.
+        /// Whether the run is a positive control, which must find a violation.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         control: bool,
     },
@@ -279,12 +288,12 @@ pub enum Part {
         /// `a` or `b`.
         side: String,
     },
-    /// The same plan as another run, once more.
+    /// A replay of another run's plan.
     Replay {
         /// That run's name.
         run: String,
     },
-    /// A smaller plan than another run's, to see whether it still fails.
+    /// A run that tests whether a smaller version of another run's plan still fails.
     Shrink {
         /// That run's name.
         run: String,
@@ -294,7 +303,7 @@ pub enum Part {
 impl std::str::FromStr for Part {
     type Err = String;
 
-    /// The form that commands hand to the runs they make: a JSON object.
+    /// Parses the JSON object that a command passes to the runs that it starts.
     fn from_str(text: &str) -> Result<Self, String> {
         serde_json::from_str(text).map_err(|error| format!("expected a part as JSON: {error}"))
     }
@@ -306,12 +315,12 @@ impl std::fmt::Display for Part {
     }
 }
 
-/// A run's figures in short.
+/// The summary figures of a run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Figures {
     /// The version of the run folder's format.
     pub schema_version: u32,
-    /// What the report says, for runs without a record of their own; files of before do not say.
+    /// The verdict in the report, for runs that have no record. Older files do not have it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verdict: Option<Verdict>,
     /// Groups failures with the same cause; absent on a pass.
@@ -321,13 +330,13 @@ pub struct Figures {
     pub headline: String,
     /// Operations that succeeded.
     pub ok: u64,
-    /// Operations that took no effect.
+    /// Operations that failed without effect.
     pub fail: u64,
-    /// Operations of which nobody knows.
+    /// Operations with an unknown outcome.
     pub info: u64,
     /// Faults in the plan.
     pub faults: u64,
-    /// Those with an observed effect.
+    /// Faults with an observed effect.
     pub faults_effective: u64,
     /// p50 of ok operations, nanoseconds.
     pub latency_p50_ns: u64,
@@ -338,104 +347,106 @@ pub struct Figures {
     /// Median time from the loss of a leader to the next election, nanoseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failover_p50_ns: Option<u64>,
-    /// From the run's beginning to the moment at which the violation that leads became certain, nanoseconds.
+    /// Nanoseconds from the start of the run until the main violation became certain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certain_after_ns: Option<u64>,
-    /// Share of the time under load that was served.
+    /// The fraction of the time under load in which the cluster was available.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub availability: Option<f64>,
-    /// The [situations](crate::statistics::Situations::met) that its cluster was in: what earlier runs met is no news.
+    /// The [state coverage](crate::statistics::Situations::met) of the run. It shows which states a
+    /// later run reaches for the first time.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub situations: BTreeSet<String>,
-    /// Those of [`NAMED_SITUATIONS`](crate::statistics::NAMED_SITUATIONS) among them.
+    /// The subset that is in [`NAMED_SITUATIONS`](crate::statistics::NAMED_SITUATIONS).
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub situations_named: BTreeSet<String>,
-    /// The fault families that it says nothing of, each with the reason.
+    /// The fault families that the run did not test, each with the reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub families_untested: BTreeMap<String, String>,
 }
 
 impl Figures {
-    /// The figures of a run's folder; `None` where there are none or they cannot be read.
+    /// Reads a run's figures. Returns `None` if they are missing or unreadable.
     pub fn read(folder: &Path) -> Option<Figures> {
         read_json(folder, FIGURES)
     }
 }
 
-/// What the search for a smaller plan came to.
+/// The result of shrinking a plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shrunk {
-    /// Faults of the run's own plan.
+    /// The number of faults in the original plan.
     pub faults_before: u64,
-    /// Faults of the smallest one that fails in the same way.
+    /// The number of faults in the smallest plan that fails in the same way.
     pub faults: u64,
-    /// Its size, in words.
+    /// A description of that plan's size.
     pub size: String,
-    /// How often it failed when it was tried anew.
+    /// How often that plan failed when it was run again.
     pub rate: Rate,
-    /// The command that carries it out.
+    /// The command that runs it.
     pub command: String,
 }
 
 impl Shrunk {
-    /// What a run's folder has of it; `None`: nobody searched, or nothing was found.
+    /// Reads the result from a run folder. Returns `None` if no smaller plan was searched for or
+    /// found.
     pub fn read(folder: &Path) -> Option<Shrunk> {
         read_json(folder, SHRUNK)
     }
 }
 
-/// How often a run's plan failed in the same way again; `None`: nobody tried.
+/// How often replays reproduced a run's failure. Returns `None` if there were no replays.
 pub fn replays(folder: &Path) -> Option<Rate> {
     read_json(folder, REPLAYS).filter(|rate: &Rate| rate.runs > 0)
 }
 
-/// Whatever cannot be read tells nothing: these files only add to a report.
+/// Ignores errors, because these files only add detail to a report.
 fn read_json<T: DeserializeOwned>(folder: &Path, name: &str) -> Option<T> {
     serde_json::from_slice(&std::fs::read(folder.join(name)).ok()?).ok()
 }
 
-/// A run in one line.
+/// A run's line in `index.jsonl`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct RunLine {
     /// The run folder's name.
     pub id: String,
-    /// When it began, RFC 3339 in UTC.
+    /// The start time, as RFC 3339 in UTC.
     pub started_at: String,
-    /// How long the whole run took, milliseconds.
+    /// The duration of the whole run in milliseconds.
     pub duration_ms: u64,
-    /// Length of its fault phase, milliseconds: runs of other lengths are not compared.
+    /// The length of the fault phase in milliseconds. Only runs of equal length are compared.
     pub time_ms: u64,
-    /// What it is a run of: the scenario of a night, or workload and faults in words.
+    /// The name of the nightly scenario, or a description of the workload and the faults.
     pub scenario: String,
-    /// What it is part of.
+    /// The series that the run belongs to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub part: Option<Part>,
     /// The mutant, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mutant: Option<String>,
-    /// The seed of its plan, where anybody knows it.
+    /// The seed of the plan, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seed: Option<u64>,
-    /// Objectives that were missed, or never measured, in words.
+    /// Descriptions of the objectives that were missed or could not be measured.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub objectives: Vec<String>,
-    /// How often the same plan failed in the same way again, where that was tried.
+    /// How often replays reproduced the failure, if there were any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replays: Option<Rate>,
-    /// The smallest plan that still fails in the same way, where one was found.
+    /// The smallest plan that still fails in the same way, if one was found.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shrunk: Option<Shrunk>,
-    /// The newest change of the files that the line was made of, milliseconds since 1970. Where they have changed
-    /// since, it is made anew; so a folder is read once.
+    /// The latest modification time of the line's source files, in milliseconds since 1970. The
+    /// folder is read again only if they have changed.
     #[serde(default)]
     pub changed_ms: u64,
-    /// What the index needs of it beyond that: verdict, signature, headline and figures.
+    /// The verdict, signature, headline and figures.
     #[serde(flatten)]
     pub figures: Figures,
 }
 
 impl RunLine {
-    /// The line of a run's record; `words` is what it is called where it is of no scenario.
+    /// Builds the line from a run's record. `words` describes a run that has no scenario.
     pub fn of(
         record: &RunRecord,
         figures: Figures,
@@ -467,17 +478,17 @@ impl RunLine {
         }
     }
 
-    /// The line of a run's folder; `None` where the run did not end. It bears the folder's name, by which links find it.
-    /// `headline` is for a run without figures.
+    /// Builds the line from a run folder. Returns `None` if the run did not finish. The line's ID
+    /// is the folder's name, because links use it. `headline` is called if the run has no figures.
     ///
     /// # Errors
-    /// Where its record cannot be read, is newer than this build, or is not what it should be.
+    /// Fails if the record is unreadable, malformed, or from a newer version.
     pub fn of_folder(
         folder: &Path,
         words: impl FnOnce(&RunRecord) -> String,
         headline: impl FnOnce(&RunRecord) -> String,
     ) -> Result<Option<Self>, CheckError> {
-        // Before anything is read: what changes meanwhile is read again the next time.
+        // Take the time first, so that a concurrent change is picked up next time.
         let Some(changed_ms) = Self::changed_ms(folder) else { return Ok(None) };
         let Some(record) = RunRecord::read(folder)? else { return Ok(None) };
         let mut figures = Figures::read(folder).unwrap_or_default();
@@ -494,7 +505,8 @@ impl RunLine {
         }))
     }
 
-    /// When the files that a folder's line is made of changed last; `None` where the run did not end.
+    /// The latest modification time of the line's source files. Returns `None` if the run did not
+    /// finish.
     pub fn changed_ms(folder: &Path) -> Option<u64> {
         let changed = |name: &str| {
             let modified = std::fs::metadata(folder.join(name)).ok()?.modified().ok()?;
@@ -504,10 +516,10 @@ impl RunLine {
         Some([FIGURES, REPLAYS, SHRUNK].into_iter().filter_map(changed).fold(record, u64::max))
     }
 
-    /// The lines that a folder of runs has. What cannot be read is left out, and a remark.
+    /// Reads all lines of a runs directory. Unreadable lines are skipped and reported in `remarks`.
     ///
     /// # Errors
-    /// Where a line is newer than this build: to write the file anew would lose what it says.
+    /// Fails if a line is from a newer version, because rewriting the file would lose its data.
     pub fn read_all(
         runs_dir: &Path,
         remarks: &mut Vec<String>,
@@ -533,35 +545,35 @@ impl RunLine {
         }
     }
 
-    /// What it came to.
+    /// The run's verdict.
     pub fn verdict(&self) -> Verdict {
         self.figures.verdict.unwrap_or(Verdict::Undecided)
     }
 }
 
-/// One run that was made to see whether it finds a bug.
+/// A run that measures whether a bug is detected.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct PowerRun {
-    /// The digests of the programs that made it and that it tested: another build may find something else.
+    /// The digests of Whitewater and of the tested server. Results apply only to these builds.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub programs: Vec<String>,
-    /// What followed `run`.
+    /// The arguments that followed `run`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub arguments: Vec<String>,
     /// The seed of its plan.
     pub seed: u64,
-    /// Its folder's name; `None`: it did not come to have one.
+    /// The name of the run folder, if one was created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<String>,
     /// Its verdict.
     pub verdict: Verdict,
-    /// The check that leads the report of a violation.
+    /// The check with the main finding, if there is a violation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub check: Option<String>,
     /// How many seconds into the run the violation was certain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after_s: Option<f64>,
-    /// Why it could not be carried out: then it says nothing of the bug.
+    /// The reason why the run could not be executed. Such a run is no evidence about the bug.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed: Option<String>,
 }
@@ -579,15 +591,15 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_record_is_refused_with_what_to_do() {
-        // Of a form that nobody knows yet.
+    fn a_newer_record_is_refused_with_advice() {
+        // A future format that this build cannot parse.
         let error = read(r#"{"schema_version": 3, "verdict": []}"#).unwrap_err();
         assert!(error.contains("run.json") && error.contains("use a newer whitewater"), "{error}");
         assert!(error.contains("schema_version 3 is newer than 2"), "{error}");
     }
 
     #[test]
-    fn what_version_1_did_not_check_is_not_exercised() {
+    fn skipped_checks_of_version_1_become_not_exercised() {
         let check = |summary: &str| serde_json::json!({"name": "", "title": "", "verdict": "pass", "summary": summary, "findings": []});
         let mut record = serde_json::to_value(RunRecord::default()).unwrap();
         record["schema_version"] = 1.into();
@@ -607,7 +619,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_is_handed_on_as_it_is_written() {
+    fn a_part_round_trips_through_its_text_form() {
         let parts = [
             Part::Night { night: "2026-12-17".into(), scenario: "kill".into(), control: true },
             Part::Compare { comparison: "old-new".into(), side: "a".into() },
@@ -623,7 +635,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_of_a_night_is_called_by_its_scenario() {
+    fn a_nightly_run_is_named_after_its_scenario() {
         let mut record =
             RunRecord { id: "x".into(), verdict: Verdict::Violation, ..RunRecord::default() };
         let words = |_: &RunRecord| "register · kill".to_owned();
@@ -654,7 +666,7 @@ mod tests {
         let (count, remarks) = read(&format!("{line}\n{{\"run\": 7}}\n{line}\n{{\"id\":")).unwrap();
         assert_eq!(count, 2);
         assert!(remarks[0].contains("2 lines could not be read"), "{remarks:?}");
-        // Of a form that nobody knows yet, and of today's.
+        // A newer version is refused whether or not this build can parse the line.
         for newer in
             [r#"{"schema_version":3,"id":[]}"#, &line.replace("version\":0", "version\":3")]
         {
@@ -664,7 +676,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_says_when_what_it_was_made_of_changed_last() {
+    fn a_line_records_the_latest_change_of_its_source_files() {
         let folder = tempfile::tempdir().unwrap();
         let words = |word: &'static str| move |_: &RunRecord| word.to_owned();
         let read =

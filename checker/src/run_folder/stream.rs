@@ -1,16 +1,17 @@
-//! A file of JSON lines in a run folder: its name and the form of its lines, its two readers, its writer. And files that are
-//! either whole or as they were before, whatever ends their writer.
+//! Reads and writes the JSON Lines files of a run folder, and replaces files atomically.
 //!
-//! A verdict must not rest on a line that could not be read, so the strict reader refuses one, but for the last: a
-//! runner that is killed leaves it torn. Pictures are wanted most when something went wrong, so the lenient reader
-//! passes over what it cannot read, and says so.
+//! A verdict must not depend on an unreadable line, so the strict reader refuses one. The exception
+//! is the last line, which a killed runner may leave incomplete. Reports are needed most when
+//! something went wrong, so the lenient reader skips unreadable lines and reports them.
 //!
-//! Once a run was judged its large streams are compressed ([`compress`]). Both readers read either form; a
-//! writer leaves the plain one. Large are the history, the status polls and the traces, nineteen bytes of twenty. What has a
-//! line for each fault, start or journal stays as it is, for people, and so does a witness.
+//! After a run has been checked, [`compress`] compresses its large streams: the history, the status
+//! polls and the traces, which make up about 95% of its size. Both readers accept either form, and
+//! writers produce the plain form. The small streams and the witness stay plain so that people can
+//! read them.
 //!
-//! The format is gzip: every system opens it, browsers read it as it is, and what it takes is in the build already. zstd
-//! at its own level makes these files no smaller, and building its library takes 40 s of processor time.
+//! The format is gzip because every system and browser can open it, and the library is already a
+//! dependency. At its default level, zstd does not make these files smaller, and its library takes
+//! 40 s of CPU time to build.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -29,17 +30,17 @@ use super::{HISTORY, STATUS, traces};
 use crate::error::{CheckError, without_place};
 use crate::file;
 
-/// What is gathered before it goes to the file.
+/// The size of the write buffer.
 const BUFFER_BYTES: usize = 64 * 1024;
 
-/// Items of a file, each with the number of its line.
+/// The items of a file, each with its line number.
 pub(crate) type Numbered<T> = Vec<(u32, T)>;
 
-/// A file of JSON lines, one `T` a line.
+/// A JSON Lines file with one `T` per line.
 #[derive(Clone, Debug)]
 pub struct Stream<T> {
     name: Cow<'static, str>,
-    /// Compressed once the run was judged.
+    /// Whether the file is compressed after the run has been checked.
     is_large: bool,
     line: PhantomData<fn() -> T>,
 }
@@ -53,7 +54,8 @@ impl<T> Stream<T> {
         Self { name, is_large: true, line: PhantomData }
     }
 
-    /// What its file is called in a run that was judged: in a page, which is written before and read after that.
+    /// The file's name after compression. Reports link to this name, although they are written
+    /// before the file is compressed.
     pub fn kept_name(&self) -> String {
         match self.is_large {
             true => file::compressed(Path::new(&*self.name)).display().to_string(),
@@ -61,21 +63,21 @@ impl<T> Stream<T> {
         }
     }
 
-    /// Where it is in a run's folder, compressed or not.
+    /// The file's path in a run folder, in whichever form exists.
     pub fn path(&self, folder: &Path) -> PathBuf {
         let plain = self.plain_path(folder);
         let compressed = file::compressed(&plain);
-        // Where a kill left both, both are whole; the plain one may be newer.
+        // If a kill left both forms, both are complete, and the plain one may be newer.
         if !plain.exists() && compressed.exists() { compressed } else { plain }
     }
 
-    /// Where it is as long as it is not compressed.
+    /// The path of the uncompressed file.
     pub(super) fn plain_path(&self, folder: &Path) -> PathBuf {
         folder.join(&*self.name)
     }
 
-    /// Calls `take` with each line that is not blank. A missing file and the lines for which it returns false
-    /// are remarks.
+    /// Calls `take` with each line that is not blank. A missing file, and lines for which `take`
+    /// returns false, are reported in `remarks`.
     pub fn each_line(
         &self,
         folder: &Path,
@@ -118,7 +120,8 @@ impl<T> Stream<T> {
 }
 
 impl<T: DeserializeOwned> Stream<T> {
-    /// The strict reader: the lines of the file; `None` where there is none. A torn last line is left out.
+    /// The strict reader. Returns `None` if the file does not exist. An incomplete last line is
+    /// ignored.
     pub(crate) fn read(&self, folder: &Path) -> Result<Option<Numbered<T>>, CheckError> {
         let path = self.path(folder);
         if !path.exists() {
@@ -149,7 +152,7 @@ impl<T: DeserializeOwned> Stream<T> {
         Ok(Some(items))
     }
 
-    /// The lenient reader: the lines that could be read.
+    /// The lenient reader. Returns the lines that could be parsed.
     pub fn read_leniently(&self, folder: &Path, remarks: &mut Vec<String>) -> Vec<T> {
         let mut items = Vec::new();
         self.each_line(folder, remarks, |line| {
@@ -163,10 +166,10 @@ impl<T: DeserializeOwned> Stream<T> {
 }
 
 impl<T: Serialize> Stream<T> {
-    /// Creates the file of a run that begins.
+    /// Creates the file for a new run.
     ///
     /// # Errors
-    /// Where it cannot be created, with its path.
+    /// Fails if the file cannot be created. The error includes its path.
     pub fn create(&self, folder: &Path) -> io::Result<Lines<T>> {
         let path = self.plain_path(folder);
         let file = File::create(&path).map_err(|error| named("create", &path, &error))?;
@@ -177,7 +180,7 @@ impl<T: Serialize> Stream<T> {
     /// Writes all lines at once.
     ///
     /// # Errors
-    /// Where it cannot be written, with its path.
+    /// Fails if the file cannot be written. The error includes its path.
     pub fn write<'a>(&self, folder: &Path, items: impl IntoIterator<Item = &'a T>) -> io::Result<()>
     where
         T: 'a,
@@ -186,7 +189,7 @@ impl<T: Serialize> Stream<T> {
         items.into_iter().try_for_each(|item| encode(item, &mut text))?;
         let path = self.plain_path(folder);
         write_whole(&path, &text).map_err(|error| named("write", &path, &error))?;
-        // What was compressed before says something else.
+        // An existing compressed copy is now out of date.
         match fs::remove_file(file::compressed(&path)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
@@ -200,7 +203,8 @@ impl<T> fmt::Display for Stream<T> {
     }
 }
 
-/// A file of JSON lines that is being written. What is not flushed is lost with the process.
+/// A JSON Lines file that is open for writing. Lines that were not flushed are lost if the process
+/// dies.
 #[derive(Debug)]
 pub struct Lines<T> {
     path: PathBuf,
@@ -210,20 +214,20 @@ pub struct Lines<T> {
 }
 
 impl<T: Serialize> Lines<T> {
-    /// Adds a line.
+    /// Appends a line.
     ///
     /// # Errors
-    /// Where the file cannot be written, with its path.
+    /// Fails if the file cannot be written. The error includes its path.
     pub fn write(&mut self, line: &T) -> io::Result<()> {
         self.text.clear();
         encode(line, &mut self.text)?;
         self.file.write_all(&self.text).map_err(|error| named("write", &self.path, &error))
     }
 
-    /// Makes every line reach the file.
+    /// Writes all buffered lines to the file.
     ///
     /// # Errors
-    /// Where the file cannot be written, with its path.
+    /// Fails if the file cannot be written. The error includes its path.
     pub fn flush(&mut self) -> io::Result<()> {
         self.file.flush().map_err(|error| named("write", &self.path, &error))
     }
@@ -239,15 +243,17 @@ fn named(verb: &str, path: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{verb} {}: {error}", path.display()))
 }
 
-/// Traces of a real run come to a ninth by it, to a tenth at level 6, in a third of the time.
+/// This level shrinks the traces of a real run to a ninth. Level 6 reaches a tenth, but takes three
+/// times as long.
 const LEVEL: u32 = 4;
 
-/// Compresses the large streams of a run that was judged. Nobody may write to them any more.
+/// Compresses the large streams of a run that has been checked. They must no longer be written to.
 ///
-/// Whatever ends this, each stream is there as a whole: compressed under its new name, or as it was, or both.
+/// If this is interrupted, each stream is still complete: compressed, plain, or both.
 ///
 /// # Errors
-/// Where one cannot be read or written, with its path; that one stays as it was.
+/// Fails if a stream cannot be read or written. The error includes its path, and that stream is
+/// unchanged.
 pub fn compress(folder: &Path) -> io::Result<()> {
     let traces = traces(folder)?.into_iter().map(|trace| trace.plain_path(folder));
     let paths: Vec<PathBuf> =
@@ -268,11 +274,11 @@ fn compress_one(path: &Path) -> io::Result<()> {
     fs::remove_file(path)
 }
 
-/// Writes a file: under another name beside it, synced, and renamed. What is there and is no file (a pipe, a device, a link) stays,
-/// and takes it as it comes.
+/// Replaces a file atomically, by writing and syncing a temporary file and renaming it. If the path
+/// is a pipe, a device or a symbolic link, it is written directly instead.
 ///
 /// # Errors
-/// Where that cannot be done; then nothing of it is left.
+/// Fails if the file cannot be written. No temporary file is left behind.
 pub fn write_whole(path: &Path, content: &[u8]) -> io::Result<()> {
     if fs::symlink_metadata(path).is_ok_and(|there| !there.is_file() && !there.is_dir()) {
         return File::create(path)?.write_all(content);
@@ -280,10 +286,10 @@ pub fn write_whole(path: &Path, content: &[u8]) -> io::Result<()> {
     write_by(path, |file| file.write_all(content))
 }
 
-/// The same for what is too large to be in memory: `content` writes it.
+/// Like [`write_whole`], but `content` streams the data into the file.
 fn write_by(path: &Path, content: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    // Two writers of one file (the index, of two runs that end together) must not share this one.
+    // The process ID separates concurrent writers, such as two runs that both update the index.
     let fresh = path.with_file_name(format!("{name}.{}.partial", std::process::id()));
     let write = || {
         let mut file = File::create(&fresh)?;
@@ -294,10 +300,10 @@ fn write_by(path: &Path, content: impl FnOnce(&mut File) -> io::Result<()>) -> i
     write().inspect_err(|_| drop(fs::remove_file(&fresh)))
 }
 
-/// Writes a file of one JSON value.
+/// Atomically writes a file with one JSON value.
 ///
 /// # Errors
-/// Where it cannot be written; then nothing of it is left.
+/// Fails if the file cannot be written. No temporary file is left behind.
 pub fn write_json<T: Serialize>(path: &Path, value: &T) -> io::Result<()> {
     let mut text = serde_json::to_vec_pretty(value).map_err(io::Error::other)?;
     text.push(b'\n');
@@ -314,7 +320,7 @@ mod tests {
     const STREAM: Stream<Value> = Stream::named("stream.jsonl");
 
     #[test]
-    fn what_is_torn_at_the_end_is_left_out_and_elsewhere_refused() {
+    fn only_the_last_line_may_be_incomplete() {
         let folder = tempfile::tempdir().unwrap();
         assert_eq!(STREAM.read(folder.path()).unwrap(), None);
         let write = |text: &str| std::fs::write(STREAM.path(folder.path()), text).unwrap();
@@ -341,7 +347,7 @@ mod tests {
         assert_eq!((text(), text()), (as_it_happened, "{\"a\":1}\n\"b\"\n".to_owned()));
     }
 
-    /// A folder of a run with something in every stream that there is.
+    /// A run folder with one line in each stream.
     fn run() -> tempfile::TempDir {
         let folder = tempfile::tempdir().unwrap();
         fs::create_dir(folder.path().join("trace")).unwrap();
@@ -382,12 +388,12 @@ mod tests {
         let folder = run.path();
         let plain = fs::read(folder.join("trace/n1.jsonl")).unwrap();
         compress(folder).unwrap();
-        // Ended between the rename and the removal: both are there, and count once.
+        // A kill between the rename and the removal leaves both forms. They count as one trace.
         fs::write(folder.join("trace/n1.jsonl"), &plain).unwrap();
         let found = traces(folder).unwrap();
         assert_eq!(found.len(), 1);
         assert_eq!(found[0].path(folder), folder.join("trace/n1.jsonl"));
-        // Ended while it was written: what there is of it has another name.
+        // A kill during the write leaves a partial file under another name.
         fs::write(folder.join("trace/n1.jsonl.gz.77.partial"), b"half").unwrap();
         assert_eq!(traces(folder).unwrap().len(), 1);
         compress(folder).unwrap();
@@ -398,7 +404,7 @@ mod tests {
     fn a_stream_that_cannot_be_compressed_stays_as_it_was() {
         let run = run();
         let folder = run.path();
-        // A folder of the name cannot be replaced by a file.
+        // A file cannot replace a folder with the same name.
         fs::create_dir_all(folder.join("history.jsonl.gz/inside")).unwrap();
         let error = compress(folder).unwrap_err().to_string();
         assert!(error.contains("compress") && error.contains("history.jsonl"), "{error}");
@@ -406,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_anew_goes_before_what_was_compressed() {
+    fn rewriting_a_stream_removes_its_compressed_copy() {
         let run = run();
         let folder = run.path();
         compress(folder).unwrap();
@@ -421,7 +427,7 @@ mod tests {
         let path = folder.path().join("one.json");
         write_json(&path, &1).unwrap();
         write_whole(&path, b"2\n").unwrap();
-        // A folder of the name cannot be replaced by a file.
+        // A file cannot replace a folder with the same name.
         let taken = folder.path().join("taken");
         fs::create_dir_all(taken.join("inside")).unwrap();
         write_whole(&taken, b"3\n").unwrap_err();
@@ -430,7 +436,7 @@ mod tests {
         left.sort();
         assert_eq!(left, ["one.json", "taken"]);
         assert_eq!(fs::read_to_string(&path).unwrap(), "2\n");
-        // What a path leads to takes it, and the path stays.
+        // The link's target is written, and the link is kept.
         let link = folder.path().join("link");
         std::os::unix::fs::symlink(&path, &link).unwrap();
         write_whole(&link, b"4\n").unwrap();

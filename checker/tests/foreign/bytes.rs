@@ -1,4 +1,4 @@
-//! Files as programs and people leave them: packed, in another encoding, printed prettily, cut off.
+//! Files that are compressed, differently encoded, pretty-printed or truncated.
 
 #![expect(clippy::unwrap_used, reason = "what cannot be packed fails the test")]
 
@@ -10,7 +10,7 @@ use whitewater_checker::{Options, Verdict, check_history, check_reader};
 use crate::judge;
 use crate::written::{refusal, verdict, with_field};
 
-/// A read that shows what was overwritten, as a file of each format has it.
+/// A stale read in every format.
 fn stale() -> [(&'static str, String); 4] {
     let texts = with_field("0 write 1, 0 write 2, 1 read null 1", "key", |_| "\"é\"".to_owned());
     texts.map(|(format, text)| (format.word(), text))
@@ -55,7 +55,7 @@ fn every_format_is_read_in_every_encoding() {
 }
 
 #[test]
-fn what_is_packed_otherwise_is_named_with_what_unpacks_it() {
+fn other_archives_are_refused_with_the_command_to_unpack_them() {
     let mut tar = vec![b'a'; 257];
     tar.extend(b"ustar\x0000");
     for (bytes, wanted) in [
@@ -94,27 +94,23 @@ fn events_may_go_over_several_lines_or_share_one() {
 }
 
 #[test]
-fn a_last_line_that_was_cut_off_is_left_out_or_doubted_with_a_note() {
+fn an_incomplete_last_line_gets_a_note() {
     for (format, text) in stale() {
         if format == "json" {
             assert!(
-                refusal(&text[..text.len() - 3], &Options::default()).contains("nothing closes")
+                refusal(&text[..text.len() - 3], &Options::default()).contains("is never closed")
             );
             continue;
         }
         let more = text.lines().next().unwrap();
-        // Wherever it was cut, what is before it is judged.
+        // Wherever the line is cut, the earlier lines are checked.
         for length in more.char_indices().map(|(at, _)| at).skip(1) {
             let cut = format!("{text}{}", &more[..length]);
             let (found, _, notes) =
                 of_bytes(cut.clone().into_bytes()).unwrap_or_else(|error| panic!("{error}\n{cut}"));
             assert_eq!(found, Verdict::Violation, "{cut}");
             if format != "log" {
-                assert_eq!(
-                    notes,
-                    ["line 7 is the last one and was cut off: it is left out"],
-                    "{cut}"
-                );
+                assert_eq!(notes, ["the last line (7) is incomplete and was ignored"], "{cut}");
             }
         }
     }
@@ -122,11 +118,11 @@ fn a_last_line_that_was_cut_off_is_left_out_or_doubted_with_a_note() {
         "0\t:invoke\t:write\t57\n0\t:ok\t:write\t57\n1\t:invoke\t:read\tnil\n1\t:ok\t:read\t5";
     let doubted = |text: &str| {
         let (_, report) = judge(text, &Options::default()).unwrap();
-        report.notes.iter().any(|note| note.contains("has no line end"))
+        report.notes.iter().any(|note| note.contains("has no line break"))
     };
     assert!(doubted(log));
     assert!(!doubted(&format!("{log}\n")) && !doubted(&log.replace("\t5", "\tnil")));
-    // What is whole, and wrong, is no line that was cut.
+    // A complete but invalid last line is an error.
     let (_, lines) = &stale()[0];
     let wrong = lines.trim_end().replace("\"read\",\"value\":1", "\"nap\"");
     assert!(refusal(&wrong, &Options::default()).starts_with("file:6:"));
@@ -140,7 +136,7 @@ fn a_pipe_is_read_like_a_file() {
     let made = std::process::Command::new("mkfifo").arg(&path).status().unwrap();
     assert!(made.success());
     for (format, text) in stale() {
-        // Back in time, so that it is read twice.
+        // Repeated indices force a second pass over the input.
         let text = if format == "jsonl" { text.replace("}\n", ",\"index\":1}\n") } else { text };
         let (path, writer) = (path.clone(), path.clone());
         let writing = std::thread::spawn(move || std::fs::write(writer, text).unwrap());

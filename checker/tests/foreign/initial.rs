@@ -1,4 +1,4 @@
-//! Keys that hold something before the record begins.
+//! Keys that have a value before the history begins.
 
 use whitewater_checker::Options;
 use whitewater_checker::Verdict::{Pass, Violation};
@@ -23,8 +23,8 @@ fn init(value: &str) -> String {
 }
 
 #[test]
-fn every_object_begins_as_it_is_told() {
-    // 1 is written twice, so the zones do not apply and a search begins there.
+fn every_model_uses_its_initial_value() {
+    // 1 is written twice, so the search is used instead of the zone algorithm.
     let searched = "0 invoke write 1, 1 invoke write 1, 2 invoke write 2, 3 read null 42, 3 read null 1, 3 invoke read, \
                     3 ok read LAST, 0 ok write 1, 1 ok write 1, 2 ok write 2";
     let [searched, searched_back] = ["2", "42"].map(|last| searched.replace("LAST", last));
@@ -32,10 +32,10 @@ fn every_object_begins_as_it_is_told() {
         ("", REGISTER, Violation),
         ("42", REGISTER, Pass),
         ("41", REGISTER, Violation),
-        // A key's own value goes before that of all.
+        // A key's own value takes precedence over the value for all keys.
         ("k=42 41", REGISTER, Pass),
         ("k=41 42", REGISTER, Violation),
-        // Null is a value like others where a register begins as something else.
+        // If a register has another initial value, null is an ordinary value.
         ("42", "0 read", Violation),
         ("42", "0 delete, 0 read null", Pass),
         ("42", &searched, Pass),
@@ -56,7 +56,7 @@ fn every_object_begins_as_it_is_told() {
 }
 
 #[test]
-fn a_file_may_say_it_wherever_and_whoever_asks_knows_better() {
+fn init_events_apply_anywhere_and_per_key_options_override_them() {
     let text = lines(REGISTER);
     assert_eq!(verdict(&(init("42") + &text), &with("")), Pass);
     assert_eq!(verdict(&(text.clone() + &init("42")), &with("")), Pass);
@@ -65,7 +65,7 @@ fn a_file_may_say_it_wherever_and_whoever_asks_knows_better() {
 }
 
 #[test]
-fn what_a_key_began_with_is_told_as_that() {
+fn explanations_use_the_initial_value() {
     for (initial, script, anomaly) in [
         ("42", "0 delete, 0 read null 42", "lost-write"),
         ("[1]", "0 add 2, 1 read null [1]", "lost-write"),
@@ -79,10 +79,10 @@ fn what_a_key_began_with_is_told_as_that() {
 }
 
 #[test]
-fn what_cannot_be_begun_with_is_refused() {
+fn invalid_initial_values_are_refused() {
     for (initial, script, says) in [
         ("true", "0 acquire", "begins as free"),
-        ("x=1", "0 acquire", "given for key \"x\", and no operation"),
+        ("x=1", "0 acquire", "given for key \"x\", but no operation"),
         ("b", "0 append \"a\"", "begins as empty"),
         ("b", "0 add 2, 0 read null 2", "a counter begins as a whole number, not as \"b\""),
     ] {
@@ -92,18 +92,18 @@ fn what_cannot_be_begun_with_is_refused() {
     let options = Options { model: Some(set::KIND), ..with("1") };
     assert!(refusal(&lines("0 invoke add 2"), &options).contains("a list of its elements"));
     let twice = refusal(&(init("1") + &init("2") + &lines(REGISTER)), &with(""));
-    assert_eq!(twice, "file:2:1: key \"k\" begins as another value at line 1");
+    assert_eq!(twice, "file:2:1: key \"k\" already has a different initial value at line 1");
 }
 
 #[test]
-fn a_hint_says_what_the_first_reads_agree_on() {
+fn a_note_suggests_the_first_value_that_was_read() {
     let notes = |script: &str| judge(&lines(script), &with("")).unwrap().1.notes;
     let hint = notes(REGISTER);
-    assert!(hint.len() == 1 && hint[0].ends_with("say --initial k=42"), "{hint:?}");
-    // Reads that disagree, or a value that somebody wrote, say nothing of the kind.
+    assert!(hint.len() == 1 && hint[0].ends_with("use --initial k=42"), "{hint:?}");
+    // The earliest observation decides, even if a client writes the same value later.
     let disagree = notes("0 read null 43, 1 cas [42,7], 0 read null 7");
     assert!(disagree.iter().all(|note| note.ends_with("--initial k=43")), "{disagree:?}");
     let stale = "0 read null 1, 0 write 1";
     assert_eq!(verdict(&lines(stale), &with("")), Violation);
-    assert_eq!(notes(stale), [""; 0]);
+    assert!(notes(stale)[0].ends_with("use --initial k=1"));
 }

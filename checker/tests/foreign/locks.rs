@@ -1,4 +1,4 @@
-//! Locks that are acquired or released out of turn.
+//! Invalid acquires and releases of locks.
 
 use whitewater_checker::Options;
 use whitewater_checker::Verdict::{Pass, Violation};
@@ -42,7 +42,7 @@ fn each_kind_of_lock_has_its_own_rule() {
         ("0 acquire, 1 acquire, 2 acquire", "-----+"),
         ("0 acquire, 1 acquire, 0 release, 2 acquire", "----++"),
         ("0 acquire, 0 release, 0 release", "------"),
-        // A release whose outcome nobody knows may have been. One that failed has not.
+        // A release with an unknown outcome may have happened. A failed one did not.
         ("0 acquire, 0 invoke release, 0 info release, 1 acquire", "++++++"),
         ("0 acquire, 0 invoke release, 0 fail release, 1 acquire", "----++"),
     ] {
@@ -54,7 +54,7 @@ fn each_kind_of_lock_has_its_own_rule() {
 }
 
 #[test]
-fn what_is_out_of_turn_is_told_with_who_has_the_lock_and_with_nothing_else() {
+fn a_lock_violation_names_the_holder_and_has_a_minimal_witness() {
     let nobody = Options::default();
     let by_another = "Client 0’s “release” (D) was granted, and what client 0 had acquired with “acquire” (A) it had given back \
                       with “release” (B). Client 1 held it, by “acquire” (C).";
@@ -81,7 +81,7 @@ fn what_is_out_of_turn_is_told_with_who_has_the_lock_and_with_nothing_else() {
             "1 release",
             "Client 1’s “release” (A) was granted, and client 1 had never acquired it.",
         ),
-        // What is acquired twice has to be released twice.
+        // A lock that is acquired twice must be released twice.
         (
             &asked(locks::REENTRANT),
             "0 acquire, 0 acquire, 0 release, 1 acquire",
@@ -112,7 +112,7 @@ fn what_is_out_of_turn_is_told_with_who_has_the_lock_and_with_nothing_else() {
             "0 acquire, 0 acquire",
             "",
         ),
-        // The acquire that makes a release lawful is never left out.
+        // The witness always includes the acquire that makes a release valid.
         (
             &nobody,
             "0 acquire, 0 release, 0 release, 1 acquire",
@@ -128,7 +128,7 @@ fn what_is_out_of_turn_is_told_with_who_has_the_lock_and_with_nothing_else() {
 }
 
 #[test]
-fn turns_before_a_double_acquire_change_nothing_about_what_is_told() {
+fn earlier_turns_do_not_change_a_double_acquire_finding() {
     let before = "2 acquire, 2 release, 0 acquire, 0 acquire, 0 release, 0 release, 1 acquire";
     let (anomaly, operations, _) = told(before, &Options::default());
     assert_eq!(anomaly, "double-acquire");
@@ -136,15 +136,15 @@ fn turns_before_a_double_acquire_change_nothing_about_what_is_told() {
 }
 
 #[test]
-fn a_lock_that_is_acquired_again_says_which_model_it_keeps() {
+fn a_reacquired_lock_suggests_the_reentrant_model() {
     let notes = |script: &str| judge(&lines(script), &Options::default()).unwrap().1.notes;
     let again = notes("0 acquire, 0 acquire, 0 release, 0 release");
-    assert!(again[0].ends_with("say --model reentrant-mutex"), "{again:?}");
+    assert!(again[0].ends_with("use --model reentrant-mutex"), "{again:?}");
     assert_eq!(notes("0 acquire, 1 acquire"), [""; 0]);
 }
 
 #[test]
-fn models_are_named_as_they_are_told_of() {
+fn model_names_round_trip() {
     for model in ModelKind::all() {
         assert_eq!(model.to_string().parse(), Ok(model));
     }
@@ -162,7 +162,7 @@ fn models_are_named_as_they_are_told_of() {
     assert!(error.contains("an owner-aware-mutex begins as free"), "{error}");
 }
 
-/// Two locks in one history stay two when it is exported and read again, though nobody reads them.
+/// Two locks keep their keys through an export, although the history has no reads.
 #[test]
 fn keys_of_objects_without_reads_survive_an_export() {
     let of_key = |key: &str, at: usize| {

@@ -1,5 +1,5 @@
-//! Histories of others are read as their writers meant them: each kind of misreading that was ever reported, with
-//! variants.
+//! Histories from other tools are read as their authors intended. These tests cover each kind of
+//! misreading that has been reported, with variants.
 
 mod bytes;
 mod initial;

@@ -1,4 +1,4 @@
-//! Files that somebody might have: judged right, or refused with the place and with what was expected.
+//! Unusual files get the right verdict, or an error with the location and the expected form.
 
 use whitewater_checker::{Options, Verdict};
 
@@ -9,7 +9,7 @@ fn passes(text: &str) {
     assert_eq!(verdict(text, &Options::default()), Verdict::Pass, "{text}");
 }
 
-/// The text is refused, and the message has all of these.
+/// Asserts that the text is refused with a message that contains all of `wanted`.
 fn refused(text: &str, wanted: &[&str]) {
     let error = refusal(text, &Options::default());
     for part in wanted {
@@ -17,7 +17,7 @@ fn refused(text: &str, wanted: &[&str]) {
     }
 }
 
-/// A write of one value and a read of another, as JSON texts.
+/// A write and a read, with values given as JSON text.
 fn written_and_read(written: &str, read: &str) -> String {
     lines(&format!(
         "0 invoke write {written}, 0 ok write {written}, 1 invoke read, 1 ok read {read}"
@@ -57,11 +57,14 @@ fn a_value_is_itself_however_it_is_written() {
 #[test]
 fn numbers_that_would_be_rounded_are_refused() {
     let (one, other) = ("123456789012345678901234567890", "123456789012345678901234567891");
-    refused(&written_and_read(one, other), &["file:1:60: a whole number that 64 bits", "a string"]);
-    refused(&written_and_read("[1,18446744073709551616]", "1"), &["file:1:63: a whole number"]);
+    refused(
+        &written_and_read(one, other),
+        &["file:1:60: this integer does not fit in 64 bits", "a string"],
+    );
+    refused(&written_and_read("[1,18446744073709551616]", "1"), &["file:1:63: this integer"]);
     let array = format!("[{}]", written_and_read(one, one).trim().replace('\n', ",\n"));
-    refused(&array, &["file:1:61: a whole number that 64 bits"]);
-    // In a string they are letters.
+    refused(&array, &["file:1:61: this integer does not fit in 64 bits"]);
+    // Inside a string, digits are just characters.
     passes(&written_and_read(&format!("\"{one}\""), &format!("\"{one}\"")));
     assert_eq!(
         verdict(
@@ -73,7 +76,7 @@ fn numbers_that_would_be_rounded_are_refused() {
 }
 
 #[test]
-fn line_ends_and_blank_lines_say_nothing() {
+fn line_endings_and_blank_lines_are_ignored() {
     let text = written_and_read("1", "1");
     passes(&text.replace('\n', "\r\n"));
     passes(&text.replace('\n', "\n\n \n"));
@@ -88,7 +91,7 @@ fn line_ends_and_blank_lines_say_nothing() {
 }
 
 #[test]
-fn what_an_event_lacks_or_has_wrong_is_named_with_its_place() {
+fn invalid_fields_are_reported_with_their_location() {
     let event = "{\"process\":0,\"type\":\"invoke\",\"f\":\"write\",\"key\":\"k\",\"value\":1,\"time_ns\":1}\n";
     let both = |event: &str| event.to_owned() + &event.replace("invoke", "ok");
     passes(&(both(event) + &both(&event.replace("write", "read"))));
@@ -100,13 +103,21 @@ fn what_an_event_lacks_or_has_wrong_is_named_with_its_place() {
         ("\"process\":0", "\"process\":\"c1\"", "must be a whole number | \"c1\""),
         ("\"process\":0", "\"process\":-1", "must be a whole number | not -1"),
         ("\"process\":0", "\"process\":1.5", "must be a whole number | not 1.5"),
-        ("\"time_ns\":1", "\"time_ns\":-5", "time must be whole nanoseconds from 0 on, not -5"),
-        ("\"time_ns\":1", "\"time\":1.5", "time must be whole nanoseconds | not 1.5"),
-        ("\"time_ns\":1", "\"time\":\"now\"", "time must be whole nanoseconds | \"now\""),
-        ("\"time_ns\":1", "\"index\":-1", "index must be a whole number from 0 on, not -1"),
-        ("write", "nap", "unknown operation `nap`; known are read, write"),
+        (
+            "\"time_ns\":1",
+            "\"time_ns\":-5",
+            "time must be a non-negative integer of nanoseconds, not -5",
+        ),
+        ("\"time_ns\":1", "\"time\":1.5", "time must be a non-negative integer | not 1.5"),
+        ("\"time_ns\":1", "\"time\":\"now\"", "time must be a non-negative integer | \"now\""),
+        ("\"time_ns\":1", "\"index\":-1", "index must be a non-negative integer, not -1"),
+        ("write", "nap", "unknown operation `nap`; expected one of read, write"),
         ("write", "cas", "cas needs a value of [from, to], not 1"),
-        ("1,\"time_ns\"", "\u{0},\"time_ns\"", "1:60: a zero byte: expected JSON in UTF-8"),
+        (
+            "1,\"time_ns\"",
+            "\u{0},\"time_ns\"",
+            "1:60: unexpected zero byte; expected JSON in UTF-8",
+        ),
     ] {
         let text = event.replace(part, other);
         assert_ne!(text, event);
@@ -114,16 +125,16 @@ fn what_an_event_lacks_or_has_wrong_is_named_with_its_place() {
         refused(&text, &wanted);
     }
     let edn = "{:process 0, :type :invoke, :f :write, :value 1, :time -5}";
-    refused(edn, &["file:1:1", "time must be whole nanoseconds from 0 on, not -5"]);
+    refused(edn, &["file:1:1", "time must be a non-negative integer of nanoseconds, not -5"]);
     refused("[[{:process 0}]]", &["file:1:2: expected an event"]);
     refused(
         "[{:process 0, :type :invoke, :f :read}\n",
-        &["file:1:1: a bracket that nothing closes"],
+        &["file:1:1: this bracket is never closed"],
     );
 }
 
 #[test]
-fn null_is_a_value_and_no_value_is_none() {
+fn null_differs_from_a_missing_value() {
     let write = |invoked: &str, completed: &str| {
         format!(
             "{{\"process\":0,\"type\":\"invoke\",\"f\":\"write\",\"key\":\"k\"{invoked},\"time_ns\":1}}\n\
@@ -134,7 +145,7 @@ fn null_is_a_value_and_no_value_is_none() {
     };
     refused(&write("", ""), &["file:1: a write needs a value"]);
     passes(&write(",\"value\":5", ""));
-    // What it did is told when it ends.
+    // The completion may supply the value.
     passes(&write("", ",\"value\":5"));
     let null = write(",\"value\":null", ",\"value\":null").replace(":5", ":null");
     passes(&null);
@@ -145,7 +156,7 @@ fn null_is_a_value_and_no_value_is_none() {
 }
 
 #[test]
-fn a_set_says_its_elements_and_whether_it_has_one() {
+fn set_reads_and_contains_results_are_validated() {
     let asked = |answer: &str| lines(&format!("0 add 1, 1 contains 1 {answer}"));
     passes(&asked("true"));
     passes(&asked("[1,true]"));

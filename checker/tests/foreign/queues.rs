@@ -142,7 +142,10 @@ fn what_a_drain_cannot_have_taken_is_refused_with_line_and_column() {
     let error = drained("5");
     assert!(error.contains("6:48: drain needs a list of the elements it took, not 5"), "{error}");
     let error = drained("[1,null]");
-    assert!(error.contains("6:48: drain took null, which is no element: [1,null]"), "{error}");
+    assert!(
+        error.contains("6:48: drain returned null, which is not an element: [1,null]"),
+        "{error}"
+    );
     let error = refusal(&after_two("0 drain null [1]"), &asked(locks::MUTEX));
     assert!(error.contains("enqueue is no operation of a mutex"), "{error}");
 }
@@ -155,8 +158,8 @@ fn a_queue_that_only_lacks_an_order_says_which_model_it_keeps() {
     assert_eq!(
         report.notes,
         [
-            "the operations were taken for those of a queue; as those of an unordered-queue the verdict is pass: say \
-          --model unordered-queue"
+            "the object was checked as a queue. If it is an unordered-queue, the verdict is pass: use \
+             --model unordered-queue"
         ]
     );
     // Who asked for a queue gets no advice, and what no queue explains neither.

@@ -1,4 +1,4 @@
-//! What files of others look like, and in which order their events happened.
+//! The conventions of other tools' files, and the order of their events.
 
 use whitewater_checker::options::FailedCas;
 use whitewater_checker::{Options, Verdict};
@@ -14,7 +14,7 @@ fn meaning(failed_cas: FailedCas) -> Options {
     Options { failed_cas: Some(failed_cas), ..Options::default() }
 }
 
-/// EDN maps, of which the failed ones have something more.
+/// A script as EDN, with `more` added to each failed event.
 fn edn(script: &str, more: &str) -> String {
     let [_, _, (_, text), _] = in_each_format(script);
     text.replace(":type :fail", &format!(":type :fail{more}"))
@@ -24,7 +24,7 @@ const FAILED_CAS: &str =
     "0 write 3, 1 invoke cas [3,1], 1 fail cas [3,1], 2 invoke read, 2 ok read 3";
 
 #[test]
-fn a_failed_cas_is_evidence_as_the_format_means_it_or_as_told() {
+fn a_failed_cas_follows_the_format_or_the_option() {
     let [_, _, _, (_, log)] = in_each_format(FAILED_CAS);
     for (text, without_word) in [
         (edn(FAILED_CAS, ""), Verdict::Pass),
@@ -38,7 +38,7 @@ fn a_failed_cas_is_evidence_as_the_format_means_it_or_as_told() {
         let other = if without_word == Verdict::Pass { "mismatch" } else { "nothing" };
         let (_, report) = judge(&text, &default()).unwrap();
         assert!(
-            report.notes[0].ends_with(&format!("say --failed-cas {other}")),
+            report.notes[0].ends_with(&format!("use --failed-cas {other}")),
             "{:?}",
             report.notes
         );
@@ -50,23 +50,23 @@ fn a_failed_cas_is_evidence_as_the_format_means_it_or_as_told() {
     assert_eq!(verdict(&of_net, &meaning(FailedCas::Mismatch)), Verdict::Pass);
 }
 
-/// JSON lines, each with more fields by its place in time.
+/// A script as JSON lines. `more` gives extra fields for each event's place in time.
 fn placed(script: &str, places: &[u64], more: impl Fn(u64) -> String) -> String {
     let [(_, text), ..] = in_each_format(script);
     let line = |(line, at): (&str, &u64)| line.replace('}', &format!("{}}}\n", more(*at)));
     text.lines().zip(places).map(line).collect()
 }
 
-/// Writes of 1 and 2 by one client, and a read of 1 between them by another, lines grouped by client.
+/// One client writes 1 and 2, and another reads 1 in between. The lines are grouped by client.
 fn grouped_by_client(more: impl Fn(u64) -> String) -> String {
     placed("0 write 1, 0 write 2, 1 read null 1", &[1, 2, 5, 6, 3, 4], more)
 }
 
 #[test]
-fn what_goes_back_in_time_is_sorted_with_a_note() {
+fn events_out_of_order_are_sorted_with_a_note() {
     let by_time = grouped_by_client(|at| format!(",\"time_ns\":{}", at * 100));
     let by_index = grouped_by_client(|at| format!(",\"index\":{at}"));
-    // The clock of one machine is off: indices go before times.
+    // One machine's clock is wrong, so indices take precedence over timestamps.
     let by_both = grouped_by_client(|at| format!(",\"index\":{at},\"time_ns\":{}", 1000 - at));
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("history.jsonl");
@@ -82,7 +82,7 @@ fn what_goes_back_in_time_is_sorted_with_a_note() {
         assert_eq!((analysis.verdict, report.format.as_str()), (Verdict::Pass, "json"));
         assert!(report.notes[0].contains("sorted"), "{:?}", report.notes);
     }
-    // Without either the lines are the order.
+    // Without either, the line order applies.
     let without = grouped_by_client(|_| String::new());
     assert_eq!(verdict(&without, &default()), Verdict::Violation);
     let all_equal = grouped_by_client(|_| ",\"time_ns\":0".to_owned());
@@ -99,24 +99,20 @@ fn a_return_and_a_call_of_the_same_instant_overlap() {
     assert_eq!(verdict(&events(5, 6), &default()), Verdict::Violation);
     let array = format!("[{}]", events(5, 5).trim_end().replace('\n', ","));
     assert_eq!(verdict(&array, &default()), Verdict::Pass);
-    // The last instant of a file too, and one that only the index orders.
+    // This also holds for the last timestamp of a file.
     let last = events(9, 9);
     assert_eq!(verdict(&last, &default()), Verdict::Pass);
 }
 
 #[test]
-fn a_completion_with_another_value_is_what_was_done() {
+fn a_completion_value_overrides_the_requested_value() {
     for (f, asked, done, read) in
         [("write", "1", "2", "2"), ("append", "\"a\"", "\"b\"", "\"b\""), ("add", "1", "5", "5")]
     {
         let text = lines(&format!("0 {f} {asked} {done}, 1 read null {read}"));
         let (analysis, report) = judge(&text, &default()).unwrap();
         assert_eq!(analysis.verdict, Verdict::Pass, "{text}");
-        assert!(
-            report.notes.iter().any(|note| note.contains("first at line 2")),
-            "{:?}",
-            report.notes
-        );
+        assert!(report.notes.iter().any(|note| note.contains("(at line 2)")), "{:?}", report.notes);
         let silent = text.replacen(
             &format!("\"ok\",\"f\":\"{f}\",\"key\":\"k\",\"value\":{done}"),
             &format!("\"ok\",\"f\":\"{f}\",\"key\":\"k\",\"value\":null"),
@@ -129,7 +125,7 @@ fn a_completion_with_another_value_is_what_was_done() {
             "null says nothing:\n{silent}"
         );
     }
-    // Many clients have null there and mean nothing by it.
+    // Many clients record null in a completion, and it has no meaning.
     for text in in_every_format("0 invoke write 5, 0 ok write null, 1 read null 5") {
         assert_eq!(verdict(&text, &default()), Verdict::Pass, "{text}");
     }
@@ -148,15 +144,15 @@ fn arrays_and_vectors_say_line_and_column() {
     assert_eq!(verdict(&format!(" [ {invoke} ,\n{ok}\n]\n"), &default()), Verdict::Pass);
     for (text, place, what) in [
         (format!("[{invoke},\n {ok},\n  7]"), "file:3:3", "expected an event"),
-        (format!("[{invoke},{ok}"), "file:1:1", "a bracket that nothing closes"),
-        (format!("[{invoke},\n{{\"process\":1"), "file:2:1", "an object that nothing closes"),
+        (format!("[{invoke},{ok}"), "file:1:1", "this bracket is never closed"),
+        (format!("[{invoke},\n{{\"process\":1"), "file:2:1", "this object is never closed"),
         (format!("[{invoke},{ok}] 8"), "file:1:", "expected an event"),
         (
             format!("[{invoke},\n  {}]", ok.replace("ok", "done")),
             "file:2:",
             "unknown variant `done`",
         ),
-        (format!("[{invoke},\n  {ok},\n {ok}]"), "file:3:2", "completes its operation twice"),
+        (format!("[{invoke},\n  {ok},\n {ok}]"), "file:3:2", "completes an operation twice"),
         (
             "[{:process 0 :type :invoke :f :read}\n  {:process 0 :type :ok :f :cas}]".to_owned(),
             "file:2:3",
@@ -227,7 +223,7 @@ fn keys_in_values_are_keys_of_cas_and_transactions_too() {
 }
 
 #[test]
-fn a_log_is_told_by_its_events_behind_any_preamble() {
+fn a_log_is_detected_after_any_preamble() {
     let text = "2025-06-23 13:09:50,000{GMT}\tINFO\t[main] jepsen.core: Test version abc\n{:name \"x\",\n :nodes [\"n1\"]}\n\
                 2025-06-23 13:09:52,409{GMT}\tINFO\t[jepsen worker 0] jepsen.util: 0\t:invoke\t:write\t1\n\
                 2025-06-23 13:09:52,419{GMT}\tINFO\t[jepsen worker 0] jepsen.util: 0\t:ok\t:write\t1\n\
@@ -252,15 +248,15 @@ fn a_witness_says_where_its_operations_are() {
     assert_eq!(places, [(0, Some(1), Some(10)), (1, Some(4), Some(12))]);
 }
 
-/// Operations in every format, each with its key in its value.
+/// A script in every format.
 fn in_every_format(script: &str) -> [String; 4] {
     in_each_format(script).map(|(_, text)| text)
 }
 
 #[test]
-fn keys_stand_in_values_in_every_format() {
+fn values_can_contain_keys_in_every_format() {
     let registers = |read: &str| {
-        // Before anybody reads, the cas could be taken for a mistake.
+        // The cas comes before the first read, so at that point it looks malformed.
         in_every_format(&format!(
             "0 write [11,1], 1 write [12,7], 1 cas [12,7,8], 0 read [11,null] [11,1], 0 read [12,null] [12,{read}]"
         ))
@@ -281,7 +277,8 @@ fn keys_stand_in_values_in_every_format() {
     for text in locks("12") {
         assert_eq!(judge(&text, &default()).unwrap().1.keys, 2, "{text}");
     }
-    // One that asks without a key: then values are values, and a cas of three is none.
+    // A read without a key shows that pairs are plain values, so a cas with three members is
+    // invalid.
     for text in in_every_format("0 write [1,2], 0 read [9,null] [1,2], 0 read null [1,2]") {
         let (analysis, report) = judge(&text, &default()).unwrap();
         assert_eq!((analysis.verdict, report.keys), (Verdict::Pass, 1), "{text}");
@@ -292,7 +289,7 @@ fn keys_stand_in_values_in_every_format() {
     }
 }
 
-/// More than a piece of a file, so that what is decided by the first one is undone by the last.
+/// The file has several chunks, and the last one overturns the guess made from the first.
 #[test]
 fn the_last_operation_of_a_long_file_may_say_that_values_are_values() {
     let mut text = String::new();
@@ -314,7 +311,7 @@ fn the_last_operation_of_a_long_file_may_say_that_values_are_values() {
 }
 
 #[test]
-fn a_client_without_a_number_is_refused_and_other_threads_are_passed_over() {
+fn named_clients_are_refused_and_other_named_processes_are_ignored() {
     let named = |name: &str| {
         in_every_format("0 write 1, 0 read null 1").map(|text| {
             let first = text.replacen("{:process 0", &format!("{{:process {name}"), 2);

@@ -40,14 +40,16 @@ pub(crate) fn run(arguments: &CheckArguments) -> anyhow::Result<Exit> {
     if arguments.memory.is_some() {
         give_back_at_once();
     }
-    // Reading keeps to it as well.
+    // Reading uses the global pool, so --threads must limit that too.
     let _ = rayon::ThreadPoolBuilder::new().num_threads(arguments.threads).build_global();
     let path = Path::new(&arguments.subject);
     let in_store = history::in_store(path);
     let path = in_store.as_deref().unwrap_or(path);
     let is_standard_input = arguments.subject == STANDARD_INPUT;
     if is_standard_input && (arguments.generate.is_some() || arguments.export.is_some()) {
-        return Err(usage("standard input is read once; give --generate and --export a file"));
+        return Err(usage(
+            "--generate and --export need a file; they cannot be used with standard input",
+        ));
     }
     if let Some(settings) = arguments.generate {
         return make_up(path, settings);
@@ -55,10 +57,10 @@ pub(crate) fn run(arguments: &CheckArguments) -> anyhow::Result<Exit> {
     let is_archive = archive::is_archive(path);
     let is_history = is_standard_input || path.exists() && !path.is_dir() && !is_archive;
     if arguments.write && is_archive {
-        return Err(usage("--write is for a run's folder: an exported file stays as it is"));
+        return Err(usage("--write needs a run folder; an exported archive cannot be changed"));
     }
     if arguments.write && is_history {
-        return Err(usage(format!("--write is for a run: a history alone has no {RUN}")));
+        return Err(usage(format!("--write needs a run; a history file has no {RUN}")));
     }
     if !is_history && !arguments.assumptions().is_empty() {
         return Err(usage(format!(
@@ -75,7 +77,8 @@ pub(crate) fn run(arguments: &CheckArguments) -> anyhow::Result<Exit> {
     Ok(tell(arguments, &judged))
 }
 
-/// Tells the verdict, and after it what could not be written: that takes nothing from a violation.
+/// Prints the verdict, and then any errors from writing output files. Those errors never hide a
+/// violation.
 fn tell(arguments: &CheckArguments, judged: &Outcome) -> Exit {
     let Outcome { analysis, objectives, unwritten, .. } = judged;
     match arguments.json {
@@ -97,11 +100,11 @@ fn of_run(
     let store = arguments.store.open();
     let opened = store.open(&arguments.subject)?;
     let folder = &opened.folder;
-    // What is written replaces what the run's process still adds to.
+    // Writing would replace files that the running process still appends to.
     if arguments.write && folder.is_running() {
         let id = &folder.id;
         return Err(usage(format!(
-            "{id} is still going on; --write has to wait until it has ended"
+            "{id} is still running; wait until it has ended before using --write"
         )));
     }
     let _kept = arguments.write.then(|| folder.shield()).flatten();
@@ -116,7 +119,7 @@ fn of_run(
     let mut judged = Outcome::of((analysis, report.unwrap_or_default()));
     if let Some(outputs) = arguments.outputs() {
         let written = write_checked(&folder.path, &judged.analysis, outputs);
-        judged.unwritten.extend(written.context("write what was asked for").err());
+        judged.unwritten.extend(written.context("write the requested reports").err());
     }
     judged.run = Some(opened.archive().unwrap_or(&folder.path).to_owned());
     judged.objectives = objectives_of_run(&folder.path).map_err(refused)?;
@@ -126,13 +129,13 @@ fn of_run(
         judged: Some(environment::judged(options)),
         objectives: judged.objectives.clone(),
     };
-    // A record that cannot be read is no reason not to judge.
+    // An unreadable record must not prevent the check.
     let then = read_record(folder).ok().flatten().map(Judgement::of);
     if arguments.write {
         let is_final = then.as_ref().is_some_and(|then| stays(then.verdict, &judged.analysis));
         let written = match is_final {
             true => {
-                print_error(&format!("{RUN} stays as it is; remove it to have it written anew"));
+                print_error(&format!("{RUN} was not changed; delete it to have it written again"));
                 Ok(())
             }
             false => record::write(&store, folder, (&judged.analysis, &now), replayed.as_deref()),
@@ -144,7 +147,7 @@ fn of_run(
     Ok(judged)
 }
 
-/// Judges a history without a run around it.
+/// Checks a history file or standard input.
 fn of_history(
     arguments: &CheckArguments,
     path: &Path,
@@ -165,13 +168,13 @@ fn of_history(
     if let Some(outputs) = arguments.outputs() {
         let again = format!("whitewater check {}", arguments.subject);
         let written = write_history(&source.history, &judged.analysis, (&name, &again), outputs);
-        judged.unwritten.extend(written.context("write what was asked for").err());
+        judged.unwritten.extend(written.context("write the requested reports").err());
     }
     judged.unwritten.extend(exported.and_then(Result::err));
     Ok(judged)
 }
 
-/// Tells of bytes while the history is read, then of keys.
+/// Shows progress in bytes while the history is read, and then in keys.
 fn sink(work: Arc<LongWork>) -> ProgressSink {
     ProgressSink::new(move |progress| match progress {
         Progress::Reading { bytes, bytes_total } => {
@@ -202,13 +205,13 @@ fn make_up(path: &Path, settings: Generate) -> anyhow::Result<Exit> {
         Refusal::Environment(failed(&format!("write {}", path.display()), &error))
     })?;
     if !planted {
-        print("note: too short to plant the violation that was asked for\n");
+        print("note: the history is too short to contain the requested violation\n");
     }
     print(&format!("wrote {}\n", path.display()));
     Ok(Exit::of_verdict(Verdict::Pass))
 }
 
-/// What cannot be judged is the caller's to mend, except where the machine could not read it.
+/// Invalid input is a usage error. An I/O failure is an environment error.
 fn refused(error: CheckError) -> anyhow::Error {
     match error {
         CheckError::Read { path, source } if source.kind() == io::ErrorKind::InvalidData => {
@@ -221,19 +224,21 @@ fn refused(error: CheckError) -> anyhow::Error {
     }
 }
 
-/// Milliseconds for which mimalloc keeps freed pages: <https://microsoft.github.io/mimalloc/environment.html>.
+/// How many milliseconds mimalloc keeps freed pages:
+/// <https://microsoft.github.io/mimalloc/environment.html>.
 const PURGE_DELAY: &str = "MIMALLOC_PURGE_DELAY";
 
-/// Starts this program again, once, so that freed memory goes back to the system at once. The allocator reads its
-/// settings before `main`; what it keeps of tables that grew would stand beside a limit that the searches hold.
+/// Restarts this program once, with mimalloc set to return freed memory immediately. Otherwise the
+/// pages of outgrown hash tables would add to the memory that `--memory` allows. A restart is
+/// needed because the allocator reads its settings before `main`.
 ///
-/// Does nothing where the caller set the delay, or where the program cannot be started again: then it goes on as it is.
+/// Does nothing if the user has set the delay, or if the restart fails.
 fn give_back_at_once() {
     if env::var_os(PURGE_DELAY).is_some() {
         return;
     }
     let mut arguments = env::args_os();
     let name = arguments.next().unwrap_or_default();
-    // Returns only where it failed.
+    // `exec` returns only if it failed.
     let _ = Command::new(OWN_PROGRAM).arg0(name).args(arguments).env(PURGE_DELAY, "0").exec();
 }

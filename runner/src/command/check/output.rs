@@ -18,12 +18,12 @@ use super::record::{Judgement, stays};
 pub(super) struct Outcome {
     pub(super) analysis: Analysis,
     pub(super) report: HistoryReport,
-    /// The run's folder, or its archive; `None`: a history alone.
+    /// The run's folder or archive. `None` for a history file.
     pub(super) run: Option<PathBuf>,
     pub(super) objectives: Outcomes,
-    /// What run.json says, where that is something else, and what is found now.
+    /// The stored verdict and the new one, if they differ.
     pub(super) recorded: Option<[Judgement; 2]>,
-    /// What was asked for beside the verdict and could not be written.
+    /// Errors from writing the requested output files.
     pub(super) unwritten: Vec<anyhow::Error>,
 }
 
@@ -36,11 +36,12 @@ pub(crate) fn checks(analysis: &Analysis) -> Value {
     analysis.checks.iter().map(told).collect()
 }
 
-/// Kinds of finding told in full; of the others the headline. A broken rule is broken over and over: the first
-/// finding of a kind tells most, and ten of one kind must not hide the only one of another.
+/// How many kinds of finding are shown in full. The others get only their headline. Findings
+/// repeat, so the first of each kind is the most useful, and ten of one kind must not hide the only
+/// one of another.
 const KINDS_MAX: usize = 5;
 
-/// Keys named of the findings that are only counted.
+/// How many keys are named for findings that are only counted.
 const KEYS_MAX: usize = 12;
 
 impl Outcome {
@@ -74,7 +75,8 @@ impl Outcome {
         told
     }
 
-    /// For people; `is_verbose`: every check, every finding, and the lines that prove it.
+    /// The result as text. If `is_verbose`, it includes every check, every finding, and the
+    /// evidence.
     pub(super) fn text(&self, is_verbose: bool) -> String {
         let Outcome { analysis, report, .. } = self;
         let mut text = findings(analysis, is_verbose) + &silent(analysis, is_verbose);
@@ -82,10 +84,10 @@ impl Outcome {
         text.extend(self.objectives.lines().iter().map(|line| format!("{line}\n")));
         if let Some([then, now]) = &self.recorded {
             let stays = match stays(then.verdict, analysis) {
-                true => ", and stays: parts of the run are missing",
+                true => ", and it is kept because parts of the run are missing",
                 false => " (--write replaces it)",
             };
-            text += &format!("The record of this run says something else{stays}:\n");
+            text += &format!("The stored verdict of this run is different{stays}:\n");
             text += &(then.line(RUN) + &now.line("now     "));
         }
         let verdict = analysis.verdict.word().to_uppercase();
@@ -95,7 +97,7 @@ impl Outcome {
 }
 
 fn findings(analysis: &Analysis, is_verbose: bool) -> String {
-    // The findings of one check and class together, in the order of the best of each.
+    // Group the findings by check and anomaly. Groups are ordered by their most important finding.
     let told = ranking::told(analysis).into_iter();
     let kinds = together(told.map(|(check, it)| ((&check.name, &it.anomaly), (check, it))));
     let (mut text, mut hidden) = (String::new(), 0);
@@ -135,7 +137,8 @@ fn in_full((check, finding): Found<'_>, has_evidence: bool) -> String {
     text
 }
 
-/// The checks without a finding: by their number, unless they are few or all is asked for.
+/// The checks that have no findings. They are only counted, unless there are few or `is_verbose` is
+/// set.
 fn silent(analysis: &Analysis, is_verbose: bool) -> String {
     const FEW: usize = 2;
     let silent: Vec<&CheckResult> =
@@ -151,7 +154,8 @@ fn silent(analysis: &Analysis, is_verbose: bool) -> String {
     odd + &format!("{held} held, {idle} not exercised (-v lists them)\n")
 }
 
-/// How many more there are of a kind, and on which keys: every violating key is named or counted.
+/// Counts the remaining findings of a kind and names their keys, so that no violating key is
+/// hidden.
 fn alike(more: &[Found<'_>]) -> String {
     if more.is_empty() {
         return String::new();
@@ -182,7 +186,7 @@ fn line(check: &CheckResult) -> String {
     line + "\n"
 }
 
-/// Where an operation is: its process and key, and its line and index in the file.
+/// An operation's client and key, and its line and index in the file.
 fn place(finding: &Finding, operation: &WitnessOperation) -> String {
     let mut place = format!("  (client {}", operation.process);
     if let Some(key) = &finding.key {
@@ -224,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_broken_comes_first_and_the_verdict_last() {
+    fn findings_come_first_and_the_verdict_last() {
         let mut checks: Vec<_> =
             (0..4).map(|n| check(&format!("held-{n}"), CheckState::Holds, 0)).collect();
         checks.push(check("idle", CheckState::NotExercised, 0));
@@ -245,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_counted_only_is_said_too() {
+    fn unlisted_findings_are_counted() {
         let mut many = check("linearizability", CheckState::Broken, 2);
         many.unlisted = 38;
         let text = text(vec![many], false);
@@ -253,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_history_alone_tells_its_few_checks_and_what_is_undecided_is_never_hidden() {
+    fn few_checks_and_undecided_checks_are_always_listed() {
         let one = text(vec![check("linearizability", CheckState::Holds, 0)], false);
         assert_eq!(
             one,
@@ -286,7 +290,8 @@ mod tests {
         assert!(short.contains("conformance is wrong."), "{short}");
         assert!(short.contains("39 more of this kind, on keys \"k00\", \"k01\""), "{short}");
         assert!(short.contains("\"k11\" and 8 more\n"), "{short}");
-        // Five of the rules in full, their twins counted; everything else by its headline.
+        // Five rules are shown in full and their duplicates are counted. The rest get only a
+        // headline.
         assert!(short.contains("47 more findings: -v shows them"), "{short}");
         let long = text(checks, true);
         assert_eq!(long.matches("linearizability is wrong.").count(), 40, "{long}");

@@ -11,7 +11,7 @@ use whitewater_checker::{Verdict, is_partial};
 use crate::conformance;
 use crate::store::{RunFolder, Store, keeping};
 
-/// A verdict of a run, with what it stands on.
+/// A run's verdict with its basis.
 #[derive(Serialize)]
 pub(super) struct Judgement {
     pub(super) verdict: Verdict,
@@ -27,7 +27,7 @@ impl Judgement {
         Self { verdict, broken: analysis.broken(), judged, objectives }
     }
 
-    /// Whether both say the same, whoever judged.
+    /// Whether both have the same results, regardless of build and budget.
     pub(super) fn agrees(&self, other: &Self) -> bool {
         let has_same = self.broken == other.broken && self.objectives == other.objectives;
         has_same && self.verdict == other.verdict
@@ -42,7 +42,7 @@ impl Judgement {
     }
 }
 
-/// Makes this the run's verdict, and draws what shows it.
+/// Stores the new verdict, and regenerates the reports and the index.
 pub(super) fn write(
     store: &Store,
     folder: &RunFolder,
@@ -68,14 +68,15 @@ pub(super) fn write(
     Ok(())
 }
 
-/// Whether a recorded verdict is not replaced: a violation that was found when there was more to judge by.
+/// Whether the stored verdict must be kept: it is a violation, and parts of the run have since gone
+/// missing.
 pub(super) fn stays(recorded: Verdict, now: &Analysis) -> bool {
     let is_lost = recorded == Verdict::Violation && now.verdict != Verdict::Violation;
     is_lost && is_partial(now)
 }
 
 fn described(judged: Option<&Judged>) -> String {
-    let Some(judged) = judged else { return "by a build that did not note itself".to_owned() };
+    let Some(judged) = judged else { return "by an unknown build".to_owned() };
     let commit = match judged.tool_commit.is_empty() {
         true => String::new(),
         false => format!(" ({})", judged.tool_commit),
