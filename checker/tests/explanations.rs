@@ -179,16 +179,16 @@ had shown 6, from client 2 | which is older
 1+w5 1. 2+w6 2. 3+r 3=5 4+r 4=5 => lost-write 3
 No later read in this history shows 6.
 
-# Nobody looked again before another value was written: the answer may have been stale as well.
+# No read came before the next write, so the result may be stale rather than lost.
 1+w5 1. 2+w6 2. 3+r 3=5 1+w7 1. 4+r 4=7 => stale-read 3
-Nobody else looked for 6 before client 1’s “write 7”
+No other client read the key between the write of 6 and client 1’s “write 7”
 
-# Somebody looked in between, or what came then did nothing.
+# A read came in between, or the next write failed.
 1+w5 1. 2+w6 2. 3+r 3=5 4+r 4=5 1+w7 1. => lost-write 3
 
 1+w5 1. 2+w6 2. 3+r 3=5 1+w7 1! => lost-write 3
 
-# A cas that was tried again met what its first try had left.
+# A retried cas saw the effect of its own first attempt.
 1+w5 1. 2+c[5,6] 2x6 => failed-write-read 1
 “cas 5 → 6 rejected, saw 6” (A) on n2 was rejected | But it saw 6
 
@@ -211,23 +211,23 @@ both succeeded on 5, which only client 1’s
 got 5, which is older | overwrote an update that it had not seen
 
 1+w5 1. 2+c[5,6] 2x 3+r 3=5 => wrong-rejection 2
-the value was 5 all the time
+the value was 5 for the whole duration
 
 # A failed write counts only if it had begun.
 3+r 3=5 1+w5 1! => never-written 1
 had begun to write 5 by then | 10.0 ms later
 
 1+w5 3+r 1! 3=5 => failed-write-read 1
-is to be recorded as info
+record it as info
 
 1+w1 1. 2+c[3,5] 2x 3+r 3=5 => failed-write-read 1
 was rejected
 
-# What the key began with is not from the future because it is written again later.
+# The initial value is not a future read, even if it is written again later.
 1+w5 1. 3+r 3=null => lost-write 2
-with which the key began
+the key's initial value
 
-# Lost is said only where nothing may have replaced it.
+# A write is called lost only if nothing may have replaced it.
 1+w5 1. 2+w6 2. 4+w7 3+r 3=5 => stale-read 3
 “write 7 (outcome unknown)” (C) may have
 
@@ -265,11 +265,11 @@ reported as failed
 3+r 3="x" 1+a"x" 1. => future-read 2
 had begun to append it
 
-# The element that is told of is the one that the proof is about.
+# The explanation names the element that the witness is about.
 1+a"x" 1. 2+a"y" 2. 3+r 3="xyy" => duplicate-apply 2
 "y" was appended once
 
-# Of two writes of the same element one empties the list where the other is out of view.
+# Of two writes of the same element, one empties the list if the other is not in the witness.
 1+a"x" 1. 1+r 2+w"y" 3+r 2. 2+w"y" 3="y" 1="" => stale-read 2
 “write "y"” (C) may have replaced it
 
@@ -297,7 +297,7 @@ nothing can have released the lock between them
 (A) on n1 was granted
 
 1+u 1. => not-linearizable 1
-cannot have its answer | Nobody held the lock
+cannot have this result | Nobody held the lock
 
 # Counters and sets.
 1+s1 1. 2+s2 2. 3+r 3=4 => not-linearizable 3
@@ -368,7 +368,7 @@ fn however_many_operations_a_proof_has_the_one_that_it_is_about_is_told() {
 /// With a clock that ticks every 80 ms, only each client's own operations are ordered within a
 /// tick.
 #[test]
-fn what_one_client_did_within_a_tick_is_a_proof_and_its_file_says_the_same() {
+fn order_within_a_tick_is_kept_in_the_witness_and_its_file() {
     let coarse = |script: &str| {
         let line = |line: &str| {
             let (before, after) = line.split_once("\"time_ns\":").expect("a time");
@@ -403,7 +403,7 @@ fn operations_in_the_file(finding: &Finding) -> usize {
 #[test]
 fn a_witness_file_has_only_relevant_operations() {
     let script = "1+w1 2+x 1. 2. 3+c[1,9] 3x 3+c[1,2] 3.";
-    let words = ["all the time", "(A) and client 3’s “cas 1 → 2” (C)"];
+    let words = ["for the whole duration", "(A) and client 3’s “cas 1 → 2” (C)"];
     let finding = tells(script, "wrong-rejection", 3, &words);
     assert_eq!(operations_in_the_file(&finding), 4, "with the delete");
     let reads = " 4+r 4=2".repeat(30);

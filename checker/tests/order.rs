@@ -39,7 +39,7 @@ fn all(events: &str, field: &str, verdict: Verdict, wanted: &str) {
 
 #[test]
 fn a_process_is_sequential_regardless_of_its_timestamps() {
-    let back = "of process 2 go back (line 5 is before line 4)";
+    let back = "of process 2 go backwards (line 5 is before line 4)";
     for (read, [first, second, third], verdict, wanted) in [
         (5, [400, 900, 600], Violation, back),
         (6, [400, 900, 600], Pass, back),
@@ -71,7 +71,10 @@ fn a_file_without_any_usable_order_is_refused() {
     for text in in_each_format(events, "time") {
         let error = judged(&text).expect_err(&text);
         assert!(error.starts_with("file:5:"), "{error}");
-        assert!(error.contains("the times of process 2 go back here, behind line 4"), "{error}");
+        assert!(
+            error.contains("the times of process 2 go backwards here, compared with line 4"),
+            "{error}"
+        );
     }
     // The newest event comes first, and sorting restores the order.
     let events = "1 ok write 6@6, 1 invoke write 6@5, 2 ok read 5@4, 2 invoke read@3, 1 ok write 5@2, 1 invoke write 5@1";
@@ -89,21 +92,22 @@ fn a_process_is_sequential_within_one_timestamp() {
         ("0 ok read 2@124", Pass),
         // Other processes overlap all of these operations.
         ("1 invoke read@123, 1 ok read 1@123, 0 ok read 2@124", Pass),
-        ("1 invoke read@123, 1 ok read 3@123, 0 ok read 2@124", Violation),
     ] {
         all(&format!("{begin}, {end}"), "time", verdict, "");
     }
+    let unwritten = "1 invoke read@123, 1 ok read 3@123, 0 ok read 2@124";
+    all(&format!("{begin}, {unwritten}"), "time", Violation, "use --initial 3");
 }
 
 /// Two clients each end one operation and begin the next at the same timestamp. Only each client's
 /// own operations are ordered.
 #[test]
-fn what_several_do_within_a_millisecond_overlaps_and_keeps_the_order_of_each() {
+fn processes_overlap_within_one_timestamp() {
     for (of_other, at_last, verdict, wanted) in [
         (" 1", 2, Pass, ""),
         (" 1", 1, Violation, ""),
         // In line order, the first write ended before the other client began its second read.
-        ("", 2, Pass, "taken to overlap"),
+        ("", 2, Pass, "treated as concurrent"),
         (" 3", 2, Violation, ""),
     ] {
         let events = format!(
@@ -129,7 +133,7 @@ fn where_indices_and_times_disagree_and_it_matters_a_note_says_so() {
         for text in [text.clone(), format!("[{}]", text.replace('\n', ","))] {
             let (found, notes) = judged(&text).unwrap();
             assert_eq!(found, verdict, "{notes}");
-            assert!(notes.contains(&format!("by the times the verdict is {otherwise}")), "{notes}");
+            assert!(notes.contains(&format!("is {otherwise}: use --assume time-order")), "{notes}");
         }
     }
 }

@@ -98,17 +98,18 @@ fn impossible_event_sequences_are_refused_with_their_line() {
     let lines = |kinds: &[&str]| kinds.iter().map(|kind| line(3, kind)).collect::<String>();
     assert_eq!(
         error(&lines(&["ok"])),
-        "bytes:1:1: process 3 completes an operation it never began"
+        "bytes:1:1: process 3 completes an operation that it never invoked"
     );
     let twice = error(&lines(&["invoke", "ok", "ok"]));
-    assert!(twice.starts_with("bytes:3:1: process 3 completes its operation twice"), "{twice}");
+    assert!(twice.starts_with("bytes:3:1: process 3 completes an operation twice"), "{twice}");
     let two_open = error(&lines(&["invoke", "invoke"]));
-    assert!(two_open.starts_with("bytes:2:1: process 3 begins an operation while"), "{two_open}");
+    assert!(two_open.starts_with("bytes:2:1: process 3 invokes an operation while"), "{two_open}");
     let after_info = error(&lines(&["invoke", "info", "invoke"]));
-    assert!(after_info.starts_with("bytes:3:1: process 3 goes on after"), "{after_info}");
+    assert!(after_info.starts_with("bytes:3:1: process 3 continues after"), "{after_info}");
     let other_key = line(3, "invoke") + &line(3, "ok").replace("\"k\"", "\"j\"");
     assert!(
-        error(&other_key).contains("completes a read of key \"j\", but began a read of key \"k\"")
+        error(&other_key)
+            .contains("completes a read of key \"j\", but invoked a read of key \"k\"")
     );
     assert!(error("{\"process\":1").starts_with("bytes:1:12: not JSON"));
     assert!(error("garbage").starts_with("bytes:1:1: not JSON"));

@@ -141,7 +141,7 @@ fn operations_on_several_keys_are_refused_whatever_they_are_called() {
     all(&format!(r#"{write}, 6 read [["r",70,null]] [["r",70,1]]"#), Pass, &[]);
     all(&format!(r#"{write}, 6 read [["read",70,null]] [["read",70,2]]"#), Violation, &[]);
     let accounts = r#"3 read null {"7":25,"8":40}"#;
-    refused(accounts, 2, "shows several keys at once, which is not checked");
+    refused(accounts, 2, "returns several keys at once, which is not supported");
     let written = r#"1 write {"7":25}, 1 write {"8":40}"#;
     refused(&format!("{written}, {accounts}"), 6, "several keys at once");
     // A value may be a map.

@@ -524,7 +524,7 @@ fn an_exported_run_opens_anywhere_and_says_nothing_of_where_it_was_made() {
     stored.call(&format!("check {name} --report {}", page.display()));
     assert!(fs::read_to_string(page).unwrap().contains(ID));
     let (exit, _, errors) = stored.call(&format!("check {name} --write"));
-    assert!(exit == 2 && errors.contains("stays as it is"), "{errors}");
+    assert!(exit == 2 && errors.contains("cannot be changed"), "{errors}");
 }
 
 #[test]

@@ -81,10 +81,10 @@ fn explanations_use_the_initial_value() {
 #[test]
 fn invalid_initial_values_are_refused() {
     for (initial, script, says) in [
-        ("true", "0 acquire", "begins as free"),
+        ("true", "0 acquire", "must be free"),
         ("x=1", "0 acquire", "given for key \"x\", but no operation"),
-        ("b", "0 append \"a\"", "begins as empty"),
-        ("b", "0 add 2, 0 read null 2", "a counter begins as a whole number, not as \"b\""),
+        ("b", "0 append \"a\"", "must be empty"),
+        ("b", "0 add 2, 0 read null 2", "a counter must be a whole number, not \"b\""),
     ] {
         let error = refusal(&lines(script), &with(initial));
         assert!(error.contains(says), "{error}");

@@ -152,14 +152,14 @@ fn model_names_round_trip() {
         ("semaphore", "semaphore=N"),
         ("semaphore=0", "semaphore=N"),
         ("semaphore=two", "semaphore=N"),
-        ("lock", "known are register, append"),
+        ("lock", "the known models are register, append"),
     ] {
         let error = word.parse::<ModelKind>().unwrap_err();
         assert!(error.contains(wanted), "{word}: {error}");
     }
     let held = "{\"process\":\"init\",\"type\":\"ok\",\"f\":\"init\",\"key\":\"k\",\"value\":1}\n";
     let error = refusal(&(held.to_owned() + &lines("0 acquire")), &asked(locks::OWNER_AWARE));
-    assert!(error.contains("an owner-aware-mutex begins as free"), "{error}");
+    assert!(error.contains("an owner-aware-mutex must be free"), "{error}");
 }
 
 /// Two locks keep their keys through an export, although the history has no reads.

@@ -147,7 +147,7 @@ fn what_a_drain_cannot_have_taken_is_refused_with_line_and_column() {
         "{error}"
     );
     let error = refusal(&after_two("0 drain null [1]"), &asked(locks::MUTEX));
-    assert!(error.contains("enqueue is no operation of a mutex"), "{error}");
+    assert!(error.contains("enqueue is not an operation of a mutex"), "{error}");
 }
 
 #[test]

@@ -145,7 +145,7 @@ fn a_history_may_come_by_standard_input() {
     );
     assert!(check("check - --format edn").expect(2).stderr.contains("standard input:1:"));
     let refused = check("check - --export other.edn").expect(2);
-    assert!(refused.stderr.contains("standard input is read once"), "{}", refused.stderr);
+    assert!(refused.stderr.contains("cannot be used with standard input"), "{}", refused.stderr);
 }
 
 #[test]
