@@ -380,7 +380,7 @@ mod tests {
             );
         }
         let stray = history(&[&sound[..], &[("set-k3", "write", "2")]].concat()).unwrap_err();
-        assert!(stray.to_string().contains("told by the key's name"), "{stray}");
+        assert!(stray.to_string().contains("inferred from the key's name"), "{stray}");
         // One key name is not enough to select a model, because any history could use that name.
         let named = history(&[("set-k1", "write", "1"), ("set-k1", "read", "1")]).unwrap();
         assert_eq!(named.1.model, "register");

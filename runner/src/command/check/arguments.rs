@@ -158,3 +158,23 @@ impl CheckArguments {
         (page.is_some() || junit.is_some()).then_some(Outputs { page, junit })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use clap::{Command, FromArgMatches};
+
+    use super::*;
+
+    /// Notes print an assumption as an option, and users paste that into a shell.
+    #[test]
+    fn every_suggested_option_selects_its_assumption() {
+        let absent = ["".into(), (-1).into(), "not-found".into()].map(Assumption::Absent);
+        for assumption in Assumption::NAMED.iter().chain(&absent) {
+            let line = format!("check history.edn {assumption}").replace('\'', "");
+            let command = CheckArguments::augment_args(Command::new("check"));
+            let matches = command.try_get_matches_from(line.split(' ')).unwrap();
+            let arguments = CheckArguments::from_arg_matches(&matches).unwrap();
+            assert_eq!(arguments.assumptions(), std::slice::from_ref(assumption), "{line}");
+        }
+    }
+}
