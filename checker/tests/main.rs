@@ -3,6 +3,7 @@
 
 mod ambiguities;
 mod constructed;
+mod counters;
 mod endings;
 mod explanations;
 #[path = "foreign/main.rs"]

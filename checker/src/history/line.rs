@@ -7,6 +7,7 @@ use memchr::memchr;
 use serde_json::error::Category;
 use serde_json::{Map, Value as Json};
 
+use super::counting::Counting;
 use super::entry::{Asked, Entry, INITIAL, Keys, is_acknowledgement, is_asked, tells_key, word};
 use super::failure::ErrorAnswer;
 use super::operation::{Function, NO_NODE};
@@ -42,6 +43,7 @@ pub(crate) struct CompactEvent {
     pub(crate) term: u32,
     pub(crate) node: u16,
     pub(crate) function: Function,
+    pub(crate) counting: Option<Counting>,
     pub(crate) kind: EventType,
     pub(crate) has_error: bool,
     /// For a `fail`: the answer that its error appears to contain.
@@ -188,6 +190,7 @@ impl Chunk {
             term: u32::try_from(fields.term.unwrap_or(0)).unwrap_or(u32::MAX),
             node,
             function,
+            counting: Counting::from_word(fields.function),
             kind,
             has_error: !fields.error.is_empty(),
             error_answer: match kind {
@@ -279,6 +282,7 @@ impl Chunk {
         let error = event.error.as_ref().filter(|error| is_error(error)).map(word);
         let fields = Fields {
             process: Some(process),
+            function: event.f.as_bytes(),
             key: key.as_deref().map(str::as_bytes),
             time_ns: event.time_ns,
             index: event.index,

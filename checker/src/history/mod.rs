@@ -6,6 +6,7 @@
 
 mod assemble;
 mod assume;
+mod counting;
 mod detect;
 mod edn;
 mod entry;
@@ -17,7 +18,9 @@ pub(crate) mod operation;
 mod part;
 mod read;
 mod records;
+mod replies;
 mod scan;
+mod segments;
 mod value;
 mod versioned;
 

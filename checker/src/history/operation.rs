@@ -1,5 +1,6 @@
 //! The compact form of a client operation (56 bytes), and summary counts over a history.
 
+use super::counting::Counting;
 use super::value::Value;
 
 /// The type of an operation.
@@ -66,6 +67,7 @@ impl Function {
             .iter()
             .find(|(_, words)| words.iter().any(|known| known.as_bytes() == word))
             .map(|(function, _)| *function)
+            .or_else(|| Counting::from_word(word).map(|_| Function::Add))
     }
 
     /// The name used in our own histories.
@@ -197,6 +199,12 @@ impl Operation {
     pub(crate) fn part(&self) -> Option<u32> {
         self.second.number().filter(|_| self.function == Function::Drain)
     }
+
+    /// The sum that an add-and-get returned. It is stored in `second`.
+    #[inline]
+    pub(crate) fn new_sum(&self) -> Option<Value> {
+        (self.function == Function::Add && self.second != Value::UNTOLD).then_some(self.second)
+    }
 }
 
 const _: () = assert!(size_of::<Operation>() <= 64, "an operation fits one cache line");
@@ -217,6 +225,7 @@ impl Census {
     pub(super) fn count(&mut self, operation: &Operation) {
         self.functions[operation.function as usize] = true;
         let is_telling = match operation.outcome {
+            Outcome::Ok if operation.new_sum().is_some() => true,
             Outcome::Ok => !matches!(
                 operation.function,
                 Function::Write

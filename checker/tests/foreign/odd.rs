@@ -151,7 +151,7 @@ fn null_differs_from_a_missing_value() {
     passes(&null);
     refused(
         &lines("0 enqueue, 1 dequeue"),
-        &["file:1: enqueue needs an element; null is what a dequeue says that found none"],
+        &["file:1: enqueue needs an element; null is the result of a dequeue on an empty queue"],
     );
 }
 
@@ -172,8 +172,5 @@ fn set_reads_and_contains_results_are_validated() {
         asked("true") + &lines(&format!("1 read null {answer}")).replace("_ns\":", "_ns\":1")
     };
     passes(&read("[1]"));
-    refused(
-        &read("1"),
-        &["file:6: read → 1 is no answer of a set: expected a list of its elements"],
-    );
+    refused(&read("1"), &["file:6: a read of a set must return a list of its elements or null"]);
 }

@@ -1,11 +1,11 @@
-//! Every way to make the tool end with an error: each is told in one sentence that says what, where and what
-//! to do, in no language of a library.
+//! Error messages: each is one line that says what happened, where, and what to do, without leaking
+//! library jargon.
 
 use std::fs;
 
 use crate::harness::{Bench, Outcome};
 
-/// Words of libraries and of Rust that mean nothing to whoever called.
+/// Rust and library jargon that must not reach the user.
 const FOREIGN: [&str; 13] = [
     "os error",
     "struct ",
@@ -22,10 +22,10 @@ const FOREIGN: [&str; 13] = [
     "stream did not contain",
 ];
 
-/// The sentence of an outcome.
+/// Returns the `error:` line, and asserts that only usage text or indented details follow it.
 fn sentence(outcome: &Outcome) -> &str {
     let line = outcome.stderr.lines().find(|line| line.starts_with("error: "));
-    let line = line.unwrap_or_else(|| panic!("no sentence: {outcome:?}"));
+    let line = line.unwrap_or_else(|| panic!("no error line: {outcome:?}"));
     let more = outcome.stderr.lines().skip_while(|it| *it != line).skip(1);
     let is_usage = |it: &&str| {
         it.is_empty()
@@ -34,21 +34,21 @@ fn sentence(outcome: &Outcome) -> &str {
             || it.starts_with("For more")
     };
     let more: Vec<&str> = more.filter(|it| !is_usage(it)).collect();
-    assert!(more.is_empty(), "more than one sentence: {more:?} in {outcome:?}");
+    assert!(more.is_empty(), "more than one error line: {more:?} in {outcome:?}");
     line
 }
 
-/// The call, with the folder of the test as `HERE`, its exit code, and what the sentence has to name.
+/// The command (`HERE` is the test's folder), its exit code, and text that the error must contain.
 type Case = (&'static str, i32, &'static [&'static str]);
 
-/// Files and folders that are not what they should be.
-const OF_READING: &[Case] = &[
+/// Missing or malformed files and folders.
+const FILE_ERRORS: &[Case] = &[
     (
         "run --plan HERE/missing.json",
         2,
-        &["could not read the plan", "missing.json", "check how it is written"],
+        &["could not read the plan", "missing.json", "check the path"],
     ),
-    ("run --plan HERE/folder", 2, &["folder: it is a folder; name a file"]),
+    ("run --plan HERE/folder", 2, &["folder: it is a folder; specify a file"]),
     (
         "run --plan HERE/newer.json",
         2,
@@ -57,10 +57,10 @@ const OF_READING: &[Case] = &[
     (
         "run --plan HERE/words.json",
         2,
-        &["words.json is no plan: it is not JSON", "line 1 column 1", "--plan"],
+        &["words.json is not a valid plan: invalid JSON", "line 1 column 1", "--plan"],
     ),
-    ("run --plan HERE/array.json", 2, &["it is not one JSON object", "plan.json is one"]),
-    ("run --plan HERE/empty.json", 2, &["it is empty"]),
+    ("run --plan HERE/array.json", 2, &["expected a single JSON object", "use a run's plan.json"]),
+    ("run --plan HERE/empty.json", 2, &["the file is empty"]),
     ("run --plan HERE/misspelt.json", 2, &["misspelt.json", "unknown field `sead`"]),
     ("run --plan HERE/typed.json", 2, &["expected a whole number", "column"]),
     ("run --plan HERE/bytes.json", 2, &["not valid UTF-8"]),
@@ -82,18 +82,18 @@ const OF_READING: &[Case] = &[
     (
         "ls --runs-dir HERE/words.json",
         4,
-        &["could not read", "words.json: a part of the path is a file"],
+        &["could not read", "words.json: part of the path is a file"],
     ),
     ("replay-journal missing", 2, &["no run `missing`"]),
-    ("replay-journal HERE/words.json", 2, &["is no journal"]),
+    ("replay-journal HERE/words.json", 2, &["is not a journal"]),
 ];
 
-/// Servers and those who talk to them.
-const OF_TALKING: &[Case] = &[
+/// Errors from servers and their clients.
+const SERVER_ERRORS: &[Case] = &[
     (
         "kv --endpoints 127.0.0.1:1 --timeout 100ms get a",
         4,
-        &["127.0.0.1:1: nothing listens there", "cluster"],
+        &["127.0.0.1:1: connection refused", "cluster"],
     ),
     ("kv --endpoints nohost get a", 2, &["--endpoints", "a host and a port"]),
     ("kv --endpoints no..host:1 --timeout 100ms get a", 4, &["no..host"]),
@@ -101,61 +101,61 @@ const OF_TALKING: &[Case] = &[
     (
         "server --node-id 1 --listen 127.218.8.2:7199 --data-dir HERE/data",
         4,
-        &["could not listen on 127.218.8.2:7199: it is in use"],
+        &["could not listen on 127.218.8.2:7199: the address is already in use"],
     ),
     (
         "server --node-id 1 --listen 127.0.0.1:0 --data-dir HERE/alone --peer 1=127.0.0.1:2",
         2,
-        &["named as its own peer"],
+        &["listed as its own peer"],
     ),
     (
         "server --node-id 1 --listen 127.0.0.1:0 --data-dir HERE/alone --heartbeat 200ms",
         2,
         &["two heartbeats"],
     ),
-    ("cluster --base-port 65535", 2, &["--base-port 65535 leaves no room", "choose one from"]),
+    ("cluster --base-port 65535", 2, &["--base-port 65535 is out of range", "use a port from"]),
     ("frobnicate", 2, &["'frobnicate'"]),
 ];
 
-/// Runs that cannot be what was asked for.
-const OF_RUNNING: &[Case] = &[
+/// Runs with impossible settings.
+const RUN_ERRORS: &[Case] = &[
     (
         "run --server /nowhere",
         2,
-        &["--server /nowhere: there is no such file", "name the server's program"],
+        &["--server /nowhere: no such file", "pass the path of the server executable"],
     ),
-    ("run --server /", 2, &["--server /: not a file; name"]),
+    ("run --server /", 2, &["--server /: not a file; pass"]),
     ("run --server /etc/passwd", 2, &["not executable; try"]),
     ("run --port 0", 2, &["--port", "1..=65535"]),
     ("run --port 7199 --address-block 127.218.8", 4, &["127.218.8.2:7199", "choose another"]),
     (
         "run --runs-dir HERE/words.json",
         4,
-        &["could not create the folder of runs", "name another path"],
+        &["could not create the runs folder", "use another path"],
     ),
-    ("run --runs-dir /proc/x", 4, &["could not create the folder of runs /proc/x"]),
+    ("run --runs-dir /proc/x", 4, &["could not create the runs folder /proc/x"]),
     ("run --time 99999999999999h", 2, &["--time", "at most 720h"]),
     ("run --operation-deadline 721h", 2, &["--operation-deadline", "at most 720h"]),
     ("run --faults kil", 2, &["'kil'", "--faults"]),
     ("run --target cockroach", 2, &["cockroach", "bundled"]),
-    ("run --slo p98<5ms", 2, &["`p98` is no figure", "failover_p95", "served"]),
+    ("run --slo p98<5ms", 2, &["unknown metric `p98`", "failover_p95", "served"]),
     ("run --address-block 127.218.8 --port 7199", 4, &["127.218.8.2:7199", "not free"]),
-    ("run --nodes 2", 2, &["`partition` needs more nodes than 2; leave it out"]),
-    ("run --faults none,kill", 2, &["stands alone: leave"]),
-    ("run --rate 5 --time 20s", 2, &["--rate 5", "the least --rate for this is"]),
-    ("run --time 2s", 2, &["--time 2s is too short", "the least --time is"]),
-    ("sim --time 1s", 2, &["the least --time is"]),
-    ("sim --seeds 5..1", 2, &["--seeds", "the lower seed comes first"]),
+    ("run --nodes 2", 2, &["`partition` needs more nodes than 2; remove it from --faults"]),
+    ("run --faults none,kill", 2, &["cannot be combined with other fault families"]),
+    ("run --rate 5 --time 20s", 2, &["--rate 5", "at least --rate"]),
+    ("run --time 2s", 2, &["--time 2s is too short", "use at least --time"]),
+    ("sim --time 1s", 2, &["use at least --time"]),
+    ("sim --seeds 5..1", 2, &["--seeds", "put the lower seed first"]),
     (
         "sim --seeds 1 --keep --time 8s --runs-dir HERE/words.json",
         4,
-        &["could not create the folder of runs"],
+        &["could not create the runs folder"],
     ),
-    ("mutants --only nobody", 2, &["--only", "known are"]),
+    ("mutants --only nobody", 2, &["--only", "the mutants are"]),
     (
         "mutants --real 1 --only no-dedupe --real-time 1s",
         4,
-        &["exit code 2", "the least --time is"],
+        &["exit code 2", "use at least --time"],
     ),
     ("bench soak --time 18446744073709551s", 2, &["--time", "between 100ms and 1h"]),
 ];
@@ -180,7 +180,7 @@ fn every_error_is_one_sentence_that_says_what_where_and_what_to_do() {
     let mut wrong = Vec::new();
     let here = bench.path("");
     let here = here.to_str().unwrap().trim_end_matches('/');
-    for (call, exit, names) in [OF_READING, OF_TALKING, OF_RUNNING].concat() {
+    for (call, exit, names) in [FILE_ERRORS, SERVER_ERRORS, RUN_ERRORS].concat() {
         let outcome = bench.call(&call.replace("HERE", here));
         if outcome.exit != exit {
             wrong.push(format!("exit {} of `{call}`: {}", outcome.exit, outcome.stderr));

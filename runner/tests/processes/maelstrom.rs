@@ -1,4 +1,4 @@
-//! Nodes that speak Maelstrom's protocol on their standard input and output, written in Python.
+//! Tests with Python nodes that speak the Maelstrom protocol over stdin and stdout.
 
 use std::fs;
 use std::path::Path;
@@ -6,7 +6,8 @@ use std::path::Path;
 use crate::habits::python_is_there;
 use crate::harness::{Bench, Outcome, turn};
 
-/// A description of the node beside this test, and a folder for its runs; `None`: there is no Python here, which is said.
+/// Writes a target file for the test node into a new folder. Returns `None` if Python is not
+/// installed.
 fn described(switch: &str) -> Option<(Bench, String)> {
     if !python_is_there() {
         return None;
@@ -20,7 +21,7 @@ fn described(switch: &str) -> Option<(Bench, String)> {
     Some((bench, file.display().to_string()))
 }
 
-/// How the messages of these nodes name their term, and who leads.
+/// Extracts the term and the leader from these nodes' messages.
 const WIRE: &str =
     "[status.wire]\nterm = \"/term\"\nleads = { path = \"/type\", equals = \"append\" }\n";
 
@@ -29,18 +30,21 @@ fn run(bench: &Bench, file: &str, time: &str) -> Outcome {
 }
 
 #[test]
-fn a_right_node_on_stdin_and_stdout_passes_with_partitions_and_pauses_that_were_seen() {
+fn a_correct_node_passes_under_effective_partitions_and_pauses() {
     let Some((bench, file)) = described("") else { return };
     let verdict = run(&bench, &file, "15s").expect(0).json();
     for family in ["pause", "partition"] {
         assert!(verdict["faults_effective"][family].as_u64().unwrap() >= 1, "{verdict}");
     }
-    assert!(verdict["faults_effective"].get("kill").is_none(), "it keeps nothing: {verdict}");
+    assert!(
+        verdict["faults_effective"].get("kill").is_none(),
+        "its state is not persistent: {verdict}"
+    );
     assert_eq!(bench.servers(), [0; 0]);
     assert_eq!(
         bench.read("logs/n2.log"),
         "starting n2\n",
-        "what it prints to stderr, and nothing else"
+        "the log should contain only its stderr"
     );
 }
 
@@ -49,12 +53,12 @@ fn a_node_that_answers_reads_from_its_own_copy_is_caught() {
     let Some((bench, file)) = described("--stale") else { return };
     run(&bench, &file, "15s --fail-fast").expect(1);
     let summary = bench.read("summary.md");
-    // Where nobody looked again before the run ended, a stale read is told as a write that was lost.
+    // If no later read saw the value, a stale read is reported as a lost write.
     assert!(summary.contains("broken: linearizability"), "{summary}");
 }
 
 #[test]
-fn two_leaders_of_one_term_are_read_off_what_nodes_tell_each_other() {
+fn two_leaders_in_one_term_are_detected_from_messages() {
     let Some((bench, file)) = described("--usurper") else { return };
     let text = fs::read_to_string(&file).unwrap();
     fs::write(&file, text + WIRE).unwrap();
@@ -68,24 +72,24 @@ fn two_leaders_of_one_term_are_read_off_what_nodes_tell_each_other() {
 }
 
 #[test]
-fn a_trial_tells_who_sent_to_whom_and_what_was_printed_that_is_no_message() {
+fn try_reports_the_traffic_and_stray_output() {
     let Some((bench, file)) = described("--rude") else { return };
     let _turn = turn();
-    let told = bench.call(&format!("try {file}")).expect(0).stdout;
+    let output = bench.call(&format!("try {file}")).expect(0).stdout;
     for line in [
         "a read through n3: the value that was written",
-        "who sent to whom: messages on 4 of 6 ordered pairs; never linked: n2-n3",
+        "traffic between nodes: messages on 4 of 6 ordered pairs; never connected: n2-n3",
         "n1 printed 2 lines that are no messages, at last",
         "which is for `lin-kv`, and here are only nodes n1 to n3 and clients",
-        "kill -9: nobody is killed",
-        "what is left: no process",
+        "kill -9: skipped",
+        "leftover processes: none",
     ] {
-        assert!(told.contains(line), "no “{line}” in\n{told}");
+        assert!(output.contains(line), "no “{line}” in\n{output}");
     }
 }
 
 #[test]
-fn what_makes_no_sense_for_such_nodes_is_refused_and_one_that_says_nothing_is_told() {
+fn unsupported_options_are_rejected_and_a_silent_node_is_reported() {
     let Some((bench, file)) = described("") else { return };
     let _turn = turn();
     let refused = bench.call(&format!("run --target {file} --faults kill --time 8s")).expect(2);
@@ -94,7 +98,7 @@ fn what_makes_no_sense_for_such_nodes_is_refused_and_one_that_says_nothing_is_to
     assert!(refused.stderr.contains("speak on stdin and stdout"), "{}", refused.stderr);
     let text = "kind = \"maelstrom\"\ncommand = [\"sh\", \"-c\", \"echo ready; cat > all\"]\n[times]\nrestart = \"1s\"\n";
     fs::write(&file, text).unwrap();
-    let told = bench.call(&format!("try {file}")).expect(4).stdout;
+    let output = bench.call(&format!("try {file}")).expect(4).stdout;
     let line = "n1 was not ready within 1 s: it has not answered init, and said “ready” on stdout, which is no JSON";
-    assert!(told.contains(line), "{told}");
+    assert!(output.contains(line), "{output}");
 }

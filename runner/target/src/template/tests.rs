@@ -1,4 +1,4 @@
-//! Every form of a place, and every way to get one wrong.
+//! Tests for valid and invalid placeholders.
 
 use super::*;
 
@@ -37,7 +37,7 @@ fn trouble(text: &str, is_lonely: bool) -> Option<Trouble> {
 }
 
 #[test]
-fn every_place_stands_for_what_the_table_says() {
+fn every_placeholder_expands_as_documented() {
     let table = [
         ("{id}", "2"),
         ("{name}", "n2"),
@@ -74,7 +74,7 @@ fn every_place_stands_for_what_the_table_says() {
 }
 
 #[test]
-fn braces_that_are_no_place_stand_for_themselves() {
+fn other_braces_are_plain_text() {
     let texts = [
         r#"{"old":"x","n":{"a":1}}"#,
         "{}",
@@ -105,7 +105,7 @@ fn braces_that_are_no_place_stand_for_themselves() {
 }
 
 #[test]
-fn the_braces_of_a_regular_expressions_classes_are_its_own() {
+fn braces_of_regex_escapes_are_not_placeholders() {
     let plain = |text: &str| match Template::parse_pattern(text).parts.as_slice() {
         [Part::Text(text)] => Some(text.clone()),
         _ => None,
@@ -113,7 +113,7 @@ fn the_braces_of_a_regular_expressions_classes_are_its_own() {
     for text in [r"\p{Greek}", r"\P{L}", r"\x{FF}", r"\u{ABCD}", r"a{3}", r"\b{start}"] {
         assert_eq!(plain(text).as_deref(), Some(text));
     }
-    assert_eq!(plain(r"\\p{host}"), None, "a backslash, a p and a place");
+    assert_eq!(plain(r"\\p{host}"), None, "an escaped backslash, a p and a placeholder");
     assert_eq!(plain("p{host}"), None);
 }
 
@@ -129,6 +129,42 @@ fn a_list_alone_is_an_argument_for_each_node_and_inside_text_it_is_joined() {
 }
 
 #[test]
+fn node_numbers_can_be_zero_based() {
+    for (text, expected) in
+        [("{id-1}", "1"), ("{id + 10}", "12"), ("{all.id-1}", "0,1,2"), ("{http+0}", "8000")]
+    {
+        assert_eq!(
+            (filled(text, 2, 3, Escape::Plain).as_str(), trouble(text, false)),
+            (expected, None)
+        );
+    }
+}
+
+#[test]
+fn arithmetic_on_a_placeholder_is_never_passed_on_as_text() {
+    let unsupported = [
+        "{id*2}",
+        "{10000+http}",
+        "{http+id}",
+        "{(id - 1) % 3}",
+        "{http+1+1}",
+        "{first.http+99999}",
+    ];
+    for text in unsupported.into_iter().chain(["{host+1}", "{htpp+1}", "{dir + 1}"]) {
+        assert_eq!(
+            trouble(&format!("x {text} y"), false).map(|it| it.source).as_deref(),
+            Some(text)
+        );
+    }
+    for text in ["{print a+b}", "{a*b}", "${dir%.*}", "${dir/a/b}"] {
+        assert_eq!(
+            (filled(text, 1, 1, Escape::Plain).as_str(), trouble(text, false)),
+            (text, None)
+        );
+    }
+}
+
+#[test]
 fn a_cluster_of_one_has_no_others() {
     let (places, lists) = (places(1), lists());
     let scope = Scope { places: &places, node: 1, lists: &lists, words: &[] };
@@ -138,14 +174,14 @@ fn a_cluster_of_one_has_no_others() {
 }
 
 #[test]
-fn what_is_filled_in_cannot_break_out_of_the_text_around_it() {
+fn expanded_values_are_escaped_for_their_context() {
     assert_eq!(filled("/kv/{key}?x={value}", 1, 1, Escape::Url), "/kv/k%201?x=%227%22%2F~");
     assert_eq!(filled("/{value}/x", 1, 1, Escape::Pointer), "/\"7\"~1~0/x");
     assert_eq!(filled("^{host}:{http}$", 1, 1, Escape::Pattern), r"^127\.7\.7\.1:8000$");
 }
 
 #[test]
-fn what_is_filled_in_is_not_filled_in_again() {
+fn expanded_values_are_not_expanded_again() {
     let words = [("key", "{host}".into())];
     let (places, lists) = (places(1), lists());
     let scope = Scope { places: &places, node: 1, lists: &lists, words: &words };
@@ -153,54 +189,54 @@ fn what_is_filled_in_is_not_filled_in_again() {
 }
 
 #[test]
-fn an_unknown_place_is_named_with_what_was_meant() {
+fn an_unknown_placeholder_gets_a_suggestion() {
     let table = [
         ("{htpp}", "{htpp}", "did you mean `{http}`?"),
         ("{others.rat}", "{others.rat}", "did you mean `{others.raft}`?"),
         ("{other.raft}", "{other.raft}", "did you mean `{others.raft}`?"),
-        ("{client-port}", "{client-port}", "there are {id}"),
-        ("{first.dir}", "{first.dir}", "there are {first.id}"),
-        ("{all.key}", "{all.key}", "there are {all.id}"),
-        ("{a.b.c}", "{a.b.c}", "there are"),
-        ("{host.}", "{host.}", "there are"),
-        ("{x|y}", "{x|y}", "there are"),
-        ("{all}", "{all}", "there are"),
-        ("{old}", "{old}", "there are"),
+        ("{client-port}", "{client-port}", "here: {id}"),
+        ("{first.dir}", "{first.dir}", "here: {first.id}"),
+        ("{all.key}", "{all.key}", "here: {all.id}"),
+        ("{a.b.c}", "{a.b.c}", "vailable here"),
+        ("{host.}", "{host.}", "vailable here"),
+        ("{x|y}", "{x|y}", "vailable here"),
+        ("{all}", "{all}", "vailable here"),
+        ("{old}", "{old}", "vailable here"),
     ];
     for (text, source, help) in table {
-        let trouble = trouble(text, false).unwrap_or_else(|| panic!("{text} is taken"));
+        let trouble = trouble(text, false).unwrap_or_else(|| panic!("{text} was accepted"));
         assert_eq!(trouble.source, source);
         assert!(trouble.help.contains(help), "{text}: {}", trouble.help);
     }
 }
 
 #[test]
-fn filters_are_held_against_the_two_that_there_are() {
+fn unknown_and_misused_filters_are_rejected() {
     let unknown = trouble("{key|bas64}", false).unwrap();
-    assert_eq!(unknown.says, "no filter is called `bas64`");
-    assert_eq!(trouble("{key|}", false).unwrap().says, "no filter is called ``");
+    assert_eq!(unknown.says, "unknown filter `bas64`");
+    assert_eq!(trouble("{key|}", false).unwrap().says, "unknown filter ``");
     let twice = trouble(r#"{"v":"{key|json}"}"#, false).unwrap();
-    assert!(twice.help.contains("leave out the quotes"), "{twice:?}");
+    assert!(twice.help.contains("remove the quotes"), "{twice:?}");
     assert_eq!(trouble(r#"{"v":{key|json}}"#, false), None);
     assert_eq!(trouble(r#""{key|base64}""#, false), None);
 }
 
 #[test]
-fn the_place_that_is_wrong_is_told_from_the_same_before_it() {
+fn an_error_points_at_the_right_occurrence_of_a_placeholder() {
     assert_eq!(trouble("{id} {idd} {idd}", false).unwrap().before, 0);
     assert_eq!(trouble(r#"{key|json} "{key|json}""#, false).unwrap().before, 1);
 }
 
 #[test]
-fn other_nodes_are_refused_where_only_the_node_itself_is_meant() {
-    assert!(trouble("{all.id}", true).unwrap().help.contains("other nodes cannot be named here"));
+fn other_nodes_are_rejected_in_a_single_node_context() {
+    assert!(trouble("{all.id}", true).unwrap().help.contains("other nodes cannot be referred to"));
     assert!(trouble("{first.id}", true).is_some());
     assert_eq!(trouble("{id} {env.HOME}", true), None);
 }
 
 #[test]
-fn a_variable_of_the_environment_is_filled_in_or_missed() {
-    assert!(trouble("{env.NOPE}", false).unwrap().says.contains("no `NOPE`"));
+fn an_environment_variable_is_expanded_or_reported_as_unset() {
+    assert!(trouble("{env.NOPE}", false).unwrap().says.contains("`NOPE` is not set"));
     let mut template = Template::parse("{env.HOME}/x");
     let known = Vocabulary { ports: &[], lists: &[], words: &[], others: false, node: false };
     template.check(&known, &|_| Some("/ho.me".into())).unwrap();
