@@ -205,6 +205,8 @@ fn an_initial_value_is_suggested_even_if_it_is_written_later() {
         }
     }
     is_clear("0 write 3, 1 read null 0, 0 write 0", "", Violation);
+    is_clear("0 invoke write 3, 0 fail write 3, 1 read null 3", "", Violation);
+    is_clear("0 invoke add 3, 0 fail add 3, 1 read null 3", "", Violation);
 }
 
 #[test]

@@ -120,20 +120,22 @@ fn operations(history: &History, key: u32) -> impl Iterator<Item = &Operation> +
     history.by_key().operations(key).iter().map(|&index| &history[index])
 }
 
-fn may_take_effect(operation: &&Operation) -> bool {
-    matches!(operation.outcome, Outcome::Ok | Outcome::Info)
+/// Whether an operation could be the source of a value. A failed update could: if a client saw its
+/// value, a wrong `fail` is more likely than an initial value. A failed cas is too common to count.
+fn may_be_source(operation: &&Operation) -> bool {
+    operation.function != Function::Cas || matches!(operation.outcome, Outcome::Ok | Outcome::Info)
 }
 
 /// The position at which the first update of a key was invoked.
 fn first_update(history: &History, key: u32) -> u32 {
-    let mut updates = operations(history, key).filter(may_take_effect);
+    let mut updates = operations(history, key).filter(may_be_source);
     updates.find(|it| !it.function.value_is_answer()).map_or(u32::MAX, |it| it.invoked)
 }
 
 /// The first value that was seen before any write of it began. Only an initial value can be.
 fn guess_register(history: &History, key: u32) -> Option<Guess> {
     let mut first_write: HashMap<Value, u32> = HashMap::new();
-    for operation in operations(history, key).filter(may_take_effect) {
+    for operation in operations(history, key).filter(may_be_source) {
         // A cas from a value to itself is not the source of that value.
         if let Some(value) = operation.written().filter(|it| observed(operation) != Some(*it)) {
             first_write.entry(value).or_insert(operation.invoked);
