@@ -1,4 +1,4 @@
-//! Whatever the bytes, the parsers answer: no panic, no hang, and errors that name their place.
+//! For any input, the parsers neither panic nor hang, and their errors give a location.
 
 use std::io::Cursor;
 
@@ -25,7 +25,7 @@ fn read(bytes: Vec<u8>, format: Option<Format>) -> Result<history::History, Chec
     history::read_from("bytes", Box::new(Cursor::new(bytes)), &options).map(|source| source.history)
 }
 
-/// Changes some bytes, in ways that parsers trip over.
+/// Changes some bytes in ways that tend to break parsers.
 fn mutate(text: &str, random: &mut Random) -> Vec<u8> {
     let mut bytes = text.as_bytes().to_vec();
     for _ in 0..=random.below(4) {
@@ -89,7 +89,7 @@ fn error(text: &str) -> String {
 }
 
 #[test]
-fn what_no_client_can_have_recorded_is_refused_with_its_line() {
+fn impossible_event_sequences_are_refused_with_their_line() {
     let line = |process: u32, kind: &str| {
         format!(
             "{{\"process\":{process},\"type\":\"{kind}\",\"f\":\"read\",\"key\":\"k\",\"value\":null,\"time_ns\":1}}\n"
@@ -98,17 +98,18 @@ fn what_no_client_can_have_recorded_is_refused_with_its_line() {
     let lines = |kinds: &[&str]| kinds.iter().map(|kind| line(3, kind)).collect::<String>();
     assert_eq!(
         error(&lines(&["ok"])),
-        "bytes:1:1: process 3 completes an operation it never began"
+        "bytes:1:1: process 3 completes an operation that it never invoked"
     );
     let twice = error(&lines(&["invoke", "ok", "ok"]));
-    assert!(twice.starts_with("bytes:3:1: process 3 completes its operation twice"), "{twice}");
+    assert!(twice.starts_with("bytes:3:1: process 3 completes an operation twice"), "{twice}");
     let two_open = error(&lines(&["invoke", "invoke"]));
-    assert!(two_open.starts_with("bytes:2:1: process 3 begins an operation while"), "{two_open}");
+    assert!(two_open.starts_with("bytes:2:1: process 3 invokes an operation while"), "{two_open}");
     let after_info = error(&lines(&["invoke", "info", "invoke"]));
-    assert!(after_info.starts_with("bytes:3:1: process 3 goes on after"), "{after_info}");
+    assert!(after_info.starts_with("bytes:3:1: process 3 continues after"), "{after_info}");
     let other_key = line(3, "invoke") + &line(3, "ok").replace("\"k\"", "\"j\"");
     assert!(
-        error(&other_key).contains("completes a read of key \"j\", but began a read of key \"k\"")
+        error(&other_key)
+            .contains("completes a read of key \"j\", but invoked a read of key \"k\"")
     );
     assert!(error("{\"process\":1").starts_with("bytes:1:12: not JSON"));
     assert!(error("garbage").starts_with("bytes:1:1: not JSON"));

@@ -1,10 +1,12 @@
-//! From bytes to a [`History`]: chunks of whole lines are parsed in parallel while the next ones are
-//! read and the previous ones assembled, so that memory holds a few chunks and the compact form.
+//! Reads a file into a [`History`].
 //!
-//! Events that are not a line each are one chunk, of which the text is in memory.
+//! Chunks of whole lines are parsed in parallel, while the next chunks are read and the previous
+//! ones are assembled. Memory therefore holds only a few chunks and the compact history. A file
+//! that does not have one event per line is read into memory as a single chunk.
 
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use rayon::prelude::*;
@@ -12,73 +14,107 @@ use rayon::prelude::*;
 use super::assemble::{Assembler, Manner, Stop};
 use super::entry::Keys;
 use super::line::Chunk;
-use super::{History, detect, edn, log};
+use super::{Assumption, History, detect, edn, log, records};
 use crate::error::CheckError;
 use crate::file::{self, Again, Kept, Text};
 use crate::options::{FailedCas, Format, Options, Progress};
 use crate::run_folder::is_run;
 
-/// Lines are handed to the parsers in pieces of about this size: large enough that a piece's own
-/// tables pay off, small enough that two batches of pieces are nothing beside the history.
+/// The approximate size of a chunk. It is large enough to amortize a chunk's own tables, and small
+/// enough that two batches take little memory.
 const CHUNK_BYTES: usize = 1 << 20;
 
 const CHUNKS_PER_THREAD: usize = 4;
 
-/// The longest line. A longer one is no history line, and must not eat all memory.
+/// The maximum line length, so that a file without line breaks cannot exhaust memory.
 const LINE_BYTES_MAX: usize = 256 << 20;
 
-/// How often a file is read. Each time something is known of it that was not known before.
+/// The maximum number of passes over a file. Each pass corrects one assumption about it.
 const READINGS_MAX: usize = 8;
 
-/// A history with what is known about its file.
+/// A history with information about its file.
 #[derive(Clone, Debug)]
 pub struct Source {
     /// The history.
     pub history: History,
-    /// The format it was in.
+    /// The file format.
     pub format: Format,
-    /// Bytes of text.
+    /// The size of the text in bytes.
     pub bytes: u64,
-    /// How long reading took, milliseconds.
+    /// The time to read it, in milliseconds.
     pub parse_ms: f64,
 }
 
-/// Reads a history from a file or a pipe; format, compression and encoding are told by its content.
+/// Reads a history from a file or a pipe. Format, compression and encoding are detected from the
+/// content.
 pub fn read(path: &Path, options: &Options) -> Result<Source, CheckError> {
+    refuse_single_etcd_client(path)?;
     match file::pipe(path)? {
         Some(pipe) => read_from(&path.display().to_string(), Box::new(pipe), options),
-        None => read_file(path, options),
+        None => read_path(path, options, true),
     }
 }
 
+/// etcd's robustness tests write one file per client. One of them alone would show reads of values
+/// that nobody wrote.
+fn refuse_single_etcd_client(path: &Path) -> Result<(), CheckError> {
+    const NAME: &str = "operations.json";
+    let is_client = |folder: &Path| {
+        folder.file_name().is_some_and(|name| name.to_string_lossy().starts_with("client-"))
+            && folder.join(NAME).is_file()
+    };
+    let absolute = std::path::absolute(path).unwrap_or_default();
+    let own = absolute.parent().filter(|folder| path.ends_with(NAME) && is_client(folder));
+    let Some(report) = own.and_then(Path::parent) else { return Ok(()) };
+    let folders = report.read_dir().into_iter().flatten().flatten();
+    if folders.filter(|entry| is_client(&entry.path())).count() < 2 {
+        return Ok(());
+    }
+    let message = format!(
+        "this file has the operations of only one client. Check all clients together: \
+         cat {}/client-*/{NAME} | whitewater check -",
+        report.display()
+    );
+    Err(CheckError::read(path)(io::Error::new(io::ErrorKind::InvalidData, message)))
+}
+
+/// Reads the history of a run. Runs compress their files atomically, so truncation is an error.
 pub(crate) fn read_file(path: &Path, options: &Options) -> Result<Source, CheckError> {
+    read_path(path, options, false)
+}
+
+fn read_path(path: &Path, options: &Options, may_be_cut: bool) -> Result<Source, CheckError> {
     let file = file::open(path)?;
     let is_compressed = file::uncompressed(path) != path;
     let bytes_total = match file.metadata() {
         Ok(metadata) if !is_compressed => metadata.len(),
-        // Nobody knows how much text there is.
+        // The uncompressed size is unknown.
         _ => 0,
     };
-    Reading { file: path.display().to_string(), options, bytes_total }.read(file)
+    Reading { file: path.display().to_string(), options, bytes_total, may_be_cut }.read(file)
 }
 
-/// Reads a history from anywhere; `name` stands for the file in errors.
+/// Reads a history from any reader. Error messages use `name` as the file name.
 pub fn read_from(
     name: &str,
     input: Box<dyn Read + Send>,
     options: &Options,
 ) -> Result<Source, CheckError> {
-    Reading { file: name.to_owned(), options, bytes_total: 0 }.read(Kept::new(input))
+    Reading { file: name.to_owned(), options, bytes_total: 0, may_be_cut: true }
+        .read(Kept::new(input))
 }
 
 struct Reading<'a> {
     file: String,
     options: &'a Options,
     bytes_total: u64,
+    /// Accept a truncated gzip stream, as a killed recorder leaves it.
+    may_be_cut: bool,
 }
 
 impl Reading<'_> {
-    /// Reads a history, and again as long as something turns out to be other than it was taken for.
+    /// Reads a history, and starts again whenever an assumption about the file turns out to be
+    /// wrong.
     fn read(&self, mut input: impl Again) -> Result<Source, CheckError> {
         let begun = Instant::now();
         let mut manner = Manner::default();
@@ -93,15 +129,19 @@ impl Reading<'_> {
             }
             input.again().map_err(|error| self.failed(error))?;
         }
-        panic!("{}: asked for once more, as {manner:?}", self.file);
+        panic!("{}: too many passes; the next would use {manner:?}", self.file);
     }
 
     fn once(&self, input: &mut impl Again, manner: Manner) -> Result<Source, Stop> {
-        let (start, mut input) = file::plain(input)
+        let is_cut = AtomicBool::new(false);
+        let (start, mut input) = file::plain_until_cut(input, self.may_be_cut.then_some(&is_cut))
             .and_then(|text| file::begun(text, detect::PEEK_BYTES))
             .map_err(|error| self.failed(error))?;
         let told = detect::format(&start);
         let format = self.options.format.unwrap_or(told);
+        if matches!(format, Format::Jsonl | Format::Json) && records::is_record(&start) {
+            return self.records(input, format, &is_cut);
+        }
         let failed_cas = self.options.failed_cas.unwrap_or(format.failed_cas());
         let is_whole = manner.is_whole || detect::is_whole(format, &start);
         let manner = Manner {
@@ -121,14 +161,49 @@ impl Reading<'_> {
             assembler.take(chunk)?;
             (bytes, None)
         } else {
-            let mut lines = Lines::new(Box::new(input));
+            let mut lines = Lines::new(Box::new(input), &is_cut);
             self.lines(&mut lines, &mut assembler, (format, manner))?;
             (lines.bytes, lines.tail)
         };
         let mut history = assembler.finish(&self.options.initial)?;
-        history.notes.extend(tail.map(|(behind, what)| {
-            format!("line {} is the last one and {what}", history.events + behind)
-        }));
+        history.notes.extend(
+            tail.map(|(behind, what)| {
+                format!("the last line ({}) {what}", history.events + behind)
+            }),
+        );
+        if is_cut.load(Ordering::Relaxed) {
+            let note = "the compressed file is truncated, probably because the recorder was \
+                        killed. Only the events before that point were checked";
+            history.notes.push(note.to_owned());
+        }
+        Ok(Source { history, format, bytes, parse_ms: 0.0 })
+    }
+
+    /// Reads a history that has one record per operation.
+    fn records(
+        &self,
+        mut input: impl Read,
+        format: Format,
+        is_cut: &AtomicBool,
+    ) -> Result<Source, Stop> {
+        let mut text = Vec::new();
+        input.read_to_end(&mut text).map_err(|error| self.failed(error))?;
+        if is_cut.load(Ordering::Relaxed) {
+            let message = "the compressed file is truncated. A history with one record per \
+                           operation must be complete, because a missing write looks like a violation";
+            return Err(self.failed(io::Error::new(io::ErrorKind::InvalidData, message)).into());
+        }
+        let (parsed, bytes) = (records::parse(&text), text.len() as u64);
+        drop(text);
+        let manner =
+            Manner { is_mismatch: true, is_sorted: true, is_whole: true, keys: Keys::Apart };
+        let mut assembler = Assembler::new(&self.file, manner);
+        assembler.take(parsed.chunk)?;
+        let mut history = assembler.finish(&self.options.initial)?;
+        history.notes.extend(parsed.notes);
+        if parsed.is_empty_absent {
+            history.assume(&[Assumption::Absent("".into())]);
+        }
         Ok(Source { history, format, bytes, parse_ms: 0.0 })
     }
 
@@ -146,7 +221,7 @@ impl Reading<'_> {
         let mut take = |chunk: Chunk| {
             let is_bad = chunk.error.is_some();
             match assembler.take(chunk) {
-                // A map may go over several lines.
+                // The error may only mean that a map spans several lines.
                 Err(Stop::Error(_)) if is_bad && format == Format::Edn => {
                     let keys = Keys::Unsure;
                     Err(Stop::Again(Manner { is_whole: true, keys, ..manner }))
@@ -180,20 +255,22 @@ impl Reading<'_> {
     }
 }
 
-/// Cuts a stream at line ends.
+/// Splits a stream into chunks at line breaks.
 struct Lines<'a> {
     input: Text<'a>,
-    /// The beginning of a line whose end was not read yet.
+    /// The start of a line whose end has not been read yet.
     carry: Vec<u8>,
     bytes: u64,
     ended: bool,
-    /// What is to be said of the last line, and how far it is behind the last position.
+    /// The stream is known to be truncated.
+    is_cut: &'a AtomicBool,
+    /// A remark about the last line, with that line's distance from the last position.
     tail: Option<(u64, &'static str)>,
 }
 
 impl<'a> Lines<'a> {
-    fn new(input: Text<'a>) -> Self {
-        Lines { input, carry: Vec::new(), bytes: 0, ended: false, tail: None }
+    fn new(input: Text<'a>, is_cut: &'a AtomicBool) -> Self {
+        Lines { input, carry: Vec::new(), bytes: 0, ended: false, is_cut, tail: None }
     }
 
     fn batch(&mut self, pieces: usize) -> io::Result<Vec<Vec<u8>>> {
@@ -206,7 +283,7 @@ impl<'a> Lines<'a> {
         Ok(batch)
     }
 
-    /// Whole lines, or a last one without its end.
+    /// The next chunk: whole lines, or a last line without a line break.
     fn piece(&mut self) -> io::Result<Option<Vec<u8>>> {
         let mut bytes = std::mem::take(&mut self.carry);
         bytes.reserve(CHUNK_BYTES);
@@ -227,22 +304,24 @@ impl<'a> Lines<'a> {
         if bytes.is_empty() {
             return Ok(None);
         }
-        // It is a line without its end: whoever wrote it may have been killed on the way.
+        // The line has no line break, so the recorder may have been killed while writing it.
         let is_only = bytes.len() as u64 == self.bytes;
         let value = log::value(&bytes);
-        if !is_only && (is_cut(&bytes) || value.is_some_and(<[u8]>::is_empty)) {
-            self.tail = Some((1, "was cut off: it is left out"));
+        let looks_cut = !is_only && (is_cut(&bytes) || value.is_some_and(<[u8]>::is_empty));
+        if looks_cut || self.is_cut.load(Ordering::Relaxed) {
+            self.tail = Some((1, "is incomplete and was ignored"));
             return Ok(None);
         }
         let is_word = bytes.last().is_some_and(u8::is_ascii_alphanumeric);
         if is_word && value.is_some_and(|value| value != b"nil") {
-            self.tail = Some((0, "has no line end: if it was cut off, so was its value"));
+            self.tail = Some((0, "has no line break, so its value may be incomplete"));
         }
         Ok(Some(bytes))
     }
 }
 
-/// Whether a line opens what it does not close, or has a part that never reached the disk.
+/// Whether a line has an unclosed bracket or string, or zero bytes where data never reached the
+/// disk.
 fn is_cut(line: &[u8]) -> bool {
     let mut rest = line;
     while let Some(at) = rest.iter().position(|byte| matches!(byte, b'{' | b'[' | b'"')) {
@@ -254,11 +333,12 @@ fn is_cut(line: &[u8]) -> bool {
     line.contains(&0)
 }
 
-/// The files that hold the history of a test that Jepsen keeps, the best first: one has values as they were, one has no nesting, one is a log with
-/// everything else in it. Each may have been compressed.
+/// The history files in a Jepsen store folder, best first. The EDN file has exact values, the text
+/// file has only the events, and the log mixes them with other output. Each may be compressed.
 const STORED: [&str; 3] = ["history.edn", "history.txt", "jepsen.log"];
 
-/// The history of a folder that Jepsen wrote; `None` if it is none, or a run of our own, whatever else is in it.
+/// The history file of a Jepsen store folder. Returns `None` if there is none, or if the folder is
+/// one of our own runs.
 pub fn in_store(folder: &Path) -> Option<PathBuf> {
     if !folder.is_dir() || is_run(folder) {
         return None;
@@ -285,6 +365,6 @@ mod tests {
         assert_eq!(in_store(folder.path()), Some(folder.path().join("history.edn")));
         assert_eq!(in_store(&folder.path().join("history.edn")), None);
         write("plan.json");
-        assert_eq!(in_store(folder.path()), None, "a run of ours");
+        assert_eq!(in_store(folder.path()), None, "a run folder is not a Jepsen store");
     }
 }

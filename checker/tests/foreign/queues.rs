@@ -151,9 +151,12 @@ fn an_invalid_drain_result_is_rejected_with_line_and_column() {
     let error = drained("5");
     assert!(error.contains("6:48: drain needs a list of the elements it took, not 5"), "{error}");
     let error = drained("[1,null]");
-    assert!(error.contains("6:48: drain took null, which is no element: [1,null]"), "{error}");
+    assert!(
+        error.contains("6:48: drain returned null, which is not an element: [1,null]"),
+        "{error}"
+    );
     let error = refusal(&after_two("0 drain null [1]"), &with_model(locks::MUTEX));
-    assert!(error.contains("enqueue is no operation of a mutex"), "{error}");
+    assert!(error.contains("enqueue is not an operation of a mutex"), "{error}");
 }
 
 #[test]
@@ -164,8 +167,8 @@ fn a_fifo_violation_suggests_the_unordered_model_if_that_passes() {
     assert_eq!(
         report.notes,
         [
-            "the operations were taken for those of a queue; as those of an unordered-queue the verdict is pass: say \
-          --model unordered-queue"
+            "the object was checked as a queue. If it is an unordered-queue, the verdict is pass: use \
+             --model unordered-queue"
         ]
     );
     // There is no hint if the user chose the model, or if the other model fails too.
