@@ -122,9 +122,7 @@ impl Versions {
         } else {
             self.order(self.live_length);
         }
-        if length != self.live_length {
-            (self.live_length, self.staged_length) = (length, length);
-        }
+        (self.live_length, self.staged_length) = (length, length);
         Ok(())
     }
 
@@ -192,6 +190,7 @@ impl Versions {
     /// length before.
     pub(crate) fn finish_direct_write(&mut self, bytes: &Range<u64>, old_length: u64) {
         self.write_back_pages(pages_of(bytes));
+        self.staged_length = self.staged_length.max(bytes.end);
         if bytes.end > old_length {
             self.order_pages(pages_of(&(bytes.start.max(old_length)..bytes.end)));
         }
@@ -200,6 +199,7 @@ impl Versions {
     /// Writes back all dirty pages. They become durable with the next commit.
     pub(crate) fn write_back(&mut self) {
         self.write_back_pages(ALL_PAGES);
+        self.staged_length = self.live_length;
     }
 
     fn write_back_pages(&mut self, pages: Range<u64>) {
@@ -225,8 +225,11 @@ impl Versions {
         if bytes_of(page).start < self.durable_length {
             self.undo.entry(page).or_insert(dirty.staged);
         }
-        self.initialized.insert(page..page + 1);
-        self.allocate_for_writeback(page);
+        // A write in place does not touch the length on disk.
+        if !self.initialized.contains(page) {
+            self.initialized.insert(page..page + 1);
+            self.allocate_for_writeback(page);
+        }
     }
 
     fn allocate_for_writeback(&mut self, page: u64) {

@@ -74,8 +74,8 @@ impl Network {
     /// Starts proxies on free ports of `ip`.
     ///
     /// `nodes` maps each node to its real addresses, which share one IP address, with the client
-    /// port first. Every other node gets a proxy to each of these addresses. Clients 0 to `clients`
-    /// - 1 each get a proxy to the first one. All proxies between two endpoints share their rules
+    /// port first. Every other node gets a proxy to each of these addresses. Each of the `clients`
+    /// clients gets a proxy to the first one. All proxies between two endpoints share their rules
     /// and counters.
     pub(crate) async fn open(
         ip: IpAddr,

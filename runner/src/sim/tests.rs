@@ -75,7 +75,9 @@ fn several_workloads_share_a_run_and_each_shows_a_bug_on_its_own_keys() {
     let check = broken.checks.iter().find(|it| it.name == "linearizability").unwrap();
     let keys = check.findings.iter().filter_map(|it| it.key.as_deref()?.split('-').next());
     assert_eq!(keys.collect::<BTreeSet<_>>(), ["append", "register"].into());
-    for (workloads, why) in [("set,set", "once"), ("set,lock", "no reads"), ("set,", "known are")] {
+    for (workloads, why) in
+        [("set,set", "once"), ("set,lock", "no reads"), ("set,", "expected one of")]
+    {
         let refused = batch(None, workloads, 10_000).plan(1).unwrap_err();
         assert!(refused.contains(why), "{refused}");
     }
@@ -253,13 +255,13 @@ fn journals_of_the_clean_server_replay_alike_over_kills_restarts_and_snapshots()
 #[test]
 fn a_mutants_journals_diverge_at_the_rule_that_it_breaks() {
     for (mutant, words) in [
-        (Mutant::QuorumOffByOne, "vote for me"),
+        (Mutant::QuorumOffByOne, "vote request"),
         (Mutant::VoteErased, "no vote"),
-        (Mutant::CommitOldTerm, "heartbeat behind"),
+        (Mutant::CommitOldTerm, "heartbeat after"),
         (Mutant::NoLogCheck, "vote granted"),
         (Mutant::AckOnAppend, "acknowledges it; the replayed core does not acknowledge"),
-        (Mutant::CommitNoMin, "hands out as committed"),
-        (Mutant::LeaderLocalRead, "lets read"),
+        (Mutant::CommitNoMin, "commits "),
+        (Mutant::LeaderLocalRead, "allows read"),
     ] {
         // A broken rule only makes a difference in runs that exercise it, so several seeds are
         // tried.
@@ -320,7 +322,7 @@ fn a_fault_on_a_node_that_is_down_already_has_no_effect() {
                 FaultStatus::Indeterminate { .. } if fault.nodes.len() > 1 => {}
                 // The node was paused, and something else killed it before the fault ended.
                 FaultStatus::Indeterminate { reason } if fault.effective => {
-                    assert!(reason.contains("when it was to be resumed"), "{seed}: {fault:?}");
+                    assert!(reason.contains("when the pause ended"), "{seed}: {fault:?}");
                 }
                 FaultStatus::Indeterminate { .. } => {
                     assert!(fault.effective_at_ns.is_none(), "{fault:?}");
@@ -343,10 +345,10 @@ fn every_kind_of_trigger_fires_and_injects_its_fault_at_once() {
         ("behind", " entries behind"),
         ("election", " began an election"),
         ("vote", " voted"),
-        ("restart", " was started again"),
-        ("catch-up", " bytes at a stretch"),
+        ("restart", " was restarted"),
+        ("catch-up", " a burst of "),
         ("served-again", " served a client"),
-        ("new-file", " made the file "),
+        ("new-file", " created the file "),
         ("renamed-file", " renamed a file to "),
         ("removed-file", " removed the file "),
     ];
@@ -367,7 +369,10 @@ fn every_kind_of_trigger_fires_and_injects_its_fault_at_once() {
     for (on, words) in kinds {
         let injected = (1..=10).find_map(|seed| waits(on, seed)).unwrap_or_else(|| panic!("{on}"));
         let result = &injected.effects[0];
-        assert!(result.starts_with("struck 0.0 ms after n") && result.contains(words), "{result}");
+        assert!(
+            result.starts_with("injected 0.0 ms after n") && result.contains(words),
+            "{result}"
+        );
     }
 }
 

@@ -236,7 +236,7 @@ impl Folder {
             fallocate(file, mode | FallocateFlags::KEEP_SIZE, versions.live_length(), 1)?;
             versions.punch(&bytes, &|bytes| read(file, bytes))?;
         }
-        fallocate(&*file, mode, bytes.start, bytes.end - bytes.start)?;
+        fallocate(file, mode, bytes.start, bytes.end - bytes.start)?;
         if !mode.contains(FallocateFlags::PUNCH_HOLE) {
             versions.allocate(&bytes, mode.contains(FallocateFlags::KEEP_SIZE));
         }
