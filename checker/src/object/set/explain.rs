@@ -99,7 +99,7 @@ impl Explainer<'_> {
             count => format!("it was added only {count} times, by {}", case.several(&additions)),
         };
         let explanation = format!(
-            "{} lists {} {copies} times, but {source}. A retried request may have been applied again.",
+            "{} has {copies} copies of {}, but {source}. A retried request may have been applied again.",
             case.capital_one(case.blocked),
             self.name(Value::of_code(element)),
         );

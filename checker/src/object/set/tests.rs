@@ -117,7 +117,7 @@ fn a_read_may_not_list_an_element_more_often_than_it_was_added() {
         ] {
             let finding = violation(&history(rest));
             assert_eq!(finding.anomaly, "duplicate-apply", "{rest}");
-            assert!(finding.explanation.contains("lists 12 "), "{}", finding.explanation);
+            assert!(finding.explanation.contains("copies of 12,"), "{}", finding.explanation);
         }
         for second in ["ok", "info"] {
             let history = history(&format!(
