@@ -145,18 +145,20 @@ fn unreadable_connections_are_not_blamed_on_the_target_file() {
     }
 }
 
+/// A Unix socket in a data folder is reachable only through the same mount as the node's.
 #[test]
-fn a_status_command_reaches_a_socket_in_the_data_folder_under_power_faults() {
+fn a_status_command_sees_the_emulated_disk_under_power_faults() {
     let (_turn, bench) = (turn(), Bench::new());
     let families = bench.call("faults --json").expect(0).stdout;
     let power = families.lines().find(|line| line.contains(r#""family":"power""#)).unwrap();
     if !python_is_there() || !power.contains(r#""lacking":null"#) {
         return eprintln!("skipped: {power}");
     }
-    let keys = "[status.command]\nrun = 'python3 needy.py status {dir}'\nleads = 'leader'\n";
+    let keys = "[status.command]\nrun = 'stat -f -c %T {dir}'\nleads = '^fuse'\n";
     let line = "run --target t.toml --nodes 1 --time 4s --seed 1 --faults power --rate 100";
-    let outcome = tried(&bench, "socket", "socket", keys, line);
-    // The run starts only once the status command has found a leader.
+    let outcome = tried(&bench, "mount", "plain", keys, line);
+    // The run starts only if the status command prints the FUSE file system type. It may end
+    // undecided, because this command also succeeds while the node is down.
     assert!(matches!(outcome.exit, 0 | 3), "{outcome:?}");
 }
 

@@ -2,16 +2,11 @@
 
     needy.py NEED NUMBER FOLDER HOST:PORT,HOST:PORT,...
     needy.py unseal HOST:PORT
-    needy.py status FOLDER
 """
 
 import ctypes
 import http.client
-import os
-import pathlib
-import socket
 import sys
-import threading
 import time
 
 import minimal
@@ -40,24 +35,6 @@ def unseal(node):
     sys.exit(connection.getresponse().status != 200)
 
 
-def serve_status(folder):
-    """Reports this node as the leader on a Unix socket in its data folder."""
-    os.chdir(folder)  # a socket path may have only 108 bytes
-    pathlib.Path("ctl").unlink(missing_ok=True)
-    listener = socket.create_server("ctl", family=socket.AF_UNIX)
-    while True:
-        with listener.accept()[0] as connection:
-            connection.sendall(b"leader")
-
-
-def print_status(folder):
-    os.chdir(folder)
-    with socket.socket(socket.AF_UNIX) as connection:
-        connection.connect("ctl")
-        print(connection.recv(64).decode())
-    sys.exit()
-
-
 def serve(need, number, folder, nodes):
     Handler.is_sealed, Handler.first = need == "sealed", nodes[0]
     if need == "shy":
@@ -65,8 +42,6 @@ def serve(need, number, folder, nodes):
     while need == "slow":
         print("reading the catalogue", flush=True)
         time.sleep(0.2)
-    if need == "socket":
-        threading.Thread(target=serve_status, args=(folder,), daemon=True).start()
     if number == 1:
         Handler.store = minimal.Store(folder)
     host, port = nodes[number - 1].rsplit(":", 1)
@@ -76,6 +51,4 @@ def serve(need, number, folder, nodes):
 if __name__ == "__main__":
     if sys.argv[1] == "unseal":
         unseal(sys.argv[2])
-    if sys.argv[1] == "status":
-        print_status(sys.argv[2])
     serve(sys.argv[1], int(sys.argv[2]), sys.argv[3], sys.argv[4].split(","))
