@@ -165,7 +165,7 @@ async fn judge(
                 error_check("check", "the recorded run can be checked", format!("{error:#}"));
             let environment = match ending {
                 Ending::Environment(reason) => {
-                    Some(error_check("run", "the run completed", reason.clone()))
+                    Some(error_check("run", "the run completed as planned", reason.clone()))
                 }
                 Ending::Complete | Ending::Certain(_) | Ending::Interrupted(_) => None,
             };

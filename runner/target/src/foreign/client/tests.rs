@@ -86,9 +86,9 @@ async fn serve(stream: TcpStream, reactions: Arc<[Reaction]>, turns: Arc<AtomicU
         stream.read_exact(&mut vec![0; length]).await.unwrap();
         let turn = turns.fetch_add(1, Ordering::SeqCst) as usize;
         let (answer, is_last) = match &reactions[turn.min(reactions.len() - 1)] {
-            Does::Says(answer) => (answer, false),
-            Does::Leaves(answer) => (answer, true),
-            Does::Hangs => std::future::pending().await,
+            Reaction::Says(answer) => (answer, false),
+            Reaction::Leaves(answer) => (answer, true),
+            Reaction::Hangs => std::future::pending().await,
         };
         stream.write_all(answer.as_bytes()).await.unwrap();
         if is_last {
@@ -103,7 +103,7 @@ fn http(status: &str, body: &str) -> String {
 }
 
 fn says(status: &str, body: &str) -> Reaction {
-    Does::Says(http(status, body))
+    Reaction::Says(http(status, body))
 }
 
 async fn once(text: &str, reaction: Reaction, request: Request) -> Result<Answered, Setback> {
@@ -137,10 +137,10 @@ async fn malformed_responses_are_failed_reads() {
         says("200 OK", r#"{"value":"#),
         says("200 OK", ""),
         says("500 Oops", "oops"),
-        Does::Leaves("".into()),
-        Does::Leaves("HTTP/1.1 200 OK\r\ncontent-length: 20\r\n\r\n{\"value\"".into()),
-        Does::Leaves("+PONG\r\n".into()),
-        Does::Hangs,
+        Reaction::Leaves("".into()),
+        Reaction::Leaves("HTTP/1.1 200 OK\r\ncontent-length: 20\r\n\r\n{\"value\"".into()),
+        Reaction::Leaves("+PONG\r\n".into()),
+        Reaction::Hangs,
     ] {
         let error = once(HTTP, reaction, get()).await.unwrap_err();
         assert!(!error.is_indefinite, "a read changes nothing: {error:?}");
@@ -159,9 +159,9 @@ async fn a_write_succeeds_on_2xx_fails_on_4xx_and_is_otherwise_unknown() {
         (says("408 Request Timeout", ""), true, Next::Elsewhere),
         (says("500 Oops", ""), true, Next::Elsewhere),
         (says("503 Unavailable", "not leader"), true, Next::Elsewhere),
-        (Does::Leaves("".into()), true, Next::Elsewhere),
-        (Does::Leaves("HTTP/1.1 2".into()), true, Next::Elsewhere),
-        (Does::Hangs, true, Next::Elsewhere),
+        (Reaction::Leaves("".into()), true, Next::Elsewhere),
+        (Reaction::Leaves("HTTP/1.1 2".into()), true, Next::Elsewhere),
+        (Reaction::Hangs, true, Next::Elsewhere),
     ] {
         let error = once(HTTP, reaction, put()).await.unwrap_err();
         assert_eq!((error.is_indefinite, &error.next), (is_indefinite, &next), "{error:?}");
@@ -181,7 +181,7 @@ async fn a_refused_connection_is_definite() {
 #[tokio::test]
 async fn a_connection_is_reused_and_reopened_if_it_was_closed() {
     let ok = || says("200 OK", "{}");
-    let (address, connections) = served([ok(), Does::Leaves(http("200 OK", "{}")), ok()]).await;
+    let (address, connections) = served([ok(), Reaction::Leaves(http("200 OK", "{}")), ok()]).await;
     let mut client = client(HTTP, &[address]);
     for (turn, expected) in [1, 1, 2, 2].into_iter().enumerate() {
         client.ask(1, put(), TIME).await.unwrap();
@@ -207,7 +207,7 @@ async fn a_cas_reports_success_or_the_actual_value() {
     assert_eq!((unseen.is_indefinite, unseen.next), (false, Next::Reread));
     let unclear = say("{}").await.unwrap_err();
     assert!(unclear.is_indefinite, "{unclear:?}");
-    let (address, _) = served([Does::Hangs]).await;
+    let (address, _) = served([Reaction::Hangs]).await;
     let absent = write(Change::Cas { expected: None, new: "7".into() });
     let error = client(HTTP, &[address]).ask(1, absent, TIME).await.unwrap_err();
     assert!(!error.is_indefinite, "{error:?}");
@@ -305,7 +305,7 @@ async fn other_responses_that_may_hide_a_lost_write_are_reported() {
 async fn a_write_is_never_resent_even_if_it_uses_get() {
     // The server reads the second request on the reused connection, then closes it.
     let ok = || says("200 OK", r#"{"value": 1}"#);
-    let reactions: Arc<[Reaction]> = [ok(), Does::Leaves("".into()), ok()].into();
+    let reactions: Arc<[Reaction]> = [ok(), Reaction::Leaves("".into()), ok()].into();
     let (address, _) = served(reactions.clone()).await;
     let mut reader = client(HTTP, &[address]);
     reader.ask(1, get(), TIME).await.unwrap();
@@ -323,10 +323,10 @@ async fn a_write_is_never_resent_even_if_it_uses_get() {
 
 #[tokio::test]
 async fn a_redirect_names_the_leader_by_its_address() {
-    let (leader, _) = served([Does::Hangs]).await;
+    let (leader, _) = served([Reaction::Hangs]).await;
     let answer =
         format!("HTTP/1.1 307 Go\r\nlocation: http://{leader}/kv/k\r\ncontent-length: 0\r\n\r\n");
-    let (follower, _) = served([Does::Says(answer)]).await;
+    let (follower, _) = served([Reaction::Says(answer)]).await;
     let error = client(HTTP, &[follower, leader]).ask(1, put(), TIME).await.unwrap_err();
     assert_eq!(error.next, Next::Leader { node: 2, address: String::new() });
 }
