@@ -370,8 +370,8 @@ fn traces_distinguish_a_lost_write_from_a_stale_read() {
         let history = format!("{written}{}\n{}\n", read("invoke", 92), read("ok", 93));
         script::check_with(CLEAN, &[("history.jsonl", &history)])
     };
-    check(1).fires("linearizability", "stale-read", "has it take effect, at index");
-    check(3).fires("linearizability", "lost-write", "and no trace has it take effect");
+    check(1).fires("linearizability", "stale-read", "shows that it was applied at index");
+    check(3).fires("linearizability", "lost-write", "and no trace shows that it was applied");
 }
 
 /// A write whose command belongs to the session in the trace.

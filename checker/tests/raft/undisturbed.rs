@@ -35,7 +35,7 @@ fn a_returning_node_that_deposes_a_connected_leader_is_a_violation() {
     found.fires(NAME, "disturbed-leader", words);
     assert_eq!(found.evidence(NAME).len(), 2);
     let unchecked = check(None, 1_500, BACK, None);
-    assert_eq!(unchecked.summary(NAME), "the target does not guarantee this");
+    assert_eq!(unchecked.summary(NAME), "the plan does not guarantee stable leaders");
     assert_eq!(unchecked.state(NAME), CheckState::NotExercised);
 }
 
@@ -69,7 +69,7 @@ fn a_stall_of_the_machine_leaves_the_check_undecided() {
             &tried,
             Some(2_900),
             Undecided,
-            "The machine held this run up for 0.2 s at 0.0 s, so this breaks no promise.",
+            "The host machine stalled the run for 0.2 s at 0.0 s, so this is not a violation.",
         ),
         // No stall can make a node skip its pre-vote.
         (campaign, Some(2_900), Broken, "for term 2 without a pre-vote"),
