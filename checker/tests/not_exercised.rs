@@ -137,5 +137,5 @@ fn a_run_without_a_plan_is_undecided_and_a_plan_that_requires_nothing_is_not() {
     let unknown = check_run(folder.path(), &Options::default()).unwrap();
     assert_eq!(unknown.verdict, Verdict::Undecided);
     let strength = unknown.checks.iter().find(|check| check.name == "strength").unwrap();
-    assert_eq!(strength.summary, "what was asked for is not known");
+    assert_eq!(strength.summary, "the requirements of the run are unknown");
 }
