@@ -160,7 +160,7 @@ fn explanation_after_prefix(amount: i64, rest: &[(Count, usize)]) -> String {
 
 #[test]
 fn explanations_give_the_sums_that_were_possible() {
-    let cases: [(i64, &[(Count, usize)], &str); 6] = [
+    let cases: [(i64, &[_], &str); 6] = [
         (1, &[(Read(39), 0)], "bring the counter to 40"),
         (1, &[(Read(43), 0)], "it had to return 40 to 42"),
         (2, &[(Read(81), 0)], "a multiple of 2"),

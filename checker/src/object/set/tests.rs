@@ -141,7 +141,7 @@ fn initial_elements_are_in_every_read_once() {
 
 #[test]
 fn conflicts_between_reads_are_explained() {
-    let cases: [(&[(Growth, Option<usize>)], &str); 3] = [
+    let cases: [(&[_], &str); 3] = [
         (&[(Add(2), None), (Read(4), Some(1)), (Read(0), Some(2))], "although nobody removed it"),
         (
             &[(Add(0), None), (Add(2), None), (Read(1), Some(3)), (Read(4), Some(3))],
