@@ -1,7 +1,5 @@
 //! Histories with one record per operation, as Porcupine users and etcd's robustness tests write.
 
-#![expect(clippy::unwrap_used, reason = "a file that cannot be written fails the test")]
-
 use serde_json::{Value, json};
 use whitewater_checker::Verdict::{self, Pass, Violation};
 use whitewater_checker::{Options, check_history};
