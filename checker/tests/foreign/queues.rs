@@ -206,13 +206,14 @@ fn a_timed_out_dequeue_explains_one_missing_element_after_its_invocation() {
 
 fn simulated(settings: &str) -> String {
     let mut text = Vec::new();
-    simulation::write(&format!("operations=3000 {settings}").parse().unwrap(), &mut text).unwrap();
-    String::from_utf8(text).unwrap()
+    let settings = format!("operations=3000 {settings}").parse().expect("valid settings");
+    simulation::write(&settings, &mut text).expect("room for the fault");
+    String::from_utf8(text).expect("UTF-8")
 }
 
 /// Checks a history that must be decided without a search, and returns its finding if it has one.
 fn decided_directly(text: &str, model: ModelKind) -> Option<Finding> {
-    let (mut analysis, report) = judge(text, &with_model(model)).unwrap();
+    let (mut analysis, report) = judge(text, &with_model(model)).expect("a valid history");
     assert_eq!(report.configurations, 0);
     let finding = analysis.checks[0].findings.pop();
     let expected = if finding.is_some() { Verdict::Violation } else { Verdict::Pass };
@@ -229,7 +230,7 @@ fn long_correct_histories_pass_without_a_search() {
             "timeouts=5 initial=500",
             "timeouts=5 enqueues=70 drain=true",
             "timeouts=5 tick=1000",
-            "timeouts=2 retries=true",
+            "timeouts=5 retries=true",
         ] {
             let finding = decided_directly(&simulated(&format!("{order} {settings}")), model);
             assert!(finding.is_none(), "{order} {settings}: {finding:?}");

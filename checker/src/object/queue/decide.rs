@@ -1,7 +1,7 @@
 //! Decides one queue, without a search if possible.
 //!
 //! If no dequeued element was enqueued more than once, the direct check is exact. Otherwise it checks necessary
-//! conditions, then tries one pairing of enqueues with dequeues, and leaves the key to the search if neither settles it.
+//! conditions, then tries a few pairings of enqueues with dequeues, and leaves the key to the search if neither settles it.
 
 use super::object::QueueObject;
 use super::order::{self, Conflict};
@@ -38,7 +38,7 @@ fn is_proven_valid(queue: &QueueObject<'_>) -> Result<bool, Conflict> {
     }
     let relaxed = items.repeated.iter().flat_map(|element| queue.relaxed(element));
     order::check(queue, items.unambiguous.iter().copied().chain(relaxed).collect())?;
-    Ok(pairing::guess(queue, items).is_some_and(|items| order::check(queue, items).is_ok()))
+    Ok(pairing::finds_valid_order(queue, &items))
 }
 
 /// The operations that prove a conflict.

@@ -76,7 +76,8 @@ pub(super) fn check(queue: &QueueObject<'_>, mut items: Vec<Item>) -> Result<(),
     Err(conflict)
 }
 
-fn assign_unanswered(queue: &QueueObject<'_>, items: &mut [Item]) {
+/// Gives the i-th orphan to the i-th unanswered dequeue.
+pub(super) fn assign_unanswered(queue: &QueueObject<'_>, items: &mut [Item]) {
     let mut orphans: Vec<&mut Item> = items.iter_mut().filter(|item| item.is_orphan()).collect();
     orphans.sort_unstable_by_key(|orphan| orphan.enqueue.end);
     let starts = queue.unanswered.iter().flat_map(|&index| {

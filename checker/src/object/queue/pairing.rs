@@ -7,7 +7,11 @@ use std::collections::BTreeSet;
 
 use super::items::{Element, Item, Items, Window, orphans};
 use super::object::QueueObject;
+use super::order;
 use crate::history::NEVER;
+
+/// Pairings to try for a FIFO queue. In an unordered queue, a second guess would equal the first.
+const FIFO_GUESSES: usize = 4;
 
 /// Limits that the rest of the history puts on the enqueue that belongs to a dequeue.
 struct Limits {
@@ -18,17 +22,21 @@ struct Limits {
 }
 
 impl Limits {
-    fn new(queue: &QueueObject<'_>, unambiguous: &[Item]) -> Limits {
-        let ordered = || unambiguous.iter().filter(|item| queue.has_order && !item.is_orphan());
+    /// `previous` is the last guess, with its orphans assigned to unanswered dequeues.
+    fn new(queue: &QueueObject<'_>, items: &Items, previous: &[Item]) -> Limits {
         let empty = queue.empty.iter().map(|&index| queue.window(index));
         let mut lower: Vec<(u32, u32)> = empty.map(|it| (it.end, it.start)).collect();
-        lower.extend(ordered().map(|item| (item.dequeue.end, item.enqueue.start)));
+        let mut upper = Vec::new();
+        if queue.has_order {
+            let relaxed = items.repeated.iter().flat_map(|element| queue.relaxed(element));
+            let certain = items.unambiguous.iter().copied().chain(relaxed);
+            lower.extend(certain.map(|item| (item.dequeue.end, item.enqueue.start)));
+            upper.extend(previous.iter().map(|item| (item.dequeue.start, item.enqueue.end)));
+        }
         lower.sort_unstable();
         for at in 1..lower.len() {
             lower[at].1 = lower[at].1.max(lower[at - 1].1);
         }
-        let mut upper: Vec<(u32, u32)> =
-            ordered().map(|item| (item.dequeue.start, item.enqueue.end)).collect();
         upper.sort_unstable();
         for at in (1..upper.len()).rev() {
             upper[at - 1].1 = upper[at - 1].1.min(upper[at].1);
@@ -45,15 +53,28 @@ impl Limits {
     }
 }
 
-/// Returns all items under one plausible pairing, or `None` if it finds none.
-pub(super) fn guess(queue: &QueueObject<'_>, items: Items) -> Option<Vec<Item>> {
-    let Items { unambiguous: mut items, repeated } = items;
-    let limits = Limits::new(queue, &items);
+/// Whether some guess has a valid order. Each guess tries to avoid overtaking the items of the one before.
+pub(super) fn finds_valid_order(queue: &QueueObject<'_>, items: &Items) -> bool {
+    let mut previous = items.unambiguous.clone();
+    for _ in 0..if queue.has_order { FIFO_GUESSES } else { 1 } {
+        order::assign_unanswered(queue, &mut previous);
+        let Some(next) = guess(queue, items, &Limits::new(queue, items, &previous)) else { break };
+        if order::check(queue, next.clone()).is_ok() {
+            return true;
+        }
+        previous = next;
+    }
+    false
+}
+
+/// Returns all items under one pairing that respects the limits, or `None` if it finds none.
+fn guess(queue: &QueueObject<'_>, items: &Items, limits: &Limits) -> Option<Vec<Item>> {
+    let (repeated, mut items) = (&items.repeated, items.unambiguous.clone());
     for Element { value, enqueues, dequeues } in repeated {
-        let mut waiting = enqueues.into_iter().peekable();
+        let mut waiting = enqueues.iter().copied().peekable();
         // The unpaired enqueues that start early enough, as `(end, start)`.
         let mut available = BTreeSet::new();
-        for dequeue in dequeues {
+        for &dequeue in dequeues {
             let allowed = limits.enqueue_window(queue.window(dequeue));
             while let Some(enqueue) = waiting.next_if(|it| it.start <= allowed.end) {
                 available.insert((enqueue.end, enqueue.start));
@@ -64,7 +85,7 @@ pub(super) fn guess(queue: &QueueObject<'_>, items: Items) -> Option<Vec<Item>> 
             items.push(queue.item(Window { start, end }, dequeue));
         }
         let unpaired = available.into_iter().map(|(end, start)| Window { start, end });
-        items.extend(orphans(value, unpaired.chain(waiting)));
+        items.extend(orphans(*value, unpaired.chain(waiting)));
     }
     Some(items)
 }
