@@ -139,6 +139,7 @@ impl Action {
             Act::Disk(node, _) => {
                 // The node may already have exited, which is the correct reaction.
                 let _ = context.backend.kill(*node, true);
+                context.in_force.owed.insert(*node);
                 Action::Restart { node: *node, since_ns: context.backend.now_ns() }
             }
             Act::Rule(..) => Action::apply_rules(act, context),

@@ -140,7 +140,10 @@ impl Field {
         let in_force = self.in_force();
         let has_ended = |node: &u32| {
             let child = self.cluster.child(*node);
-            in_force.wanted(*node) == Wanted::Up && child.is_some_and(|child| !child.is_alive())
+            let is_restart_pending = in_force.owed.contains(node);
+            in_force.wanted(*node) == Wanted::Up
+                && !is_restart_pending
+                && child.is_some_and(|child| !child.is_alive())
         };
         let ended = self.cluster.numbers().filter(has_ended).count();
         ended * 2 >= self.cluster.numbers().count()
