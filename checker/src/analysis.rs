@@ -20,11 +20,17 @@ pub struct Analysis {
 
 impl Analysis {
     /// Combines check results. The overall verdict is the worst of their verdicts.
-    pub fn of(checks: Vec<CheckResult>) -> Analysis {
+    pub fn from_checks(checks: Vec<CheckResult>) -> Analysis {
         let checks = with_verdicts_set(checks);
         let verdicts = checks.iter().map(|check| check.verdict);
         let verdict = verdicts.fold(Verdict::Pass, Verdict::merge);
         Analysis { verdict, checks }
+    }
+
+    /// The former name of [`Self::from_checks`].
+    #[deprecated(note = "renamed to `from_checks`")]
+    pub fn of(checks: Vec<CheckResult>) -> Analysis {
+        Self::from_checks(checks)
     }
 
     /// The names of the checks that found a violation.

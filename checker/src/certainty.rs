@@ -14,7 +14,7 @@
 use std::collections::BTreeSet;
 
 use crate::analysis::{Analysis, CheckState, Finding};
-use crate::ranking::{Standing, leading, signature, standing};
+use crate::ranking::{CheckLevel, check_level, leading, signature};
 
 /// Checks that cannot be decided on a prefix: an active fault is not recorded yet, and the final
 /// reads have not happened.
@@ -27,13 +27,13 @@ const OF_LASTING_NODES: &str = "terms";
 #[derive(Clone, Debug, Default)]
 pub struct Certainty {
     /// The findings of the previous look.
-    seen: BTreeSet<Mark>,
+    seen: BTreeSet<FindingId>,
     /// Whether the plan may replace nodes with empty ones.
     are_replaced: bool,
 }
 
 /// Identifies a finding across looks: check, anomaly, time and nodes.
-type Mark = (String, String, Option<u64>, Vec<String>);
+type FindingId = (String, String, Option<u64>, Vec<String>);
 
 /// The result of one look at a running test.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,8 +48,14 @@ pub enum Look {
 
 impl Certainty {
     /// `are_replaced` says whether the plan may replace nodes with empty ones.
-    pub fn of_nodes_that(are_replaced: bool) -> Self {
+    pub fn new(are_replaced: bool) -> Self {
         Self { are_replaced, ..Self::default() }
+    }
+
+    /// The former name of [`Self::new`].
+    #[deprecated(note = "renamed to `new`")]
+    pub fn of_nodes_that(are_replaced: bool) -> Self {
+        Self::new(are_replaced)
     }
 
     /// Evaluates the analysis of everything recorded so far.
@@ -57,18 +63,18 @@ impl Certainty {
         let are_replaced = self.are_replaced;
         let of_beginning = |name: &str| {
             let needs_more = NEED_MORE.contains(&name) || are_replaced && name == OF_LASTING_NODES;
-            standing(name) <= Standing::Clients && !needs_more
+            check_level(name) <= CheckLevel::Clients && !needs_more
         };
         let checks = analysis.checks.iter();
         let broken = checks.filter(|it| it.state == CheckState::Broken && of_beginning(&it.name));
-        let broken = Analysis::of(broken.cloned().collect());
+        let broken = Analysis::from_checks(broken.cloned().collect());
         let marks = broken
             .checks
             .iter()
             .flat_map(|check| check.findings.iter().map(|finding| mark(&check.name, finding)));
         let seen = std::mem::replace(&mut self.seen, marks.collect());
         let Some((check, finding)) = leading(&broken) else { return Look::Nothing };
-        let is_certain = standing(&check.name) == Standing::Clients
+        let is_certain = check_level(&check.name) == CheckLevel::Clients
             || seen.contains(&mark(&check.name, finding));
         match signature(&broken).filter(|_| is_certain) {
             Some(signature) => Look::Certain(signature),
@@ -77,7 +83,7 @@ impl Certainty {
     }
 }
 
-fn mark(check: &str, finding: &Finding) -> Mark {
+fn mark(check: &str, finding: &Finding) -> FindingId {
     (check.to_owned(), finding.anomaly.clone(), finding.at_ns, finding.nodes.clone())
 }
 
@@ -97,7 +103,7 @@ mod tests {
             }],
             ..CheckResult::default()
         };
-        Analysis::of(checks.iter().map(result).collect())
+        Analysis::from_checks(checks.iter().map(result).collect())
     }
 
     #[test]
@@ -130,7 +136,7 @@ mod tests {
     fn checks_that_need_the_whole_run_never_stop_it_early() {
         let late = ["liveness", "recovery", "final-state", "strength", "canary", "run"];
         for name in late.into_iter().chain(NEED_MORE).chain([OF_LASTING_NODES]) {
-            let mut certainty = Certainty::of_nodes_that(true);
+            let mut certainty = Certainty::new(true);
             for _ in 0..3 {
                 assert_eq!(certainty.look(&broken(&[(name, "x", 1)])), Look::Nothing, "{name}");
             }

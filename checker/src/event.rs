@@ -100,7 +100,7 @@ pub struct Event {
     /// For a failed cas without an error, the value that it found instead (`{"is": null}` means
     /// absent). The checker then treats the operation as a read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub saw: Option<Seen>,
+    pub saw: Option<ObservedValue>,
     /// The node that received the request or responded, such as `n1`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
@@ -121,7 +121,11 @@ impl Event {
 
 /// Wraps a value to distinguish "the key was absent" from "no value was reported".
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Seen {
+pub struct ObservedValue {
     /// The value. Null means absent.
     pub is: Value,
 }
+
+/// The former name of [`ObservedValue`].
+#[deprecated(note = "renamed to `ObservedValue`")]
+pub type Seen = ObservedValue;

@@ -60,7 +60,7 @@ pub enum Fact {
         /// The duration of the stall.
         for_ms: u64,
         /// How the stall was detected.
-        sign: Sign,
+        sign: StallSymptom,
     },
     /// A warning that does not affect the verdict.
     Note {
@@ -89,7 +89,7 @@ pub enum Fact {
 /// A symptom of an overloaded host machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Sign {
+pub enum StallSymptom {
     /// An otherwise idle thread of the runner woke up late, by the duration of the stall.
     LateWake,
     /// The kernel reported that some process was waiting for a CPU nearly all the time.
@@ -105,11 +105,21 @@ impl Fact {
     }
 
     /// Parses a nemesis event. `None` if the event is not a fact.
-    pub fn of(event: &Event) -> Option<Fact> {
+    pub fn from_event(event: &Event) -> Option<Fact> {
         let fact: Value = json!({ "f": event.f, "value": event.value });
         serde_json::from_value(fact).ok()
     }
+
+    /// The former name of [`Self::from_event`].
+    #[deprecated(note = "renamed to `from_event`")]
+    pub fn of(event: &Event) -> Option<Fact> {
+        Self::from_event(event)
+    }
 }
+
+/// The former name of [`StallSymptom`].
+#[deprecated(note = "renamed to `StallSymptom`")]
+pub use self::StallSymptom as Sign;
 
 #[cfg(test)]
 mod tests {
@@ -155,11 +165,11 @@ mod tests {
                 r#""f":"dials","value":{"elsewhere":{},"elsewhere_more":0,"redirected":{"n1>n2":3},"trouble":{}}"#,
             ),
             (
-                Fact::Starved { for_ms: 1_800, sign: Sign::LateWake },
+                Fact::Starved { for_ms: 1_800, sign: StallSymptom::LateWake },
                 r#""f":"starved","value":{"for_ms":1800,"sign":"late_wake"}"#,
             ),
             (
-                Fact::Starved { for_ms: 1_003, sign: Sign::CpuPressure },
+                Fact::Starved { for_ms: 1_003, sign: StallSymptom::CpuPressure },
                 r#""f":"starved","value":{"for_ms":1003,"sign":"cpu_pressure"}"#,
             ),
             (Fact::End {}, r#""f":"end","value":{}"#),
@@ -168,9 +178,9 @@ mod tests {
             let line = serde_json::to_string(&fact.event()).unwrap();
             let whole = format!(r#"{{"process":"nemesis","type":"info",{form},"time_ns":0}}"#);
             assert_eq!(line, whole);
-            assert_eq!(Fact::of(&serde_json::from_str(&line).unwrap()), Some(fact));
+            assert_eq!(Fact::from_event(&serde_json::from_str(&line).unwrap()), Some(fact));
         }
         let phase = Event { f: "phase".into(), ..Fact::End {}.event() };
-        assert_eq!(Fact::of(&phase), None);
+        assert_eq!(Fact::from_event(&phase), None);
     }
 }

@@ -81,7 +81,7 @@ impl Scope {
 
 /// The fault families of older builds, whose records list neither scopes nor the available
 /// families.
-pub const FAMILIES_BEFORE: [(&str, Scope); 6] = [
+pub const LEGACY_FAMILIES: [(&str, Scope); 6] = [
     ("kill", Scope::ProcessDown),
     ("pause", Scope::ProcessPaused),
     ("partition", Scope::LinksCut),
@@ -133,24 +133,25 @@ pub struct FaultRecord {
 impl FaultRecord {
     /// The affected part of the system. For older records it is derived from the family.
     pub fn scope(&self) -> Scope {
-        let before = || FAMILIES_BEFORE.iter().find(|(name, _)| *name == self.kind);
+        let before = || LEGACY_FAMILIES.iter().find(|(name, _)| *name == self.kind);
         self.scope.unwrap_or_else(|| before().map_or(Scope::Other, |(_, scope)| *scope))
     }
 
     /// Whether the fault was or may have been injected.
-    pub(crate) fn has_struck(&self) -> bool {
+    pub(crate) fn was_injected(&self) -> bool {
         !matches!(self.status, FaultStatus::Skipped { .. })
     }
 
     /// The earliest time at which the fault may have been active. Verdicts use this time.
-    pub(crate) fn struck_at_ns(&self) -> Option<u64> {
-        self.started_at_ns.or(self.effective_at_ns).filter(|_| self.has_struck())
+    pub(crate) fn injected_at_ns(&self) -> Option<u64> {
+        self.started_at_ns.or(self.effective_at_ns).filter(|_| self.was_injected())
     }
 
     /// The interval in which the fault was confirmed to be active, for statistics and charts. It
     /// ends at `last_ns` if no heal was recorded. `None` if the fault was not injected.
-    pub(crate) fn in_force(&self, last_ns: u64) -> Option<Span> {
-        let from_ns = self.effective_at_ns.or(self.started_at_ns).filter(|_| self.has_struck())?;
+    pub(crate) fn active_span(&self, last_ns: u64) -> Option<Span> {
+        let from_ns =
+            self.effective_at_ns.or(self.started_at_ns).filter(|_| self.was_injected())?;
         Some((from_ns, self.healed_at_ns.unwrap_or(last_ns).max(from_ns)))
     }
 }
@@ -201,6 +202,10 @@ fn cut_short(id: u32, event: &Event) -> FaultRecord {
     }
 }
 
+/// The former name of [`LEGACY_FAMILIES`].
+#[deprecated(note = "renamed to `LEGACY_FAMILIES`")]
+pub const FAMILIES_BEFORE: [(&str, Scope); 6] = LEGACY_FAMILIES;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -233,8 +238,8 @@ mod tests {
     #[test]
     fn a_skipped_fault_was_never_in_force() {
         let injected = FaultRecord { started_at_ns: Some(5), ..FaultRecord::default() };
-        assert_eq!(injected.in_force(9), Some((5, 9)));
+        assert_eq!(injected.active_span(9), Some((5, 9)));
         let status = FaultStatus::Skipped { reason: "no leader".to_owned() };
-        assert_eq!(FaultRecord { status, ..injected }.in_force(9), None);
+        assert_eq!(FaultRecord { status, ..injected }.active_span(9), None);
     }
 }

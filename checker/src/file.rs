@@ -50,9 +50,11 @@ pub(crate) type Text<'a> = Box<dyn BufRead + Send + 'a>;
 /// # Errors
 /// Fails if the path is missing, unreadable, or not a regular file.
 pub(crate) fn open(path: &Path) -> Result<File, CheckError> {
-    let opened = std::fs::metadata(path).and_then(|metadata| match what(metadata.file_type()) {
-        None => File::open(path).map(Ok),
-        Some(what) => Ok(Err(CheckError::NotAFile { path: path.to_owned(), what })),
+    let opened = std::fs::metadata(path).and_then(|metadata| {
+        match special_file_type(metadata.file_type()) {
+            None => File::open(path).map(Ok),
+            Some(what) => Ok(Err(CheckError::NotAFile { path: path.to_owned(), what })),
+        }
     });
     match opened {
         Ok(opened) => opened,
@@ -100,7 +102,8 @@ pub fn text_of(path: &Path) -> io::Result<String> {
 /// # Errors
 /// Fails if the pipe cannot be opened.
 pub(crate) fn pipe(path: &Path) -> Result<Option<File>, CheckError> {
-    let is_pipe = std::fs::metadata(path).is_ok_and(|it| what(it.file_type()) == Some(PIPE));
+    let is_pipe =
+        std::fs::metadata(path).is_ok_and(|it| special_file_type(it.file_type()) == Some(PIPE));
     is_pipe.then(|| File::open(path).map_err(CheckError::read(path))).transpose()
 }
 
@@ -118,13 +121,12 @@ pub(crate) fn plain_until_cut<'a>(
     input: impl Read + Send + 'a,
     is_cut: Option<&'a AtomicBool>,
 ) -> io::Result<Text<'a>> {
-    let (start, bytes) = begun(input, START_BYTES)?;
+    let (start, bytes) = peek(input, START_BYTES)?;
     if !start.starts_with(&GZIP) {
         return decoded(&start, bytes);
     }
     let bytes = BufReader::with_capacity(BUFFER_BYTES, bytes);
-    let (start, bytes) =
-        begun(UntilCut { input: MultiGzDecoder::new(bytes), is_cut }, START_BYTES)?;
+    let (start, bytes) = peek(UntilCut { input: MultiGzDecoder::new(bytes), is_cut }, START_BYTES)?;
     decoded(&start, bytes)
 }
 
@@ -146,12 +148,12 @@ impl<R: Read> Read for UntilCut<'_, R> {
 }
 
 /// The first bytes of an input, and a reader for the whole input.
-pub(crate) type Begun<R> = (Vec<u8>, io::Chain<io::Cursor<Vec<u8>>, R>);
+pub(crate) type Peeked<R> = (Vec<u8>, io::Chain<io::Cursor<Vec<u8>>, R>);
 
 /// Decodes a UTF-16 code unit.
 type Number = fn([u8; 2]) -> u16;
 
-pub(crate) fn begun<R: Read>(mut input: R, bytes: u64) -> io::Result<Begun<R>> {
+pub(crate) fn peek<R: Read>(mut input: R, bytes: u64) -> io::Result<Peeked<R>> {
     let mut start = Vec::new();
     input.by_ref().take(bytes).read_to_end(&mut start)?;
     Ok((start.clone(), io::Cursor::new(start).chain(input)))
@@ -186,31 +188,31 @@ fn decoded<'a>(start: &[u8], bytes: impl Read + Send + 'a) -> io::Result<Text<'a
 }
 
 /// An input that can be rewound.
-pub(crate) trait Again: Read + Send {
-    fn again(&mut self) -> io::Result<()>;
+pub(crate) trait Rewind: Read + Send {
+    fn restart(&mut self) -> io::Result<()>;
 }
 
-impl Again for File {
-    fn again(&mut self) -> io::Result<()> {
+impl Rewind for File {
+    fn restart(&mut self) -> io::Result<()> {
         self.rewind()
     }
 }
 
 /// A stream that keeps a copy of the bytes read so far, so that it can be rewound.
-pub(crate) struct Kept<R> {
+pub(crate) struct Rewindable<R> {
     input: R,
     copy: io::Result<SpooledTempFile>,
     /// Whether reads currently come from the copy.
     is_again: bool,
 }
 
-impl<R: Read> Kept<R> {
+impl<R: Read> Rewindable<R> {
     pub(crate) fn new(input: R) -> Self {
-        Kept { input, copy: Ok(SpooledTempFile::new(COPY_MEMORY_BYTES)), is_again: false }
+        Rewindable { input, copy: Ok(SpooledTempFile::new(COPY_MEMORY_BYTES)), is_again: false }
     }
 }
 
-impl<R: Read> Read for Kept<R> {
+impl<R: Read> Read for Rewindable<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if let (true, Ok(copy)) = (self.is_again, &mut self.copy) {
             let read = copy.read(buffer)?;
@@ -230,8 +232,8 @@ impl<R: Read> Read for Kept<R> {
     }
 }
 
-impl<R: Read + Send> Again for Kept<R> {
-    fn again(&mut self) -> io::Result<()> {
+impl<R: Read + Send> Rewind for Rewindable<R> {
+    fn restart(&mut self) -> io::Result<()> {
         self.is_again = true;
         match &mut self.copy {
             Ok(copy) => copy.rewind(),
@@ -250,7 +252,7 @@ impl<R: Read + Send> Again for Kept<R> {
 const PIPE: &str = "pipe";
 
 /// The name of a file type, or `None` for a regular file.
-fn what(file_type: FileType) -> Option<&'static str> {
+fn special_file_type(file_type: FileType) -> Option<&'static str> {
     if file_type.is_file() {
         return None;
     }
@@ -278,19 +280,19 @@ mod tests {
     fn a_stream_is_read_again_from_wherever_it_was_left() {
         let text: Vec<u8> = (0..=255).cycle().take(3000).collect();
         for left_at in [0, 1, 1000, 3000] {
-            let mut kept = Kept::new(&text[..]);
+            let mut kept = Rewindable::new(&text[..]);
             for _ in 0..3 {
                 (&mut kept).take(left_at).read_to_end(&mut Vec::new()).unwrap();
-                kept.again().unwrap();
+                kept.restart().unwrap();
             }
             let mut whole = Vec::new();
             kept.read_to_end(&mut whole).unwrap();
             assert_eq!(whole, text, "left at {left_at}");
         }
-        let mut kept = Kept::new(&text[..]);
+        let mut kept = Rewindable::new(&text[..]);
         kept.copy = Err(io::ErrorKind::StorageFull.into());
         assert_eq!(kept.read(&mut [0; 10]).unwrap(), 10, "a copy is not needed yet");
-        assert!(kept.again().unwrap_err().to_string().ends_with("put it into a file"));
+        assert!(kept.restart().unwrap_err().to_string().ends_with("put it into a file"));
     }
 
     #[test]

@@ -13,7 +13,7 @@ use crate::history::{self, Function, History, Operation, Outcome, Source, Value}
 use crate::numbers::grouped;
 use crate::object::ModelKind;
 use crate::options::Options;
-use crate::target::{Promised, Reads};
+use crate::target::{Guarantees, Reads};
 use crate::verdict::Verdict;
 use crate::{linear, notes, object, version_check};
 
@@ -61,7 +61,7 @@ pub fn check_history(
 ) -> Result<(Analysis, HistoryReport), CheckError> {
     in_pool(options, || {
         let source = history::read(path, options)?;
-        judge_history(&path.display().to_string(), &source, options)
+        analyze_history(&path.display().to_string(), &source, options)
     })
 }
 
@@ -73,7 +73,7 @@ pub fn check_reader(
 ) -> Result<(Analysis, HistoryReport), CheckError> {
     in_pool(options, || {
         let source = history::read_from(name, input, options)?;
-        judge_history(name, &source, options)
+        analyze_history(name, &source, options)
     })
 }
 
@@ -83,21 +83,21 @@ pub fn check_source(
     source: &Source,
     options: &Options,
 ) -> Result<(Analysis, HistoryReport), CheckError> {
-    in_pool(options, || judge_history(name, source, options))
+    in_pool(options, || analyze_history(name, source, options))
 }
 
 /// Checks a history against the guarantees of a target.
 #[cfg(test)]
-pub(crate) fn judged(
+pub(crate) fn check_with_guarantees(
     source: &Source,
-    promised: Promised,
+    promised: Guarantees,
     options: &Options,
 ) -> Result<Analysis, CheckError> {
-    let (check, _) = held_to(promised, "test", source, None, options)?;
-    Ok(Analysis::of(vec![check, acknowledged(&source.history)]))
+    let (check, _) = check_guarantee(promised, "test", source, None, options)?;
+    Ok(Analysis::from_checks(vec![check, acknowledged(&source.history)]))
 }
 
-fn judge_history(
+fn analyze_history(
     name: &str,
     source: &Source,
     options: &Options,
@@ -106,14 +106,14 @@ fn judge_history(
     let mut checks = vec![check, acknowledged(&source.history)];
     checks.extend(version_check::check(&source.history));
     checks.extend(options.canary.then(canary));
-    Ok((Analysis::of(checks), report))
+    Ok((Analysis::from_checks(checks), report))
 }
 
 /// Requires at least one operation that observed the state. Without one, every order is valid and a
 /// pass would be meaningless.
 fn acknowledged(history: &History) -> CheckResult {
     let operations = history.operations.len() as u64;
-    let telling = history.census().telling;
+    let telling = history.census().observations;
     const HEADING: Heading =
         Heading::new("acknowledged", "at least one operation observed a value");
     let summary = format!("{} of {} operations", grouped(telling), grouped(operations));
@@ -152,8 +152,8 @@ pub(crate) fn in_pool<R: Send>(options: &Options, run: impl FnOnce() -> R + Send
 
 /// Checks linearizability to the extent that the target guarantees it. `traces` looks up what
 /// happened to an operation's command.
-pub(crate) fn held_to(
-    promised: Promised,
+pub(crate) fn check_guarantee(
+    promised: Guarantees,
     name: &str,
     source: &Source,
     traces: Option<&linear::Traces<'_>>,
@@ -205,7 +205,7 @@ fn linearizability(
         notes: [history.notes.clone(), notes].concat(),
         slowest: found.slowest.clone(),
     };
-    if found.verdict == Verdict::Pass && history.census().telling == 0 {
+    if found.verdict == Verdict::Pass && history.census().observations == 0 {
         let exercise = "a history with a successful read";
         let why = "no operation observed a value";
         return Ok((HEADING.not_exercised(why, exercise), report));

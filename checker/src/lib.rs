@@ -90,9 +90,13 @@ pub use history_check::{HistoryReport, check_history, check_reader, check_source
 pub use numbers::{MILLISECOND, grouped};
 pub use observed::strength;
 pub use options::Options;
-pub use promises::Promises;
+pub use promises::LivenessBounds;
 pub use run_check::{
     Recorded, check_names, check_recorded, check_run, check_run_with_report, is_partial,
     objectives_of_run,
 };
 pub use verdict::Verdict;
+
+/// The former name of [`LivenessBounds`].
+#[deprecated(note = "renamed to `LivenessBounds`")]
+pub type Promises = LivenessBounds;

@@ -127,10 +127,10 @@ impl Objective {
 pub struct Outcomes {
     /// The objectives that were met.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub objectives_met: Vec<Seen>,
+    pub objectives_met: Vec<MeasuredObjective>,
     /// The objectives that were missed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub objectives_missed: Vec<Seen>,
+    pub objectives_missed: Vec<MeasuredObjective>,
     /// The objectives whose metric had no value in this run.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub objectives_not_measured: Vec<NotMeasured>,
@@ -138,7 +138,7 @@ pub struct Outcomes {
 
 /// An objective and the measured value of its metric.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Seen {
+pub struct MeasuredObjective {
     /// The objective, such as `failover_p95<3s`.
     pub objective: String,
     /// The measured value in the syntax of objectives, such as `3.412s`.
@@ -154,7 +154,7 @@ pub struct NotMeasured {
     pub why: String,
 }
 
-impl fmt::Display for Seen {
+impl fmt::Display for MeasuredObjective {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.objective, self.seen)
     }
@@ -162,7 +162,7 @@ impl fmt::Display for Seen {
 
 impl Outcomes {
     /// Evaluates objectives against the statistics of a run.
-    pub fn of(objectives: &[Objective], statistics: &Statistics) -> Outcomes {
+    pub fn evaluate(objectives: &[Objective], statistics: &Statistics) -> Outcomes {
         let mut outcomes = Outcomes::default();
         for objective in objectives {
             let text = objective.text.clone();
@@ -175,9 +175,15 @@ impl Outcomes {
                 true => &mut outcomes.objectives_met,
                 false => &mut outcomes.objectives_missed,
             };
-            list.push(Seen { objective: text, seen: objective.shown(seen) });
+            list.push(MeasuredObjective { objective: text, seen: objective.shown(seen) });
         }
         outcomes
+    }
+
+    /// The former name of [`Self::evaluate`].
+    #[deprecated(note = "renamed to `evaluate`")]
+    pub fn of(objectives: &[Objective], statistics: &Statistics) -> Outcomes {
+        Self::evaluate(objectives, statistics)
     }
 
     /// Whether there were no objectives.
@@ -343,6 +349,10 @@ fn decimal(text: &str) -> Option<f64> {
     text.parse().ok().filter(|number: &f64| number.is_finite())
 }
 
+/// The former name of [`MeasuredObjective`].
+#[deprecated(note = "renamed to `MeasuredObjective`")]
+pub type Seen = MeasuredObjective;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -446,15 +456,15 @@ mod tests {
         ];
         assert_eq!(table.map(|row| row.0), METRICS.map(|it| it.name), "every metric has a row");
         let seen = |objective: &str, statistics: &Statistics| {
-            Outcomes::of(&[read(objective).unwrap()], statistics)
+            Outcomes::evaluate(&[read(objective).unwrap()], statistics)
         };
         for (metric, met, missed, value, why) in table {
             let (met, missed) = (format!("{metric}{met}"), format!("{metric}{missed}"));
             let found = seen(&met, &statistics());
-            let expected = Seen { objective: met.clone(), seen: value.to_owned() };
+            let expected = MeasuredObjective { objective: met.clone(), seen: value.to_owned() };
             assert_eq!(found, Outcomes { objectives_met: vec![expected], ..Outcomes::default() });
             let found = seen(&missed, &statistics());
-            let expected = Seen { objective: missed.clone(), seen: value.to_owned() };
+            let expected = MeasuredObjective { objective: missed.clone(), seen: value.to_owned() };
             assert_eq!(
                 found,
                 Outcomes { objectives_missed: vec![expected], ..Outcomes::default() }
@@ -476,7 +486,7 @@ mod tests {
             ..Statistics::default()
         };
         let objectives = [read("p99<=50ms").unwrap(), read("served>=99%").unwrap()];
-        let missed = Outcomes::of(&objectives, &nearly).objectives_missed;
+        let missed = Outcomes::evaluate(&objectives, &nearly).objectives_missed;
         assert_eq!(missed[0].seen, "50.000001ms");
         assert!(missed[1].seen.starts_with("98.9999"), "{missed:?}");
     }
@@ -484,7 +494,7 @@ mod tests {
     #[test]
     fn outcomes_round_trip_and_empty_ones_are_omitted() {
         assert_eq!(serde_json::to_string(&Outcomes::default()).unwrap(), "{}");
-        let outcomes = Outcomes::of(
+        let outcomes = Outcomes::evaluate(
             &[read("p99<1us").unwrap(), read("failover_p95<3s").unwrap()],
             &Statistics { failovers_ns: Vec::new(), ..statistics() },
         );

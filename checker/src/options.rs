@@ -209,8 +209,14 @@ impl ProgressSink {
     }
 
     /// Reports progress to the callback.
-    pub fn tell(&self, progress: Progress) {
+    pub fn report(&self, progress: Progress) {
         (self.0)(progress);
+    }
+
+    /// The former name of [`Self::report`].
+    #[deprecated(note = "renamed to `report`")]
+    pub fn tell(&self, progress: Progress) {
+        self.report(progress)
     }
 }
 

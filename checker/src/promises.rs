@@ -11,7 +11,7 @@
 //! rival is `nodes / slots * Σ ((slots - 1 - v - window) / slots)^(nodes - 1)`, summed over the
 //! slots `v`. This overestimates failures, because two candidates rarely split the vote evenly.
 //! Elections are independent, so `n` consecutive failures have probability `p^n`. We choose `n` so
-//! that this is below [`BAD_LUCK`], and allow each election the longest timeout plus one window. If
+//! that this is below [`VIOLATION_CHANCE`], and allow each election the longest timeout plus one window. If
 //! the timeout range is so narrow that the result exceeds a minute, there is no bound.
 //!
 //! **Steps that do not depend on chance have shorter bounds.** A node that hears from no leader
@@ -23,10 +23,10 @@
 use serde::{Deserialize, Serialize};
 
 /// The accepted probability, per leader loss, that a correct server exceeds a bound by chance.
-pub const BAD_LUCK: f64 = 1e-9;
+pub const VIOLATION_CHANCE: f64 = 1e-9;
 /// The accepted probability that a correct server exceeds an expected time by chance. This only
-/// makes a run undecided, so it can be higher than [`BAD_LUCK`].
-pub const RARE: f64 = 1e-6;
+/// makes a run undecided, so it can be higher than [`VIOLATION_CHANCE`].
+pub const UNDECIDED_CHANCE: f64 = 1e-6;
 /// Longer bounds are dropped, because they are useless in runs that last minutes.
 const LONGEST_MS: u64 = 60_000;
 
@@ -34,7 +34,7 @@ const LONGEST_MS: u64 = 60_000;
 /// is `None` is not checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Promises {
+pub struct LivenessBounds {
     /// A running, connected majority has a leader within this time.
     pub leader_within_ms: Option<u64>,
     /// A running, connected majority completes an operation within this time.
@@ -82,24 +82,24 @@ pub struct ElectionSettings {
     pub pre_vote: bool,
 }
 
-impl Promises {
+impl LivenessBounds {
     /// Whether the bounds were derived from settings that disable pre-vote.
     pub(crate) fn is_pre_vote_off(&self) -> bool {
         self.stands_within_ms.is_some() && self.undisturbed_ms.is_none()
     }
 
     /// Derives the bounds from the given settings.
-    pub fn of(settings: &ElectionSettings) -> Promises {
+    pub fn from_settings(settings: &ElectionSettings) -> LivenessBounds {
         let ElectionSettings { timeout_ms: (shortest_ms, longest_ms), load, .. } = *settings;
         let loaded = ElectionSettings { window_ms: settings.window_ms * load, ..*settings };
         let round_ms = longest_ms + loaded.window_ms;
         let client_ms = settings.client_ms * load;
         // With a narrow range, clock drift alone could make timeouts look non-random.
         let is_wide = 2 * longest_ms >= 3 * shortest_ms;
-        let within_ms = elections_max(&loaded, BAD_LUCK)
+        let within_ms = elections_max(&loaded, VIOLATION_CHANCE)
             .map(|elections| (elections + 1) * round_ms)
             .filter(|within_ms| *within_ms <= LONGEST_MS);
-        Promises {
+        LivenessBounds {
             leader_within_ms: within_ms,
             service_within_ms: within_ms.map(|it| it + client_ms),
             in_office_within_ms: Some(2 * round_ms + client_ms),
@@ -111,28 +111,46 @@ impl Promises {
         }
     }
 
+    /// The former name of [`Self::from_settings`].
+    #[deprecated(note = "renamed to `from_settings`")]
+    pub fn of(settings: &ElectionSettings) -> LivenessBounds {
+        Self::from_settings(settings)
+    }
+
     /// Adds the recovery allowance: two election rounds (one to detect the loss, one to elect a
     /// leader) plus the time clients need to find the new leader. Repeated elections are rare, and
     /// the `strength` check leaves room for a few.
     #[must_use]
-    pub fn allowing(self, settings: &ElectionSettings) -> Promises {
+    pub fn with_recovery_allowance(self, settings: &ElectionSettings) -> LivenessBounds {
         let round_ms = settings.timeout_ms.1 + settings.window_ms;
-        let elections = elections_max(settings, RARE);
+        let elections = elections_max(settings, UNDECIDED_CHANCE);
         let allowance_ms = 2 * round_ms + settings.client_ms / 2;
-        Promises { recovery_allowance_ms: elections.map(|_| allowance_ms), ..self }
+        LivenessBounds { recovery_allowance_ms: elections.map(|_| allowance_ms), ..self }
+    }
+
+    /// The former name of [`Self::with_recovery_allowance`].
+    #[deprecated(note = "renamed to `with_recovery_allowance`")]
+    pub fn allowing(self, settings: &ElectionSettings) -> LivenessBounds {
+        self.with_recovery_allowance(settings)
     }
 
     /// Adds the expected time to service. It covers as many consecutive failed elections as occur
-    /// with probability [`RARE`] on an unloaded machine.
+    /// with probability [`UNDECIDED_CHANCE`] on an unloaded machine.
     #[must_use]
-    pub fn expecting(self, settings: &ElectionSettings) -> Promises {
+    pub fn with_expected_service(self, settings: &ElectionSettings) -> LivenessBounds {
         let round_ms = settings.timeout_ms.1 + settings.window_ms;
-        let elections = elections_max(settings, RARE);
+        let elections = elections_max(settings, UNDECIDED_CHANCE);
         let expected_ms = elections.map(|it| (it + 1) * round_ms + settings.client_ms);
-        Promises {
+        LivenessBounds {
             service_expected_ms: expected_ms.filter(|it| self.service_within_ms > Some(*it)),
             ..self
         }
+    }
+
+    /// The former name of [`Self::with_expected_service`].
+    #[deprecated(note = "renamed to `with_expected_service`")]
+    pub fn expecting(self, settings: &ElectionSettings) -> LivenessBounds {
+        self.with_expected_service(settings)
     }
 }
 
@@ -161,6 +179,18 @@ fn no_rival(settings: &ElectionSettings) -> f64 {
     f64::from(settings.nodes) / slots as f64 * sum
 }
 
+/// The former name of [`LivenessBounds`].
+#[deprecated(note = "renamed to `LivenessBounds`")]
+pub type Promises = LivenessBounds;
+
+/// The former name of [`VIOLATION_CHANCE`].
+#[deprecated(note = "renamed to `VIOLATION_CHANCE`")]
+pub const BAD_LUCK: f64 = VIOLATION_CHANCE;
+
+/// The former name of [`UNDECIDED_CHANCE`].
+#[deprecated(note = "renamed to `UNDECIDED_CHANCE`")]
+pub const RARE: f64 = UNDECIDED_CHANCE;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -179,13 +209,13 @@ mod tests {
     fn the_bound_follows_from_the_chance_of_split_votes() {
         // With 31 slots, 5 nodes and a window of one slot, 78% of candidates have no rival.
         assert!((no_rival(&SETTINGS) - 0.780).abs() < 0.001, "{}", no_rival(&SETTINGS));
-        let promises = Promises::of(&SETTINGS);
+        let promises = LivenessBounds::from_settings(&SETTINGS);
         // 0.22^14 is below 1e-9 and 0.22^13 is not. One more round detects the loss of the leader.
         assert_eq!(promises.leader_within_ms, Some(15 * 610));
         assert_eq!(promises.service_within_ms, Some(15 * 610 + 1_000));
         assert_eq!(promises.undisturbed_ms, Some(300));
         // A window of two slots splits more votes: 0.344^20 is below 1e-9. Timeouts do not grow.
-        let loaded = Promises::of(&ElectionSettings { load: 2, ..SETTINGS });
+        let loaded = LivenessBounds::from_settings(&ElectionSettings { load: 2, ..SETTINGS });
         assert_eq!(loaded.leader_within_ms, Some(21 * 620));
         assert_eq!(loaded.service_within_ms, Some(21 * 620 + 2_000));
     }
@@ -193,7 +223,7 @@ mod tests {
     #[test]
     fn bounds_without_chance_are_short_enough_for_a_20_s_run() {
         let loaded = ElectionSettings { load: 2, client_ms: 2_000, ..SETTINGS };
-        let promises = Promises::of(&loaded);
+        let promises = LivenessBounds::from_settings(&loaded);
         assert_eq!(promises.in_office_within_ms, Some(2 * 620 + 4_000));
         assert_eq!(promises.stands_within_ms, Some(3 * 2 * 620));
     }
@@ -202,7 +232,9 @@ mod tests {
     fn service_is_expected_sooner_than_it_is_promised() {
         // 0.22^10 is below 1e-6 and 0.22^9 is not.
         let loaded = ElectionSettings { load: 2, ..SETTINGS };
-        let promises = Promises::of(&loaded).expecting(&loaded).allowing(&loaded);
+        let promises = LivenessBounds::from_settings(&loaded)
+            .with_expected_service(&loaded)
+            .with_recovery_allowance(&loaded);
         assert_eq!(promises.service_expected_ms, Some(11 * 610 + 1_000));
         assert!(promises.service_expected_ms < promises.service_within_ms);
         assert_eq!(promises.recovery_allowance_ms, Some(2 * 610 + 500));
@@ -211,16 +243,16 @@ mod tests {
     #[test]
     fn a_narrow_timeout_range_gives_no_bound() {
         let narrow = ElectionSettings { timeout_ms: (100, 120), ..SETTINGS };
-        assert_eq!(Promises::of(&narrow).leader_within_ms, None);
+        assert_eq!(LivenessBounds::from_settings(&narrow).leader_within_ms, None);
         let fixed = ElectionSettings { timeout_ms: (300, 300), ..SETTINGS };
-        assert_eq!(Promises::of(&fixed).service_within_ms, None);
+        assert_eq!(LivenessBounds::from_settings(&fixed).service_within_ms, None);
         let single = ElectionSettings { nodes: 1, ..fixed };
-        assert!(Promises::of(&single).leader_within_ms.is_some());
+        assert!(LivenessBounds::from_settings(&single).leader_within_ms.is_some());
     }
 
     #[test]
     fn without_pre_vote_a_leader_may_be_deposed() {
         let plain = ElectionSettings { pre_vote: false, ..SETTINGS };
-        assert_eq!(Promises::of(&plain).undisturbed_ms, None);
+        assert_eq!(LivenessBounds::from_settings(&plain).undisturbed_ms, None);
     }
 }

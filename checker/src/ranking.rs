@@ -4,7 +4,7 @@
 //!
 //! 1. Findings that determine the verdict come first: violations, then errors, then undecided.
 //! 2. Server-side findings come first, then client-visible ones, then those about the service as a
-//!    whole, then those about the run itself ([`Standing`]).
+//!    whole, then those about the run itself ([`CheckLevel`]).
 //! 3. Server-side findings are sorted by time, because a cause precedes its effects. A node traces
 //!    an action once it is on disk, so the effects of one message can be a few milliseconds apart.
 //!    They count as simultaneous.
@@ -23,7 +23,7 @@ use crate::verdict::Verdict;
 
 /// The level at which a check observes the system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Standing {
+pub enum CheckLevel {
     /// Server behaviour, from traces, status polls and exits.
     Servers,
     /// The responses that clients received.
@@ -36,20 +36,20 @@ pub enum Standing {
 
 /// The checks whose findings are timed by when the problem was noticed, with their level. Within a
 /// level, this order breaks ties. All other checks are server-side.
-const LATE: [(&str, Standing); 12] = [
-    ("linearizability", Standing::Clients),
-    ("agreement", Standing::Clients),
-    ("durability", Standing::Clients),
-    ("liveness", Standing::Service),
-    ("recovery", Standing::Service),
-    ("final-state", Standing::Service),
-    ("conformance", Standing::Run),
-    ("healing", Standing::Run),
-    ("nemesis", Standing::Run),
-    ("run", Standing::Run),
+const LATE: [(&str, CheckLevel); 12] = [
+    ("linearizability", CheckLevel::Clients),
+    ("agreement", CheckLevel::Clients),
+    ("durability", CheckLevel::Clients),
+    ("liveness", CheckLevel::Service),
+    ("recovery", CheckLevel::Service),
+    ("final-state", CheckLevel::Service),
+    ("conformance", CheckLevel::Run),
+    ("healing", CheckLevel::Run),
+    ("nemesis", CheckLevel::Run),
+    ("run", CheckLevel::Run),
     // The cause of a weak run comes before the weakness itself.
-    ("strength", Standing::Run),
-    ("canary", Standing::Run),
+    ("strength", CheckLevel::Run),
+    ("canary", CheckLevel::Run),
 ];
 
 /// The order of simultaneous server-side findings. Rules for a single node come first, in the order
@@ -123,12 +123,12 @@ pub fn leading(analysis: &Analysis) -> Option<Found<'_>> {
 /// witness. `None` if the leading finding is not server-side, or if clients saw nothing wrong.
 pub fn seen_by_clients(analysis: &Analysis) -> Option<Found<'_>> {
     let (leading, _) = leading(analysis)?;
-    if standing(&leading.name) != Standing::Servers {
+    if check_level(&leading.name) != CheckLevel::Servers {
         return None;
     }
     let mut seen = ranked(analysis);
     seen.retain(|(check, _)| {
-        standing(&check.name) == Standing::Clients && decides(analysis, check)
+        check_level(&check.name) == CheckLevel::Clients && decides(analysis, check)
     });
     let has_operations = seen.iter().position(|(_, finding)| finding.witness.is_some());
     seen.into_iter().nth(has_operations.unwrap_or(0))
@@ -136,7 +136,7 @@ pub fn seen_by_clients(analysis: &Analysis) -> Option<Found<'_>> {
 
 /// All findings in display order: the leading one, the client-visible one, then the rest as
 /// [ranked].
-pub fn told(analysis: &Analysis) -> Vec<Found<'_>> {
+pub fn in_display_order(analysis: &Analysis) -> Vec<Found<'_>> {
     let mut all = ranked(analysis);
     if let Some((_, seen)) = seen_by_clients(analysis)
         && let Some(place) = all.iter().position(|(_, finding)| std::ptr::eq(*finding, seen))
@@ -199,9 +199,9 @@ pub fn signatures(analysis: &Analysis) -> Vec<String> {
 }
 
 /// The level at which the named check observes the system.
-pub fn standing(check: &str) -> Standing {
+pub fn check_level(check: &str) -> CheckLevel {
     let late = LATE.iter().find(|(name, _)| *name == check);
-    late.map_or(Standing::Servers, |(_, standing)| *standing)
+    late.map_or(CheckLevel::Servers, |(_, standing)| *standing)
 }
 
 fn decides(analysis: &Analysis, check: &CheckResult) -> bool {
@@ -209,11 +209,11 @@ fn decides(analysis: &Analysis, check: &CheckResult) -> bool {
 }
 
 /// The sort key. Smaller keys rank first.
-fn key((check, finding): Found<'_>) -> (std::cmp::Reverse<CheckState>, Standing, u64, usize) {
-    let standing = standing(&check.name);
+fn key((check, finding): Found<'_>) -> (std::cmp::Reverse<CheckState>, CheckLevel, u64, usize) {
+    let standing = check_level(&check.name);
     let name = check.name.as_str();
     let (moment_ns, place) = match standing {
-        Standing::Servers => {
+        CheckLevel::Servers => {
             let class = class((check, finding));
             let place = place(&STEPS, |step| *step == name || *step == class);
             (finding.at_ns.unwrap_or(u64::MAX), place)
@@ -225,6 +225,22 @@ fn key((check, finding): Found<'_>) -> (std::cmp::Reverse<CheckState>, Standing,
 
 fn place<T>(table: &[T], is: impl Fn(&T) -> bool) -> usize {
     table.iter().position(is).unwrap_or(table.len())
+}
+
+/// The former name of [`in_display_order`].
+#[deprecated(note = "renamed to `in_display_order`")]
+pub fn told(analysis: &Analysis) -> Vec<Found<'_>> {
+    in_display_order(analysis)
+}
+
+/// The former name of [`CheckLevel`].
+#[deprecated(note = "renamed to `CheckLevel`")]
+pub use self::CheckLevel as Standing;
+
+/// The former name of [`check_level`].
+#[deprecated(note = "renamed to `check_level`")]
+pub fn standing(check: &str) -> CheckLevel {
+    check_level(check)
 }
 
 #[cfg(test)]
@@ -245,7 +261,7 @@ mod tests {
     }
 
     fn order(checks: Vec<CheckResult>) -> Vec<String> {
-        let analysis = Analysis::of(checks);
+        let analysis = Analysis::from_checks(checks);
         ranked(&analysis).into_iter().map(|(_, finding)| finding.anomaly.clone()).collect()
     }
 
@@ -261,7 +277,7 @@ mod tests {
         let expected =
             ["vote-for-old-log", "leader-lacks-commit", "stale-read", "states-diverge", "too-weak"];
         assert_eq!(order(checks.clone()), expected);
-        let analysis = Analysis::of(checks);
+        let analysis = Analysis::from_checks(checks);
         assert_eq!(signature(&analysis).unwrap(), "election-restriction/vote-for-old-log");
         let all = signatures(&analysis);
         assert_eq!((all.len(), &all[0]), (4, &signature(&analysis).unwrap()), "{all:?}");
@@ -329,10 +345,10 @@ mod tests {
     #[test]
     fn the_leading_finding_matches_the_verdict_and_only_violations_have_signatures() {
         let open = check("linearizability", CheckState::Undecided, "undecided", None);
-        let undecided = Analysis::of(vec![open.clone()]);
+        let undecided = Analysis::from_checks(vec![open.clone()]);
         assert_eq!(leading(&undecided).unwrap().1.anomaly, "undecided");
         assert_eq!(signature(&undecided), None);
-        let both = Analysis::of(vec![open, broken("recovery", "no-recovery", 5)]);
+        let both = Analysis::from_checks(vec![open, broken("recovery", "no-recovery", 5)]);
         assert_eq!(leading(&both).unwrap().1.anomaly, "no-recovery");
         assert!(leading(&Analysis::default()).is_none());
     }
@@ -344,9 +360,10 @@ mod tests {
         let lost = broken("durability", "lost-write", 2);
         let rules = [broken("vote-once", "double-vote", 1), broken("log-matching", "diverge", 2)];
         let of = |checks: Vec<CheckResult>| {
-            let analysis = Analysis::of(checks);
+            let analysis = Analysis::from_checks(checks);
             let seen = seen_by_clients(&analysis).map(|(_, finding)| finding.anomaly.clone());
-            let told: Vec<_> = told(&analysis).iter().map(|it| it.1.anomaly.clone()).collect();
+            let told: Vec<_> =
+                in_display_order(&analysis).iter().map(|it| it.1.anomaly.clone()).collect();
             (seen, told.join(" "))
         };
         let (seen, told) = of([&rules[..], &[lost.clone(), stale.clone()]].concat());
@@ -415,7 +432,10 @@ mod tests {
         let of = |nodes: &[&str], at_s| {
             let mut check = broken("vote-once", "double-vote", at_s);
             check.findings[0].nodes = nodes.iter().map(|node| (*node).to_owned()).collect();
-            signature(&Analysis::of(vec![broken("linearizability", "stale-read", at_s), check]))
+            signature(&Analysis::from_checks(vec![
+                broken("linearizability", "stale-read", at_s),
+                check,
+            ]))
         };
         assert_eq!(of(&["n1"], 3), of(&["n2", "n3"], 40));
     }

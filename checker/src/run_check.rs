@@ -12,15 +12,16 @@ use crate::error::CheckError;
 use crate::event::Event;
 use crate::fault::{FaultRecord, add_unrecorded};
 use crate::history::{self, History, Outcome};
-use crate::history_check::{HistoryReport, canary, held_to, in_pool};
+use crate::history_check::{HistoryReport, canary, check_guarantee, in_pool};
 use crate::linear::Effect;
 use crate::objectives::Outcomes;
 use crate::observation::{ProcessEvent, StatusPoll};
-use crate::observed::{Asked, CUT_OFF, Ending, Observed, facts_of_record, has_found};
+use crate::observed::{CUT_OFF, Ending, Observed, RunRequirements, facts_of_record, has_found};
 use crate::options::Options;
-use crate::promises::Promises;
+use crate::promises::LivenessBounds;
 use crate::raft::{
-    Answered, CommandId, Nodes, Place, RaftChecks, Sighting, Texts, TraceFiles, fetch, number,
+    ClientResponse, CommandId, Evidence, EvidenceTexts, LineLocation, Nodes, RaftChecks,
+    TraceFiles, fetch, number,
 };
 use crate::run_folder::{
     CONFORMANCE, FAULTS, HISTORY, JOURNALS, PROCESSES, PlanOutline, STATUS, Settings, TRACES,
@@ -68,7 +69,7 @@ pub fn check_run_with_report(
         let mut paths = records.as_ref().map(TraceFiles::paths).unwrap_or_default();
         let files = u32::try_from(paths.len()).unwrap_or(u32::MAX);
         paths.extend([STATUS.path(folder), HISTORY.path(folder)]);
-        judge(
+        check_all(
             observed,
             records.into_iter().flatten(),
             files,
@@ -89,16 +90,16 @@ fn read(folder: &Path, options: &Options) -> Result<Observed, CheckError> {
     add_unrecorded(&mut faults, nemesis.map(|(_, event)| event));
     let plan = PlanOutline::read(folder)?;
     let (is_planned, plan) = (plan.is_some(), plan.unwrap_or_default());
-    let (missing, traced) = recorded_by(&plan, settings.as_ref(), folder);
-    let asked = plan.requirements.map_or(Asked::Nothing, Asked::For);
+    let (missing, traced) = missing_files(&plan, settings.as_ref(), folder);
+    let asked = plan.requirements.map_or(RunRequirements::Nothing, RunRequirements::For);
     Ok(Observed {
         history,
         name: path.display().to_string(),
         status: STATUS.read(folder)?,
         processes: PROCESSES.read(folder)?,
         faults,
-        asked: if is_planned { asked } else { Asked::Unknown },
-        promises: plan.bounds,
+        requirements: if is_planned { asked } else { RunRequirements::Unknown },
+        bounds: plan.bounds,
         target: plan.target,
         // The record supplies facts but no verdict. Ignore it if it was written afterwards for a
         // killed run.
@@ -112,7 +113,7 @@ fn read(folder: &Path, options: &Options) -> Result<Observed, CheckError> {
 /// Returns a description of each file that the run wrote but that is now missing, and the number of
 /// nodes that wrote traces. Only the bundled server writes traces. Version 1 plans do not name the
 /// server, but their records do.
-fn recorded_by(
+fn missing_files(
     plan: &PlanOutline,
     settings: Option<&Settings>,
     folder: &Path,
@@ -159,7 +160,7 @@ pub fn objectives_of_run(folder: &Path) -> Result<Outcomes, CheckError> {
         return Ok(Outcomes::default());
     }
     let statistics = Statistics::of_run(folder).map_err(CheckError::read(folder))?;
-    Ok(Outcomes::of(&objectives, &statistics))
+    Ok(Outcomes::evaluate(&objectives, &statistics))
 }
 
 /// The content of a run folder, in memory.
@@ -178,7 +179,7 @@ pub struct Recorded<'a> {
     /// The minimum activity that the run needs in order to pass.
     pub requirements: Option<&'a Requirements>,
     /// The target's liveness guarantees, if it has any.
-    pub promises: Option<Promises>,
+    pub promises: Option<LivenessBounds>,
 }
 
 /// Runs the same checks as [`crate::check_run`] on a recording. Evidence refers to the lines that a
@@ -194,14 +195,15 @@ pub fn check_recorded(recorded: &Recorded<'_>, options: &Options) -> Result<Anal
         let records = recorded.trace.iter().map(|record| {
             let file = nodes.partition_point(|node| *node < record.node);
             lines[file] += 1;
-            Ok((Place { file: file as u32, line: lines[file] }, record))
+            Ok((LineLocation { file: file as u32, line: lines[file] }, record))
         });
-        let fetch = |places: &BTreeSet<Place>| {
-            let line = |place: &Place| Some((*place, recorded.line(*place, &nodes)?));
+        let fetch = |places: &BTreeSet<LineLocation>| {
+            let line = |place: &LineLocation| Some((*place, recorded.line(*place, &nodes)?));
             Ok(places.iter().filter_map(line).collect())
         };
         let observed = recorded.observed(options)?;
-        judge(observed, records, nodes.len() as u32, fetch, options).map(|(analysis, _)| analysis)
+        check_all(observed, records, nodes.len() as u32, fetch, options)
+            .map(|(analysis, _)| analysis)
     })
 }
 
@@ -216,15 +218,18 @@ impl Recorded<'_> {
             status: Some((1..).zip(self.status.iter().cloned()).collect()),
             processes: Some((1..).zip(self.processes.iter().cloned()).collect()),
             faults: self.faults.to_vec(),
-            asked: self.requirements.cloned().map_or(Asked::Nothing, Asked::For),
-            promises: self.promises,
+            requirements: self
+                .requirements
+                .cloned()
+                .map_or(RunRequirements::Nothing, RunRequirements::For),
+            bounds: self.promises,
             ..Observed::default()
         })
     }
 
     /// Formats a line of the files that a run folder would have: one trace per node, then the
     /// status polls, then the history.
-    fn line(&self, place: Place, nodes: &[u64]) -> Option<String> {
+    fn line(&self, place: LineLocation, nodes: &[u64]) -> Option<String> {
         let (file, at) = (place.file as usize, place.line as usize - 1);
         let (name, text) = match nodes.get(file) {
             Some(node) => {
@@ -247,20 +252,20 @@ fn json<T: serde::Serialize>(item: &T) -> String {
 /// `traces` yields the records of all nodes. Files are numbered from 0: first the `files` traces,
 /// then the status polls, then the history. `fetch` returns the text of the lines that are needed
 /// as evidence.
-pub(crate) fn judge<R: Borrow<Record>>(
+pub(crate) fn check_all<R: Borrow<Record>>(
     mut observed: Observed,
-    traces: impl Iterator<Item = Result<(Place, R), CheckError>>,
+    traces: impl Iterator<Item = Result<(LineLocation, R), CheckError>>,
     files: u32,
-    fetch: impl FnOnce(&BTreeSet<Place>) -> Result<BTreeMap<Place, String>, CheckError>,
+    fetch: impl FnOnce(&BTreeSet<LineLocation>) -> Result<BTreeMap<LineLocation, String>, CheckError>,
     options: &Options,
 ) -> Result<(Analysis, Option<HistoryReport>), CheckError> {
     let history = observed.history();
-    let starvation = Starvation::of_history(history);
-    let promises = observed.promises.unwrap_or_default();
+    let starvation = Starvation::from_history(history);
+    let promises = observed.bounds.unwrap_or_default();
     let mut raft = RaftChecks::new(&promises, starvation, history.is_some());
     raft.trace(traces)?;
     if observed.target.as_ref().is_none_or(|target| target.tells_term) {
-        raft.polls(&observed.terms_told().unwrap_or_default(), files);
+        raft.polls(&observed.reliable_polls().unwrap_or_default(), files);
     }
     raft.end(history.into_iter().flat_map(|history| answered(history, files + 1)));
     let (mut checks, mut report) = (Vec::new(), None);
@@ -269,31 +274,32 @@ pub(crate) fn judge<R: Borrow<Record>>(
         let traces = |operation| effect(&source.history, &raft.nodes, operation);
         let promised = observed.target.as_ref().map(|target| target.promises).unwrap_or_default();
         let (check, of_history) =
-            held_to(promised, &observed.name, source, Some(&traces), options)?;
+            check_guarantee(promised, &observed.name, source, Some(&traces), options)?;
         checks.push(check);
         report = Some(of_history);
     }
-    let lines = fetch(&raft.places())?;
+    let lines = fetch(&raft.evidence_locations())?;
     let operations =
         history.map_or_else(BTreeMap::new, |it| operations(it, &raft.commands_found()));
-    let cut = raft.cut(observed.traced, observed.status.as_deref().unwrap_or_default());
+    let cut =
+        raft.truncated_traces(observed.traced, observed.status.as_deref().unwrap_or_default());
     observed.nodes = std::mem::take(&mut raft.nodes);
     observed.nodes.end_with(observed.processes.as_deref().unwrap_or_default());
     if !cut.is_empty() {
         observed.nodes.forget_elections();
     }
-    checks.extend(raft.results(&Texts { lines, operations }));
+    checks.extend(raft.results(&EvidenceTexts { lines, operations }));
     checks.extend(observed.checks());
-    let ending = Ending::of(observed.history(), observed.record.as_deref());
+    let ending = Ending::from_history(observed.history(), observed.record.as_deref());
     ending.silence(&mut checks);
     ending.excuse(&mut checks);
     let is_broken = checks.iter().any(|check| check.state == CheckState::Broken);
     let missing = cut.iter().map(|node| format!("the trace of n{node} ends before the run did"));
     let missing: Vec<String> = observed.missing.iter().cloned().chain(missing).collect();
-    let run = whole(ending.run(is_broken), &missing.join(", "));
+    let run = with_missing_files(ending.run(is_broken), &missing.join(", "));
     checks.extend([ending.healing(&observed.faults), run]);
     checks.extend((options.canary || ending.is_canary).then(canary));
-    Ok((Analysis::of(checks), report))
+    Ok((Analysis::from_checks(checks), report))
 }
 
 /// Whether the analysis is based on an incomplete recording, because the runner was killed or files
@@ -306,9 +312,9 @@ pub fn is_partial(analysis: &Analysis) -> bool {
 ///
 /// They come from checking an empty run, so the list cannot go out of date.
 pub fn check_names() -> Vec<String> {
-    let traces = std::iter::empty::<Result<(Place, Record), CheckError>>();
+    let traces = std::iter::empty::<Result<(LineLocation, Record), CheckError>>();
     let options = Options { canary: true, ..Options::default() };
-    let judged = judge(Observed::default(), traces, 0, |_| Ok(BTreeMap::new()), &options);
+    let judged = check_all(Observed::default(), traces, 0, |_| Ok(BTreeMap::new()), &options);
     let checks = judged.map(|(analysis, _)| analysis.checks).unwrap_or_default();
     let of_history = crate::history_check::HEADING.name.to_owned();
     std::iter::once(of_history).chain(checks.into_iter().map(|check| check.name)).collect()
@@ -318,7 +324,7 @@ pub fn check_names() -> Vec<String> {
 const MISSING: &str = "record-missing";
 
 /// Makes the `run` check undecided if files are missing, because they might show a violation.
-fn whole(run: CheckResult, missing: &str) -> CheckResult {
+fn with_missing_files(run: CheckResult, missing: &str) -> CheckResult {
     if missing.is_empty() || run.state == CheckState::Error {
         return run;
     }
@@ -351,7 +357,7 @@ fn effect(history: &History, nodes: &Nodes, operation: u32) -> Option<Effect> {
         Some(effect) => Some(Some((format!("n{}", effect.by().node()), effect.index))),
         None => {
             let node = number(history.node(operation)?)?;
-            let is_told = nodes.tells_beyond(node, operation.completed_at_ns);
+            let is_told = nodes.trace_continues_after(node, operation.completed_at_ns);
             is_told.then_some(None)
         }
     }
@@ -372,7 +378,7 @@ fn operations(history: &History, wanted: &BTreeSet<CommandId>) -> BTreeMap<Comma
 
 /// The commands whose outcome was reported to a client. `file` is the number of the history file. A
 /// rejected cas is left to the linearizability check.
-fn answered(history: &History, file: u32) -> impl Iterator<Item = Answered> {
+fn answered(history: &History, file: u32) -> impl Iterator<Item = ClientResponse> {
     history.commands.iter().filter_map(move |command| {
         let operation = &history[command.operation];
         let is_done = match operation.outcome {
@@ -381,12 +387,12 @@ fn answered(history: &History, file: u32) -> impl Iterator<Item = Answered> {
             Outcome::Rejected | Outcome::Info => return None,
         };
         let (node, at_ns) = (number(history.node(operation)?)?, operation.completed_at_ns);
-        let place = Place { file, line: history.line(operation.completed) as u32 };
-        Some(Answered {
+        let place = LineLocation { file, line: history.line(operation.completed) as u32 };
+        Some(ClientResponse {
             command: (command.session, command.sequence),
-            is_done,
+            is_acknowledged: is_done,
             function: operation.function,
-            by: Sighting::new((node, 0), at_ns, place),
+            by: Evidence::new((node, 0), at_ns, place),
         })
     })
 }

@@ -45,13 +45,13 @@ pub(crate) fn between(moments: impl Iterator<Item = u64>, (from_ns, to_ns): Span
 }
 
 /// The intersection of two intervals, unless it is empty.
-pub(crate) fn common(one: Span, other: Span) -> Option<Span> {
+pub(crate) fn intersection(one: Span, other: Span) -> Option<Span> {
     let (from_ns, to_ns) = (one.0.max(other.0), one.1.min(other.1));
     (from_ns < to_ns).then_some((from_ns, to_ns))
 }
 
 pub(crate) fn overlap_ns(one: Span, other: Span) -> u64 {
-    common(one, other).map_or(0, |(from_ns, to_ns)| to_ns - from_ns)
+    intersection(one, other).map_or(0, |(from_ns, to_ns)| to_ns - from_ns)
 }
 
 pub(crate) fn length_ns(spans: &[Span]) -> u64 {

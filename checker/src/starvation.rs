@@ -29,14 +29,14 @@ pub struct Starvation {
 
 impl Starvation {
     /// Collects the stalls from a run's events.
-    pub fn of<'a>(events: impl IntoIterator<Item = &'a Event>) -> Starvation {
+    pub fn from_events<'a>(events: impl IntoIterator<Item = &'a Event>) -> Starvation {
         let mut first_ns = None;
         let mut stalls = Vec::new();
         for event in events {
             first_ns.get_or_insert(event.time_ns);
             // Compare `f` first, because parsing every event as a fact would be slow.
             if let Some(Fact::Starved { for_ms, .. }) =
-                Some(event).filter(|it| it.f == "starved").and_then(Fact::of)
+                Some(event).filter(|it| it.f == "starved").and_then(Fact::from_event)
             {
                 let for_ns = for_ms.saturating_mul(MILLISECOND);
                 stalls.push((event.time_ns.saturating_sub(for_ns), event.time_ns));
@@ -45,9 +45,15 @@ impl Starvation {
         Starvation { first_ns: first_ns.unwrap_or(0), stalls: union(stalls) }
     }
 
+    /// The former name of [`Self::from_events`].
+    #[deprecated(note = "renamed to `from_events`")]
+    pub fn of<'a>(events: impl IntoIterator<Item = &'a Event>) -> Starvation {
+        Self::from_events(events)
+    }
+
     /// Collects the stalls from a history's nemesis events.
-    pub(crate) fn of_history(history: Option<&History>) -> Starvation {
-        Starvation::of(history.iter().flat_map(|it| &it.nemesis).map(|(_, event)| event))
+    pub(crate) fn from_history(history: Option<&History>) -> Starvation {
+        Starvation::from_events(history.iter().flat_map(|it| &it.nemesis).map(|(_, event)| event))
     }
 
     /// The stalls, each extended by [`BACKLOG_NS`].
@@ -66,7 +72,7 @@ impl Starvation {
     }
 
     /// Describes the stalls during or shortly before `span`. `None` if there were none.
-    pub(crate) fn told(&self, span: Span) -> Option<String> {
+    pub(crate) fn describe(&self, span: Span) -> Option<String> {
         let is_relevant = |stall: &&Span| overlap_ns((stall.0, stall.1 + BACKLOG_NS), span) > 0;
         let relevant: Vec<Span> = self.stalls.iter().filter(is_relevant).copied().collect();
         let at_ns = relevant.first()?.0.saturating_sub(self.first_ns);
@@ -83,7 +89,7 @@ impl Starvation {
     /// stalls, or if a stall-free part exceeds the bound by itself.
     pub(crate) fn excuse(&self, span: Span, allowed_ns: u64) -> Option<String> {
         let is_proven = self.free(span).iter().any(|(from_ns, to_ns)| to_ns - from_ns > allowed_ns);
-        self.told(span).filter(|_| !is_proven)
+        self.describe(span).filter(|_| !is_proven)
     }
 
     /// A warning if the run was stalled for a large part of `span`, its whole duration.
@@ -119,7 +125,7 @@ pub(crate) fn unproven(finding: Finding, stalls: &str) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::Sign;
+    use crate::fact::StallSymptom;
 
     const S: u64 = 1_000_000_000;
 
@@ -128,10 +134,10 @@ mod tests {
         let at = |at_ms: u64, fact: Fact| Event { time_ns: at_ms * MILLISECOND, ..fact.event() };
         let begun = at(100_000, Fact::Recording { schema_version: 2, canary: false });
         let starved = times.iter().map(|(for_ms, until_ms)| {
-            at(*until_ms, Fact::Starved { for_ms: *for_ms, sign: Sign::LateWake })
+            at(*until_ms, Fact::Starved { for_ms: *for_ms, sign: StallSymptom::LateWake })
         });
         let events: Vec<Event> = std::iter::once(begun).chain(starved).collect();
-        Starvation::of(&events)
+        Starvation::from_events(&events)
     }
 
     #[test]
@@ -150,12 +156,12 @@ mod tests {
     fn stalls_are_described_with_their_time_in_the_run() {
         let once = stalls(&[(1_800, 114_100)]);
         let text = "The host machine stalled the run for 1.8 s at 12.3 s";
-        assert_eq!(once.told((110 * S, 120 * S)).as_deref(), Some(text));
-        assert_eq!(once.told((115 * S, 120 * S)).as_deref(), Some(text), "shortly before");
-        assert_eq!(once.told((116 * S, 120 * S)), None);
+        assert_eq!(once.describe((110 * S, 120 * S)).as_deref(), Some(text));
+        assert_eq!(once.describe((115 * S, 120 * S)).as_deref(), Some(text), "shortly before");
+        assert_eq!(once.describe((116 * S, 120 * S)), None);
         let twice = stalls(&[(1_800, 114_100), (200, 118_000)]);
         let text = "The host machine stalled the run for 2.0 s in total, starting at 12.3 s";
-        assert_eq!(twice.told((110 * S, 120 * S)).as_deref(), Some(text));
+        assert_eq!(twice.describe((110 * S, 120 * S)).as_deref(), Some(text));
     }
 
     #[test]

@@ -12,7 +12,7 @@ pub struct TargetOutline {
     /// The name of the target or of its target file.
     pub name: String,
     /// The guarantees that it claims.
-    pub promises: Promised,
+    pub promises: Guarantees,
     /// Whether its nodes report the leader.
     pub tells_leader: bool,
     /// Whether its nodes report their term.
@@ -24,7 +24,7 @@ pub struct TargetOutline {
 /// The consistency and durability guarantees of a target. The default is the strongest guarantee.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Promised {
+pub struct Guarantees {
     /// The consistency of reads.
     pub reads: Reads,
     /// Whether a killed node restarts with all the data that it had acknowledged.
@@ -42,8 +42,12 @@ pub enum Reads {
     Stale,
 }
 
-impl Default for Promised {
+impl Default for Guarantees {
     fn default() -> Self {
         Self { reads: Reads::Linearizable, persistent: true }
     }
 }
+
+/// The former name of [`Guarantees`].
+#[deprecated(note = "renamed to `Guarantees`")]
+pub type Promised = Guarantees;

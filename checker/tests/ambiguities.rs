@@ -11,7 +11,7 @@ use whitewater_checker::object::queue;
 use whitewater_checker::options::Format;
 use whitewater_checker::{Options, check_reader, check_run, check_source};
 
-use crate::judge;
+use crate::check_text;
 use crate::written::{in_each_format, lines, refusal};
 
 fn check(text: &str, assumptions: &[Assumption], options: &Options) -> (Verdict, String) {
@@ -241,7 +241,7 @@ fn versioned_registers_are_checked_by_value_and_by_version() {
         for (open, close) in [("[7,", "]"), ("", "")] {
             let script = format!("{start}, {rest}").replace('<', open).replace('>', close);
             for (_, text) in in_each_format(&script) {
-                let (analysis, report) = judge(&text, &Options::default()).unwrap();
+                let (analysis, report) = check_text(&text, &Options::default()).unwrap();
                 let mut findings = analysis.checks.iter().flat_map(|check| &check.findings);
                 assert_eq!(findings.next().map(|it| &*it.anomaly), anomaly, "{text}");
                 assert_eq!(analysis.verdict, if anomaly.is_some() { Violation } else { Pass });

@@ -4,7 +4,7 @@ use whitewater_checker::Options;
 use whitewater_checker::Verdict::{self, Pass, Violation};
 use whitewater_checker::history::{export, read_from};
 
-use crate::judge;
+use crate::check_text;
 
 /// Operations one after another, each written as `f argument result`. A result of `?` is a timeout.
 fn history(script: &str) -> String {
@@ -22,7 +22,7 @@ fn history(script: &str) -> String {
 }
 
 fn verdict(text: &str) -> Verdict {
-    let (analysis, report) = judge(text, &Options::default()).expect("a valid history");
+    let (analysis, report) = check_text(text, &Options::default()).expect("a valid history");
     assert_eq!(report.model, "counter", "{text}");
     analysis.verdict
 }
@@ -74,7 +74,7 @@ fn additions_that_cannot_be_checked_are_refused() {
         ("add-and-get 5 \"5\"", "file:1: the sum \"5\" is a string"),
         ("decrement 0.5 null, read null 0", "file:1: cannot add 0.5"),
     ] {
-        let error = judge(&history(script), &Options::default()).unwrap_err().to_string();
+        let error = check_text(&history(script), &Options::default()).unwrap_err().to_string();
         assert!(error.starts_with(expected), "{error}");
     }
 }

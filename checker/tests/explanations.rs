@@ -7,7 +7,7 @@ use whitewater_checker::analysis::{Finding, OperationId};
 use whitewater_checker::event::{Event, EventType, Process};
 use whitewater_checker::{Options, Verdict};
 
-use crate::judge;
+use crate::check_text;
 use crate::written::in_each_format;
 
 /// Expands a shorthand history with one event per word, 10 ms apart.
@@ -71,7 +71,7 @@ fn violation(script: &str) -> Finding {
 /// The finding for a history. Also asserts that the witness file gives the same finding.
 fn violation_of(text: &str) -> Finding {
     let judged = |text: &str| {
-        let (analysis, _) = judge(text, &Options::default()).expect("a history");
+        let (analysis, _) = check_text(text, &Options::default()).expect("a history");
         assert_eq!(analysis.verdict, Verdict::Violation, "{text}");
         analysis.checks[0].findings[0].clone()
     };
@@ -393,7 +393,7 @@ fn order_within_a_tick_is_kept_in_the_witness_and_its_file() {
 #[test]
 fn without_times_there_are_no_durations() {
     let [(_, text), ..] = in_each_format("0 write 5, 1 read null");
-    let (analysis, _) = judge(&text, &Options::default()).expect("a history");
+    let (analysis, _) = check_text(&text, &Options::default()).expect("a history");
     let finding = &analysis.checks[0].findings[0];
     assert!(finding.explanation.contains("Later client 1 began"), "{}", finding.explanation);
     assert!(!finding.explanation.contains(" ms"), "{}", finding.explanation);

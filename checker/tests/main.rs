@@ -27,6 +27,6 @@ use whitewater_checker::analysis::Analysis;
 use whitewater_checker::{CheckError, HistoryReport, Options, check_reader};
 
 /// Checks a history given as text.
-fn judge(text: &str, options: &Options) -> Result<(Analysis, HistoryReport), CheckError> {
+fn check_text(text: &str, options: &Options) -> Result<(Analysis, HistoryReport), CheckError> {
     check_reader("file", Box::new(Cursor::new(text.as_bytes().to_vec())), options)
 }

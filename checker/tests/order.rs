@@ -4,7 +4,7 @@
 use whitewater_checker::Options;
 use whitewater_checker::Verdict::{self, Pass, Violation};
 
-use crate::judge;
+use crate::check_text;
 use crate::written::{exported, with_field};
 
 /// Writes events in each format that has fields. The number after `@` becomes the value of `field`.
@@ -19,10 +19,10 @@ fn in_each_format(events: &str, field: &str) -> [String; 3] {
 /// verdict.
 fn judged(text: &str) -> Result<(Verdict, String), String> {
     let options = Options::default();
-    let (analysis, report) = judge(text, &options).map_err(|error| error.to_string())?;
+    let (analysis, report) = check_text(text, &options).map_err(|error| error.to_string())?;
     let (_, edn) = exported(text);
     let again =
-        judge(&edn, &options).unwrap_or_else(|error| panic!("{error} in\n{edn}of\n{text}")).0;
+        check_text(&edn, &options).unwrap_or_else(|error| panic!("{error} in\n{edn}of\n{text}")).0;
     assert_eq!(again.verdict, analysis.verdict, "{edn}of\n{text}");
     Ok((analysis.verdict, report.notes.join("\n")))
 }

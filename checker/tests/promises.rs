@@ -5,7 +5,7 @@ use std::io::Cursor;
 
 use whitewater_checker::options::ModelKind;
 use whitewater_checker::{
-    CheckError, HistoryReport, KeyReport, MILLISECOND, Options, Promises, Recorded, Verdict,
+    CheckError, HistoryReport, KeyReport, LivenessBounds, MILLISECOND, Options, Recorded, Verdict,
     check_history, check_names, check_reader, check_recorded, check_run, check_run_with_report,
     check_source, grouped, history, objectives_of_run,
 };
@@ -70,7 +70,7 @@ fn root_functions_keep_their_signatures() {
     assert_eq!(slowest.map(|key| key.verdict), Some(Verdict::Violation));
     let source = history::read_from("stdin", input(), &options).unwrap();
     assert_eq!(check_source("stdin", &source, &options).unwrap().0.verdict, Verdict::Violation);
-    let recorded = Recorded { promises: Some(Promises::default()), ..Recorded::default() };
+    let recorded = Recorded { promises: Some(LivenessBounds::default()), ..Recorded::default() };
     assert_eq!(check_recorded(&recorded, &options).unwrap().verdict, Verdict::Pass);
     // A folder that is not a run, a folder with only a history, and the functions that edb8913
     // added.

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use whitewater_checker::Verdict::{self, Pass, Violation};
 use whitewater_checker::{Options, check_history};
 
-use crate::judge;
+use crate::check_text;
 use crate::written::{refusal, verdict};
 
 /// Records of operations that run one after another, all with the same client ID.
@@ -85,7 +85,7 @@ fn the_models_of_porcupines_examples_are_understood() {
 fn intervals_are_closed_and_a_missing_return_means_unknown() {
     let mut records = sequence(&[put("a", Value::Null), put("b", Value::Null), get(json!("a"))]);
     assert_verdict(&records, Violation);
-    let (analysis, _) = judge(&lines(&records), &Options::default()).unwrap();
+    let (analysis, _) = check_text(&lines(&records), &Options::default()).unwrap();
     let witness = analysis.checks[0].findings[0].witness.as_ref().unwrap();
     let found: Vec<_> = witness.operations.iter().map(|operation| operation.line).collect();
     assert_eq!(found, [Some(1), Some(2), Some(3)]);

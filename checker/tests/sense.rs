@@ -4,7 +4,7 @@ use whitewater_checker::Options;
 use whitewater_checker::Verdict::{self, Pass, Violation};
 use whitewater_checker::options::{FailedCas, Format};
 
-use crate::judge;
+use crate::check_text;
 use crate::written::{self, in_each_format};
 
 /// The verdict and the notes, or the error message.
@@ -13,7 +13,7 @@ fn judged(text: &str) -> Result<(Verdict, String), String> {
 }
 
 fn judged_by(text: &str, options: &Options) -> Result<(Verdict, String), String> {
-    let (analysis, report) = judge(text, options).map_err(|error| error.to_string())?;
+    let (analysis, report) = check_text(text, options).map_err(|error| error.to_string())?;
     Ok((analysis.verdict, report.notes.join("\n")))
 }
 

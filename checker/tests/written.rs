@@ -10,7 +10,7 @@ use whitewater_checker::history::{History, export, read_from};
 use whitewater_checker::options::Format;
 use whitewater_checker::{Options, Verdict};
 
-use crate::judge;
+use crate::check_text;
 
 type Event = [String; 4];
 
@@ -45,13 +45,13 @@ pub(crate) fn lines(script: &str) -> String {
 /// The verdict for a valid history.
 #[track_caller]
 pub(crate) fn verdict(text: &str, options: &Options) -> Verdict {
-    judge(text, options).unwrap_or_else(|error| panic!("{error} in\n{text}")).0.verdict
+    check_text(text, options).unwrap_or_else(|error| panic!("{error} in\n{text}")).0.verdict
 }
 
 /// The error message for an invalid history.
 #[track_caller]
 pub(crate) fn refusal(text: &str, options: &Options) -> String {
-    match judge(text, options) {
+    match check_text(text, options) {
         Ok((analysis, _)) => panic!("judged as {} instead of refused:\n{text}", analysis.verdict),
         Err(error) => error.to_string(),
     }

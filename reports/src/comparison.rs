@@ -14,15 +14,15 @@ use whitewater_checker::rate::Rate;
 use whitewater_checker::run_folder::REPORT;
 use whitewater_checker::run_folder::comparison::{
     self, ComparedBuild, ComparedMeasure, ComparedRun, ComparisonOutcome, ComparisonRecord,
-    Judgement, Measure, Side, Word,
+    Conclusion, Measure, MeasureResult, Side,
 };
 
 use crate::html::{
     Html, Page, code, command, facts, link, num, section, some, table, tag, td, text, tr, verdict,
 };
-use crate::palette::of_verdict;
+use crate::palette::verdict_style;
 use crate::terminal::{indented, ink, painted};
-use crate::words::{clean, counted, duration, listed, plain, thousands, together, wrapped};
+use crate::words::{clean, counted, duration, group_by_key, listed, plain, thousands, wrapped};
 use crate::{ReportError, TerminalStyle};
 
 /// Writes a comparison's page into its folder under the runs directory.
@@ -100,11 +100,11 @@ fn top(record: &ComparisonRecord) -> Html {
         shrunk.into(),
         command(&record.command),
     ];
-    let class = of_verdict(words.verdict).class;
+    let class = verdict_style(words.verdict).class;
     verdict(class, (words.badge, &note), &words.headline, more, Html::default())
 }
 
-fn measures(judgement: &Judgement) -> Html {
+fn measures(judgement: &Conclusion) -> Html {
     const HEADS: &str = "measure|>A|>B|>change|>margin|>detectable|";
     let left_out = left_out(judgement).into_iter().map(|words| tag("p.muted.note", words));
     let left_out: Html = left_out.collect();
@@ -139,7 +139,7 @@ fn signatures(record: &ComparisonRecord) -> Html {
         });
         tr([td(code(name)), a, b])
     };
-    let rows = together(found).into_iter().map(row);
+    let rows = group_by_key(found).into_iter().map(row);
     let rows = some("div.card.scroll", table("table", "signature|A|B", rows));
     let note = "runs that fail in the same way share a signature";
     section("signatures", "Failure signatures", note, rows)
@@ -169,7 +169,7 @@ fn build(record: &ComparisonRecord, side: Side) -> Html {
 /// One table row per plan, plus one for all reruns of that plan.
 fn pairs(record: &ComparisonRecord) -> impl Iterator<Item = Html> {
     let mark = |run: &&ComparedRun| {
-        let (tone, words) = match (&run.failed, run.verdict.map(of_verdict)) {
+        let (tone, words) = match (&run.failed, run.verdict.map(verdict_style)) {
             (Some(why), _) => ("error", format!("! {why}")),
             (None, None) => ("error", "! no record".to_owned()),
             (None, Some(it)) => (it.tone, format!("{} {}", it.sign, it.word.to_lowercase())),
@@ -178,7 +178,7 @@ fn pairs(record: &ComparisonRecord) -> impl Iterator<Item = Html> {
     };
     let name =
         |run: &ComparedRun| format!("{}{}", run.pair, if run.again { ", again" } else { "" });
-    let pairs = together(record.runs.iter().map(|run| (name(run), run))).into_iter();
+    let pairs = group_by_key(record.runs.iter().map(|run| (name(run), run))).into_iter();
     pairs.map(move |(name, runs)| {
         let [a, b] = [Side::A, Side::B].map(|side| {
             let own: Html = runs.iter().filter(|run| run.side == side).map(mark).collect();
@@ -230,7 +230,7 @@ pub fn comparison_line(record: &ComparisonRecord) -> Option<String> {
 fn result_of(run: &ComparedRun) -> String {
     let verdict = match (&run.failed, run.verdict) {
         (Some(why), _) => why.as_str(),
-        (None, Some(verdict)) => of_verdict(verdict).word,
+        (None, Some(verdict)) => verdict_style(verdict).word,
         (None, None) => "no record",
     };
     let mut parts = vec![format!("{} {verdict}", run.side)];
@@ -300,9 +300,16 @@ impl Words {
         let mut sentences = violations(record);
         let stated = match judgement.outcome {
             // Omit the results that the headline already states.
-            ComparisonOutcome::Worse => vec![Word::Better, Word::Same, Word::CantTell],
+            ComparisonOutcome::Worse => {
+                vec![MeasureResult::Better, MeasureResult::Same, MeasureResult::CantTell]
+            }
             ComparisonOutcome::Same => vec![],
-            _ => vec![Word::Worse, Word::Better, Word::Same, Word::CantTell],
+            _ => vec![
+                MeasureResult::Worse,
+                MeasureResult::Better,
+                MeasureResult::Same,
+                MeasureResult::CantTell,
+            ],
         };
         sentences.extend(stated.into_iter().filter_map(|word| sentence(judgement, word)));
         if let Some(why) = &record.ended_early {
@@ -324,7 +331,7 @@ fn rolling(record: &ComparisonRecord) -> &'static str {
     if record.is_rolling { NOTE } else { "" }
 }
 
-fn headline(judgement: &Judgement) -> String {
+fn headline(judgement: &Conclusion) -> String {
     let (a, b) = (judgement.violations_a, judgement.violations_b);
     let runs = |rate: Rate| match rate.hits {
         0 => format!("in none of {}", rate.runs),
@@ -347,8 +354,8 @@ fn headline(judgement: &Judgement) -> String {
         ComparisonOutcome::Better if a.hits > 0 => {
             format!("B fixes a violation of A: A fails {}, B {}", runs(a), runs(b))
         }
-        ComparisonOutcome::Worse => stated(Word::Worse),
-        ComparisonOutcome::Better => stated(Word::Better),
+        ComparisonOutcome::Worse => stated(MeasureResult::Worse),
+        ComparisonOutcome::Better => stated(MeasureResult::Better),
         ComparisonOutcome::Same => {
             let pairs = counted(a.runs.min(b.runs), "pair");
             format!("No violation and no change beyond the margin in {pairs}")
@@ -398,14 +405,16 @@ fn violations(record: &ComparisonRecord) -> Vec<String> {
 
 /// Lists the measures with the given result, such as `B is worse in throughput by −17 % (−21 to −12
 /// %).`
-fn sentence(judgement: &Judgement, word: Word) -> Option<String> {
+fn sentence(judgement: &Conclusion, word: MeasureResult) -> Option<String> {
     let own = judgement.measures.iter().filter(|measure| measure.word == word);
     let names: Vec<String> = own
         .map(|measure| match word {
-            Word::Worse | Word::Better => {
+            MeasureResult::Worse | MeasureResult::Better => {
                 format!("{} by {}", measure_name(measure.measure), change(measure))
             }
-            Word::Same | Word::CantTell => measure_name(measure.measure).to_owned(),
+            MeasureResult::Same | MeasureResult::CantTell => {
+                measure_name(measure.measure).to_owned()
+            }
         })
         .collect();
     if names.is_empty() {
@@ -413,15 +422,15 @@ fn sentence(judgement: &Judgement, word: Word) -> Option<String> {
     }
     let list = listed(&names);
     Some(match word {
-        Word::Worse => format!("B is worse in {list}."),
-        Word::Better => format!("B is better in {list}."),
-        Word::Same => format!("The same within the margin: {list}."),
-        Word::CantTell => format!("Can’t tell: {list}."),
+        MeasureResult::Worse => format!("B is worse in {list}."),
+        MeasureResult::Better => format!("B is better in {list}."),
+        MeasureResult::Same => format!("The same within the margin: {list}."),
+        MeasureResult::CantTell => format!("Can’t tell: {list}."),
     })
 }
 
 /// Sentences on the violation rates that this comparison could have detected.
-fn power(judgement: &Judgement) -> Vec<String> {
+fn power(judgement: &Conclusion) -> Vec<String> {
     let mut sentences = Vec::new();
     if judgement.outcome == ComparisonOutcome::BBroken {
         return sentences;
@@ -452,7 +461,7 @@ fn power(judgement: &Judgement) -> Vec<String> {
 }
 
 /// A sentence on the correction for machine speed, if it was significant.
-fn machine(judgement: &Judgement) -> Option<String> {
+fn machine(judgement: &Conclusion) -> Option<String> {
     const SHOWN_MIN: f64 = 0.01;
     let part = |measure: &ComparedMeasure| {
         let share = measure.machine.filter(|share| share.abs() >= SHOWN_MIN)?;
@@ -470,13 +479,13 @@ fn machine(judgement: &Judgement) -> Option<String> {
 
 /// Notes on the measures that were not compared, grouped by reason, and on the correction for
 /// machine speed.
-fn left_out(judgement: &Judgement) -> Vec<String> {
+fn left_out(judgement: &Conclusion) -> Vec<String> {
     if judgement.outcome == ComparisonOutcome::BBroken {
         // The comparison stopped at the violation, so missing measures are expected.
         return Vec::new();
     }
     let left_out = judgement.left_out.iter().map(|(measure, why)| (why, measure_name(*measure)));
-    let left_out = together(left_out).into_iter();
+    let left_out = group_by_key(left_out).into_iter();
     let left_out =
         left_out.map(|(why, names)| format!("Not compared: {} ({why}).", listed(&names)));
     left_out.chain(machine(judgement)).collect()
@@ -497,12 +506,12 @@ fn measure_name(measure: Measure) -> &'static str {
     }
 }
 
-fn word_of(word: Word) -> (&'static str, &'static str) {
+fn word_of(word: MeasureResult) -> (&'static str, &'static str) {
     match word {
-        Word::Worse => ("bad", "✕ worse"),
-        Word::Better => ("good", "✓ better"),
-        Word::Same => ("", "= same"),
-        Word::CantTell => ("warn", "? can’t tell"),
+        MeasureResult::Worse => ("bad", "✕ worse"),
+        MeasureResult::Better => ("good", "✓ better"),
+        MeasureResult::Same => ("", "= same"),
+        MeasureResult::CantTell => ("warn", "? can’t tell"),
     }
 }
 

@@ -36,7 +36,7 @@ pub(crate) fn run_of(history: &History, analysis: &Analysis, name: &str) -> Run 
 
 /// The story of a history, without the parts that only a run has.
 pub(crate) fn story_of<'a>(run: &'a Run, command: &str) -> Story<'a> {
-    let mut story = Story::of(run);
+    let mut story = Story::from_run(run);
     let figures = &run.statistics;
     story.correlation = Correlation::default();
     story.signature = None;

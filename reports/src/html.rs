@@ -204,7 +204,7 @@ pub(crate) struct Page<'a> {
     /// Trusted markup, which is not escaped.
     pub(crate) footer: &'a str,
     /// Content-Security-Policy directives that allow network requests. Empty to allow none.
-    pub(crate) asks: &'a str,
+    pub(crate) connect_policy: &'a str,
     /// Additional JavaScript for this page.
     pub(crate) script: String,
 }
@@ -224,7 +224,7 @@ impl Page<'_> {
         format!(
             include_str!("../templates/page.html"),
             title = escape(&self.title),
-            asks = self.asks,
+            asks = self.connect_policy,
             style = style.concat(),
             place = self.place.0,
             menu = menu.0,
@@ -245,7 +245,7 @@ pub fn live_page() -> String {
         main: Html::drawn(include_str!("../templates/live.html").to_owned()),
         footer: "This page polls only its own server, once a second. It shows the data recorded so \
              far; the verdict appears when the run ends.",
-        asks: "connect-src 'self'; ",
+        connect_policy: "connect-src 'self'; ",
         script: include_str!("../templates/script/live.js").to_owned(),
     };
     page.render()

@@ -45,14 +45,14 @@ use html::Html;
 pub use html::live_page;
 pub use index::{Headlines, run_lines, write_index};
 use load::Run;
-pub use load::{record, record_judged, verdict_without_record};
+pub use load::{record, record_with_analysis, verdict_without_record};
 pub use night::Night;
 pub use palette::fault_look;
 pub use power::{Power, PowerRow, write_power};
 use story::Story;
 pub use story::quoted;
 pub use terminal::terminal;
-pub use words::{ascii, counted, together};
+pub use words::{ascii, counted, group_by_key};
 
 /// An error that prevented a report from being written.
 #[derive(Debug, thiserror::Error)]
@@ -95,7 +95,7 @@ pub fn write_all(folder: &Path) -> Result<(), ReportError> {
 /// Like [`write_all`], but uses the given record instead of run.json.
 pub fn write_with(folder: &Path, record: &RunRecord) -> Result<(), ReportError> {
     let run = Run::with_record(folder, record.clone())?;
-    let story = Story::of(&run);
+    let story = Story::from_run(&run);
     // Write the smallest files first, so that CI gets the verdict even if a later write fails.
     write(&folder.join(JUNIT), &junit::render(&run, &story))?;
     write(&folder.join(SUMMARY), &summary::render(&run, &story))?;
@@ -133,9 +133,9 @@ pub fn write_checked(
     analysis: &Analysis,
     outputs: Outputs<'_>,
 ) -> Result<(), ReportError> {
-    let mut run = Run::with_record(folder, record_judged(folder, analysis)?)?;
+    let mut run = Run::with_record(folder, record_with_analysis(folder, analysis)?)?;
     run.record.objectives = objectives_of_run(folder).unwrap_or_default();
-    let story = Story::of(&run);
+    let story = Story::from_run(&run);
     write_some(&run, &story, Html::default(), outputs)
 }
 
@@ -180,3 +180,11 @@ fn write(path: &Path, text: &str) -> Result<(), ReportError> {
 fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> ReportError {
     move |source| ReportError::File { action, path: path.to_owned(), source }
 }
+
+/// The former name of [`record_with_analysis`].
+#[deprecated(note = "renamed to `record_with_analysis`")]
+pub use self::record_with_analysis as record_judged;
+
+/// The former name of [`group_by_key`].
+#[deprecated(note = "renamed to `group_by_key`")]
+pub use self::group_by_key as together;

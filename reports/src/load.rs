@@ -75,7 +75,7 @@ pub fn record(folder: &Path) -> Result<RunRecord, CheckError> {
 
 /// A run's record, updated with the results of a new check. A missing or malformed record is
 /// reconstructed from the other files.
-pub fn record_judged(folder: &Path, analysis: &Analysis) -> Result<RunRecord, CheckError> {
+pub fn record_with_analysis(folder: &Path, analysis: &Analysis) -> Result<RunRecord, CheckError> {
     let record = match RunRecord::read(folder) {
         Ok(Some(record)) => record,
         Ok(None) | Err(CheckError::Malformed { .. }) => return reconstruct(folder, analysis),

@@ -10,13 +10,15 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use whitewater_checker::Verdict;
-use whitewater_checker::run_folder::night::{Examined, Known, NightRecord, NightRun, NightRunEnd};
+use whitewater_checker::run_folder::night::{
+    CampaignRun, CampaignRunResult, Investigation, KnownFailure, ShardRecord,
+};
 use whitewater_checker::run_folder::{REPORT, Shrunk, replays};
 
 use crate::junit::{Case, Ending, Suite, document, ending};
-use crate::palette::of_verdict;
+use crate::palette::verdict_style;
 use crate::summary::{code, limited, plain};
-use crate::words::{counted, duration, together};
+use crate::words::{counted, duration, group_by_key};
 
 /// The maximum number of CI annotations, and of runs listed per problem.
 const SHOWN_MAX: usize = 10;
@@ -25,7 +27,7 @@ const SHOWN_MAX: usize = 10;
 #[derive(Clone, Copy, Debug)]
 pub struct Night<'a> {
     /// The campaign's record.
-    pub record: &'a NightRecord,
+    pub record: &'a ShardRecord,
     /// The directory that contains its runs.
     pub runs_dir: &'a Path,
     /// Descriptions of the planned work that the campaign did not complete.
@@ -36,9 +38,9 @@ pub struct Night<'a> {
 struct Problem<'a> {
     signature: &'a str,
     headline: &'a str,
-    runs: Vec<(&'a NightRun, &'a NightRunEnd)>,
-    known: Option<&'a Known>,
-    examined: Option<Examined>,
+    runs: Vec<(&'a CampaignRun, &'a CampaignRunResult)>,
+    known: Option<&'a KnownFailure>,
+    examined: Option<Investigation>,
 }
 
 impl Problem<'_> {
@@ -50,7 +52,7 @@ impl Problem<'_> {
     }
 
     fn facts(&self) -> Vec<String> {
-        let known = self.known.map(|Known { owner, link, expires, .. }| {
+        let known = self.known.map(|KnownFailure { owner, link, expires, .. }| {
             format!("known failure, owner {owner}, expires {expires}: {link}")
         });
         let commits = self.runs.iter().map(|(_, ended)| &ended.commits).find(|it| !it.is_empty());
@@ -66,7 +68,7 @@ impl Problem<'_> {
 }
 
 /// The results of replaying and shrinking a failure, one sentence each.
-fn found(examined: &Examined) -> Vec<String> {
+fn found(examined: &Investigation) -> Vec<String> {
     let rate = examined.replays.map(|rate| format!("the same plan fails again in {rate}"));
     let shrunk = examined.shrunk.iter().flat_map(|Shrunk { size, rate, command, .. }| {
         let found =
@@ -80,7 +82,7 @@ fn found(examined: &Examined) -> Vec<String> {
     rate.into_iter().chain(shrunk).chain(others).chain(examined.missing.iter().cloned()).collect()
 }
 
-fn beside(ended: &NightRunEnd) -> Option<String> {
+fn beside(ended: &CampaignRunResult) -> Option<String> {
     let is_any = !ended.beside.is_empty();
     is_any.then(|| {
         format!("also has violations that are not listed as known: {}", ended.beside.join(", "))
@@ -88,13 +90,13 @@ fn beside(ended: &NightRunEnd) -> Option<String> {
 }
 
 /// The result word for a control run, given its expected outcome.
-fn control_word(expect: &str, ended: &NightRunEnd) -> &'static str {
+fn control_word(expect: &str, ended: &CampaignRunResult) -> &'static str {
     match (ended.exit, expect) {
         (0, "pass") => "PASS",
         (0, _) => "FOUND",
         (3, expect) if expect != "pass" => "MISSED",
         (70, _) => "BLIND",
-        _ => of_verdict(ended.verdict).word,
+        _ => verdict_style(ended.verdict).word,
     }
 }
 
@@ -109,7 +111,7 @@ impl<'a> Night<'a> {
         let word = match &run.expect {
             Some(expect) => control_word(expect, ended),
             None if ended.exit == 5 => "OBJECTIVE",
-            None => of_verdict(ended.verdict).word,
+            None => verdict_style(ended.verdict).word,
         };
         let took = duration(ended.took_ms * 1_000_000);
         let kind = match (&run.expect, &run.again) {
@@ -143,12 +145,12 @@ impl<'a> Night<'a> {
 
     /// The replay and shrink results for a failure. They come from this campaign, from a later
     /// manual command, or from the earlier campaign in which the seed first failed.
-    fn found_of(&self, run: &NightRun, ended: &NightRunEnd) -> Option<Examined> {
+    fn found_of(&self, run: &CampaignRun, ended: &CampaignRunResult) -> Option<Investigation> {
         let of_folder = |id: &String| {
             let folder = self.runs_dir.join(id);
             let (replays, shrunk) = (replays(&folder), Shrunk::read(&folder));
             let is_any = replays.is_some() || shrunk.is_some();
-            is_any.then(|| Examined { replays, shrunk, ..Examined::default() })
+            is_any.then(|| Investigation { replays, shrunk, ..Investigation::default() })
         };
         let examined = ended.examined.clone();
         examined.or_else(|| ended.run.iter().chain(&run.again).find_map(of_folder))
@@ -158,12 +160,12 @@ impl<'a> Night<'a> {
         self.runs_dir.join(run).join(REPORT).display().to_string()
     }
 
-    fn known(&self, signature: Option<&str>) -> Option<&'a Known> {
+    fn known(&self, signature: Option<&str>) -> Option<&'a KnownFailure> {
         let (signature, day) = (signature?, self.record.started_at.get(..10).unwrap_or_default());
         self.record.known.iter().find(|known| known.covers(signature, day))
     }
 
-    fn ended(&self) -> impl Iterator<Item = (&'a NightRun, &'a NightRunEnd)> + use<'a> {
+    fn ended(&self) -> impl Iterator<Item = (&'a CampaignRun, &'a CampaignRunResult)> + use<'a> {
         self.record.runs.iter().filter_map(|run| Some((run, run.ended.as_ref()?)))
     }
 
@@ -171,9 +173,10 @@ impl<'a> Night<'a> {
     fn problems(&self) -> Vec<Problem<'a>> {
         let failed = self.ended().filter(|(_, ended)| ended.verdict == Verdict::Violation);
         let failed = failed.filter(|(run, _)| !run.is_to_fail());
-        let by_signature = together(failed.map(|it| (it.1.signature.as_deref().unwrap_or(""), it)));
+        let by_signature =
+            group_by_key(failed.map(|it| (it.1.signature.as_deref().unwrap_or(""), it)));
         let problem =
-            |(signature, runs): (&'a str, Vec<(&'a NightRun, &'a NightRunEnd)>)| Problem {
+            |(signature, runs): (&'a str, Vec<(&'a CampaignRun, &'a CampaignRunResult)>)| Problem {
                 signature,
                 headline: runs[0].1.headline.as_deref().unwrap_or("A violation was found."),
                 known: self
@@ -212,7 +215,7 @@ impl<'a> Night<'a> {
 
     fn controls(&self) -> Vec<String> {
         let controls = self.record.runs.iter().filter_map(|run| Some((run, run.expect.as_ref()?)));
-        let describe = |(run, expect): (&NightRun, &String)| match &run.ended {
+        let describe = |(run, expect): (&CampaignRun, &String)| match &run.ended {
             None => format!("{} not run", run.scenario),
             Some(ended) => {
                 format!("{} {}", run.scenario, control_word(expect, ended).to_lowercase())
@@ -229,12 +232,12 @@ impl<'a> Night<'a> {
             Some(2 | 4 | 70) => Verdict::Error,
             _ => Verdict::Undecided,
         };
-        let look = of_verdict(verdict);
+        let look = verdict_style(verdict);
         (look.sign, look.word)
     }
 
     fn name(&self) -> String {
-        let NightRecord { night, shard, profile, .. } = self.record;
+        let ShardRecord { night, shard, profile, .. } = self.record;
         let part = if shard.of > 1 { format!(", shard {shard}") } else { String::new() };
         format!("night {night}{part} · {profile}")
     }
@@ -312,7 +315,7 @@ impl<'a> Night<'a> {
 
     /// Renders all runs as JUnit XML, with one suite per scenario and one case per seed.
     pub fn junit(&self) -> String {
-        let NightRecord { runs, started_at, host, night, .. } = self.record;
+        let ShardRecord { runs, started_at, host, night, .. } = self.record;
         let cases = runs.iter().map(|run| {
             let again = if run.again.is_some() { ", again" } else { "" };
             let name = format!("seed {}{again}", run.plan_seed());
@@ -328,11 +331,11 @@ impl<'a> Night<'a> {
             cases,
             outputs: Vec::new(),
         };
-        document(&together(cases).into_iter().map(suite).collect::<Vec<_>>())
+        document(&group_by_key(cases).into_iter().map(suite).collect::<Vec<_>>())
     }
 
     /// The JUnit result of a run. `None` if it ended as expected.
-    fn ending(&self, run: &NightRun) -> Option<Ending> {
+    fn ending(&self, run: &CampaignRun) -> Option<Ending> {
         let Some(ended) = &run.ended else {
             return ending("skipped", "", "not run: the campaign ended first", "");
         };

@@ -21,7 +21,7 @@ pub fn fault_look(scope: Scope) -> (&'static str, &'static str) {
 
 /// The appearance of a verdict in all outputs. Verdicts must be distinguishable without colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Shown {
+pub(crate) struct VerdictStyle {
     pub(crate) word: &'static str,
     pub(crate) sign: &'static str,
     /// The CSS class for filled elements such as badges, cards and cells.
@@ -30,23 +30,23 @@ pub(crate) struct Shown {
     pub(crate) tone: &'static str,
 }
 
-pub(crate) const fn of_verdict(verdict: Verdict) -> Shown {
+pub(crate) const fn verdict_style(verdict: Verdict) -> VerdictStyle {
     let (word, sign, class, tone) = match verdict {
         Verdict::Pass => ("PASS", "✓", "pass", "good"),
         Verdict::Violation => ("VIOLATION", "✕", "violation", "bad"),
         Verdict::Undecided => ("UNDECIDED", "?", "undecided", "warn"),
         Verdict::Error => ("ERROR", "!", "error", "error"),
     };
-    Shown { word, sign, class, tone }
+    VerdictStyle { word, sign, class, tone }
 }
 
 /// The appearance of a check. One that was not exercised has its own symbol.
-pub(crate) fn of_state(state: CheckState) -> Shown {
+pub(crate) fn state_style(state: CheckState) -> VerdictStyle {
     match state {
         CheckState::NotExercised => {
-            Shown { word: state.word(), sign: "–", class: "idle", tone: "idle" }
+            VerdictStyle { word: state.word(), sign: "–", class: "idle", tone: "idle" }
         }
-        looked => of_verdict(looked.verdict()),
+        looked => verdict_style(looked.verdict()),
     }
 }
 

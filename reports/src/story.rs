@@ -11,7 +11,7 @@ use whitewater_checker::statistics::Statistics;
 
 use crate::correlation::{self, Correlation};
 use crate::load::Run;
-use crate::words::{Clock, clean, counted, dotted, duration, thousands, together};
+use crate::words::{Clock, clean, counted, dotted, duration, group_by_key, thousands};
 
 #[derive(Debug)]
 pub(crate) struct Story<'a> {
@@ -21,7 +21,7 @@ pub(crate) struct Story<'a> {
     pub(crate) explanation: String,
     pub(crate) finding: Option<&'a Finding>,
     /// The client-visible violation, if the leading finding is server-side.
-    pub(crate) seen: Option<Seen<'a>>,
+    pub(crate) client_impact: Option<ClientImpact<'a>>,
     /// The remaining findings with their checks, in the order of [`whitewater_checker::ranking`].
     pub(crate) others: Vec<(&'a CheckResult, &'a Finding)>,
     pub(crate) correlation: Correlation,
@@ -34,7 +34,7 @@ pub(crate) struct Story<'a> {
 
 /// The client-visible violation in a run whose leading finding is server-side.
 #[derive(Clone, Debug)]
-pub(crate) struct Seen<'a> {
+pub(crate) struct ClientImpact<'a> {
     pub(crate) finding: &'a Finding,
     pub(crate) headline: String,
     /// A sentence on whether the recording links it to the leading finding.
@@ -42,14 +42,14 @@ pub(crate) struct Seen<'a> {
     pub(crate) is_linked: bool,
 }
 
-impl<'a> Seen<'a> {
-    pub(crate) fn of(analysis: &'a Analysis) -> Option<Seen<'a>> {
+impl<'a> ClientImpact<'a> {
+    pub(crate) fn from_analysis(analysis: &'a Analysis) -> Option<ClientImpact<'a>> {
         let (_, leading) = ranking::leading(analysis)?;
         let (check, finding) = ranking::seen_by_clients(analysis)?;
         let link = ranking::link(leading, finding);
-        Some(Seen {
+        Some(ClientImpact {
             finding,
-            headline: format!("{}.", told_first(check, finding)),
+            headline: format!("{}.", finding_headline(check, finding)),
             is_linked: link.is_some(),
             relation: link.unwrap_or_else(|| {
                 "The recording does not show whether the server-side violation caused this."
@@ -68,23 +68,23 @@ impl<'a> Seen<'a> {
 pub(crate) type Command = (&'static str, String);
 
 impl<'a> Story<'a> {
-    pub(crate) fn of(run: &'a Run) -> Story<'a> {
+    pub(crate) fn from_run(run: &'a Run) -> Story<'a> {
         Story {
             commands: commands(&run.record, &run.path_shown(), run.shrunk.as_ref()),
             weaknesses: weaknesses(run),
-            ..Story::told(&run.record, &run.statistics)
+            ..Story::from_record(&run.record, &run.statistics)
         }
     }
 
     /// Builds the story from a record and its statistics, without commands and weaknesses.
-    pub(crate) fn told(record: &'a RunRecord, statistics: &Statistics) -> Story<'a> {
+    pub(crate) fn from_record(record: &'a RunRecord, statistics: &Statistics) -> Story<'a> {
         let main = ranking::leading(&record.analysis);
         let clock = Clock(record.origin_ns);
         let correlation = main
             .map(|(_, finding)| correlation::of_finding(statistics, clock, finding))
             .unwrap_or_default();
         let signature = record.signature.clone().or_else(|| ranking::signature(&record.analysis));
-        let seen = Seen::of(&record.analysis);
+        let seen = ClientImpact::from_analysis(&record.analysis);
         let shown = [main.map(|(_, finding)| finding), seen.as_ref().map(|seen| seen.finding)];
         let is_shown =
             |finding: &Finding| shown.iter().flatten().any(|shown| std::ptr::eq(*shown, finding));
@@ -95,7 +95,7 @@ impl<'a> Story<'a> {
             headline: headline(record, statistics),
             explanation: explanation(record, statistics),
             finding: main.map(|(_, finding)| finding),
-            seen,
+            client_impact: seen,
             others,
             correlation,
             signature,
@@ -107,14 +107,14 @@ impl<'a> Story<'a> {
     /// The finding whose witness is drawn and saved as a history: the leading one, or else the
     /// client-visible one.
     pub(crate) fn witnessed(&self) -> Option<&'a Finding> {
-        let seen = self.seen.as_ref().map(|seen| seen.finding);
+        let seen = self.client_impact.as_ref().map(|seen| seen.finding);
         [self.finding, seen].into_iter().flatten().find(|finding| finding.witness.is_some())
     }
 
     /// The number of findings other than the leading and client-visible ones, including unlisted
     /// findings.
     pub(crate) fn others_total(&self, analysis: &Analysis) -> u64 {
-        let shown = u64::from(self.finding.is_some()) + u64::from(self.seen.is_some());
+        let shown = u64::from(self.finding.is_some()) + u64::from(self.client_impact.is_some());
         analysis.findings_total().saturating_sub(shown)
     }
 
@@ -169,7 +169,7 @@ pub(crate) fn checks_in_words(analysis: &Analysis) -> String {
 }
 
 /// A finding's headline without the final period.
-pub(crate) fn told_first(check: &CheckResult, finding: &Finding) -> String {
+pub(crate) fn finding_headline(check: &CheckResult, finding: &Finding) -> String {
     match finding.headline.trim_end_matches('.') {
         "" => format!("{}: {}", check.title, words(&finding.anomaly)),
         text => text.to_owned(),
@@ -178,13 +178,13 @@ pub(crate) fn told_first(check: &CheckResult, finding: &Finding) -> String {
 
 pub(crate) fn headline(record: &RunRecord, statistics: &Statistics) -> String {
     match ranking::leading(&record.analysis) {
-        Some((check, finding)) => told_first(check, finding),
+        Some((check, finding)) => finding_headline(check, finding),
         None if record.verdict == Verdict::Pass => {
             let (ok, faults) = (statistics.operations.ok, statistics.effective_faults() as u64);
             let is_mutant = record.settings.mutant.is_some();
             let subject =
                 if is_mutant { "The mutant was not detected" } else { "No violation found" };
-            of_pass(subject, ok, faults)
+            pass_headline(subject, ok, faults)
         }
         None => match &record.interrupted {
             Some(_) => {
@@ -195,7 +195,7 @@ pub(crate) fn headline(record: &RunRecord, statistics: &Statistics) -> String {
     }
 }
 
-pub(crate) fn of_pass(subject: &str, ok: u64, faults: u64) -> String {
+pub(crate) fn pass_headline(subject: &str, ok: u64, faults: u64) -> String {
     let (ok, faults) = (thousands(ok), counted(faults, "effective fault"));
     format!("{subject} in {ok} ok operations with {faults}")
 }
@@ -295,7 +295,7 @@ pub(crate) fn scenario(record: &RunRecord) -> String {
 pub(crate) fn as_executed(record: &RunRecord, statistics: &Statistics) -> String {
     let faults = statistics.faults.iter().map(|fault| &fault.record);
     let injected = faults.filter(|fault| !matches!(fault.status, FaultStatus::Skipped { .. }));
-    let families = together(injected.map(|fault| (fault.kind.as_str(), ())));
+    let families = group_by_key(injected.map(|fault| (fault.kind.as_str(), ())));
     let mut families: Vec<&str> = families.into_iter().map(|(family, _)| family).collect();
     let requested = &record.settings.faults;
     families
@@ -313,7 +313,7 @@ fn describe(settings: &Settings, faults: &str) -> String {
 pub(crate) fn sorted(analysis: &Analysis) -> Vec<&CheckResult> {
     let rank = |state: CheckState| Reverse((state.verdict(), state == CheckState::Holds));
     // Order checks by their findings, so that every output names the same one first.
-    let findings = ranking::told(analysis);
+    let findings = ranking::in_display_order(analysis);
     let place = |check: &CheckResult| {
         let own = findings.iter().position(|(of, _)| std::ptr::eq(*of, check));
         own.unwrap_or(findings.len())
@@ -348,7 +348,7 @@ pub(crate) fn untested(run: &Run, story: &Story<'_>) -> Vec<((String, String), V
         };
         of(&why, how, format!("faults: {}", names.join(", ")))
     });
-    together(idle.chain(weak).chain(servers).chain(families))
+    group_by_key(idle.chain(weak).chain(servers).chain(families))
 }
 
 /// The fault families that had no effect in a run, each with the reason.
@@ -384,7 +384,7 @@ pub(crate) fn families_untested(
 /// The untested fault families, grouped by reason.
 fn families_by_reason(record: &RunRecord, statistics: &Statistics) -> Vec<(String, Vec<String>)> {
     let families = families_untested(record, statistics).into_iter();
-    together(families.map(|(name, why)| (why, name)))
+    group_by_key(families.map(|(name, why)| (why, name)))
 }
 
 /// The untested fault families as one line, such as `faults not tested: link (not requested)`.
@@ -426,7 +426,7 @@ pub(crate) fn figures(run: &Run, story: &Story<'_>) -> Figures {
 /// The time into the run at which the leading violation became certain. Falls back to the
 /// client-visible violation.
 fn certain_after_ns(run: &Run, story: &Story<'_>) -> Option<u64> {
-    let seen = story.seen.as_ref().map(|seen| seen.finding);
+    let seen = story.client_impact.as_ref().map(|seen| seen.finding);
     let at_ns = [story.finding, seen].into_iter().flatten().find_map(|finding| finding.at_ns);
     let after = |at_ns: u64| at_ns.checked_sub(run.record.origin_ns);
     at_ns.filter(|_| run.record.verdict == Verdict::Violation).and_then(after)

@@ -1,7 +1,7 @@
 //! Renders summary.md, a self-contained CI step summary of at most 64 KiB without images.
 
 use crate::load::Run;
-use crate::palette::{of_state, of_verdict};
+use crate::palette::{state_style, verdict_style};
 use crate::picture::characters;
 use crate::story::{Story, as_executed, families_untested_in_words, lasted, sorted};
 use crate::words::{Clock, dotted, duration, thousands};
@@ -26,7 +26,7 @@ pub(crate) fn render(run: &Run, story: &Story<'_>) -> String {
 }
 
 fn head(run: &Run, story: &Story<'_>) -> String {
-    let look = of_verdict(run.record.verdict);
+    let look = verdict_style(run.record.verdict);
     let mut text = format!(
         "## {} {} · {}\n\n",
         look.sign,
@@ -35,7 +35,7 @@ fn head(run: &Run, story: &Story<'_>) -> String {
     );
     text.push_str(&format!("{}\n\n", plain(&story.tagline)));
     text.push_str(&format!("**{}**\n\n{}\n", plain(&story.headline), plain(&story.explanation)));
-    if let Some(seen) = &story.seen {
+    if let Some(seen) = &story.client_impact {
         let parts = [seen.lead(), &seen.headline, &seen.finding.explanation, &seen.relation];
         let [lead, headline, explanation, relation] = parts.map(plain);
         text.push_str(&format!("\n{lead} **{headline}** {explanation} {relation}\n"));
@@ -79,7 +79,7 @@ fn proof(run: &Run, story: &Story<'_>) -> String {
 
 fn checks(run: &Run) -> String {
     let rows = sorted(&run.record.analysis).into_iter().map(|check| {
-        format!("| {} {}", of_state(check.state).sign, row([&check.title, &check.summary]))
+        format!("| {} {}", state_style(check.state).sign, row([&check.title, &check.summary]))
     });
     table("| | check | details |\n|---|---|---|", rows)
 }

@@ -13,7 +13,7 @@ use whitewater_checker::statistics::Statistics;
 
 use crate::TerminalStyle;
 use crate::load::Run;
-use crate::palette::of_verdict;
+use crate::palette::verdict_style;
 use crate::picture::characters;
 use crate::story::{Story, as_executed, checks_in_words, families_untested_in_words, lasted};
 use crate::words::{Clock, clean, counted, duration, plain, shortened, thousands, wrapped};
@@ -28,7 +28,7 @@ const FILE_WIDTH: usize = 100;
 /// Renders the verdict of a run for a terminal.
 pub fn terminal(record: &RunRecord, statistics: &Statistics, style: TerminalStyle) -> String {
     let style = TerminalStyle { width: style.width.clamp(WIDTH_MIN, WIDTH_MAX), ..style };
-    let story = Story::told(record, statistics);
+    let story = Story::from_record(record, statistics);
     let mut lines = head(record, statistics, &story.tagline, style);
     let mut notes = record.objectives.lines();
     if record.verdict == Verdict::Pass && !record.analysis.checks.is_empty() {
@@ -51,7 +51,7 @@ fn head(
     tagline: &str,
     style: TerminalStyle,
 ) -> Vec<String> {
-    let word = of_verdict(record.verdict).word;
+    let word = verdict_style(record.verdict).word;
     let scenario = plain(&as_executed(record, statistics), style.unicode);
     let took = plain(&lasted(record), style.unicode);
     let result = match record.verdict {
@@ -98,7 +98,7 @@ fn details(
     let bold = |line: String| painted(&line, Style::new().bold(), style);
     let head = paragraph(&story.headline).into_iter().map(bold);
     let head = head.chain(paragraph(&story.explanation)).collect();
-    let clients = story.seen.as_ref().map(|seen| {
+    let clients = story.client_impact.as_ref().map(|seen| {
         let relation = if seen.is_linked { paragraph(&seen.relation) } else { Vec::new() };
         [paragraph(&format!("{} {}", seen.lead(), seen.headline)), relation].concat()
     });

@@ -75,7 +75,7 @@ pub(crate) fn dotted<const N: usize>(parts: [Option<String>; N]) -> String {
 }
 
 /// Groups items by key, keeping the keys in order of first appearance.
-pub fn together<K: PartialEq, T>(items: impl IntoIterator<Item = (K, T)>) -> Vec<(K, Vec<T>)> {
+pub fn group_by_key<K: PartialEq, T>(items: impl IntoIterator<Item = (K, T)>) -> Vec<(K, Vec<T>)> {
     let mut groups: Vec<(K, Vec<T>)> = Vec::new();
     for (key, item) in items {
         match groups.iter_mut().find(|(known, _)| *known == key) {

@@ -23,7 +23,7 @@ pub(crate) struct Github {
 }
 
 impl Github {
-    pub(crate) fn of_environment() -> Self {
+    pub(crate) fn from_environment() -> Self {
         let set = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
         Self::new(set("GITHUB_STEP_SUMMARY"), set("GITHUB_ACTIONS"))
     }
@@ -123,10 +123,12 @@ mod tests {
         assert!(line(Verdict::Violation).unwrap().starts_with("::error "));
         assert!(line(Verdict::Error).unwrap().contains("Seed 7, report runs/x/report.html"));
         let mut missed = record(Verdict::Pass);
-        missed.objectives.objectives_missed.push(whitewater_checker::objectives::Seen {
-            objective: "served>=99%".to_owned(),
-            seen: "97.1%".to_owned(),
-        });
+        missed.objectives.objectives_missed.push(
+            whitewater_checker::objectives::MeasuredObjective {
+                objective: "served>=99%".to_owned(),
+                seen: "97.1%".to_owned(),
+            },
+        );
         let output = github.annotation(&missed, Path::new("x")).unwrap();
         assert!(output.starts_with("::error title=whitewater%3A objective missed::"), "{output}");
         assert!(

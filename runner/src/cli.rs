@@ -19,12 +19,12 @@ use clap_complete::Shell;
 
 use crate::command::exec_node::{ExecNodeArguments, GuardArguments, MountArguments};
 use crate::command::{
-    bench, check, cluster, compare, config, doctor, export, init, kv, nightly, power, prune,
-    replay, replay_journal, report, serve, server, shrink, sim, stored, try_target,
+    bench, check, cluster, compare, config, doctor, export, init, kv, mutation_test, nightly,
+    prune, replay, replay_journal, report, serve, server, shrink, sim, stored, try_target,
 };
 use crate::exit::Exit;
-use crate::flags::{RunArguments, in_words};
-use crate::progress::print_as_is;
+use crate::flags::{RunArguments, reword_parse_error};
+use crate::progress::print_raw;
 
 /// Jepsen-style chaos testing for Raft: inject faults, then check linearizability
 #[derive(Debug, Parser)]
@@ -129,10 +129,10 @@ pub(crate) enum Command {
     /// Test the server in a deterministic simulator
     Sim(sim::SimArguments),
     /// List the mutants: server variants with a deliberate bug
-    Mutants(power::MutantsArguments),
+    Mutants(mutation_test::MutantsArguments),
     /// Measure how often and how quickly mutants are detected
     #[command(name = "mutation-test", alias = "power")]
-    Power(power::PowerArguments),
+    Power(mutation_test::MutationTestArguments),
     /// Benchmark throughput, latency and failover time
     Bench(bench::BenchArguments),
     /// Execute a program that is killed when its parent exits
@@ -168,7 +168,7 @@ pub(crate) fn completions(arguments: &CompletionsArguments) -> Exit {
     let name = command.get_name().to_owned();
     let mut text = Vec::new();
     clap_complete::generate(arguments.shell, &mut command, name, &mut text);
-    print_as_is(&String::from_utf8_lossy(&text));
+    print_raw(&String::from_utf8_lossy(&text));
     Exit::Pass
 }
 
@@ -198,7 +198,7 @@ pub(crate) fn man(arguments: &ManArguments) -> anyhow::Result<Exit> {
         None => {
             let mut page = Vec::new();
             clap_mangen::Man::new(command).render(&mut page).context("write the man page")?;
-            print_as_is(&String::from_utf8_lossy(&page));
+            print_raw(&String::from_utf8_lossy(&page));
         }
     }
     Ok(Exit::Pass)
@@ -206,7 +206,7 @@ pub(crate) fn man(arguments: &ManArguments) -> anyhow::Result<Exit> {
 
 /// Parses the command line, or exits: with code 0 after help or version, and with code 2 after a
 /// usage error.
-pub(crate) fn read() -> Cli {
+pub(crate) fn parse_or_exit() -> Cli {
     let words = join_negative_values(std::env::args_os());
     match parse(&words) {
         Ok(cli) => cli,
@@ -261,7 +261,7 @@ fn is_long_flag(word: &OsString) -> bool {
 /// Rewords a clap error. If the bad value came from the environment, the message names the
 /// variable.
 fn reword_error(plain: &str, words: &[OsString], is_set: impl Fn(&str) -> bool) -> String {
-    let mut message = in_words(plain);
+    let mut message = reword_parse_error(plain);
     for (flag, variable) in variables(&Cli::command()) {
         let is_typed = words.iter().any(|word| {
             let word = word.to_string_lossy();
@@ -358,7 +358,7 @@ mod tests {
     /// The error shown to the user, or `None` if the arguments are accepted.
     fn refusal(words: &[OsString]) -> Option<(ErrorKind, String)> {
         let error = parse(words).err()?;
-        Some((error.kind(), in_words(&error.render().to_string())))
+        Some((error.kind(), reword_parse_error(&error.render().to_string())))
     }
 
     /// `(subcommand path, flag)` for every flag that takes a value. The flag ends in `=` if it

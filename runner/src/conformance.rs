@@ -7,7 +7,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::long_work::LongWork;
+use crate::task_progress::TaskProgress;
 use anyhow::Context;
 use whitewater_checker::conformance::{self, JournalDivergence, JournalReplay};
 use whitewater_checker::run_folder::{CONFORMANCE, JOURNALS};
@@ -41,11 +41,11 @@ fn numbers(name: &str) -> Vec<u64> {
 }
 
 /// Replays all of a run's journals under the paper's rules.
-pub(crate) fn replay_all(run: &Path, work: &LongWork) -> Vec<JournalReplay> {
+pub(crate) fn replay_all(run: &Path, work: &TaskProgress) -> Vec<JournalReplay> {
     match journals(run) {
         Ok(paths) => {
             let one = |(done, path): (usize, &PathBuf)| {
-                work.at("replaying", done as u64, paths.len() as u64, "journals");
+                work.update("replaying", done as u64, paths.len() as u64, "journals");
                 replay_one(path)
             };
             paths.iter().enumerate().map(one).collect()
@@ -111,7 +111,7 @@ pub(crate) fn lines(divergence: &Divergence) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::progress::Loudness;
+    use crate::progress::Verbosity;
 
     #[test]
     fn journals_are_sorted_by_node_and_boot() {
@@ -128,7 +128,7 @@ mod tests {
     #[test]
     fn empty_and_damaged_journals_are_recorded() {
         let run = tempfile::tempdir().unwrap();
-        let work = LongWork::begin("replaying", Loudness::SILENT);
+        let work = TaskProgress::start("replaying", Verbosity::SILENT);
         assert_eq!(replay_all(run.path(), &work), []);
         fs::create_dir(run.path().join(JOURNALS)).unwrap();
         let path = |boot| run.path().join(JOURNALS).join(format!("n1-boot{boot}.journal"));

@@ -4,8 +4,8 @@ use whitewater_checker::rate::Rate;
 use whitewater_checker::run_folder::{PowerRun, RunRecord};
 use whitewater_checker::{Verdict, ranking};
 
+use crate::child_run::RunResult;
 use crate::exit::Exit;
-use crate::series::Ended;
 use crate::sim::{SeedOutcome, Summary};
 
 /// The real runs, or the simulated runs, against one bug.
@@ -31,7 +31,7 @@ fn simulated(outcome: &SeedOutcome) -> PowerRun {
 }
 
 /// The result of a real run.
-pub(crate) fn real(seed: u64, ended: Ended) -> PowerRun {
+pub(crate) fn real(seed: u64, ended: RunResult) -> PowerRun {
     let is_found = ended.code == Some(Exit::Violation.code());
     let found = is_found.then(|| leading_check(&ended.record.clone().unwrap_or_default()));
     let (check, after_s) = found.unzip();
@@ -146,14 +146,14 @@ mod tests {
         let record = RunRecord {
             origin_ns: 1_000_000_000,
             duration_ms: 9_000,
-            analysis: Analysis::of(checks),
+            analysis: Analysis::from_checks(checks),
             ..RunRecord::default()
         };
         // Round-trip through JSON, as for a stored record.
         let record = serde_json::from_str(&serde_json::to_string(&record).unwrap()).unwrap();
         assert_eq!(leading_check(&record), ("commit-rule".to_owned(), 3.5));
         let checks = vec![check("recovery", None)];
-        let record = RunRecord { analysis: Analysis::of(checks), ..record };
+        let record = RunRecord { analysis: Analysis::from_checks(checks), ..record };
         assert_eq!(leading_check(&record), ("recovery".to_owned(), 9.0));
     }
 
@@ -163,7 +163,7 @@ mod tests {
             let record =
                 (code < 4).then(|| RunRecord { verdict: Verdict::Pass, ..RunRecord::default() });
             let failed = failed.map(str::to_owned);
-            real(1, Ended { code: Some(code), failed, record, ..Ended::default() })
+            real(1, RunResult { code: Some(code), failed, record, ..RunResult::default() })
         };
         let runs = Detection(vec![run(1, None), run(0, None), run(4, Some("full"))]);
         assert_eq!(runs.cell(), "1 of 2 (9–91 %), 0.0 s, 1 failed");

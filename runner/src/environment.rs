@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use whitewater_checker::Options;
-use whitewater_checker::run_folder::{Environment, Judged};
+use whitewater_checker::run_folder::{CheckedBy, Environment};
 
 use whitewater_processes::Launch;
 
@@ -52,8 +52,8 @@ pub(crate) fn git(repository: &Path, words: &[&str]) -> Result<String, String> {
 }
 
 /// Records which build of the checker produced a verdict, and with which budget.
-pub(crate) fn judged(options: &Options) -> Judged {
-    Judged {
+pub(crate) fn checker_info(options: &Options) -> CheckedBy {
+    CheckedBy {
         tool_version: env!("CARGO_PKG_VERSION").into(),
         tool_commit: env!("WHITEWATER_COMMIT").into(),
         budget_ms: u64::try_from(options.budget.as_millis()).unwrap_or(u64::MAX),
@@ -117,7 +117,7 @@ pub(crate) fn server_files(
 
 /// Removes files that changed during the run from the build's identity. They are outputs, such as a
 /// log named on the command line.
-pub(crate) fn settle(environment: &mut Environment) {
+pub(crate) fn drop_changed_files(environment: &mut Environment) {
     environment.server_files.retain(|file, then| digest(file).as_ref() == Some(then));
     environment.server_digest = digest_of_all(&environment.server_files);
 }
@@ -205,7 +205,7 @@ mod tests {
         let files = server_files(&launch, Some(&made), Path::new("/x"));
         let mut environment = collect(folder.path(), files);
         fs::write(&made, "more").unwrap();
-        settle(&mut environment);
+        drop_changed_files(&mut environment);
         assert_eq!(environment.server_files.into_keys().collect::<Vec<_>>(), [server]);
     }
 }

@@ -7,9 +7,9 @@ use std::io;
 
 use whitewater_checker::Verdict;
 use whitewater_checker::objectives::Outcomes;
-pub(crate) use whitewater_processes::Refusal;
+pub(crate) use whitewater_processes::SetupError;
 
-use crate::sentence::is_malformed;
+use crate::error_message::is_malformed;
 
 /// The exit status of the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +55,7 @@ impl Exit {
         self as u8
     }
 
-    pub(crate) fn of_code(code: u8) -> Option<Exit> {
+    pub(crate) fn from_code(code: u8) -> Option<Exit> {
         Exit::ALL.into_iter().find(|exit| exit.code() == code)
     }
 
@@ -65,7 +65,7 @@ impl Exit {
         exits.into_iter().min_by_key(rank).unwrap_or(Exit::Undecided)
     }
 
-    pub(crate) fn of_verdict(verdict: Verdict) -> Exit {
+    pub(crate) fn from_verdict(verdict: Verdict) -> Exit {
         match verdict {
             Verdict::Pass => Exit::Pass,
             Verdict::Undecided => Exit::Undecided,
@@ -76,23 +76,23 @@ impl Exit {
 
     /// The status for a verdict and its objectives. Objectives only affect a pass, and a missed
     /// objective outranks one that could not be measured.
-    pub(crate) fn of_run(verdict: Verdict, objectives: &Outcomes) -> Exit {
+    pub(crate) fn from_run(verdict: Verdict, objectives: &Outcomes) -> Exit {
         let missed = !objectives.objectives_missed.is_empty();
         let not_measured = !objectives.objectives_not_measured.is_empty();
-        match (Exit::of_verdict(verdict), missed, not_measured) {
+        match (Exit::from_verdict(verdict), missed, not_measured) {
             (Exit::Pass, true, _) => Exit::Objective,
             (Exit::Pass, false, true) => Exit::Undecided,
             (exit, _, _) => exit,
         }
     }
 
-    /// The status for an error. A [`Refusal`] carries its own status, a malformed file is a usage
+    /// The status for an error. A [`SetupError`] carries its own status, a malformed file is a usage
     /// error, an I/O error is an environment error, and anything else is a bug in this tool.
-    pub(crate) fn of_error(error: &anyhow::Error) -> Exit {
-        if let Some(refusal) = error.chain().find_map(|cause| cause.downcast_ref::<Refusal>()) {
+    pub(crate) fn from_error(error: &anyhow::Error) -> Exit {
+        if let Some(refusal) = error.chain().find_map(|cause| cause.downcast_ref::<SetupError>()) {
             return match refusal {
-                Refusal::Usage(_) => Exit::Usage,
-                Refusal::Environment(_) => Exit::Environment,
+                SetupError::Usage(_) => Exit::Usage,
+                SetupError::Environment(_) => Exit::Environment,
             };
         }
         if error.chain().any(is_malformed) {
@@ -107,7 +107,7 @@ impl Exit {
 
 /// Creates a usage error. The message should say what is wrong and how to fix it.
 pub(crate) fn usage(why: impl Into<String>) -> anyhow::Error {
-    Refusal::Usage(why.into()).into()
+    SetupError::Usage(why.into()).into()
 }
 
 /// An expected violation, used as a positive control in CI. Written as `violation` or
@@ -188,7 +188,7 @@ pub(crate) fn expected(
     objectives: &Outcomes,
 ) -> (Exit, Option<String>) {
     match expect {
-        None => (Exit::of_run(verdict, objectives), None),
+        None => (Exit::from_run(verdict, objectives), None),
         Some(expect) => {
             let (exit, line) = expect.exit(verdict, broken);
             (exit, Some(line))
@@ -205,11 +205,12 @@ mod tests {
 
     #[test]
     fn an_error_keeps_its_exit_code_under_context() {
-        let usage = anyhow::Error::new(Refusal::Usage("no such file".into())).context("read plan");
-        assert_eq!(Exit::of_error(&usage), Exit::Usage);
+        let usage =
+            anyhow::Error::new(SetupError::Usage("no such file".into())).context("read plan");
+        assert_eq!(Exit::from_error(&usage), Exit::Usage);
         let disk = Err::<(), _>(io::Error::from(io::ErrorKind::StorageFull)).context("write");
-        assert_eq!(Exit::of_error(&disk.unwrap_err()), Exit::Environment);
-        assert_eq!(Exit::of_error(&anyhow::anyhow!("impossible")), Exit::Internal);
+        assert_eq!(Exit::from_error(&disk.unwrap_err()), Exit::Environment);
+        assert_eq!(Exit::from_error(&anyhow::anyhow!("impossible")), Exit::Internal);
     }
 
     #[test]
@@ -244,14 +245,14 @@ mod tests {
     #[test]
     fn objectives_only_affect_a_pass() {
         let statistics = Statistics::default();
-        let unmeasured = Outcomes::of(&["p99<1us".parse().unwrap()], &statistics);
+        let unmeasured = Outcomes::evaluate(&["p99<1us".parse().unwrap()], &statistics);
         let statistics = Statistics {
             latency: Latency { count: 1, p99_ns: 2_000, ..Latency::default() },
             ..Statistics::default()
         };
-        let met = Outcomes::of(&["p99<3us".parse().unwrap()], &statistics);
-        let missed = Outcomes::of(&["p99<1us".parse().unwrap()], &statistics);
-        let both = Outcomes::of(
+        let met = Outcomes::evaluate(&["p99<3us".parse().unwrap()], &statistics);
+        let missed = Outcomes::evaluate(&["p99<1us".parse().unwrap()], &statistics);
+        let both = Outcomes::evaluate(
             &["p99<1us".parse().unwrap(), "failover_p50<1s".parse().unwrap()],
             &statistics,
         );
@@ -271,7 +272,7 @@ mod tests {
     #[test]
     fn the_most_severe_status_wins() {
         let worst = |codes: &[u8]| {
-            Exit::worst(codes.iter().map(|code| Exit::of_code(*code).unwrap())).code()
+            Exit::worst(codes.iter().map(|code| Exit::from_code(*code).unwrap())).code()
         };
         // Combine each code with all less severe ones.
         let order = [1, 70, 4, 2, 5, 3, 0];
@@ -281,7 +282,7 @@ mod tests {
             assert_eq!(worst(&rest), code);
         }
         assert_eq!(worst(&[]), 3, "an empty list is not a pass");
-        assert_eq!(Exit::of_code(6), None);
+        assert_eq!(Exit::from_code(6), None);
     }
 
     #[test]
@@ -291,7 +292,7 @@ mod tests {
 
     #[test]
     fn an_undecided_run_is_never_a_pass() {
-        assert_eq!(Exit::of_verdict(Verdict::Undecided).code(), 3);
-        assert_eq!(Exit::of_verdict(Verdict::Pass).code(), 0);
+        assert_eq!(Exit::from_verdict(Verdict::Undecided).code(), 3);
+        assert_eq!(Exit::from_verdict(Verdict::Pass).code(), 0);
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! Each key in whitewater.toml is a flag of `run` and is validated by that flag's parser. A new
 //! flag is therefore available in the file automatically. Commands that repeat a run are built from
-//! [`Given`].
+//! [`ExplicitFlags`].
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -19,14 +19,14 @@ use whitewater_checker::objectives::Objective;
 use whitewater_checker::run_folder::Part;
 use whitewater_processes::{Block, PORT_DEFAULT};
 use whitewater_server::mutants::CATALOGUE;
-use whitewater_target::description::those_there_are;
+use whitewater_target::description::suggest_names;
 use whitewater_target::{BUNDLED, EtcdReads};
 
 use crate::exit::Expectation;
 use crate::invocation::quoted;
 use crate::nemesis;
 use crate::plan::{CLIENTS_MAX, KEYS_MAX, NODES_MAX};
-use crate::progress::Loudness;
+use crate::progress::Verbosity;
 use crate::store::Store;
 use crate::tier::Tier;
 use crate::workload;
@@ -35,7 +35,7 @@ use crate::workload;
 #[command(after_help = RUN_EXAMPLES)]
 pub(crate) struct RunArguments {
     #[command(flatten)]
-    pub(crate) given: Given,
+    pub(crate) given: ExplicitFlags,
     /// Number of nodes in the cluster
     #[arg(long, env = "WHITEWATER_NODES", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=NODES_MAX as i64), help_heading = "Cluster")]
     pub(crate) nodes: u32,
@@ -102,7 +102,7 @@ pub(crate) struct RunArguments {
     #[arg(long, value_parser = PossibleValuesParser::new(EtcdReads::NAMES), value_name = "READS", help_heading = "Workload")]
     pub(crate) etcd_reads: Option<String>,
     /// Execute a stored plan (a run's plan.json) instead of generating one
-    #[arg(long, value_name = "FILE", conflicts_with_all = DRAWN, help_heading = "Faults")]
+    #[arg(long, value_name = "FILE", conflicts_with_all = PLAN_FLAGS, help_heading = "Faults")]
     pub(crate) plan: Option<PathBuf>,
     #[command(flatten, next_help_heading = "Output")]
     pub(crate) store: StoreArguments,
@@ -175,8 +175,8 @@ pub(crate) struct RunArguments {
 }
 
 impl RunArguments {
-    pub(crate) fn loudness(&self) -> Loudness {
-        Loudness { json: self.json, quiet: self.quiet }
+    pub(crate) fn verbosity(&self) -> Verbosity {
+        Verbosity { json: self.json, quiet: self.quiet }
     }
 
     pub(crate) fn is_canary(&self) -> bool {
@@ -237,7 +237,7 @@ fn shrink_time(text: &str) -> Result<Duration, String> {
 }
 
 /// The flags from which a plan is generated. They conflict with `--plan`.
-pub(crate) const DRAWN: [&str; 10] = [
+pub(crate) const PLAN_FLAGS: [&str; 10] = [
     "seed",
     "nodes",
     "time",
@@ -250,7 +250,7 @@ pub(crate) const DRAWN: [&str; 10] = [
     "operation_deadline",
 ];
 /// The flags that select and configure the server.
-pub(crate) const SERVER: [&str; 8] =
+pub(crate) const SERVER_FLAGS: [&str; 8] =
     ["mutant", "target", "etcd_reads", "server", "other_server", "journal", "tier", "server_arg"];
 /// The flags that whitewater.toml cannot set: output options, and options that differ from run to
 /// run.
@@ -270,11 +270,11 @@ pub(crate) struct Flag {
     pub(crate) help: String,
     /// The allowed values. Empty if the flag does not have a fixed list.
     pub(crate) values: Vec<String>,
-    pub(crate) takes: Takes,
+    pub(crate) takes: Arity,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Takes {
+pub(crate) enum Arity {
     /// A switch without a value.
     Nothing,
     One,
@@ -287,12 +287,12 @@ pub(crate) enum Takes {
 pub(crate) static RUN: LazyLock<Vec<Flag>> = LazyLock::new(Flag::all::<RunArguments>);
 
 /// The flags that whitewater.toml can set.
-pub(crate) fn of_file() -> impl Iterator<Item = &'static Flag> {
+pub(crate) fn configurable() -> impl Iterator<Item = &'static Flag> {
     RUN.iter().filter(|flag| !NOT_IN_FILE.contains(&flag.key.as_str()))
 }
 
 pub(crate) fn find(key: &str) -> Option<&'static Flag> {
-    of_file().find(|flag| flag.key == key)
+    configurable().find(|flag| flag.key == key)
 }
 
 /// Parses arguments of `run`, ignoring the environment.
@@ -313,27 +313,27 @@ fn matches(words: &[String]) -> Result<ArgMatches, clap::Error> {
 impl Flag {
     pub(crate) fn all<A: Args>() -> Vec<Flag> {
         let command = A::augment_args(Command::new("it"));
-        command.get_arguments().filter_map(Flag::of).collect()
+        command.get_arguments().filter_map(Flag::from_arg).collect()
     }
 
-    fn of(argument: &Arg) -> Option<Flag> {
+    fn from_arg(argument: &Arg) -> Option<Flag> {
         let defaults = argument.get_default_values().iter();
         let defaults: Vec<_> = defaults.map(|value| value.to_string_lossy()).collect();
         let takes = match (argument.get_action(), argument.get_value_delimiter()) {
-            (ArgAction::SetTrue, _) => Takes::Nothing,
-            (_, Some(between)) => Takes::Joined(between),
-            (ArgAction::Append, None) => Takes::Repeated,
-            _ => Takes::One,
+            (ArgAction::SetTrue, _) => Arity::Nothing,
+            (_, Some(between)) => Arity::Joined(between),
+            (ArgAction::Append, None) => Arity::Repeated,
+            _ => Arity::One,
         };
         let values = argument.get_possible_values();
         Some(Flag {
             key: argument.get_id().to_string(),
             long: argument.get_long()?.to_owned(),
             variable: argument.get_env().map(|name| name.to_string_lossy().into_owned()),
-            default: if takes == Takes::Nothing { "false".into() } else { defaults.join(",") },
+            default: if takes == Arity::Nothing { "false".into() } else { defaults.join(",") },
             help: argument.get_help().map(ToString::to_string).unwrap_or_default(),
             values: match takes {
-                Takes::Nothing => Vec::new(),
+                Arity::Nothing => Vec::new(),
                 _ => values.iter().map(|value| value.get_name().to_owned()).collect(),
             },
             takes,
@@ -341,11 +341,11 @@ impl Flag {
     }
 
     /// Converts a TOML value to this flag's values.
-    pub(crate) fn texts(&self, value: &Value) -> Result<Vec<String>, String> {
+    pub(crate) fn values_from_toml(&self, value: &Value) -> Result<Vec<String>, String> {
         let expected = match self.takes {
-            Takes::Nothing => "true or false",
-            Takes::One => "a string or a number",
-            Takes::Joined(_) | Takes::Repeated => "a string or an array of strings",
+            Arity::Nothing => "true or false",
+            Arity::One => "a string or a number",
+            Arity::Joined(_) | Arity::Repeated => "a string or an array of strings",
         };
         let wrong = || format!("`{}` must be {expected}", self.key);
         let one = |value: &Value| match value {
@@ -355,9 +355,9 @@ impl Flag {
             _ => Err(wrong()),
         };
         match (self.takes, value) {
-            (Takes::Nothing, Value::Boolean(is_on)) => Ok(vec![is_on.to_string()]),
-            (Takes::Nothing, _) => Err(wrong()),
-            (Takes::Joined(_) | Takes::Repeated, Value::Array(list)) => {
+            (Arity::Nothing, Value::Boolean(is_on)) => Ok(vec![is_on.to_string()]),
+            (Arity::Nothing, _) => Err(wrong()),
+            (Arity::Joined(_) | Arity::Repeated, Value::Array(list)) => {
                 list.iter().map(one).collect()
             }
             (_, value) => Ok(vec![one(value)?]),
@@ -365,16 +365,16 @@ impl Flag {
     }
 
     /// The command-line arguments that set this flag to these values.
-    pub(crate) fn words(&self, texts: &[String]) -> Vec<String> {
+    pub(crate) fn to_args(&self, texts: &[String]) -> Vec<String> {
         let long = &self.long;
         match self.takes {
-            Takes::Nothing => {
+            Arity::Nothing => {
                 texts.iter().filter(|text| *text == "true").map(|_| format!("--{long}")).collect()
             }
-            Takes::Joined(between) => {
+            Arity::Joined(between) => {
                 vec![format!("--{long}={}", texts.join(&between.to_string()))]
             }
-            Takes::One | Takes::Repeated => {
+            Arity::One | Arity::Repeated => {
                 texts.iter().map(|text| format!("--{long}={text}")).collect()
             }
         }
@@ -382,23 +382,25 @@ impl Flag {
 
     /// Validates values for this flag. Returns an error message and an optional hint if they are
     /// invalid.
-    pub(crate) fn refusal(&self, texts: &[String]) -> Option<(String, Option<String>)> {
+    pub(crate) fn validate(&self, texts: &[String]) -> Option<(String, Option<String>)> {
         let is_switch = |text: &&String| matches!(text.as_str(), "true" | "false");
-        if let (Takes::Nothing, Some(text)) = (self.takes, texts.iter().find(|it| !is_switch(it))) {
+        if let (Arity::Nothing, Some(text)) = (self.takes, texts.iter().find(|it| !is_switch(it))) {
             let message = format!("invalid value `{text}` for `{}`", self.key);
             return Some((message, Some("use true or false".into())));
         }
-        let error = matches(&self.words(texts)).err()?;
+        let error = matches(&self.to_args(texts)).err()?;
         let value = match error.get(ContextKind::InvalidValue) {
             Some(ContextValue::String(value)) => value.clone(),
             _ => texts.join(","),
         };
         let message = format!("invalid value `{value}` for `{}`", self.key);
         Some(match std::error::Error::source(&error) {
-            Some(reason) => (format!("{message}: {}", in_words(&reason.to_string())), None),
+            Some(reason) => {
+                (format!("{message}: {}", reword_parse_error(&reason.to_string())), None)
+            }
             None => {
                 let known: Vec<&str> = self.values.iter().map(String::as_str).collect();
-                (message, Some(those_there_are(&value, &known)).filter(|_| !known.is_empty()))
+                (message, Some(suggest_names(&value, &known)).filter(|_| !known.is_empty()))
             }
         })
     }
@@ -409,9 +411,9 @@ impl Flag {
 /// This must be the first field of an arguments struct, because parsing the other fields removes
 /// their values from clap's matches.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Given(BTreeMap<String, Vec<String>>);
+pub(crate) struct ExplicitFlags(BTreeMap<String, Vec<String>>);
 
-impl Args for Given {
+impl Args for ExplicitFlags {
     fn augment_args(command: Command) -> Command {
         command
     }
@@ -421,7 +423,7 @@ impl Args for Given {
     }
 }
 
-impl FromArgMatches for Given {
+impl FromArgMatches for ExplicitFlags {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let is_set = |key: &&clap::Id| {
             !matches!(matches.value_source(key.as_str()), None | Some(ValueSource::DefaultValue))
@@ -439,7 +441,7 @@ impl FromArgMatches for Given {
     }
 }
 
-impl Given {
+impl ExplicitFlags {
     pub(crate) fn set(&mut self, key: &str, text: impl ToString) {
         self.0.insert(key.to_owned(), vec![text.to_string()]);
     }
@@ -454,7 +456,7 @@ impl Given {
 
     /// Adds the defaults of the flags in `keys` that were not set, because another build may have
     /// different defaults.
-    pub(crate) fn or_defaults(&mut self, flags: &[Flag], keys: &[&str]) {
+    pub(crate) fn fill_defaults(&mut self, flags: &[Flag], keys: &[&str]) {
         let unset =
             flags.iter().filter(|flag| !flag.default.is_empty() && !self.0.contains_key(&flag.key));
         let unset: Vec<_> = unset.filter(|flag| keys.contains(&flag.key.as_str())).collect();
@@ -474,13 +476,17 @@ impl Given {
     }
 
     /// The arguments that reproduce these values, in the order of `flags`.
-    pub(crate) fn words(&self, flags: &[Flag], is_wanted: impl Fn(&str) -> bool) -> Vec<String> {
+    pub(crate) fn to_args(&self, flags: &[Flag], is_wanted: impl Fn(&str) -> bool) -> Vec<String> {
         let wanted = flags.iter().filter(|flag| is_wanted(&flag.key));
-        wanted.filter_map(|flag| Some(flag.words(self.0.get(&flag.key)?))).flatten().collect()
+        wanted.filter_map(|flag| Some(flag.to_args(self.0.get(&flag.key)?))).flatten().collect()
     }
 
-    /// Like [`Self::words`], but in the form a person would type: `--flag value`.
-    pub(crate) fn typed(&self, flags: &[Flag], is_wanted: impl Fn(&str) -> bool) -> Vec<String> {
+    /// Like [`Self::to_args`], but in the form a person would type: `--flag value`.
+    pub(crate) fn to_split_args(
+        &self,
+        flags: &[Flag],
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Vec<String> {
         let apart = |word: String| match word.split_once('=') {
             // Optional values and values that look like flags need the `=`.
             Some((flag, value)) if flag != "--fail-fast" && !value.starts_with('-') => {
@@ -488,12 +494,12 @@ impl Given {
             }
             _ => vec![word],
         };
-        self.words(flags, is_wanted).into_iter().flat_map(apart).collect()
+        self.to_args(flags, is_wanted).into_iter().flat_map(apart).collect()
     }
 
-    /// Like [`Self::typed`], but quoted for a shell and joined into one line.
-    pub(crate) fn line(&self, flags: &[Flag], is_wanted: impl Fn(&str) -> bool) -> String {
-        let words = self.typed(flags, is_wanted);
+    /// Like [`Self::to_split_args`], but quoted for a shell and joined into one line.
+    pub(crate) fn to_shell_line(&self, flags: &[Flag], is_wanted: impl Fn(&str) -> bool) -> String {
+        let words = self.to_split_args(flags, is_wanted);
         words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ")
     }
 }
@@ -519,7 +525,7 @@ impl StoreArguments {
         Store::new(self.runs_dir.clone())
     }
 
-    pub(crate) fn around(run: &Path) -> Self {
+    pub(crate) fn containing(run: &Path) -> Self {
         Self { runs_dir: run.parent().unwrap_or(run).to_owned() }
     }
 }
@@ -537,7 +543,7 @@ const REASONS: [(&str, &str); 7] = [
 
 /// Replaces the standard library's parse errors in `text` with messages that say which input was
 /// expected.
-pub(crate) fn in_words(text: &str) -> String {
+pub(crate) fn reword_parse_error(text: &str) -> String {
     REASONS.iter().fold(text.to_owned(), |result, (theirs, ours)| result.replace(theirs, ours))
 }
 
@@ -575,7 +581,7 @@ mod tests {
 
     fn refusal(key: &str, value: &str) -> String {
         let flag = find(key).unwrap();
-        let refusal = flag.refusal(&[value.to_owned()]);
+        let refusal = flag.validate(&[value.to_owned()]);
         refusal
             .map(|(message, help)| format!("{message}; {}", help.unwrap_or_default()))
             .unwrap_or_default()
@@ -613,7 +619,7 @@ mod tests {
         let words = |key: &str, value: &str| {
             let table: toml::Table = toml::from_str(&format!("it = {value}")).unwrap();
             let flag = find(key).unwrap();
-            flag.texts(&table["it"]).map(|texts| flag.words(&texts).join(" "))
+            flag.values_from_toml(&table["it"]).map(|texts| flag.to_args(&texts).join(" "))
         };
         assert_eq!(words("faults", "['kill', 'pause']").unwrap(), "--faults=kill,pause");
         assert_eq!(words("faults", "'kill,pause'").unwrap(), "--faults=kill,pause");

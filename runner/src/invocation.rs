@@ -44,7 +44,7 @@ pub(crate) fn command<'a>(words: impl IntoIterator<Item = &'a str>) -> String {
 }
 
 /// The command line of this process.
-pub(crate) fn typed() -> String {
+pub(crate) fn current_command() -> String {
     let words: Vec<String> = std::env::args().skip(1).collect();
     command(words.iter().map(String::as_str))
 }

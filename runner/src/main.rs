@@ -7,7 +7,8 @@
 //! everything ([`record`], [`store`]). `whitewater-checker` then checks the run folder, and
 //! `whitewater-reports` renders the results.
 
-mod account;
+mod campaign;
+mod child_run;
 mod ci;
 mod cli;
 mod cluster;
@@ -15,35 +16,34 @@ mod command;
 mod configuration;
 mod conformance;
 mod detection;
-mod dice;
 mod environment;
+mod error_message;
 mod exit;
 mod flags;
 mod invocation;
-mod long_work;
 mod nemesis;
-mod night;
 mod observe;
 mod phases;
 mod plan;
 mod progress;
 mod proxy;
 mod record;
+mod record_builder;
+mod rng;
 mod run;
 mod scratch;
 mod search;
-mod sentence;
-mod series;
+mod self_test;
 mod shrink;
 mod signals;
 mod sim;
 mod starvation;
 mod store;
 mod tail;
-mod tempo;
+mod task_progress;
 mod terminal;
 mod tier;
-mod trials;
+mod timing;
 mod web;
 mod workload;
 
@@ -60,15 +60,15 @@ use progress::print_error;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    let cli = cli::read();
+    let cli = cli::parse_or_exit();
     // A panic unwinds through the guards that heal faults. The panic hook has already printed the
     // message.
     let exit = match catch_unwind(AssertUnwindSafe(|| dispatch(cli.command))) {
         Ok(Ok(exit)) => exit,
         Ok(Err(error)) => {
-            let exit = Exit::of_error(&error);
+            let exit = Exit::from_error(&error);
             let whose = if exit == Exit::Internal { "; this is a bug in whitewater" } else { "" };
-            print_error(&format!("error: {}{whose}", sentence::of(&error)));
+            print_error(&format!("error: {}{whose}", error_message::format_error(&error)));
             exit
         }
         Err(_) => {
@@ -83,7 +83,7 @@ fn main() -> ExitCode {
         let check = invocation::command(["check", &folder]);
         print_error(&format!("the data recorded so far is in {folder}; run `{check}` to check it"));
     }
-    ExitCode::from(progress::delivered(exit).code())
+    ExitCode::from(progress::check_stdout(exit).code())
 }
 
 fn dispatch(command: Command) -> anyhow::Result<Exit> {
@@ -112,8 +112,8 @@ fn dispatch(command: Command) -> anyhow::Result<Exit> {
         Command::Kv(arguments) => command::kv::run(arguments),
         Command::Server(arguments) => command::server::run(*arguments),
         Command::Sim(arguments) => command::sim::run(&arguments),
-        Command::Mutants(arguments) => command::power::mutants(&arguments),
-        Command::Power(arguments) => command::power::run(&arguments),
+        Command::Mutants(arguments) => command::mutation_test::mutants(&arguments),
+        Command::Power(arguments) => command::mutation_test::run(&arguments),
         Command::Bench(arguments) => command::bench::run(arguments),
         Command::Guard(arguments) => command::exec_node::guard(&arguments),
         Command::Mount(arguments) => command::exec_node::mount(&arguments),

@@ -1,6 +1,6 @@
 //! Polls the status of every node, bypassing the proxies, and tracks leader changes.
 //!
-//! The latest responses form a [`View`]. Code that waits for a healthy cluster, a leader or
+//! The latest responses form a [`ClusterView`]. Code that waits for a healthy cluster, a leader or
 //! converged states watches this view.
 
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use whitewater_checker::observation::{GroupPoll, ProcessChange, StatusPoll};
 use crate::cluster::{Cluster, node_name};
 use crate::record::Recorder;
 use whitewater_server::clock::monotonic_ns;
-use whitewater_target::{LeaderSeen, NodeStatus, Probe, StateSeen, Tells};
+use whitewater_target::{LeaderHint, NodeStatus, Probe, StateHash, StatusFields};
 
 /// A node that does not respond within this time is paused, dead or overloaded.
 const POLL_DEADLINE: Duration = Duration::from_millis(300);
@@ -25,12 +25,12 @@ const CONVERGE_WITHIN: Duration = Duration::from_secs(5);
 
 /// How often nodes are polled.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Pace {
+pub(crate) struct PollInterval {
     /// The interval between two polls of one node.
     every: Duration,
 }
 
-impl Pace {
+impl PollInterval {
     pub(crate) fn every(every: Duration) -> Self {
         Self { every }
     }
@@ -42,7 +42,7 @@ impl Pace {
     }
 }
 
-impl Default for Pace {
+impl Default for PollInterval {
     /// The bundled server's elections take at least 300 ms, so this interval misses none.
     fn default() -> Self {
         Self::every(Duration::from_millis(75))
@@ -51,13 +51,13 @@ impl Default for Pace {
 
 /// The latest status of each node.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct View {
-    pub(crate) pace: Pace,
+pub(crate) struct ClusterView {
+    pub(crate) pace: PollInterval,
     /// The time and content of each node's latest response.
     pub(crate) answers: BTreeMap<u32, (u64, NodeStatus)>,
 }
 
-impl View {
+impl ClusterView {
     /// The leader and its term. If several nodes claim to be leader, the highest term wins.
     pub(crate) fn leader(&self, now_ns: u64) -> Option<(u32, u64)> {
         self.fresh(now_ns)
@@ -77,7 +77,7 @@ impl View {
 
     /// Whether all `nodes` respond and agree on the leader and term, as far as the target reports
     /// those.
-    pub(crate) fn is_healthy(&self, nodes: usize, tells: Tells, now_ns: u64) -> bool {
+    pub(crate) fn is_healthy(&self, nodes: usize, tells: StatusFields, now_ns: u64) -> bool {
         let Some((leader, term)) = self.leader(now_ns) else { return false };
         let follow = |status: &NodeStatus| {
             // If the status is parsed from logs, a follower may not have logged its term.
@@ -90,7 +90,7 @@ impl View {
 
     /// The given nodes that are cluster members according to the leader, or all of them if
     /// membership is unknown. A removed node receives no entries, so its state cannot be compared.
-    pub(crate) fn belonging(&self, nodes: impl Iterator<Item = u32>, now_ns: u64) -> Vec<u32> {
+    pub(crate) fn members(&self, nodes: impl Iterator<Item = u32>, now_ns: u64) -> Vec<u32> {
         let led = self.leader(now_ns).and_then(|(leader, _)| self.answers.get(&leader));
         let members = led.map(|(_, status)| &status.members).filter(|it| !it.voters.is_empty());
         nodes.filter(|node| members.is_none_or(|members| members.contains(*node))).collect()
@@ -110,7 +110,12 @@ impl View {
 }
 
 /// Converts a node's status to the form in which it is recorded.
-pub(crate) fn poll_of(node: u32, time_ns: u64, status: &NodeStatus, is_final: bool) -> StatusPoll {
+pub(crate) fn to_status_poll(
+    node: u32,
+    time_ns: u64,
+    status: &NodeStatus,
+    is_final: bool,
+) -> StatusPoll {
     StatusPoll {
         node: node_name(node),
         time_ns,
@@ -132,7 +137,7 @@ pub(crate) fn poll_of(node: u32, time_ns: u64, status: &NodeStatus, is_final: bo
 
 /// An observed leader change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Led {
+pub(crate) struct LeaderChange {
     pub(crate) at_ns: u64,
     pub(crate) node: u32,
     pub(crate) term: u64,
@@ -144,25 +149,25 @@ pub(crate) struct Observer {
     tasks: Vec<JoinHandle<()>>,
 }
 
-pub(crate) struct Watch {
+pub(crate) struct ObserverConfig {
     /// Fetches a node's status. `None` if the target does not report one.
     pub(crate) probe: Option<Arc<dyn Probe>>,
-    pub(crate) pace: Pace,
+    pub(crate) pace: PollInterval,
     /// Receives each new leader.
-    pub(crate) leader: LeaderSeen,
+    pub(crate) leader: LeaderHint,
 }
 
 struct Shared {
     cluster: Arc<Cluster>,
-    watch: Watch,
+    watch: ObserverConfig,
     recorder: Recorder,
-    view: watch::Sender<View>,
-    leaders: Mutex<Vec<Led>>,
+    view: watch::Sender<ClusterView>,
+    leaders: Mutex<Vec<LeaderChange>>,
 }
 
 impl Observer {
-    pub(crate) fn start(cluster: Arc<Cluster>, watch: Watch, recorder: Recorder) -> Self {
-        let view = View { pace: watch.pace, ..View::default() };
+    pub(crate) fn start(cluster: Arc<Cluster>, watch: ObserverConfig, recorder: Recorder) -> Self {
+        let view = ClusterView { pace: watch.pace, ..ClusterView::default() };
         let shared = Arc::new(Shared {
             cluster,
             watch,
@@ -175,12 +180,12 @@ impl Observer {
         Self { shared, tasks }
     }
 
-    pub(crate) fn view(&self) -> View {
+    pub(crate) fn view(&self) -> ClusterView {
         self.shared.view.borrow().clone()
     }
 
     /// The leader changes observed since `since_ns`.
-    pub(crate) fn leaders_since(&self, since_ns: u64) -> Vec<Led> {
+    pub(crate) fn leaders_since(&self, since_ns: u64) -> Vec<LeaderChange> {
         let leaders = self.shared.leaders.lock().unwrap_or_else(PoisonError::into_inner);
         leaders.iter().copied().filter(|led| led.at_ns >= since_ns).collect()
     }
@@ -188,7 +193,7 @@ impl Observer {
     /// Polls every member once more and records the responses as final.
     pub(crate) async fn final_poll(&self) -> BTreeMap<u32, NodeStatus> {
         let mut answers = BTreeMap::new();
-        for node in self.view().belonging(self.shared.cluster.numbers(), monotonic_ns()) {
+        for node in self.view().members(self.shared.cluster.numbers(), monotonic_ns()) {
             if let Ok(status) = self.shared.status(node, FINAL_DEADLINE).await {
                 answers.insert(node, status);
             }
@@ -205,7 +210,7 @@ impl Observer {
 
     /// Fetches the nodes' states, for targets whose status does not include them. Retries until all
     /// states match or time runs out, because a follower may lag briefly.
-    pub(crate) async fn states(&self, nodes: &[u32]) -> BTreeMap<u32, StateSeen> {
+    pub(crate) async fn states(&self, nodes: &[u32]) -> BTreeMap<u32, StateHash> {
         let Some(probe) = &self.shared.watch.probe else { return BTreeMap::new() };
         let end = tokio::time::Instant::now() + CONVERGE_WITHIN;
         loop {
@@ -237,7 +242,7 @@ async fn watch_node(shared: Arc<Shared>, node: u32) {
     let (mut ready_pid, mut ghost_pid, mut stopped_pid) = (None, None, None);
     loop {
         note_stop(&shared, node, &mut stopped_pid);
-        shared.cluster.bound_log(node);
+        shared.cluster.scan_and_trim_log(node);
         // A process that exited before the poll cannot have sent the response.
         let ended = shared.cluster.child(node).filter(|child| !child.is_alive());
         // If the status is inferred from earlier output, ignore it once the process has exited.
@@ -303,7 +308,7 @@ impl Shared {
         if self.watch.probe.is_none() {
             return;
         }
-        self.recorder.status(&poll_of(node, monotonic_ns(), status, is_final));
+        self.recorder.status(&to_status_poll(node, monotonic_ns(), status, is_final));
     }
 
     fn note_leader(&self, node: u32, status: &NodeStatus) {
@@ -311,12 +316,13 @@ impl Shared {
             return;
         }
         // Targets that do not report a term always have the same one.
-        let is_other =
-            |last: &Led| status.term > last.term || status.term == last.term && node != last.node;
+        let is_other = |last: &LeaderChange| {
+            status.term > last.term || status.term == last.term && node != last.node
+        };
         let mut leaders = self.leaders.lock().unwrap_or_else(PoisonError::into_inner);
         if leaders.last().is_none_or(is_other) {
-            self.watch.leader.note(node);
-            leaders.push(Led { at_ns: monotonic_ns(), node, term: status.term });
+            self.watch.leader.set(node);
+            leaders.push(LeaderChange { at_ns: monotonic_ns(), node, term: status.term });
         }
     }
 }
@@ -325,11 +331,11 @@ impl Shared {
 mod tests {
     use super::*;
 
-    fn view(answers: &[(u32, u64, &str, u64, Option<u32>)]) -> View {
+    fn view(answers: &[(u32, u64, &str, u64, Option<u32>)]) -> ClusterView {
         let answer = |&(node, at_ns, role, term, leader): &(u32, u64, &str, u64, Option<u32>)| {
             (node, (at_ns, NodeStatus { role: role.into(), term, leader, ..Default::default() }))
         };
-        View { answers: answers.iter().map(answer).collect(), ..View::default() }
+        ClusterView { answers: answers.iter().map(answer).collect(), ..ClusterView::default() }
     }
 
     const NOW: u64 = 10_000_000_000;
@@ -345,12 +351,12 @@ mod tests {
     #[test]
     fn health_needs_every_node_behind_one_leader() {
         let mut healthy = view(&[(1, NOW, "leader", 7, Some(1)), (2, NOW, "follower", 7, Some(1))]);
-        assert!(healthy.is_healthy(2, Tells::ALL, NOW));
-        assert!(!healthy.is_healthy(3, Tells::ALL, NOW), "one node does not respond");
+        assert!(healthy.is_healthy(2, StatusFields::ALL, NOW));
+        assert!(!healthy.is_healthy(3, StatusFields::ALL, NOW), "one node does not respond");
         healthy.answers.get_mut(&2).unwrap().1.leader = None;
-        let leads = Tells { leads: true, ..Tells::default() };
+        let leads = StatusFields { leads: true, ..StatusFields::default() };
         assert!(healthy.is_healthy(2, leads, NOW), "the target does not report the leader");
-        assert!(!healthy.is_healthy(2, Tells::ALL, NOW));
+        assert!(!healthy.is_healthy(2, StatusFields::ALL, NOW));
     }
 
     #[test]

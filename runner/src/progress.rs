@@ -13,10 +13,10 @@ use indicatif::{MultiProgress, ProgressBar};
 use serde_json::{Value, json};
 use whitewater_checker::fault::FaultStatus;
 
+use crate::error_message::failed;
 use crate::exit::Exit;
-use crate::nemesis::Note;
-use crate::sentence::failed;
-use crate::terminal::{bar_style, shown};
+use crate::nemesis::FaultUpdate;
+use crate::terminal::{bar_style, for_locale};
 use crate::workload::Counts;
 use whitewater_server::clock::monotonic_ns;
 
@@ -26,22 +26,22 @@ const HEARTBEAT_EVERY: Duration = Duration::from_secs(15);
 
 /// Which output is printed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Loudness {
+pub(crate) struct Verbosity {
     /// Print JSON lines on stdout. Text for people then goes to stderr.
     pub(crate) json: bool,
     /// Print no text except errors.
     pub(crate) quiet: bool,
 }
 
-impl Loudness {
+impl Verbosity {
     /// For a command that runs inside another one, which reports the result itself.
     pub(crate) const SILENT: Self = Self { json: false, quiet: true };
 
-    pub(crate) fn of(json: bool) -> Self {
+    pub(crate) fn new(json: bool) -> Self {
         Self { json, quiet: false }
     }
 
-    pub(crate) fn say(self, line: &str) {
+    pub(crate) fn info(self, line: &str) {
         match (self.quiet, self.json) {
             (true, _) => {}
             (false, true) => print_error(line),
@@ -64,7 +64,7 @@ impl Loudness {
 
 pub(crate) struct Progress {
     start: Instant,
-    loudness: Loudness,
+    loudness: Verbosity,
     bars: Option<Bars>,
     last_heartbeat: Instant,
     log: Option<File>,
@@ -78,7 +78,7 @@ struct Bars {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Moment {
+pub(crate) struct ProgressSnapshot {
     pub(crate) counts: Counts,
     /// Leader and term.
     pub(crate) leader: Option<(u32, u64)>,
@@ -86,7 +86,7 @@ pub(crate) struct Moment {
 
 impl Progress {
     /// Creates the display for a run whose fault phase lasts `time`.
-    pub(crate) fn new(loudness: Loudness, time: Duration) -> Self {
+    pub(crate) fn new(loudness: Verbosity, time: Duration) -> Self {
         let now = Instant::now();
         let wants_bars = !loudness.quiet && io::stderr().is_terminal();
         let bars = wants_bars.then(|| Bars::new(time));
@@ -99,14 +99,14 @@ impl Progress {
         Ok(())
     }
 
-    pub(crate) fn say(&self, text: &str) {
+    pub(crate) fn info(&self, text: &str) {
         self.write_log(text);
         if self.loudness.quiet {
             return;
         }
         match &self.bars {
             // This fails only if the terminal is gone, and then nobody is reading.
-            Some(bars) => drop(bars.all.println(shown(text))),
+            Some(bars) => drop(bars.all.println(for_locale(text))),
             None => print_error(&format!("[{:7.1}s] {text}", self.start.elapsed().as_secs_f64())),
         }
     }
@@ -134,17 +134,17 @@ impl Progress {
         match &self.bars {
             Some(bars) => {
                 self.write_log(text);
-                bar(bars).set_message(shown(text).into_owned());
+                bar(bars).set_message(for_locale(text).into_owned());
             }
-            None => self.say(text),
+            None => self.info(text),
         }
     }
 
-    pub(crate) fn fault(&self, note: &Note) {
+    pub(crate) fn fault(&self, note: &FaultUpdate) {
         let (word, record) = match note {
-            Note::Struck(record) => ("fault", record),
-            Note::Over(record) => ("healed", record),
-            Note::Begins(_) => return,
+            FaultUpdate::Injected(record) => ("fault", record),
+            FaultUpdate::Over(record) => ("healed", record),
+            FaultUpdate::Begins(_) => return,
         };
         self.event(&json!({
             "event": word, "id": record.id, "kind": record.kind, "name": record.name,
@@ -161,7 +161,7 @@ impl Progress {
     }
 
     /// Updates the counters. `done` is the time elapsed in the fault phase.
-    pub(crate) fn tick(&mut self, snapshot: Moment, done: Option<Duration>) {
+    pub(crate) fn tick(&mut self, snapshot: ProgressSnapshot, done: Option<Duration>) {
         let (leader, counts) = (snapshot.leader, snapshot.counts);
         let leader =
             leader.map_or_else(|| "none".into(), |(node, term)| format!("n{node} t{term}"));
@@ -170,13 +170,13 @@ impl Progress {
             counts.ok, counts.fail, counts.info
         );
         if let Some(bars) = &self.bars {
-            bars.operations.set_message(shown(&text).into_owned());
+            bars.operations.set_message(for_locale(&text).into_owned());
             if let Some(done) = done {
                 bars.time.set_position(done.as_millis() as u64);
             }
         } else if self.last_heartbeat.elapsed() >= HEARTBEAT_EVERY {
             self.last_heartbeat = Instant::now();
-            self.say(&text);
+            self.info(&text);
             self.event(&json!({
                 "event": "progress", "operations_ok": counts.ok, "operations_failed": counts.fail,
                 "operations_unknown": counts.info,
@@ -208,7 +208,7 @@ impl Bars {
 /// The first error from writing to stdout.
 static STDOUT_ERROR: OnceLock<io::Error> = OnceLock::new();
 
-/// Remembers a write error, such as a full disk, for [`delivered`] to report. A closed pipe is not
+/// Remembers a write error, such as a full disk, for [`check_stdout`] to report. A closed pipe is not
 /// an error.
 fn note(written: io::Result<()>) {
     if let Err(error) = written
@@ -220,7 +220,7 @@ fn note(written: io::Result<()>) {
 
 /// Turns the status into an environment error if some output was lost, so that the run is not
 /// mistaken for a success. A violation stays a violation.
-pub(crate) fn delivered(exit: Exit) -> Exit {
+pub(crate) fn check_stdout(exit: Exit) -> Exit {
     let Some(error) = STDOUT_ERROR.get() else { return exit };
     print_error(&format!("error: {}", failed("write to standard output", error)));
     Exit::worst([exit, Exit::Environment])
@@ -235,15 +235,15 @@ pub(crate) fn print_json(value: &Value) {
 
 /// Prints a line on stderr, ignoring write errors.
 pub(crate) fn print_error(line: &str) {
-    let _ = writeln!(anstream::stderr().lock(), "{}", inert(&shown(line)));
+    let _ = writeln!(anstream::stderr().lock(), "{}", escape_ci_commands(&for_locale(line)));
 }
 
 pub(crate) fn print(text: &str) {
-    print_as_is(&inert(&shown(text)));
+    print_raw(&escape_ci_commands(&for_locale(text)));
 }
 
 /// Prints unmodified text on stdout, such as a script or a CI command.
-pub(crate) fn print_as_is(text: &str) {
+pub(crate) fn print_raw(text: &str) {
     let mut stdout = anstream::stdout().lock();
     note(write!(stdout, "{text}").and_then(|()| stdout.flush()));
 }
@@ -253,7 +253,7 @@ pub(crate) fn print_as_is(text: &str) {
 /// GitHub recognizes `::` at the start of a line (after whitespace) and `##[` anywhere. Azure and
 /// TeamCity use `##name[`. A carriage return starts a new line for GitHub and ends a section marker
 /// for GitLab.
-fn inert(text: &str) -> String {
+fn escape_ci_commands(text: &str) -> String {
     let mut inert = String::with_capacity(text.len());
     for line in text.split_inclusive('\n') {
         let begins = line.find(|c: char| c.is_ascii_graphic());
@@ -282,7 +282,7 @@ mod tests {
             ("x\r::error::x", "x\u{fffd}::error::x"),
             ("section_start:1:x\r\u{1b}[0K", "section_start:1:x\u{fffd}\u{1b}[0K"),
         ] {
-            assert_eq!(inert(input), expected);
+            assert_eq!(escape_ci_commands(input), expected);
         }
     }
 }

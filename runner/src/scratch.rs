@@ -26,11 +26,11 @@ impl Scratch {
     /// Creates a folder with `purpose` (such as `try`) in its name. From then on, SIGINT, SIGTERM
     /// and SIGHUP remove the folder and exit the process.
     pub(crate) fn new(purpose: &str) -> anyhow::Result<Self> {
-        Self::beside(purpose, None)
+        Self::with_file(purpose, None)
     }
 
     /// Like [`Self::new`], but a signal also removes `file`.
-    pub(crate) fn beside(purpose: &str, file: Option<PathBuf>) -> anyhow::Result<Self> {
+    pub(crate) fn with_file(purpose: &str, file: Option<PathBuf>) -> anyhow::Result<Self> {
         let runtime = runtime::Builder::new_current_thread().enable_io().build()?;
         let context = runtime.enter();
         let mut signals = Signals::listen()?;

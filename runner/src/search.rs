@@ -10,9 +10,9 @@ use std::collections::BTreeSet;
 
 use rayon::prelude::*;
 
-use crate::dice::Dice;
-use crate::nemesis::{Needs, PlannedFault, family, find};
+use crate::nemesis::{PlannedFault, Requirement, family, find};
 use crate::plan::Plan;
+use crate::rng::SeededRng;
 use crate::sim;
 
 /// The number of candidate plans. More would add little, because all come from the same
@@ -30,7 +30,7 @@ const SEED_END: u64 = 100_000_000;
 /// The candidate seeds: `seed` itself and others derived from it. Consecutive seeds get different
 /// candidates.
 pub(crate) fn candidates(seed: u64) -> impl Iterator<Item = u64> {
-    let mut rng = Dice::new(seed, PURPOSE);
+    let mut rng = SeededRng::new(seed, PURPOSE);
     std::iter::once(seed).chain((1..CANDIDATES).map(move |_| rng.below(SEED_END)))
 }
 
@@ -40,14 +40,14 @@ pub(crate) struct Forecast {
     /// The number of states that no earlier run covered.
     pub(crate) new: usize,
     /// The total number of states covered.
-    pub(crate) met: usize,
+    pub(crate) covered: usize,
 }
 
 /// Picks the plan that covers the most states not in `seen`. Returns `None` if there are no plans.
 pub(crate) fn choose(plans: Vec<Plan>, seen: &BTreeSet<String>) -> Option<(Plan, Forecast)> {
     let tried = plans.into_par_iter().enumerate().map(|(index, plan)| {
-        let met = sim::situations(&simulated_prefix(&plan));
-        let forecast = Forecast { new: met.difference(seen).count(), met: met.len() };
+        let met = sim::covered_states(&simulated_prefix(&plan));
+        let forecast = Forecast { new: met.difference(seen).count(), covered: met.len() };
         (forecast, Reverse(index), plan)
     });
     // Ties go to the earliest plan, so the result does not depend on thread timing.
@@ -59,7 +59,8 @@ pub(crate) fn choose(plans: Vec<Plan>, seen: &BTreeSet<String>) -> Option<(Plan,
 /// build.
 fn simulated_prefix(plan: &Plan) -> Plan {
     let time_ms = plan.time_ms.min(SIMULATED_MS);
-    let is_simulated = |name: &str| family(name).is_some_and(|it| it.needs != Needs::OtherBuild);
+    let is_simulated =
+        |name: &str| family(name).is_some_and(|it| it.needs != Requirement::OtherBuild);
     let is_tried = |fault: &PlannedFault| {
         fault.end_ms() <= time_ms && find(&fault.fault).is_some_and(|(it, _)| is_simulated(it.name))
     };
@@ -78,19 +79,19 @@ mod tests {
     use super::*;
     use crate::nemesis::default_families;
     use crate::plan::{PlanSettings, WorkloadPlan};
-    use crate::tempo::Tempo;
+    use crate::timing::Timing;
 
     fn plan(families: Vec<String>) -> Plan {
         let settings = PlanSettings {
             seed: 1,
             nodes: 3,
             time_ms: 8_000,
-            workload: WorkloadPlan { rate: 200, ..WorkloadPlan::of_tests() },
+            workload: WorkloadPlan { rate: 200, ..WorkloadPlan::for_tests() },
             families,
             extras: Vec::new(),
             snapshot_entries: None,
-            is_led: true,
-            tempo: Tempo::default(),
+            reports_leader: true,
+            timing: Timing::default(),
         };
         Plan::new(settings).unwrap()
     }
@@ -101,10 +102,10 @@ mod tests {
         let plans = || vec![calm.clone(), wild.clone(), wild.clone()];
         let (chosen, forecast) = choose(plans(), &BTreeSet::new()).unwrap();
         assert_eq!(chosen, wild);
-        assert!(forecast.new == forecast.met && forecast.new > 10, "{forecast:?}");
-        let seen = sim::situations(&simulated_prefix(&wild));
+        assert!(forecast.new == forecast.covered && forecast.new > 10, "{forecast:?}");
+        let seen = sim::covered_states(&simulated_prefix(&wild));
         let (_, forecast) = choose(vec![wild.clone()], &seen).unwrap();
-        assert_eq!(forecast, Forecast { new: 0, met: seen.len() });
+        assert_eq!(forecast, Forecast { new: 0, covered: seen.len() });
         assert_eq!(choose(Vec::new(), &seen), None);
     }
 

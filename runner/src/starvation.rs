@@ -20,7 +20,7 @@ use std::time::Duration;
 use nix::time::{ClockId, clock_gettime};
 use whitewater_checker::MILLISECOND;
 use whitewater_checker::event::Event;
-use whitewater_checker::fact::{Fact, Sign};
+use whitewater_checker::fact::{Fact, StallSymptom};
 use whitewater_server::clock::monotonic_ns;
 
 use crate::record::Recorder;
@@ -48,22 +48,22 @@ const CPU_TIMES: &str = "/proc/stat";
 
 /// Monitors the machine until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Lookout {
+pub(crate) struct StarvationMonitor {
     /// Dropping it wakes the thread.
     asleep: Option<mpsc::Sender<()>>,
-    thread: Option<JoinHandle<Watched>>,
+    thread: Option<JoinHandle<MonitorResult>>,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Watched {
-    pub(crate) noted: Vec<Event>,
+pub(crate) struct MonitorResult {
+    pub(crate) events: Vec<Event>,
     /// The mean duration of the calibration loop, corrected for stolen CPU time. `None` if the loop
     /// never ran.
     pub(crate) pace_ns: Option<f64>,
 }
 
-impl Lookout {
-    pub(crate) fn post(recorder: Recorder) -> io::Result<Lookout> {
+impl StarvationMonitor {
+    pub(crate) fn start(recorder: Recorder) -> io::Result<StarvationMonitor> {
         let (asleep, woken) = mpsc::channel();
         let work = move || {
             let mut gauge = Detector::new(monotonic_ns(), waited_us());
@@ -79,14 +79,14 @@ impl Lookout {
             }
             let given =
                 before.zip(CpuTimes::now()).map_or(1.0, |(before, now)| now.given_since(before));
-            Watched { noted, pace_ns: pace.mean_ns().map(|pace_ns| pace_ns / given) }
+            MonitorResult { events: noted, pace_ns: pace.mean_ns().map(|pace_ns| pace_ns / given) }
         };
         let thread = thread::Builder::new().name("lookout".into()).spawn(work)?;
-        Ok(Lookout { asleep: Some(asleep), thread: Some(thread) })
+        Ok(StarvationMonitor { asleep: Some(asleep), thread: Some(thread) })
     }
 
     /// Stops monitoring and returns the results.
-    pub(crate) fn end(&mut self) -> Watched {
+    pub(crate) fn stop(&mut self) -> MonitorResult {
         self.asleep = None;
         self.thread.take().and_then(|thread| thread.join().ok()).unwrap_or_default()
     }
@@ -179,7 +179,7 @@ impl Detector {
         let late_ns = slept_ns.saturating_sub(SLEEP.as_nanos() as u64);
         let mut facts = Vec::new();
         if late_ns >= LATE_LEAST_NS {
-            facts.push(starved(late_ns, Sign::LateWake));
+            facts.push(starved(late_ns, StallSymptom::LateWake));
         }
         let since_ns = now_ns.saturating_sub(self.read_ns);
         if since_ns < PRESSURE_EVERY_NS {
@@ -189,7 +189,7 @@ impl Detector {
         let waited_ns =
             now_us.zip(self.waited_us).map(|(now, then)| now.saturating_sub(then) * 1_000);
         if waited_ns.is_some_and(|waited_ns| waited_ns / WAITED_PERCENT >= since_ns / 100) {
-            facts.push(starved(since_ns, Sign::CpuPressure));
+            facts.push(starved(since_ns, StallSymptom::CpuPressure));
         }
         (self.read_ns, self.waited_us) = (now_ns, now_us);
         facts
@@ -217,7 +217,7 @@ mod tests {
         let mut gauge = Detector::new(0, None);
         assert_eq!(gauge.look(12 * MILLISECOND, || None), []);
         assert_eq!(gauge.look(121 * MILLISECOND, || None), [], "99 ms late");
-        let late = Fact::Starved { for_ms: 1_800, sign: Sign::LateWake };
+        let late = Fact::Starved { for_ms: 1_800, sign: StallSymptom::LateWake };
         assert_eq!(gauge.look(1_931 * MILLISECOND, || None), [late]);
     }
 
@@ -233,7 +233,7 @@ mod tests {
             noted
         };
         assert_eq!(second(0, 890_500), [], "89% is normal when clients run without a rate limit");
-        let starved = Fact::Starved { for_ms: 1_000, sign: Sign::CpuPressure };
+        let starved = Fact::Starved { for_ms: 1_000, sign: StallSymptom::CpuPressure };
         assert_eq!(second(1, 1_800_500), [starved]);
         assert_eq!(second(2, 1_900_500), []);
     }

@@ -15,15 +15,15 @@ pub(crate) struct Tail {
 
 impl Tail {
     pub(crate) fn from_start(path: PathBuf) -> Self {
-        Self::from(path, 0)
+        Self::from_offset(path, 0)
     }
 
-    pub(crate) fn from(path: PathBuf, offset: u64) -> Self {
+    pub(crate) fn from_offset(path: PathBuf, offset: u64) -> Self {
         Self { path, offset, rest: Vec::new() }
     }
 
     /// Returns the complete lines added since the last call.
-    pub(crate) fn news(&mut self) -> io::Result<Vec<u8>> {
+    pub(crate) fn read_new_lines(&mut self) -> io::Result<Vec<u8>> {
         let mut file = File::open(&self.path)?;
         file.seek(SeekFrom::Start(self.offset))?;
         let mut bytes = std::mem::take(&mut self.rest);

@@ -1,6 +1,6 @@
 //! Detects the terminal's capabilities: Unicode, colour and width.
 //!
-//! This is the only module that reads the locale. Text for people passes through [`shown`] before
+//! This is the only module that reads the locale. Text for people passes through [`for_locale`] before
 //! it is printed. User data and JSON always stay UTF-8.
 
 use std::borrow::Cow;
@@ -35,7 +35,7 @@ pub(crate) fn style(is_on_stderr: bool) -> TerminalStyle {
 }
 
 /// Replaces this tool's own symbols with ASCII if the locale is not UTF-8.
-pub(crate) fn shown(text: &str) -> Cow<'_, str> {
+pub(crate) fn for_locale(text: &str) -> Cow<'_, str> {
     if is_unicode() || text.is_ascii() {
         return Cow::Borrowed(text);
     }

@@ -7,9 +7,9 @@ use std::fmt;
 use std::io;
 
 use clap::ValueEnum;
-use whitewater_processes::{claim, leave};
+use whitewater_processes::{ensure_namespace_rights, enter_new_network};
 
-use crate::exit::Refusal;
+use crate::exit::SetupError;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Tier {
@@ -50,10 +50,10 @@ const ROUTER: &str = "router: the runner forwards messages between the nodes' st
      duplicated or dropped at random";
 
 /// The tier description for nodes that communicate over stdin and stdout. They support only `auto`.
-pub(crate) fn router(asked: Tier) -> Result<&'static str, Refusal> {
+pub(crate) fn router(asked: Tier) -> Result<&'static str, SetupError> {
     match asked {
         Tier::Auto => Ok(ROUTER),
-        Tier::Redirect | Tier::Proxy | Tier::Namespaces => Err(Refusal::Usage(format!(
+        Tier::Redirect | Tier::Proxy | Tier::Namespaces => Err(SetupError::Usage(format!(
             "--tier {asked} is for servers that connect to each other, but nodes of kind = \
              \"maelstrom\" use stdin and stdout; remove --tier"
         ))),
@@ -72,20 +72,20 @@ impl Tier {
 
     /// Acquires the privilege to create networks, if this tier needs it. The process must still be
     /// single-threaded.
-    pub(crate) fn claim(self) -> Result<(), Refusal> {
-        if self == Tier::Namespaces { or_unavailable(claim()) } else { Ok(()) }
+    pub(crate) fn acquire_privileges(self) -> Result<(), SetupError> {
+        if self == Tier::Namespaces { or_unavailable(ensure_namespace_rights()) } else { Ok(()) }
     }
 
     /// Leaves the host's network, if this tier requires it. Call this after all downloads have
     /// finished.
-    pub(crate) fn leave(self) -> Result<(), Refusal> {
-        if self == Tier::Namespaces { or_unavailable(leave()) } else { Ok(()) }
+    pub(crate) fn leave_host_network(self) -> Result<(), SetupError> {
+        if self == Tier::Namespaces { or_unavailable(enter_new_network()) } else { Ok(()) }
     }
 }
 
-fn or_unavailable(result: io::Result<()>) -> Result<(), Refusal> {
+fn or_unavailable(result: io::Result<()>) -> Result<(), SetupError> {
     result.map_err(|why| {
-        Refusal::Environment(format!(
+        SetupError::Environment(format!(
             "--tier namespaces is not available: this user cannot create network namespaces \
              ({why}); run as root, enable user namespaces, or use --tier auto"
         ))

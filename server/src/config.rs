@@ -81,7 +81,7 @@ pub struct Config {
 
 impl Config {
     /// The deliberate defects of this server, for its status reply. Empty if there are none.
-    pub(crate) fn planted(&self) -> String {
+    pub(crate) fn deliberate_defects(&self) -> String {
         let mutant = self.mutant.map(|mutant| mutant.to_string());
         let slow = self.slow.map(|slowness| format!("slow={slowness}"));
         mutant.into_iter().chain(slow).collect::<Vec<_>>().join(", ")

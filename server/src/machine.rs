@@ -12,7 +12,7 @@ use whitewater_raft::{Chain, Index, NodeId};
 
 use crate::command::{Command, DecodeError, SessionId, decode};
 use crate::kv::{Effect, Kv};
-use crate::session::{Faithful, Seen, Session, SessionTable, Sessions};
+use crate::session::{CommandStatus, CorrectSessions, Session, SessionTable, Sessions};
 
 /// The snapshot encoding this build writes and reads.
 const SNAPSHOT_VERSION: u8 = 1;
@@ -64,7 +64,7 @@ struct Image {
 
 impl Default for Machine {
     fn default() -> Self {
-        Machine::new(Box::new(Faithful))
+        Machine::new(Box::new(CorrectSessions))
     }
 }
 
@@ -117,9 +117,9 @@ impl Machine {
                     return Applied { reply: Reply::Effect(effect), command: None };
                 }
                 let seen = self.sessions.seen(&self.table, session, sequence);
-                let fresh = seen == Seen::Fresh;
+                let fresh = seen == CommandStatus::Fresh;
                 let reply = match seen {
-                    Seen::Fresh => {
+                    CommandStatus::Fresh => {
                         let effect = self.kv.apply(&key, &operation);
                         self.table.record(session, sequence, &effect, self.time_ms);
                         Reply::Effect(effect)
@@ -149,11 +149,11 @@ impl Machine {
             Command::Address { .. } => Reply::Noted,
             Command::Write { session, sequence, key, operation, .. } => {
                 let seen = match session {
-                    0 => Seen::Fresh,
+                    0 => CommandStatus::Fresh,
                     session => self.sessions.seen(&self.table, *session, *sequence),
                 };
                 match seen {
-                    Seen::Fresh => Reply::Effect(self.kv.preview(key, operation)),
+                    CommandStatus::Fresh => Reply::Effect(self.kv.preview(key, operation)),
                     other => reply_without_applying(other),
                 }
             }
@@ -190,12 +190,12 @@ impl Machine {
     }
 }
 
-fn reply_without_applying(seen: Seen) -> Reply {
+fn reply_without_applying(seen: CommandStatus) -> Reply {
     match seen {
-        Seen::Fresh => unreachable!("a fresh command is applied"),
-        Seen::Repeated(effect) => Reply::Effect(effect),
-        Seen::Stale => Reply::StaleSequence,
-        Seen::Unknown => Reply::UnknownSession,
+        CommandStatus::Fresh => unreachable!("a fresh command is applied"),
+        CommandStatus::Repeated(effect) => Reply::Effect(effect),
+        CommandStatus::Stale => Reply::StaleSequence,
+        CommandStatus::Unknown => Reply::UnknownSession,
     }
 }
 

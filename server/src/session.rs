@@ -23,7 +23,7 @@ pub const SESSIONS_MAX: usize = 100_000;
 
 /// The status of a command in the session table.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Seen {
+pub enum CommandStatus {
     /// The command is new and must be applied.
     Fresh,
     /// The command was already applied, with this result.
@@ -48,7 +48,7 @@ pub struct Session {
 /// The state machine's access to its session table. Mutants override a method to forget sessions.
 pub trait Sessions: Debug + Send {
     /// Looks up a command.
-    fn seen(&self, table: &SessionTable, id: SessionId, sequence: u64) -> Seen {
+    fn seen(&self, table: &SessionTable, id: SessionId, sequence: u64) -> CommandStatus {
         table.seen(id, sequence)
     }
     /// The sessions to include in a snapshot.
@@ -63,9 +63,9 @@ pub trait Sessions: Debug + Send {
 
 /// The correct implementation.
 #[derive(Clone, Copy, Debug)]
-pub struct Faithful;
+pub struct CorrectSessions;
 
-impl Sessions for Faithful {}
+impl Sessions for CorrectSessions {}
 
 /// The table. `by_expiry` holds `(used + expiry, id)` of exactly the sessions in `sessions`, and
 /// `hash` is the wrapping sum of their `session_hash`es.
@@ -88,15 +88,15 @@ impl SessionTable {
     }
 
     /// Looks up a command.
-    pub fn seen(&self, id: SessionId, sequence: u64) -> Seen {
+    pub fn seen(&self, id: SessionId, sequence: u64) -> CommandStatus {
         match self.sessions.get(&id) {
-            None => Seen::Unknown,
-            Some(session) if sequence > session.sequence => Seen::Fresh,
+            None => CommandStatus::Unknown,
+            Some(session) if sequence > session.sequence => CommandStatus::Fresh,
             Some(session) if sequence == session.sequence => match &session.effect {
-                Some(effect) => Seen::Repeated(effect.clone()),
-                None => Seen::Stale,
+                Some(effect) => CommandStatus::Repeated(effect.clone()),
+                None => CommandStatus::Stale,
             },
-            Some(_) => Seen::Stale,
+            Some(_) => CommandStatus::Stale,
         }
     }
 
@@ -154,6 +154,14 @@ fn session_hash(id: SessionId, session: &Session) -> u64 {
     xxh3_64_with_seed(&bytes, id)
 }
 
+/// The former name of [`CommandStatus`].
+#[deprecated(note = "renamed to `CommandStatus`")]
+pub use self::CommandStatus as Seen;
+
+/// The former name of [`CorrectSessions`].
+#[deprecated(note = "renamed to `CorrectSessions`")]
+pub use self::CorrectSessions as Faithful;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -169,13 +177,13 @@ mod tests {
     #[test]
     fn a_command_is_fresh_once_then_repeated_then_stale() {
         let mut table = opened(5, 0);
-        assert_eq!(table.seen(5, 1), Seen::Fresh);
+        assert_eq!(table.seen(5, 1), CommandStatus::Fresh);
         table.record(5, 1, &DONE, 1);
-        assert_eq!(table.seen(5, 1), Seen::Repeated(DONE));
+        assert_eq!(table.seen(5, 1), CommandStatus::Repeated(DONE));
         table.record(5, 2, &DONE, 2);
-        assert_eq!(table.seen(5, 1), Seen::Stale);
-        assert_eq!(table.seen(5, 0), Seen::Stale);
-        assert_eq!(table.seen(6, 1), Seen::Unknown);
+        assert_eq!(table.seen(5, 1), CommandStatus::Stale);
+        assert_eq!(table.seen(5, 0), CommandStatus::Stale);
+        assert_eq!(table.seen(6, 1), CommandStatus::Unknown);
     }
 
     #[test]
@@ -184,10 +192,10 @@ mod tests {
         table.open(6, Session { expiry_ms: 100, used_ms: 0, sequence: 0, effect: None });
         table.record(6, 1, &DONE, 50);
         table.expire(100);
-        assert_eq!(table.seen(5, 1), Seen::Fresh);
+        assert_eq!(table.seen(5, 1), CommandStatus::Fresh);
         table.expire(101);
-        assert_eq!(table.seen(5, 1), Seen::Unknown);
-        assert_eq!(table.seen(6, 2), Seen::Fresh);
+        assert_eq!(table.seen(5, 1), CommandStatus::Unknown);
+        assert_eq!(table.seen(6, 2), CommandStatus::Fresh);
     }
 
     #[test]

@@ -22,8 +22,8 @@ use crate::generate::Random;
 use crate::rate::Rate;
 use crate::run_folder::Environment;
 use crate::run_folder::comparison::{
-    ComparedMeasure, ComparedRun, ComparisonOutcome, ComparisonRecord, Judgement, Measure,
-    Measured, Side, Word,
+    ComparedMeasure, ComparedRun, ComparisonOutcome, ComparisonRecord, Conclusion, Measure,
+    MeasureResult, Measured, Side,
 };
 use crate::statistics::Statistics;
 use crate::verdict::Verdict;
@@ -33,7 +33,7 @@ const ERROR: f64 = 0.05;
 
 impl Measured {
     /// Extracts the measures from a run's statistics.
-    pub fn of(statistics: &Statistics) -> Measured {
+    pub fn from_statistics(statistics: &Statistics) -> Measured {
         let latency = &statistics.latency_without_fault;
         let ms = |ns: u64| (latency.count > 0).then_some(ns as f64 / 1e6);
         Measured {
@@ -43,6 +43,12 @@ impl Measured {
             failovers_ms: statistics.failovers_ns.iter().map(|ns| *ns as f64 / 1e6).collect(),
             served: statistics.availability,
         }
+    }
+
+    /// The former name of [`Self::from_statistics`].
+    #[deprecated(note = "renamed to `from_statistics`")]
+    pub fn of(statistics: &Statistics) -> Measured {
+        Self::from_statistics(statistics)
     }
 
     /// The value of one measure. `None` if the run has no positive value for it.
@@ -78,7 +84,7 @@ pub fn may_end_at(pairs_wanted: u32) -> Option<u32> {
 }
 
 /// Evaluates a comparison from the runs recorded so far.
-pub fn judge(record: &ComparisonRecord) -> Judgement {
+pub fn evaluate(record: &ComparisonRecord) -> Conclusion {
     let looks = if may_end_at(record.pairs_wanted).is_some() { 2.0 } else { 1.0 };
     let mut left_out = Vec::new();
     let mut paired = Vec::new();
@@ -95,7 +101,7 @@ pub fn judge(record: &ComparisonRecord) -> Judgement {
     let violations_p = p_value(violations_a, violations_b);
     let is_one_build = [Side::A, Side::B].iter().all(|side| builds(record, *side) <= 1);
     let are_broken = [Side::A, Side::B].map(|side| broken(record, side).next().is_some());
-    Judgement {
+    Conclusion {
         outcome: match outcome(are_broken, is_enough(record), violations_p, &measures) {
             // The program changed during the comparison, so the measurements mix builds.
             ComparisonOutcome::Same | ComparisonOutcome::Better | ComparisonOutcome::Worse
@@ -222,16 +228,16 @@ fn outcome(
     p: f64,
     measures: &[ComparedMeasure],
 ) -> ComparisonOutcome {
-    let any = |word: Word| measures.iter().any(|measure| measure.word == word);
+    let any = |word: MeasureResult| measures.iter().any(|measure| measure.word == word);
     match are_broken {
         [false, true] => ComparisonOutcome::BBroken,
         [true, true] => ComparisonOutcome::BothBroken,
-        _ if any(Word::Worse) => ComparisonOutcome::Worse,
+        _ if any(MeasureResult::Worse) => ComparisonOutcome::Worse,
         [true, false] if p < ERROR && is_enough => ComparisonOutcome::Better,
         [true, false] => ComparisonOutcome::ABroken,
         _ if !is_enough || measures.is_empty() => ComparisonOutcome::Undecided,
-        _ if any(Word::CantTell) => ComparisonOutcome::Undecided,
-        _ if any(Word::Better) => ComparisonOutcome::Better,
+        _ if any(MeasureResult::CantTell) => ComparisonOutcome::Undecided,
+        _ if any(MeasureResult::Better) => ComparisonOutcome::Better,
         _ => ComparisonOutcome::Same,
     }
 }
@@ -310,21 +316,21 @@ impl Change {
     }
 
     /// The interval that supports the given result, relative to A's value.
-    fn interval(self, word: Word) -> Option<(f64, f64)> {
+    fn interval(self, word: MeasureResult) -> Option<(f64, f64)> {
         let spread = self.spread?;
-        let (low, high) = if word == Word::Same { spread.same } else { spread.wide };
+        let (low, high) = if word == MeasureResult::Same { spread.same } else { spread.wide };
         Some((low.exp_m1(), high.exp_m1()))
     }
 
-    fn word(self, worse: f64, margin: f64) -> Word {
-        let Some(Spread { wide, same, .. }) = self.spread else { return Word::CantTell };
+    fn word(self, worse: f64, margin: f64) -> MeasureResult {
+        let Some(Spread { wide, same, .. }) = self.spread else { return MeasureResult::CantTell };
         let margin = margin.ln_1p();
         let is_there = wide.0 > 0.0 || wide.1 < 0.0;
         match self.mean * worse {
-            change if is_there && change > margin => Word::Worse,
-            change if is_there && -change > margin => Word::Better,
-            _ if same.0 >= -margin && same.1 <= margin => Word::Same,
-            _ => Word::CantTell,
+            change if is_there && change > margin => MeasureResult::Worse,
+            change if is_there && -change > margin => MeasureResult::Better,
+            _ if same.0 >= -margin && same.1 <= margin => MeasureResult::Same,
+            _ => MeasureResult::CantTell,
         }
     }
 
@@ -511,3 +517,9 @@ fn listed(values: &BTreeSet<String>) -> String {
 
 #[cfg(test)]
 mod tests;
+
+/// The former name of [`evaluate`].
+#[deprecated(note = "renamed to `evaluate`")]
+pub fn judge(record: &ComparisonRecord) -> Conclusion {
+    evaluate(record)
+}

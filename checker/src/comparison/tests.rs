@@ -46,9 +46,9 @@ fn breaks(record: &mut ComparisonRecord, index: usize) {
 #[test]
 fn one_violation_in_b_and_none_in_a_proves_b_broken() {
     let mut record = record(8, 1.0, 0.01, 1);
-    assert_eq!(judge(&record).outcome, ComparisonOutcome::Same);
+    assert_eq!(evaluate(&record).outcome, ComparisonOutcome::Same);
     breaks(&mut record, 5);
-    let judgement = judge(&record);
+    let judgement = evaluate(&record);
     assert_eq!(judgement.outcome, ComparisonOutcome::BBroken);
     assert_eq!(judgement.violations_b, Rate { hits: 1, runs: 8 });
     assert!(
@@ -58,7 +58,7 @@ fn one_violation_in_b_and_none_in_a_proves_b_broken() {
     // A pair with a violation is excluded from the measures.
     assert!(judgement.measures.iter().all(|measure| measure.pairs == 7));
     breaks(&mut record, 0);
-    assert_eq!(judge(&record).outcome, ComparisonOutcome::BothBroken);
+    assert_eq!(evaluate(&record).outcome, ComparisonOutcome::BothBroken);
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn a_rerun_shows_which_build_is_broken() {
     breaks(&mut record, 5);
     let again = ComparedRun { again: true, side: Side::A, ..record.runs[5].clone() };
     record.runs.push(again);
-    let judgement = judge(&record);
+    let judgement = evaluate(&record);
     assert_eq!(judgement.outcome, ComparisonOutcome::BothBroken);
     assert_eq!(
         judgement.violations_a,
@@ -80,47 +80,51 @@ fn a_rerun_shows_which_build_is_broken() {
 fn a_fix_counts_only_if_it_is_significant() {
     let mut record = record(8, 1.0, 0.01, 1);
     breaks(&mut record, 0);
-    assert_eq!(judge(&record).outcome, ComparisonOutcome::ABroken);
+    assert_eq!(evaluate(&record).outcome, ComparisonOutcome::ABroken);
     (0..16).step_by(2).take(7).for_each(|index| breaks(&mut record, index));
-    assert_eq!(judge(&record).outcome, ComparisonOutcome::Better);
+    assert_eq!(evaluate(&record).outcome, ComparisonOutcome::Better);
     // Undecided runs are no evidence of a fix.
     let of_b = record.runs.iter_mut().filter(|run| run.side == Side::B);
     of_b.take(5).for_each(|run| run.verdict = Some(Verdict::Undecided));
-    assert!(judge(&record).violations_p < 0.05);
-    assert_eq!(judge(&record).outcome, ComparisonOutcome::ABroken);
+    assert!(evaluate(&record).violations_p < 0.05);
+    assert_eq!(evaluate(&record).outcome, ComparisonOutcome::ABroken);
 }
 
 #[test]
 fn a_slower_build_is_worse_and_a_faster_one_better() {
     let words = |factor| {
-        let judgement = judge(&record(8, factor, 0.03, 3));
+        let judgement = evaluate(&record(8, factor, 0.03, 3));
         (judgement.outcome, judgement.measures.iter().map(|it| it.word).collect::<Vec<_>>())
     };
     let (outcome, measures) = words(1.2);
     assert_eq!(
         (outcome, measures[0], measures[1]),
-        (ComparisonOutcome::Worse, Word::Worse, Word::Worse)
+        (ComparisonOutcome::Worse, MeasureResult::Worse, MeasureResult::Worse)
     );
     let (outcome, measures) = words(0.8);
     assert_eq!(
         (outcome, measures[0], measures[1]),
-        (ComparisonOutcome::Better, Word::Better, Word::Better)
+        (ComparisonOutcome::Better, MeasureResult::Better, MeasureResult::Better)
     );
 }
 
 #[test]
 fn an_uncertain_result_is_never_the_same() {
-    let scattered = judge(&record(8, 1.0, 0.5, 4));
+    let scattered = evaluate(&record(8, 1.0, 0.5, 4));
     assert_eq!(scattered.outcome, ComparisonOutcome::Undecided);
-    assert_eq!(judge(&record(4, 1.0, 0.01, 1)).outcome, ComparisonOutcome::Undecided, "few pairs");
+    assert_eq!(
+        evaluate(&record(4, 1.0, 0.01, 1)).outcome,
+        ComparisonOutcome::Undecided,
+        "few pairs"
+    );
     let mut undecided = record(8, 1.0, 0.01, 1);
     for run in undecided.runs.iter_mut().filter(|run| run.side == Side::B) {
         run.verdict = Some(Verdict::Undecided);
     }
-    let judgement = judge(&undecided);
+    let judgement = evaluate(&undecided);
     assert_eq!(judgement.outcome, ComparisonOutcome::Undecided);
     assert_eq!(judgement.warnings, ["B: 8 of 8 runs undecided."]);
-    assert_eq!(judge(&ComparisonRecord::default()).outcome, ComparisonOutcome::Undecided);
+    assert_eq!(evaluate(&ComparisonRecord::default()).outcome, ComparisonOutcome::Undecided);
 }
 
 /// This holds however fast the build is in its successful runs.
@@ -129,7 +133,7 @@ fn builds_of_which_too_few_runs_say_something_are_not_the_same() {
     let outcome_of = |change: &dyn Fn(&mut ComparisonRecord)| {
         let mut record = record(16, 1.0, 0.01, 1);
         change(&mut record);
-        judge(&record).outcome
+        evaluate(&record).outcome
     };
     let undecided = |record: &mut ComparisonRecord, side, count| {
         let runs = record.runs.iter_mut().filter(|run| run.side == side);
@@ -156,7 +160,7 @@ fn a_build_that_changed_midway_is_reported_and_undecided() {
         let is_later = run.side == Side::B && number > 8;
         run.environment.server_digest = if is_later { "c" } else { "b" }.to_owned();
     }
-    let judgement = judge(&record);
+    let judgement = evaluate(&record);
     assert_eq!(judgement.outcome, ComparisonOutcome::Undecided);
     let expected = "The program of B was rebuilt during the comparison, so its runs mix 2 builds.";
     assert!(judgement.warnings.iter().any(|it| it == expected), "{:?}", judgement.warnings);
@@ -165,19 +169,19 @@ fn a_build_that_changed_midway_is_reported_and_undecided() {
 #[test]
 fn throughput_is_not_compared_under_a_rate_limit() {
     let held = ComparisonRecord { rate: 1_000, ..record(8, 1.0, 0.01, 1) };
-    let judgement = judge(&held);
+    let judgement = evaluate(&held);
     assert_eq!(judgement.left_out[0].0, Measure::Throughput);
     assert!(judgement.left_out[0].1.contains("limited to 1,000"), "{:?}", judgement.left_out);
     assert_eq!(judgement.measures.len(), 4);
-    assert!(judgement.confidence < judge(&record(8, 1.0, 0.01, 1)).confidence);
+    assert!(judgement.confidence < evaluate(&record(8, 1.0, 0.01, 1)).confidence);
 }
 
 #[test]
 fn environment_differences_are_reported() {
     let mut record = record(5, 1.0, 0.01, 1);
-    assert!(judge(&record).warnings.is_empty());
+    assert!(evaluate(&record).warnings.is_empty());
     record.runs[3].environment.host = "there".into();
-    let warnings = judge(&record).warnings;
+    let warnings = evaluate(&record).warnings;
     assert_eq!(
         warnings,
         ["Apart from the build, the host also differs: A here, B here and there."]
@@ -200,15 +204,15 @@ fn machine_speed_is_not_attributed_to_a_build() {
         record
     };
     let words = |record: &ComparisonRecord| {
-        let judgement = judge(record);
+        let judgement = evaluate(record);
         [judgement.measures[0].word, judgement.measures[1].word]
     };
     let (equal, slower) = (unsteady(1.0, 3), unsteady(1.25, 3));
-    assert_eq!(words(&equal), [Word::Same; 2]);
-    assert_eq!(words(&slower), [Word::Worse; 2]);
+    assert_eq!(words(&equal), [MeasureResult::Same; 2]);
+    assert_eq!(words(&slower), [MeasureResult::Worse; 2]);
     let mut unknown = equal.clone();
     unknown.runs[3].environment.pace_ns = None;
-    let machine = |record: &ComparisonRecord| judge(record).measures[0].machine;
+    let machine = |record: &ComparisonRecord| evaluate(record).measures[0].machine;
     assert!(machine(&equal).is_some());
     assert_eq!(machine(&unknown), None, "one unknown pace disables the correction");
     // With a rate limit, CPUs are partly idle, so a build that uses more CPU affects the pace
@@ -222,9 +226,9 @@ fn machine_speed_is_not_attributed_to_a_build() {
 fn a_change_as_large_as_the_margin_is_hardly_ever_the_same() {
     let count = |factor| {
         let is_same = |seed: &u64| {
-            let judgement = judge(&record(8, factor, 0.05, *seed));
+            let judgement = evaluate(&record(8, factor, 0.05, *seed));
             judgement.measures.iter().find(|it| it.measure == Measure::P50).unwrap().word
-                == Word::Same
+                == MeasureResult::Same
         };
         (0..200).filter(is_same).count()
     };
@@ -237,8 +241,11 @@ fn a_change_as_large_as_the_margin_is_hardly_ever_the_same() {
 #[test]
 fn equal_builds_rarely_appear_different() {
     let is_wrong = |seed: &u64| {
-        let judgement = judge(&record(8, 1.0, 0.3, *seed));
-        judgement.measures.iter().any(|it| matches!(it.word, Word::Worse | Word::Better))
+        let judgement = evaluate(&record(8, 1.0, 0.3, *seed));
+        judgement
+            .measures
+            .iter()
+            .any(|it| matches!(it.word, MeasureResult::Worse | MeasureResult::Better))
     };
     let wrong = (0..40).filter(is_wrong).count();
     assert!(wrong <= 2, "{wrong} of 40 comparisons");
@@ -272,22 +279,22 @@ fn the_four_words() {
     let word =
         |ratios: &[f64], worse| Change::of(&pairs(ratios), &[], worse, 0.01).word(worse, 0.1);
     let steady = |ratio: f64| [0.99, 1.0, 1.01, 1.0, 0.99, 1.01, 1.0, 1.0].map(|it| it * ratio);
-    assert_eq!(word(&steady(1.2), UP), Word::Worse);
-    assert_eq!(word(&steady(1.2), DOWN), Word::Better);
-    assert_eq!(word(&steady(0.8), DOWN), Word::Worse);
-    assert_eq!(word(&steady(1.0), UP), Word::Same);
+    assert_eq!(word(&steady(1.2), UP), MeasureResult::Worse);
+    assert_eq!(word(&steady(1.2), DOWN), MeasureResult::Better);
+    assert_eq!(word(&steady(0.8), DOWN), MeasureResult::Worse);
+    assert_eq!(word(&steady(1.0), UP), MeasureResult::Same);
     // The change is significant but within the margin.
-    assert_eq!(word(&steady(1.05), UP), Word::Same);
+    assert_eq!(word(&steady(1.05), UP), MeasureResult::Same);
     let wild = [0.5, 2.0, 0.7, 1.4, 1.0, 0.6, 1.9, 1.1];
-    assert_eq!(word(&wild, UP), Word::CantTell);
-    assert_eq!(word(&[1.5; 4], UP), Word::CantTell, "four pairs are too few");
+    assert_eq!(word(&wild, UP), MeasureResult::CantTell);
+    assert_eq!(word(&[1.5; 4], UP), MeasureResult::CantTell, "four pairs are too few");
 }
 
 #[test]
 fn the_detectable_change_exceeds_margin_and_interval() {
     let wild = [0.5, 2.0, 0.7, 1.4, 1.0, 0.6, 1.9, 1.1];
     let change = Change::of(&pairs(&wild), &[], UP, 0.01);
-    let (low, high) = change.interval(Word::CantTell).unwrap();
+    let (low, high) = change.interval(MeasureResult::CantTell).unwrap();
     let seen = change.seen_from(UP, 0.1).unwrap();
     assert!(seen > high && seen < 5.0 && low < 0.0, "{low} {high} {seen}");
     let steady = Change::of(&pairs(&[1.0; 8]), &[], UP, 0.01);

@@ -14,13 +14,13 @@
 //! backwards, as after a clock reset, they are not used for ordering at all.
 //!
 //! Events with the same timestamp keep their line order, except that calls come before returns:
-//! intervals are closed, so an operation that ends when another begins overlaps it. [`super::part`]
+//! intervals are closed, so an operation that ends when another begins overlaps it. [`super::derive`]
 //! handles processes that have several events with one timestamp.
 
 use std::collections::{HashMap, HashSet};
 
-use super::entry::{Asked, Keys, is_acknowledgement};
-use super::line::{Chunk, CompactEvent, Initially, LineError, NONE};
+use super::entry::{KeyEvidence, KeyLayout, is_acknowledgement};
+use super::line::{Chunk, CompactEvent, InitialValue, LineError, NONE};
 use super::operation::{Function, NEVER, NEVER_NS, NO_NODE, Operation, Outcome};
 use super::replies::{AmbiguousReplies, as_addition};
 use super::value::Value;
@@ -39,7 +39,7 @@ const DENSE_PROCESSES: u64 = 1 << 20;
 const EVENTS_MAX: u64 = u32::MAX as u64 - 1;
 
 #[derive(Clone, Copy, Debug, Default)]
-enum Doing {
+enum ProcessState {
     /// The process has had no events.
     #[default]
     Unknown,
@@ -50,20 +50,20 @@ enum Doing {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Manner {
+pub(crate) struct ReadMode {
     /// A cas that failed without an error counts as a mismatch.
     pub(crate) is_mismatch: bool,
     /// Collect and sort all events instead of streaming them.
     pub(crate) is_sorted: bool,
     /// Parse the file as one text, because it does not have one event per line.
     pub(crate) is_whole: bool,
-    pub(crate) keys: Keys,
+    pub(crate) keys: KeyLayout,
 }
 
 /// The reason why a reading pass ended without a history.
 #[derive(Debug)]
 pub(crate) enum Stop {
-    Again(Manner),
+    Again(ReadMode),
     Error(CheckError),
 }
 
@@ -74,12 +74,12 @@ impl From<CheckError> for Stop {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Noted {
+struct Occurrences {
     count: u64,
     line: u32,
 }
 
-impl Noted {
+impl Occurrences {
     fn see(&mut self, event: &CompactEvent) {
         self.line = if self.count == 0 { event.line } else { self.line };
         self.count += 1;
@@ -89,34 +89,34 @@ impl Noted {
 #[derive(Debug, Default)]
 pub(crate) struct Assembler {
     file: String,
-    manner: Manner,
-    watch: Watch,
-    asked: Asked,
+    manner: ReadMode,
+    watch: OrderTracker,
+    asked: KeyEvidence,
     /// The timestamp of the previous event, if events are ordered by index.
     time_ns: u64,
-    moment: Moment,
+    moment: SameTimeEvents,
     /// The events that wait to be sorted, and their commands by position.
     waiting: Vec<CompactEvent>,
     waiting_commands: HashMap<u32, (u64, u64)>,
-    silent: Noted,
+    silent: Occurrences,
     has_drain: bool,
     replies: AmbiguousReplies,
-    has_untold_time: bool,
+    has_missing_time: bool,
     history: History,
-    dense: Vec<Doing>,
-    sparse: HashMap<u64, Doing>,
+    dense: Vec<ProcessState>,
+    sparse: HashMap<u64, ProcessState>,
     /// The number of positions in earlier chunks.
     base: u64,
-    initial: Vec<Initially>,
+    initial: Vec<InitialValue>,
 }
 
 impl Assembler {
-    pub(crate) fn new(file: &str, manner: Manner) -> Self {
+    pub(crate) fn new(file: &str, manner: ReadMode) -> Self {
         Assembler { file: file.to_owned(), manner, ..Assembler::default() }
     }
 
     pub(crate) fn take(&mut self, chunk: Chunk) -> Result<(), Stop> {
-        self.asked.add(chunk.asked);
+        self.asked.add(chunk.key_evidence);
         self.settle_keys(chunk.error.is_some())?;
         self.check_limits(&chunk)?;
         let keys: Vec<u32> =
@@ -148,19 +148,19 @@ impl Assembler {
                 continue;
             }
             if !self.watch.is_next(&event) {
-                return Err(Stop::Again(Manner { is_sorted: true, ..self.manner }));
+                return Err(Stop::Again(ReadMode { is_sorted: true, ..self.manner }));
             }
             match self.event(&event, command) {
                 // The sequence may be valid after sorting, for example if the newest event comes
                 // first.
-                Err(_) if self.watch.by != By::Line => {
-                    return Err(Stop::Again(Manner { is_sorted: true, ..self.manner }));
+                Err(_) if self.watch.by != OrderField::Line => {
+                    return Err(Stop::Again(ReadMode { is_sorted: true, ..self.manner }));
                 }
                 taken => taken?,
             }
         }
         let initial = chunk.initial.into_iter();
-        self.initial.extend(initial.map(|it| Initially { position: base + it.position, ..it }));
+        self.initial.extend(initial.map(|it| InitialValue { position: base + it.position, ..it }));
         let nemesis = chunk.nemesis.into_iter();
         self.history.nemesis.extend(nemesis.map(|(position, event)| (base + position, event)));
         if let Some(LineError { line, column, message }) = chunk.error {
@@ -186,18 +186,18 @@ impl Assembler {
         let keys = self.manner.keys.after(self.asked, is_end);
         match keys == self.manner.keys {
             true => Ok(()),
-            false => Err(Stop::Again(Manner { keys, ..self.manner })),
+            false => Err(Stop::Again(ReadMode { keys, ..self.manner })),
         }
     }
 
     /// Builds the history. Operations that are still open count as `info`. `asked` has the initial
     /// values from the options.
     pub(crate) fn finish(mut self, asked: &Initial) -> Result<History, Stop> {
-        self.settle_keys(self.manner.keys == Keys::InValues)?;
+        self.settle_keys(self.manner.keys == KeyLayout::InValues)?;
         self.take_sorted()?;
         let notes = self.replies.resolve(&mut self.history.operations, &self.history.values);
         self.history.notes.extend(notes);
-        self.begin_keys(asked)?;
+        self.set_initial_values(asked)?;
         self.settle_times();
         if self.has_drain {
             expand_drains(&mut self.history);
@@ -208,7 +208,7 @@ impl Assembler {
         self.history.commands.sort_unstable_by_key(|command| command.operation);
         self.history.commands.dedup();
         self.history.ambiguities.has_lock_pairs =
-            self.asked.lock_pairs > 0 && self.manner.keys == Keys::InValues;
+            self.asked.lock_pairs > 0 && self.manner.keys == KeyLayout::InValues;
         self.history.split_versions();
         self.history.accept_missing_keys();
         self.history.reindex();
@@ -224,7 +224,7 @@ impl Assembler {
             sort(&mut events).map_err(|(event, message)| self.error_at(&event, message))?;
         self.watch.by = by;
         // Timestamps that cannot order events cannot give durations either.
-        self.has_untold_time = by == By::Line && !notes.is_empty();
+        self.has_missing_time = by == OrderField::Line && !notes.is_empty();
         self.history.notes.extend(notes);
         self.history.lines =
             std::iter::once(0).chain(events.iter().map(|event| event.line)).collect();
@@ -241,7 +241,7 @@ impl Assembler {
         event: &CompactEvent,
         command: Option<(u64, u64)>,
     ) -> Result<(), CheckError> {
-        if self.watch.by == By::Index {
+        if self.watch.by == OrderField::Index {
             let place = event.position as usize;
             self.history.indices.resize(place + 1, NONE);
             self.history.indices[place] = event.index;
@@ -260,10 +260,10 @@ impl Assembler {
             _ => self.end(event)?,
         };
         self.replies.record(event, operation);
-        if self.watch.by == By::Time && event.kind != EventType::Info {
+        if self.watch.by == OrderField::Time && event.kind != EventType::Info {
             let (position, process) = (event.position, event.process);
             let is_return = event.kind != EventType::Invoke;
-            let member = Member { position, process, operation, is_return };
+            let member = TimedEvent { position, process, operation, is_return };
             let moved = self.moment.add(event.time_ns, member);
             if !moved.is_empty() {
                 self.move_all(moved);
@@ -275,8 +275,8 @@ impl Assembler {
         Ok(())
     }
 
-    fn move_all(&mut self, moved: Vec<(u32, Member)>) {
-        let line = |&(position, member): &(u32, Member)| {
+    fn move_all(&mut self, moved: Vec<(u32, TimedEvent)>) {
+        let line = |&(position, member): &(u32, TimedEvent)| {
             (position, self.history.line(member.position) as u32)
         };
         let lines: Vec<(u32, u32)> = moved.iter().map(line).collect();
@@ -296,9 +296,9 @@ impl Assembler {
         let first = times.next();
         // Ignore a clock that never advances, because all operations would overlap.
         let moves = times.any(|at| Some(at) != first);
-        self.history.has_times = !self.has_untold_time && first.is_some() && moves;
+        self.history.has_times = !self.has_missing_time && first.is_some() && moves;
         self.history.disputed_line = self.history.disputed_line.filter(|_| self.history.has_times);
-        if self.watch.by == By::Time && self.history.has_times {
+        if self.watch.by == OrderField::Time && self.history.has_times {
             let moved = self.moment.rearranged();
             self.move_all(moved);
         }
@@ -311,7 +311,7 @@ impl Assembler {
                 }
             }
         }
-        let Noted { count, line } = self.silent;
+        let Occurrences { count, line } = self.silent;
         if count > 0 {
             self.history.notes.push(format!(
                 "{count} {} no `value` (first at line {line}). A missing result is read as null, \
@@ -324,14 +324,14 @@ impl Assembler {
 
     /// Sets the initial values. An option for one key takes precedence over the file, which takes
     /// precedence over the option for all keys.
-    fn begin_keys(&mut self, asked: &Initial) -> Result<(), CheckError> {
+    fn set_initial_values(&mut self, asked: &Initial) -> Result<(), CheckError> {
         if asked.is_empty() && self.initial.is_empty() {
             return Ok(());
         }
         let all = asked.all.as_ref().map_or(Value::NIL, |json| self.history.intern_initial(json));
         let mut initial = vec![all; self.history.keys.len()];
         let mut told_at: HashMap<u32, u32> = HashMap::new();
-        for Initially { position, key, value } in std::mem::take(&mut self.initial) {
+        for InitialValue { position, key, value } in std::mem::take(&mut self.initial) {
             // The initial value of an unused key does not matter.
             let Some(key) = self.history.keys.find(&key) else { continue };
             let value = self.history.intern_initial(&value);
@@ -360,13 +360,13 @@ impl Assembler {
         u16::try_from(self.history.nodes.intern(name)).unwrap_or(NO_NODE)
     }
 
-    fn doing(&mut self, process: u64) -> &mut Doing {
+    fn state(&mut self, process: u64) -> &mut ProcessState {
         if process >= DENSE_PROCESSES {
             return self.sparse.entry(process).or_default();
         }
         let place = process as usize;
         if self.dense.len() <= place {
-            self.dense.resize(place + 1, Doing::Unknown);
+            self.dense.resize(place + 1, ProcessState::Unknown);
         }
         &mut self.dense[place]
     }
@@ -374,13 +374,13 @@ impl Assembler {
     #[inline]
     fn begin(&mut self, event: &CompactEvent) -> Result<u32, CheckError> {
         let number = self.history.operations.len() as u32;
-        let doing = self.doing(event.process);
+        let doing = self.state(event.process);
         match *doing {
-            Doing::Unknown | Doing::Idle(_) => *doing = Doing::Open(number),
+            ProcessState::Unknown | ProcessState::Idle(_) => *doing = ProcessState::Open(number),
             doing => return Err(self.out_of_turn(event, doing)),
         }
         self.has_drain |= event.function == Function::Drain;
-        self.has_untold_time |= event.time_ns == NONE;
+        self.has_missing_time |= event.time_ns == NONE;
         self.history.operations.push(Operation {
             process: event.process,
             invoked_at_ns: event.time_ns,
@@ -401,14 +401,14 @@ impl Assembler {
 
     #[inline]
     fn end(&mut self, event: &CompactEvent) -> Result<u32, CheckError> {
-        let doing = self.doing(event.process);
+        let doing = self.state(event.process);
         let number = match *doing {
-            Doing::Open(open) => open,
+            ProcessState::Open(open) => open,
             doing => return Err(self.out_of_turn(event, doing)),
         };
         *doing = match event.kind {
-            EventType::Info => Doing::Retired(number),
-            _ => Doing::Idle(number),
+            EventType::Info => ProcessState::Retired(number),
+            _ => ProcessState::Idle(number),
         };
         let operation = &mut self.history.operations[number as usize];
         if operation.function != event.function || operation.key != event.key {
@@ -423,7 +423,7 @@ impl Assembler {
                 && event.function == Function::Cas
                 && !event.has_error
         {
-            self.history.ambiguous.push(number);
+            self.history.unexplained_cas_failures.push(number);
         }
         if is_other_value {
             self.take_completion_value(number, event);
@@ -472,22 +472,22 @@ impl Assembler {
     }
 
     /// The error for an event that is not valid in the process's current state.
-    fn out_of_turn(&self, event: &CompactEvent, doing: Doing) -> CheckError {
+    fn out_of_turn(&self, event: &CompactEvent, doing: ProcessState) -> CheckError {
         let began = |operation: u32| self.history.line(self.history[operation].invoked);
         let what = match doing {
-            Doing::Unknown => "completes an operation that it never invoked".to_owned(),
-            Doing::Open(open) => {
+            ProcessState::Unknown => "completes an operation that it never invoked".to_owned(),
+            ProcessState::Open(open) => {
                 format!(
                     "invokes an operation while its operation from line {} is still open",
                     began(open)
                 )
             }
-            Doing::Idle(last) => format!(
+            ProcessState::Idle(last) => format!(
                 "completes an operation twice: it was invoked at line {} and completed at line {}",
                 began(last),
                 self.history.line(self.history[last].completed)
             ),
-            Doing::Retired(last) => format!(
+            ProcessState::Retired(last) => format!(
                 "continues after its operation from line {} ended with info. That operation may \
                  still take effect, so the client must continue with a new process number",
                 began(last)
@@ -548,7 +548,7 @@ fn complete(operation: &mut Operation, event: &CompactEvent, is_mismatch: bool) 
 }
 
 fn newer(event: &Event) -> Option<Newer> {
-    match Fact::of(event).filter(|_| event.f == "recording")? {
+    match Fact::from_event(event).filter(|_| event.f == "recording")? {
         Fact::Recording { schema_version, .. } => {
             Newer::than(SCHEMA_VERSION, schema_version.into())
         }
@@ -558,7 +558,7 @@ fn newer(event: &Event) -> Option<Newer> {
 
 /// The field that orders the events of a file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum By {
+enum OrderField {
     #[default]
     Unknown,
     Index,
@@ -566,51 +566,52 @@ enum By {
     Line,
 }
 
-impl By {
-    fn of(event: &CompactEvent) -> By {
+impl OrderField {
+    fn from_event(event: &CompactEvent) -> OrderField {
         match (event.index, event.time_ns) {
-            (NONE, NONE) => By::Line,
-            (NONE, _) => By::Time,
-            _ => By::Index,
+            (NONE, NONE) => OrderField::Line,
+            (NONE, _) => OrderField::Time,
+            _ => OrderField::Index,
         }
     }
 
     fn number(self, event: &CompactEvent) -> u64 {
         match self {
-            By::Index => event.index,
-            By::Time => event.time_ns,
-            By::Line | By::Unknown => 0,
+            OrderField::Index => event.index,
+            OrderField::Time => event.time_ns,
+            OrderField::Line | OrderField::Unknown => 0,
         }
     }
 
-    fn is_told(self, events: &[CompactEvent]) -> bool {
+    fn is_usable(self, events: &[CompactEvent]) -> bool {
         let is_single = || {
             let mut numbers: Vec<u64> = events.iter().map(|event| self.number(event)).collect();
             numbers.sort_unstable();
             numbers.windows(2).all(|two| two[0] != two[1])
         };
-        events.iter().all(|event| self.number(event) != NONE) && (self != By::Index || is_single())
+        events.iter().all(|event| self.number(event) != NONE)
+            && (self != OrderField::Index || is_single())
     }
 
     fn word(self) -> &'static str {
-        if self == By::Index { "indices" } else { "times" }
+        if self == OrderField::Index { "indices" } else { "times" }
     }
 }
 
 #[derive(Debug, Default)]
-struct Watch {
-    by: By,
+struct OrderTracker {
+    by: OrderField,
     last: u64,
 }
 
-impl Watch {
+impl OrderTracker {
     /// Whether an event comes after the previous ones and uses the same ordering field.
     #[inline]
     fn is_next(&mut self, event: &CompactEvent) -> bool {
-        let by = By::of(event);
+        let by = OrderField::from_event(event);
         let number = by.number(event);
-        let is_first = self.by == By::Unknown;
-        let repeats = by == By::Index && number == self.last;
+        let is_first = self.by == OrderField::Unknown;
+        let repeats = by == OrderField::Index && number == self.last;
         let is_next = is_first || by == self.by && number >= self.last && !repeats;
         (self.by, self.last) = (by, number);
         is_next
@@ -618,7 +619,7 @@ impl Watch {
 }
 
 /// An event whose index or timestamp is lower than that of its process's previous event.
-struct Back {
+struct Regression {
     event: CompactEvent,
     /// The line of that previous event.
     after: u32,
@@ -629,10 +630,10 @@ struct Back {
 
 /// Sorts all events of a file. Returns the field that was used, and notes for the user. An error
 /// includes the event that caused it.
-fn sort(events: &mut [CompactEvent]) -> Result<(By, Vec<String>), (CompactEvent, String)> {
+fn sort(events: &mut [CompactEvent]) -> Result<(OrderField, Vec<String>), (CompactEvent, String)> {
     let mut notes = Vec::new();
     let mut last_back = None;
-    for by in [By::Index, By::Time].into_iter().filter(|by| by.is_told(events)) {
+    for by in [OrderField::Index, OrderField::Time].into_iter().filter(|by| by.is_usable(events)) {
         let is_back = |two: &&[CompactEvent]| by.number(&two[1]) < by.number(&two[0]);
         let Some(two) = events.windows(2).find(is_back) else { return Ok((by, notes)) };
         let (line, after) = (two[1].line, two[0].line);
@@ -653,7 +654,7 @@ fn sort(events: &mut [CompactEvent]) -> Result<(By, Vec<String>), (CompactEvent,
         last_back = Some((what, back));
     }
     match last_back {
-        Some((what, Back { event, after, is_all: false })) => {
+        Some((what, Regression { event, after, is_all: false })) => {
             let message = format!(
                 "the {what} of process {} go backwards here, compared with line {after}, and \
                  those of other processes are out of order too, so the order of events is \
@@ -662,13 +663,13 @@ fn sort(events: &mut [CompactEvent]) -> Result<(By, Vec<String>), (CompactEvent,
             );
             Err((event, message))
         }
-        _ => Ok((By::Line, notes)),
+        _ => Ok((OrderField::Line, notes)),
     }
 }
 
 /// Finds a process whose numbers go backwards. Returns `None` also if a process starts with a
 /// completion, because then the line order is not the true order.
-fn back(events: &[CompactEvent], by: By) -> Option<Back> {
+fn back(events: &[CompactEvent], by: OrderField) -> Option<Regression> {
     let mut last: HashMap<u64, (u64, u32)> = HashMap::new();
     let (mut first, mut is_all, mut before) = (None, true, 0);
     for event in events {
@@ -682,11 +683,11 @@ fn back(events: &[CompactEvent], by: By) -> Option<Back> {
         first = first.or(own.map(|(_, after)| (*event, after)));
         before = number;
     }
-    first.map(|(event, after)| Back { event, after, is_all })
+    first.map(|(event, after)| Regression { event, after, is_all })
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Member {
+struct TimedEvent {
     position: u32,
     process: u64,
     operation: u32,
@@ -694,20 +695,20 @@ struct Member {
 }
 
 #[derive(Debug, Default)]
-struct Moment {
+struct SameTimeEvents {
     time_ns: u64,
     /// There is almost always just one.
-    members: Vec<Member>,
+    members: Vec<TimedEvent>,
     /// At some timestamp, a process completed one operation and invoked the next while other
     /// processes also had events.
     has_ties: bool,
 }
 
-impl Moment {
+impl SameTimeEvents {
     /// Adds an event. If it starts a new timestamp, returns new positions for the events of the
     /// previous one, so that calls come before returns.
     #[inline]
-    fn add(&mut self, time_ns: u64, member: Member) -> Vec<(u32, Member)> {
+    fn add(&mut self, time_ns: u64, member: TimedEvent) -> Vec<(u32, TimedEvent)> {
         let mut before = Vec::new();
         if time_ns != self.time_ns {
             before = self.rearranged();
@@ -720,7 +721,7 @@ impl Moment {
 
     /// The events with their correct positions. Empty if they are already correct, or if positions
     /// cannot express their order.
-    fn rearranged(&mut self) -> Vec<(u32, Member)> {
+    fn rearranged(&mut self) -> Vec<(u32, TimedEvent)> {
         let members = &self.members;
         if members.windows(2).all(|two| !two[0].is_return || two[1].is_return) {
             return Vec::new();
@@ -730,7 +731,7 @@ impl Moment {
             self.has_ties |= processes.len() > 1;
             return Vec::new();
         }
-        let (returns, calls): (Vec<Member>, Vec<Member>) =
+        let (returns, calls): (Vec<TimedEvent>, Vec<TimedEvent>) =
             members.iter().partition(|member| member.is_return);
         let positions = members.iter().map(|member| member.position);
         positions.zip(calls.into_iter().chain(returns)).collect()

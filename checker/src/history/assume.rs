@@ -195,7 +195,9 @@ impl History {
     }
 
     fn drop_null_reads(&mut self) {
-        for operation in self.operations.iter_mut().filter(|it| it.shown() == Some(Value::NIL)) {
+        for operation in
+            self.operations.iter_mut().filter(|it| it.read_result() == Some(Value::NIL))
+        {
             operation.outcome = Outcome::Fail;
         }
     }

@@ -5,44 +5,44 @@
 
 use memchr::{memchr_iter, memrchr};
 
-use super::entry::Keys;
-use super::line::{Chunk, LineError, Wrong};
+use super::entry::KeyLayout;
+use super::line::{Chunk, LineError, ParseError};
 use crate::options::Format;
 
 pub(super) struct Notation {
     /// Skips separators from an offset, and returns the offset of the next content.
-    pub(super) skip: fn(&str, usize) -> Result<usize, Wrong>,
+    pub(super) skip: fn(&str, usize) -> Result<usize, ParseError>,
     /// Parses the event at an offset, and returns the offset of its end.
-    pub(super) event: fn(&mut Chunk, &str, usize) -> Result<usize, Wrong>,
+    pub(super) event: fn(&mut Chunk, &str, usize) -> Result<usize, ParseError>,
 }
 
 pub(super) const JSON: Notation = Notation { skip, event };
 
-pub(super) fn utf8(bytes: &[u8]) -> Result<&str, Wrong> {
+pub(super) fn utf8(bytes: &[u8]) -> Result<&str, ParseError> {
     std::str::from_utf8(bytes).map_err(|error| (error.valid_up_to(), "not UTF-8".to_owned()))
 }
 
-pub(super) fn parse(bytes: &[u8], keys: Keys, notation: &Notation) -> Chunk {
+pub(super) fn parse(bytes: &[u8], keys: KeyLayout, notation: &Notation) -> Chunk {
     let mut chunk = Chunk::new(keys);
     let taken = utf8(bytes).and_then(|text| take(&mut chunk, text, notation));
     if let Err((at, message)) = taken {
-        let (line, column) = Places::new(bytes).of(at);
+        let (line, column) = LineCounter::new(bytes).locate(at);
         chunk.error = Some(LineError { line, column, message });
     }
     chunk
 }
 
 /// This many events are enough to decide whether values contain keys.
-const TELLING: u32 = 1000;
+const KEY_EVIDENCE_EVENTS: u32 = 1000;
 
-fn take(chunk: &mut Chunk, text: &str, notation: &Notation) -> Result<(), Wrong> {
-    let mut places = Places::new(text.as_bytes());
+fn take(chunk: &mut Chunk, text: &str, notation: &Notation) -> Result<(), ParseError> {
+    let mut places = LineCounter::new(text.as_bytes());
     // The closing bracket of the enclosing list, and the offset of its opening bracket.
     let (mut at, mut list) = (0, None);
     loop {
         // If values contain keys, the text will be parsed again, so stop here.
-        let keys = chunk.keys_are;
-        if chunk.positions == TELLING && keys.after(chunk.asked, false) != keys {
+        let keys = chunk.key_layout;
+        if chunk.positions == KEY_EVIDENCE_EVENTS && keys.after(chunk.key_evidence, false) != keys {
             return Ok(());
         }
         at = (notation.skip)(text, at)?;
@@ -56,7 +56,7 @@ fn take(chunk: &mut Chunk, text: &str, notation: &Notation) -> Result<(), Wrong>
             (Some(&byte), Some((close, _))) if byte == close => (list, at) = (None, at + 1),
             _ => {
                 chunk.positions += 1;
-                chunk.place = Some(places.of(at));
+                chunk.place = Some(places.locate(at));
                 at = (notation.event)(chunk, text, at)?;
             }
         }
@@ -64,12 +64,12 @@ fn take(chunk: &mut Chunk, text: &str, notation: &Notation) -> Result<(), Wrong>
 }
 
 /// Missing or extra commas do not change the events, so they are tolerated.
-fn skip(text: &str, at: usize) -> Result<usize, Wrong> {
+fn skip(text: &str, at: usize) -> Result<usize, ParseError> {
     let between = |byte: &u8| byte.is_ascii_whitespace() || *byte == b',';
     Ok(at + text.as_bytes()[at..].iter().take_while(|byte| between(byte)).count())
 }
 
-fn event(chunk: &mut Chunk, text: &str, at: usize) -> Result<usize, Wrong> {
+fn event(chunk: &mut Chunk, text: &str, at: usize) -> Result<usize, ParseError> {
     if text.as_bytes()[at] != b'{' {
         return Err((at, "expected an event, which is a JSON object".to_owned()));
     }
@@ -103,20 +103,20 @@ pub(super) fn length(bytes: &[u8]) -> Option<usize> {
 
 /// Converts increasing byte offsets to lines and columns.
 #[derive(Debug)]
-pub(super) struct Places<'a> {
+pub(super) struct LineCounter<'a> {
     bytes: &'a [u8],
     at: usize,
     line: usize,
     begin: usize,
 }
 
-impl<'a> Places<'a> {
+impl<'a> LineCounter<'a> {
     pub(super) fn new(bytes: &'a [u8]) -> Self {
-        Places { bytes, at: 0, line: 1, begin: 0 }
+        LineCounter { bytes, at: 0, line: 1, begin: 0 }
     }
 
     /// The line and column of an offset, both from 1. Offsets must not decrease between calls.
-    pub(super) fn of(&mut self, at: usize) -> (u32, u32) {
+    pub(super) fn locate(&mut self, at: usize) -> (u32, u32) {
         let at = at.min(self.bytes.len()).max(self.at);
         let between = &self.bytes[self.at..at];
         self.line += memchr_iter(b'\n', between).count();

@@ -14,15 +14,15 @@ use serde::de::value::MapDeserializer;
 use serde_json::{Value as Json, json};
 
 use super::detect::{Notation, utf8};
-use super::entry::{Entry, Keys, word};
-use super::line::{Chunk, Wrong};
+use super::entry::{Entry, KeyLayout, word};
+use super::line::{Chunk, ParseError};
 
 /// The maximum nesting depth, so that a file full of brackets cannot overflow the stack.
 const DEPTH_MAX: usize = 64;
 
 pub(super) const NOTATION: Notation = Notation { skip, event };
 
-fn event(chunk: &mut Chunk, text: &str, at: usize) -> Result<usize, Wrong> {
+fn event(chunk: &mut Chunk, text: &str, at: usize) -> Result<usize, ParseError> {
     let mut reader = Reader::new(text, at);
     while reader.passes_tag()? {
         reader.skip()?;
@@ -44,20 +44,20 @@ fn event(chunk: &mut Chunk, text: &str, at: usize) -> Result<usize, Wrong> {
     let mut entry = Entry::deserialize(MapDeserializer::new(fields))
         .map_err(|error: serde_json::Error| (at, error.to_string()))?;
     if has_key {
-        entry.take_key(Keys::InValues);
+        entry.take_key(KeyLayout::InValues);
     }
     chunk.entry(entry).map_err(|(_, message)| (at, message))?;
     Ok(reader.at)
 }
 
-pub(super) fn line(chunk: &mut Chunk, line: &[u8]) -> Result<(), Wrong> {
+pub(super) fn line(chunk: &mut Chunk, line: &[u8]) -> Result<(), ParseError> {
     let text = utf8(line)?;
     let at = skip(text, 0)?;
     let end = if at == text.len() { at } else { skip(text, event(chunk, text, at)?)? };
     if end == text.len() { Ok(()) } else { Err((end, "unexpected text after the event".into())) }
 }
 
-fn skip(text: &str, at: usize) -> Result<usize, Wrong> {
+fn skip(text: &str, at: usize) -> Result<usize, ParseError> {
     let mut reader = Reader::new(text, at);
     reader.skip()?;
     Ok(reader.at)
@@ -74,7 +74,7 @@ impl<'a> Reader<'a> {
         Reader { text, at, depth: 0 }
     }
 
-    pub(super) fn next(&mut self) -> Result<Option<Json>, Wrong> {
+    pub(super) fn next(&mut self) -> Result<Option<Json>, ParseError> {
         self.skip()?;
         if self.at >= self.text.len() { Ok(None) } else { self.value().map(Some) }
     }
@@ -84,13 +84,13 @@ impl<'a> Reader<'a> {
         self.text.as_bytes().get(self.at).copied()
     }
 
-    fn error<T>(&self, message: impl Into<String>) -> Result<T, Wrong> {
+    fn error<T>(&self, message: impl Into<String>) -> Result<T, ParseError> {
         Err((self.at, message.into()))
     }
 
     /// Skips whitespace, commas, comments and discarded values.
     #[inline]
-    fn skip(&mut self) -> Result<(), Wrong> {
+    fn skip(&mut self) -> Result<(), ParseError> {
         // A quick test: everything that is skipped starts with one of these bytes, and little else
         // does.
         match self.peek() {
@@ -99,7 +99,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn skip_all(&mut self) -> Result<(), Wrong> {
+    fn skip_all(&mut self) -> Result<(), ParseError> {
         loop {
             let rest = &self.text.as_bytes()[self.at..];
             match rest {
@@ -115,7 +115,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Skips a tag or metadata in front of a value. Returns false if there is none.
-    fn passes_tag(&mut self) -> Result<bool, Wrong> {
+    fn passes_tag(&mut self) -> Result<bool, ParseError> {
         match &self.text.as_bytes()[self.at..] {
             [b'^', ..] => {
                 self.at += 1;
@@ -132,7 +132,7 @@ impl<'a> Reader<'a> {
         Ok(true)
     }
 
-    fn value(&mut self) -> Result<Json, Wrong> {
+    fn value(&mut self) -> Result<Json, ParseError> {
         if self.depth > DEPTH_MAX {
             return self.error(format!("nested deeper than {DEPTH_MAX}"));
         }
@@ -170,7 +170,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Parses the members of the collection that starts here.
-    fn members(&mut self, close: u8) -> Result<Vec<Json>, Wrong> {
+    fn members(&mut self, close: u8) -> Result<Vec<Json>, ParseError> {
         let (opened_at, mut members) = (self.at, Vec::new());
         self.at += 1;
         while self.has_next(close, opened_at)? {
@@ -181,7 +181,7 @@ impl<'a> Reader<'a> {
 
     /// Parses the map that starts here. Returns each name with the offset of its value and the
     /// value.
-    fn fields(&mut self) -> Result<Vec<(Cow<'a, str>, usize, Json)>, Wrong> {
+    fn fields(&mut self) -> Result<Vec<(Cow<'a, str>, usize, Json)>, ParseError> {
         let (opened_at, mut fields) = (self.at, Vec::new());
         self.at += 1;
         while self.has_next(b'}', opened_at)? {
@@ -202,7 +202,7 @@ impl<'a> Reader<'a> {
 
     /// Moves to the next member of a collection. Returns false after consuming the closing bracket.
     #[inline]
-    fn has_next(&mut self, close: u8, opened_at: usize) -> Result<bool, Wrong> {
+    fn has_next(&mut self, close: u8, opened_at: usize) -> Result<bool, ParseError> {
         self.skip()?;
         match self.peek() {
             None => Err((opened_at, "this bracket is never closed".to_owned())),
@@ -214,7 +214,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn string(&mut self) -> Result<Cow<'a, str>, Wrong> {
+    fn string(&mut self) -> Result<Cow<'a, str>, ParseError> {
         let opened_at = self.at;
         self.at += 1;
         let mut text = Cow::Borrowed("");
@@ -233,7 +233,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn escape(&mut self) -> Result<char, Wrong> {
+    fn escape(&mut self) -> Result<char, ParseError> {
         let escaped = self.text[self.at..].chars().next();
         self.at += escaped.map_or(0, char::len_utf8);
         match escaped {
@@ -269,7 +269,7 @@ impl<'a> Reader<'a> {
         &rest[..length]
     }
 
-    fn atom(&mut self) -> Result<Json, Wrong> {
+    fn atom(&mut self) -> Result<Json, ParseError> {
         let start = self.at;
         let token = self.token();
         match token.as_bytes() {
@@ -330,7 +330,7 @@ mod tests {
     use crate::history::value::Value;
 
     fn read(text: &str) -> Chunk {
-        parse(text.as_bytes(), Keys::Unsure, &NOTATION)
+        parse(text.as_bytes(), KeyLayout::Unsure, &NOTATION)
     }
 
     #[test]
@@ -350,12 +350,12 @@ mod tests {
         let lines = "{:process 0, :type :invoke, :f :read, :value [7 nil], :time 5}\n\
                      {:process :nemesis, :type :info, :f :start}\n\
                      #some.Record{:process 0, :type :ok, :f :read, :value [7 3], :time 9, :saw nil}\n";
-        assert_eq!(read(lines).asked.with_key, 1);
+        assert_eq!(read(lines).key_evidence.with_key, 1);
         let tagged = lines.replace("[7", "#jepsen.independent/tuple [7");
-        for (text, keys) in [(lines, Keys::InValues), (&tagged, Keys::Apart)] {
+        for (text, keys) in [(lines, KeyLayout::InValues), (&tagged, KeyLayout::Apart)] {
             let vector = format!("[{text}]");
             let chunks = [
-                Chunk::of_lines(text.as_bytes(), keys, line),
+                Chunk::from_lines(text.as_bytes(), keys, line),
                 parse(text.as_bytes(), keys, &NOTATION),
                 parse(vector.as_bytes(), keys, &NOTATION),
             ];

@@ -18,7 +18,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::Value as Json;
 
 use super::operation::Function;
-use crate::event::{Event, EventType, Process, Seen};
+use crate::event::{Event, EventType, ObservedValue, Process};
 
 /// The process and the function of an event that gives a key's initial value.
 pub(crate) const INITIAL: &str = "init";
@@ -97,7 +97,7 @@ pub(crate) struct Entry<'a> {
     pub(crate) error: Option<Json>,
     /// For a failed cas: whether it failed because the value did not match.
     pub(crate) rejected: Option<bool>,
-    pub(crate) saw: Option<Seen>,
+    pub(crate) saw: Option<ObservedValue>,
     pub(crate) node: Option<Json>,
     #[serde(default, deserialize_with = "annotation")]
     pub(crate) term: Option<u64>,
@@ -108,7 +108,7 @@ pub(crate) struct Entry<'a> {
 impl Entry<'_> {
     /// Unwraps a transaction with a single read, write or append into that operation, whatever its
     /// `f` is.
-    pub(crate) fn untangle(&mut self) -> Result<(), String> {
+    pub(crate) fn unwrap_transaction(&mut self) -> Result<(), String> {
         let steps = self.value.as_ref().and_then(Json::as_array).map_or(&[][..], Vec::as_slice);
         let is_step = |it: &Json| parts(it).is_some_and(|(f, ..)| function_of(f).is_some());
         let is_transaction = !steps.is_empty() && steps.iter().all(is_step);
@@ -135,7 +135,7 @@ impl Entry<'_> {
         Ok(())
     }
 
-    pub(crate) fn of_nemesis(self) -> Event {
+    pub(crate) fn into_nemesis_event(self) -> Event {
         let word = |value: &Json| word(value).into_owned();
         Event {
             process: Process::Nemesis,
@@ -171,7 +171,7 @@ fn function_of(step: &str) -> Option<&'static str> {
 
 /// How a file stores keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Keys {
+pub(crate) enum KeyLayout {
     /// Not known yet. Evidence is collected, and values are left unchanged.
     #[default]
     Unsure,
@@ -181,14 +181,18 @@ pub(crate) enum Keys {
     Apart,
 }
 
-impl Keys {
+impl KeyLayout {
     /// The mode to use given the evidence so far. `is_end` means that no more evidence will come,
     /// because the file has ended or has an error.
-    pub(crate) fn after(self, asked: Asked, is_end: bool) -> Keys {
+    pub(crate) fn after(self, asked: KeyEvidence, is_end: bool) -> KeyLayout {
         match self {
             // The error may have been caused by a value that contains its key.
-            Keys::Unsure if asked.plainly == 0 && (asked.with_key > 0 || is_end) => Keys::InValues,
-            Keys::InValues if asked.plainly > 0 || asked.with_key == 0 && is_end => Keys::Apart,
+            KeyLayout::Unsure if asked.plainly == 0 && (asked.with_key > 0 || is_end) => {
+                KeyLayout::InValues
+            }
+            KeyLayout::InValues if asked.plainly > 0 || asked.with_key == 0 && is_end => {
+                KeyLayout::Apart
+            }
             decided => decided,
         }
     }
@@ -196,7 +200,7 @@ impl Keys {
 
 /// Counts the invocations that show how keys are stored.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Asked {
+pub(crate) struct KeyEvidence {
     /// Invocations that make sense only if the value contains the key.
     pub(crate) with_key: u32,
     pub(crate) plainly: u32,
@@ -204,9 +208,9 @@ pub(crate) struct Asked {
     pub(crate) lock_pairs: u32,
 }
 
-impl Asked {
+impl KeyEvidence {
     pub(crate) fn count(&mut self, function: Function, event: &Entry<'_>) {
-        if !tells_key(function, event.kind) {
+        if !reveals_key_layout(function, event.kind) {
             return;
         }
         let members = match (&event.key, &event.value) {
@@ -233,7 +237,7 @@ impl Asked {
         }
     }
 
-    pub(crate) fn add(&mut self, other: Asked) {
+    pub(crate) fn add(&mut self, other: KeyEvidence) {
         self.with_key += other.with_key;
         self.plainly += other.plainly;
         self.lock_pairs += other.lock_pairs;
@@ -242,23 +246,23 @@ impl Asked {
 
 /// Whether an event invokes an operation that takes no argument.
 #[inline]
-pub(crate) fn is_asked(function: Function, kind: EventType) -> bool {
+pub(crate) fn takes_no_argument(function: Function, kind: EventType) -> bool {
     use Function::{Acquire, Delete, Dequeue, Drain, Read, Release};
     kind == EventType::Invoke
         && matches!(function, Read | Dequeue | Drain | Delete | Acquire | Release)
 }
 
 #[inline]
-pub(crate) fn tells_key(function: Function, kind: EventType) -> bool {
+pub(crate) fn reveals_key_layout(function: Function, kind: EventType) -> bool {
     let has_value = matches!(function, Function::Cas | Function::Write);
-    is_asked(function, kind) || has_value && kind == EventType::Invoke
+    takes_no_argument(function, kind) || has_value && kind == EventType::Invoke
 }
 
 impl Entry<'_> {
     /// Moves the key out of the value, if the file stores keys there. A cas may be `[key, from,
     /// to]`.
-    pub(crate) fn take_key(&mut self, keys: Keys) {
-        if keys != Keys::InValues {
+    pub(crate) fn take_key(&mut self, keys: KeyLayout) {
+        if keys != KeyLayout::InValues {
             return;
         }
         let (None, Some(Json::Array(members))) = (&self.key, &mut self.value) else { return };

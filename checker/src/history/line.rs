@@ -8,7 +8,10 @@ use serde_json::error::Category;
 use serde_json::{Map, Value as Json};
 
 use super::counting::Counting;
-use super::entry::{Asked, Entry, INITIAL, Keys, is_acknowledgement, is_asked, tells_key, word};
+use super::entry::{
+    Entry, INITIAL, KeyEvidence, KeyLayout, is_acknowledgement, reveals_key_layout,
+    takes_no_argument, word,
+};
 use super::failure::ErrorAnswer;
 use super::operation::{Function, NO_NODE};
 use super::scan::{Fields, Scalar, scan};
@@ -55,7 +58,7 @@ pub(crate) struct CompactEvent {
 }
 
 /// A parse error: a byte offset and a message.
-pub(crate) type Wrong = (usize, String);
+pub(crate) type ParseError = (usize, String);
 
 /// A parse error with its line in the chunk and its column, both from 1.
 #[derive(Clone, Debug, PartialEq)]
@@ -66,7 +69,7 @@ pub(crate) struct LineError {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Initially {
+pub(crate) struct InitialValue {
     pub(crate) position: u32,
     pub(crate) key: String,
     pub(crate) value: Json,
@@ -78,7 +81,7 @@ pub(crate) struct Chunk {
     /// An index into `events`, with the session and the sequence number.
     pub(crate) commands: Vec<(u32, (u64, u64))>,
     pub(crate) nemesis: Vec<(u32, Event)>,
-    pub(crate) initial: Vec<Initially>,
+    pub(crate) initial: Vec<InitialValue>,
     pub(crate) keys: Interner,
     pub(crate) nodes: Interner,
     pub(crate) values: Values,
@@ -86,21 +89,21 @@ pub(crate) struct Chunk {
     pub(crate) positions: u32,
     /// The line and column of the current event, if the file does not have one event per line.
     pub(crate) place: Option<(u32, u32)>,
-    pub(crate) keys_are: Keys,
-    pub(crate) asked: Asked,
+    pub(crate) key_layout: KeyLayout,
+    pub(crate) key_evidence: KeyEvidence,
     pub(crate) error: Option<LineError>,
 }
 
 impl Chunk {
-    pub(crate) fn new(keys_are: Keys) -> Chunk {
-        Chunk { keys_are, ..Chunk::default() }
+    pub(crate) fn new(keys_are: KeyLayout) -> Chunk {
+        Chunk { key_layout: keys_are, ..Chunk::default() }
     }
 
     /// Parses whole lines with `take`, and stops at the first error.
-    pub(crate) fn of_lines(
+    pub(crate) fn from_lines(
         bytes: &[u8],
-        keys: Keys,
-        take: impl Fn(&mut Chunk, &[u8]) -> Result<(), Wrong>,
+        keys: KeyLayout,
+        take: impl Fn(&mut Chunk, &[u8]) -> Result<(), ParseError>,
     ) -> Chunk {
         let mut chunk = Chunk::new(keys);
         chunk.events.reserve(bytes.len() / 90);
@@ -118,9 +121,9 @@ impl Chunk {
         chunk
     }
 
-    pub(crate) fn line(&mut self, line: &[u8]) -> Result<(), Wrong> {
+    pub(crate) fn line(&mut self, line: &[u8]) -> Result<(), ParseError> {
         let mut fields = Fields::default();
-        if scan(line, &mut fields).and_then(|()| self.usual(&fields)).is_some()
+        if scan(line, &mut fields).and_then(|()| self.add_scanned(&fields)).is_some()
             || line.trim_ascii().is_empty()
         {
             return Ok(());
@@ -133,28 +136,29 @@ impl Chunk {
         let entry: Entry<'_> =
             serde_json::from_slice(line).map_err(|error| match memchr(0, line) {
                 Some(at) => (at, "unexpected zero byte; expected JSON in UTF-8".to_owned()),
-                None => wrong(line, &error),
+                None => json_error(line, &error),
             })?;
         self.entry(entry).map_err(|(field, message)| (place_of(line, field), message))
     }
 
     /// The fast path for a typical line. Returns `None` if the full parser is needed.
     #[inline]
-    fn usual(&mut self, fields: &Fields<'_>) -> Option<()> {
+    fn add_scanned(&mut self, fields: &Fields<'_>) -> Option<()> {
         let kind = EventType::of_word(fields.kind)?;
-        let function = Function::of_word(fields.function)?;
+        let function = Function::from_name(fields.function)?;
         let is_list = matches!(fields.value, Some((_, Some(_))));
-        let may_have_key = self.keys_are == Keys::InValues || is_asked(function, kind);
+        let may_have_key =
+            self.key_layout == KeyLayout::InValues || takes_no_argument(function, kind);
         if fields.key.is_none() && may_have_key && is_list {
             return None;
         }
-        let (value, second) = self.usual_value(function, kind, fields.value)?;
+        let (value, second) = self.scanned_value(function, kind, fields.value)?;
         let saw = match fields.saw {
             Some(saw) => self.scalar(saw)?,
             None => Value::UNTOLD,
         };
         self.push(fields, (function, kind), [value, second, saw])?;
-        self.asked.plainly += u32::from(tells_key(function, kind));
+        self.key_evidence.plainly += u32::from(reveals_key_layout(function, kind));
         Some(())
     }
 
@@ -204,7 +208,7 @@ impl Chunk {
     }
 
     #[inline]
-    fn usual_value(
+    fn scanned_value(
         &mut self,
         function: Function,
         kind: EventType,
@@ -237,11 +241,11 @@ impl Chunk {
     /// Validates and adds an event. An error includes the name of the field that caused it.
     pub(crate) fn entry(&mut self, mut event: Entry<'_>) -> Result<(), (&'static str, String)> {
         if event.process == "nemesis" {
-            self.nemesis.push((self.positions, event.of_nemesis()));
+            self.nemesis.push((self.positions, event.into_nemesis_event()));
             return Ok(());
         }
-        event.untangle().map_err(|message| ("value", message))?;
-        let function = Function::of_word(event.f.as_bytes());
+        event.unwrap_transaction().map_err(|message| ("value", message))?;
+        let function = Function::from_name(event.f.as_bytes());
         let process = match (&event.process, function) {
             (Json::String(name), _) if name == INITIAL => return self.initially(event),
             // Ignore named processes, such as extra nemeses, unless they perform client operations.
@@ -257,8 +261,8 @@ impl Chunk {
             let known: Vec<&str> = Function::WORDS.iter().map(|(_, words)| words[0]).collect();
             ("f", format!("unknown operation `{}`; expected one of {}", event.f, known.join(", ")))
         })?;
-        self.asked.count(function, &event);
-        event.take_key(self.keys_are);
+        self.key_evidence.count(function, &event);
+        event.take_key(self.key_layout);
         if (function, event.kind, &event.value)
             == (Function::Cas, EventType::Ok, &Some(false.into()))
         {
@@ -299,7 +303,7 @@ impl Chunk {
     }
 
     fn initially(&mut self, mut event: Entry<'_>) -> Result<(), (&'static str, String)> {
-        event.take_key(self.keys_are);
+        event.take_key(self.key_layout);
         if event.f != INITIAL {
             let message = format!(
                 "the only operation of process {INITIAL:?} is {INITIAL:?}, not {:?}",
@@ -309,7 +313,7 @@ impl Chunk {
         }
         let key = event.key.as_ref().map(word).unwrap_or_default().into_owned();
         let value = event.value.unwrap_or_default();
-        self.initial.push(Initially { position: self.positions, key, value });
+        self.initial.push(InitialValue { position: self.positions, key, value });
         Ok(())
     }
 
@@ -373,7 +377,7 @@ fn is_mere_success(function: Function, kind: EventType) -> bool {
 }
 
 /// Converts a JSON error into an offset and a message.
-fn wrong(event: &[u8], error: &serde_json::Error) -> Wrong {
+fn json_error(event: &[u8], error: &serde_json::Error) -> ParseError {
     let said = without_place(error);
     let lines_before = event.split_inclusive(|&byte| byte == b'\n').take(error.line().max(1) - 1);
     let at = lines_before.map(<[u8]>::len).sum::<usize>() + error.column().max(1) - 1;
@@ -432,7 +436,7 @@ mod tests {
     use super::*;
 
     fn parse(text: &str) -> Chunk {
-        Chunk::of_lines(text.as_bytes(), Keys::Unsure, Chunk::line)
+        Chunk::from_lines(text.as_bytes(), KeyLayout::Unsure, Chunk::line)
     }
 
     fn error(text: &str) -> LineError {

@@ -15,11 +15,11 @@ use serde_json::Value as Json;
 
 use super::edn;
 use super::entry::Entry;
-use super::line::{Chunk, Wrong};
+use super::line::{Chunk, ParseError};
 use super::operation::Function;
 use crate::event::EventType;
 
-pub(super) fn line(chunk: &mut Chunk, line: &[u8]) -> Result<(), Wrong> {
+pub(super) fn line(chunk: &mut Chunk, line: &[u8]) -> Result<(), ParseError> {
     let Some(found) = event_in(line) else { return Ok(()) };
     let error = |message: String| (found.rest, message);
     let rest =
@@ -50,7 +50,7 @@ pub(super) fn value(line: &[u8]) -> Option<&[u8]> {
     event_in(line).map(|found| line[found.rest..].trim_ascii())
 }
 
-struct Found<'a> {
+struct LogEvent<'a> {
     process: Json,
     kind: EventType,
     function: &'a str,
@@ -58,7 +58,7 @@ struct Found<'a> {
     rest: usize,
 }
 
-fn event_in(line: &[u8]) -> Option<Found<'_>> {
+fn event_in(line: &[u8]) -> Option<LogEvent<'_>> {
     let words = words(line);
     let text = |place: usize| std::str::from_utf8(&line[words.get(place)?.clone()]).ok();
     let kind = |place: usize| EventType::of_word(text(place)?.strip_prefix(':')?.as_bytes());
@@ -67,13 +67,13 @@ fn event_in(line: &[u8]) -> Option<Found<'_>> {
     let function = text(place + 1)?.strip_prefix(':')?;
     let process = match name.parse::<u64>() {
         Ok(number) => number.into(),
-        Err(_) if name == ":nemesis" || Function::of_word(function.as_bytes()).is_none() => {
+        Err(_) if name == ":nemesis" || Function::from_name(function.as_bytes()).is_none() => {
             return None;
         }
         Err(_) => name.into(),
     };
     let rest = words.get(place + 2).map_or(line.len(), |word| word.start);
-    Some(Found { process, kind: kind(place)?, function, rest })
+    Some(LogEvent { process, kind: kind(place)?, function, rest })
 }
 
 /// The byte range of each word in a line.
@@ -90,7 +90,7 @@ fn words(line: &[u8]) -> Vec<Range<usize>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::entry::Keys;
+    use crate::history::entry::KeyLayout;
 
     #[test]
     fn reads_events_and_skips_other_lines() {
@@ -99,7 +99,7 @@ mod tests {
                     INFO  jepsen.util - :nemesis\t:info\t:start\tnil\n\
                     INFO  jepsen.util - 0\t:info\t:cas\t:timed-out\n\
                     INFO  jepsen.util - 1\t:ok\t:read\t7\n";
-        let chunk = Chunk::of_lines(text.as_bytes(), Keys::Unsure, line);
+        let chunk = Chunk::from_lines(text.as_bytes(), KeyLayout::Unsure, line);
         assert!(chunk.error.is_none(), "{:?}", chunk.error);
         assert_eq!(chunk.positions, 5);
         let events: Vec<_> =
@@ -118,7 +118,7 @@ mod tests {
 
     #[test]
     fn a_bad_value_is_an_error_with_its_place() {
-        let chunk = Chunk::of_lines(b"0 :invoke :cas [1 2", Keys::Unsure, line);
+        let chunk = Chunk::from_lines(b"0 :invoke :cas [1 2", KeyLayout::Unsure, line);
         let error = chunk.error.unwrap();
         assert_eq!((error.line, error.column), (1, 16));
     }

@@ -7,6 +7,7 @@
 mod assemble;
 mod assume;
 mod counting;
+mod derive;
 mod detect;
 mod edn;
 mod entry;
@@ -15,7 +16,6 @@ mod failure;
 mod line;
 mod log;
 pub(crate) mod operation;
-mod part;
 mod read;
 mod records;
 mod replies;
@@ -36,10 +36,10 @@ use value::Interner;
 
 pub use assume::Assumption;
 pub(crate) use assume::shell_word;
+pub(crate) use derive::Ties;
 pub(crate) use line::{Chunk, CompactEvent, NONE};
 pub(crate) use operation::Census;
 pub use operation::{Function, NEVER, NEVER_NS, Operation, Outcome};
-pub(crate) use part::Ties;
 pub(crate) use read::read_file;
 pub use read::{Source, in_store, read, read_from};
 pub use value::{Value, Values};
@@ -84,7 +84,7 @@ pub struct History {
     pub notes: Vec<String>,
     /// The cas operations that failed without an error. Whether they count as mismatches is an
     /// option.
-    pub(crate) ambiguous: Vec<u32>,
+    pub(crate) unexplained_cas_failures: Vec<u32>,
     pub(crate) ambiguities: Ambiguities,
     /// For versioned registers: operations by index, each with the version that it read or created.
     pub(crate) versions: Vec<(u32, u64)>,
@@ -148,7 +148,7 @@ impl History {
     }
 
     /// The operations that were invoked in a time span.
-    pub(crate) fn begun(&self, (from_ns, to_ns): Span) -> &[Operation] {
+    pub(crate) fn invoked_during(&self, (from_ns, to_ns): Span) -> &[Operation] {
         let at = |time_ns| self.operations.partition_point(|it| it.invoked_at_ns < time_ns);
         &self.operations[at(from_ns)..at(to_ns.max(from_ns))]
     }
@@ -189,7 +189,7 @@ impl History {
     /// Updates all references to operations, after the one at index `i` has moved to `moved[i]`.
     fn renumber(&mut self, moved: &[u32]) {
         let references = (self.commands.iter_mut().map(|command| &mut command.operation))
-            .chain(&mut self.ambiguous)
+            .chain(&mut self.unexplained_cas_failures)
             .chain(self.ambiguities.errors.iter_mut().map(|(index, _)| index))
             .chain(self.ambiguities.requested.iter_mut().map(|(index, _)| index))
             .chain(self.versions.iter_mut().map(|(index, _)| index));

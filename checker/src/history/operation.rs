@@ -55,7 +55,7 @@ impl Function {
     ];
 
     #[inline]
-    pub(crate) fn of_word(word: &[u8]) -> Option<Function> {
+    pub(crate) fn from_name(word: &[u8]) -> Option<Function> {
         // Test the three most frequent names first.
         match word {
             b"read" => return Some(Function::Read),
@@ -158,7 +158,7 @@ impl Operation {
     }
 
     /// The value that the operation stores.
-    pub(crate) fn gives(&self) -> Option<Value> {
+    pub(crate) fn stored_value(&self) -> Option<Value> {
         use Function::{Add, Append, Cas, Enqueue, Write};
         match self.function {
             Write | Append | Add | Enqueue => Some(self.value),
@@ -177,7 +177,7 @@ impl Operation {
     }
 
     /// The result of a successful read. `None` for any other operation.
-    pub(crate) fn shown(&self) -> Option<Value> {
+    pub(crate) fn read_result(&self) -> Option<Value> {
         let is_answer = self.function == Function::Read && self.outcome == Outcome::Ok;
         is_answer.then_some(self.value)
     }
@@ -189,7 +189,7 @@ impl Operation {
 
     /// Whether this is a write or an append that may have taken effect but has no recorded value.
     #[inline]
-    pub(crate) fn is_untold_write(&self) -> bool {
+    pub(crate) fn is_write_without_value(&self) -> bool {
         self.value == Value::UNTOLD
             && matches!(self.function, Function::Write | Function::Append)
             && self.outcome != Outcome::Fail
@@ -216,8 +216,8 @@ pub(crate) struct Census {
     functions: [bool; Function::WORDS.len()],
     /// The number of operations that observed the state, such as reads, cas results and granted
     /// locks. An acknowledged write is not counted, because it fits every order.
-    pub(crate) telling: u64,
-    pub(crate) has_untold_write: bool,
+    pub(crate) observations: u64,
+    pub(crate) has_write_without_value: bool,
 }
 
 impl Census {
@@ -239,8 +239,8 @@ impl Census {
             Outcome::Rejected => operation.saw != Value::UNTOLD,
             Outcome::Fail | Outcome::Info => false,
         };
-        self.telling += u64::from(is_telling);
-        self.has_untold_write |= operation.is_untold_write();
+        self.observations += u64::from(is_telling);
+        self.has_write_without_value |= operation.is_write_without_value();
     }
 
     pub(crate) fn has(&self, function: Function) -> bool {
@@ -262,10 +262,10 @@ mod tests {
         for (place, (function, words)) in Function::WORDS.iter().enumerate() {
             assert_eq!(*function as usize, place, "the table is in the order of the type");
             for word in *words {
-                assert_eq!(Function::of_word(word.as_bytes()), Some(*function));
+                assert_eq!(Function::from_name(word.as_bytes()), Some(*function));
             }
             assert_eq!(function.word(), words[0]);
         }
-        assert_eq!(Function::of_word(b"txn"), None);
+        assert_eq!(Function::from_name(b"txn"), None);
     }
 }

@@ -11,12 +11,12 @@ use std::time::Instant;
 
 use rayon::prelude::*;
 
-use super::assemble::{Assembler, Manner, Stop};
-use super::entry::Keys;
+use super::assemble::{Assembler, ReadMode, Stop};
+use super::entry::KeyLayout;
 use super::line::Chunk;
 use super::{Assumption, History, detect, edn, log, records};
 use crate::error::CheckError;
-use crate::file::{self, Again, Kept, Text};
+use crate::file::{self, Rewind, Rewindable, Text};
 use crate::options::{FailedCas, Format, Options, Progress};
 use crate::run_folder::is_run;
 
@@ -101,7 +101,7 @@ pub fn read_from(
     options: &Options,
 ) -> Result<Source, CheckError> {
     Reading { file: name.to_owned(), options, bytes_total: 0, may_be_cut: true }
-        .read(Kept::new(input))
+        .read(Rewindable::new(input))
 }
 
 struct Reading<'a> {
@@ -115,9 +115,9 @@ struct Reading<'a> {
 impl Reading<'_> {
     /// Reads a history, and starts again whenever an assumption about the file turns out to be
     /// wrong.
-    fn read(&self, mut input: impl Again) -> Result<Source, CheckError> {
+    fn read(&self, mut input: impl Rewind) -> Result<Source, CheckError> {
         let begun = Instant::now();
-        let mut manner = Manner::default();
+        let mut manner = ReadMode::default();
         for _ in 0..READINGS_MAX {
             match self.once(&mut input, manner) {
                 Err(Stop::Again(other)) => manner = other,
@@ -127,15 +127,15 @@ impl Reading<'_> {
                     return Ok(Source { parse_ms, ..source });
                 }
             }
-            input.again().map_err(|error| self.failed(error))?;
+            input.restart().map_err(|error| self.failed(error))?;
         }
         panic!("{}: too many passes; the next would use {manner:?}", self.file);
     }
 
-    fn once(&self, input: &mut impl Again, manner: Manner) -> Result<Source, Stop> {
+    fn once(&self, input: &mut impl Rewind, manner: ReadMode) -> Result<Source, Stop> {
         let is_cut = AtomicBool::new(false);
         let (start, mut input) = file::plain_until_cut(input, self.may_be_cut.then_some(&is_cut))
-            .and_then(|text| file::begun(text, detect::PEEK_BYTES))
+            .and_then(|text| file::peek(text, detect::PEEK_BYTES))
             .map_err(|error| self.failed(error))?;
         let told = detect::format(&start);
         let format = self.options.format.unwrap_or(told);
@@ -144,7 +144,7 @@ impl Reading<'_> {
         }
         let failed_cas = self.options.failed_cas.unwrap_or(format.failed_cas());
         let is_whole = manner.is_whole || detect::is_whole(format, &start);
-        let manner = Manner {
+        let manner = ReadMode {
             is_mismatch: failed_cas == FailedCas::Mismatch,
             is_sorted: manner.is_sorted || is_whole,
             is_whole,
@@ -196,7 +196,7 @@ impl Reading<'_> {
         let (parsed, bytes) = (records::parse(&text), text.len() as u64);
         drop(text);
         let manner =
-            Manner { is_mismatch: true, is_sorted: true, is_whole: true, keys: Keys::Apart };
+            ReadMode { is_mismatch: true, is_sorted: true, is_whole: true, keys: KeyLayout::Apart };
         let mut assembler = Assembler::new(&self.file, manner);
         assembler.take(parsed.chunk)?;
         let mut history = assembler.finish(&self.options.initial)?;
@@ -211,7 +211,7 @@ impl Reading<'_> {
         &self,
         lines: &mut Lines<'_>,
         assembler: &mut Assembler,
-        (format, manner): (Format, Manner),
+        (format, manner): (Format, ReadMode),
     ) -> Result<(), Stop> {
         let take_line = match format {
             Format::Edn => edn::line,
@@ -223,8 +223,8 @@ impl Reading<'_> {
             match assembler.take(chunk) {
                 // The error may only mean that a map spans several lines.
                 Err(Stop::Error(_)) if is_bad && format == Format::Edn => {
-                    let keys = Keys::Unsure;
-                    Err(Stop::Again(Manner { is_whole: true, keys, ..manner }))
+                    let keys = KeyLayout::Unsure;
+                    Err(Stop::Again(ReadMode { is_whole: true, keys, ..manner }))
                 }
                 taken => taken,
             }
@@ -233,7 +233,7 @@ impl Reading<'_> {
         let mut parsed: Vec<Chunk> = Vec::new();
         let mut batch = lines.batch(batch_chunks).map_err(|error| self.failed(error))?;
         while !batch.is_empty() {
-            let parse = |piece: &Vec<u8>| Chunk::of_lines(piece, manner.keys, take_line);
+            let parse = |piece: &Vec<u8>| Chunk::from_lines(piece, manner.keys, take_line);
             let (next_parsed, next_batch) = rayon::join(
                 || batch.par_iter().map(parse).collect::<Vec<Chunk>>(),
                 || -> Result<_, Stop> {
@@ -244,7 +244,7 @@ impl Reading<'_> {
             (parsed, batch) = (next_parsed, next_batch?);
             if let Some(progress) = &self.options.progress {
                 let (bytes, bytes_total) = (lines.bytes, self.bytes_total);
-                progress.tell(Progress::Reading { bytes, bytes_total });
+                progress.report(Progress::Reading { bytes, bytes_total });
             }
         }
         parsed.into_iter().try_for_each(take)

@@ -10,13 +10,13 @@ use std::time::{Duration, Instant};
 
 use rayon::prelude::*;
 
+use super::context::{CheckContext, Decision, Evidence, Traces, verdict};
 use super::search::{Budget, Halt};
-use super::setting::{Decision, Known, Setting, Traces, verdict};
 use super::undecided::undecided;
-use super::witness::{Asked, Confirmed, file};
+use super::witness::{ConfirmRequest, Confirmed, file};
 use crate::analysis::{Finding, KeyReport};
 use crate::history::{History, Ties};
-use crate::object::{Models, card};
+use crate::object::{Models, model_spec};
 use crate::options::{Options, Progress};
 use crate::verdict::Verdict;
 
@@ -123,10 +123,10 @@ fn check_ordered(
     traces: Option<&Traces<'_>>,
     options: &Options,
 ) -> Linearizability {
-    let known = &Known::new(reported, traces);
+    let known = &Evidence::new(reported, traces);
     let begun = Instant::now();
     let budget = Budget::new(begun + options.budget, search_memory(options.memory_bytes));
-    let setting = Setting { history, model: models.kinds[0], known, budget: &budget };
+    let setting = CheckContext { history, model: models.kinds[0], known, budget: &budget };
     let mut decided = quick_pass(&setting, models, options);
     let has_violation = decided.iter().any(|decided| decided.decision.linearizable == Some(false));
     // One violation decides the verdict, so the hard keys are not worth more time.
@@ -136,11 +136,11 @@ fn check_ordered(
     let end = Instant::now() + EXPLAIN_TIME;
     let end = end.min(begun + options.budget.mul_f64(BEYOND_BUDGET));
     let budget = &Budget::new(end, search_memory(options.memory_bytes));
-    summarize(&Setting { history: reported, budget, ..setting }, models, decided)
+    summarize(&CheckContext { history: reported, budget, ..setting }, models, decided)
 }
 
 /// Runs the direct algorithms and a short search on every key.
-fn quick_pass(setting: &Setting<'_>, models: &Models, options: &Options) -> Vec<Decided> {
+fn quick_pass(setting: &CheckContext<'_>, models: &Models, options: &Options) -> Vec<Decided> {
     let keys_total = setting.history.keys() as u64;
     report_progress(options, 0, keys_total);
     let done = AtomicU64::new(0);
@@ -148,10 +148,10 @@ fn quick_pass(setting: &Setting<'_>, models: &Models, options: &Options) -> Vec<
     // Start the longest keys first, so that none of them runs alone at the end while the other
     // workers are idle.
     order.sort_by_key(|&key| std::cmp::Reverse(setting.operations(key).len()));
-    let setting = Setting { budget: &setting.budget.at_most(QUICK_PASS_STEPS), ..*setting };
+    let setting = CheckContext { budget: &setting.budget.at_most(QUICK_PASS_STEPS), ..*setting };
     let decide = |&key: &u32| {
         let begun = Instant::now();
-        let setting = Setting { model: models.of(key), ..setting };
+        let setting = CheckContext { model: models.for_key(key), ..setting };
         let decision = setting.decide(setting.operations(key));
         if decision.linearizable.is_some() {
             let keys = done.fetch_add(1, Ordering::Relaxed) + 1;
@@ -165,7 +165,12 @@ fn quick_pass(setting: &Setting<'_>, models: &Models, options: &Options) -> Vec<
 }
 
 /// Searches the keys that the quick pass left undecided, giving each a share of the remaining time.
-fn full_search(setting: &Setting<'_>, models: &Models, decided: &mut [Decided], options: &Options) {
+fn full_search(
+    setting: &CheckContext<'_>,
+    models: &Models,
+    decided: &mut [Decided],
+    options: &Options,
+) {
     let keys_total = decided.len() as u64;
     let mut open: Vec<&mut Decided> =
         decided.iter_mut().filter(|decided| decided.decision.linearizable.is_none()).collect();
@@ -184,8 +189,8 @@ fn full_search(setting: &Setting<'_>, models: &Models, decided: &mut [Decided], 
             return;
         }
         let share = rest.mul_f64((threads as f64 / waiting as f64).min(1.0));
-        let (model, budget) = (models.of(decided.key), &setting.budget.until(begun + share));
-        let own = Setting { model, budget, ..*setting };
+        let (model, budget) = (models.for_key(decided.key), &setting.budget.until(begun + share));
+        let own = CheckContext { model, budget, ..*setting };
         let before = decided.decision.configurations;
         decided.decision = own.decide(own.operations(decided.key));
         decided.decision.configurations += before;
@@ -196,11 +201,15 @@ fn full_search(setting: &Setting<'_>, models: &Models, decided: &mut [Decided], 
 
 fn report_progress(options: &Options, keys: u64, keys_total: u64) {
     if let Some(progress) = &options.progress {
-        progress.tell(Progress::Checking { keys, keys_total });
+        progress.report(Progress::Checking { keys, keys_total });
     }
 }
 
-fn summarize(setting: &Setting<'_>, models: &Models, mut decided: Vec<Decided>) -> Linearizability {
+fn summarize(
+    setting: &CheckContext<'_>,
+    models: &Models,
+    mut decided: Vec<Decided>,
+) -> Linearizability {
     let mut result = Linearizability::default();
     // Sort by key so that the output is deterministic.
     decided.sort_unstable_by_key(|decided| decided.key);
@@ -232,7 +241,7 @@ fn summarize(setting: &Setting<'_>, models: &Models, mut decided: Vec<Decided>) 
 /// Explains the first few violations. If time remains, also explains the first violation of each
 /// other anomaly.
 fn explain_violations(
-    setting: &Setting<'_>,
+    setting: &CheckContext<'_>,
     models: &Models,
     decided: &mut [Decided],
     result: &mut Linearizability,
@@ -245,11 +254,11 @@ fn explain_violations(
     for (is_first, mut group) in [(true, first), (false, others)] {
         let time = if is_first { EXPLAIN_TIME } else { KINDS_TIME };
         let end = setting.budget.deadline.min(Instant::now() + time);
-        let setting = Setting { budget: &setting.budget.until(end), ..*setting };
+        let setting = CheckContext { budget: &setting.budget.until(end), ..*setting };
         let explain = |decided: &mut &mut Decided| {
             let begun = Instant::now();
             let share = (end.saturating_duration_since(begun) / 2).max(EXPLAIN_TIME_MIN);
-            let setting = Setting { model: models.of(decided.key), ..setting };
+            let setting = CheckContext { model: models.for_key(decided.key), ..setting };
             let own = setting.operations(decided.key);
             let has_time = is_first || begun < end;
             let explained =
@@ -285,7 +294,7 @@ fn explain_violations(
     }
 }
 
-fn slowest(setting: &Setting<'_>, decided: &mut [Decided]) -> Vec<KeyReport> {
+fn slowest(setting: &CheckContext<'_>, decided: &mut [Decided]) -> Vec<KeyReport> {
     let place = decided.len().min(SLOWEST_MAX);
     if place < decided.len() {
         decided.select_nth_unstable_by_key(place, |decided| std::cmp::Reverse(decided.time));
@@ -306,9 +315,9 @@ fn slowest(setting: &Setting<'_>, decided: &mut [Decided]) -> Vec<KeyReport> {
         .collect()
 }
 
-impl Setting<'_> {
+impl CheckContext<'_> {
     pub(crate) fn decide(&self, own: &[u32]) -> Decision {
-        (card(self.model).decide)(self, own)
+        (model_spec(self.model).decide)(self, own)
     }
 
     /// Confirms and explains a violation, and selects the operations for its witness file.
@@ -316,20 +325,20 @@ impl Setting<'_> {
     pub(crate) fn explain(&self, own: &[u32], decision: &Decision, until: Instant) -> Confirmed {
         let mut confirmed = self.confirm(own, decision, until);
         if let Confirmed::Finding(finding) = &mut confirmed {
-            let tell = |history: &History, known: &Known<'_>| {
-                let part = Setting { history, known, ..*self };
+            let tell = |history: &History, known: &Evidence<'_>| {
+                let part = CheckContext { history, known, ..*self };
                 let own = history.by_key().operations(0);
                 match part.confirm(own, &Decision::default(), self.budget.deadline) {
                     Confirmed::Finding(finding) => Some(*finding),
                     Confirmed::Unconfirmed(_) => None,
                 }
             };
-            file::settle(self, own, finding, &tell);
+            file::complete(self, own, finding, &tell);
         }
         confirmed
     }
 
     fn confirm(&self, all: &[u32], decision: &Decision, until: Instant) -> Confirmed {
-        (card(self.model).confirm)(&Asked { setting: self, all, decision, until })
+        (model_spec(self.model).confirm)(&ConfirmRequest { setting: self, all, decision, until })
     }
 }

@@ -10,9 +10,9 @@
 //! (see `witness`). A key that is not settled within the budget is reported as undecided.
 
 mod check;
+pub(crate) mod context;
 pub(crate) mod machine;
 pub(crate) mod search;
-pub(crate) mod setting;
 #[cfg(test)]
 mod tests;
 mod undecided;
@@ -25,9 +25,9 @@ use crate::model::Model;
 use crate::options::Options;
 use crate::verdict::Verdict;
 pub(crate) use check::{Linearizability, UNEXPLAINED, check};
+pub(crate) use context::{Effect, Traces};
 use machine::{Interned, Problem};
 use search::{Budget, search};
-pub(crate) use setting::{Effect, Traces};
 pub use witness::words::operation as operation_words;
 
 /// An operation and the time span in which it ran. Any time unit that orders events will do, such
@@ -45,7 +45,7 @@ pub struct Interval<O> {
 
 /// The result of [`check_calls`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Judgement {
+pub struct CallsResult {
     /// `Pass`, `Violation` or `Undecided`.
     pub verdict: Verdict,
     /// For a violation, the index of the call whose return made it certain, if known.
@@ -71,7 +71,7 @@ pub fn check_calls<M: Model>(
     model: &M,
     calls: &[Interval<M::Operation>],
     options: &Options,
-) -> Judgement {
+) -> CallsResult {
     // Intervals are closed, so at equal times invocations sort before returns.
     let mut points: Vec<(u64, bool, usize)> = Vec::with_capacity(2 * calls.len());
     for (number, call) in calls.iter().enumerate() {
@@ -93,9 +93,13 @@ pub fn check_calls<M: Model>(
     let problem = Problem::new(numbered, |operations| Interned::new(model.clone(), operations));
     let budget = Budget::new(Instant::now() + options.budget, options.memory_bytes);
     let found = search(&problem, &budget);
-    Judgement {
-        verdict: setting::verdict(found.linearizable),
+    CallsResult {
+        verdict: context::verdict(found.linearizable),
         failed: found.failed.map(|call| problem.operations[call as usize] as usize),
         configurations: found.steps,
     }
 }
+
+/// The former name of [`CallsResult`].
+#[deprecated(note = "renamed to `CallsResult`")]
+pub type Judgement = CallsResult;

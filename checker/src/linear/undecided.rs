@@ -2,14 +2,14 @@
 
 use std::collections::HashSet;
 
+use super::context::{CheckContext, Decision};
 use super::search::Halt;
-use super::setting::{Decision, Setting};
 use crate::analysis::Finding;
 use crate::history::{Function, Outcome};
 
 /// Describes an undecided key. `others_violate` says that another key already decides the verdict.
 pub(super) fn undecided(
-    setting: &Setting<'_>,
+    setting: &CheckContext<'_>,
     key: u32,
     decision: &Decision,
     others_violate: bool,
@@ -58,7 +58,7 @@ pub(super) fn undecided(
 
 /// Whether a value is written twice by operations for which a workload can choose unique values.
 /// Counter amounts, for example, have to repeat.
-fn repeats_values(setting: &Setting<'_>, operations: &[u32]) -> bool {
+fn repeats_values(setting: &CheckContext<'_>, operations: &[u32]) -> bool {
     let mut written = HashSet::new();
     operations
         .iter()
@@ -66,7 +66,7 @@ fn repeats_values(setting: &Setting<'_>, operations: &[u32]) -> bool {
         .filter(|it| {
             it.function != Function::Add && matches!(it.outcome, Outcome::Ok | Outcome::Info)
         })
-        .filter_map(|operation| operation.gives())
+        .filter_map(|operation| operation.stored_value())
         .any(|value| !written.insert(value.code()))
 }
 

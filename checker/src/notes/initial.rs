@@ -72,7 +72,7 @@ impl Checked<'_> {
             return None;
         }
         let written: HashSet<Value> =
-            history.operations.iter().filter_map(Operation::gives).collect();
+            history.operations.iter().filter_map(Operation::stored_value).collect();
         let mut seen = HashSet::new();
         let values = history.operations.iter().filter_map(observed).filter(|it| seen.insert(*it));
         let mut candidates = values.map(|value| (value, history.values.json(value)));

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use crate::history::{Assumption, Function, History, Operation, Outcome, Value};
 use crate::linear::{self, Linearizability};
 use crate::numbers::grouped;
-use crate::object::{self, ModelKind, Models, card};
+use crate::object::{self, ModelKind, Models, model_spec};
 use crate::options::{FailedCas, Options};
 use crate::verdict::Verdict;
 
@@ -62,7 +62,7 @@ impl Checked<'_> {
     }
 
     fn is_register(&self) -> bool {
-        self.model().is_some_and(|model| card(model).functions.contains(&Function::Cas))
+        self.model().is_some_and(|model| model_spec(model).functions.contains(&Function::Cas))
     }
 
     fn is_violation(&self) -> bool {
@@ -144,7 +144,7 @@ impl Checked<'_> {
     /// Tries a weaker model that has the same operations.
     fn other_model(&self) -> Option<String> {
         let model = self.model().filter(|_| self.options.model.is_none() && self.is_violation())?;
-        let other: ModelKind = card(model).other?.parse().ok()?;
+        let other: ModelKind = model_spec(model).other?.parse().ok()?;
         let result = self.check(self.history, other).filter(|it| it.verdict == Verdict::Pass)?;
         let condition = format!("it is {} {other}", other.article());
         let note = self.note(&condition, &result, format_args!("--model {other}"))?;
@@ -153,7 +153,7 @@ impl Checked<'_> {
 
     /// Tries the other meaning of a cas that failed without an error.
     fn failed_cas(&self) -> Option<String> {
-        let ambiguous = &self.history.ambiguous;
+        let ambiguous = &self.history.unexplained_cas_failures;
         let first = *ambiguous.first().filter(|_| self.is_register())?;
         // More evidence can only cause a violation, and less evidence can only remove one.
         let (outcome, option, wanted, condition) = match self.history[first].outcome {
@@ -236,8 +236,9 @@ impl Checked<'_> {
             return None;
         }
         let from_errors: BTreeSet<u32> = self.errors(true).map(|it| it.invoked).collect();
-        let is_null =
-            |it: &&Operation| it.shown() == Some(Value::NIL) && !from_errors.contains(&it.invoked);
+        let is_null = |it: &&Operation| {
+            it.read_result() == Some(Value::NIL) && !from_errors.contains(&it.invoked)
+        };
         let reads = self.counted("read", self.history.operations.iter().filter(is_null))?;
         let observed = format!("{reads} found the key absent");
         let condition = "null means that the result is unknown, as in Knossos";

@@ -19,13 +19,13 @@ pub(super) fn other_spellings(history: &History) -> Option<String> {
     }
     let mut given: HashSet<(u32, String)> = HashSet::new();
     let keys = (0..history.keys() as u32).map(|key| (key, history.initial(key)));
-    let gives = |operation: &Operation| Some((operation.key, operation.gives()?));
+    let gives = |operation: &Operation| Some((operation.key, operation.stored_value()?));
     for (key, value) in keys.chain(history.operations.iter().filter_map(gives)) {
         given.extend(members(history, value).map(|json| (key, json.to_string())));
     }
     let found = |operation: &Operation| {
         let is_given = |json: &Json| given.contains(&(operation.key, json.to_string()));
-        tells(operation).into_iter().find_map(|(value, position)| {
+        observed_values(operation).into_iter().find_map(|(value, position)| {
             let mut members = members(history, value).filter(|json| !is_given(json));
             let pair = members.find_map(|json| Some((other(&json).filter(is_given)?, json)));
             Some((history.line(position), pair?))
@@ -52,7 +52,7 @@ fn members(history: &History, value: Value) -> impl Iterator<Item = Json> + use<
 }
 
 /// The values that an operation observed or expected, each with the position of its event.
-fn tells(operation: &Operation) -> [(Value, u32); 2] {
+fn observed_values(operation: &Operation) -> [(Value, u32); 2] {
     use Function::{Cas, Contains, Dequeue, Drain, Read, Remove};
     let value = match operation.function {
         Read | Dequeue | Drain if operation.outcome == Outcome::Ok => {

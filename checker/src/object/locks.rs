@@ -5,39 +5,39 @@
 
 use std::collections::HashMap;
 
-use super::{Card, ModelKind, effective, interned};
+use super::{ModelKind, ModelSpec, effective, interned};
 use crate::history::{Function, History, NEVER, Operation, Outcome};
+use crate::linear::context::CheckContext;
 use crate::linear::machine::{Interned, Problem};
-use crate::linear::setting::Setting;
-use crate::linear::witness::{Case, Object, Told, confirm, words};
+use crate::linear::witness::{Case, Explanation, Object, confirm, words};
 use crate::model::Model;
 
 /// A mutex that any client may release, like Knossos's `mutex`.
-pub const MUTEX: ModelKind = MUTEX_CARD.kind();
+pub const MUTEX: ModelKind = MUTEX_SPEC.kind();
 
 /// A mutex that only its holder may release, like Jepsen's owner-aware mutex.
-pub const OWNER_AWARE: ModelKind = OWNER_AWARE_CARD.kind();
+pub const OWNER_AWARE: ModelKind = OWNER_AWARE_SPEC.kind();
 
 /// An owner-aware mutex that its holder may acquire again.
-pub const REENTRANT: ModelKind = REENTRANT_CARD.kind();
+pub const REENTRANT: ModelKind = REENTRANT_SPEC.kind();
 
 /// A semaphore with the given number of permits.
 pub const fn semaphore(permits: u32) -> ModelKind {
-    ModelKind::new(SEMAPHORE_CARD.word, Some(permits))
+    ModelKind::new(SEMAPHORE_SPEC.name, Some(permits))
 }
 
-pub(crate) const MUTEX_CARD: Card = Card {
-    word: "mutex",
+pub(crate) const MUTEX_SPEC: ModelSpec = ModelSpec {
+    name: "mutex",
     plural: "mutexes",
     counted: None,
     functions: &[Function::Acquire, Function::Release],
-    tells: |history| {
+    matches: |history| {
         history.census().has(Function::Acquire) || history.census().has(Function::Release)
     },
-    begins: |_| {
-        Err("free: if the lock is held initially, put an acquire at the start of the history")
+    validate_initial: |_| {
+        Err("free (if it is held initially, put an acquire at the start of the history)")
     },
-    trouble: None,
+    validate_value: None,
     other: Some("reentrant-mutex"),
     decide: |setting, operations| {
         setting.search(&LockObject::new(setting, operations).problem(operations))
@@ -45,19 +45,23 @@ pub(crate) const MUTEX_CARD: Card = Card {
     confirm: |asked| confirm(&LockObject::new(asked.setting, asked.all), asked),
 };
 
-pub(crate) const OWNER_AWARE_CARD: Card = Card {
-    word: "owner-aware-mutex",
+pub(crate) const OWNER_AWARE_SPEC: ModelSpec = ModelSpec {
+    name: "owner-aware-mutex",
     plural: "owner-aware mutexes",
-    tells: |_| false,
+    matches: |_| false,
     other: None,
-    ..MUTEX_CARD
+    ..MUTEX_SPEC
 };
 
-pub(crate) const REENTRANT_CARD: Card =
-    Card { word: "reentrant-mutex", plural: "reentrant mutexes", ..OWNER_AWARE_CARD };
+pub(crate) const REENTRANT_SPEC: ModelSpec =
+    ModelSpec { name: "reentrant-mutex", plural: "reentrant mutexes", ..OWNER_AWARE_SPEC };
 
-pub(crate) const SEMAPHORE_CARD: Card =
-    Card { word: "semaphore", plural: "semaphores", counted: Some("permit"), ..OWNER_AWARE_CARD };
+pub(crate) const SEMAPHORE_SPEC: ModelSpec = ModelSpec {
+    name: "semaphore",
+    plural: "semaphores",
+    counted: Some("permit"),
+    ..OWNER_AWARE_SPEC
+};
 
 /// A lock that is initially free.
 #[derive(Clone, Copy, Debug)]
@@ -130,8 +134,8 @@ pub(crate) struct LockObject<'a> {
 }
 
 impl<'a> LockObject<'a> {
-    pub(crate) fn new(setting: &Setting<'a>, operations: &[u32]) -> Self {
-        let Setting { history, model, .. } = *setting;
+    pub(crate) fn new(setting: &CheckContext<'a>, operations: &[u32]) -> Self {
+        let CheckContext { history, model, .. } = *setting;
         let mut partners = HashMap::new();
         let mut unheld_at = NEVER;
         let mut held: HashMap<u64, Vec<u32>> = HashMap::new();
@@ -200,7 +204,7 @@ impl Object for LockObject<'_> {
         Some(operations.iter().copied().filter(is_whole).collect())
     }
 
-    fn explain(&self, case: &Case<'_>) -> Told {
+    fn explain(&self, case: &Case<'_>) -> Explanation {
         if let Some(permits) = self.model.count() {
             return explain_semaphore(case, permits as usize);
         }
@@ -274,7 +278,12 @@ impl LockObject<'_> {
             || if is_own { self.lock.is_reentrant } else { released_before(second, one) }
     }
 
-    fn double_acquire(&self, case: &Case<'_>, first: Indexed<'_>, second: Indexed<'_>) -> Told {
+    fn double_acquire(
+        &self,
+        case: &Case<'_>,
+        first: Indexed<'_>,
+        second: Indexed<'_>,
+    ) -> Explanation {
         let ((first, one), (second, other)) = (first, second);
         let process = one.process;
         // The holder's releases in between belong to its nested acquires.
@@ -306,17 +315,17 @@ impl LockObject<'_> {
         };
         let explanation = format!(
             "{} was granted, and so was {}, but {why}.",
-            case.capital_one(first),
-            case.one(second)
+            case.describe_capitalized(first),
+            case.describe(second)
         );
         let headline = match process == other.process {
             true => "A client was granted a lock that it already held.",
             false => "Two clients held a lock at the same time.",
         };
-        Told::new("double-acquire", headline, explanation)
+        Explanation::new("double-acquire", headline, explanation)
     }
 
-    fn unheld_release(&self, case: &Case<'_>, release: u32) -> Told {
+    fn unheld_release(&self, case: &Case<'_>, release: u32) -> Explanation {
         let operation = case.operation(release);
         let process = operation.process;
         let earlier_acquires = case.whole().filter(|(_, other)| {
@@ -334,7 +343,8 @@ impl LockObject<'_> {
             ),
             Some((_, None)) => format!("client {process} did not hold it"),
         };
-        let mut explanation = format!("{} was granted, but {why}.", case.capital_one(release));
+        let mut explanation =
+            format!("{} was granted, but {why}.", case.describe_capitalized(release));
         let holds = |&(index, other): &Indexed<'_>| {
             let release = self.partner(index).map(|release| case.operation(release));
             let is_held = release.is_none_or(|release| release.invoked > operation.completed);
@@ -345,12 +355,16 @@ impl LockObject<'_> {
             explanation
                 .push_str(&format!(" {holder} held the lock, from {}.", case.quoted(acquire)));
         }
-        Told::new("unheld-release", "A client released a lock that it did not hold.", explanation)
+        Explanation::new(
+            "unheld-release",
+            "A client released a lock that it did not hold.",
+            explanation,
+        )
     }
 }
 
 /// Explains a semaphore violation by counting acquires and releases.
-fn explain_semaphore(case: &Case<'_>, permits: usize) -> Told {
+fn explain_semaphore(case: &Case<'_>, permits: usize) -> Explanation {
     let names = |operations: &[Indexed<'_>]| {
         case.several(&operations.iter().map(|(index, _)| *index).collect::<Vec<_>>())
     };
@@ -367,7 +381,7 @@ fn explain_semaphore(case: &Case<'_>, permits: usize) -> Told {
             only(&released),
         );
         let headline = "More permits of a semaphore were in use than it has.";
-        return Told::new("too-many-permits", headline, explanation);
+        return Explanation::new("too-many-permits", headline, explanation);
     }
     let taken = with_function(case, Function::Acquire);
     let mut given = released;
@@ -380,7 +394,7 @@ fn explain_semaphore(case: &Case<'_>, permits: usize) -> Told {
             only(&taken),
         );
         let headline = "A client released a semaphore permit that was not in use.";
-        return Told::new("unheld-release", headline, explanation);
+        return Explanation::new("unheld-release", headline, explanation);
     }
     case.fallback(&format!(
         "The number of permits in use must not exceed {permits}, and only a permit in use can be \

@@ -23,15 +23,15 @@ use serde_json::Value as Json;
 
 use crate::error::CheckError;
 use crate::history::{Function, History, Operation, Outcome, Value};
+use crate::linear::context::{CheckContext, Decision, noted_model};
 use crate::linear::machine::{Interned, Problem};
-use crate::linear::setting::{Decision, Setting, noted_model};
-use crate::linear::witness::{Asked, Confirmed};
+use crate::linear::witness::{ConfirmRequest, Confirmed};
 use crate::model::Model;
 pub use kind::ModelKind;
 
-pub(crate) struct Card {
+pub(crate) struct ModelSpec {
     /// The model's name in flags and files.
-    pub(crate) word: &'static str,
+    pub(crate) name: &'static str,
     /// The plural for messages, such as `append lists`.
     pub(crate) plural: &'static str,
     /// If the name takes a count, as in `semaphore=2`, the singular noun for the thing counted.
@@ -39,22 +39,22 @@ pub(crate) struct Card {
     pub(crate) functions: &'static [Function],
     /// Whether a history without a declared model looks like this one. If several models match, the
     /// last in the list wins.
-    pub(crate) tells: fn(&History) -> bool,
+    pub(crate) matches: fn(&History) -> bool,
     /// Validates a non-null initial value. The error describes the expected kind of value.
-    pub(crate) begins: fn(&Json) -> Result<(), &'static str>,
+    pub(crate) validate_initial: fn(&Json) -> Result<(), &'static str>,
     /// Returns an error message if the model would misread an operation's value. `None` means that
     /// the model accepts every value.
-    pub(crate) trouble: Option<fn(&History, &Operation) -> Option<String>>,
+    pub(crate) validate_value: Option<fn(&History, &Operation) -> Option<String>>,
     /// The name of another model with the same operations. It is suggested if a history violates
     /// this one.
     pub(crate) other: Option<&'static str>,
-    pub(crate) decide: fn(&Setting<'_>, &[u32]) -> Decision,
-    pub(crate) confirm: fn(&Asked<'_>) -> Confirmed,
+    pub(crate) decide: fn(&CheckContext<'_>, &[u32]) -> Decision,
+    pub(crate) confirm: fn(&ConfirmRequest<'_>) -> Confirmed,
 }
 
-impl Card {
+impl ModelSpec {
     const fn kind(&self) -> ModelKind {
-        ModelKind::new(self.word, None)
+        ModelKind::new(self.name, None)
     }
 }
 
@@ -108,13 +108,13 @@ impl ByElement {
         elements
     }
 
-    fn of(&self, element: u32) -> &[u32] {
+    fn get(&self, element: u32) -> &[u32] {
         self.0.get(&element).map_or(&[], Vec::as_slice)
     }
 
     /// Whether the sorted `operations` include every operation on this element.
     fn is_in_view(&self, element: u32, operations: &[u32]) -> bool {
-        self.of(element).iter().all(|index| operations.binary_search(index).is_ok())
+        self.get(element).iter().all(|index| operations.binary_search(index).is_ok())
     }
 }
 
@@ -162,49 +162,49 @@ fn find(history: &History, json: &Json) -> Value {
 }
 
 /// All models, in the order of the documentation. The first is the default.
-pub(crate) static CARDS: &[&Card] = &[
-    &register::CARD,
-    &append::CARD,
+pub(crate) static MODELS: &[&ModelSpec] = &[
+    &register::SPEC,
+    &append::SPEC,
     &set::CARD,
     &counter::CARD,
-    &queue::CARD,
-    &queue::UNORDERED_CARD,
-    &locks::MUTEX_CARD,
-    &locks::OWNER_AWARE_CARD,
-    &locks::REENTRANT_CARD,
-    &locks::SEMAPHORE_CARD,
+    &queue::SPEC,
+    &queue::UNORDERED_SPEC,
+    &locks::MUTEX_SPEC,
+    &locks::OWNER_AWARE_SPEC,
+    &locks::REENTRANT_SPEC,
+    &locks::SEMAPHORE_SPEC,
 ];
 
-pub(crate) fn card(kind: ModelKind) -> &'static Card {
-    let mut cards = CARDS.iter().copied();
-    cards.find(|card| card.word == kind.word()).expect("every model kind has a spec in the list")
+pub(crate) fn model_spec(kind: ModelKind) -> &'static ModelSpec {
+    let mut specs = MODELS.iter().copied();
+    specs.find(|spec| spec.name == kind.word()).expect("every model kind has a spec in the list")
 }
 
 impl ModelKind {
     /// Returns every model, in the order of the documentation. Models that take a count are given a
     /// count of 2.
     pub fn all() -> impl Iterator<Item = ModelKind> + Clone {
-        CARDS.iter().map(|card| ModelKind::new(card.word, card.counted.map(|_| 2)))
+        MODELS.iter().map(|spec| ModelKind::new(spec.name, spec.counted.map(|_| 2)))
     }
 
     /// Lists the model names for a message, as in `register, append or semaphore=N (of N permits)`.
     pub fn listed() -> String {
-        let name = |card: &&Card| match card.counted {
-            Some(counted) => format!("{}=N (of N {counted}s)", card.word),
-            None => card.word.to_owned(),
+        let name = |spec: &&ModelSpec| match spec.counted {
+            Some(counted) => format!("{}=N (of N {counted}s)", spec.name),
+            None => spec.name.to_owned(),
         };
-        let names: Vec<String> = CARDS.iter().map(name).collect();
+        let names: Vec<String> = MODELS.iter().map(name).collect();
         let (last, others) = names.split_last().expect("the list is not empty");
         format!("{} or {last}", others.join(", "))
     }
 
     /// The plural for messages, such as `registers` or `append lists`.
     pub fn plural(self) -> String {
-        let card = card(self);
-        match (card.counted, self.count()) {
-            (Some(counted), Some(1)) => format!("{} of 1 {counted}", card.plural),
-            (Some(counted), Some(count)) => format!("{} of {count} {counted}s", card.plural),
-            _ => card.plural.to_owned(),
+        let spec = model_spec(self);
+        match (spec.counted, self.count()) {
+            (Some(counted), Some(1)) => format!("{} of 1 {counted}", spec.plural),
+            (Some(counted), Some(count)) => format!("{} of {count} {counted}s", spec.plural),
+            _ => spec.plural.to_owned(),
         }
     }
 }
@@ -219,10 +219,10 @@ impl FromStr for ModelKind {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        for card in CARDS {
-            let (word, rest) = (card.word, text.strip_prefix(card.word));
-            match (card.counted, rest) {
-                (None, Some("")) => return Ok(card.kind()),
+        for spec in MODELS {
+            let (word, rest) = (spec.name, text.strip_prefix(spec.name));
+            match (spec.counted, rest) {
+                (None, Some("")) => return Ok(spec.kind()),
                 (Some(counted), Some(rest)) => {
                     let count = rest.strip_prefix('=').and_then(|number| number.parse().ok());
                     let count = count.filter(|&count| count > 0).ok_or_else(|| {
@@ -236,8 +236,8 @@ impl FromStr for ModelKind {
                 _ => {}
             }
         }
-        let count = |card: &Card| card.counted.map_or("", |_| "=N");
-        let known = CARDS.iter().map(|card| format!("{}{}", card.word, count(card)));
+        let count = |spec: &ModelSpec| spec.counted.map_or("", |_| "=N");
+        let known = MODELS.iter().map(|spec| format!("{}{}", spec.name, count(spec)));
         let known: Vec<String> = known.collect();
         Err(format!("the known models are {}", known.join(", ")))
     }
@@ -272,7 +272,7 @@ impl Models {
         (kinds.len() > 1).then_some(Self { kinds, by_key })
     }
 
-    pub(crate) fn of(&self, key: u32) -> ModelKind {
+    pub(crate) fn for_key(&self, key: u32) -> ModelKind {
         *self.by_key.get(key as usize).unwrap_or(&self.kinds[0])
     }
 }
@@ -284,11 +284,11 @@ pub(crate) fn models(
     history: &History,
     asked: Option<ModelKind>,
 ) -> Result<Models, CheckError> {
-    let told = || CARDS.iter().rfind(|card| (card.tells)(history)).map(|card| card.kind());
+    let inferred = || MODELS.iter().rfind(|spec| (spec.matches)(history)).map(|spec| spec.kind());
     let noted = || noted_model(history)?.parse().ok();
     let said = asked.or_else(noted).map(Models::from).or_else(|| Models::named(history));
     let models =
-        said.unwrap_or_else(|| told().expect("the default model matches every history").into());
+        said.unwrap_or_else(|| inferred().expect("the default model matches every history").into());
     models.kinds.iter().try_for_each(|model| fits(file, history, &models, *model, asked))?;
     initial_fits(file, history, &models).map(|()| models)
 }
@@ -301,19 +301,19 @@ fn fits(
     model: ModelKind,
     asked: Option<ModelKind>,
 ) -> Result<(), CheckError> {
-    let card = card(model);
-    let is_own = |it: &&Operation| models.by_key.is_empty() || models.of(it.key) == model;
+    let spec = model_spec(model);
+    let is_own = |it: &&Operation| models.by_key.is_empty() || models.for_key(it.key) == model;
     let own = || history.operations.iter().filter(is_own);
     let refused = |position: u32, message: String| CheckError::Model {
         file: file.to_owned(),
         line: history.line(position),
         message,
     };
-    let is_stray = |operation: &&Operation| !card.functions.contains(&operation.function);
-    if !history.census().has_only(card.functions)
+    let is_stray = |operation: &&Operation| !spec.functions.contains(&operation.function);
+    if !history.census().has_only(spec.functions)
         && let Some(stray) = own().find(is_stray)
     {
-        let words: Vec<&str> = card.functions.iter().map(|function| function.word()).collect();
+        let words: Vec<&str> = spec.functions.iter().map(|function| function.word()).collect();
         let message = format!(
             "{} is not an operation of {} {}, which supports {}{}",
             stray.function.word(),
@@ -329,7 +329,7 @@ fn fits(
         );
         return Err(refused(stray.invoked, message));
     }
-    if let Some((operation, message)) = misfit(history, card, own()) {
+    if let Some((operation, message)) = misfit(history, spec, own()) {
         let is_answer = operation.function == Function::Read;
         let position = if is_answer { operation.completed } else { operation.invoked };
         return Err(refused(position, message));
@@ -340,20 +340,20 @@ fn fits(
 /// Finds the first operation whose value the model would misread.
 fn misfit<'a>(
     history: &History,
-    card: &Card,
+    spec: &ModelSpec,
     mut operations: impl Iterator<Item = &'a Operation>,
 ) -> Option<(&'a Operation, String)> {
-    if !history.census().has_untold_write && card.trouble.is_none() {
+    if !history.census().has_write_without_value && spec.validate_value.is_none() {
         return None;
     }
     operations.find_map(|operation| {
-        let message = match operation.is_untold_write() {
+        let message = match operation.is_write_without_value() {
             true => Some(format!(
                 "a{} {} needs a value; write null explicitly if that is the value",
                 if operation.function == Function::Append { "n" } else { "" },
                 operation.function.word()
             )),
-            false => card.trouble.and_then(|trouble| trouble(history, operation)),
+            false => spec.validate_value.and_then(|trouble| trouble(history, operation)),
         };
         Some((operation, message?))
     })
@@ -365,8 +365,8 @@ fn initial_fits(file: &str, history: &History, models: &Models) -> Result<(), Ch
         if initial == Value::NIL {
             continue;
         }
-        let (json, model) = (history.values.json(initial), models.of(key));
-        (card(model).begins)(&json).map_err(|wanted| CheckError::Initial {
+        let (json, model) = (history.values.json(initial), models.for_key(key));
+        (model_spec(model).validate_initial)(&json).map_err(|wanted| CheckError::Initial {
             file: file.to_owned(),
             key: history.key(key).to_owned(),
             message: format!(
@@ -385,15 +385,15 @@ mod tests {
     use crate::history::Function;
 
     /// The expected start of a model's row in the documentation: its name and its operations.
-    fn row(card: &Card) -> String {
+    fn row(spec: &ModelSpec) -> String {
         let function = |function: &Function| {
             let words = Function::WORDS[*function as usize].1;
             let others = words[1..].iter().map(|word| format!(" (`{word}`)"));
             format!("`{}`{}", words[0], others.collect::<String>())
         };
-        let count = card.counted.map_or("", |_| "=N");
-        let functions: Vec<String> = card.functions.iter().map(function).collect();
-        format!("| `{}{count}` | {} |", card.word, functions.join(", "))
+        let count = spec.counted.map_or("", |_| "=N");
+        let functions: Vec<String> = spec.functions.iter().map(function).collect();
+        format!("| `{}{count}` | {} |", spec.name, functions.join(", "))
     }
 
     #[test]
@@ -401,26 +401,26 @@ mod tests {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/workloads.md");
         let text = std::fs::read_to_string(path).unwrap();
         let mut lines = text.lines().skip_while(|line| !line.starts_with("| `--model` |")).skip(2);
-        for card in CARDS {
+        for spec in MODELS {
             let line = lines.next().unwrap_or_default();
-            assert!(line.starts_with(&row(card)), "docs/workloads.md: {line}, not {} …", row(card));
+            assert!(line.starts_with(&row(spec)), "docs/workloads.md: {line}, not {} …", row(spec));
         }
         assert_eq!(lines.next(), Some(""), "docs/workloads.md has more models than there are");
     }
 
     #[test]
     fn names_are_found_and_none_begins_like_one_that_counts() {
-        for (place, card) in CARDS.iter().enumerate() {
-            assert!(!card.functions.is_empty());
-            for other in CARDS.iter().skip(place + 1) {
-                assert_ne!(card.word, other.word);
+        for (place, spec) in MODELS.iter().enumerate() {
+            assert!(!spec.functions.is_empty());
+            for other in MODELS.iter().skip(place + 1) {
+                assert_ne!(spec.name, other.name);
             }
-            for other in CARDS.iter().filter(|other| other.counted.is_some()) {
-                assert!(card.word == other.word || !card.word.starts_with(other.word));
+            for other in MODELS.iter().filter(|other| other.counted.is_some()) {
+                assert!(spec.name == other.name || !spec.name.starts_with(other.name));
             }
-            let other = card.other.map(|other| super::card(other.parse().unwrap()));
-            assert!(other.is_none_or(|other| other.functions == card.functions));
+            let other = spec.other.map(|other| super::model_spec(other.parse().unwrap()));
+            assert!(other.is_none_or(|other| other.functions == spec.functions));
         }
-        assert!((CARDS[0].tells)(&crate::history::History::default()));
+        assert!((MODELS[0].matches)(&crate::history::History::default()));
     }
 }

@@ -12,8 +12,8 @@ use crate::analysis::Finding;
 use crate::generate::{Accumulating, Random};
 use crate::history::History;
 use crate::history::written::source;
+use crate::linear::context::{CheckContext, Decision, Evidence};
 use crate::linear::search::Budget;
-use crate::linear::setting::{Decision, Known, Setting};
 use crate::linear::witness::Confirmed;
 
 /// An operation with its result. Its meaning is defined here again, independently of the checker's models.
@@ -143,15 +143,19 @@ pub(super) fn generated(settings: &str) -> History {
 pub(super) fn with_key<R>(
     history: &History,
     model: ModelKind,
-    test: impl FnOnce(&Setting<'_>, &[u32]) -> R,
+    test: impl FnOnce(&CheckContext<'_>, &[u32]) -> R,
 ) -> R {
     let budget = &Budget::new(Instant::now() + Duration::from_secs(600), 1 << 30);
-    let setting = Setting { history, model, known: &Known::new(history, None), budget };
+    let setting = CheckContext { history, model, known: &Evidence::new(history, None), budget };
     test(&setting, setting.operations(0))
 }
 
 /// The finding for a violation, which the second checker must confirm.
-pub(super) fn finding(setting: &Setting<'_>, operations: &[u32], decision: &Decision) -> Finding {
+pub(super) fn finding(
+    setting: &CheckContext<'_>,
+    operations: &[u32],
+    decision: &Decision,
+) -> Finding {
     assert_eq!(decision.linearizable, Some(false));
     match setting.explain(operations, decision, setting.budget.deadline) {
         Confirmed::Finding(finding) => *finding,

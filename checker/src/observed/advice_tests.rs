@@ -6,7 +6,7 @@ use super::Observed;
 use crate::analysis::CheckState;
 use crate::promises::ElectionSettings;
 use crate::target::TargetOutline;
-use crate::{Options, Promises, Recorded, check_recorded};
+use crate::{LivenessBounds, Options, Recorded, check_recorded};
 
 /// The reason and the advice of a check, in a run whose trace has one real election.
 fn advice(name: &str, pre_vote: bool) -> (String, String) {
@@ -21,7 +21,7 @@ fn advice(name: &str, pre_vote: bool) -> (String, String) {
     };
     let (role, event) = (Role::Candidate, Event::Campaign { pre_vote: false, transfer: false });
     let trace = [Record { node: 1, boot: 1, seq: 1, time_ns: 1, term: 1, role, event }];
-    let promises = Some(Promises::of(&settings));
+    let promises = Some(LivenessBounds::from_settings(&settings));
     let run = Recorded { trace: &trace, promises, ..Recorded::default() };
     let checks = check_recorded(&run, &Options::default()).unwrap().checks;
     let check = checks.into_iter().find(|check| check.name == name).unwrap();

@@ -11,7 +11,7 @@ use crate::fact::Fact;
 use crate::fault::FaultRecord;
 use crate::history::History;
 use crate::numbers::grouped;
-use crate::ranking::{Standing, standing};
+use crate::ranking::{CheckLevel, check_level};
 
 /// The anomaly class of a run whose runner did not live to record its end.
 pub(crate) const CUT_OFF: &str = "cut-off";
@@ -50,7 +50,7 @@ pub(crate) struct Ending {
 impl Ending {
     /// Collects the facts from the history. For an old history without facts, `record` supplies
     /// them. It is `None` if there is no `run.json`.
-    pub(crate) fn of(history: Option<&History>, record: Option<&[Fact]>) -> Ending {
+    pub(crate) fn from_history(history: Option<&History>, record: Option<&[Fact]>) -> Ending {
         let Some(history) = history else { return Ending::default() };
         let mut facts: Vec<Fact> = facts(history).map(|(_, fact)| fact).collect();
         let is_recording = facts.iter().any(|fact| matches!(fact, Fact::Recording { .. }));
@@ -163,7 +163,7 @@ impl Ending {
             let explanation = trouble.join(". ") + UNHEALED_ADVICE;
             return weak(HEALING, trouble.join("; "), "unhealed", headline, explanation);
         }
-        let count = faults.iter().filter(|fault| fault.has_struck()).count() as u64;
+        let count = faults.iter().filter(|fault| fault.was_injected()).count() as u64;
         if count == 0 {
             return HEALING.not_exercised("no fault was injected", "a run with --faults");
         }
@@ -177,7 +177,7 @@ impl Ending {
             return;
         }
         for check in checks.iter_mut().filter(|it| it.state == CheckState::Undecided) {
-            if standing(&check.name) > Standing::Clients {
+            if check_level(&check.name) > CheckLevel::Clients {
                 let why = "--fail-fast ended the run early";
                 withdraw(check, why, "a run without --fail-fast");
             }
@@ -299,7 +299,7 @@ mod tests {
         ] {
             let mut ending = Ending { has_data: true, has_ended: true, ..Ending::default() };
             ending.take(fact.clone());
-            let analysis = Analysis::of(vec![ending.healing(&[]), ending.run(false)]);
+            let analysis = Analysis::from_checks(vec![ending.healing(&[]), ending.run(false)]);
             assert_eq!(facts_of_record(&analysis), [fact]);
         }
     }

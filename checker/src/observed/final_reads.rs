@@ -42,7 +42,7 @@ fn run_with_final_reads(history: Option<&History>) -> &'static str {
 }
 
 fn is_final(operation: &Operation, final_ns: u64) -> bool {
-    operation.shown().is_some() && operation.invoked_at_ns >= final_ns
+    operation.read_result().is_some() && operation.invoked_at_ns >= final_ns
 }
 
 /// The operations on a key, and the last successful final read through each node, newest first.

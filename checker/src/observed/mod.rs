@@ -5,6 +5,7 @@
 
 #[cfg(test)]
 mod advice_tests;
+pub(crate) mod availability;
 mod ending;
 mod final_reads;
 mod final_state;
@@ -12,7 +13,6 @@ mod liveness;
 mod outside;
 mod processes;
 mod recovery;
-pub(crate) mod served;
 pub mod strength;
 mod stuck;
 mod terms;
@@ -27,13 +27,13 @@ use crate::fact::Fact;
 use crate::fault::{FaultRecord, FaultStatus, Scope};
 use crate::history::{History, Source};
 use crate::observation::{ProcessEvent, StatusPoll};
-use crate::promises::Promises;
+use crate::promises::LivenessBounds;
 use crate::raft::Nodes;
 use crate::run_folder::Numbered;
 use crate::starvation::Starvation;
 use crate::target::TargetOutline;
 pub(crate) use ending::{CUT_OFF, Ending, facts_of_record, has_found};
-pub(crate) use strength::Asked;
+pub(crate) use strength::RunRequirements;
 
 /// The recorded data of a run. A field is `None` if its file is missing.
 #[derive(Debug, Default)]
@@ -44,9 +44,9 @@ pub(crate) struct Observed {
     pub(crate) status: Option<Numbered<StatusPoll>>,
     pub(crate) processes: Option<Numbered<ProcessEvent>>,
     pub(crate) faults: Vec<FaultRecord>,
-    pub(crate) asked: Asked,
+    pub(crate) requirements: RunRequirements,
     /// The target's liveness guarantees.
-    pub(crate) promises: Option<Promises>,
+    pub(crate) bounds: Option<LivenessBounds>,
     /// The target's declared properties. `None` for the bundled server.
     pub(crate) target: Option<TargetOutline>,
     pub(crate) journals: Journals,
@@ -71,7 +71,7 @@ impl Observed {
     }
 
     /// The status polls that are reliable evidence of terms and leaders.
-    pub(crate) fn terms_told(&self) -> Option<Cow<'_, [(u32, StatusPoll)]>> {
+    pub(crate) fn reliable_polls(&self) -> Option<Cow<'_, [(u32, StatusPoll)]>> {
         let polls = self.status.as_deref()?;
         Some(match self.target {
             Some(_) => Cow::Owned(terms::settled(polls)),
@@ -98,7 +98,7 @@ impl Observed {
             liveness::liveness(self),
             final_state::final_state(self.status.as_deref(), &nodes, &readers, catching_up),
             final_reads::agreement(history, &nodes),
-            terms::terms(self.terms_told().as_deref(), &self.faults, self.target.as_ref()),
+            terms::terms(self.reliable_polls().as_deref(), &self.faults, self.target.as_ref()),
             outside,
             strength::strength(self),
             strength::failover(self),
@@ -111,13 +111,13 @@ impl Observed {
     /// entries.
     fn catching_up(&self) -> Option<final_state::CatchingUp> {
         let quiesce = began_ns(self.history()?, "quiesce")?;
-        let within_ms = self.promises?.leader_within_ms?;
+        let within_ms = self.bounds?.leader_within_ms?;
         let is_back = |fault: &FaultRecord| {
             fault.status == FaultStatus::Installed && fault.healed_at_ns.is_some()
         };
         let is_settled =
             self.faults.iter().all(|fault| fault.scope() != Scope::Members || is_back(fault));
-        let since_ns = quiesce.max(Starvation::of_history(self.history()).over_ns());
+        let since_ns = quiesce.max(Starvation::from_history(self.history()).over_ns());
         is_settled.then_some(final_state::CatchingUp { since_ns, within_ms })
     }
 
@@ -145,7 +145,7 @@ fn interrupted_at_ns(history: Option<&History>) -> Option<u64> {
 
 /// The facts that the runner recorded, with their times.
 fn facts(history: &History) -> impl Iterator<Item = (u64, Fact)> {
-    history.nemesis.iter().filter_map(|(_, event)| Some((event.time_ns, Fact::of(event)?)))
+    history.nemesis.iter().filter_map(|(_, event)| Some((event.time_ns, Fact::from_event(event)?)))
 }
 
 /// The names of the run's phases, with the events that started them.

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::liveness::ASKED_MIN;
+use super::liveness::OUTAGE_OPERATIONS_MIN;
 use super::outside::{is_disk_full, is_sent, machine, signal};
 use crate::MILLISECOND;
 use crate::analysis::{CheckResult, CheckState, Finding, Heading};
@@ -194,7 +194,7 @@ impl Life<'_> {
         };
         let then = match served(history, self.node, (read_ns, end_ns)) {
             (0, _) => format!("{lived}."),
-            (asked, 0) if asked >= ASKED_MIN => {
+            (asked, 0) if asked >= OUTAGE_OPERATIONS_MIN => {
                 let asked = grouped(asked as u64);
                 let then = format!(
                     "{lived}, and none of the {asked} operations sent to it in that time \
@@ -276,7 +276,7 @@ impl Life<'_> {
 /// those that it served.
 fn served(history: Option<&History>, node: &str, span: Span) -> (usize, usize) {
     let Some(history) = history else { return (0, 0) };
-    let own = history.begun(span).iter().filter(|it| history.node(it) == Some(node));
+    let own = history.invoked_during(span).iter().filter(|it| history.node(it) == Some(node));
     own.fold((0, 0), |(asked, served), it| (asked + 1, served + usize::from(it.is_answered())))
 }
 

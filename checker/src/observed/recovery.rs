@@ -6,9 +6,9 @@
 //! the deadline proves nothing, and neither does a delay caused by a host stall. A cluster that has
 //! recovered may still have keys that cannot be written: see [`stuck`].
 
-use super::liveness::ASKED_MIN;
+use super::liveness::OUTAGE_OPERATIONS_MIN;
 use super::phases;
-use super::stuck::{changes, stuck};
+use super::stuck::{stuck, writes};
 use crate::analysis::{CheckResult, CheckState, Finding, Heading};
 use crate::fault::FaultRecord;
 use crate::history::{History, Operation};
@@ -21,7 +21,7 @@ const HEADING: Heading = Heading::new("recovery", "recovers in time after the la
 /// Checks the time after the faults. A run without faults does not exercise this check.
 pub(crate) fn recovery(history: Option<&History>, faults: &[FaultRecord]) -> CheckResult {
     let check = served_again(history, faults);
-    if check.state == CheckState::Holds && !faults.iter().any(FaultRecord::has_struck) {
+    if check.state == CheckState::Holds && !faults.iter().any(FaultRecord::was_injected) {
         return HEADING.not_exercised("no fault was injected", "a run with --faults");
     }
     check
@@ -69,7 +69,7 @@ fn served_again(history: Option<&History>, faults: &[FaultRecord]) -> CheckResul
     let finding = not_served((&proofs, noun), began_ns, (allowed_ns, recorded_ns), first);
     let summary = format!("{} allowed", ms(allowed_ns));
     let away = (began_ns, began_ns + first.unwrap_or(recorded_ns));
-    let (state, finding) = match Starvation::of_history(Some(history)).excuse(away, allowed_ns) {
+    let (state, finding) = match Starvation::from_history(Some(history)).excuse(away, allowed_ns) {
         None => (CheckState::Broken, finding),
         Some(text) => (CheckState::Undecided, unproven(finding, &text)),
     };
@@ -81,8 +81,8 @@ fn served_again(history: Option<&History>, faults: &[FaultRecord]) -> CheckResul
 fn proofs(history: &History, span: (u64, u64)) -> (Vec<&Operation>, &'static str) {
     let has_succeeded = |it: &&Operation| it.is_answered();
     let operations = || history.operations.iter();
-    match changes(history.begun(span).iter()).count() >= ASKED_MIN {
-        true => (changes(operations()).filter(has_succeeded).collect(), "write"),
+    match writes(history.invoked_during(span).iter()).count() >= OUTAGE_OPERATIONS_MIN {
+        true => (writes(operations()).filter(has_succeeded).collect(), "write"),
         false => (operations().filter(has_succeeded).collect(), "operation"),
     }
 }
@@ -148,7 +148,7 @@ fn ms(nanoseconds: u64) -> String {
 mod tests {
     use super::*;
     use crate::event::Event;
-    use crate::fact::{Fact, Sign};
+    use crate::fact::{Fact, StallSymptom};
     use crate::history::written::Events;
 
     /// Checks a recovery phase from `began_ms` to `end_ms`, with a deadline of 10 s and one read.
@@ -170,7 +170,7 @@ mod tests {
         let read_ns = (read_ms.0 * MILLISECOND, read_ms.1 * MILLISECOND);
         events.operation(read_ns, &format!("read null {outcome}"));
         events.0.extend(held_ms.map(|at_ms| {
-            let starved = Fact::Starved { for_ms: 1_000, sign: Sign::CpuPressure }.event();
+            let starved = Fact::Starved { for_ms: 1_000, sign: StallSymptom::CpuPressure }.event();
             Event { time_ns: at_ms * MILLISECOND, ..starved }
         }));
         served_again(Some(&events.source().history), &[])

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::served::Served;
+use super::availability::Availability;
 use super::{Observed, began_ns, facts, phases};
 use crate::analysis::{CheckResult, CheckState, Finding, Heading};
 use crate::fact::Fact;
@@ -76,7 +76,7 @@ pub struct PhaseMinimum {
 
 /// The requirements of a run, as far as they are known.
 #[derive(Clone, Debug, Default)]
-pub(crate) enum Asked {
+pub(crate) enum RunRequirements {
     /// There are none: the input is a plain history, or the plan states no requirements.
     #[default]
     Nothing,
@@ -87,15 +87,15 @@ pub(crate) enum Asked {
 
 /// Compares the run with its requirements.
 pub(crate) fn strength(observed: &Observed) -> CheckResult {
-    let required = match &observed.asked {
-        Asked::For(required) => required,
-        Asked::Nothing => {
+    let required = match &observed.requirements {
+        RunRequirements::For(required) => required,
+        RunRequirements::Nothing => {
             return HEADING.not_exercised(
                 &format!("no {PLAN} with requirements"),
                 "whitewater run, whose plan states the requirements",
             );
         }
-        Asked::Unknown => {
+        RunRequirements::Unknown => {
             let summary = "the requirements of the run are unknown".to_owned();
             let unknown = finding(format!(
                 "The requirements of the run are unknown because {PLAN} is missing. Restore the \
@@ -109,7 +109,7 @@ pub(crate) fn strength(observed: &Observed) -> CheckResult {
     reasons.extend(without_effect(required, observed));
     reasons.extend(leader_spared_or_hit(required, &observed.faults));
     reasons.extend(skipped(required, &observed.faults));
-    let served = Served::of(observed);
+    let served = Availability::measure(observed);
     reasons.extend(served.and_then(|served| served.shortfall()));
     let summary = summary(required, &counts, &observed.faults, served);
     let findings = reasons.into_iter().map(finding).collect();
@@ -130,13 +130,14 @@ pub(crate) fn failover(observed: &Observed) -> CheckResult {
     };
     let longer = "faults that outlast an election (raise `[times] election` in the target file), or more \
          faults (raise --time)";
-    let Some(count) = replaced(&observed.terms_told().unwrap_or_default(), since_ns) else {
+    let Some(count) = replaced(&observed.reliable_polls().unwrap_or_default(), since_ns) else {
         let status = "a [status.*] section in the target file";
         return FAILOVER.not_exercised("the target does not report its leader", status);
     };
     let mut findings = Vec::new();
     if count == 0 {
-        if !matches!(&observed.asked, Asked::For(required) if required.leader_replaced) {
+        if !matches!(&observed.requirements, RunRequirements::For(required) if required.leader_replaced)
+        {
             return FAILOVER.not_exercised("no leader was ever replaced", longer);
         }
         let lasted = |it: &&FaultRecord| it.healed_at_ns?.checked_sub(it.started_at_ns?);
@@ -366,7 +367,7 @@ fn summary(
     required: &Requirements,
     counts: &Counts,
     faults: &[FaultRecord],
-    served: Option<Served>,
+    served: Option<Availability>,
 ) -> String {
     let mut effective: BTreeMap<&str, u64> = BTreeMap::new();
     for fault in faults {
@@ -409,8 +410,8 @@ mod tests {
     }
 
     fn observed(asked: Requirements, history: Option<Source>, faults: &[FaultRecord]) -> Observed {
-        let (asked, faults) = (Asked::For(asked), faults.to_vec());
-        Observed { history, faults, asked, ..Observed::default() }
+        let (asked, faults) = (RunRequirements::For(asked), faults.to_vec());
+        Observed { history, faults, requirements: asked, ..Observed::default() }
     }
 
     fn required() -> Requirements {
@@ -618,7 +619,8 @@ mod tests {
     fn a_history_has_no_requirements_and_a_run_without_its_plan_is_undecided() {
         let check = strength(&Observed::default());
         assert_eq!(check.state, CheckState::NotExercised);
-        let check = strength(&Observed { asked: Asked::Unknown, ..Observed::default() });
+        let check =
+            strength(&Observed { requirements: RunRequirements::Unknown, ..Observed::default() });
         assert_eq!(check.state, CheckState::Undecided);
         assert_eq!(check.summary, "the requirements of the run are unknown");
     }

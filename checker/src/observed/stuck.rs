@@ -11,7 +11,7 @@ use std::collections::HashSet;
 use crate::analysis::{CheckState, Finding};
 use crate::history::{Function, History, Operation, Outcome, Value};
 use crate::numbers::{grouped, seconds};
-use crate::promises::{BAD_LUCK, RARE};
+use crate::promises::{UNDECIDED_CHANCE, VIOLATION_CHANCE};
 
 /// A read within this time of a write attempt counts as simultaneous.
 const BESIDE_NS: u64 = 1_000_000_000;
@@ -32,7 +32,7 @@ pub(super) fn stuck(history: &History, healed_ns: u64) -> Option<(CheckState, Fi
     let others = Others::of(history, &suspects);
     let count = history.keys() as f64;
     keys.iter_mut().for_each(|it| it.chance = count * others.all_fail(&it.tries_ns));
-    keys.retain(|it| it.chance < RARE);
+    keys.retain(|it| it.chance < UNDECIDED_CHANCE);
     keys.sort_by_key(|it| std::cmp::Reverse(it.served_ns));
     let first = keys.first()?;
     let finding = first.finding(history, &keys[1..]);
@@ -40,7 +40,7 @@ pub(super) fn stuck(history: &History, healed_ns: u64) -> Option<(CheckState, Fi
     // likely explanation.
     let lasting = keys.iter().take_while(|it| it.served_ns >= EXPIRES_NS);
     let chance = lasting.map(|it| it.chance).reduce(|all, one| all * one);
-    if chance.is_some_and(|chance| chance < BAD_LUCK) {
+    if chance.is_some_and(|chance| chance < VIOLATION_CHANCE) {
         return Some((CheckState::Broken, finding));
     }
     let doubt = match chance {
@@ -48,7 +48,7 @@ pub(super) fn stuck(history: &History, healed_ns: u64) -> Option<(CheckState, Fi
             "Writes to other keys failed too, so this would happen by chance in 1 of {} runs. A \
              violation requires 1 in {} or less",
             grouped((1.0 / chance) as u64),
-            grouped((1.0 / BAD_LUCK) as u64)
+            grouped((1.0 / VIOLATION_CHANCE) as u64)
         ),
         None => format!(
             "Reads were served for only {} of that time, and a lock may take {} to expire",
@@ -83,12 +83,12 @@ impl Stuck {
         let own = history.by_key().operations(key).iter();
         let own = own.map(|at| &history.operations[*at as usize]);
         // Fast path: on most keys the last write succeeded, so the reads do not matter.
-        let last = changes(own.clone().rev()).find(|it| it.outcome != Outcome::Rejected)?;
+        let last = writes(own.clone().rev()).find(|it| it.outcome != Outcome::Rejected)?;
         if last.outcome == Outcome::Ok {
             return None;
         }
         let reads: Vec<(u64, Value)> =
-            own.clone().filter_map(|it| Some((it.invoked_at_ns, it.shown()?))).collect();
+            own.clone().filter_map(|it| Some((it.invoked_at_ns, it.read_result()?))).collect();
         let has_failed = |it: &&Operation| match it.outcome {
             // A cas mismatch does not show whether the key can be written, and is filtered out
             // below.
@@ -100,7 +100,7 @@ impl Stuck {
         };
         let mut served: Vec<u64> = reads.iter().map(|(at_ns, _)| *at_ns).collect();
         let is_served = |it: &&Operation| is_beside(it.invoked_at_ns, &served);
-        let tail = changes(own.clone().rev()).take_while(has_failed);
+        let tail = writes(own.clone().rev()).take_while(has_failed);
         let mut tail: Vec<&Operation> = tail.filter(|it| it.outcome != Outcome::Rejected).collect();
         tail.reverse();
         let span_ns = (tail.first()?.invoked_at_ns, tail.last()?.invoked_at_ns);
@@ -111,8 +111,8 @@ impl Stuck {
         let tries_ns = tail.into_iter().filter(is_served).map(|it| it.invoked_at_ns).collect();
         let asked: Vec<u64> = own.map(|it| it.invoked_at_ns).collect();
         let unasked = asked.windows(2).filter(|pair| pair[1] - pair[0] > 2 * BESIDE_NS);
-        let others = unasked.flat_map(|pair| history.begun((pair[0], pair[1])));
-        served.extend(others.filter(|it| it.shown().is_some()).map(|it| it.invoked_at_ns));
+        let others = unasked.flat_map(|pair| history.invoked_during((pair[0], pair[1])));
+        served.extend(others.filter(|it| it.read_result().is_some()).map(|it| it.invoked_at_ns));
         served.sort_unstable();
         let is_between = |at_ns: &u64| (span_ns.0..=span_ns.1).contains(at_ns);
         served.retain(is_between);
@@ -158,7 +158,7 @@ struct Others {
 
 impl Others {
     fn of(history: &History, suspects: &HashSet<u32>) -> Others {
-        let sound = changes(history.operations.iter()).filter(|it| !suspects.contains(&it.key));
+        let sound = writes(history.operations.iter()).filter(|it| !suspects.contains(&it.key));
         let mut all: Vec<(u64, bool)> =
             sound.map(|it| (it.invoked_at_ns, it.is_answered())).collect();
         all.sort_unstable();
@@ -196,7 +196,7 @@ fn is_beside(at_ns: u64, moments_ns: &[u64]) -> bool {
 }
 
 /// Keeps the operations that write a key's value. Queue and lock operations are excluded.
-pub(super) fn changes<'a>(
+pub(super) fn writes<'a>(
     operations: impl Iterator<Item = &'a Operation>,
 ) -> impl Iterator<Item = &'a Operation> {
     use Function::{Add, Append, Cas, Delete, Remove, Write};

@@ -3,21 +3,21 @@
 use whitewater_raft::Index;
 use whitewater_raft::event::Event;
 
-use super::finding::{CommandId, Draft, Findings, Sighting};
-use super::node::{Line, Nodes, Told};
-use super::{Card, Check};
+use super::finding::{CommandId, Draft, Evidence, Findings};
+use super::node::{Line, Logged, Nodes};
+use super::{Check, CheckSummary};
 use crate::history::Function;
 
 /// A command whose outcome was reported to its client.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Answered {
+pub(crate) struct ClientResponse {
     pub(crate) command: CommandId,
     /// Whether the command succeeded. A failed command must never take effect.
-    pub(crate) is_done: bool,
+    pub(crate) is_acknowledged: bool,
     /// The kind of operation.
     pub(crate) function: Function,
     /// The node that responded, and the line of the history that has the response.
-    pub(crate) by: Sighting,
+    pub(crate) by: Evidence,
 }
 
 /// Exactly-once semantics (thesis 6.3). A session's command takes effect at most once, however
@@ -47,7 +47,7 @@ impl ExactlyOnce {
 }
 
 impl Check for ExactlyOnce {
-    fn card(&self) -> Card {
+    fn summary(&self) -> CheckSummary {
         let title =
             "acknowledged commands take effect, failed ones do not, and none takes effect twice";
         let idle = ["no trace shows a command taking effect", "a run in which clients write"];
@@ -56,12 +56,12 @@ impl Check for ExactlyOnce {
             false => "no client history to compare with",
         };
         let summary = format!("{{}} commands took effect, {{}} duplicates ignored, {answers}");
-        Card::new("exactly-once", title)
-            .unless(self.applied > 0, idle)
-            .of(&summary, &[self.applied, self.repeats, self.done, self.failed])
+        CheckSummary::new("exactly-once", title)
+            .exercised_if(self.applied > 0, idle)
+            .with_summary(&summary, &[self.applied, self.repeats, self.done, self.failed])
     }
 
-    fn see(&mut self, line: &Line<'_>, found: &mut Findings) {
+    fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
         let Event::Command { index, session, sequence, fresh, refused } = line.record.event else {
             return;
         };
@@ -84,7 +84,7 @@ impl Check for ExactlyOnce {
                 );
                 let headline = "A command took effect twice.";
                 let draft = line.draft("applied-twice", headline, explanation, &[by]);
-                found.add(draft.of_command(command));
+                found.add(draft.with_command(command));
             }
             (false, true) => {
                 let explanation = format!(
@@ -93,17 +93,17 @@ impl Check for ExactlyOnce {
                 );
                 let headline = "Nodes disagree on whether a command took effect.";
                 let draft = line.draft("nodes-disagree", headline, explanation, &[by]);
-                found.add(draft.of_command(command).of_entries(index, index));
+                found.add(draft.with_command(command).with_entries(index, index));
             }
         }
     }
 
-    fn answered(&mut self, answered: &Answered, nodes: &Nodes, found: &mut Findings) {
-        let Answered { command, is_done, function, by } = *answered;
+    fn answered(&mut self, answered: &ClientResponse, nodes: &Nodes, found: &mut Findings) {
+        let ClientResponse { command, is_acknowledged: is_done, function, by } = *answered;
         let ((session, sequence), node) = (command, by.node());
         let effect = nodes.effect(command);
         if is_done {
-            let is_traced = nodes.tells_beyond(node, by.at_ns);
+            let is_traced = nodes.trace_continues_after(node, by.at_ns);
             self.done += u64::from(is_traced);
             if is_traced && effect.is_none() {
                 let explanation = format!(
@@ -112,7 +112,7 @@ impl Check for ExactlyOnce {
                 );
                 let headline = "A command was acknowledged to its client, but no node applied it.";
                 let draft = Draft::new("acknowledged-not-applied", headline, explanation, &[by]);
-                found.add(draft.of_command(command));
+                found.add(draft.with_command(command));
             }
             return;
         }
@@ -127,7 +127,7 @@ impl Check for ExactlyOnce {
         );
         let headline = "A command was reported to its client as failed, but it took effect.";
         let draft = Draft::new("failed-but-applied", headline, explanation, &[effect.by(), by]);
-        found.add(draft.of_command(command).of_entries(index, index));
+        found.add(draft.with_command(command).with_entries(index, index));
     }
 }
 
@@ -146,14 +146,14 @@ pub(crate) struct AnsweredAfterCommit {
     /// The lines that show an index, and all before it, as committed. A line is kept if it has a
     /// higher index or an earlier time than the one before. At the end they are sorted by index,
     /// and each refers to the earliest line that covers its index.
-    commits: Vec<Told<Index>>,
+    commits: Vec<Logged<Index>>,
     /// The number of acknowledged commands.
     answers: u64,
     checked: u64,
 }
 
 impl Check for AnsweredAfterCommit {
-    fn card(&self) -> Card {
+    fn summary(&self) -> CheckSummary {
         let title = "commands are acknowledged only after they are committed";
         let no_answers = [
             "no command with a session was acknowledged",
@@ -164,13 +164,13 @@ impl Check for AnsweredAfterCommit {
             "traces of all nodes that answer clients, with timestamps from the history's clock",
         ];
         let summary = "{} of {} acknowledged commands compared with commits";
-        Card::new("answered-after-commit", title)
-            .unless(self.answers > 0, no_answers)
-            .unless(self.checked > 0, none_checked)
-            .of(summary, &[self.checked, self.answers])
+        CheckSummary::new("answered-after-commit", title)
+            .exercised_if(self.answers > 0, no_answers)
+            .exercised_if(self.checked > 0, none_checked)
+            .with_summary(summary, &[self.checked, self.answers])
     }
 
-    fn see(&mut self, line: &Line<'_>, _found: &mut Findings) {
+    fn on_line(&mut self, line: &Line<'_>, _found: &mut Findings) {
         let is = match &line.record.event {
             Event::Commit { to, .. } | Event::Apply { to, .. } => to.index,
             Event::Boot { applied, .. } => *applied,
@@ -180,15 +180,15 @@ impl Check for AnsweredAfterCommit {
             _ => return,
         };
         let by = line.by;
-        let is_news = |last: &Told<Index>| is > last.is || by.at_ns < last.by.at_ns;
+        let is_news = |last: &Logged<Index>| is > last.value || by.at_ns < last.by.at_ns;
         if is > 0 && self.commits.last().is_none_or(is_news) {
-            self.commits.push(Told { is, by });
+            self.commits.push(Logged { value: is, by });
         }
     }
 
     fn end(&mut self, _nodes: &Nodes, _found: &mut Findings) {
-        self.commits.sort_by_key(|commit| (commit.is, commit.by.at_ns));
-        let mut earliest: Option<Sighting> = None;
+        self.commits.sort_by_key(|commit| (commit.value, commit.by.at_ns));
+        let mut earliest: Option<Evidence> = None;
         for commit in self.commits.iter_mut().rev() {
             match earliest {
                 Some(other) if other.at_ns <= commit.by.at_ns => commit.by = other,
@@ -197,8 +197,8 @@ impl Check for AnsweredAfterCommit {
         }
     }
 
-    fn answered(&mut self, answered: &Answered, nodes: &Nodes, found: &mut Findings) {
-        if !answered.is_done {
+    fn answered(&mut self, answered: &ClientResponse, nodes: &Nodes, found: &mut Findings) {
+        if !answered.is_acknowledged {
             return;
         }
         self.answers += 1;
@@ -209,18 +209,18 @@ impl Check for AnsweredAfterCommit {
             Some(None) => return,
         };
         let (by, node) = (answered.by, answered.by.node());
-        let mut lives = nodes.get(node).lives.iter();
+        let mut lives = nodes.get(node).processes.iter();
         if !lives.any(|life| (life.first_ns..=life.last_ns).contains(&by.at_ns)) {
             return;
         }
         self.checked += 1;
-        let covers = |index| self.commits.partition_point(|commit| commit.is < index);
+        let covers = |index| self.commits.partition_point(|commit| commit.value < index);
         let commit = index.and_then(|index| self.commits.get(covers(index)));
         if commit.is_some_and(|commit| commit.by.at_ns <= by.at_ns) {
             return;
         }
         let then = match (index, commit) {
-            (Some(index), Some(Told { by: first, .. })) => format!(
+            (Some(index), Some(Logged { by: first, .. })) => format!(
                 "its entry, index {index}, was logged as committed {:.1} ms later, first by n{}",
                 first.at_ns.saturating_sub(by.at_ns) as f64 / 1e6,
                 first.node(),
@@ -234,12 +234,12 @@ impl Check for AnsweredAfterCommit {
              Until a majority has the entry on disk, a crash or a new leader can still undo it."
         );
         let headline = "A command was acknowledged before any node had committed it.";
-        let evidence: Vec<Sighting> =
+        let evidence: Vec<Evidence> =
             std::iter::once(by).chain(commit.map(|commit| commit.by)).collect();
         let draft = Draft::new("answered-before-commit", headline, explanation, &evidence);
-        let draft = draft.at(by.at_ns).about(node).of_command(answered.command);
+        let draft = draft.at(by.at_ns).about(node).with_command(answered.command);
         found.add(match index {
-            Some(index) => draft.of_entries(index, index),
+            Some(index) => draft.with_entries(index, index),
             None => draft,
         });
     }

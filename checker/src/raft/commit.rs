@@ -8,15 +8,15 @@ use whitewater_raft::event::{Event, Role};
 use whitewater_raft::{Chain, Index, Membership, NodeId, Position, Term};
 
 use super::elections::{is_quorum, lacking, list, voters};
-use super::finding::{Draft, Findings, Place, Sighting, name};
-use super::node::{FirstTold, Line, Nodes, Runs, Told};
-use super::{Card, Check};
+use super::finding::{Draft, Evidence, Findings, LineLocation, name};
+use super::node::{FirstLogged, Line, LogTerms, Logged, Nodes};
+use super::{Check, CheckSummary};
 
 /// Each committed index has the same entry on all nodes forever, and no node removes a committed
 /// entry.
 #[derive(Debug, Default)]
 pub(crate) struct CommitImmutable {
-    known: FirstTold<Index, (Term, Chain)>,
+    known: FirstLogged<Index, (Term, Chain)>,
     highest: Index,
 }
 
@@ -25,10 +25,10 @@ impl CommitImmutable {
         let Position { index, term } = at;
         self.highest = self.highest.max(index);
         let Some(&mut known) = self.known.before(line, index, (term, chain)) else { return };
-        if known.is == (term, chain) {
+        if known.value == (term, chain) {
             return;
         }
-        let (first_term, first_chain) = known.is;
+        let (first_term, first_chain) = known.value;
         let explanation = format!(
             "At index {index} n{} committed an entry of term {first_term} (chain {first_chain}), \
              and n{} committed one of term {term} (chain {chain}). One of the two is lost, even \
@@ -38,33 +38,38 @@ impl CommitImmutable {
         );
         let headline = "Two different entries were committed at one index.";
         let draft = line.draft("commit-replaced", headline, explanation, &[known.by]);
-        found.add(draft.of_entries(index, index));
+        found.add(draft.with_entries(index, index));
     }
 }
 
 impl Check for CommitImmutable {
-    fn card(&self) -> Card {
+    fn summary(&self) -> CheckSummary {
         let (_, compared) = self.known.counts();
         let idle = ["no commit index was logged twice", "a run in which several nodes commit"];
-        Card::new("commit-immutable", "committed entries are never replaced or removed")
-            .unless(compared > 0, idle)
-            .of("committed up to index {}, {} commit indexes compared", &[self.highest, compared])
+        CheckSummary::new("commit-immutable", "committed entries are never replaced or removed")
+            .exercised_if(compared > 0, idle)
+            .with_summary(
+                "committed up to index {}, {} commit indexes compared",
+                &[self.highest, compared],
+            )
     }
 
-    fn see(&mut self, line: &Line<'_>, found: &mut Findings) {
+    fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
         match &line.record.event {
             Event::Commit { to, chain, .. } => self.committed(line, *to, *chain, found),
             Event::Truncate { from, .. } => {
                 let kept = [line.node.commit, line.node.applied_ever];
-                let Some(lost) = kept.into_iter().find(|logged| logged.is >= *from) else { return };
+                let Some(lost) = kept.into_iter().find(|logged| logged.value >= *from) else {
+                    return;
+                };
                 let explanation = format!(
                     "n{} removed its log from index {from} on, although it had committed up to \
                      {}.",
-                    line.record.node, lost.is,
+                    line.record.node, lost.value,
                 );
                 let headline = "A node removed entries that it had committed.";
                 let draft = line.draft("commit-removed", headline, explanation, &[lost.by]);
-                found.add(draft.of_entries(*from, lost.is));
+                found.add(draft.with_entries(*from, lost.value));
             }
             _ => {}
         }
@@ -82,7 +87,7 @@ pub(crate) struct CommitRule {
     /// The highest index of each term that a node logged as durable.
     durable: HashMap<(NodeId, Term), Index>,
     /// The highest match index that the leader of a term counted for another voter.
-    counted: BTreeMap<(Term, NodeId), Told<Index>>,
+    counted: BTreeMap<(Term, NodeId), Logged<Index>>,
     commits: u64,
 }
 
@@ -99,9 +104,9 @@ impl CommitRule {
             if voter == leader || is <= elected_at {
                 continue;
             }
-            let counted = Told { is, by: line.by };
+            let counted = Logged { value: is, by: line.by };
             let highest = self.counted.entry((term, voter)).or_insert(counted);
-            if highest.is < is {
+            if highest.value < is {
                 *highest = counted;
             }
         }
@@ -148,7 +153,7 @@ impl CommitRule {
                 explanation,
             );
         }
-        let durable = leader.durable.is.index;
+        let durable = leader.durable.value.index;
         if of(node) >= index && durable < index {
             let explanation = format!(
                 "n{node} counted itself for index {index}, but its log was durable only up to \
@@ -161,17 +166,17 @@ impl CommitRule {
 }
 
 impl Check for CommitRule {
-    fn card(&self) -> Card {
+    fn summary(&self) -> CheckSummary {
         let idle = ["no leader committed an entry", "a run in which clients write"];
-        Card::new(
+        CheckSummary::new(
             "commit-rule",
             "leaders commit only entries of their own term that a majority has on disk",
         )
-        .unless(self.commits > 0, idle)
-        .of("{} commits by leaders", &[self.commits])
+        .exercised_if(self.commits > 0, idle)
+        .with_summary("{} commits by leaders", &[self.commits])
     }
 
-    fn see(&mut self, line: &Line<'_>, found: &mut Findings) {
+    fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
         let record = line.record;
         match &record.event {
             Event::Boot { last, .. }
@@ -182,7 +187,7 @@ impl Check for CommitRule {
             }
             Event::Commit { to, matched, .. } if !matched.is_empty() => {
                 self.leader_commits(line, *to, matched, found);
-                if let Some(reign) = line.node.reign() {
+                if let Some(reign) = line.node.leadership() {
                     self.count(line, matched, reign.elected_at.index);
                 }
             }
@@ -191,9 +196,9 @@ impl Check for CommitRule {
     }
 
     fn end(&mut self, nodes: &Nodes, found: &mut Findings) {
-        for (&(term, voter), &Told { is: matched, by }) in &self.counted {
+        for (&(term, voter), &Logged { value: matched, by }) in &self.counted {
             let durable = self.durable.get(&(voter, term)).copied().unwrap_or(0);
-            if durable >= matched || !nodes.tells_beyond(voter, by.at_ns) {
+            if durable >= matched || !nodes.trace_continues_after(voter, by.at_ns) {
                 continue;
             }
             let explanation = format!(
@@ -203,7 +208,7 @@ impl Check for CommitRule {
             );
             let headline = "A leader counted entries that a voter does not have on disk.";
             let draft = Draft::new("undurable-commit", headline, explanation, &[by]);
-            found.add(draft.and([voter]));
+            found.add(draft.with_nodes([voter]));
         }
     }
 }
@@ -211,8 +216,8 @@ impl Check for CommitRule {
 /// A leader at the time of its election.
 #[derive(Clone, Debug)]
 struct Elected {
-    log: Runs,
-    by: Sighting,
+    log: LogTerms,
+    by: Evidence,
     /// The highest commit index of an earlier term that its log was compared with.
     compared: u64,
 }
@@ -228,14 +233,14 @@ struct Elected {
 #[derive(Debug, Default)]
 pub(crate) struct LeaderCompleteness {
     /// The highest commit logged in each term.
-    commits: BTreeMap<Term, Told<Position>>,
+    commits: BTreeMap<Term, Logged<Position>>,
     leaders: BTreeMap<(Term, NodeId), Elected>,
     compared: u64,
 }
 
 impl Elected {
-    fn compare(&mut self, term: Term, commit: &Told<Position>, found: &mut Findings) {
-        let Position { index, term: entry_term } = commit.is;
+    fn compare(&mut self, term: Term, commit: &Logged<Position>, found: &mut Findings) {
+        let Position { index, term: entry_term } = commit.value;
         self.compared = self.compared.max(index);
         let last = self.log.last();
         let lacks = if last.index < index {
@@ -257,32 +262,32 @@ impl Elected {
         let draft = Draft::new("leader-lacks-commit", headline, explanation, &evidence);
         // A deposed leader may commit long after the election. Until it does, nothing is wrong.
         let draft = draft.at(self.by.at_ns.max(commit.by.at_ns));
-        found.add(draft.of_entries(index.min(last.index + 1), index));
+        found.add(draft.with_entries(index.min(last.index + 1), index));
     }
 }
 
 impl Check for LeaderCompleteness {
-    fn card(&self) -> Card {
+    fn summary(&self) -> CheckSummary {
         let idle = [
             "no leader was elected after an entry of an earlier term was committed",
             "faults that hit the leader: --faults kill",
         ];
         let seen = [self.leaders.len() as u64, self.compared];
-        Card::new(
+        CheckSummary::new(
             "leader-completeness",
             "a leader has every entry that was committed before its term",
         )
-        .unless(self.compared > 0, idle)
-        .of("{} leaders, {} comparisons with commits of earlier terms", &seen)
+        .exercised_if(self.compared > 0, idle)
+        .with_summary("{} leaders, {} comparisons with commits of earlier terms", &seen)
     }
 
-    fn see(&mut self, line: &Line<'_>, found: &mut Findings) {
+    fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
         let term = line.record.term;
         match &line.record.event {
             Event::Commit { to, .. } => {
-                let commit = Told { is: *to, by: line.by };
+                let commit = Logged { value: *to, by: line.by };
                 let highest = self.commits.entry(term).or_insert(commit);
-                if highest.is.index < to.index {
+                if highest.value.index < to.index {
                     *highest = commit;
                 }
                 for (&(later, _), elected) in self.leaders.range_mut((term + 1, 0)..) {
@@ -294,10 +299,10 @@ impl Check for LeaderCompleteness {
             }
             Event::Leader { last, .. } => {
                 let mut log = line.node.log.clone();
-                log.ends(*last, line.node.applied_ever.is);
+                log.ends(*last, line.node.applied_ever.value);
                 let mut elected = Elected { log, by: line.by, compared: 0 };
                 let earlier = self.commits.range(..term).map(|(_, commit)| *commit);
-                if let Some(highest) = earlier.max_by_key(|commit| commit.is.index) {
+                if let Some(highest) = earlier.max_by_key(|commit| commit.value.index) {
                     self.compared += 1;
                     elected.compare(term, &highest, found);
                 }
@@ -310,10 +315,10 @@ impl Check for LeaderCompleteness {
 
 /// A membership, the index from which it applies, and the line that logged it.
 #[derive(Clone, Debug)]
-struct InForce {
+struct ActiveMembership {
     from: Index,
     membership: Membership,
-    by: Sighting,
+    by: Evidence,
 }
 
 /// All nodes have the same membership at each index (paper section 6, thesis 4.1), whether they got
@@ -325,11 +330,11 @@ struct InForce {
 /// be equal.
 #[derive(Debug, Default)]
 pub(crate) struct MembersAgree {
-    nodes: BTreeMap<NodeId, InForce>,
+    nodes: BTreeMap<NodeId, ActiveMembership>,
     /// Each membership as it was first logged, and the last index at which it applied. Ranges of
     /// the same membership do not overlap.
-    known: Vec<(InForce, Index)>,
-    reported: HashSet<Place>,
+    known: Vec<(ActiveMembership, Index)>,
+    reported: HashSet<LineLocation>,
     compared: u64,
 }
 
@@ -349,7 +354,7 @@ impl MembersAgree {
             if known.membership == own.membership {
                 (known.from, *to) = (known.from.min(own.from), commit.max(*to));
                 is_agreed = true;
-            } else if self.reported.insert(own.by.place) {
+            } else if self.reported.insert(own.by.location) {
                 found.add(differs(known, own).at(line.record.time_ns));
             }
         }
@@ -359,8 +364,8 @@ impl MembersAgree {
     }
 }
 
-fn differs(known: &InForce, own: &InForce) -> Draft {
-    let words = |it: &InForce| {
+fn differs(known: &ActiveMembership, own: &ActiveMembership) -> Draft {
+    let words = |it: &ActiveMembership| {
         let (members, who) = (&it.membership, name(it.by.node()));
         match members.learners.is_empty() {
             true => format!("{} for {who}", voters(members)),
@@ -381,23 +386,26 @@ fn differs(known: &InForce, own: &InForce) -> Draft {
 }
 
 impl Check for MembersAgree {
-    fn card(&self) -> Card {
+    fn summary(&self) -> CheckSummary {
         let idle = [
             "no two nodes committed the same index with a known membership",
             "a run in which several nodes commit",
         ];
-        let card = Card::new("members-agree", "all nodes have the same membership at each index")
-            .unless(self.compared > 0, idle);
+        let spec =
+            CheckSummary::new("members-agree", "all nodes have the same membership at each index")
+                .exercised_if(self.compared > 0, idle);
         match self.known.len() as u64 {
-            1 => card.of("one membership, {} comparisons between nodes", &[self.compared]),
-            many => card.of(
+            1 => {
+                spec.with_summary("one membership, {} comparisons between nodes", &[self.compared])
+            }
+            many => spec.with_summary(
                 "{} successive memberships, {} comparisons between nodes",
                 &[many, self.compared],
             ),
         }
     }
 
-    fn see(&mut self, line: &Line<'_>, found: &mut Findings) {
+    fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
         let node = line.record.node;
         let own = self.nodes.get(&node).map(|own| own.from);
         let (from, membership) = match &line.record.event {
@@ -417,7 +425,7 @@ impl Check for MembersAgree {
             }
             _ => return,
         };
-        let own = InForce { from, membership: membership.clone(), by: line.by };
+        let own = ActiveMembership { from, membership: membership.clone(), by: line.by };
         self.nodes.insert(node, own);
     }
 }

@@ -4,9 +4,9 @@
 use whitewater_raft::event::Event;
 use whitewater_raft::{HardState, Position, Term};
 
-use super::finding::{Findings, Sighting};
+use super::finding::{Evidence, Findings};
 use super::node::{Line, Node, joins};
-use super::{Card, Check};
+use super::{Check, CheckSummary};
 
 /// Entries are durable before they are acknowledged or applied.
 #[derive(Debug, Default)]
@@ -16,14 +16,17 @@ pub(crate) struct DurableFirst {
 }
 
 impl Check for DurableFirst {
-    fn card(&self) -> Card {
+    fn summary(&self) -> CheckSummary {
         let idle = ["nothing was acknowledged or applied", "a run in which clients write"];
-        Card::new("durable-first", "entries are on disk before they are acknowledged or applied")
-            .unless(self.acks + self.applies > 0, idle)
-            .of("{} acknowledgements, {} applied batches", &[self.acks, self.applies])
+        CheckSummary::new(
+            "durable-first",
+            "entries are on disk before they are acknowledged or applied",
+        )
+        .exercised_if(self.acks + self.applies > 0, idle)
+        .with_summary("{} acknowledgements, {} applied batches", &[self.acks, self.applies])
     }
 
-    fn see(&mut self, line: &Line<'_>, found: &mut Findings) {
+    fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
         let (index, detail) = match &line.record.event {
             Event::Ack { matched, .. } => {
                 self.acks += 1;
@@ -36,7 +39,7 @@ impl Check for DurableFirst {
             _ => return,
         };
         let durable = line.node.durable;
-        let durable_to = durable.is.index;
+        let durable_to = durable.value.index;
         if index <= durable_to {
             return;
         }
@@ -63,13 +66,13 @@ pub(crate) struct BootEqualsDisk {
 }
 
 impl Check for BootEqualsDisk {
-    fn card(&self) -> Card {
-        Card::new("boot-equals-disk", "a restarted node has everything that was durable")
-            .unless(self.restarts > 0, ["no node was restarted", "--faults kill"])
-            .of("{} restarts", &[self.restarts])
+    fn summary(&self) -> CheckSummary {
+        CheckSummary::new("boot-equals-disk", "a restarted node has everything that was durable")
+            .exercised_if(self.restarts > 0, ["no node was restarted", "--faults kill"])
+            .with_summary("{} restarts", &[self.restarts])
     }
 
-    fn see(&mut self, line: &Line<'_>, found: &mut Findings) {
+    fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
         let (node, event) = (line.node, &line.record.event);
         let Event::Boot { hard_state, snapshot, last, .. } = event else { return };
         if node.boots == 0 || joins(event) {
@@ -80,12 +83,12 @@ impl Check for BootEqualsDisk {
             let explanation = format!("When n{} restarted, {detail}.", line.record.node);
             found.add(line.draft("disk-forgot", headline, explanation, &[by]));
         };
-        if hard_state.term < node.term.is {
-            let (now, before) = (hard_state.term, node.term.is);
+        if hard_state.term < node.term.value {
+            let (now, before) = (hard_state.term, node.term.value);
             let detail = format!("it was in term {now}, although it had been in term {before}");
             lost("A restarted node had forgotten its term.", detail, node.term.by);
         }
-        let HardState { term, vote } = node.vote.is;
+        let HardState { term, vote } = node.vote.value;
         if hard_state.term == term
             && let Some(candidate) = vote
             && hard_state.vote != Some(candidate)
@@ -98,8 +101,8 @@ impl Check for BootEqualsDisk {
             };
             lost("A restarted node had forgotten its vote.", detail, node.vote.by);
         }
-        if snapshot.index < node.snapshot.is {
-            let (now, before) = (snapshot.index, node.snapshot.is);
+        if snapshot.index < node.snapshot.value {
+            let (now, before) = (snapshot.index, node.snapshot.value);
             let detail = format!(
                 "its snapshot ended at index {now}, although it had written one up to \
                      {before}"
@@ -120,12 +123,12 @@ impl Check for BootEqualsDisk {
 
 /// Checks whether a node that boots in `term` with `last` as its last entry has lost entries. If
 /// so, returns how far its log had reached, in words, and the line that showed it.
-fn lost_entries(node: &Node, term: Term, last: Position) -> Option<(String, Sighting)> {
-    let (durable, applied) = (node.durable.is, node.applied_ever);
-    if last.index < applied.is {
-        return Some((format!("applied up to {}", applied.is), applied.by));
+fn lost_entries(node: &Node, term: Term, last: Position) -> Option<(String, Evidence)> {
+    let (durable, applied) = (node.durable.value, node.applied_ever);
+    if last.index < applied.value {
+        return Some((format!("applied up to {}", applied.value), applied.by));
     }
-    if term != node.term.is {
+    if term != node.term.value {
         // A newer leader may have truncated the log just before the node died.
         return None;
     }
@@ -148,14 +151,14 @@ pub(crate) struct Snapshots {
 }
 
 impl Check for Snapshots {
-    fn card(&self) -> Card {
+    fn summary(&self) -> CheckSummary {
         let idle = ["no snapshot was written or installed", "--snapshot-entries 100"];
-        Card::new("snapshot", "snapshots only move forward, and cover all purged entries")
-            .unless(self.written + self.installed > 0, idle)
-            .of("{} snapshots written, {} installed", &[self.written, self.installed])
+        CheckSummary::new("snapshot", "snapshots only move forward, and cover all purged entries")
+            .exercised_if(self.written + self.installed > 0, idle)
+            .with_summary("{} snapshots written, {} installed", &[self.written, self.installed])
     }
 
-    fn see(&mut self, line: &Line<'_>, found: &mut Findings) {
+    fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
         let Node { applied, snapshot, .. } = line.node;
         let mut report = |anomaly, headline, detail, before| {
             let explanation = format!("n{} {detail}.", line.record.node);
@@ -164,7 +167,7 @@ impl Check for Snapshots {
         match &line.record.event {
             Event::SnapshotWritten { last, .. } => {
                 self.written += 1;
-                let (index, at) = (last.index, applied.is);
+                let (index, at) = (last.index, applied.value);
                 if index > at {
                     let detail = format!(
                         "wrote a snapshot up to index {index}, but had applied only up to {at}"
@@ -175,7 +178,7 @@ impl Check for Snapshots {
             }
             Event::SnapshotInstalled { last, applied_before, .. } => {
                 self.installed += 1;
-                let (index, before) = (last.index, applied.is.max(*applied_before));
+                let (index, before) = (last.index, applied.value.max(*applied_before));
                 if index <= before {
                     let detail = format!(
                         "installed a snapshot up to index {index}, but had already applied \
@@ -185,8 +188,8 @@ impl Check for Snapshots {
                     report("snapshot-went-back", headline, detail, applied.by);
                 }
             }
-            Event::Purge { to } if *to > snapshot.is => {
-                let covered = snapshot.is;
+            Event::Purge { to } if *to > snapshot.value => {
+                let covered = snapshot.value;
                 let detail = format!(
                     "purged its log up to {to}, but its snapshot covers only up to {covered}"
                 );

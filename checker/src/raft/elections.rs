@@ -8,16 +8,16 @@ use hashbrown::HashSet;
 use whitewater_raft::event::{Event, Role};
 use whitewater_raft::{Membership, NodeId, Position, Term};
 
-use super::finding::{Draft, Findings, Place, Sighting, name, number};
-use super::node::{FirstTold, Line, Node, Nodes, Told, joins};
-use super::{Card, Check};
+use super::finding::{Draft, Evidence, Findings, LineLocation, name, number};
+use super::node::{FirstLogged, Line, Logged, Node, Nodes, joins};
+use super::{Check, CheckSummary};
 use crate::observation::{GroupPoll, StatusPoll};
 
 /// How long a leader may take to step down after it learns of a later term.
 const STEPS_DOWN_WITHIN_NS: u64 = 3_000_000_000;
 
 /// Evidence that a node leads a term, with a phrase such as `became leader`.
-type Claim = Told<&'static str>;
+type Claim = Logged<&'static str>;
 
 /// The first status poll in which a node claimed to lead a term.
 #[derive(Debug)]
@@ -62,10 +62,10 @@ impl Elections {
              both commit, and overwrite each other's entries.",
             if group.is_empty() { String::new() } else { format!(" of group {group}") },
             first.by.node(),
-            first.is,
+            first.value,
             (second.by.at_ns - first.by.at_ns) as f64 / 1e6,
             second.by.node(),
-            second.is,
+            second.value,
         );
         let headline = "Two nodes were leader in the same term.";
         found.add(Draft::new("two-leaders", headline, explanation, &[first.by, second.by]));
@@ -73,18 +73,21 @@ impl Elections {
 }
 
 impl Check for Elections {
-    fn card(&self) -> Card {
+    fn summary(&self) -> CheckSummary {
         let idle = [
             "no node reported a term in which it was leader",
             "a run that elects a leader, with traces or status polls",
         ];
         let seen = [self.leaders.len() as u64, self.lines, self.nodes, self.polls];
-        Card::new("leader-per-term", "one leader per term")
-            .unless(!self.leaders.is_empty(), idle)
-            .of("{} terms with a leader, {} trace lines of {} nodes, {} status polls", &seen)
+        CheckSummary::new("leader-per-term", "one leader per term")
+            .exercised_if(!self.leaders.is_empty(), idle)
+            .with_summary(
+                "{} terms with a leader, {} trace lines of {} nodes, {} status polls",
+                &seen,
+            )
     }
 
-    fn see(&mut self, line: &Line<'_>, found: &mut Findings) {
+    fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
         self.lines += 1;
         self.nodes = line.nodes.nodes.len() as u64;
         let is = match line.record.event {
@@ -94,10 +97,10 @@ impl Check for Elections {
             }
             _ => return,
         };
-        self.claim("", line.record.term, Told { is, by: line.by }, found);
+        self.claim("", line.record.term, Logged { value: is, by: line.by }, found);
     }
 
-    fn poll(&mut self, poll: &StatusPoll, place: Place, found: &mut Findings) {
+    fn poll(&mut self, poll: &StatusPoll, place: LineLocation, found: &mut Findings) {
         self.polls += 1;
         let Some(node) = number(&poll.node) else { return };
         for (group, own) in poll.of_groups() {
@@ -115,8 +118,8 @@ impl Check for Elections {
                 }
             }
             if own.leads && before.is_none_or(|before| before.term != own.term) {
-                let by = Sighting::new((node, 0), poll.time_ns, place);
-                let claim = Told { is: "answered a status request as leader", by };
+                let by = Evidence::new((node, 0), poll.time_ns, place);
+                let claim = Logged { value: "answered a status request as leader", by };
                 let first = Unconfirmed { term: own.term, claim, has_led: before.is_some() };
                 self.unconfirmed.insert(key, first);
             }
@@ -141,9 +144,9 @@ impl Check for Elections {
 #[derive(Debug, Default)]
 pub(crate) struct VoteOnce {
     /// The candidate that each node voted for in each term.
-    cast: FirstTold<(NodeId, Term), NodeId>,
+    cast: FirstLogged<(NodeId, Term), NodeId>,
     /// The leader that counted each node's vote in each term.
-    counted: BTreeMap<(NodeId, Term), Sighting>,
+    counted: BTreeMap<(NodeId, Term), Evidence>,
     /// When each node last joined with an empty disk, replacing an earlier node with the same ID.
     joined_ns: BTreeMap<NodeId, u64>,
     boots: u64,
@@ -151,24 +154,24 @@ pub(crate) struct VoteOnce {
 
 impl VoteOnce {
     /// Whether this vote was cast by an earlier node with the same ID.
-    fn is_from_replaced_node(&self, voter: NodeId, vote: Sighting) -> bool {
+    fn is_from_replaced_node(&self, voter: NodeId, vote: Evidence) -> bool {
         self.joined_ns.get(&voter).is_some_and(|joined_ns| *joined_ns > vote.at_ns)
     }
 
     fn cast(&mut self, line: &Line<'_>, term: Term, candidate: NodeId, found: &mut Findings) {
         let voter = line.record.node;
         let Some(&mut first) = self.cast.before(line, (voter, term), candidate) else { return };
-        if first.is == candidate || self.is_from_replaced_node(voter, first.by) {
+        if first.value == candidate || self.is_from_replaced_node(voter, first.by) {
             return;
         }
         let explanation = format!(
             "n{voter} voted for n{} in term {term}, and later in the same term for n{candidate}. \
              If a node votes twice, two candidates can both get a majority.",
-            first.is,
+            first.value,
         );
         let headline = "A node voted twice in one term.";
         let draft = line.draft("double-vote", headline, explanation, &[first.by]);
-        found.add(draft.and([first.is, candidate]));
+        found.add(draft.with_nodes([first.value, candidate]));
     }
 
     /// Records that a leader counted a vote, and reports it if another leader counted the same
@@ -184,20 +187,20 @@ impl VoteOnce {
             first.node()
         );
         let headline = "Two leaders counted the same vote.";
-        found.add(line.draft("double-vote", headline, explanation, &[first]).and([voter]));
+        found.add(line.draft("double-vote", headline, explanation, &[first]).with_nodes([voter]));
     }
 }
 
 impl Check for VoteOnce {
-    fn card(&self) -> Card {
+    fn summary(&self) -> CheckSummary {
         let (given, _) = self.cast.counts();
         let seen = [given, self.counted.len() as u64, self.boots];
-        Card::new("vote-once", "one vote per node and term")
-            .unless(given > 0, ["no vote was cast", "a run that elects a leader"])
-            .of("{} votes cast, {} of them counted by a leader, across {} boots", &seen)
+        CheckSummary::new("vote-once", "one vote per node and term")
+            .exercised_if(given > 0, ["no vote was cast", "a run that elects a leader"])
+            .with_summary("{} votes cast, {} of them counted by a leader, across {} boots", &seen)
     }
 
-    fn see(&mut self, line: &Line<'_>, found: &mut Findings) {
+    fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
         match &line.record.event {
             Event::Vote { candidate, .. } => self.cast(line, line.record.term, *candidate, found),
             Event::Boot { hard_state, .. } => {
@@ -224,23 +227,25 @@ impl Check for VoteOnce {
     fn end(&mut self, nodes: &Nodes, found: &mut Findings) {
         for (&(voter, term), counted) in &self.counted {
             let (cast, leader) = (self.cast.get(&(voter, term)), counted.node());
-            let is_known = cast.is_some() || nodes.tells_beyond(voter, counted.at_ns);
-            let is_given = |cast: &Told<NodeId>| {
-                cast.is == leader || self.is_from_replaced_node(voter, cast.by)
+            let is_known = cast.is_some() || nodes.trace_continues_after(voter, counted.at_ns);
+            let is_given = |cast: &Logged<NodeId>| {
+                cast.value == leader || self.is_from_replaced_node(voter, cast.by)
             };
             if cast.is_some_and(is_given) || !is_known {
                 continue;
             }
             let instead = match cast {
-                Some(cast) => format!("n{voter} voted for n{}", cast.is),
+                Some(cast) => format!("n{voter} voted for n{}", cast.value),
                 None => format!("the trace of n{voter} has no vote in that term"),
             };
             let explanation =
                 format!("n{leader} counted the vote of n{voter} in term {term}, but {instead}.");
             let headline = "A leader counted a vote that was not cast for it.";
             let evidence = [cast.map(|cast| cast.by).unwrap_or_default(), *counted];
-            found
-                .add(Draft::new("vote-never-given", headline, explanation, &evidence).and([voter]));
+            found.add(
+                Draft::new("vote-never-given", headline, explanation, &evidence)
+                    .with_nodes([voter]),
+            );
         }
     }
 }
@@ -252,13 +257,13 @@ pub(crate) struct Quorums {
 }
 
 impl Check for Quorums {
-    fn card(&self) -> Card {
-        Card::new("election-quorum", "leaders are elected by a majority")
-            .unless(self.elections > 0, ["no election was won", "a run that elects a leader"])
-            .of("{} elections won", &[self.elections])
+    fn summary(&self) -> CheckSummary {
+        CheckSummary::new("election-quorum", "leaders are elected by a majority")
+            .exercised_if(self.elections > 0, ["no election was won", "a run that elects a leader"])
+            .with_summary("{} elections won", &[self.elections])
     }
 
-    fn see(&mut self, line: &Line<'_>, found: &mut Findings) {
+    fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
         let Event::Leader { votes, .. } = &line.record.event else { return };
         let node = line.node;
         if node.membership.voters.is_empty() {
@@ -338,46 +343,46 @@ pub(super) fn voters(membership: &Membership) -> String {
 #[derive(Debug, Default)]
 pub(crate) struct VoteForCandidate {
     /// Votes for other nodes, with their terms.
-    votes: Vec<(Term, Told<NodeId>)>,
+    votes: Vec<(Term, Logged<NodeId>)>,
     checked: u64,
 }
 
 /// Whether the candidate's trace would show a campaign in `term`, if there had been one.
 fn is_trace_complete(candidate: &Node, term: Term, voted_ns: u64) -> bool {
-    candidate.lives.iter().any(|life| {
+    candidate.processes.iter().any(|life| {
         let goes_on = life.last_term > term || life.last_ns >= voted_ns;
         life.first_term < term && goes_on
     })
 }
 
 impl Check for VoteForCandidate {
-    fn card(&self) -> Card {
+    fn summary(&self) -> CheckSummary {
         let idle = [
             "no vote for another node could be compared with its campaign",
             "a run of several nodes that elects a leader, with the traces of all",
         ];
         let seen = [self.checked, self.votes.len() as u64];
-        Card::new("vote-for-candidate", "votes go to nodes that campaign in that term")
-            .unless(self.checked > 0, idle)
-            .of("{} of {} votes for other nodes, compared with campaigns", &seen)
+        CheckSummary::new("vote-for-candidate", "votes go to nodes that campaign in that term")
+            .exercised_if(self.checked > 0, idle)
+            .with_summary("{} of {} votes for other nodes, compared with campaigns", &seen)
     }
 
-    fn see(&mut self, line: &Line<'_>, _found: &mut Findings) {
+    fn on_line(&mut self, line: &Line<'_>, _found: &mut Findings) {
         if let Event::Vote { candidate: is, .. } = line.record.event
             && is != line.record.node
         {
-            self.votes.push((line.record.term, Told { is, by: line.by }));
+            self.votes.push((line.record.term, Logged { value: is, by: line.by }));
         }
     }
 
     /// This runs at the end, because with clock skew a campaign may be logged after a vote for it.
     fn end(&mut self, nodes: &Nodes, found: &mut Findings) {
         let campaigns = nodes.nodes.iter().flat_map(|(id, node)| {
-            let won = node.reigns.iter().map(|reign| reign.term);
-            won.chain(node.stood.iter().filter_map(|(_, term)| *term)).map(|term| (*id, term))
+            let won = node.leaderships.iter().map(|reign| reign.term);
+            won.chain(node.campaigns.iter().filter_map(|(_, term)| *term)).map(|term| (*id, term))
         });
         let campaigns: HashSet<(NodeId, Term)> = campaigns.collect();
-        for &(term, Told { is: candidate, by }) in &self.votes {
+        for &(term, Logged { value: candidate, by }) in &self.votes {
             let campaigned = campaigns.contains(&(candidate, term));
             if !campaigned && !is_trace_complete(nodes.get(candidate), term, by.at_ns) {
                 continue;
@@ -394,7 +399,7 @@ impl Check for VoteForCandidate {
             );
             let headline = "A node voted for a node that was not a candidate.";
             let draft = Draft::new("vote-without-campaign", headline, explanation, &[by]);
-            found.add(draft.and([candidate]));
+            found.add(draft.with_nodes([candidate]));
         }
     }
 }
@@ -408,13 +413,16 @@ pub(crate) struct ElectionRestriction {
 }
 
 impl Check for ElectionRestriction {
-    fn card(&self) -> Card {
-        Card::new("election-restriction", "votes go only to candidates whose log is up to date")
-            .unless(self.votes > 0, ["no vote was cast", "a run that elects a leader"])
-            .of("{} votes", &[self.votes])
+    fn summary(&self) -> CheckSummary {
+        CheckSummary::new(
+            "election-restriction",
+            "votes go only to candidates whose log is up to date",
+        )
+        .exercised_if(self.votes > 0, ["no vote was cast", "a run that elects a leader"])
+        .with_summary("{} votes", &[self.votes])
     }
 
-    fn see(&mut self, line: &Line<'_>, found: &mut Findings) {
+    fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
         let record = line.record;
         let Event::Vote { candidate, candidate_last, own_last } = &record.event else { return };
         self.votes += 1;
@@ -436,6 +444,6 @@ impl Check for ElectionRestriction {
         let draft = line.draft("vote-for-old-log", headline, explanation, &[]);
         // The candidate cannot have entries that are past its last one, or of a later term.
         let first = own_last.index.min(candidate_last.index + 1);
-        found.add(draft.and([*candidate]).of_entries(first, own_last.index));
+        found.add(draft.with_nodes([*candidate]).with_entries(first, own_last.index));
     }
 }

@@ -11,7 +11,7 @@ pub(crate) type CommandId = (u64, u64);
 
 /// The location of a line: the number of its file, and its line number from 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Place {
+pub(crate) struct LineLocation {
     pub(crate) file: u32,
     pub(crate) line: u32,
 }
@@ -19,17 +19,17 @@ pub(crate) struct Place {
 /// Which node logged something, when, and on which line. It is kept small, because nearly every
 /// trace line has one.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Sighting {
+pub(crate) struct Evidence {
     pub(super) node: u32,
     boot: u32,
     pub(crate) at_ns: u64,
-    pub(crate) place: Place,
+    pub(crate) location: LineLocation,
 }
 
-impl Sighting {
-    pub(crate) fn new((node, boot): (NodeId, u64), at_ns: u64, place: Place) -> Sighting {
+impl Evidence {
+    pub(crate) fn new((node, boot): (NodeId, u64), at_ns: u64, place: LineLocation) -> Evidence {
         let small = |number: u64| u32::try_from(number).unwrap_or(u32::MAX);
-        Sighting { node: small(node), boot: small(boot), at_ns, place }
+        Evidence { node: small(node), boot: small(boot), at_ns, location: place }
     }
 
     pub(crate) fn node(&self) -> NodeId {
@@ -37,7 +37,7 @@ impl Sighting {
     }
 
     /// Whether the same process logged both.
-    pub(crate) fn is_of_one_boot(&self, other: &Sighting) -> bool {
+    pub(crate) fn is_same_boot(&self, other: &Evidence) -> bool {
         (self.node, self.boot) == (other.node, other.boot)
     }
 }
@@ -47,7 +47,7 @@ impl Sighting {
 pub(crate) struct Draft {
     finding: Finding,
     nodes: BTreeSet<NodeId>,
-    pub(super) places: Vec<Place>,
+    pub(super) locations: Vec<LineLocation>,
     pub(super) commands: Vec<CommandId>,
 }
 
@@ -58,13 +58,13 @@ impl Draft {
         anomaly: &str,
         headline: &str,
         explanation: String,
-        evidence: &[Sighting],
+        evidence: &[Evidence],
     ) -> Draft {
-        let evidence = || evidence.iter().filter(|it| it.place != Place::default());
+        let evidence = || evidence.iter().filter(|it| it.location != LineLocation::default());
         let draft = Draft {
             finding: Finding::new(anomaly, headline, explanation),
-            nodes: evidence().map(Sighting::node).collect(),
-            places: evidence().map(|it| it.place).collect(),
+            nodes: evidence().map(Evidence::node).collect(),
+            locations: evidence().map(|it| it.location).collect(),
             commands: Vec::new(),
         };
         draft.at(evidence().next_back().map_or(0, |it| it.at_ns))
@@ -77,7 +77,7 @@ impl Draft {
     }
 
     /// Adds nodes that are involved but logged none of the evidence.
-    pub(crate) fn and(mut self, nodes: impl IntoIterator<Item = NodeId>) -> Draft {
+    pub(crate) fn with_nodes(mut self, nodes: impl IntoIterator<Item = NodeId>) -> Draft {
         self.nodes.extend(nodes);
         self
     }
@@ -89,21 +89,21 @@ impl Draft {
     }
 
     /// Sets the first and the last log entry that the finding concerns.
-    pub(crate) fn of_entries(mut self, first: Index, last: Index) -> Draft {
+    pub(crate) fn with_entries(mut self, first: Index, last: Index) -> Draft {
         self.finding.entries = Some((first, last));
         self
     }
 
-    pub(crate) fn of_command(mut self, command: CommandId) -> Draft {
+    pub(crate) fn with_command(mut self, command: CommandId) -> Draft {
         self.commands.push(command);
         self
     }
 
-    pub(crate) fn finding(self, texts: &Texts) -> Finding {
+    pub(crate) fn finding(self, texts: &EvidenceTexts) -> Finding {
         let operations = self.commands.iter().filter_map(|it| texts.operations.get(it));
         Finding {
             nodes: self.nodes.into_iter().map(name).collect(),
-            evidence: self.places.iter().filter_map(|at| texts.lines.get(at).cloned()).collect(),
+            evidence: self.locations.iter().filter_map(|at| texts.lines.get(at).cloned()).collect(),
             operations: operations.cloned().collect(),
             ..self.finding
         }
@@ -112,9 +112,9 @@ impl Draft {
 
 /// The lines and operations that findings refer to. They are fetched once all findings are known.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Texts {
+pub(crate) struct EvidenceTexts {
     /// The text of each evidence line.
-    pub(crate) lines: BTreeMap<Place, String>,
+    pub(crate) lines: BTreeMap<LineLocation, String>,
     /// The client operation of each command that a finding mentions.
     pub(crate) operations: BTreeMap<CommandId, OperationId>,
 }

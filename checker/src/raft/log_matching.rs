@@ -5,9 +5,9 @@ use hashbrown::HashMap;
 use whitewater_raft::event::{Event, Role};
 use whitewater_raft::{Chain, Index, NodeId, Position, Term};
 
-use super::finding::{Findings, Sighting};
-use super::node::{FirstTold, Line, Told};
-use super::{Card, Check};
+use super::finding::{Evidence, Findings};
+use super::node::{FirstLogged, Line, Logged};
+use super::{Check, CheckSummary};
 
 /// The anomaly of a follower that treats its log as matching the leader's when it does not.
 const UNMATCHED: &str = "unmatched-entry";
@@ -20,7 +20,7 @@ const UNMATCHED: &str = "unmatched-entry";
 /// diverged log may not share a logged entry with another log for a long time.
 #[derive(Debug, Default)]
 pub(crate) struct LogMatching {
-    chains: FirstTold<Position, Chain>,
+    chains: FirstLogged<Position, Chain>,
     acks: u64,
     /// Acknowledged entries that the leader has not logged.
     unknown: Vec<PendingAck>,
@@ -31,7 +31,7 @@ pub(crate) struct LogMatching {
 /// last lines are missing. Its next line shows which.
 #[derive(Clone, Copy, Debug)]
 struct PendingAck {
-    by: Sighting,
+    by: Evidence,
     leader: NodeId,
     boot: u64,
     term: Term,
@@ -45,7 +45,7 @@ impl LogMatching {
     fn ack(&mut self, line: &Line<'_>, leader: NodeId, matched: Index, found: &mut Findings) {
         let (follower, term) = (line.record.node, line.record.term);
         let (own, leading) = (line.node, line.nodes.get(leader));
-        if leading.reign().is_none_or(|reign| reign.term != term) || follower == leader {
+        if leading.leadership().is_none_or(|reign| reign.term != term) || follower == leader {
             return;
         }
         if leading.log.last().index < matched {
@@ -67,7 +67,7 @@ impl LogMatching {
         let headline = "A follower acknowledged an entry although its log has a different one.";
         let evidence = [own.durable.by, leading.durable.by];
         let draft = line.draft(UNMATCHED, headline, explanation, &evidence);
-        found.add(draft.and([leader]).of_entries(matched, matched));
+        found.add(draft.with_nodes([leader]).with_entries(matched, matched));
     }
 
     /// Resolves pending acknowledgements at the leader's next line. An entry that it has not logged
@@ -88,7 +88,7 @@ impl LogMatching {
                 );
                 let headline = "A follower acknowledged entries that its leader does not have.";
                 let draft = line.draft(UNMATCHED, headline, explanation, &[leading.durable.by, by]);
-                found.add(draft.at(by.at_ns).of_entries(ended + 1, matched));
+                found.add(draft.at(by.at_ns).with_entries(ended + 1, matched));
             }
             false
         });
@@ -113,23 +113,23 @@ impl LogMatching {
         let headline = "A follower appended entries after an entry that differs from its leader's.";
         let evidence = [own.durable.by, leading.durable.by];
         let draft = line.draft(UNMATCHED, headline, explanation, &evidence);
-        found.add(draft.and([leader]).of_entries(before, before));
+        found.add(draft.with_nodes([leader]).with_entries(before, before));
     }
 }
 
 impl Check for LogMatching {
-    fn card(&self) -> Card {
+    fn summary(&self) -> CheckSummary {
         let idle =
             ["no entry was logged twice with its chain hash", "a run in which clients write"];
         let (named, again) = self.chains.counts();
         let summary = "{} entries logged with their chain hash, {} of them more than once; {} \
              acknowledgements";
-        Card::new("log-matching", "logs that share an entry are identical up to it")
-            .unless(again > 0, idle)
-            .of(summary, &[named, again, self.acks])
+        CheckSummary::new("log-matching", "logs that share an entry are identical up to it")
+            .exercised_if(again > 0, idle)
+            .with_summary(summary, &[named, again, self.acks])
     }
 
-    fn see(&mut self, line: &Line<'_>, found: &mut Findings) {
+    fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
         self.resolve_pending_acks(line, found);
         match line.record.event {
             Event::Ack { to, matched } => self.ack(line, to, matched, found),
@@ -138,12 +138,12 @@ impl Check for LogMatching {
         }
         let Some((position, chain)) = logged_chain(&line.record.event) else { return };
         let Some(&mut known) = self.chains.before(line, position, chain) else { return };
-        if known.is == chain {
+        if known.value == chain {
             return;
         }
         let Position { index, term } = position;
-        let (node, before) = (line.record.node, known.is);
-        let (anomaly, headline, explanation) = match known.own(line) {
+        let (node, before) = (line.record.node, known.value);
+        let (anomaly, headline, explanation) = match known.same_node_phrases(line) {
             Some((first, then)) => (
                 "log-changed",
                 "A node's log changed before an entry that it kept.",
@@ -190,16 +190,19 @@ pub(crate) struct LeaderAppendOnly {
 }
 
 impl Check for LeaderAppendOnly {
-    fn card(&self) -> Card {
+    fn summary(&self) -> CheckSummary {
         let idle = ["no leader appended an entry", "a run in which clients write"];
-        Card::new("leader-append-only", "leaders only append, and only entries of their own term")
-            .unless(self.appends > 0, idle)
-            .of("{} batches appended by leaders", &[self.appends])
+        CheckSummary::new(
+            "leader-append-only",
+            "leaders only append, and only entries of their own term",
+        )
+        .exercised_if(self.appends > 0, idle)
+        .with_summary("{} batches appended by leaders", &[self.appends])
     }
 
-    fn see(&mut self, line: &Line<'_>, found: &mut Findings) {
+    fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
         let (record, node, term) = (line.record, line.node, line.record.term);
-        let reign = node.reign().filter(|reign| reign.term == term);
+        let reign = node.leadership().filter(|reign| reign.term == term);
         let Some(reign) = reign.filter(|_| record.role == Role::Leader) else { return };
         let mut report = |anomaly, headline, detail| {
             let explanation = format!("n{} {detail}, as leader of term {term}.", record.node);
@@ -232,7 +235,7 @@ impl Check for LeaderAppendOnly {
 /// follower removes the entry.
 #[derive(Debug)]
 struct SuspectCommit {
-    by: Sighting,
+    by: Evidence,
     term: Term,
     leader: NodeId,
     index: Index,
@@ -254,7 +257,7 @@ struct SuspectCommit {
 pub(crate) struct AppendEntries {
     beyond: HashMap<NodeId, SuspectCommit>,
     /// The first and the last index that each node removed and has not replaced yet.
-    removed: HashMap<NodeId, Told<(Index, Index)>>,
+    removed: HashMap<NodeId, Logged<(Index, Index)>>,
     removals: u64,
     commits: u64,
 }
@@ -263,8 +266,8 @@ impl AppendEntries {
     /// Called when a node takes part in an election.
     fn joins_election(&mut self, line: &Line<'_>, found: &mut Findings) {
         let (node, term) = (line.record.node, line.record.term);
-        let Some(Told { is: (from, to), by }) = self.removed.remove(&node) else { return };
-        if !by.is_of_one_boot(&line.by) {
+        let Some(Logged { value: (from, to), by }) = self.removed.remove(&node) else { return };
+        if !by.is_same_boot(&line.by) {
             return;
         }
         let explanation = format!(
@@ -274,19 +277,19 @@ impl AppendEntries {
         );
         let headline = "A node removed entries that no leader replaced.";
         let draft = line.draft("removed-for-nothing", headline, explanation, &[by]);
-        found.add(draft.of_entries(from, to));
+        found.add(draft.with_entries(from, to));
     }
 
     fn removed(&mut self, line: &Line<'_>, from: Index, last: Position, found: &mut Findings) {
         let (follower, term) = (line.record.node, line.record.term);
         let is_it = |it: &SuspectCommit| {
-            it.by.is_of_one_boot(&line.by) && it.term == term && from <= it.index
+            it.by.is_same_boot(&line.by) && it.term == term && from <= it.index
         };
         if let Some(beyond) = self.beyond.remove(&follower).filter(is_it) {
             let SuspectCommit { by, leader, index, explanation, .. } = beyond;
             let headline = "A follower committed entries that its leader had not sent.";
             let draft = line.draft("commit-beyond-match", headline, explanation, &[by]);
-            found.add(draft.at(by.at_ns).and([leader]).of_entries(index, index));
+            found.add(draft.at(by.at_ns).with_nodes([leader]).with_entries(index, index));
         }
         let Some((leader, leading)) = line.leader() else { return };
         self.removals += 1;
@@ -308,7 +311,7 @@ impl AppendEntries {
         );
         let headline = "A follower removed entries that do not conflict with its leader's.";
         let draft = line.draft("needless-truncate", headline, explanation, &[leading.durable.by]);
-        found.add(draft.and([leader]).of_entries(from, last.index));
+        found.add(draft.with_nodes([leader]).with_entries(from, last.index));
     }
 
     fn committed(&mut self, line: &Line<'_>, Position { index, term: own_term }: Position) {
@@ -330,22 +333,22 @@ impl AppendEntries {
 }
 
 impl Check for AppendEntries {
-    fn card(&self) -> Card {
+    fn summary(&self) -> CheckSummary {
         let title = "followers remove and commit entries according to their leader's log";
         let idle = [
             "no follower's commit or removal could be compared with its leader's log",
             "a run in which clients write, with traces of all nodes",
         ];
         let summary = "{} commits and {} removals by followers, compared with the leader's log";
-        Card::new("append-entries", title)
-            .unless(self.removals + self.commits > 0, idle)
-            .of(summary, &[self.commits, self.removals])
+        CheckSummary::new("append-entries", title)
+            .exercised_if(self.removals + self.commits > 0, idle)
+            .with_summary(summary, &[self.commits, self.removals])
     }
 
-    fn see(&mut self, line: &Line<'_>, found: &mut Findings) {
+    fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
         match &line.record.event {
             Event::Truncate { from, old_last } => {
-                let removed = Told { is: (*from, old_last.index), by: line.by };
+                let removed = Logged { value: (*from, old_last.index), by: line.by };
                 self.removed.insert(line.record.node, removed);
                 self.removed(line, *from, *old_last, found);
             }

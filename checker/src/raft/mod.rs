@@ -31,12 +31,12 @@ use crate::analysis::{CheckResult, CheckState, Finding, Heading};
 use crate::error::CheckError;
 use crate::numbers::grouped;
 use crate::observation::StatusPoll;
-use crate::promises::Promises;
+use crate::promises::LivenessBounds;
 use crate::starvation::Starvation;
-pub(crate) use answers::Answered;
-pub(crate) use finding::{CommandId, Place, Sighting, Texts, number};
+pub(crate) use answers::ClientResponse;
+pub(crate) use finding::{CommandId, Evidence, EvidenceTexts, LineLocation, number};
 use finding::{Draft, Findings};
-pub(crate) use node::{Line, Nodes, Reign};
+pub(crate) use node::{Leadership, Line, Nodes};
 pub(crate) use trace::{TraceFiles, fetch};
 
 /// A check of one Raft invariant over the merged trace.
@@ -45,13 +45,13 @@ pub(crate) use trace::{TraceFiles, fetch};
 /// responses to clients.
 pub(crate) trait Check {
     /// The check's name and invariant, and a summary of how much it examined.
-    fn card(&self) -> Card;
-    fn see(&mut self, line: &Line<'_>, found: &mut Findings);
-    fn poll(&mut self, _poll: &StatusPoll, _place: Place, _found: &mut Findings) {}
+    fn summary(&self) -> CheckSummary;
+    fn on_line(&mut self, line: &Line<'_>, found: &mut Findings);
+    fn poll(&mut self, _poll: &StatusPoll, _place: LineLocation, _found: &mut Findings) {}
     fn end(&mut self, _nodes: &Nodes, _found: &mut Findings) {}
-    fn answered(&mut self, _answered: &Answered, _nodes: &Nodes, _found: &mut Findings) {}
+    fn answered(&mut self, _answered: &ClientResponse, _nodes: &Nodes, _found: &mut Findings) {}
     /// An apparent violation that cannot be proven. It makes the check undecided.
-    fn doubt(&self) -> Option<Finding> {
+    fn unproven_finding(&self) -> Option<Finding> {
         None
     }
     /// Whether the check has nothing to examine without a trace.
@@ -65,30 +65,34 @@ pub(crate) trait Check {
 }
 
 /// The description of a check in the results.
-pub(crate) struct Card {
+pub(crate) struct CheckSummary {
     heading: Heading,
     summary: String,
     /// Set if nothing in the trace could have violated the invariant. It holds the reason and a way
     /// to exercise the check, such as `no snapshot was written or installed` and
     /// `--snapshot-entries 100`.
-    idle: Option<[&'static str; 2]>,
+    not_exercised: Option<[&'static str; 2]>,
 }
 
-impl Card {
-    fn new(slug: &'static str, title: &'static str) -> Card {
-        Card { heading: Heading::new(slug, title), summary: String::new(), idle: None }
+impl CheckSummary {
+    fn new(slug: &'static str, title: &'static str) -> CheckSummary {
+        CheckSummary {
+            heading: Heading::new(slug, title),
+            summary: String::new(),
+            not_exercised: None,
+        }
     }
 
     /// Sets the summary. Each `{}` in `words` is replaced by the next of `counts`.
-    fn of(mut self, words: &str, counts: &[u64]) -> Card {
+    fn with_summary(mut self, words: &str, counts: &[u64]) -> CheckSummary {
         let fill = |text: String, count: &u64| text.replacen("{}", &grouped(*count), 1);
         self.summary = counts.iter().fold(words.to_owned(), fill);
         self
     }
 
     /// Marks the check as not exercised unless `seen` is true. The first reason wins.
-    fn unless(mut self, seen: bool, idle: [&'static str; 2]) -> Card {
-        self.idle = self.idle.or((!seen).then_some(idle));
+    fn exercised_if(mut self, seen: bool, idle: [&'static str; 2]) -> CheckSummary {
+        self.not_exercised = self.not_exercised.or((!seen).then_some(idle));
         self
     }
 }
@@ -110,7 +114,7 @@ impl RaftChecks {
     /// `promises` holds the target's guarantees beyond safety. `starvation` holds the times at
     /// which the machine was too busy to check them.
     pub(crate) fn new(
-        promises: &Promises,
+        promises: &LivenessBounds,
         starvation: Starvation,
         has_history: bool,
     ) -> RaftChecks {
@@ -145,7 +149,7 @@ impl RaftChecks {
 
     pub(crate) fn trace<R: Borrow<Record>>(
         &mut self,
-        records: impl Iterator<Item = Result<(Place, R), CheckError>>,
+        records: impl Iterator<Item = Result<(LineLocation, R), CheckError>>,
     ) -> Result<(), CheckError> {
         for record in records {
             let (place, record) = record?;
@@ -153,7 +157,7 @@ impl RaftChecks {
             let line = Line::new(record, place, &self.nodes);
             self.lines += 1;
             for (check, found) in &mut self.checks {
-                check.see(&line, found);
+                check.on_line(&line, found);
             }
             let by = line.by;
             self.nodes.take(record, by);
@@ -165,13 +169,13 @@ impl RaftChecks {
     pub(crate) fn polls(&mut self, polls: &[(u32, StatusPoll)], file: u32) {
         for (check, found) in &mut self.checks {
             for (line, poll) in polls {
-                check.poll(poll, Place { file, line: *line }, found);
+                check.poll(poll, LineLocation { file, line: *line }, found);
             }
         }
     }
 
     /// Ends the traces and polls, then processes the responses to clients.
-    pub(crate) fn end(&mut self, answered: impl Iterator<Item = Answered>) {
+    pub(crate) fn end(&mut self, answered: impl Iterator<Item = ClientResponse>) {
         for (check, found) in &mut self.checks {
             check.end(&self.nodes, found);
         }
@@ -184,20 +188,24 @@ impl RaftChecks {
 
     /// Finds nodes with a truncated trace, among the first `nodes`. Such a node answered a poll
     /// after its last trace line, with a higher term or applied index than the trace shows.
-    pub(crate) fn cut(&self, nodes: u32, polls: &[(u32, StatusPoll)]) -> BTreeSet<NodeId> {
+    pub(crate) fn truncated_traces(
+        &self,
+        nodes: u32,
+        polls: &[(u32, StatusPoll)],
+    ) -> BTreeSet<NodeId> {
         let is_cut = |(_, poll): &(u32, StatusPoll)| {
             let id = number(&poll.node)?;
             let node = self.nodes.get(id);
-            let is_further = poll.term > node.term.is || poll.applied > node.applied.is;
-            let is_after = poll.time_ns > node.told_ns();
+            let is_further = poll.term > node.term.value || poll.applied > node.applied.value;
+            let is_after = poll.time_ns > node.last_line_ns();
             (id <= NodeId::from(nodes) && is_after && is_further).then_some(id)
         };
         polls.iter().filter_map(is_cut).collect()
     }
 
     /// The lines that are needed as evidence.
-    pub(crate) fn places(&self) -> BTreeSet<Place> {
-        self.drafts().flat_map(|draft| &draft.places).copied().collect()
+    pub(crate) fn evidence_locations(&self) -> BTreeSet<LineLocation> {
+        self.drafts().flat_map(|draft| &draft.locations).copied().collect()
     }
 
     /// The commands that findings mention.
@@ -209,9 +217,9 @@ impl RaftChecks {
         self.checks.iter().flat_map(|(_, found)| &found.shown)
     }
 
-    pub(crate) fn results(self, texts: &Texts) -> Vec<CheckResult> {
+    pub(crate) fn results(self, texts: &EvidenceTexts) -> Vec<CheckResult> {
         let result = |(check, found): (Box<dyn Check>, Findings)| {
-            let Card { heading, summary, idle } = check.card();
+            let CheckSummary { heading, summary, not_exercised: idle } = check.summary();
             let no_trace = (self.lines == 0 && check.needs_trace()).then_some(NO_TRACE);
             let lacks_pre_vote = self.is_pre_vote_off && check.needs_pre_vote();
             let idle = idle.map(|own| if lacks_pre_vote { NO_PRE_VOTE } else { own });
@@ -219,7 +227,7 @@ impl RaftChecks {
             if let Some([why, exercise]) = idle {
                 return heading.not_exercised(why, exercise);
             }
-            if let Some(doubt) = check.doubt().filter(|_| found.count == 0) {
+            if let Some(doubt) = check.unproven_finding().filter(|_| found.count == 0) {
                 return heading.result(CheckState::Undecided, summary, vec![doubt]);
             }
             let unlisted = found.count - found.shown.len() as u64;

@@ -12,7 +12,7 @@ use hashbrown::hash_map::Entry;
 use whitewater_raft::event::{Event, Record, Role};
 use whitewater_raft::{HardState, Index, Membership, NodeId, Position, Term};
 
-use super::finding::{CommandId, Draft, Place, Sighting, number};
+use super::finding::{CommandId, Draft, Evidence, LineLocation, number};
 use crate::observation::{ProcessChange, ProcessEvent};
 use crate::spans::Span;
 
@@ -20,22 +20,22 @@ use crate::spans::Span;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Line<'a> {
     pub(crate) record: &'a Record,
-    pub(crate) by: Sighting,
+    pub(crate) by: Evidence,
     pub(crate) nodes: &'a Nodes,
     /// The node that logged the line.
     pub(crate) node: &'a Node,
 }
 
 impl<'a> Line<'a> {
-    pub(crate) fn new(record: &'a Record, place: Place, nodes: &'a Nodes) -> Line<'a> {
-        let by = Sighting::new((record.node, record.boot), record.time_ns, place);
+    pub(crate) fn new(record: &'a Record, place: LineLocation, nodes: &'a Nodes) -> Line<'a> {
+        let by = Evidence::new((record.node, record.boot), record.time_ns, place);
         Line { record, by, nodes, node: nodes.get(record.node) }
     }
 
     /// The leader that the node follows, if exactly one other node currently leads its term.
     pub(crate) fn leader(&self) -> Option<(NodeId, &'a Node)> {
         let Record { node: follower, term, .. } = *self.record;
-        let leads = |node: &Node| node.reign().is_some_and(|reign| reign.term == term);
+        let leads = |node: &Node| node.leadership().is_some_and(|reign| reign.term == term);
         let mut leaders = self.nodes.nodes.iter().filter(|(_, node)| leads(node));
         let (id, leader) = leaders.next()?;
         (leaders.next().is_none() && *id != follower).then_some((*id, leader))
@@ -47,7 +47,7 @@ impl<'a> Line<'a> {
         anomaly: &str,
         headline: &str,
         explanation: String,
-        before: &[Sighting],
+        before: &[Evidence],
     ) -> Draft {
         Draft::new(anomaly, headline, explanation, &[before, &[self.by]].concat())
     }
@@ -55,16 +55,19 @@ impl<'a> Line<'a> {
 
 /// A logged value, and the line that logged it.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Told<T> {
-    pub(crate) is: T,
-    pub(crate) by: Sighting,
+pub(crate) struct Logged<T> {
+    pub(crate) value: T,
+    pub(crate) by: Evidence,
 }
 
-impl<T> Told<T> {
+impl<T> Logged<T> {
     /// If `line` comes from the same node, returns phrases for when the earlier and the later value
     /// were logged.
-    pub(super) fn own(&self, line: &Line<'_>) -> Option<(&'static str, &'static str)> {
-        let is_restarted = !self.by.is_of_one_boot(&line.by);
+    pub(super) fn same_node_phrases(
+        &self,
+        line: &Line<'_>,
+    ) -> Option<(&'static str, &'static str)> {
+        let is_restarted = !self.by.is_same_boot(&line.by);
         (self.by.node() == line.record.node).then_some(match is_restarted {
             false => ("first", "later in the same boot"),
             true => ("before a restart", "after it"),
@@ -74,14 +77,14 @@ impl<T> Told<T> {
 
 /// A node's time as leader of one term, according to its trace.
 #[derive(Clone, Debug)]
-pub(crate) struct Reign {
+pub(crate) struct Leadership {
     pub(crate) term: Term,
     /// The leader's last entry when it was elected.
     pub(crate) elected_at: Position,
-    pub(crate) by: Sighting,
+    pub(crate) by: Evidence,
     /// Whether the node led earlier in this boot, so that it may still log reads that it confirmed
     /// then.
-    pub(crate) may_owe_reads: bool,
+    pub(crate) may_log_earlier_reads: bool,
     /// The leader's applied index when it was elected.
     pub(crate) applied: Index,
     /// The time during which it acted as leader, even in a later term. It ends at [`u64::MAX`] if
@@ -91,7 +94,7 @@ pub(crate) struct Reign {
 
 /// The first and the last line of one process of a node.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Life {
+pub(crate) struct ProcessSpan {
     pub(crate) first_ns: u64,
     pub(crate) last_ns: u64,
     pub(crate) first_term: Term,
@@ -105,20 +108,20 @@ pub(crate) struct Node {
     /// The number of boot lines so far.
     pub(crate) boots: u64,
     /// The latest term, across all boots.
-    pub(crate) term: Told<Term>,
+    pub(crate) term: Logged<Term>,
     /// The term and vote that were last logged as durable.
-    pub(crate) vote: Told<HardState>,
+    pub(crate) vote: Logged<HardState>,
     /// The commit index in this boot.
-    pub(crate) commit: Told<Index>,
+    pub(crate) commit: Logged<Index>,
     /// The last entry applied in this boot.
-    pub(crate) applied: Told<Index>,
+    pub(crate) applied: Logged<Index>,
     /// The last entry ever applied, across all boots.
-    pub(crate) applied_ever: Told<Index>,
+    pub(crate) applied_ever: Logged<Index>,
     /// The last durable entry.
-    pub(crate) durable: Told<Position>,
+    pub(crate) durable: Logged<Position>,
     /// The last entry of the latest durable snapshot.
-    pub(crate) snapshot: Told<Index>,
-    pub(crate) log: Runs,
+    pub(crate) snapshot: Logged<Index>,
+    pub(crate) log: LogTerms,
     pub(crate) membership: Membership,
     /// Whether the node won its current term and has not stepped down.
     leads: bool,
@@ -126,10 +129,10 @@ pub(crate) struct Node {
     pub(crate) memberships_led: Vec<Membership>,
     /// This field and the following ones cover all nodes with this ID, across boots and replaced
     /// disks.
-    pub(crate) lives: Vec<Life>,
-    pub(crate) reigns: Vec<Reign>,
+    pub(crate) processes: Vec<ProcessSpan>,
+    pub(crate) leaderships: Vec<Leadership>,
     /// The time and term of each campaign. The term is `None` for a pre-vote.
-    pub(crate) stood: Vec<(u64, Option<Term>)>,
+    pub(crate) campaigns: Vec<(u64, Option<Term>)>,
     /// The time of each membership change, and the new membership.
     pub(crate) memberships: Vec<(u64, Membership)>,
 }
@@ -138,7 +141,7 @@ pub(crate) struct Node {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Effect {
     pub(crate) index: Index,
-    place: Place,
+    location: LineLocation,
     node: u32,
     /// Whether the state machine refused the command, so that nothing changed.
     pub(crate) is_refused: bool,
@@ -147,8 +150,8 @@ pub(crate) struct Effect {
 impl Effect {
     /// The line that logged it. The time is not kept, because any line that contradicts it comes
     /// later.
-    pub(crate) fn by(&self) -> Sighting {
-        Sighting::new((self.node.into(), 0), 0, self.place)
+    pub(crate) fn by(&self) -> Evidence {
+        Evidence::new((self.node.into(), 0), 0, self.location)
     }
 }
 
@@ -156,7 +159,7 @@ impl Effect {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Nodes {
     pub(crate) nodes: BTreeMap<NodeId, Node>,
-    nobody: Node,
+    empty: Node,
     /// `None` if a command was logged only as a duplicate, so that it is unknown where it took
     /// effect.
     pub(crate) commands: HashMap<CommandId, Option<Effect>>,
@@ -165,21 +168,21 @@ pub(crate) struct Nodes {
 impl Nodes {
     /// The state of a node. It is empty if the node has logged nothing yet.
     pub(crate) fn get(&self, id: NodeId) -> &Node {
-        self.nodes.get(&id).unwrap_or(&self.nobody)
+        self.nodes.get(&id).unwrap_or(&self.empty)
     }
 
     /// Whether a node's trace continues after `at_ns`. Only then does the absence of an event prove
     /// that it did not happen. One trace may end before the others, for example while a run is
     /// still in progress.
-    pub(crate) fn tells_beyond(&self, id: NodeId, at_ns: u64) -> bool {
-        self.get(id).told_ns() > at_ns
+    pub(crate) fn trace_continues_after(&self, id: NodeId, at_ns: u64) -> bool {
+        self.get(id).last_line_ns() > at_ns
     }
 
     /// All leaderships with their nodes, in order of time.
-    pub(crate) fn reigns(&self) -> Vec<(NodeId, &Reign)> {
+    pub(crate) fn leaderships(&self) -> Vec<(NodeId, &Leadership)> {
         let nodes = self.nodes.iter();
-        let own = nodes.flat_map(|(id, node)| node.reigns.iter().map(|reign| (*id, reign)));
-        let mut reigns: Vec<(NodeId, &Reign)> = own.collect();
+        let own = nodes.flat_map(|(id, node)| node.leaderships.iter().map(|reign| (*id, reign)));
+        let mut reigns: Vec<(NodeId, &Leadership)> = own.collect();
         reigns.sort_by_key(|(_, reign)| reign.span.0);
         reigns
     }
@@ -191,8 +194,8 @@ impl Nodes {
         for event in processes.iter().map(|(_, event)| event).filter(ends) {
             let node = number(&event.node).and_then(|id| self.nodes.get_mut(&id));
             let Some(node) = node else { continue };
-            let begun = node.reigns.partition_point(|reign| reign.span.0 < event.time_ns);
-            if let Some(Reign { span, .. }) = node.reigns[..begun].last_mut() {
+            let begun = node.leaderships.partition_point(|reign| reign.span.0 < event.time_ns);
+            if let Some(Leadership { span, .. }) = node.leaderships[..begun].last_mut() {
                 span.1 = span.1.min(event.time_ns);
             }
         }
@@ -202,7 +205,7 @@ impl Nodes {
     /// run.
     pub(crate) fn forget_elections(&mut self) {
         for node in self.nodes.values_mut() {
-            (node.reigns, node.stood) = Default::default();
+            (node.leaderships, node.campaigns) = Default::default();
         }
     }
 
@@ -210,15 +213,15 @@ impl Nodes {
         self.commands.get(&command).copied().flatten()
     }
 
-    pub(crate) fn take(&mut self, record: &Record, by: Sighting) {
+    pub(crate) fn take(&mut self, record: &Record, by: Evidence) {
         self.nodes.entry(record.node).or_default().take(record, by);
         let Event::Command { index, session, sequence, fresh, refused } = record.event else {
             return;
         };
         let effect = self.commands.entry((session, sequence)).or_default();
         if fresh && effect.is_none() {
-            let (place, node) = (by.place, by.node);
-            *effect = Some(Effect { index, place, node, is_refused: refused });
+            let (place, node) = (by.location, by.node);
+            *effect = Some(Effect { index, location: place, node, is_refused: refused });
         }
     }
 }
@@ -233,18 +236,18 @@ pub(crate) fn joins(event: &Event) -> bool {
 }
 
 impl Node {
-    fn take(&mut self, record: &Record, by: Sighting) {
+    fn take(&mut self, record: &Record, by: Evidence) {
         self.live(record);
         self.boot = record.boot;
-        if record.term >= self.term.is {
-            self.term = Told { is: record.term, by };
+        if record.term >= self.term.value {
+            self.term = Logged { value: record.term, by };
         }
-        if record.term > self.vote.is.term {
-            self.vote = Told { is: HardState { term: record.term, vote: None }, by };
+        if record.term > self.vote.value.term {
+            self.vote = Logged { value: HardState { term: record.term, vote: None }, by };
         }
         let is_over = record.role != Role::Leader
             || matches!(record.event, Event::Leader { .. } | Event::Stepdown { .. });
-        if let Some(Reign { term, span, .. }) = self.reigns.last_mut() {
+        if let Some(Leadership { term, span, .. }) = self.leaderships.last_mut() {
             self.leads &= !is_over && *term == record.term;
             if is_over {
                 span.1 = span.1.min(record.time_ns);
@@ -254,43 +257,50 @@ impl Node {
             Event::Boot { .. } => self.take_boot(record, by),
             Event::Vote { candidate, .. } => {
                 self.vote =
-                    Told { is: HardState { term: record.term, vote: Some(*candidate) }, by };
+                    Logged { value: HardState { term: record.term, vote: Some(*candidate) }, by };
             }
             Event::Leader { last, .. } => {
-                self.log.ends(*last, self.applied.is);
+                self.log.ends(*last, self.applied.value);
                 let (term, elected_at) = (record.term, *last);
                 let may_owe_reads = !self.memberships_led.is_empty();
-                let (applied, span) = (self.applied.is, (record.time_ns, u64::MAX));
-                self.reigns.push(Reign { term, elected_at, by, may_owe_reads, applied, span });
+                let (applied, span) = (self.applied.value, (record.time_ns, u64::MAX));
+                self.leaderships.push(Leadership {
+                    term,
+                    elected_at,
+                    by,
+                    may_log_earlier_reads: may_owe_reads,
+                    applied,
+                    span,
+                });
                 self.leads = true;
                 self.lead();
             }
             Event::Campaign { pre_vote, .. } => {
-                self.stood.push((record.time_ns, (!pre_vote).then_some(record.term)));
+                self.campaigns.push((record.time_ns, (!pre_vote).then_some(record.term)));
             }
             Event::Append { first, last, .. } => self.log.append(*first, *last),
             Event::Truncate { from, .. } => {
                 self.log.cut(*from);
-                if self.durable.is.index >= *from {
-                    self.durable = Told { is: self.log.last(), by };
+                if self.durable.value.index >= *from {
+                    self.durable = Logged { value: self.log.last(), by };
                 }
             }
-            Event::Durable { last, .. } => self.durable = Told { is: *last, by },
-            Event::Commit { to, .. } => self.commit = Told { is: to.index, by },
+            Event::Durable { last, .. } => self.durable = Logged { value: *last, by },
+            Event::Commit { to, .. } => self.commit = Logged { value: to.index, by },
             Event::Apply { to, .. } => self.take_applied(to.index, by),
-            Event::SnapshotWritten { last, .. } if last.index >= self.snapshot.is => {
-                self.snapshot = Told { is: last.index, by };
+            Event::SnapshotWritten { last, .. } if last.index >= self.snapshot.value => {
+                self.snapshot = Logged { value: last.index, by };
             }
             Event::SnapshotInstalled { last, .. } => {
                 self.log.reset(*last);
-                self.durable = Told { is: *last, by };
-                self.snapshot = Told { is: last.index, by };
-                self.commit = Told { is: last.index, by };
+                self.durable = Logged { value: *last, by };
+                self.snapshot = Logged { value: last.index, by };
+                self.commit = Logged { value: last.index, by };
                 self.take_applied(last.index, by);
             }
             Event::Config { membership, .. } => {
                 self.take_members(membership, record.time_ns);
-                if self.reign().is_some() {
+                if self.leadership().is_some() {
                     self.lead();
                 }
             }
@@ -300,35 +310,49 @@ impl Node {
 
     fn live(&mut self, record: &Record) {
         let (at_ns, term) = (record.time_ns, record.term);
-        match self.lives.last_mut() {
+        match self.processes.last_mut() {
             Some(life) if !matches!(record.event, Event::Boot { .. }) => {
                 life.last_ns = life.last_ns.max(at_ns);
                 life.last_term = life.last_term.max(term);
             }
             _ => {
                 let (first_ns, last_ns, first_term, last_term) = (at_ns, at_ns, term, term);
-                self.lives.push(Life { first_ns, last_ns, first_term, last_term });
+                self.processes.push(ProcessSpan { first_ns, last_ns, first_term, last_term });
             }
         }
     }
 
-    pub(crate) fn told_ns(&self) -> u64 {
-        self.lives.last().map_or(0, |life| life.last_ns)
+    pub(crate) fn last_line_ns(&self) -> u64 {
+        self.processes.last().map_or(0, |life| life.last_ns)
     }
 
     /// The node's leadership, if it leads its current term.
-    pub(crate) fn reign(&self) -> Option<&Reign> {
-        self.reigns.last().filter(|_| self.leads)
+    pub(crate) fn leadership(&self) -> Option<&Leadership> {
+        self.leaderships.last().filter(|_| self.leads)
     }
 
-    fn take_boot(&mut self, record: &Record, by: Sighting) {
+    fn take_boot(&mut self, record: &Record, by: Evidence) {
         if joins(&record.event) {
             // The state on the replaced node's disk was discarded on purpose.
-            let Node { boot, boots, membership, lives, reigns, stood, memberships, .. } =
-                take(self);
-            let of_all = Node { lives, reigns, stood, memberships, ..Node::default() };
+            let Node {
+                boot,
+                boots,
+                membership,
+                processes: lives,
+                leaderships: reigns,
+                campaigns: stood,
+                memberships,
+                ..
+            } = take(self);
+            let of_all = Node {
+                processes: lives,
+                leaderships: reigns,
+                campaigns: stood,
+                memberships,
+                ..Node::default()
+            };
             *self = Node { boot, boots, membership, ..of_all };
-            self.term = Told { is: record.term, by };
+            self.term = Logged { value: record.term, by };
         }
         let Event::Boot { hard_state, snapshot, last, applied, membership, .. } = &record.event
         else {
@@ -336,16 +360,16 @@ impl Node {
         };
         self.boots += 1;
         self.memberships_led.clear();
-        self.vote = Told { is: *hard_state, by };
-        self.commit = Told { is: snapshot.index, by };
-        self.applied = Told { is: *applied, by };
-        self.snapshot = Told { is: snapshot.index, by };
+        self.vote = Logged { value: *hard_state, by };
+        self.commit = Logged { value: snapshot.index, by };
+        self.applied = Logged { value: *applied, by };
+        self.snapshot = Logged { value: snapshot.index, by };
         self.take_members(membership, record.time_ns);
         if self.log.last().index < snapshot.index {
             self.log.reset(*snapshot);
         }
-        self.log.ends(*last, self.applied_ever.is);
-        self.durable = Told { is: *last, by };
+        self.log.ends(*last, self.applied_ever.value);
+        self.durable = Logged { value: *last, by };
     }
 
     fn take_members(&mut self, membership: &Membership, at_ns: u64) {
@@ -361,10 +385,10 @@ impl Node {
         }
     }
 
-    fn take_applied(&mut self, index: Index, by: Sighting) {
-        self.applied = Told { is: index, by };
-        if index >= self.applied_ever.is {
-            self.applied_ever = Told { is: index, by };
+    fn take_applied(&mut self, index: Index, by: Evidence) {
+        self.applied = Logged { value: index, by };
+        if index >= self.applied_ever.value {
+            self.applied_ever = Logged { value: index, by };
         }
     }
 }
@@ -372,24 +396,24 @@ impl Node {
 /// Values that all nodes must agree on, by key. The first logged value is kept, so that later ones
 /// can be compared with it. The check that owns the map does the comparison.
 #[derive(Debug)]
-pub(super) struct FirstTold<K, T> {
-    known: HashMap<K, Told<T>>,
+pub(super) struct FirstLogged<K, T> {
+    known: HashMap<K, Logged<T>>,
     compared: u64,
 }
 
-impl<K, T> Default for FirstTold<K, T> {
+impl<K, T> Default for FirstLogged<K, T> {
     fn default() -> Self {
-        FirstTold { known: HashMap::new(), compared: 0 }
+        FirstLogged { known: HashMap::new(), compared: 0 }
     }
 }
 
-impl<K: Eq + Hash, T> FirstTold<K, T> {
+impl<K: Eq + Hash, T> FirstLogged<K, T> {
     /// Returns the value that was logged for a key before this line. If there is none, stores `is`
     /// and returns `None`.
-    pub(super) fn before(&mut self, line: &Line<'_>, thing: K, is: T) -> Option<&mut Told<T>> {
+    pub(super) fn before(&mut self, line: &Line<'_>, thing: K, is: T) -> Option<&mut Logged<T>> {
         match self.known.entry(thing) {
             Entry::Vacant(vacant) => {
-                vacant.insert(Told { is, by: line.by });
+                vacant.insert(Logged { value: is, by: line.by });
                 None
             }
             Entry::Occupied(occupied) => {
@@ -399,7 +423,7 @@ impl<K: Eq + Hash, T> FirstTold<K, T> {
         }
     }
 
-    pub(super) fn get(&self, thing: &K) -> Option<&Told<T>> {
+    pub(super) fn get(&self, thing: &K) -> Option<&Logged<T>> {
         self.known.get(thing)
     }
 
@@ -415,7 +439,7 @@ impl<K: Eq + Hash, T> FirstTold<K, T> {
 /// entries between them. Otherwise only the ends are known. That answers most questions about a
 /// log, and needs memory for each term instead of each entry.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Runs {
+pub(crate) struct LogTerms {
     /// The last index of the snapshot that the log starts from.
     base: Index,
     last: Index,
@@ -424,7 +448,7 @@ pub(crate) struct Runs {
     terms: Vec<(Index, Option<Term>)>,
 }
 
-impl Runs {
+impl LogTerms {
     /// The last entry, or the base if the log is empty.
     pub(crate) fn last(&self) -> Position {
         Position { index: self.last, term: self.term_at(self.last).unwrap_or_default() }
@@ -439,7 +463,7 @@ impl Runs {
 
     /// Replaces the log with a snapshot that ends at this entry.
     pub(crate) fn reset(&mut self, Position { index, term }: Position) {
-        *self = Runs { base: index, last: index, terms: vec![(index, Some(term))] };
+        *self = LogTerms { base: index, last: index, terms: vec![(index, Some(term))] };
     }
 
     /// Appends a batch, replacing any entries at or after its first index.
@@ -500,9 +524,9 @@ mod tests {
         let mut nodes = Nodes::default();
         let mut log = |time_ns, (term, role), event| {
             let record = Record { node: 1, boot: 1, seq: 1, time_ns, term, role, event };
-            let by = Line::new(&record, Place::default(), &nodes).by;
+            let by = Line::new(&record, LineLocation::default(), &nodes).by;
             nodes.take(&record, by);
-            (nodes.get(1).reign().is_some(), nodes.reigns()[0].1.span)
+            (nodes.get(1).leadership().is_some(), nodes.leaderships()[0].1.span)
         };
         let (votes, last, chain) = (vec![1], Position::default(), Chain::default());
         let won = log(1, (4, Role::Leader), Event::Leader { votes, last, chain });
@@ -517,7 +541,7 @@ mod tests {
         let mut nodes = Nodes::default();
         let mut log = |boot, time_ns, role, event| {
             let record = Record { node: 1, boot, seq: 1, time_ns, term: 4, role, event };
-            let by = Line::new(&record, Place::default(), &nodes).by;
+            let by = Line::new(&record, LineLocation::default(), &nodes).by;
             nodes.take(&record, by);
         };
         let (last, chain) = (Position::default(), Chain::default());
@@ -527,9 +551,9 @@ mod tests {
         let events = [0, 5, 8, 20].into_iter().zip(changes);
         let event = |(time_ns, change)| ProcessEvent { node: "n1".into(), time_ns, pid: 1, change };
         let events: Vec<_> = events.map(|it| (1, event(it))).collect();
-        assert_eq!(nodes.reigns()[0].1.span, (1, 9));
+        assert_eq!(nodes.leaderships()[0].1.span, (1, 9));
         nodes.end_with(&events);
-        assert_eq!(nodes.reigns()[0].1.span, (1, 5));
+        assert_eq!(nodes.leaderships()[0].1.span, (1, 5));
     }
 
     fn exited() -> ProcessChange {
@@ -540,13 +564,13 @@ mod tests {
         Position { index, term }
     }
 
-    fn terms(runs: &Runs, to: Index) -> Vec<Option<Term>> {
+    fn terms(runs: &LogTerms, to: Index) -> Vec<Option<Term>> {
         (0..=to).map(|index| runs.term_at(index)).collect()
     }
 
     #[test]
     fn only_the_ends_of_a_batch_with_several_terms_are_known() {
-        let mut runs = Runs::default();
+        let mut runs = LogTerms::default();
         runs.append(at(1, 1), at(2, 1));
         runs.append(at(3, 1), at(6, 3));
         let expected = [Some(0), Some(1), Some(1), Some(1), None, None, Some(3), None];
@@ -558,7 +582,7 @@ mod tests {
 
     #[test]
     fn a_cut_removes_a_suffix_and_a_reset_everything() {
-        let mut runs = Runs::default();
+        let mut runs = LogTerms::default();
         runs.append(at(1, 1), at(4, 1));
         runs.append(at(5, 2), at(8, 2));
         runs.cut(7);
@@ -578,7 +602,7 @@ mod tests {
 
     #[test]
     fn an_unexpected_last_entry_keeps_only_the_certain_terms() {
-        let mut runs = Runs::default();
+        let mut runs = LogTerms::default();
         runs.append(at(1, 1), at(6, 1));
         let mut shorter = runs.clone();
         shorter.ends(at(4, 1), 2);

@@ -15,9 +15,9 @@ use whitewater_raft::event::{Event, Role};
 use whitewater_raft::{Index, NodeId, Position, Term};
 
 use super::elections::{is_quorum, list, voters};
-use super::finding::{Draft, Findings, Sighting};
-use super::node::{Line, Told};
-use super::{Card, Check};
+use super::finding::{Draft, Evidence, Findings};
+use super::node::{Line, Logged};
+use super::{Check, CheckSummary};
 
 /// How many pending rounds are tracked for each node. Older ones are forgotten.
 const ROUNDS_MAX: usize = 64;
@@ -25,7 +25,7 @@ const ROUNDS_MAX: usize = 64;
 #[derive(Debug, Default)]
 pub(crate) struct ReadIndex {
     /// The newest committed entry, and the first line that logged it.
-    newest: Told<Position>,
+    newest: Logged<Position>,
     nodes: HashMap<NodeId, Reads>,
     reads: u64,
 }
@@ -38,7 +38,7 @@ struct Reads {
     boots: u64,
     /// For each round and index at which reads began: the leader's term, and the newest commit at
     /// that time.
-    begun: BTreeMap<(u64, Index), (Told<Term>, Told<Position>)>,
+    begun: BTreeMap<(u64, Index), (Logged<Term>, Logged<Position>)>,
     latest: Option<Latest>,
 }
 
@@ -48,7 +48,7 @@ struct Latest {
     round: u64,
     low: Index,
     high: Index,
-    by: Sighting,
+    by: Evidence,
 }
 
 impl Reads {
@@ -61,16 +61,16 @@ impl Reads {
         found: &mut Findings,
     ) {
         let Some((term, newest)) = self.begun.get(&(round, index)) else { return };
-        if newest.is.term <= term.is || newest.is.index <= index {
+        if newest.value.term <= term.value || newest.value.index <= index {
             return;
         }
         let detail = format!(
             "served a read that began in term {} at index {index}, but before it began, n{} had \
              logged entry {}/{} (index/term) as committed",
-            term.is,
+            term.value,
             newest.by.node(),
-            newest.is.index,
-            newest.is.term
+            newest.value.index,
+            newest.value.term
         );
         let headline =
             "A read was served at an index that another leader had already committed past.";
@@ -103,13 +103,16 @@ impl Reads {
 }
 
 impl Check for ReadIndex {
-    fn card(&self) -> Card {
-        Card::new("read-index", "reads are confirmed by a majority and served at a committed index")
-            .unless(self.reads > 0, ["no read was served", "a run in which clients read"])
-            .of("{} batches of reads", &[self.reads])
+    fn summary(&self) -> CheckSummary {
+        CheckSummary::new(
+            "read-index",
+            "reads are confirmed by a majority and served at a committed index",
+        )
+        .exercised_if(self.reads > 0, ["no read was served", "a run in which clients read"])
+        .with_summary("{} batches of reads", &[self.reads])
     }
 
-    fn see(&mut self, line: &Line<'_>, found: &mut Findings) {
+    fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
         let boots = line.node.boots;
         let reads = self.nodes.entry(line.record.node).or_default();
         if reads.boots != boots {
@@ -117,9 +120,9 @@ impl Check for ReadIndex {
         }
         match &line.record.event {
             Event::Commit { to, .. } => {
-                let newest = self.newest.is;
+                let newest = self.newest.value;
                 if (to.term, to.index) > (newest.term, newest.index) {
-                    self.newest = Told { is: *to, by: line.by };
+                    self.newest = Logged { value: *to, by: line.by };
                 }
             }
             // The leader assigns an index to a read.
@@ -139,7 +142,7 @@ impl Check for ReadIndex {
                 // Of reads with the same round and index, the last one has the strictest
                 // requirement. Equal timestamps prove nothing.
                 if self.newest.by.at_ns < line.by.at_ns {
-                    let term = Told { is: line.record.term, by: line.by };
+                    let term = Logged { value: line.record.term, by: line.by };
                     reads.begun.insert((*round, *index), (term, self.newest));
                 }
             }
@@ -157,7 +160,7 @@ impl Check for ReadIndex {
 }
 
 fn check_applied(line: &Line<'_>, index: Index, applied: Index, found: &mut Findings) {
-    let applied = applied.min(line.node.applied.is);
+    let applied = applied.min(line.node.applied.value);
     if index > applied {
         let detail = format!("read at index {index}, but had applied only up to {applied}");
         let headline = "A read was served before the state machine had reached its index.";
@@ -195,11 +198,11 @@ fn check_confirmed(
 /// it confirmed then. And a read that the previous leader confirmed while this node was a follower
 /// has no round, and may have been waiting for its index to be applied.
 fn check_own_term(line: &Line<'_>, round: u64, index: Index, found: &mut Findings) {
-    let reign = line.node.reign().filter(|_| line.record.role == Role::Leader);
+    let reign = line.node.leadership().filter(|_| line.record.role == Role::Leader);
     let Some(reign) = reign else { return };
     let is_of_follower = round == 0 && index > reign.applied;
     let elected_at = reign.elected_at.index;
-    if index > elected_at || reign.may_owe_reads || is_of_follower {
+    if index > elected_at || reign.may_log_earlier_reads || is_of_follower {
         return;
     }
     let detail = format!(
@@ -215,7 +218,7 @@ fn draft(
     anomaly: &str,
     headline: &str,
     detail: &str,
-    before: &[Sighting],
+    before: &[Evidence],
 ) -> Draft {
     let explanation = format!("n{} in term {} {detail}.", line.record.node, line.record.term);
     line.draft(anomaly, headline, explanation, before)

@@ -5,8 +5,8 @@ use whitewater_raft::event::Event;
 use whitewater_raft::{Chain, Index, Term};
 
 use super::finding::Findings;
-use super::node::{FirstTold, Line, Node, joins};
-use super::{Card, Check};
+use super::node::{FirstLogged, Line, Node, joins};
+use super::{Check, CheckSummary};
 
 /// A node's state after it applied an index.
 #[derive(Clone, Copy, Debug)]
@@ -21,29 +21,29 @@ struct Applied {
 /// reach the same state.
 #[derive(Debug, Default)]
 pub(crate) struct StateMachineSafety {
-    states: FirstTold<Index, Applied>,
+    states: FirstLogged<Index, Applied>,
 }
 
 impl Check for StateMachineSafety {
-    fn card(&self) -> Card {
+    fn summary(&self) -> CheckSummary {
         let (applied, again) = self.states.counts();
         let title = "every node applies the same entries and reaches the same state";
         let idle =
             ["no applied index was logged twice", "a run in which several nodes apply entries"];
-        Card::new("state-machine-safety", title)
-            .unless(again > 0, idle)
-            .of("{} applied indexes, {} of them compared", &[applied, again])
+        CheckSummary::new("state-machine-safety", title)
+            .exercised_if(again > 0, idle)
+            .with_summary("{} applied indexes, {} of them compared", &[applied, again])
     }
 
-    fn see(&mut self, line: &Line<'_>, found: &mut Findings) {
+    fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
         let Some((index, applied)) = logged_state(&line.record.event) else { return };
         let Some(known) = self.states.before(line, index, applied) else { return };
-        let Some(difference) = known.is.difference(&applied) else {
-            known.is.complete(&applied);
+        let Some(difference) = known.value.difference(&applied) else {
+            known.value.complete(&applied);
             return;
         };
         let node = line.record.node;
-        let (anomaly, headline, explanation) = match known.own(line) {
+        let (anomaly, headline, explanation) = match known.same_node_phrases(line) {
             Some((first, then)) => (
                 "state-changed",
                 "One node logged two different states for the same index.",
@@ -120,13 +120,13 @@ pub(crate) struct Monotonic {
 }
 
 impl Check for Monotonic {
-    fn card(&self) -> Card {
-        Card::new("monotonic", "terms, commit indexes and applied indexes never decrease")
-            .unless(self.lines > 0, ["no trace", "a run with traces"])
-            .of("{} trace lines checked", &[self.lines])
+    fn summary(&self) -> CheckSummary {
+        CheckSummary::new("monotonic", "terms, commit indexes and applied indexes never decrease")
+            .exercised_if(self.lines > 0, ["no trace", "a run with traces"])
+            .with_summary("{} trace lines checked", &[self.lines])
     }
 
-    fn see(&mut self, line: &Line<'_>, found: &mut Findings) {
+    fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
         self.lines += 1;
         let Line { record, node, .. } = *line;
         let mut report = |anomaly, headline, detail, before| {
@@ -134,8 +134,8 @@ impl Check for Monotonic {
             found.add(line.draft(anomaly, headline, explanation, &[before]));
         };
         let Node { term, commit, applied, .. } = node;
-        if record.term < term.is && !joins(&record.event) {
-            let detail = format!("was in term {} and is in term {} now", term.is, record.term);
+        if record.term < term.value && !joins(&record.event) {
+            let detail = format!("was in term {} and is in term {} now", term.value, record.term);
             // Across a restart the cause is lost data, which `boot-equals-disk` reports with a
             // higher priority.
             let (anomaly, headline) = match node.boot == record.boot {
@@ -151,22 +151,22 @@ impl Check for Monotonic {
             return;
         }
         match &record.event {
-            Event::Commit { to, .. } if to.index < commit.is => {
+            Event::Commit { to, .. } if to.index < commit.value => {
                 let detail =
-                    format!("had committed up to {} and now up to {}", commit.is, to.index);
+                    format!("had committed up to {} and now up to {}", commit.value, to.index);
                 report("commit-went-back", "A node's commit index decreased.", detail, commit.by);
             }
             Event::Apply { from, to, .. } => {
-                let (index, due) = (to.index, applied.is + 1);
+                let (index, due) = (to.index, applied.value + 1);
                 if *from != due || index < *from {
                     let detail = format!("applied {from} to {index} when {due} was next");
                     let headline = "A node did not apply its log in order.";
                     report("applied-out-of-order", headline, detail, applied.by);
                 }
-                if index > commit.is {
+                if index > commit.value {
                     let detail = format!(
                         "applied up to {index}, but had committed only up to {}",
-                        commit.is
+                        commit.value
                     );
                     let headline = "A node applied entries that it did not know to be committed.";
                     report("applied-uncommitted", headline, detail, commit.by);

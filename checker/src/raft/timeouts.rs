@@ -11,11 +11,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use whitewater_raft::NodeId;
 use whitewater_raft::event::Event;
 
-use super::finding::{Draft, Findings, Sighting};
+use super::finding::{Draft, Evidence, Findings};
 use super::node::{Line, Nodes};
-use super::{Card, Check};
+use super::{Check, CheckSummary};
 use crate::numbers::MILLISECOND;
-use crate::promises::BAD_LUCK;
+use crate::promises::VIOLATION_CHANCE;
 
 /// An upper bound on the probability of an early wait, allowing for coarse ticks and fast clocks.
 const EARLY: f64 = 0.4;
@@ -29,13 +29,13 @@ pub(crate) struct ElectionTimeouts {
     late: u32,
     /// The nodes that campaigned early, and the first early wait.
     nodes: BTreeSet<NodeId>,
-    first: Option<[Sighting; 2]>,
+    first: Option<[Evidence; 2]>,
 }
 
 /// A node's wait since its last pre-vote.
 #[derive(Clone, Copy, Debug)]
 struct Wait {
-    from: Sighting,
+    from: Evidence,
     /// If set, the previous wait was early, and counts if nothing happens before this time.
     early_until_ns: Option<u64>,
 }
@@ -64,28 +64,28 @@ impl ElectionTimeouts {
 }
 
 impl Check for ElectionTimeouts {
-    fn card(&self) -> Card {
+    fn summary(&self) -> CheckSummary {
         let all = u64::from(self.early + self.late);
         let title = "election timeouts are randomized";
         let not_promised =
             ["the plan states no range of election timeouts", "a plan with timeouts_ms"];
-        Card::new("election-timeouts", title)
-            .unless(self.early_ns.is_some(), not_promised)
-            .unless(
+        CheckSummary::new("election-timeouts", title)
+            .exercised_if(self.early_ns.is_some(), not_promised)
+            .exercised_if(
                 all > 0,
                 [
                     "no node started two pre-votes in a row",
                     "a partition that isolates a node for several election timeouts",
                 ],
             )
-            .of("{} of {} waits were short", &[self.early.into(), all])
+            .with_summary("{} of {} waits were short", &[self.early.into(), all])
     }
 
     fn needs_pre_vote(&self) -> bool {
         true
     }
 
-    fn see(&mut self, line: &Line<'_>, _found: &mut Findings) {
+    fn on_line(&mut self, line: &Line<'_>, _found: &mut Findings) {
         let Some(early_ns) = self.early_ns else { return };
         let (node, by) = (line.record.node, line.by);
         let wait = self.waits.remove(&node);
@@ -106,7 +106,9 @@ impl Check for ElectionTimeouts {
     }
 
     fn end(&mut self, _nodes: &Nodes, found: &mut Findings) {
-        let Some(first) = self.first.filter(|_| self.probability() < BAD_LUCK) else { return };
+        let Some(first) = self.first.filter(|_| self.probability() < VIOLATION_CHANCE) else {
+            return;
+        };
         let explanation = format!(
             "Of {} waits between two pre-votes of a node, {} ended within the first third of the \
              guaranteed timeout range. Candidates with equal timeouts campaign at the same time, \
@@ -116,7 +118,7 @@ impl Check for ElectionTimeouts {
         );
         let headline = "Nodes have nearly equal election timeouts.";
         let draft = Draft::new("equal-timeouts", headline, explanation, &first);
-        found.add(draft.and(self.nodes.iter().copied()));
+        found.add(draft.with_nodes(self.nodes.iter().copied()));
     }
 }
 
@@ -133,8 +135,13 @@ mod tests {
             [(0, 0), (0, 9), (20, 0), (424, 739), (4_000, 6_000), (420_000, 580_000)]
         {
             let is_bad = early == 420_000;
-            assert_eq!(probability(early, late) < BAD_LUCK, is_bad, "{early} of {}", early + late);
+            assert_eq!(
+                probability(early, late) < VIOLATION_CHANCE,
+                is_bad,
+                "{early} of {}",
+                early + late
+            );
         }
-        assert!(probability(23, 0) < BAD_LUCK && probability(90, 10) < BAD_LUCK);
+        assert!(probability(23, 0) < VIOLATION_CHANCE && probability(90, 10) < VIOLATION_CHANCE);
     }
 }

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use rayon::prelude::*;
 use whitewater_raft::event::{Event, Record};
 
-use super::finding::Place;
+use super::finding::LineLocation;
 use crate::error::{CheckError, without_place};
 use crate::file::{self, Plain};
 use crate::run_folder::{TRACES, traces};
@@ -47,7 +47,7 @@ impl TraceFiles {
 }
 
 impl Iterator for TraceFiles {
-    type Item = Result<(Place, Record), CheckError>;
+    type Item = Result<(LineLocation, Record), CheckError>;
 
     fn next(&mut self) -> Option<Self::Item> {
         let mut earliest: Option<(u64, usize)> = None;
@@ -62,7 +62,7 @@ impl Iterator for TraceFiles {
         }
         let (_, file) = earliest?;
         let (line, record) = self.readers[file].parsed.pop_front()?;
-        let place = Place { file: u32::try_from(file).unwrap_or(u32::MAX), line };
+        let place = LineLocation { file: u32::try_from(file).unwrap_or(u32::MAX), line };
         Some(Ok((place, record)))
     }
 }
@@ -143,11 +143,12 @@ fn read_line(input: &mut impl BufRead, line: &mut Vec<u8>) -> std::io::Result<()
 /// Reads evidence lines again, and formats each as `trace/n1.jsonl:12: {...}`.
 pub(crate) fn fetch(
     paths: &[PathBuf],
-    places: &BTreeSet<Place>,
-) -> Result<BTreeMap<Place, String>, CheckError> {
+    places: &BTreeSet<LineLocation>,
+) -> Result<BTreeMap<LineLocation, String>, CheckError> {
     let mut texts = BTreeMap::new();
     for (number, path) in (0..).zip(paths) {
-        let wanted: Vec<Place> = places.iter().copied().filter(|at| at.file == number).collect();
+        let wanted: Vec<LineLocation> =
+            places.iter().copied().filter(|at| at.file == number).collect();
         if wanted.is_empty() {
             continue;
         }

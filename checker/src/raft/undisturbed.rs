@@ -22,9 +22,9 @@ use whitewater_raft::event::{Event, Record, Role};
 use whitewater_raft::{Index, Membership, NodeId, Term};
 
 use super::elections::is_quorum;
-use super::finding::{Findings, Sighting, Texts};
+use super::finding::{Evidence, EvidenceTexts, Findings};
 use super::node::Line;
-use super::{Card, Check};
+use super::{Check, CheckSummary};
 use crate::analysis::Finding;
 use crate::numbers::MILLISECOND;
 use crate::starvation::{Starvation, unproven};
@@ -39,7 +39,7 @@ pub(crate) struct Undisturbed {
     pre_votes: BTreeMap<NodeId, (Term, u64)>,
     /// The highest term that any node campaigned for.
     campaigned: Term,
-    reigns: u64,
+    elections: u64,
     starvation: Starvation,
     /// The first leader that was deposed during a stall of the machine.
     doubt: Option<Finding>,
@@ -60,7 +60,7 @@ struct Leading {
 /// The first campaign for a higher term that should not have happened.
 #[derive(Clone, Copy, Debug)]
 struct Rival {
-    by: Sighting,
+    by: Evidence,
     term: Term,
     /// The time from the leader's last contact with a quorum to the campaign.
     contact_before_ns: u64,
@@ -75,7 +75,7 @@ impl Undisturbed {
     }
 
     fn elected(&mut self, record: &Record) {
-        self.reigns += 1;
+        self.elections += 1;
         self.leaders.remove(&record.node);
         // If a node has already campaigned for a higher term, it did so before this leader was
         // elected.
@@ -164,10 +164,10 @@ impl Undisturbed {
         let draft = line.draft("disturbed-leader", headline, explanation, &[rival.by]);
         // A node that was woken late may have started its timer up to two timeouts earlier.
         let counted_ns = rival.by.at_ns.saturating_sub(2 * self.promised_ns.unwrap_or(0));
-        let starved = self.starvation.told((counted_ns, rival.by.at_ns));
+        let starved = self.starvation.describe((counted_ns, rival.by.at_ns));
         match starved.filter(|_| rival.has_pre_vote) {
             Some(stall) => {
-                let doubt = || unproven(draft.finding(&Texts::default()), &stall);
+                let doubt = || unproven(draft.finding(&EvidenceTexts::default()), &stall);
                 self.doubt.get_or_insert_with(doubt);
             }
             None => found.add(draft),
@@ -176,17 +176,20 @@ impl Undisturbed {
 }
 
 impl Check for Undisturbed {
-    fn card(&self) -> Card {
+    fn summary(&self) -> CheckSummary {
         let title = "a returning node does not depose a leader that is in contact with a quorum";
         let not_promised =
             ["the plan does not guarantee stable leaders", "a plan with undisturbed_ms"];
-        Card::new("undisturbed-leader", title)
-            .unless(self.promised_ns.is_some(), not_promised)
-            .unless(self.reigns > 0, ["no leader was elected", "a run that elects a leader"])
-            .of("{} leaders elected", &[self.reigns])
+        CheckSummary::new("undisturbed-leader", title)
+            .exercised_if(self.promised_ns.is_some(), not_promised)
+            .exercised_if(
+                self.elections > 0,
+                ["no leader was elected", "a run that elects a leader"],
+            )
+            .with_summary("{} leaders elected", &[self.elections])
     }
 
-    fn see(&mut self, line: &Line<'_>, found: &mut Findings) {
+    fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
         let Some(promised_ns) = self.promised_ns else { return };
         let record = line.record;
         match &record.event {
@@ -216,7 +219,7 @@ impl Check for Undisturbed {
         true
     }
 
-    fn doubt(&self) -> Option<Finding> {
+    fn unproven_finding(&self) -> Option<Finding> {
         self.doubt.clone()
     }
 }

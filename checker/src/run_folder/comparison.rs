@@ -102,7 +102,7 @@ pub struct ComparisonRecord {
     /// The runs, in the order in which they were executed.
     pub runs: Vec<ComparedRun>,
     /// The conclusion.
-    pub judgement: Judgement,
+    pub judgement: Conclusion,
     /// A smaller plan under which B fails, if one was found.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shrunk: Option<Shrunk>,
@@ -234,7 +234,7 @@ pub enum ComparisonOutcome {
 /// The result for one measure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Word {
+pub enum MeasureResult {
     /// B is worse by more than the margin.
     Worse,
     /// B is better.
@@ -247,7 +247,7 @@ pub enum Word {
 
 /// The conclusion of a comparison, with the statistics behind it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Judgement {
+pub struct Conclusion {
     /// The overall result.
     pub outcome: ComparisonOutcome,
     /// How many of A's decided runs had a violation.
@@ -292,14 +292,14 @@ pub struct ComparedMeasure {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub machine: Option<f64>,
     /// The confidence interval on which `word` is based. Its level is 90% if the result is `Same`,
-    /// and [`Judgement::confidence`] otherwise. `None` if there are too few pairs.
+    /// and [`Conclusion::confidence`] otherwise. `None` if there are too few pairs.
     pub interval: Option<(f64, f64)>,
     /// The change that is too small to matter.
     pub margin: f64,
     /// The smallest regression that would have been detected with 80% power.
     pub seen_from: Option<f64>,
     /// The result.
-    pub word: Word,
+    pub word: MeasureResult,
 }
 
 impl ComparisonRecord {
@@ -329,6 +329,14 @@ impl ComparisonRecord {
         read_versioned(&folder.join(RECORD), SCHEMA_VERSION, None)
     }
 }
+
+/// The former name of [`MeasureResult`].
+#[deprecated(note = "renamed to `MeasureResult`")]
+pub use self::MeasureResult as Word;
+
+/// The former name of [`Conclusion`].
+#[deprecated(note = "renamed to `Conclusion`")]
+pub type Judgement = Conclusion;
 
 #[cfg(test)]
 mod tests {

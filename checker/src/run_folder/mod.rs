@@ -43,7 +43,7 @@ pub use crate::file::text as file_text;
 pub use plan::PlanOutline;
 pub(crate) use record::recorded;
 pub use record::{
-    Environment, Figures, FinalStatus, Judged, Part, PowerRun, RunLine, RunRecord, Settings,
+    CheckedBy, Environment, Figures, FinalStatus, Part, PowerRun, RunLine, RunRecord, Settings,
     Shrunk, replays,
 };
 pub(crate) use stream::Numbered;
@@ -71,7 +71,7 @@ pub const WITNESS: Stream<Event> = Stream::named("witness/history.jsonl");
 /// The plan of the run. [`PlanOutline`] reads the parts that the checker and reports need.
 pub const PLAN: &str = "plan.json";
 /// The background faults that a simulated run derived from its seed. For information only.
-pub const WEATHER: &str = "weather.json";
+pub const BACKGROUND_FAULTS: &str = "weather.json";
 /// The [`RunRecord`]. It is written last, so a run without it did not finish.
 pub const RUN: &str = "run.json";
 /// The [`Figures`] that the index shows for the run.
@@ -126,7 +126,7 @@ pub const RUN_LINES: Stream<RunLine> = Stream::named("index.jsonl");
 pub const POWER: Stream<PowerRun> = Stream::named("power.jsonl");
 /// In the runs directory: the report of the latest such measurement.
 pub const POWER_PAGE: &str = "power.html";
-/// In the runs directory: a folder for each nightly campaign, with one [`night::NightRecord`] per
+/// In the runs directory: a folder for each nightly campaign, with one [`night::ShardRecord`] per
 /// shard.
 pub const NIGHTS: &str = "nights";
 /// In the runs directory: a folder for each comparison, with its [`comparison::ComparisonRecord`].
@@ -184,7 +184,7 @@ fn read_versioned<T: DeserializeOwned>(
     }
 }
 
-fn if_there<T>(read: Result<T, CheckError>) -> Result<Option<T>, CheckError> {
+fn if_exists<T>(read: Result<T, CheckError>) -> Result<Option<T>, CheckError> {
     match read {
         Err(CheckError::Read { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
             Ok(None)
@@ -210,3 +210,11 @@ pub fn is_run(folder: &Path) -> bool {
     let has_traces = || traces(folder).is_ok_and(|traces| !traces.is_empty());
     names.iter().chain(&streams).any(|path| path.is_file()) || has_traces()
 }
+
+/// The former name of [`BACKGROUND_FAULTS`].
+#[deprecated(note = "renamed to `BACKGROUND_FAULTS`")]
+pub const WEATHER: &str = BACKGROUND_FAULTS;
+
+/// The former name of [`CheckedBy`].
+#[deprecated(note = "renamed to `CheckedBy`")]
+pub type Judged = CheckedBy;

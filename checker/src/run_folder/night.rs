@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use super::{NIGHTS, Shrunk, if_there, read_versioned, write_json};
+use super::{NIGHTS, Shrunk, if_exists, read_versioned, write_json};
 use crate::error::CheckError;
 use crate::rate::Rate;
 use crate::verdict::Verdict;
@@ -43,7 +43,7 @@ impl Shard {
     }
 
     /// Parses the name of a shard file.
-    fn of_file(name: &str) -> Option<Shard> {
+    fn from_file_name(name: &str) -> Option<Shard> {
         let (index, of) = name.strip_prefix("shard-")?.strip_suffix(".json")?.split_once("-of-")?;
         let shard = Shard { index: index.parse().ok()?, of: of.parse().ok()? };
         let is_one = (1..=shard.of.min(SHARDS_MAX)).contains(&shard.index);
@@ -59,7 +59,7 @@ impl std::fmt::Display for Shard {
 
 /// The planned runs of one shard, and its progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NightRecord {
+pub struct ShardRecord {
     /// [`SCHEMA_VERSION`].
     pub schema_version: u32,
     /// The campaign's name, shared by all its shards: a date such as `2026-12-17`, or a name from
@@ -82,16 +82,16 @@ pub struct NightRecord {
     /// The host name.
     pub host: String,
     /// All planned runs, in order.
-    pub runs: Vec<NightRun>,
+    pub runs: Vec<CampaignRun>,
     /// The known failures.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub known: Vec<Known>,
+    pub known: Vec<KnownFailure>,
     /// The exit code of the command, once it has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exit: Option<u8>,
 }
 
-impl NightRun {
+impl CampaignRun {
     /// Whether the run is expected to find a violation. A control that is expected to pass is
     /// reported like an ordinary run.
     pub fn is_to_fail(&self) -> bool {
@@ -101,7 +101,7 @@ impl NightRun {
 
 /// A planned or finished run of a nightly campaign.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NightRun {
+pub struct CampaignRun {
     /// The scenario's name.
     pub scenario: String,
     /// The seed of its plan.
@@ -118,12 +118,12 @@ pub struct NightRun {
     pub again_signature: Option<String>,
     /// The result. `None` if the run has not started or did not finish.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ended: Option<NightRunEnd>,
+    pub ended: Option<CampaignRunResult>,
 }
 
 /// The result of one run of a nightly campaign.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NightRunEnd {
+pub struct CampaignRunResult {
     /// The name of the run folder, if one was created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<String>,
@@ -160,10 +160,10 @@ pub struct NightRunEnd {
     /// The result of investigating the failure. `None` if the investigation did not start or did
     /// not finish.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub examined: Option<Examined>,
+    pub examined: Option<Investigation>,
 }
 
-impl NightRun {
+impl CampaignRun {
     /// The seed that reproduces the run.
     pub fn plan_seed(&self) -> u64 {
         self.ended.as_ref().and_then(|ended| ended.chosen_seed).unwrap_or(self.seed)
@@ -172,7 +172,7 @@ impl NightRun {
 
 /// The result of replaying and shrinking a failure.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Examined {
+pub struct Investigation {
     /// How often replays reproduced the failure. `None` if no replay could be executed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replays: Option<Rate>,
@@ -195,7 +195,7 @@ pub struct Examined {
 /// failures and the entry has not expired, and as a violation otherwise.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Known {
+pub struct KnownFailure {
     /// Its signature, as reports and the index show it: `linearizability/stale-read`.
     pub signature: String,
     /// The person responsible for it.
@@ -206,7 +206,7 @@ pub struct Known {
     pub expires: String,
 }
 
-impl Known {
+impl KnownFailure {
     /// Whether this entry matches a signature and is still valid on a day such as `2027-01-31`.
     #[must_use]
     pub fn covers(&self, signature: &str, day: &str) -> bool {
@@ -214,7 +214,7 @@ impl Known {
     }
 }
 
-impl NightRecord {
+impl ShardRecord {
     /// The path of a shard's file in the runs directory.
     pub fn path(runs_dir: &Path, night: &str, shard: Shard) -> PathBuf {
         runs_dir.join(NIGHTS).join(night).join(shard.file_name())
@@ -249,8 +249,8 @@ impl NightRecord {
     ///
     /// # Errors
     /// Fails if the file is unreadable, malformed, or from a newer version.
-    pub fn read(path: &Path) -> Result<Option<NightRecord>, CheckError> {
-        if_there(read_versioned(path, SCHEMA_VERSION, None))
+    pub fn read(path: &Path) -> Result<Option<ShardRecord>, CheckError> {
+        if_exists(read_versioned(path, SCHEMA_VERSION, None))
     }
 }
 
@@ -279,7 +279,7 @@ pub fn shards(runs_dir: &Path) -> std::io::Result<Vec<PathBuf>> {
 /// A whole nightly campaign, joined from the files of its shards. It includes shards that are
 /// unfinished or missing.
 #[derive(Clone, Debug)]
-pub struct Night {
+pub struct Campaign {
     /// The campaign's name.
     pub name: String,
     /// All shards, in order.
@@ -290,14 +290,14 @@ pub struct Night {
 #[derive(Clone, Debug)]
 pub enum ShardFile {
     /// The file was read.
-    Read(Box<NightRecord>),
+    Read(Box<ShardRecord>),
     /// The file exists but cannot be read, for this reason.
     Unreadable(String),
     /// There is no file. The shard never started, or its results were not copied here.
     Missing,
 }
 
-impl Night {
+impl Campaign {
     /// The names of the campaigns in a runs directory.
     pub fn names(runs_dir: &Path) -> Vec<String> {
         let folders = runs_dir.join(NIGHTS).read_dir().into_iter().flatten().flatten();
@@ -309,30 +309,33 @@ impl Night {
     }
 
     /// Of the named campaigns, the one that started last.
-    pub fn newest_of(runs_dir: &Path, names: impl Iterator<Item = String>) -> Option<Night> {
-        let nights = names.filter_map(|name| Night::read(runs_dir, &name));
+    pub fn newest_of(runs_dir: &Path, names: impl Iterator<Item = String>) -> Option<Campaign> {
+        let nights = names.filter_map(|name| Campaign::read(runs_dir, &name));
         nights.max_by(|one, other| one.started_at().cmp(&other.started_at()))
     }
 
     /// Reads a campaign by name. Returns `None` if no shard wrote a file.
-    pub fn read(runs_dir: &Path, name: &str) -> Option<Night> {
+    pub fn read(runs_dir: &Path, name: &str) -> Option<Campaign> {
         let files = runs_dir.join(NIGHTS).join(name).read_dir().ok()?.flatten();
         let files = files.filter_map(|entry| {
-            let shard = Shard::of_file(entry.file_name().to_str()?)?;
-            let record = match NightRecord::read(&entry.path()) {
+            let shard = Shard::from_file_name(entry.file_name().to_str()?)?;
+            let record = match ShardRecord::read(&entry.path()) {
                 Ok(Some(record)) => Ok(record),
                 Ok(None) => return None,
                 Err(error) => Err(error.to_string()),
             };
             Some((shard, record))
         });
-        Night::of(name, files.collect())
+        Campaign::from_shards(name, files.collect())
     }
 
     /// Joins shard files. If the campaign was split twice with different shard counts, the later
     /// split is used.
-    pub fn of(name: &str, files: BTreeMap<Shard, Result<NightRecord, String>>) -> Option<Night> {
-        let began = |file: &Result<NightRecord, String>| {
+    pub fn from_shards(
+        name: &str,
+        files: BTreeMap<Shard, Result<ShardRecord, String>>,
+    ) -> Option<Campaign> {
+        let began = |file: &Result<ShardRecord, String>| {
             file.as_ref().map(|record| record.started_at.clone()).unwrap_or_default()
         };
         let of = files.iter().map(|(shard, file)| (began(file), shard.of)).max()?.1;
@@ -346,11 +349,17 @@ impl Night {
             };
             (shard, file)
         });
-        Some(Night { name: name.to_owned(), shards: shards.collect() })
+        Some(Campaign { name: name.to_owned(), shards: shards.collect() })
+    }
+
+    /// The former name of [`Self::from_shards`].
+    #[deprecated(note = "renamed to `from_shards`")]
+    pub fn of(name: &str, files: BTreeMap<Shard, Result<ShardRecord, String>>) -> Option<Campaign> {
+        Self::from_shards(name, files)
     }
 
     /// The records of all readable shards.
-    pub fn records(&self) -> impl Iterator<Item = &NightRecord> {
+    pub fn records(&self) -> impl Iterator<Item = &ShardRecord> {
         self.shards.iter().filter_map(|(_, file)| match file {
             ShardFile::Read(record) => Some(&**record),
             ShardFile::Unreadable(_) | ShardFile::Missing => None,
@@ -363,27 +372,27 @@ impl Night {
     }
 
     /// The planned and finished runs of all readable shards.
-    pub fn runs(&self) -> impl Iterator<Item = &NightRun> {
+    pub fn runs(&self) -> impl Iterator<Item = &CampaignRun> {
         self.records().flat_map(|record| &record.runs)
     }
 
     /// The known failures of all readable shards.
-    pub fn known(&self) -> impl Iterator<Item = &Known> {
+    pub fn known(&self) -> impl Iterator<Item = &KnownFailure> {
         self.records().flat_map(|record| &record.known)
     }
 
     /// Merges all shards into one record, as if the campaign had not been split. Returns `None` if
     /// no shard is readable.
-    pub fn joined(&self) -> Option<NightRecord> {
+    pub fn joined(&self) -> Option<ShardRecord> {
         let first = self.records().min_by_key(|record| &record.started_at)?;
         let ends = self.records().map(|record| record.ended_at.clone()).collect::<Option<Vec<_>>>();
-        let mut known: Vec<Known> = Vec::new();
+        let mut known: Vec<KnownFailure> = Vec::new();
         for failure in self.known() {
             if !known.contains(failure) {
                 known.push(failure.clone());
             }
         }
-        Some(NightRecord {
+        Some(ShardRecord {
             // Use the folder's name, because the file may contain a different one.
             night: self.name.clone(),
             shard: Shard { index: 1, of: 1 },
@@ -423,17 +432,41 @@ impl ShardFile {
     }
 }
 
+/// The former name of [`Campaign`].
+#[deprecated(note = "renamed to `Campaign`")]
+pub type Night = Campaign;
+
+/// The former name of [`ShardRecord`].
+#[deprecated(note = "renamed to `ShardRecord`")]
+pub type NightRecord = ShardRecord;
+
+/// The former name of [`CampaignRun`].
+#[deprecated(note = "renamed to `CampaignRun`")]
+pub type NightRun = CampaignRun;
+
+/// The former name of [`CampaignRunResult`].
+#[deprecated(note = "renamed to `CampaignRunResult`")]
+pub type NightRunEnd = CampaignRunResult;
+
+/// The former name of [`KnownFailure`].
+#[deprecated(note = "renamed to `KnownFailure`")]
+pub type Known = KnownFailure;
+
+/// The former name of [`Investigation`].
+#[deprecated(note = "renamed to `Investigation`")]
+pub type Examined = Investigation;
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn record(index: u32, of: u32, ended: bool) -> NightRecord {
-        let run = |is_made: bool| NightRun {
+    fn record(index: u32, of: u32, ended: bool) -> ShardRecord {
+        let run = |is_made: bool| CampaignRun {
             scenario: "kill".into(),
-            ended: is_made.then(NightRunEnd::default),
-            ..NightRun::default()
+            ended: is_made.then(CampaignRunResult::default),
+            ..CampaignRun::default()
         };
-        NightRecord {
+        ShardRecord {
             schema_version: SCHEMA_VERSION,
             night: "2026-12-17".into(),
             shard: Shard { index, of },
@@ -451,7 +484,7 @@ mod tests {
 
     #[test]
     fn a_file_says_which_shard_it_is_of() {
-        let of = |name: &str| Shard::of_file(name).map(|shard| (shard.index, shard.of));
+        let of = |name: &str| Shard::from_file_name(name).map(|shard| (shard.index, shard.of));
         assert_eq!(of("shard-2-of-4.json"), Some((2, 4)));
         for wrong in ["shard-5-of-4.json", "shard-0-of-4.json", "shard-02-of-4.json", "x.json"] {
             assert_eq!(of(wrong), None, "{wrong}");
@@ -463,26 +496,26 @@ mod tests {
     fn a_shard_is_read_as_it_was_written_and_a_newer_one_is_refused() {
         let folder = tempfile::tempdir().unwrap();
         let night = record(1, 2, false);
-        let path = NightRecord::path(folder.path(), "2026-12-17", night.shard);
-        assert_eq!(NightRecord::read(&path).unwrap(), None);
+        let path = ShardRecord::path(folder.path(), "2026-12-17", night.shard);
+        assert_eq!(ShardRecord::read(&path).unwrap(), None);
         night.write(folder.path()).unwrap();
         assert!(path.ends_with("nights/2026-12-17/shard-1-of-2.json"), "{path:?}");
-        assert_eq!(NightRecord::read(&path).unwrap(), Some(night));
+        assert_eq!(ShardRecord::read(&path).unwrap(), Some(night));
         std::fs::write(&path, r#"{"schema_version": 2, "night": []}"#).unwrap();
-        let error = NightRecord::read(&path).unwrap_err().to_string();
+        let error = ShardRecord::read(&path).unwrap_err().to_string();
         assert!(error.contains("schema_version 2 is newer than 1"), "{error}");
     }
 
     #[test]
     fn a_shard_that_is_missing_killed_or_half_written_is_named() {
         let folder = tempfile::tempdir().unwrap();
-        assert!(Night::read(folder.path(), "2026-12-17").is_none());
+        assert!(Campaign::read(folder.path(), "2026-12-17").is_none());
         record(1, 4, true).write(folder.path()).unwrap();
         record(2, 4, false).write(folder.path()).unwrap();
-        let torn = NightRecord::path(folder.path(), "2026-12-17", Shard { index: 4, of: 4 });
+        let torn = ShardRecord::path(folder.path(), "2026-12-17", Shard { index: 4, of: 4 });
         std::fs::write(torn, r#"{"schema_version": 1, "nig"#).unwrap();
-        assert_eq!(Night::names(folder.path()), ["2026-12-17"]);
-        let night = Night::read(folder.path(), "2026-12-17").unwrap();
+        assert_eq!(Campaign::names(folder.path()), ["2026-12-17"]);
+        let night = Campaign::read(folder.path(), "2026-12-17").unwrap();
         let gaps = night.gaps();
         assert_eq!(gaps.len(), 3, "{gaps:?}");
         assert!(gaps[0].starts_with("shard 2/4 has not ended: 1 of 2 runs were made"), "{gaps:?}");
@@ -499,7 +532,7 @@ mod tests {
         let files =
             [record(1, 2, true), record(1, 3, true), record(2, 3, true), record(3, 3, true)];
         let files = files.into_iter().map(|record| (record.shard, Ok(record))).collect();
-        let night = Night::of("2026-12-17", files).unwrap();
+        let night = Campaign::from_shards("2026-12-17", files).unwrap();
         assert_eq!((night.shards.len(), night.gaps()), (3, Vec::new()));
     }
 }

@@ -4,10 +4,10 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::{PLAN, if_there, read_versioned};
+use super::{PLAN, if_exists, read_versioned};
 use crate::error::CheckError;
 use crate::objectives::Objective;
-use crate::promises::Promises;
+use crate::promises::LivenessBounds;
 use crate::strength::Requirements;
 use crate::target::TargetOutline;
 
@@ -37,7 +37,7 @@ pub struct PlanOutline {
     /// The time bounds for liveness. `None` means that they are not checked. Version 1 called this
     /// field `promises`.
     #[serde(alias = "promises")]
-    pub bounds: Option<Promises>,
+    pub bounds: Option<LivenessBounds>,
     /// The performance and availability objectives.
     pub objectives: Vec<Objective>,
 }
@@ -64,7 +64,7 @@ impl PlanOutline {
     pub fn read(folder: &Path) -> Result<Option<PlanOutline>, CheckError> {
         let expected = Some("a plan was expected");
         let plan = read_versioned(&folder.join(PLAN), SCHEMA_VERSION, expected);
-        Ok(if_there(plan)?.map(PlanOutline::with_all_that_is_required))
+        Ok(if_exists(plan)?.map(PlanOutline::with_all_that_is_required))
     }
 
     /// Makes every requested fault family a requirement. Older plans required only the families

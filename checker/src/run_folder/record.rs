@@ -13,10 +13,10 @@ use std::time::UNIX_EPOCH;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{FIGURES, REPLAYS, RUN, RUN_LINES, SCHEMA_VERSION, SHRUNK, if_there, read_versioned};
+use super::{FIGURES, REPLAYS, RUN, RUN_LINES, SCHEMA_VERSION, SHRUNK, if_exists, read_versioned};
 use crate::analysis::{Analysis, CheckState};
 use crate::error::CheckError;
-use crate::fault::FAMILIES_BEFORE;
+use crate::fault::LEGACY_FAMILIES;
 use crate::objectives::Outcomes;
 use crate::rate::Rate;
 use crate::target::BUNDLED;
@@ -59,7 +59,7 @@ pub struct RunRecord {
     pub analysis: Analysis,
     /// The build and the budget that produced the verdict. `None` in version 1 records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub judged: Option<Judged>,
+    pub judged: Option<CheckedBy>,
     /// The results of the plan's objectives, if it has any. They do not affect the verdict.
     #[serde(flatten)]
     pub objectives: Outcomes,
@@ -72,11 +72,11 @@ impl RunRecord {
     /// Fails if the file is unreadable, malformed, or from a newer version.
     pub fn read(folder: &Path) -> Result<Option<RunRecord>, CheckError> {
         let record = read_versioned(&folder.join(RUN), SCHEMA_VERSION, None);
-        Ok(if_there(record)?.map(RunRecord::in_todays_form))
+        Ok(if_exists(record)?.map(RunRecord::upgraded))
     }
 
     /// Version 1 recorded a check that was not exercised as a pass, with a remark in its summary.
-    fn in_todays_form(mut self) -> RunRecord {
+    fn upgraded(mut self) -> RunRecord {
         const NOT_CHECKED: &str = "not checked";
         let checks = self.analysis.checks.iter_mut().filter(|_| self.schema_version == 1);
         for check in checks.filter(|check| check.state == CheckState::Holds) {
@@ -118,7 +118,7 @@ pub(crate) fn recorded(folder: &Path) -> Result<Option<(Settings, Analysis)>, Ch
 /// The build and the budget that produced a verdict. Another build may have more checks, and a
 /// larger budget may decide more keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Judged {
+pub struct CheckedBy {
     /// The version of Whitewater.
     pub tool_version: String,
     /// The git commit it was built from, possibly with `-dirty`. Empty if unknown.
@@ -179,7 +179,7 @@ pub struct Settings {
 impl Settings {
     /// All fault families that the build offered.
     pub fn families(&self) -> impl Iterator<Item = &str> {
-        let before = FAMILIES_BEFORE.iter().map(|(name, _)| *name);
+        let before = LEGACY_FAMILIES.iter().map(|(name, _)| *name);
         let before = before.filter(|_| self.families.is_empty());
         self.families.iter().map(String::as_str).chain(before)
     }
@@ -447,7 +447,7 @@ pub struct RunLine {
 
 impl RunLine {
     /// Builds the line from a run's record. `words` describes a run that has no scenario.
-    pub fn of(
+    pub fn from_record(
         record: &RunRecord,
         figures: Figures,
         words: impl FnOnce(&RunRecord) -> String,
@@ -478,12 +478,22 @@ impl RunLine {
         }
     }
 
+    /// The former name of [`Self::from_record`].
+    #[deprecated(note = "renamed to `from_record`")]
+    pub fn of(
+        record: &RunRecord,
+        figures: Figures,
+        words: impl FnOnce(&RunRecord) -> String,
+    ) -> Self {
+        Self::from_record(record, figures, words)
+    }
+
     /// Builds the line from a run folder. Returns `None` if the run did not finish. The line's ID
     /// is the folder's name, because links use it. `headline` is called if the run has no figures.
     ///
     /// # Errors
     /// Fails if the record is unreadable, malformed, or from a newer version.
-    pub fn of_folder(
+    pub fn from_folder(
         folder: &Path,
         words: impl FnOnce(&RunRecord) -> String,
         headline: impl FnOnce(&RunRecord) -> String,
@@ -501,8 +511,18 @@ impl RunLine {
             replays: replays(folder),
             shrunk: Shrunk::read(folder),
             changed_ms,
-            ..Self::of(&record, figures, words)
+            ..Self::from_record(&record, figures, words)
         }))
+    }
+
+    /// The former name of [`Self::from_folder`].
+    #[deprecated(note = "renamed to `from_folder`")]
+    pub fn of_folder(
+        folder: &Path,
+        words: impl FnOnce(&RunRecord) -> String,
+        headline: impl FnOnce(&RunRecord) -> String,
+    ) -> Result<Option<Self>, CheckError> {
+        Self::from_folder(folder, words, headline)
     }
 
     /// The latest modification time of the line's source files. Returns `None` if the run did not
@@ -639,14 +659,14 @@ mod tests {
         let mut record =
             RunRecord { id: "x".into(), verdict: Verdict::Violation, ..RunRecord::default() };
         let words = |_: &RunRecord| "register · kill".to_owned();
-        let line = RunLine::of(&record, Figures::default(), words);
+        let line = RunLine::from_record(&record, Figures::default(), words);
         assert_eq!(
             (line.scenario.as_str(), line.verdict()),
             ("register · kill", Verdict::Violation)
         );
         let (night, scenario) = ("2026-12-17".to_owned(), "kills".to_owned());
         record.settings.part = Some(Part::Night { night, scenario, control: false });
-        let line = RunLine::of(&record, Figures::default(), words);
+        let line = RunLine::from_record(&record, Figures::default(), words);
         assert_eq!(line.scenario, "kills");
         let text = serde_json::to_string(&line).unwrap();
         assert_eq!(serde_json::from_str::<RunLine>(&text).unwrap(), line, "{text}");
@@ -680,7 +700,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let words = |word: &'static str| move |_: &RunRecord| word.to_owned();
         let read =
-            || RunLine::of_folder(folder.path(), words("scenario"), words("headline")).unwrap();
+            || RunLine::from_folder(folder.path(), words("scenario"), words("headline")).unwrap();
         assert!(read().is_none());
         let record = RunRecord { id: "another".into(), ..RunRecord::default() };
         crate::run_folder::write_json(&folder.path().join(RUN), &record).unwrap();

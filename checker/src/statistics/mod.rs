@@ -4,19 +4,19 @@
 //! which comes only from the checks. Each field documents how its figure is defined, and reports
 //! print that definition beside the number.
 
+mod coverage;
 mod recording;
 mod roles;
-mod situations;
 
 use std::io;
 use std::path::Path;
 
 use whitewater_raft::event::Event;
 
-pub use crate::observed::served::AVAILABILITY_GAP_NS;
+pub use crate::observed::availability::AVAILABILITY_GAP_NS;
+pub use coverage::{NAMED as NAMED_SITUATIONS, StateCoverage};
 pub use recording::{Operation, Outcome, Recording};
 pub use roles::{NodeRoles, Reign, Span, State, reigns};
-pub use situations::{NAMED as NAMED_SITUATIONS, Situations};
 
 use crate::fault::FaultRecord;
 use crate::spans::{between, length_ns, union, without};
@@ -67,7 +67,7 @@ pub struct Statistics {
     /// Role, term and state of every node over time.
     pub nodes: Vec<NodeRoles>,
     /// The state coverage: the cluster states that the run reached.
-    pub situations: Situations,
+    pub situations: StateCoverage,
 }
 
 /// Operations by outcome.
@@ -87,7 +87,7 @@ impl Counts {
         self.ok + self.fail + self.info
     }
 
-    fn of<'a>(operations: impl IntoIterator<Item = &'a Operation>) -> Counts {
+    fn from_operations<'a>(operations: impl IntoIterator<Item = &'a Operation>) -> Counts {
         let mut counts = Counts::default();
         for operation in operations {
             match operation.outcome {
@@ -147,9 +147,9 @@ impl Statistics {
 
     /// Computes the statistics of a recording.
     pub fn of_recording(recording: &Recording) -> Statistics {
-        let nodes = roles::of_recording(recording);
+        let nodes = roles::all_node_roles(recording);
         let reigns = reigns(&nodes);
-        let ok_times = OkTimes::of_recording(recording);
+        let ok_times = OkTimes::from_recording(recording);
         let mut processes: Vec<u64> =
             recording.operations.iter().map(|operation| operation.process).collect();
         processes.sort_unstable();
@@ -157,15 +157,15 @@ impl Statistics {
         let faults: Vec<FaultStatistics> = recording
             .faults
             .iter()
-            .map(|fault| of_fault(fault, recording, &reigns, &ok_times))
+            .map(|fault| fault_statistics(fault, recording, &reigns, &ok_times))
             .collect();
         Statistics {
-            operations: Counts::of(&recording.operations),
+            operations: Counts::from_operations(&recording.operations),
             functions: by_function(recording),
             phases: by_phase(recording),
             keys: recording.keys.len() as u64,
             processes: processes.len() as u64,
-            latency: Latency::of(ok_latencies(recording, |_| true)),
+            latency: Latency::from_samples(ok_latencies(recording, |_| true)),
             latency_without_fault: latency_without_fault(recording),
             rate_per_s: ok_times.rate_outside(Vec::new()).unwrap_or_default(),
             rate_without_fault_per_s: ok_times.rate_outside(fault_spans(recording)),
@@ -173,7 +173,7 @@ impl Statistics {
             longest_outage: ok_times.longest_outage(&recording.faults),
             elections: elections(recording, &reigns),
             failovers_ns: failovers(recording, &reigns),
-            situations: Situations::of(&nodes, &faults),
+            situations: StateCoverage::from_roles(&nodes, &faults),
             faults,
             nodes,
         }
@@ -205,12 +205,12 @@ fn ok_latencies(recording: &Recording, keep: impl Fn(&Operation) -> bool) -> Vec
 }
 
 fn fault_spans(recording: &Recording) -> Vec<(u64, u64)> {
-    recording.faults.iter().filter_map(|fault| fault.in_force(recording.last_ns)).collect()
+    recording.faults.iter().filter_map(|fault| fault.active_span(recording.last_ns)).collect()
 }
 
 fn latency_without_fault(recording: &Recording) -> Latency {
     let spans = fault_spans(recording);
-    Latency::of(ok_latencies(recording, |operation| {
+    Latency::from_samples(ok_latencies(recording, |operation| {
         let end = operation.completed_at_ns.unwrap_or(u64::MAX);
         spans.iter().all(|(from, to)| end < *from || operation.invoked_at_ns > *to)
     }))
@@ -221,8 +221,8 @@ fn by_function(recording: &Recording) -> Vec<FunctionStatistics> {
         let is_own = |operation: &Operation| operation.function == number;
         FunctionStatistics {
             function: name.clone(),
-            counts: Counts::of(recording.operations.iter().filter(|it| is_own(it))),
-            latency: Latency::of(ok_latencies(recording, is_own)),
+            counts: Counts::from_operations(recording.operations.iter().filter(|it| is_own(it))),
+            latency: Latency::from_samples(ok_latencies(recording, is_own)),
         }
     };
     recording.functions.iter().zip(0..).map(of_function).collect()
@@ -237,13 +237,13 @@ fn by_phase(recording: &Recording) -> Vec<PhaseStatistics> {
         .map(|((name, start_ns), end_ns)| {
             let from = recording.operations.partition_point(|one| one.invoked_at_ns < *start_ns);
             let to = recording.operations.partition_point(|one| one.invoked_at_ns < end_ns);
-            let counts = Counts::of(&recording.operations[from..to.max(from)]);
+            let counts = Counts::from_operations(&recording.operations[from..to.max(from)]);
             PhaseStatistics { name: name.clone(), counts }
         })
         .collect()
 }
 
-fn of_fault(
+fn fault_statistics(
     fault: &FaultRecord,
     recording: &Recording,
     reigns: &[Reign],
@@ -252,7 +252,7 @@ fn of_fault(
     /// An election that a fault caused may finish after the fault. A longer allowance would count
     /// elections that the next fault caused.
     const ELECTION_ALLOWANCE_NS: u64 = 1_000_000_000;
-    let in_force_ns = fault.in_force(recording.last_ns);
+    let in_force_ns = fault.active_span(recording.last_ns);
     let elections_won = in_force_ns.map_or(0, |(from, to)| {
         let near = from..to + ELECTION_ALLOWANCE_NS;
         reigns.iter().filter(|reign| near.contains(&reign.start_ns)).count() as u64
@@ -283,7 +283,7 @@ pub struct Latency {
 }
 
 impl Latency {
-    fn of(mut values: Vec<u64>) -> Latency {
+    fn from_samples(mut values: Vec<u64>) -> Latency {
         let count = values.len() as u64;
         let mut at = |percent| percentile(&mut values, percent).unwrap_or_default();
         Latency { p50_ns: at(50), p99_ns: at(99), max_ns: at(100), count }
@@ -319,7 +319,7 @@ struct OkTimes {
 }
 
 impl OkTimes {
-    fn of_recording(recording: &Recording) -> OkTimes {
+    fn from_recording(recording: &Recording) -> OkTimes {
         let mut times: Vec<u64> = recording
             .operations
             .iter()
@@ -377,7 +377,7 @@ impl OkTimes {
         }
         let (start_ns, end_ns) = *self.gaps.iter().max_by_key(|(from, to)| to - from)?;
         let in_force = faults.iter().filter(|fault| {
-            fault.in_force(self.to_ns).is_some_and(|(from, to)| from < end_ns && to > start_ns)
+            fault.active_span(self.to_ns).is_some_and(|(from, to)| from < end_ns && to > start_ns)
         });
         Some(Outage { start_ns, end_ns, faults: in_force.map(|fault| fault.id).collect() })
     }
@@ -433,12 +433,16 @@ fn lost_at_ns(recording: &Recording, old: &Reign, replaced_ns: u64) -> Option<u6
     // healed when the successor was elected.
     const AFTERMATH_NS: u64 = 1_000_000_000;
     let own = recording.faults.iter().filter(|fault| fault.nodes.contains(&old.node));
-    let mut own = own.filter_map(|fault| fault.in_force(recording.last_ns));
+    let mut own = own.filter_map(|fault| fault.active_span(recording.last_ns));
     let hit = own.find(|(from, to)| {
         (old.start_ns..=replaced_ns).contains(from) && to + AFTERMATH_NS >= replaced_ns
     });
     old.lost_before(replaced_ns).into_iter().chain(hit.map(|(from, _)| from)).min()
 }
+
+/// The former name of [`StateCoverage`].
+#[deprecated(note = "renamed to `StateCoverage`")]
+pub type Situations = StateCoverage;
 
 #[cfg(test)]
 mod tests {
@@ -522,17 +526,20 @@ mod tests {
 
     #[test]
     fn percentiles_are_values_that_occurred() {
-        let latency = Latency::of((1..=100).rev().collect());
+        let latency = Latency::from_samples((1..=100).rev().collect());
         assert_eq!(latency, Latency { count: 100, p50_ns: 50, p99_ns: 99, max_ns: 100 });
-        assert_eq!(Latency::of(vec![7]), Latency { count: 1, p50_ns: 7, p99_ns: 7, max_ns: 7 });
-        assert_eq!(Latency::of(Vec::new()), Latency::default());
+        assert_eq!(
+            Latency::from_samples(vec![7]),
+            Latency { count: 1, p50_ns: 7, p99_ns: 7, max_ns: 7 }
+        );
+        assert_eq!(Latency::from_samples(Vec::new()), Latency::default());
     }
 
     fn ok_times(seconds: &[u64]) -> OkTimes {
         let operations =
             seconds.iter().map(|at| operation(at * S / 10, 0, Outcome::Ok)).collect::<Vec<_>>();
         let phases = vec![("warm-up".to_owned(), 0), ("final reads".to_owned(), 2 * S)];
-        OkTimes::of_recording(&Recording { operations, phases, ..Recording::default() })
+        OkTimes::from_recording(&Recording { operations, phases, ..Recording::default() })
     }
 
     #[test]

@@ -109,7 +109,7 @@ impl Recording {
         let target = PlanOutline::read(folder).ok().flatten().and_then(|plan| plan.target);
         recording.are_roles_logged = target.is_some_and(|target| target.logs_term);
         recording.read_traces(folder);
-        recording.settle();
+        recording.sort_and_complete();
         Ok(recording)
     }
 
@@ -119,10 +119,10 @@ impl Recording {
         processes: &[ProcessEvent],
         faults: &[FaultRecord],
     ) -> Recording {
-        let turns = trace.iter().filter(|it| is_turn(&it.event)).cloned().collect();
+        let turns = trace.iter().filter(|it| may_change_role(&it.event)).cloned().collect();
         let (processes, faults) = (processes.to_vec(), faults.to_vec());
         let mut recording = Recording { turns, processes, faults, ..Recording::default() };
-        recording.settle();
+        recording.sort_and_complete();
         recording
     }
 
@@ -131,7 +131,7 @@ impl Recording {
         operation.node.map(|index| self.nodes[usize::from(index)].as_str())
     }
 
-    fn settle(&mut self) {
+    fn sort_and_complete(&mut self) {
         self.operations.sort_by_key(|operation| operation.invoked_at_ns);
         // Sort by start time, because unplanned faults have the highest IDs but may start at any
         // time.
@@ -254,7 +254,7 @@ impl HistoryReader {
         (recording.first_ns, recording.last_ns) = self.times.unwrap_or_default();
         let nemesis = self.chunk.nemesis.iter().map(|(_, event)| event);
         add_unrecorded(&mut recording.faults, nemesis.clone());
-        recording.starvation = Starvation::of(nemesis.clone());
+        recording.starvation = Starvation::from_events(nemesis.clone());
         recording.phases = nemesis
             .filter(|event| event.f == "phase")
             .filter_map(|event| Some((event.value["name"].as_str()?.to_owned(), event.time_ns)))
@@ -263,7 +263,7 @@ impl HistoryReader {
 }
 
 /// Whether a node's role or term may change at this event.
-fn is_turn(event: &TraceEvent) -> bool {
+fn may_change_role(event: &TraceEvent) -> bool {
     use TraceEvent::{Boot, Campaign, Leader, Stepdown, Term, Vote};
     matches!(
         event,

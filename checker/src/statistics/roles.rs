@@ -9,7 +9,7 @@ use whitewater_raft::event::{Event, Record, Role};
 use super::recording::Recording;
 use crate::fault::{FaultRecord, Scope};
 use crate::observation::{ProcessChange, times};
-use crate::spans::{common, union, without};
+use crate::spans::{intersection, union, without};
 
 /// Whether a node was able to act.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,10 +84,10 @@ impl Reign {
 }
 
 /// The spans of every node, sorted by name.
-pub(super) fn of_recording(recording: &Recording) -> Vec<NodeRoles> {
+pub(super) fn all_node_roles(recording: &Recording) -> Vec<NodeRoles> {
     let mut names = recording.nodes.clone();
     names.sort_by_key(|name| (name.len(), name.clone()));
-    names.iter().map(|name| of_node(recording, name)).collect()
+    names.iter().map(|name| node_roles(recording, name)).collect()
 }
 
 /// Every leadership of a node in a term, ordered by term and then by time.
@@ -115,7 +115,7 @@ pub fn reigns(nodes: &[NodeRoles]) -> Vec<Reign> {
     found
 }
 
-fn of_node(recording: &Recording, name: &str) -> NodeRoles {
+fn node_roles(recording: &Recording, name: &str) -> NodeRoles {
     let turns: Vec<(u64, Role, u64)> = recording
         .turns
         .iter()
@@ -143,7 +143,7 @@ fn of_node(recording: &Recording, name: &str) -> NodeRoles {
         fault.scope() == Scope::ProcessPaused && fault.nodes.iter().any(|node| node == name)
     };
     let last_ns = recording.last_ns;
-    let paused = recording.faults.iter().filter(pauses).filter_map(|it| it.in_force(last_ns));
+    let paused = recording.faults.iter().filter(pauses).filter_map(|it| it.active_span(last_ns));
     let known = [
         (State::Paused, paused.collect()),
         (State::Stopped, times(events(), None, last_ns, stops)),
@@ -209,7 +209,7 @@ fn joined(changes: &[(u64, Role, u64)], last_ns: u64) -> Vec<Span> {
 fn cut(spans: Vec<Span>, time: (u64, u64), state: State) -> Vec<Span> {
     let mut result = Vec::with_capacity(spans.len() + 2);
     for span in spans {
-        let Some((low, high)) = common((span.start_ns, span.end_ns), time) else {
+        let Some((low, high)) = intersection((span.start_ns, span.end_ns), time) else {
             result.push(span);
             continue;
         };
@@ -308,7 +308,7 @@ mod tests {
     }
 
     fn states(recording: &Recording, node: &str) -> Vec<(u64, u64, State)> {
-        let roles = of_node(recording, node);
+        let roles = node_roles(recording, node);
         let spans = roles.spans.iter();
         spans.map(|it| (it.start_ns / MILLISECOND, it.end_ns / MILLISECOND, it.state)).collect()
     }
@@ -343,7 +343,7 @@ mod tests {
         let follower = [(0, 4_950, State::Running), (4_950, 10_000, State::Silent)];
         assert_eq!(states(&recording, "n2"), follower);
         let reign =
-            &reigns(&of_recording(&Recording { nodes: vec!["n1".to_owned()], ..recording }))[0];
+            &reigns(&all_node_roles(&Recording { nodes: vec!["n1".to_owned()], ..recording }))[0];
         assert_eq!(reign.acted[0].1, 1_950 * MILLISECOND);
     }
 

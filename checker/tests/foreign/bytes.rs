@@ -7,7 +7,7 @@ use std::path::Path;
 
 use whitewater_checker::{Options, Verdict, check_history, check_reader};
 
-use crate::judge;
+use crate::check_text;
 use crate::written::{refusal, verdict, with_field};
 
 /// A stale read in every format.
@@ -117,7 +117,7 @@ fn an_incomplete_last_line_gets_a_note() {
     let log =
         "0\t:invoke\t:write\t57\n0\t:ok\t:write\t57\n1\t:invoke\t:read\tnil\n1\t:ok\t:read\t5";
     let doubted = |text: &str| {
-        let (_, report) = judge(text, &Options::default()).unwrap();
+        let (_, report) = check_text(text, &Options::default()).unwrap();
         report.notes.iter().any(|note| note.contains("has no line break"))
     };
     assert!(doubted(log));

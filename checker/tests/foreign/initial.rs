@@ -5,7 +5,7 @@ use whitewater_checker::Verdict::{Pass, Violation};
 use whitewater_checker::object::set;
 use whitewater_checker::options::Initial;
 
-use crate::judge;
+use crate::check_text;
 use crate::written::{lines, refusal, verdict};
 
 fn with(text: &str) -> Options {
@@ -71,7 +71,7 @@ fn explanations_use_the_initial_value() {
         ("[1]", "0 add 2, 1 read null [1]", "lost-write"),
         ("[1]", "0 dequeue null 1, 1 dequeue null 1", "not-linearizable"),
     ] {
-        let (analysis, _) = judge(&lines(script), &with(initial)).unwrap();
+        let (analysis, _) = check_text(&lines(script), &with(initial)).unwrap();
         let finding = &analysis.checks[0].findings[0];
         assert_eq!(finding.anomaly, anomaly, "{}", finding.explanation);
         assert!(initial != "42" || finding.witness.as_ref().unwrap().initial == "42");
@@ -97,7 +97,7 @@ fn invalid_initial_values_are_refused() {
 
 #[test]
 fn a_note_suggests_the_first_value_that_was_read() {
-    let notes = |script: &str| judge(&lines(script), &with("")).unwrap().1.notes;
+    let notes = |script: &str| check_text(&lines(script), &with("")).unwrap().1.notes;
     let hint = notes(REGISTER);
     assert!(hint.len() == 1 && hint[0].ends_with("use --initial k=42"), "{hint:?}");
     // The earliest observation decides, even if a client writes the same value later.

@@ -4,12 +4,12 @@ use whitewater_checker::Options;
 use whitewater_checker::Verdict::{Pass, Violation};
 use whitewater_checker::object::{ModelKind, locks};
 
-use crate::judge;
+use crate::check_text;
 use crate::written::{exported, lines, refusal, verdict};
 
 /// The anomaly, the operations of the witness, and the explanation.
 fn told(script: &str, options: &Options) -> (String, String, String) {
-    let (analysis, _) = judge(&lines(script), options).expect("a good history");
+    let (analysis, _) = check_text(&lines(script), options).expect("a good history");
     assert_eq!(analysis.verdict, Violation);
     let finding = &analysis.checks[0].findings[0];
     let operations = &finding.witness.as_ref().expect("a witness").operations;
@@ -137,7 +137,7 @@ fn earlier_turns_do_not_change_a_double_acquire_finding() {
 
 #[test]
 fn a_reacquired_lock_suggests_the_reentrant_model() {
-    let notes = |script: &str| judge(&lines(script), &Options::default()).unwrap().1.notes;
+    let notes = |script: &str| check_text(&lines(script), &Options::default()).unwrap().1.notes;
     let again = notes("0 acquire, 0 acquire, 0 release, 0 release");
     assert!(again[0].ends_with("use --model reentrant-mutex"), "{again:?}");
     assert_eq!(notes("0 acquire, 1 acquire"), [""; 0]);
@@ -171,6 +171,6 @@ fn keys_of_objects_without_reads_survive_an_export() {
     };
     let text = of_key("a", 1) + &of_key("b", 2);
     assert_eq!(verdict(&text, &Options::default()), Pass);
-    let (analysis, report) = judge(&exported(&text).1, &Options::default()).unwrap();
+    let (analysis, report) = check_text(&exported(&text).1, &Options::default()).unwrap();
     assert_eq!((analysis.verdict, report.keys), (Pass, 2));
 }

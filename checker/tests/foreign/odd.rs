@@ -2,7 +2,7 @@
 
 use whitewater_checker::{Options, Verdict};
 
-use crate::judge;
+use crate::check_text;
 use crate::written::{lines, refusal, verdict};
 
 fn passes(text: &str) {
@@ -161,7 +161,7 @@ fn set_reads_and_contains_results_are_validated() {
     passes(&asked("true"));
     passes(&asked("[1,true]"));
     for answer in ["false", "[1,false]"] {
-        let (analysis, _) = judge(&asked(answer), &Options::default()).unwrap();
+        let (analysis, _) = check_text(&asked(answer), &Options::default()).unwrap();
         assert_eq!(analysis.verdict, Verdict::Violation, "{answer}");
         let witness = analysis.checks[0].findings[0].witness.as_ref().unwrap();
         let texts: Vec<&str> = witness.operations.iter().map(|one| one.text.as_str()).collect();

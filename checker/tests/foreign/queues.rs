@@ -7,7 +7,7 @@ use whitewater_checker::analysis::Finding;
 use whitewater_checker::object::{ModelKind, locks, queue};
 use whitewater_checker::{Options, Verdict};
 
-use crate::judge;
+use crate::check_text;
 use crate::written::{exported, lines, refusal, verdict};
 
 fn with_model(model: ModelKind) -> Options {
@@ -16,7 +16,7 @@ fn with_model(model: ModelKind) -> Options {
 
 /// Returns the anomaly, the explanation, and `process text` for each operation of the proof.
 fn violation(text: &str, model: ModelKind) -> (String, String, Vec<String>) {
-    let (analysis, _) = judge(text, &with_model(model)).expect("a valid history");
+    let (analysis, _) = check_text(text, &with_model(model)).expect("a valid history");
     assert_eq!(analysis.verdict, Verdict::Violation, "{text}");
     let finding = &analysis.checks[0].findings[0];
     let operations = &finding.witness.as_ref().expect("a witness").operations;
@@ -48,7 +48,7 @@ fn a_drain_is_a_sequence_of_dequeues() {
         assert_eq!(verdict(&drained(list), &ordered), in_order, "{list}");
     }
     // A history with a drain defaults to the unordered model.
-    let (_, report) = judge(&drained("[2,1]"), &Options::default()).unwrap();
+    let (_, report) = check_text(&drained("[2,1]"), &Options::default()).unwrap();
     assert_eq!(report.model, "unordered-queue");
     assert_eq!(report.operations, 4, "one for each element");
 }
@@ -136,7 +136,7 @@ fn long_unordered_queues_need_no_search() {
     let taken: Vec<String> =
         (0..3000_u64).map(|number| (number * 7 % 3000 / 2).to_string()).collect();
     let script = format!("{enqueued}9 drain null [{}]", taken.join(","));
-    let (analysis, report) = judge(&lines(&script), &Options::default()).unwrap();
+    let (analysis, report) = check_text(&lines(&script), &Options::default()).unwrap();
     assert_eq!(analysis.verdict, Verdict::Pass);
     assert_eq!(report.configurations, 0);
     assert!(report.keys_by_method.contains_key("element-counts"), "{report:?}");
@@ -162,7 +162,7 @@ fn an_invalid_drain_result_is_rejected_with_line_and_column() {
 #[test]
 fn a_fifo_violation_suggests_the_unordered_model_if_that_passes() {
     let text = after_two("2 dequeue null 2");
-    let (analysis, report) = judge(&text, &Options::default()).unwrap();
+    let (analysis, report) = check_text(&text, &Options::default()).unwrap();
     assert_eq!(analysis.verdict, Verdict::Violation);
     assert_eq!(
         report.notes,
@@ -172,9 +172,9 @@ fn a_fifo_violation_suggests_the_unordered_model_if_that_passes() {
         ]
     );
     // There is no hint if the user chose the model, or if the other model fails too.
-    let (_, report) = judge(&text, &with_model(queue::KIND)).unwrap();
+    let (_, report) = check_text(&text, &with_model(queue::KIND)).unwrap();
     assert!(report.notes.is_empty());
-    let (_, report) = judge(&after_two("2 dequeue null 3"), &Options::default()).unwrap();
+    let (_, report) = check_text(&after_two("2 dequeue null 3"), &Options::default()).unwrap();
     assert!(report.notes.is_empty());
 }
 
@@ -216,7 +216,7 @@ fn simulated(settings: &str) -> String {
 
 /// Checks a history that must be decided without a search, and returns its finding if it has one.
 fn decided_directly(text: &str, model: ModelKind) -> Option<Finding> {
-    let (mut analysis, report) = judge(text, &with_model(model)).expect("a valid history");
+    let (mut analysis, report) = check_text(text, &with_model(model)).expect("a valid history");
     assert_eq!(report.configurations, 0);
     let finding = analysis.checks[0].findings.pop();
     let expected = if finding.is_some() { Verdict::Violation } else { Verdict::Pass };

@@ -3,7 +3,7 @@
 use whitewater_checker::options::FailedCas;
 use whitewater_checker::{Options, Verdict};
 
-use crate::judge;
+use crate::check_text;
 use crate::written::{in_each_format, lines, refusal, verdict};
 
 fn default() -> Options {
@@ -36,7 +36,7 @@ fn a_failed_cas_follows_the_format_or_the_option() {
         assert_eq!(verdict(&text, &meaning(FailedCas::Mismatch)), Verdict::Violation, "{text}");
         assert_eq!(verdict(&text, &meaning(FailedCas::Nothing)), Verdict::Pass, "{text}");
         let other = if without_word == Verdict::Pass { "mismatch" } else { "nothing" };
-        let (_, report) = judge(&text, &default()).unwrap();
+        let (_, report) = check_text(&text, &default()).unwrap();
         assert!(
             report.notes[0].ends_with(&format!("use --failed-cas {other}")),
             "{:?}",
@@ -73,12 +73,12 @@ fn events_out_of_order_are_sorted_with_a_note() {
     for text in [by_time, by_index, by_both] {
         std::fs::write(&path, &text).unwrap();
         let of_file = whitewater_checker::check_history(&path, &default()).unwrap();
-        for (analysis, report) in [of_file, judge(&text, &default()).unwrap()] {
+        for (analysis, report) in [of_file, check_text(&text, &default()).unwrap()] {
             assert_eq!(analysis.verdict, Verdict::Pass, "{text}");
             assert!(report.notes[0].contains("sorted"), "{:?}", report.notes);
         }
         let array = format!("[{}]", text.trim_end().replace('\n', ",\n"));
-        let (analysis, report) = judge(&array, &default()).unwrap();
+        let (analysis, report) = check_text(&array, &default()).unwrap();
         assert_eq!((analysis.verdict, report.format.as_str()), (Verdict::Pass, "json"));
         assert!(report.notes[0].contains("sorted"), "{:?}", report.notes);
     }
@@ -110,7 +110,7 @@ fn a_completion_value_overrides_the_requested_value() {
         [("write", "1", "2", "2"), ("append", "\"a\"", "\"b\"", "\"b\""), ("add", "1", "5", "5")]
     {
         let text = lines(&format!("0 {f} {asked} {done}, 1 read null {read}"));
-        let (analysis, report) = judge(&text, &default()).unwrap();
+        let (analysis, report) = check_text(&text, &default()).unwrap();
         assert_eq!(analysis.verdict, Verdict::Pass, "{text}");
         assert!(report.notes.iter().any(|note| note.contains("(at line 2)")), "{:?}", report.notes);
         let silent = text.replacen(
@@ -229,7 +229,7 @@ fn a_log_is_detected_after_any_preamble() {
                 2025-06-23 13:09:52,419{GMT}\tINFO\t[jepsen worker 0] jepsen.util: 0\t:ok\t:write\t1\n\
                 2025-06-23 13:09:52,509{GMT}\tINFO\t[jepsen worker 1] jepsen.util: 1\t:invoke\t:read\tnil\n\
                 2025-06-23 13:09:52,519{GMT}\tINFO\t[jepsen worker 1] jepsen.util: 1\t:ok\t:read\t0x1\n";
-    let (analysis, report) = judge(text, &default()).unwrap();
+    let (analysis, report) = check_text(text, &default()).unwrap();
     assert_eq!(
         (analysis.verdict, report.format.as_str(), report.operations),
         (Verdict::Pass, "log", 2)
@@ -240,7 +240,7 @@ fn a_log_is_detected_after_any_preamble() {
 fn a_witness_says_where_its_operations_are() {
     let text = "[{:index 10 :process 0 :type :invoke :f :write :value [\"a\" 1]}\n {:index 11 :process 0 :type :ok :f :write :value [\"a\" 1]}\n\n \
                 {:index 12 :process 1 :type :invoke :f :read :value [\"a\" nil]}\n {:index 13 :process 1 :type :ok :f :read :value [\"a\" nil]}]";
-    let (analysis, _) = judge(text, &default()).unwrap();
+    let (analysis, _) = check_text(text, &default()).unwrap();
     let finding = &analysis.checks[0].findings[0];
     assert_eq!(finding.key.as_deref(), Some("a"));
     let operations = &finding.witness.as_ref().unwrap().operations;
@@ -269,18 +269,18 @@ fn values_can_contain_keys_in_every_format() {
         (locks("11"), Verdict::Violation),
     ] {
         for text in texts {
-            let (analysis, report) = judge(&text, &default()).unwrap();
+            let (analysis, report) = check_text(&text, &default()).unwrap();
             assert_eq!(analysis.verdict, known, "{text}");
             assert_eq!(report.keys, if text.contains("acquire") { 1 } else { 2 }, "{text}");
         }
     }
     for text in locks("12") {
-        assert_eq!(judge(&text, &default()).unwrap().1.keys, 2, "{text}");
+        assert_eq!(check_text(&text, &default()).unwrap().1.keys, 2, "{text}");
     }
     // A read without a key shows that pairs are plain values, so a cas with three members is
     // invalid.
     for text in in_every_format("0 write [1,2], 0 read [9,null] [1,2], 0 read null [1,2]") {
-        let (analysis, report) = judge(&text, &default()).unwrap();
+        let (analysis, report) = check_text(&text, &default()).unwrap();
         assert_eq!((analysis.verdict, report.keys), (Verdict::Pass, 1), "{text}");
     }
     for text in in_every_format("0 write 1, 0 cas [1,2,3], 0 read null 3") {
@@ -306,7 +306,7 @@ fn the_last_operation_of_a_long_file_may_say_that_values_are_values() {
         all: Some(serde_json::json!([1, null])),
         ..Default::default()
     };
-    let (analysis, report) = judge(&text, &Options { initial, ..default() }).unwrap();
+    let (analysis, report) = check_text(&text, &Options { initial, ..default() }).unwrap();
     assert_eq!((analysis.verdict, report.keys), (Verdict::Pass, 1));
 }
 
@@ -326,7 +326,7 @@ fn named_clients_are_refused_and_other_named_processes_are_ignored() {
         assert!(message.contains("not \"setup\""), "{message}");
         let sampled = text.replace("write", "sample").replace("read", "write");
         let sampled = sampled.replace("null", "1").replace("nil", "1");
-        let (analysis, report) = judge(&sampled, &default()).unwrap();
+        let (analysis, report) = check_text(&sampled, &default()).unwrap();
         assert_eq!((analysis.verdict, report.operations), (Verdict::Undecided, 1), "{sampled}");
     }
 }

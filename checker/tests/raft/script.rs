@@ -12,7 +12,7 @@ use serde_json::json;
 use whitewater_checker::analysis::{Analysis, CheckResult, CheckState, Finding};
 use whitewater_checker::event::Event as HistoryEvent;
 use whitewater_checker::observation::StatusPoll;
-use whitewater_checker::{Options, Promises, Recorded, check_recorded, check_run};
+use whitewater_checker::{LivenessBounds, Options, Recorded, check_recorded, check_run};
 use whitewater_raft::event::{Event, Record, Role};
 use whitewater_raft::{Chain, HardState, Membership, NodeId, Position};
 
@@ -52,7 +52,7 @@ pub(crate) fn check(script: &str) -> Verdicts {
 /// Checks a script against a target's guarantees, together with events that the runner recorded.
 pub(crate) fn check_promised(
     script: &str,
-    promises: Promises,
+    promises: LivenessBounds,
     history: &[HistoryEvent],
 ) -> Verdicts {
     let recorded = Recorded {

@@ -1,6 +1,6 @@
 //! Tests the check that election timeouts are randomized.
 
-use whitewater_checker::Promises;
+use whitewater_checker::LivenessBounds;
 use whitewater_checker::analysis::CheckState;
 
 use super::script::{Verdicts, check_promised};
@@ -17,7 +17,7 @@ fn check(waits_ms: impl Iterator<Item = u64>, until_ms: u64) -> Verdicts {
         script += &format!("; at {at_ms}; 1 try");
     }
     script += &format!("; at {}; 1 stepdown", at_ms + until_ms);
-    let promises = Promises { timeouts_ms: Some((300, 600)), ..Promises::default() };
+    let promises = LivenessBounds { timeouts_ms: Some((300, 600)), ..LivenessBounds::default() };
     check_promised(&script, promises, &[])
 }
 

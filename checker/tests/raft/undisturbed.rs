@@ -1,10 +1,10 @@
 //! Tests the check that a leader in contact with a quorum is not deposed, if the plan guarantees
 //! that.
 
-use whitewater_checker::Promises;
+use whitewater_checker::LivenessBounds;
 use whitewater_checker::analysis::CheckState::{self, Broken, Holds, Undecided};
 use whitewater_checker::event::Event as HistoryEvent;
-use whitewater_checker::fact::{Fact, Sign};
+use whitewater_checker::fact::{Fact, StallSymptom};
 
 use super::script::{Verdicts, check_promised};
 
@@ -21,9 +21,9 @@ fn check(promised_ms: Option<u64>, until_ms: u64, story: &str, held_ms: Option<u
     });
     let begin = "1 boot; 2 boot; 3 boot; 1 term 1; 3 term 1; 1 leader 1,2 last 0/0\n";
     let script = format!("{begin}{}{story}", commits.collect::<String>());
-    let starved = Fact::Starved { for_ms: 200, sign: Sign::LateWake }.event();
+    let starved = Fact::Starved { for_ms: 200, sign: StallSymptom::LateWake }.event();
     let held = held_ms.map(|at_ms| HistoryEvent { time_ns: at_ms * 1_000_000, ..starved });
-    let promises = Promises { undisturbed_ms: promised_ms, ..Promises::default() };
+    let promises = LivenessBounds { undisturbed_ms: promised_ms, ..LivenessBounds::default() };
     check_promised(&script, promises, held.as_slice())
 }
 

@@ -6,10 +6,12 @@ use std::path::Path;
 
 use whitewater_checker::Verdict;
 use whitewater_checker::rate::Rate;
-use whitewater_checker::run_folder::night::{Known, Night, NightRun, NightRunEnd};
+use whitewater_checker::run_folder::night::{
+    Campaign, CampaignRun, CampaignRunResult, KnownFailure,
+};
 
 use super::entries::{Entry, readable};
-use crate::palette::{Shown, of_verdict};
+use crate::palette::{VerdictStyle, verdict_style};
 
 /// The maximum number of campaigns shown: six weeks.
 const NIGHTS_MAX: usize = 42;
@@ -24,27 +26,27 @@ pub(super) struct Column<'a> {
     pub(super) gaps: Vec<String>,
     /// The number of shards. 0 if the record is gone.
     pub(super) shards: usize,
-    pub(super) runs: Vec<Ran<'a>>,
+    pub(super) runs: Vec<CalendarRun<'a>>,
 }
 
 /// A planned or finished run of a campaign.
 #[derive(Clone, Debug)]
-pub(super) struct Ran<'a> {
+pub(super) struct CalendarRun<'a> {
     pub(super) scenario: &'a str,
     pub(super) is_control: bool,
     pub(super) mark: Mark,
     /// The run's index entry, if it has a folder or a line in index.jsonl.
     pub(super) entry: Option<&'a Entry>,
     /// The run's result in the campaign's record.
-    pub(super) end: Option<&'a NightRunEnd>,
+    pub(super) end: Option<&'a CampaignRunResult>,
 }
 
-impl<'a> Ran<'a> {
+impl<'a> CalendarRun<'a> {
     /// A run that was started manually.
-    pub(super) fn by_hand(entry: &'a Entry) -> Ran<'a> {
+    pub(super) fn by_hand(entry: &'a Entry) -> CalendarRun<'a> {
         let is_control = entry.is_canary();
         let (scenario, mark) = (&*entry.line.scenario, Mark::of_run(entry, is_control));
-        Ran { scenario, is_control, mark, entry: Some(entry), end: None }
+        CalendarRun { scenario, is_control, mark, entry: Some(entry), end: None }
     }
 
     /// The run's headline, or the reason why it could not be executed.
@@ -61,14 +63,14 @@ impl<'a> Ran<'a> {
 }
 
 /// The newest campaign's known failures by signature, each with whether it has expired.
-pub(super) type KnownFailures<'a> = BTreeMap<&'a str, (&'a Known, bool)>;
+pub(super) type KnownFailures<'a> = BTreeMap<&'a str, (&'a KnownFailure, bool)>;
 
 /// The state to show for a signature, if it is a known failure.
 pub(super) fn state_of_known(known: &KnownFailures<'_>, signature: Option<&str>) -> Option<State> {
     let (known, is_expired) = *known.get(signature?)?;
     let state = match is_expired {
-        true => State::of("bad", "✕ known, expired"),
-        false => State::of("warn", "✕ known"),
+        true => State::new("bad", "✕ known, expired"),
+        false => State::new("warn", "✕ known"),
     };
     let detail = format!("{}, until {}", known.owner, known.expires);
     Some(State { detail, link: address(known), ..state })
@@ -76,32 +78,33 @@ pub(super) fn state_of_known(known: &KnownFailures<'_>, signature: Option<&str>)
 
 /// Reads the records of the campaigns recent enough to be shown. `entries` must be sorted oldest
 /// first.
-pub(super) fn read(runs_dir: &Path, entries: &[Entry]) -> Vec<Night> {
+pub(super) fn read(runs_dir: &Path, entries: &[Entry]) -> Vec<Campaign> {
     let (mut seen, mut begun) = (BTreeSet::new(), Vec::new());
     begun.extend(entries.iter().filter_map(|it| Some(it.night()?.0)).filter(|it| seen.insert(*it)));
     let older = &begun[..begun.len().saturating_sub(NIGHTS_MAX)];
-    let names = Night::names(runs_dir).into_iter().filter(|name| !older.contains(&name.as_str()));
-    names.filter_map(|name| Night::read(runs_dir, &name)).collect()
+    let names =
+        Campaign::names(runs_dir).into_iter().filter(|name| !older.contains(&name.as_str()));
+    names.filter_map(|name| Campaign::read(runs_dir, &name)).collect()
 }
 
 /// The columns of the most recent campaigns, oldest first, and the known failures of the newest
 /// one.
-pub(super) fn of<'a>(
+pub(super) fn columns_of_nights<'a>(
     entries: &'a [Entry],
-    nights: &'a [Night],
+    nights: &'a [Campaign],
 ) -> (Vec<Column<'a>>, KnownFailures<'a>) {
     let mut columns: BTreeMap<&str, Column<'a>> = BTreeMap::new();
     let by_id: BTreeMap<&str, &Entry> =
         entries.iter().map(|entry| (entry.line.id.as_str(), entry)).collect();
     let newest = nights.iter().max_by_key(|night| night.started_at());
-    let day = newest.and_then(Night::started_at).and_then(|at| at.get(..10)).unwrap_or_default();
+    let day = newest.and_then(Campaign::started_at).and_then(|at| at.get(..10)).unwrap_or_default();
     let mut known = KnownFailures::new();
-    for failure in newest.into_iter().flat_map(Night::known) {
+    for failure in newest.into_iter().flat_map(Campaign::known) {
         known.entry(&failure.signature).or_insert((failure, *failure.expires < *day));
     }
     let mut listed = BTreeSet::new();
     for night in nights {
-        let runs: Vec<Ran<'a>> = planned(night, &by_id, &known);
+        let runs: Vec<CalendarRun<'a>> = planned(night, &by_id, &known);
         listed.extend(runs.iter().filter_map(|run| Some(run.entry?.line.id.as_str())));
         let column = Column {
             name: night.name.clone(),
@@ -117,8 +120,8 @@ pub(super) fn of<'a>(
         let Some((night, is_control)) = entry.night() else { continue };
         // A resumed campaign repeats the run that was interrupted. Ignore the interrupted attempt
         // unless it found a violation.
-        let mut runs = nights.iter().filter(|it| it.name == night).flat_map(Night::runs);
-        let is_same = |run: &NightRun| {
+        let mut runs = nights.iter().filter(|it| it.name == night).flat_map(Campaign::runs);
+        let is_same = |run: &CampaignRun| {
             run.scenario == entry.line.scenario && Some(run.seed) == entry.line.seed
         };
         if entry.line.verdict() != Verdict::Violation
@@ -132,7 +135,7 @@ pub(super) fn of<'a>(
         });
         let mark = allowed(Mark::of_run(entry, is_control), entry.signature(), &known);
         let scenario = &entry.line.scenario;
-        column.runs.push(Ran { scenario, is_control, mark, entry: Some(entry), end: None });
+        column.runs.push(CalendarRun { scenario, is_control, mark, entry: Some(entry), end: None });
     }
     let mut columns: Vec<Column<'a>> = columns.into_values().collect();
     columns.sort_by(|one, other| (&one.began, &one.name).cmp(&(&other.began, &other.name)));
@@ -141,10 +144,10 @@ pub(super) fn of<'a>(
 }
 
 fn planned<'a>(
-    night: &'a Night,
+    night: &'a Campaign,
     by_id: &BTreeMap<&str, &'a Entry>,
     known: &KnownFailures<'_>,
-) -> Vec<Ran<'a>> {
+) -> Vec<CalendarRun<'a>> {
     let mut runs = Vec::new();
     for record in night.records() {
         let waiting = if record.ended_at.is_some() { Mark::NotMade } else { Mark::Open };
@@ -153,7 +156,7 @@ fn planned<'a>(
             let entry = end.and_then(|end| by_id.get(end.run.as_deref()?).copied());
             let mark = end.map_or(waiting, |end| mark(run, end, entry, known));
             let is_control = run.is_to_fail();
-            Ran { scenario: &run.scenario, is_control, mark, entry, end }
+            CalendarRun { scenario: &run.scenario, is_control, mark, entry, end }
         }));
     }
     runs
@@ -162,8 +165,8 @@ fn planned<'a>(
 /// The mark of a campaign run. The run's own entry takes precedence over the campaign's record,
 /// because the run may have been checked again since.
 fn mark(
-    run: &NightRun,
-    end: &NightRunEnd,
+    run: &CampaignRun,
+    end: &CampaignRunResult,
     entry: Option<&Entry>,
     known: &KnownFailures<'_>,
 ) -> Mark {
@@ -173,7 +176,7 @@ fn mark(
     }
     let mark = match entry {
         Some(entry) => Mark::of_run(entry, is_control),
-        None => Mark::of(end.verdict, is_control),
+        None => Mark::from_verdict(end.verdict, is_control),
     };
     match (mark, end.exit) {
         // The control found a violation, but not the expected one.
@@ -205,7 +208,7 @@ pub(super) struct Row<'a> {
     /// The unit of a point: `night`, or `run` for manual runs.
     pub(super) unit: &'static str,
     /// The name and the runs of each point.
-    pub(super) points: Vec<(&'a str, Vec<&'a Ran<'a>>)>,
+    pub(super) points: Vec<(&'a str, Vec<&'a CalendarRun<'a>>)>,
 }
 
 /// The rows of all scenarios, or of all controls. A campaign always has a point, even if the
@@ -216,28 +219,29 @@ pub(super) fn rows<'a>(
     is_control: bool,
 ) -> impl Iterator<Item = Row<'a>> {
     names(columns, is_control).into_iter().map(move |name| {
-        let own = |run: &&Ran<'_>| run.scenario == name && run.is_control == is_control;
+        let own = |run: &&CalendarRun<'_>| run.scenario == name && run.is_control == is_control;
         let points = columns.iter().map(|it| (&*it.name, it.runs.iter().filter(own).collect()));
         let points = points.filter(|(_, runs): &(_, Vec<_>)| unit == "night" || !runs.is_empty());
         Row { name, is_control, unit, points: points.collect() }
     })
 }
 
-pub(super) fn worst(runs: &[&Ran<'_>]) -> Mark {
+pub(super) fn worst(runs: &[&CalendarRun<'_>]) -> Mark {
     runs.iter().map(|run| run.mark).max().unwrap_or_default()
 }
 
 /// The run that a cell represents: the first of the worst runs, preferably one with a report.
-pub(super) fn leading<'a>(runs: &[&'a Ran<'a>]) -> Option<&'a Ran<'a>> {
+pub(super) fn leading<'a>(runs: &[&'a CalendarRun<'a>]) -> Option<&'a CalendarRun<'a>> {
     let worst = worst(runs);
     let mut own = runs.iter().filter(|run| run.mark == worst);
-    let has_report = |run: &&&Ran<'_>| run.entry.is_some_and(|entry| !entry.link.is_empty());
+    let has_report =
+        |run: &&&CalendarRun<'_>| run.entry.is_some_and(|entry| !entry.link.is_empty());
     own.clone().find(has_report).or_else(|| own.next()).copied()
 }
 
 /// The link of a known failure, if it is an HTTP URL. Other schemes, such as `javascript:`, are
 /// unsafe.
-pub(super) fn address(known: &Known) -> String {
+pub(super) fn address(known: &KnownFailure) -> String {
     let is_page = ["https://", "http://"].iter().any(|scheme| known.link.starts_with(scheme));
     if is_page { known.link.clone() } else { String::new() }
 }
@@ -264,7 +268,7 @@ pub(super) enum Mark {
 }
 
 impl Mark {
-    pub(super) fn of(verdict: Verdict, is_control: bool) -> Mark {
+    pub(super) fn from_verdict(verdict: Verdict, is_control: bool) -> Mark {
         match (verdict, is_control) {
             (Verdict::Violation, true) | (Verdict::Pass, false) => Mark::Held,
             (Verdict::Violation, false) | (Verdict::Pass, true) => Mark::Broken,
@@ -274,7 +278,7 @@ impl Mark {
     }
 
     pub(super) fn of_run(entry: &Entry, is_control: bool) -> Mark {
-        match Mark::of(entry.line.verdict(), is_control) {
+        match Mark::from_verdict(entry.line.verdict(), is_control) {
             _ if entry.is_incomplete => Mark::Open,
             Mark::Held if !is_control && !entry.line.objectives.is_empty() => Mark::Objective,
             mark => mark,
@@ -282,19 +286,21 @@ impl Mark {
     }
 
     /// The appearance of this mark. Controls use different words.
-    pub(super) fn shown(self, is_control: bool) -> Shown {
-        let of = |word, sign, class, tone| Shown { word, sign, class, tone };
+    pub(super) fn shown(self, is_control: bool) -> VerdictStyle {
+        let of = |word, sign, class, tone| VerdictStyle { word, sign, class, tone };
         match (self, is_control) {
             (Mark::NotMade, _) => of("NOT RUN", "·", "idle", "warn"),
-            (Mark::Held, true) => Shown { word: "FOUND", ..of_verdict(Verdict::Pass) },
-            (Mark::Held, false) => of_verdict(Verdict::Pass),
+            (Mark::Held, true) => VerdictStyle { word: "FOUND", ..verdict_style(Verdict::Pass) },
+            (Mark::Held, false) => verdict_style(Verdict::Pass),
             (Mark::Objective, _) => of("PASS", "↓", "objective", "warn"),
             (Mark::Open, _) => of("INCOMPLETE", "…", "undecided", "warn"),
-            (Mark::Undecided, _) => of_verdict(Verdict::Undecided),
-            (Mark::Failed, _) => of_verdict(Verdict::Error),
+            (Mark::Undecided, _) => verdict_style(Verdict::Undecided),
+            (Mark::Failed, _) => verdict_style(Verdict::Error),
             (Mark::Known, _) => of("KNOWN VIOLATION", "✕", "known", "warn"),
-            (Mark::Broken, true) => Shown { word: "MISSED", ..of_verdict(Verdict::Violation) },
-            (Mark::Broken, false) => of_verdict(Verdict::Violation),
+            (Mark::Broken, true) => {
+                VerdictStyle { word: "MISSED", ..verdict_style(Verdict::Violation) }
+            }
+            (Mark::Broken, false) => verdict_style(Verdict::Violation),
         }
     }
 
@@ -325,7 +331,7 @@ pub(super) struct State {
 }
 
 impl State {
-    pub(super) fn of(class: &'static str, text: impl Into<String>) -> State {
+    pub(super) fn new(class: &'static str, text: impl Into<String>) -> State {
         State { class, text: text.into(), ..State::default() }
     }
 }
@@ -347,19 +353,19 @@ pub(super) fn state(marks: &[Mark], unit: &str, is_control: bool) -> State {
     // For a control, a failure means that its bug was missed.
     let prefix = if is_control { "missed " } else { "" };
     let Rate { hits, runs } = rate;
-    let often = |class, text: String| State { detail: interval, ..State::of(class, text) };
+    let often = |class, text: String| State { detail: interval, ..State::new(class, text) };
     let is_bad = decided.last().is_some_and(|mark| mark.is_violation());
     match (hits, is_bad) {
         (0, _) => match marks.last() {
-            Some(Mark::Undecided) => State::of("warn", "? undecided"),
-            Some(Mark::Failed) => State::of("error", "! could not be run"),
-            Some(Mark::Objective) => State::of("warn", "↓ objective missed"),
+            Some(Mark::Undecided) => State::new("warn", "? undecided"),
+            Some(Mark::Failed) => State::new("error", "! could not be run"),
+            Some(Mark::Objective) => State::new("warn", "↓ objective missed"),
             _ => State::default(),
         },
-        (1, true) if runs == 1 => State::of("bad", format!("✕ {prefix}in its only {unit}")),
-        (1, true) if is_control => State::of("bad", "✕ missed"),
-        (1, true) => State::of("bad", "✕ new"),
-        (_, true) if hits == runs => State::of("bad", format!("✕ {prefix}in all {runs} {unit}s")),
+        (1, true) if runs == 1 => State::new("bad", format!("✕ {prefix}in its only {unit}")),
+        (1, true) if is_control => State::new("bad", "✕ missed"),
+        (1, true) => State::new("bad", "✕ new"),
+        (_, true) if hits == runs => State::new("bad", format!("✕ {prefix}in all {runs} {unit}s")),
         (_, true) => often("bad", format!("✕ {prefix}{hits} of {runs} {unit}s")),
         (_, false) => {
             let flaky = if is_control { "missed" } else { "flaky" };
@@ -375,7 +381,7 @@ mod tests {
     #[test]
     fn a_control_that_passes_is_the_bad_news() {
         let of = |verdict, is_control| {
-            let mark = Mark::of(verdict, is_control);
+            let mark = Mark::from_verdict(verdict, is_control);
             (mark, mark.shown(is_control).word)
         };
         assert_eq!(of(Verdict::Violation, true), (Mark::Held, "FOUND"));

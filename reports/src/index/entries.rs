@@ -129,7 +129,7 @@ impl Runs {
                 has_folder.insert(name);
                 continue;
             }
-            match RunLine::of_folder(&folder, scenario, tagline) {
+            match RunLine::from_folder(&folder, scenario, tagline) {
                 Ok(Some(mut line)) => {
                     is_changed = true;
                     // Save space: the headline of an ordinary pass can be rebuilt from the figures.
@@ -185,7 +185,7 @@ fn gone(line: &RunLine) -> Entry {
 }
 
 fn of_pass(line: &RunLine) -> String {
-    story::of_pass("No violation found", line.figures.ok, line.figures.faults_effective)
+    story::pass_headline("No violation found", line.figures.ok, line.figures.faults_effective)
 }
 
 fn incomplete(folder: &Path, name: &str, error: Option<CheckError>) -> Entry {

@@ -16,7 +16,7 @@ use std::path::Path;
 
 use whitewater_checker::Verdict;
 use whitewater_checker::rate::Rate;
-use whitewater_checker::run_folder::night::Night;
+use whitewater_checker::run_folder::night::Campaign;
 use whitewater_checker::run_folder::{INDEX, Part, RunLine};
 
 use crate::ReportError;
@@ -24,9 +24,9 @@ use crate::html::{
     Html, Page, code, command, each, heads, link, num, section, some, table, tag, td, text, tr,
     verdict,
 };
-use crate::words::{beyond, counted, dotted, duration, listed, thousands, together};
+use crate::words::{beyond, counted, dotted, duration, group_by_key, listed, thousands};
 use calendar::{
-    Column, KnownFailures, Mark, Ran, Row, State, interval, leading, names, rows, state,
+    CalendarRun, Column, KnownFailures, Mark, Row, State, interval, leading, names, rows, state,
     state_of_known, worst,
 };
 use entries::{Entry, Runs};
@@ -100,8 +100,8 @@ pub(crate) fn earlier(
 }
 
 /// Renders the page from entries sorted oldest first. Returns the news, their scope and the HTML.
-fn page(entries: &[Entry], nights: &[Night], remarks: &[String]) -> (News, String, String) {
-    let (columns, known) = calendar::of(entries, nights);
+fn page(entries: &[Entry], nights: &[Campaign], remarks: &[String]) -> (News, String, String) {
+    let (columns, known) = calendar::columns_of_nights(entries, nights);
     let tonight = columns.last();
     // An interrupted run does not record its campaign, but the campaign's record may list it.
     let of_nights = columns.iter().flat_map(|column| &column.runs).filter_map(|run| run.entry);
@@ -109,7 +109,7 @@ fn page(entries: &[Entry], nights: &[Night], remarks: &[String]) -> (News, Strin
     let is_by_hand =
         |entry: &&Entry| entry.is_by_hand() && !of_nights.contains(entry.line.id.as_str());
     let by_hand = entries.iter().filter(is_by_hand).map(|entry| {
-        let (name, runs) = (entry.began.clone(), vec![Ran::by_hand(entry)]);
+        let (name, runs) = (entry.began.clone(), vec![CalendarRun::by_hand(entry)]);
         Column { name, runs, ..Column::default() }
     });
     let by_hand: Vec<Column<'_>> = by_hand.collect();
@@ -131,8 +131,8 @@ fn page(entries: &[Entry], nights: &[Night], remarks: &[String]) -> (News, Strin
         top(&news, &size),
         if columns.is_empty() { Html::default() } else { grid_of_nights(&columns, &known) },
         signatures(entries, &known, &newest),
-        section("trends", "Trends", POINTS, trends::of(&columns, "night")),
-        trends::thoroughness(entries, &newest),
+        section("trends", "Trends", POINTS, trends::trend_charts(&columns, "night")),
+        trends::coverage(entries, &newest),
         tonight.map(runs_of_night).unwrap_or_default(),
         if has_by_hand { made_by_hand(&by_hand) } else { Html::default() },
         some("ul.remarks", remarks.iter().map(|remark| tag("li", remark)).collect::<Html>()),
@@ -209,7 +209,7 @@ fn parts<'a>(entries: impl Iterator<Item = &'a Entry>) -> Vec<String> {
         Some(Part::Compare { .. }) => Some(("compared run", entry)),
         Some(Part::Night { .. }) | None => None,
     });
-    together(nouns).into_iter().map(|(noun, own)| counted(own.len() as u64, noun)).collect()
+    group_by_key(nouns).into_iter().map(|(noun, own)| counted(own.len() as u64, noun)).collect()
 }
 
 /// The grid row of a scenario or control, with one cell per point that links to its worst run.
@@ -246,17 +246,21 @@ fn again(entry: Option<&Entry>) -> Html {
 }
 
 /// Overrides a row's state if its newest point is a known failure or did not run.
-fn with_newest_point(state: State, run: Option<&Ran<'_>>, known: &KnownFailures<'_>) -> State {
+fn with_newest_point(
+    state: State,
+    run: Option<&CalendarRun<'_>>,
+    known: &KnownFailures<'_>,
+) -> State {
     match run.map_or(Mark::NotMade, |run| run.mark) {
         Mark::Known | Mark::Broken => {
-            state_of_known(known, run.and_then(Ran::signature)).unwrap_or(state)
+            state_of_known(known, run.and_then(CalendarRun::signature)).unwrap_or(state)
         }
-        Mark::NotMade if state.text.is_empty() => State::of("warn", "· not run"),
+        Mark::NotMade if state.text.is_empty() => State::new("warn", "· not run"),
         _ => state,
     }
 }
 
-fn cell(when: &str, runs: &[&Ran<'_>]) -> Html {
+fn cell(when: &str, runs: &[&CalendarRun<'_>]) -> Html {
     let (mark, run) = (worst(runs), leading(runs));
     let shown = mark.shown(run.is_some_and(|run| run.is_control));
     let count = |mark| runs.iter().filter(|run| run.mark == mark).count();
@@ -327,14 +331,14 @@ fn runs_of_night(night: &Column<'_>) -> Html {
 fn made_by_hand(columns: &[Column<'_>]) -> Html {
     let inside = [
         over_time(columns, "run", &KnownFailures::default()),
-        trends::of(columns, "run"),
+        trends::trend_charts(columns, "run"),
         runs_table(columns.iter().rev().flat_map(|column| &column.runs)),
     ];
     let note = format!("newest first{}", beyond(columns.len(), RUNS_MAX));
     section("runs", "Manual runs", note, inside.into())
 }
 
-fn runs_table<'a>(runs: impl Iterator<Item = &'a Ran<'a>>) -> Html {
+fn runs_table<'a>(runs: impl Iterator<Item = &'a CalendarRun<'a>>) -> Html {
     const HEADS: &str = "began|verdict|scenario|result|>seed|>ok|>faults|>failover|>lasted|command";
     match table("table", HEADS, runs.take(RUNS_MAX).filter_map(run_row)) {
         none if none.is_empty() => tag("div.card", tag("p.muted", "No run in this folder yet.")),
@@ -342,7 +346,7 @@ fn runs_table<'a>(runs: impl Iterator<Item = &'a Ran<'a>>) -> Html {
     }
 }
 
-fn run_row(run: &Ran<'_>) -> Option<Html> {
+fn run_row(run: &CalendarRun<'_>) -> Option<Html> {
     let entry = run.entry?;
     let (line, figures) = (&entry.line, &entry.line.figures);
     // Show a dash instead of 0 for a run without figures.
@@ -431,10 +435,10 @@ fn state_of_signature(
     let is_news = |entry: &&Entry| newest.contains(entry.line.id.as_str());
     let is_new = !counted.is_empty() && counted.iter().all(is_news);
     match state_of_known(known, Some(name)) {
-        _ if own.iter().all(|entry| entry.is_canary()) => State::of("good", "mutant"),
+        _ if own.iter().all(|entry| entry.is_canary()) => State::new("good", "mutant"),
         Some(known) => known,
-        None if is_new => State::of("bad", "✕ new"),
-        None => State::of("warn", "! seen before"),
+        None if is_new => State::new("bad", "✕ new"),
+        None => State::new("warn", "! seen before"),
     }
 }
 

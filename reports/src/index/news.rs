@@ -2,7 +2,7 @@
 //! there are no campaigns, the news is about the newest run.
 
 use super::calendar::{
-    Column, KnownFailures, Mark, Ran, Row, address, leading, names, rows, worst,
+    CalendarRun, Column, KnownFailures, Mark, Row, address, leading, names, rows, worst,
 };
 use super::entries::Entry;
 use crate::words::counted;
@@ -64,7 +64,7 @@ pub(super) fn of_night(columns: &[Column<'_>], known: &KnownFailures<'_>) -> Opt
     }
     // A known failure that failed the campaign is shown as a violation here too.
     let is_counted =
-        |run: &Ran<'_>| run.mark == Mark::Known && run.end.is_some_and(|end| end.exit == 1);
+        |run: &CalendarRun<'_>| run.mark == Mark::Known && run.end.is_some_and(|end| end.exit == 1);
     let is_known_counted = tonight.runs.iter().any(is_counted);
     items.sort_by_key(|item| match item.kind {
         Kind::Known if is_known_counted => (Kind::Failure, true),
@@ -147,7 +147,8 @@ fn of_row(row: &Row<'_>, is_usual: bool, known: &KnownFailures<'_>) -> Vec<Item>
 /// The news item, if any, for a row's newest runs with the given mark.
 fn of_mark(row: &Row<'_>, mark: Mark, known: &KnownFailures<'_>) -> Option<Item> {
     let (name, ((_, tonight), before)) = (row.name, row.points.split_last()?);
-    let own: Vec<&Ran<'_>> = tonight.iter().copied().filter(|run| run.mark == mark).collect();
+    let own: Vec<&CalendarRun<'_>> =
+        tonight.iter().copied().filter(|run| run.mark == mark).collect();
     let some = match own.len() == tonight.len() {
         true => name.to_owned(),
         false => format!("{} of {} runs of {name}", own.len(), tonight.len()),
@@ -175,7 +176,7 @@ fn of_mark(row: &Row<'_>, mark: Mark, known: &KnownFailures<'_>) -> Option<Item>
         commits: run.and_then(|run| run.end).map(|end| end.commits.clone()).unwrap_or_default(),
         ..Item::of(run, kind, mark, headline)
     };
-    let entry = run.and_then(Ran::signature).and_then(|signature| known.get(signature));
+    let entry = run.and_then(CalendarRun::signature).and_then(|signature| known.get(signature));
     if let (Mark::Known | Mark::Broken, Some((known, is_expired))) = (mark, entry) {
         let until = if *is_expired { "was allowed until" } else { "is allowed until" };
         let text = format!(" Its owner is {}; it {until} {}.", known.owner, known.expires);
@@ -189,7 +190,7 @@ fn of_mark(row: &Row<'_>, mark: Mark, known: &KnownFailures<'_>) -> Option<Item>
 
 impl Item {
     /// An item that links to a run.
-    fn of(run: Option<&Ran<'_>>, kind: Kind, mark: Mark, headline: String) -> Item {
+    fn of(run: Option<&CalendarRun<'_>>, kind: Kind, mark: Mark, headline: String) -> Item {
         let entry = run.and_then(|run| run.entry);
         Item {
             kind,
@@ -204,7 +205,7 @@ impl Item {
 }
 
 /// Classifies a failure as new or recurring, and returns its headline.
-fn of_failure(row: &Row<'_>, own: &[&Ran<'_>]) -> (Kind, String) {
+fn of_failure(row: &Row<'_>, own: &[&CalendarRun<'_>]) -> (Kind, String) {
     let (name, unit, before) = (row.name, row.unit, &row.points[..row.points.len() - 1]);
     let decided: Vec<Mark> =
         before.iter().map(|(_, runs)| worst(runs)).filter(|mark| mark.is_decided()).collect();
@@ -230,7 +231,7 @@ fn of_failure(row: &Row<'_>, own: &[&Ran<'_>]) -> (Kind, String) {
 }
 
 /// Explains the outcome of the runs in `own`, including how many of the point's runs they are.
-fn explanation(row: &Row<'_>, mark: Mark, own: &[&Ran<'_>]) -> String {
+fn explanation(row: &Row<'_>, mark: Mark, own: &[&CalendarRun<'_>]) -> String {
     let tonight = row.points.last().map_or(0, |(_, runs)| runs.len());
     let not_made = match tonight {
         0 => "It ran in the previous campaign of this profile.",
@@ -259,7 +260,7 @@ fn explanation(row: &Row<'_>, mark: Mark, own: &[&Ran<'_>]) -> String {
     format!("{}{seen}{}", with_objectives(text, run), again.unwrap_or_default())
 }
 
-fn with_objectives(text: &str, run: &Ran<'_>) -> String {
+fn with_objectives(text: &str, run: &CalendarRun<'_>) -> String {
     let objectives = run.entry.iter().flat_map(|entry| &entry.line.objectives);
     let text = std::iter::once(text.trim_end_matches('.')).chain(objectives.map(String::as_str));
     let text = text.filter(|text| !text.is_empty()).map(|text| format!("{text}."));

@@ -2,7 +2,9 @@
 
 use whitewater_checker::Verdict;
 use whitewater_checker::rate::Rate;
-use whitewater_checker::run_folder::night::{Known, NightRecord, NightRun, NightRunEnd, Shard};
+use whitewater_checker::run_folder::night::{
+    CampaignRun, CampaignRunResult, KnownFailure, Shard, ShardRecord,
+};
 use whitewater_checker::run_folder::{Figures, RunLine};
 
 use super::*;
@@ -43,22 +45,22 @@ fn of_night(day: u32, scenario: &str, verdict: Verdict) -> Entry {
 }
 
 /// The record of a shard that ran these entries.
-fn shard(index: u32, of: u32, entries: &[Entry]) -> NightRecord {
+fn shard(index: u32, of: u32, entries: &[Entry]) -> ShardRecord {
     let Some(Part::Night { night, .. }) = &entries[0].line.part else {
         panic!("not a campaign run")
     };
-    let run = |entry: &Entry| NightRun {
+    let run = |entry: &Entry| CampaignRun {
         scenario: entry.line.scenario.clone(),
         expect: entry.night().unwrap().1.then(|| "violation".to_owned()),
-        ended: Some(NightRunEnd {
+        ended: Some(CampaignRunResult {
             run: Some(entry.line.id.clone()),
             verdict: entry.line.verdict(),
             signature: entry.line.figures.signature.clone(),
-            ..NightRunEnd::default()
+            ..CampaignRunResult::default()
         }),
-        ..NightRun::default()
+        ..CampaignRun::default()
     };
-    NightRecord {
+    ShardRecord {
         night: night.clone(),
         shard: Shard { index, of },
         profile: "nightly".into(),
@@ -66,13 +68,13 @@ fn shard(index: u32, of: u32, entries: &[Entry]) -> NightRecord {
         ended_at: Some(format!("{night}T04:40:00Z")),
         runs: entries.iter().map(run).collect(),
         exit: Some(0),
-        ..NightRecord::default()
+        ..ShardRecord::default()
     }
 }
 
-fn night(records: impl IntoIterator<Item = NightRecord>) -> Night {
+fn night(records: impl IntoIterator<Item = ShardRecord>) -> Campaign {
     let files = records.into_iter().map(|record| (record.shard, Ok(record))).collect();
-    Night::of("2026-12-17", files).unwrap()
+    Campaign::from_shards("2026-12-17", files).unwrap()
 }
 
 struct RenderedIndex {
@@ -92,7 +94,7 @@ impl RenderedIndex {
     }
 }
 
-fn shown(entries: &[Entry], nights: &[Night]) -> RenderedIndex {
+fn shown(entries: &[Entry], nights: &[Campaign]) -> RenderedIndex {
     let (news, size, html) = page(entries, nights, &[]);
     RenderedIndex { news, size, html }
 }
@@ -228,7 +230,7 @@ fn a_known_failure_is_named_as_one_until_it_expires() {
     let with = |expires: &str, link: &str| {
         let mut record = shard(1, 1, &tonight);
         record.runs[0].ended.as_mut().unwrap().exit = 3;
-        record.known = vec![Known {
+        record.known = vec![KnownFailure {
             signature: STALE.into(),
             owner: "ada".into(),
             link: link.into(),
@@ -282,13 +284,14 @@ fn runs_beyond_the_limit_are_counted() {
 fn an_interrupted_attempt_that_was_repeated_is_not_listed() {
     let whole = of_night(19, "mutant", Verdict::Violation);
     let record = shard(1, 1, std::slice::from_ref(&whole));
-    let nights = [Night::of("2026-12-19", [(record.shard, Ok(record))].into()).unwrap()];
+    let nights =
+        [Campaign::from_shards("2026-12-19", [(record.shard, Ok(record))].into()).unwrap()];
     let left = |verdict, seed| {
         let mut remnant = of_night(19, "mutant", verdict);
         remnant.line.id += "-begun";
         remnant.line.seed = Some(seed);
         let entries = [remnant, whole.clone()];
-        calendar::of(&entries, &nights).0[0].runs.len()
+        calendar::columns_of_nights(&entries, &nights).0[0].runs.len()
     };
     // The runs in the record have seed 0.
     assert_eq!(left(Verdict::Undecided, 0), 1);

@@ -48,7 +48,7 @@ fn in_thousands(count: f64) -> String {
 /// A row of charts for each scenario, with one point per column. Only runs of the same length as
 /// the newest are comparable. Controls are excluded, because they do not measure the server under
 /// test.
-pub(super) fn of(columns: &[Column<'_>], unit: &str) -> Html {
+pub(super) fn trend_charts(columns: &[Column<'_>], unit: &str) -> Html {
     let runs = columns.iter().enumerate().flat_map(|(at, column)| {
         let own = column.runs.iter().filter(|run| !run.is_control);
         own.filter_map(move |run| Some((at, run.entry?)))
@@ -130,7 +130,7 @@ const RECENT: usize = 10;
 
 /// The coverage section. `entries` must be sorted oldest first, and `newest` holds the IDs of the
 /// latest runs.
-pub(super) fn thoroughness(entries: &[Entry], newest: &BTreeSet<&str>) -> Html {
+pub(super) fn coverage(entries: &[Entry], newest: &BTreeSet<&str>) -> Html {
     let runs: Vec<&Figures> = entries.iter().map(|entry| &entry.line.figures).collect();
     let mut met: BTreeSet<&String> = BTreeSet::new();
     let totals = runs.iter().filter(|run| !run.situations.is_empty()).map(|run| {
@@ -186,7 +186,7 @@ fn untested(entries: &[Entry], newest: &BTreeSet<&str>) -> Vec<String> {
 mod tests {
     use whitewater_checker::run_folder::RunLine;
 
-    use super::super::calendar::Ran;
+    use super::super::calendar::CalendarRun;
     use super::*;
 
     fn run(scenario: &str, time_ms: u64, ok: u64) -> Entry {
@@ -199,9 +199,10 @@ mod tests {
     }
 
     fn drawn(entries: &[Entry]) -> String {
-        let column = |entry| Column { runs: vec![Ran::by_hand(entry)], ..Column::default() };
+        let column =
+            |entry| Column { runs: vec![CalendarRun::by_hand(entry)], ..Column::default() };
         let columns: Vec<Column<'_>> = entries.iter().map(column).collect();
-        tag("div", of(&columns, "run")).into_string()
+        tag("div", trend_charts(&columns, "run")).into_string()
     }
 
     #[test]

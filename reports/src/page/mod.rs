@@ -16,7 +16,7 @@ use whitewater_checker::run_folder::{
     FAULTS, HISTORY, INDEX, LATEST, PLAN, PROCESSES, RUN, STATUS, Stream, WITNESS, log, trace,
 };
 use whitewater_checker::statistics::{
-    AVAILABILITY_GAP_NS, FaultStatistics, NAMED_SITUATIONS, Operation, Outcome, Situations,
+    AVAILABILITY_GAP_NS, FaultStatistics, NAMED_SITUATIONS, Operation, Outcome, StateCoverage,
 };
 
 use crate::html::{
@@ -25,14 +25,14 @@ use crate::html::{
 };
 use crate::index;
 use crate::load::Run;
-use crate::palette::{fault_look, of_state, of_verdict};
+use crate::palette::{fault_look, state_style, verdict_style};
 use crate::picture::drawing::draw;
 use crate::picture::{Claim, is_blocked, operations, with_claims};
 use crate::story::{
-    Story, as_executed, checks_in_words, lasted, scenario, short_title, sorted, told_first,
+    Story, as_executed, checks_in_words, finding_headline, lasted, scenario, short_title, sorted,
     untested, words,
 };
-use crate::words::{Clock, counted, dotted, duration, listed, thousands, together};
+use crate::words::{Clock, counted, dotted, duration, group_by_key, listed, thousands};
 
 /// Renders the page. `of_history` holds the extra sections of a standalone history.
 pub(crate) fn render(run: &Run, story: &Story<'_>, of_history: Html, has_folder: bool) -> String {
@@ -46,7 +46,7 @@ pub(crate) fn render(run: &Run, story: &Story<'_>, of_history: Html, has_folder:
     ];
     let all_runs = (has_folder && has_index(run))
         .then(|| [link(&format!("../{INDEX}"), "all runs"), text(" · ")]);
-    let look = of_verdict(run.record.verdict);
+    let look = verdict_style(run.record.verdict);
     let page = Page {
         title: format!("{} {} · {} · {}", look.sign, look.word, story.tagline, record.id),
         place: [all_runs.into(), code(&record.id)].into(),
@@ -78,7 +78,7 @@ fn sections(
         if is_pass { (whole_run, None) } else { (Html::default(), Some(whole_run)) };
     // Put the proof directly below the picture that shows its operations.
     let (why, picture) = (story.witnessed().and_then(why), picture(run, story));
-    let shown = if story.seen.is_some() { [why, picture] } else { [picture, why] };
+    let shown = if story.client_impact.is_some() { [why, picture] } else { [picture, why] };
     let parts = [
         Some(first),
         clients(run, story),
@@ -105,7 +105,7 @@ fn has_index(run: &Run) -> bool {
 
 /// The first screen: the verdict, its explanation and the key facts.
 fn banner(run: &Run, story: &Story<'_>) -> Html {
-    let look = of_verdict(run.record.verdict);
+    let look = verdict_style(run.record.verdict);
     let clue = (!story.correlation.sentences.is_empty()).then(|| {
         let is_traced = run.statistics.nodes.iter().any(|node| node.from_trace);
         let sources = if is_traced { "traces" } else { "status polls" };
@@ -145,7 +145,8 @@ fn chips(run: &Run, story: &Story<'_>) -> Vec<Html> {
     };
     let sorted = sorted(&run.record.analysis);
     let shown = sorted.iter().filter(|check| check.state > CheckState::NotExercised).map(|check| {
-        let (look, title) = (of_state(check.state), format!("{}: {}", check.title, check.summary));
+        let (look, title) =
+            (state_style(check.state), format!("{}: {}", check.title, check.summary));
         chip(look.tone, look.sign, &short_title(check), &title)
     });
     let weak = story.weaknesses.iter().map(|weakness| chip("warn", "!", weakness, ""));
@@ -153,7 +154,7 @@ fn chips(run: &Run, story: &Story<'_>) -> Vec<Html> {
     let counted = states.into_iter().filter_map(|(state, word)| {
         let own = sorted.iter().filter(|check| check.state == state);
         let own: Vec<&str> = own.map(|check| check.title.as_str()).collect();
-        let (look, words) = (of_state(state), format!("{} {word}", own.len()));
+        let (look, words) = (state_style(state), format!("{} {word}", own.len()));
         (!own.is_empty()).then(|| chip(look.tone, look.sign, &words, &own.join("; ")))
     });
     shown.chain(weak).chain(counted).collect()
@@ -215,7 +216,7 @@ fn scrolled(selector: &str, name: &str, drawing: Html) -> Html {
 
 /// The section on the client-visible violation, if the leading finding is server-side.
 fn clients(run: &Run, story: &Story<'_>) -> Option<Html> {
-    let seen = story.seen.as_ref()?;
+    let seen = story.client_impact.as_ref()?;
     let (finding, clock) = (seen.finding, Clock(run.record.origin_ns));
     let witness = finding.witness.as_ref();
     let note = dotted([
@@ -359,7 +360,7 @@ fn others(run: &Run, story: &Story<'_>) -> Option<Html> {
     let total = story.others_total(&run.record.analysis);
     let clock = Clock(run.record.origin_ns);
     let kinds = story.others.iter().map(|it| ((&it.0.name, &it.1.anomaly), *it));
-    let kinds = together(kinds).into_iter().take(KINDS_MAX).enumerate();
+    let kinds = group_by_key(kinds).into_iter().take(KINDS_MAX).enumerate();
     let kinds = each("div.card", kinds.map(|(index, (_, kind))| alike(index, &kind, clock)));
     (total > 0).then(|| section("others", "Also found", counted(total, "finding"), kinds))
 }
@@ -369,7 +370,7 @@ fn alike(index: usize, kind: &[(&CheckResult, &Finding)], clock: Clock) -> Html 
     const EXPLAINED_MAX: usize = 3;
     /// Groups after this many start collapsed.
     const OPEN_MAX: usize = 3;
-    let ((check, first), look) = (kind[0], of_state(kind[0].0.state));
+    let ((check, first), look) = (kind[0], state_style(kind[0].0.state));
     let mut keys: Vec<&str> = kind.iter().filter_map(|one| one.1.key.as_deref()).collect();
     keys.dedup();
     let about = dotted([
@@ -387,7 +388,7 @@ fn alike(index: usize, kind: &[(&CheckResult, &Finding)], clock: Clock) -> Html 
     });
     let summary = [
         tag(&format!("span.mark.{}", look.tone), look.sign),
-        text(format!(" {} ", told_first(check, first))),
+        text(format!(" {} ", finding_headline(check, first))),
         tag("span.muted", about),
         at.into(),
     ];
@@ -437,7 +438,7 @@ fn tested(run: &Run, story: &Story<'_>) -> Html {
 
 fn checks(run: &Run) -> Html {
     let row = |check: &CheckResult| {
-        let (look, word) = (of_state(check.state), check.state.word());
+        let (look, word) = (state_style(check.state), check.state.word());
         let sign = [text(look.sign), tag("span.hidden", word)];
         let sign = tag(&format!("span.mark.{}", look.tone), sign).with("title", word);
         let promise = tag("th", &check.title).with("scope", "row");
@@ -509,7 +510,7 @@ fn amounts(run: &Run) -> Vec<(&'static str, Html)> {
 
 /// The state coverage: the number of distinct cluster states, and the bug-prone states that were
 /// never reached.
-fn situations(situations: &Situations) -> String {
+fn situations(situations: &StateCoverage) -> String {
     let never = NAMED_SITUATIONS.iter().map(|(name, _)| *name);
     let never: Vec<&str> = never.filter(|name| !situations.named.contains(*name)).collect();
     match (situations.met.len() as u64, never.as_slice()) {
@@ -718,7 +719,7 @@ fn environment(run: &Run) -> [(&'static str, Html); 13] {
 /// and n3`.
 fn state_hashes(run: &Run) -> String {
     let nodes = run.record.final_status.iter().filter(|(_, it)| !it.state_hash.is_empty());
-    let states = together(nodes.map(|(name, it)| ((&it.state_hash, it.applied), name)));
+    let states = group_by_key(nodes.map(|(name, it)| ((&it.state_hash, it.applied), name)));
     let states = states.into_iter().map(|((hash, index), nodes)| {
         format!("{hash} at index {} on {}", thousands(index), listed(&nodes))
     });

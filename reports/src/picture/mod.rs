@@ -12,7 +12,7 @@ use whitewater_checker::statistics::{InForce, NodeRoles, Span, State, Statistics
 use whitewater_raft::event::Role;
 
 use crate::correlation::leads;
-use crate::words::{cut, plain, together};
+use crate::words::{cut, group_by_key, plain};
 use ruler::Ruler;
 
 struct Picture<'a> {
@@ -80,7 +80,7 @@ fn clients<'a>(finding: &'a Finding, ruler: &Ruler, unicode: bool) -> Vec<Client
         let (lanes, placed) = place(&bars, last + 1, |text, columns| cut(text, columns, unicode));
         Client { process, node, lanes, operations: own.into_iter().zip(placed).collect() }
     };
-    together(by_client).into_iter().map(client).collect()
+    group_by_key(by_client).into_iter().map(client).collect()
 }
 
 fn in_order(operations: &[WitnessOperation]) -> Vec<&WitnessOperation> {

@@ -1,7 +1,7 @@
 //! Tests of the comparison page and its terminal output.
 
 use whitewater_checker::Verdict;
-use whitewater_checker::comparison::judge;
+use whitewater_checker::comparison::evaluate;
 use whitewater_checker::run_folder::Environment;
 use whitewater_checker::run_folder::comparison::{
     ComparedBuild, ComparedRun, ComparisonRecord, Measure, Measured, Side, page,
@@ -45,7 +45,7 @@ fn record(factor: f64) -> ComparisonRecord {
         runs: (1..=8).flat_map(|pair| [run(pair, Side::A), run(pair, Side::B)]).collect(),
         ..ComparisonRecord::default()
     };
-    record.judgement = judge(&record);
+    record.judgement = evaluate(&record);
     record
 }
 
@@ -84,7 +84,7 @@ fn a_build_that_breaks_leads_with_that_and_links_to_its_report() {
     assert!(text(&record).starts_with("SAME"), "{}", text(&record));
     record.runs[5].verdict = Some(Verdict::Violation);
     record.runs[5].signature = Some("linearizability/stale-read".into());
-    record.judgement = judge(&record);
+    record.judgement = evaluate(&record);
     let html = drawn(&record);
     assert!(html.contains("<h1>B has a violation in 1 of 8 runs, A in none of 8</h1>"), "{html}");
     assert!(html.contains("href=\"../../2026-12-18T00-00-03Z-B/report.html\""));

@@ -6,7 +6,7 @@
 //! The rules cover elements, their order, required attributes and value types. To validate against
 //! a schema itself, run `xmllint --schema JUnit.xsd junit.xml`.
 
-use whitewater_checker::objectives::{NotMeasured, Outcomes, Seen};
+use whitewater_checker::objectives::{MeasuredObjective, NotMeasured, Outcomes};
 
 use crate::sample::{SHAPES, Shape};
 use crate::{OPERATIONS, Reported};
@@ -170,7 +170,7 @@ fn failing_checks_come_first() {
 fn an_objective_is_a_case_of_its_own_and_fails_where_it_is_missed() {
     let folder = tempfile::tempdir().unwrap();
     let mut record = crate::sample::write_run(folder.path(), Shape::Pass, OPERATIONS);
-    let seen = |objective: &str, seen: &str| Seen {
+    let seen = |objective: &str, seen: &str| MeasuredObjective {
         objective: objective.to_owned(),
         seen: seen.to_owned(),
     };

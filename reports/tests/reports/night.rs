@@ -5,38 +5,45 @@ use std::path::Path;
 use whitewater_checker::Verdict;
 use whitewater_checker::rate::Rate;
 use whitewater_checker::run_folder::REPLAYS;
-use whitewater_checker::run_folder::night::{Known, NightRecord, NightRun, NightRunEnd, Shard};
+use whitewater_checker::run_folder::night::{
+    CampaignRun, CampaignRunResult, KnownFailure, Shard, ShardRecord,
+};
 use whitewater_reports::Night;
 
 use crate::junit::validate;
 
-fn run(scenario: &str, seed: u64, expect: Option<&str>, ended: Option<(Verdict, u8)>) -> NightRun {
-    let ended = ended.map(|(verdict, exit)| NightRunEnd {
+fn run(
+    scenario: &str,
+    seed: u64,
+    expect: Option<&str>,
+    ended: Option<(Verdict, u8)>,
+) -> CampaignRun {
+    let ended = ended.map(|(verdict, exit)| CampaignRunResult {
         run: Some(format!("{scenario}-{seed}")),
         verdict,
         exit,
         signature: (verdict == Verdict::Violation).then(|| "linearizability/stale-read".into()),
         headline: (exit != 0).then(|| "A client read <an older> value.".into()),
         took_ms: 21_500,
-        ..NightRunEnd::default()
+        ..CampaignRunResult::default()
     });
     let expect = expect.map(str::to_owned);
-    NightRun { scenario: scenario.into(), seed, expect, ended, ..NightRun::default() }
+    CampaignRun { scenario: scenario.into(), seed, expect, ended, ..CampaignRun::default() }
 }
 
-fn night(runs: Vec<NightRun>, exit: u8) -> NightRecord {
-    NightRecord {
+fn night(runs: Vec<CampaignRun>, exit: u8) -> ShardRecord {
+    ShardRecord {
         night: "2026-12-17".into(),
         shard: Shard { index: 1, of: 2 },
         profile: "nightly".into(),
         started_at: "2026-12-17T03:40:00Z".into(),
         runs,
         exit: Some(exit),
-        ..NightRecord::default()
+        ..ShardRecord::default()
     }
 }
 
-fn bad() -> NightRecord {
+fn bad() -> ShardRecord {
     let mut runs = vec![
         run("canary", 1, Some("violation:canary"), Some((Verdict::Violation, 0))),
         run("mutant", 1, Some("violation"), Some((Verdict::Pass, 3))),
@@ -89,7 +96,7 @@ fn ten_red_runs_are_one_problem_and_controls_stand_apart() {
 #[test]
 fn a_known_failure_is_a_failure_and_says_whose() {
     let mut record = bad();
-    record.known.push(Known {
+    record.known.push(KnownFailure {
         signature: "linearizability/stale-read".into(),
         owner: "storage".into(),
         link: "https://example.com/17".into(),

@@ -33,7 +33,7 @@ fn with_a_rule(operations: Vec<OperationId>) -> (Reported, RunRecord) {
     };
     let mut checks = reported.record.analysis.checks.clone();
     checks.push(rule);
-    let analysis = Analysis::of(checks);
+    let analysis = Analysis::from_checks(checks);
     let record = RunRecord { verdict: Verdict::Violation, analysis, ..reported.record.clone() };
     write_with(&reported.folder, &record).unwrap();
     (reported, record)

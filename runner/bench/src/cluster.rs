@@ -20,8 +20,8 @@ use tempfile::TempDir;
 
 use super::{Clusters, Contender, READY_DEADLINE};
 use crate::direct::DirectClient;
-use whitewater_processes::{Child, Launch, Refusal, Reservation, Spawner};
-use whitewater_target::{Build, NodeSetup, NodeStatus, Probe, by_name};
+use whitewater_processes::{Child, Launch, Reservation, SetupError, Spawner};
+use whitewater_target::{NodeSetup, NodeStatus, Probe, ServerBuild, by_name};
 
 /// The first client port.
 const PORT: u16 = 7301;
@@ -57,7 +57,7 @@ impl Harness {
     pub(super) fn new(clusters: Clusters) -> Result<Harness> {
         let etcd = clusters.contenders.contains(&Contender::Etcd).then(|| which::which("etcd"));
         let etcd = etcd.transpose().map_err(|_| {
-            Refusal::Environment(
+            SetupError::Environment(
                 "`etcd` was not found on the PATH. Install it (Debian and Ubuntu: `apt-get \
                  install etcd-server`) or add its folder to the PATH"
                     .into(),
@@ -85,12 +85,13 @@ impl Harness {
         let folder =
             folder.with_context(|| format!("make a data folder in {}", parent.display()))?;
         let program = self.program(contender).map(Path::to_owned);
-        let target = by_name(&contender.to_string(), &Build { program, ..Build::default() });
+        let target =
+            by_name(&contender.to_string(), &ServerBuild { program, ..ServerBuild::default() });
         let target = target.map_err(|error| anyhow!(error))?;
         let (profile, count) = (target.profile(), u32::try_from(self.clusters.nodes)?);
         let reservation =
             Reservation::take(None, std::process::id(), profile.ports_from(PORT), count)?;
-        let places = (1..=count).map(|node| (node, profile.place(&reservation, node)));
+        let places = (1..=count).map(|node| (node, profile.node_address(&reservation, node)));
         let places = Arc::new(places.collect::<BTreeMap<_, _>>());
         let setup = |number: u32| {
             let data_dir = folder.path().join(format!("n{number}"));
@@ -126,7 +127,7 @@ fn refuse_memory(folder: &Path) -> Result<()> {
     let kind =
         kind.with_context(|| format!("determine the file system of {}", folder.display()))?;
     if kind.filesystem_type() == TMPFS_MAGIC {
-        bail!(Refusal::Environment(format!(
+        bail!(SetupError::Environment(format!(
             "{} is on tmpfs, where fsync costs nothing. Set --runs-dir to a folder on a disk",
             folder.display()
         )));
@@ -164,7 +165,7 @@ impl Cluster {
     }
 
     pub(super) fn address(&self, node: u32) -> SocketAddr {
-        self.nodes[&node].setup.place().clients()
+        self.nodes[&node].setup.address().client_address()
     }
 
     /// Each node's number and process id.
@@ -195,7 +196,7 @@ impl Cluster {
                     }
                     Err(reason) => format!("n{node}: {reason}"),
                 });
-                bail!(Refusal::Environment(format!(
+                bail!(SetupError::Environment(format!(
                     "the {} nodes of {} did not agree on a leader within {READY_DEADLINE:?}: {}",
                     self.nodes.len(),
                     self.contender,
@@ -264,7 +265,7 @@ impl Node {
         let log = fs::read_to_string(&self.launch.log).unwrap_or_default();
         let lines: Vec<&str> = log.lines().collect();
         let tail = lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join("\n  ");
-        bail!(Refusal::Environment(format!(
+        bail!(SetupError::Environment(format!(
             "n{} ({}) exited unexpectedly with {how}. Its log ends with:\n  {tail}",
             self.setup.number,
             self.launch.program.display()

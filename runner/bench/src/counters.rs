@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use whitewater_processes::worked_by;
+use whitewater_processes::process_cpu_ticks;
 
 /// The value of `USER_HZ` on all supported Linux systems.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -19,7 +19,9 @@ impl Ticks {
     /// The CPU time used by a process, including its threads and the children that it has waited
     /// for.
     pub(super) fn of_process(pid: u32) -> Result<Ticks> {
-        worked_by(pid).map(Ticks).with_context(|| format!("find the CPU times in /proc/{pid}/stat"))
+        process_cpu_ticks(pid)
+            .map(Ticks)
+            .with_context(|| format!("find the CPU times in /proc/{pid}/stat"))
     }
 
     /// The CPU time used on the whole machine, including time stolen by the hypervisor.

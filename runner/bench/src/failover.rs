@@ -20,7 +20,7 @@ use super::machine::{self, Machine};
 use super::statistics::{Distribution, interleave};
 use super::{Clusters, Contender, NODES_MAX, count};
 use crate::direct::DirectClient;
-use whitewater_processes::Refusal;
+use whitewater_processes::SetupError;
 use whitewater_server::clock::monotonic_ns;
 
 /// A fresh cluster is started after this many kills, so that one unusual cluster cannot dominate
@@ -176,7 +176,7 @@ async fn connect_when_up(cluster: &Cluster, node: u32) -> Result<DirectClient> {
         };
         cluster.refuse_if_ended()?;
         if Instant::now() >= end {
-            bail!(Refusal::Environment(format!(
+            bail!(SetupError::Environment(format!(
                 "n{node} still refused connections {RECOVERY_DEADLINE:?} after its restart: \
                  {refused}"
             )));
@@ -213,7 +213,7 @@ where
             },
         }
     }
-    bail!(Refusal::Environment(format!(
+    bail!(SetupError::Environment(format!(
         "no operation succeeded within {RECOVERY_DEADLINE:?}; the last error was: {last_refusal}"
     )))
 }

@@ -18,7 +18,7 @@ pub use super::load::{Operation, Parameters};
 use super::machine::{self, Machine};
 use super::statistics::{Spread, interleave};
 use super::{Clusters, Contender};
-use whitewater_processes::Refusal;
+use whitewater_processes::SetupError;
 use whitewater_server::clock::monotonic_ns;
 
 /// The most attempts for a round. A round is repeated if the leader changed during it.
@@ -148,7 +148,7 @@ async fn steady_round(
             return Ok(Round { attempts, ..round });
         }
     }
-    bail!(Refusal::Environment(format!(
+    bail!(SetupError::Environment(format!(
         "{target} changed its leader in each of {ATTEMPTS} attempts at round {round}. The \
          machine is too busy; run the benchmark on an idle one"
     )))

@@ -28,7 +28,7 @@ use super::machine::Machine;
 use super::statistics::Spread;
 use super::{CLIENTS_MAX, Clusters, Contender, NODES_MAX, as_seconds, count, time};
 use crate::direct::DirectClient;
-use whitewater_processes::Refusal;
+use whitewater_processes::SetupError;
 
 /// The number of keys. Operations cycle through them.
 const KEYS: u64 = 1000;
@@ -196,7 +196,7 @@ pub async fn run(
     clients.shutdown().await;
     let speeds = intervals.iter().map(|interval| interval.operations_per_second);
     let Some(operations_per_second) = Spread::of(speeds) else {
-        bail!(Refusal::Usage("--time is too short for one interval".into()));
+        bail!(SetupError::Usage("--time is too short for one interval".into()));
     };
     let outcomes = check_objectives(&intervals, operations_per_second, objectives);
     Ok(Summary { parameters, machine, operations_per_second, outcomes })

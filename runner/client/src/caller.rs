@@ -12,7 +12,7 @@ use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 use tonic::transport::{Channel, Endpoint};
 
-use crate::{Answer, Answered, Change, Next, Node, NodeStatus, Request, Setback, Wish};
+use crate::{AdminRequest, Answer, Answered, Change, ClientError, Next, Node, NodeStatus, Request};
 
 /// The timeout for connecting and for each attempt.
 const TRY_TIME: Duration = Duration::from_millis(1_500);
@@ -51,7 +51,7 @@ pub enum Written {
 pub type Connect = dyn Fn(&str) -> Result<Endpoint, tonic::transport::Error> + Send + Sync;
 
 /// A client of a whole cluster.
-pub struct Caller {
+pub struct ClusterClient {
     endpoints: Vec<String>,
     nodes: BTreeMap<String, Node<Channel>>,
     /// The node to try next.
@@ -60,24 +60,24 @@ pub struct Caller {
     connect: Box<Connect>,
 }
 
-impl fmt::Debug for Caller {
+impl fmt::Debug for ClusterClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Caller").field("endpoints", &self.endpoints).finish_non_exhaustive()
     }
 }
 
-impl Caller {
+impl ClusterClient {
     /// Creates a client for these `host:port` endpoints. Each call gives up after `patience`.
-    pub fn new(endpoints: Vec<String>, patience: Duration) -> Caller {
+    pub fn new(endpoints: Vec<String>, patience: Duration) -> ClusterClient {
         let current = endpoints.first().cloned().unwrap_or_default();
         let connect = Box::new(|address: &str| Endpoint::from_shared(format!("http://{address}")));
-        Caller { endpoints, nodes: BTreeMap::new(), current, patience, connect }
+        ClusterClient { endpoints, nodes: BTreeMap::new(), current, patience, connect }
     }
 
     /// Sets how endpoints are built, for example to use TLS.
     #[must_use]
-    pub fn over(self, connect: Box<Connect>) -> Caller {
-        Caller { connect, ..self }
+    pub fn over(self, connect: Box<Connect>) -> ClusterClient {
+        ClusterClient { connect, ..self }
     }
 
     /// Performs a linearizable read.
@@ -110,7 +110,7 @@ impl Caller {
     }
 
     async fn ask(&mut self, request: Request) -> Result<Answer, CallError> {
-        self.persist(async |mut node, time| node.ask(request.clone(), Some(time)).await).await
+        self.retry(async |mut node, time| node.ask(request.clone(), Some(time)).await).await
     }
 
     /// Sends a leadership or membership request to the leader. `address` is the address of a node
@@ -118,21 +118,27 @@ impl Caller {
     ///
     /// # Errors
     /// Fails unless a node confirms the change.
-    pub async fn wish(&mut self, wish: Wish, address: &str) -> Result<(), CallError> {
+    pub async fn send_admin(&mut self, wish: AdminRequest, address: &str) -> Result<(), CallError> {
         // A redirect has only the leader's id, so look up the addresses first.
         let statuses = self.statuses().await.into_iter();
         let known = statuses.filter_map(|(endpoint, status)| Some((status.ok()?.node, endpoint)));
         let known: BTreeMap<u32, String> = known.collect();
-        self.persist(async |mut node, time| {
-            node.wish(wish, address, Some(time)).await.map_err(|error| match error.next {
+        self.retry(async |mut node, time| {
+            node.send_admin(wish, address, Some(time)).await.map_err(|error| match error.next {
                 Next::Leader { node, .. } => {
                     let address = known.get(&node).cloned().unwrap_or_default();
-                    Setback { next: Next::Leader { node, address }, ..error }
+                    ClientError { next: Next::Leader { node, address }, ..error }
                 }
                 _ => error,
             })
         })
         .await
+    }
+
+    /// The former name of [`Self::send_admin`].
+    #[deprecated(note = "renamed to `send_admin`")]
+    pub async fn wish(&mut self, wish: AdminRequest, address: &str) -> Result<(), CallError> {
+        self.send_admin(wish, address).await
     }
 
     /// Returns the status of each known node, or the error that prevented reading it.
@@ -145,15 +151,15 @@ impl Caller {
         found
     }
 
-    async fn status(&mut self, endpoint: &str) -> Result<NodeStatus, Setback> {
+    async fn status(&mut self, endpoint: &str) -> Result<NodeStatus, ClientError> {
         let status = self.node(endpoint).await?.status(Some(TRY_TIME)).await;
         status.inspect_err(|_| drop(self.nodes.remove(endpoint)))
     }
 
     /// Retries a request until it succeeds or the time limit is reached.
-    async fn persist<T>(
+    async fn retry<T>(
         &mut self,
-        mut ask: impl AsyncFnMut(Node<Channel>, Duration) -> Result<T, Setback>,
+        mut ask: impl AsyncFnMut(Node<Channel>, Duration) -> Result<T, ClientError>,
     ) -> Result<T, CallError> {
         let until = Instant::now() + self.patience;
         let mut unknown: Option<String> = None;
@@ -164,7 +170,7 @@ impl Caller {
                 Err(error) => Err(error),
                 Ok(node) => ask(node, time).await,
             };
-            let Setback { is_indefinite, next, reason } = match tried {
+            let ClientError { is_indefinite, next, reason } = match tried {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
             };
@@ -205,15 +211,15 @@ impl Caller {
         sleep(PAUSE).await;
     }
 
-    async fn node(&mut self, address: &str) -> Result<Node<Channel>, Setback> {
+    async fn node(&mut self, address: &str) -> Result<Node<Channel>, ClientError> {
         if let Some(node) = self.nodes.get(address) {
             return Ok(node.clone());
         }
         let failed = |error: &tonic::transport::Error| {
-            Setback::unreachable(false, format!("connect to {address}: {}", root_cause(error)))
+            ClientError::unreachable(false, format!("connect to {address}: {}", root_cause(error)))
         };
         let endpoint = (self.connect)(address)
-            .map_err(|error| Setback { next: Next::GiveUp, ..failed(&error) })?;
+            .map_err(|error| ClientError { next: Next::GiveUp, ..failed(&error) })?;
         let endpoint = endpoint.connect_timeout(TRY_TIME).tcp_nodelay(true);
         let node = Node::new(endpoint.connect().await.map_err(|error| failed(&error))?);
         self.nodes.insert(address.to_owned(), node.clone());
@@ -239,7 +245,7 @@ mod tests {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         drop(listener);
-        let mut caller = Caller::new(vec![address], Duration::from_millis(200));
+        let mut caller = ClusterClient::new(vec![address], Duration::from_millis(200));
         let error = caller.write("k", Change::Delete).await.unwrap_err();
         assert!(matches!(error, CallError::Unreachable { .. }), "{error:?}");
         assert!(error.to_string().contains("refused"), "{error}");
@@ -247,7 +253,8 @@ mod tests {
 
     #[tokio::test]
     async fn an_address_that_is_none_is_refused() {
-        let mut caller = Caller::new(vec!["not an address".into()], Duration::from_millis(200));
+        let mut caller =
+            ClusterClient::new(vec!["not an address".into()], Duration::from_millis(200));
         assert!(matches!(caller.get("k").await, Err(CallError::Refused(_))));
     }
 }

@@ -1,8 +1,8 @@
 //! Clients for the bundled server and etcd. The generated protocol types do not leave this crate.
 //!
-//! A [`Node`] is one connection to one node. A call returns an [`Answer`] or a [`Setback`], which
+//! A [`Node`] is one connection to one node. A call returns an [`Answer`] or a [`ClientError`], which
 //! says whether the request may have taken effect and what to try next. Retries and redirects are
-//! up to the caller. [`Caller`] implements them for interactive use, and the runner's clients have
+//! up to the caller. [`ClusterClient`] implements them for interactive use, and the runner's clients have
 //! their own state machine that records every attempt.
 
 mod caller;
@@ -10,8 +10,20 @@ mod member;
 mod node;
 mod status;
 
-pub use caller::{CallError, Caller, Connect, Written};
+pub use caller::{CallError, ClusterClient, Connect, Written};
 pub use member::EtcdMember;
 pub use node::{ANSWER_GRACE, Node, Transport};
-pub use node::{Answer, Answered, Change, Next, Request, Setback, Wish};
+pub use node::{AdminRequest, Answer, Answered, Change, ClientError, Next, Request};
 pub use status::{GroupStatus, Members, NodeStatus, Peer};
+
+/// The former name of [`ClientError`].
+#[deprecated(note = "renamed to `ClientError`")]
+pub type Setback = ClientError;
+
+/// The former name of [`AdminRequest`].
+#[deprecated(note = "renamed to `AdminRequest`")]
+pub use self::AdminRequest as Wish;
+
+/// The former name of [`ClusterClient`].
+#[deprecated(note = "renamed to `ClusterClient`")]
+pub type Caller = ClusterClient;

@@ -15,7 +15,7 @@ use whitewater_proto::etcd::{
 };
 
 use crate::node::{has_connect_error, in_time};
-use crate::{Answer, Answered, Change, Next, Request, Setback, Transport};
+use crate::{Answer, Answered, Change, ClientError, Next, Request, Transport};
 
 /// A connection to a member. Clones share it.
 #[derive(Clone, Debug)]
@@ -42,7 +42,7 @@ impl<T: Transport> EtcdMember<T> {
         request: Request,
         serializable: bool,
         time: Option<Duration>,
-    ) -> Result<Answer, Setback> {
+    ) -> Result<Answer, ClientError> {
         let is_change = matches!(request, Request::Write { .. });
         let result = in_time(time, is_change, self.call(request, serializable)).await?;
         result.map_err(|status| lost(&status, is_change))
@@ -118,7 +118,7 @@ fn answer(result: Answered, header: Option<&ResponseHeader>) -> Answer {
 /// Classifies an error from etcd (see its package api/v3rpc/rpctypes) or from the transport. A
 /// write definitely failed only if it was never sent, or if etcd rejected it before proposing or
 /// instead of applying it.
-fn lost(status: &Status, is_change: bool) -> Setback {
+fn lost(status: &Status, is_change: bool) -> ClientError {
     let reason = format!("{:?}: {}", status.code(), status.message());
     let next = match status.code() {
         Code::Unimplemented
@@ -131,11 +131,11 @@ fn lost(status: &Status, is_change: bool) -> Setback {
         _ if status.message().contains("too many requests") => Next::Later,
         // A write that exceeds the quota gets this error but is still applied.
         Code::ResourceExhausted => {
-            return Setback { is_indefinite: is_change, next: Next::Later, reason };
+            return ClientError { is_indefinite: is_change, next: Next::Later, reason };
         }
-        _ => return Setback::unreachable(is_change, reason),
+        _ => return ClientError::unreachable(is_change, reason),
     };
-    Setback { is_indefinite: false, next, reason }
+    ClientError { is_indefinite: false, next, reason }
 }
 
 #[cfg(test)]

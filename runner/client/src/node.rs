@@ -78,7 +78,7 @@ impl<T: Transport> Node<T> {
         &mut self,
         request: Request,
         time: Option<Duration>,
-    ) -> Result<Answer, Setback> {
+    ) -> Result<Answer, ClientError> {
         let is_change = matches!(request, Request::Write { .. });
         let deadline_ms = time.map_or(0, millis);
         let patience = time.map(|time| time + ANSWER_GRACE);
@@ -130,32 +130,43 @@ impl<T: Transport> Node<T> {
     ///
     /// # Errors
     /// Fails unless the node confirms the change.
-    pub async fn wish(
+    pub async fn send_admin(
         &mut self,
-        wish: Wish,
+        wish: AdminRequest,
         address: &str,
         time: Option<Duration>,
-    ) -> Result<(), Setback> {
+    ) -> Result<(), ClientError> {
         let (change, node) = match wish {
-            Wish::Transfer(target) => {
+            AdminRequest::Transfer(target) => {
                 let target = target.unwrap_or(0).into();
                 let call = self.admin.transfer_leadership(TransferLeadershipRequest { target });
                 return done(within(time, true, call).await?);
             }
-            Wish::AddLearner(node) => (MemberChange::AddLearner, node),
-            Wish::Promote(node) => (MemberChange::Promote, node),
-            Wish::Remove(node) => (MemberChange::Remove, node),
+            AdminRequest::AddLearner(node) => (MemberChange::AddLearner, node),
+            AdminRequest::Promote(node) => (MemberChange::Promote, node),
+            AdminRequest::Remove(node) => (MemberChange::Remove, node),
         };
         let (change, node_id, address) = (change.into(), node.into(), address.to_owned());
         let request = ChangeMembershipRequest { change, node_id, address };
         done(within(time, true, self.admin.change_membership(request)).await?)
     }
 
+    /// The former name of [`Self::send_admin`].
+    #[deprecated(note = "renamed to `send_admin`")]
+    pub async fn wish(
+        &mut self,
+        wish: AdminRequest,
+        address: &str,
+        time: Option<Duration>,
+    ) -> Result<(), ClientError> {
+        self.send_admin(wish, address, time).await
+    }
+
     /// Returns the node's local status.
     ///
     /// # Errors
     /// Fails if the node does not respond.
-    pub async fn status(&mut self, time: Option<Duration>) -> Result<NodeStatus, Setback> {
+    pub async fn status(&mut self, time: Option<Duration>) -> Result<NodeStatus, ClientError> {
         within(time, false, self.admin.status(StatusRequest {})).await.map(status)
     }
 }
@@ -164,7 +175,7 @@ async fn within<T>(
     time: Option<Duration>,
     is_change: bool,
     call: impl Future<Output = Result<Response<T>, Status>>,
-) -> Result<T, Setback> {
+) -> Result<T, ClientError> {
     let result = in_time(time, is_change, call).await?;
     result.map(Response::into_inner).map_err(|status| lost(&status, is_change))
 }
@@ -174,10 +185,10 @@ pub(crate) async fn in_time<T>(
     time: Option<Duration>,
     is_change: bool,
     call: impl Future<Output = T>,
-) -> Result<T, Setback> {
+) -> Result<T, ClientError> {
     match time {
         None => Ok(call.await),
-        Some(time) => timeout(time, call).await.map_err(|_| Setback::silence(is_change, time)),
+        Some(time) => timeout(time, call).await.map_err(|_| ClientError::silence(is_change, time)),
     }
 }
 
@@ -185,7 +196,7 @@ fn millis(time: Duration) -> u32 {
     u32::try_from(time.as_millis()).unwrap_or(u32::MAX).max(1)
 }
 
-fn operation(change: Change) -> Result<write_request::Operation, Setback> {
+fn operation(change: Change) -> Result<write_request::Operation, ClientError> {
     use write_request::Operation;
     Ok(match change {
         Change::Put(value) => Operation::Put(kv::Put { value }),
@@ -194,7 +205,7 @@ fn operation(change: Change) -> Result<write_request::Operation, Setback> {
         Change::Append(suffix) => Operation::Append(kv::Append { suffix }),
         _ => {
             let reason = "the server does not support this operation".into();
-            return Err(Setback { is_indefinite: false, next: Next::GiveUp, reason });
+            return Err(ClientError { is_indefinite: false, next: Next::GiveUp, reason });
         }
     })
 }
@@ -206,7 +217,7 @@ fn answer(result: Answered, origin: Option<kv::Origin>) -> Answer {
 }
 
 /// Classifies a transport error. A write definitely failed only if no connection was made.
-fn lost(status: &Status, is_change: bool) -> Setback {
+fn lost(status: &Status, is_change: bool) -> ClientError {
     let was_never_sent = status.code() == Code::Unavailable && has_connect_error(status);
     let reason = match std::error::Error::source(status) {
         Some(source) => format!("{}: {source}", status.message()),
@@ -216,7 +227,7 @@ fn lost(status: &Status, is_change: bool) -> Setback {
         Code::InvalidArgument | Code::Unimplemented => Next::GiveUp,
         _ => Next::Elsewhere,
     };
-    Setback { is_indefinite: is_change && !was_never_sent, next, reason }
+    ClientError { is_indefinite: is_change && !was_never_sent, next, reason }
 }
 
 pub(crate) fn has_connect_error(status: &Status) -> bool {
@@ -229,7 +240,7 @@ pub(crate) fn has_connect_error(status: &Status) -> bool {
     })
 }
 
-fn client_error(failure: kv::Failure, is_change: bool) -> Setback {
+fn client_error(failure: kv::Failure, is_change: bool) -> ClientError {
     use kv::failure::Kind;
     let (kind, leader) = (failure.kind(), failure.leader.unwrap_or_default());
     let next = match (kind, number(leader.node_id)) {
@@ -243,22 +254,26 @@ fn client_error(failure: kv::Failure, is_change: bool) -> Setback {
     let name = kind.as_str_name().to_lowercase().replace('_', " ");
     let reason =
         if failure.message.is_empty() { name } else { format!("{name}: {}", failure.message) };
-    Setback { is_indefinite: is_change && failure.indefinite, next, reason }
+    ClientError { is_indefinite: is_change && failure.indefinite, next, reason }
 }
 
-fn empty(is_change: bool) -> Setback {
+fn empty(is_change: bool) -> ClientError {
     let reason = "the response has neither a result nor an error".into();
-    Setback { is_indefinite: is_change, next: Next::Later, reason }
+    ClientError { is_indefinite: is_change, next: Next::Later, reason }
 }
 
-fn done(reply: ChangeReply) -> Result<(), Setback> {
+fn done(reply: ChangeReply) -> Result<(), ClientError> {
     let ChangeReply { done, indefinite, message, leader_id } = reply;
     let next = match number(leader_id) {
         Some(node) => Next::Leader { node, address: String::new() },
         None if message.contains("try again") => Next::Later,
         None => Next::GiveUp,
     };
-    if done { Ok(()) } else { Err(Setback { is_indefinite: indefinite, next, reason: message }) }
+    if done {
+        Ok(())
+    } else {
+        Err(ClientError { is_indefinite: indefinite, next, reason: message })
+    }
 }
 
 fn status(reply: StatusReply) -> NodeStatus {
@@ -361,7 +376,7 @@ pub enum Change {
 
 /// An administrative request to the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wish {
+pub enum AdminRequest {
     /// Transfers leadership to this node, or to any node if `None`.
     Transfer(Option<u32>),
     /// Adds a node that replicates the log but does not vote.
@@ -399,7 +414,7 @@ pub enum Answered {
 /// A failed request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
-pub struct Setback {
+pub struct ClientError {
     /// If true, the request may have taken effect or may still do so. If false, it never will.
     pub is_indefinite: bool,
     /// The recommended next step.
@@ -434,7 +449,7 @@ pub enum Next {
 
 const HELD_BACK: &str = "not sent, as an earlier request is open";
 
-impl Setback {
+impl ClientError {
     /// The request was not sent because the client is still waiting for an earlier response. This
     /// is not the node's fault.
     pub fn held_back(reason: &str) -> Self {

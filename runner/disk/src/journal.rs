@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::attributes::Attributes;
 use crate::pages::Versions;
-use crate::renames::{Changed, Renames};
+use crate::renames::{EntryChange, EntryLog};
 use crate::tree::{Entry, Inode};
 
 /// ext4 commits a transaction this long after it began (`commit=5`).
@@ -15,7 +15,7 @@ const DIRTY_EXPIRY: Duration = Duration::from_secs(30);
 
 /// The rule for when directory entries and other metadata become durable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Names {
+pub enum MetadataRules {
     /// As on ext4 with its default options: any sync commits all earlier metadata changes, and so
     /// does a timer after 5 s.
     #[default]
@@ -28,9 +28,9 @@ pub enum Names {
 /// All changes that a power loss would undo.
 #[derive(Debug, Default)]
 pub(crate) struct Journal {
-    pub(crate) names: Names,
+    pub(crate) names: MetadataRules,
     pub(crate) now: Duration,
-    pub(crate) renames: Renames<Entry, Inode>,
+    pub(crate) renames: EntryLog<Entry, Inode>,
     /// The durable attributes of the inodes whose attributes have changed.
     pub(crate) attributes: BTreeMap<Inode, Attributes>,
     /// Every file that has been modified. A durable file stays here for its block map.
@@ -42,7 +42,7 @@ pub(crate) struct Journal {
 }
 
 impl Journal {
-    pub(crate) fn new(names: Names, now: Duration) -> Self {
+    pub(crate) fn new(names: MetadataRules, now: Duration) -> Self {
         Self { names, now, ..Self::default() }
     }
 
@@ -52,7 +52,7 @@ impl Journal {
     }
 
     /// Records directory entries that changed atomically.
-    pub(crate) fn rename(&mut self, changes: Vec<Changed<Entry, Inode>>) {
+    pub(crate) fn rename(&mut self, changes: Vec<EntryChange<Entry, Inode>>) {
         self.begin();
         self.renames.push(self.now, changes);
     }
@@ -79,7 +79,7 @@ impl Journal {
     /// Starts the writeback with which ext4 protects programs that replace a file without syncing
     /// it (`auto_da_alloc`). The data is durable only after the next commit.
     pub(crate) fn flush_replacement(&mut self, inode: Inode) {
-        if let (Names::Journaled, Some(file)) = (self.names, self.files.get_mut(&inode)) {
+        if let (MetadataRules::Journaled, Some(file)) = (self.names, self.files.get_mut(&inode)) {
             file.allocate_delayed_blocks();
             self.begin();
         }
@@ -87,7 +87,7 @@ impl Journal {
 
     /// Runs the timers that have expired. Returns whether that committed the journal.
     pub(crate) fn run_timers(&mut self) -> bool {
-        if self.names == Names::Strict {
+        if self.names == MetadataRules::Strict {
             return false;
         }
         let mut is_due = self.began.is_some_and(|began| began + COMMIT_INTERVAL <= self.now);
@@ -111,8 +111,8 @@ impl Journal {
             file.commit();
         }
         match self.names {
-            Names::Journaled => self.commit(),
-            Names::Strict => {
+            MetadataRules::Journaled => self.commit(),
+            MetadataRules::Strict => {
                 self.attributes.remove(&inode);
                 self.renames
                     .commit(|it| it.names.last().is_some_and(|(entry, ..)| entry.0 == inode));

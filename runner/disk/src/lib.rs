@@ -7,7 +7,7 @@
 //! [`Folder::lose_power`] rolls the folder back to that state.
 //!
 //! By default the surviving state is one that ext4 can leave with its default options
-//! ([`Names::Journaled`]), so a server that fails here can fail on its users' machines. A test
+//! ([`MetadataRules::Journaled`]), so a server that fails here can fail on its users' machines. A test
 //! compares the two on random sequences of operations.
 //!
 //! Mounting needs access to `/dev/fuse`, and either root or user namespaces. The mounts live in a
@@ -38,10 +38,10 @@ use fuser::asynchronous::AsyncAdapter;
 use fuser::{Config, Session, SessionACL};
 
 pub use folder::{Folder, SECTOR_BYTES};
-pub use journal::Names;
-pub use loss::{Left, Loss};
+pub use journal::MetadataRules;
+pub use loss::{Loss, LossKind};
 pub use mount::{enter, mount_over};
-pub use renames::{Changed, Renamed, Renames};
+pub use renames::{EntryChange, EntryGroup, EntryLog};
 use serve::Served;
 
 /// The number of threads that serve one node's requests, so that a slow sync does not block the
@@ -65,7 +65,7 @@ impl Disks {
     pub fn mount(
         mut mounter: Command,
         folders: &BTreeMap<u32, PathBuf>,
-        names: Names,
+        names: MetadataRules,
     ) -> io::Result<Self> {
         let (ours, theirs) = UnixStream::pair()?;
         mounter.args(folders.values()).stdin(OwnedFd::from(theirs)).stdout(Stdio::null());
@@ -110,8 +110,14 @@ impl Disks {
     ///
     /// # Panics
     /// Panics if no disk was mounted for this node.
-    pub fn of(&self, node: u32) -> MutexGuard<'_, Folder> {
+    pub fn folder(&self, node: u32) -> MutexGuard<'_, Folder> {
         self.folders[&node].folder()
+    }
+
+    /// The former name of [`Self::folder`].
+    #[deprecated(note = "renamed to `folder`")]
+    pub fn of(&self, node: u32) -> MutexGuard<'_, Folder> {
+        self.folder(node)
     }
 }
 
@@ -120,3 +126,23 @@ impl Drop for Disks {
         self.folders.values().for_each(|served| drop(served.folder().tree.remove_trash()));
     }
 }
+
+/// The former name of [`LossKind`].
+#[deprecated(note = "renamed to `LossKind`")]
+pub use self::LossKind as Left;
+
+/// The former name of [`MetadataRules`].
+#[deprecated(note = "renamed to `MetadataRules`")]
+pub use self::MetadataRules as Names;
+
+/// The former name of [`EntryLog`].
+#[deprecated(note = "renamed to `EntryLog`")]
+pub type Renames<N, F> = EntryLog<N, F>;
+
+/// The former name of [`EntryGroup`].
+#[deprecated(note = "renamed to `EntryGroup`")]
+pub type Renamed<N, F> = EntryGroup<N, F>;
+
+/// The former name of [`EntryChange`].
+#[deprecated(note = "renamed to `EntryChange`")]
+pub type Changed<N, F> = EntryChange<N, F>;

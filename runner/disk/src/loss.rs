@@ -7,7 +7,7 @@ const LISTED_MAX: usize = 4;
 
 /// The kind of a power loss: how much unsynced data survives it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Left {
+pub enum LossKind {
     /// No unsynced data survives.
     #[default]
     Nothing,
@@ -23,7 +23,7 @@ pub enum Left {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Loss {
     /// How much of them survived.
-    pub left: Left,
+    pub left: LossKind,
     /// The modified files, each with its number of unsynced bytes.
     pub files: Vec<(String, u64)>,
     /// The directory entries that had been created, renamed or removed.
@@ -37,13 +37,13 @@ impl Display for Loss {
         let bytes: u64 = self.files.iter().map(|(_, bytes)| bytes).sum();
         let files = self.files.iter().map(|(name, bytes)| format!("{name}: {bytes}"));
         match (self.left, &self.torn) {
-            (Left::Nothing, _) => write!(f, "lost ")?,
-            (Left::FailedSync, _) => write!(f, "after a failed sync, lost ")?,
-            (Left::TornWrite, Some(torn)) => write!(f, "lost the last {torn} of ")?,
-            (Left::TornWrite, None) => write!(f, "lost none of ")?,
+            (LossKind::Nothing, _) => write!(f, "lost ")?,
+            (LossKind::FailedSync, _) => write!(f, "after a failed sync, lost ")?,
+            (LossKind::TornWrite, Some(torn)) => write!(f, "lost the last {torn} of ")?,
+            (LossKind::TornWrite, None) => write!(f, "lost none of ")?,
         }
         write!(f, "{bytes} bytes not synced{}", listed(files.collect()))?;
-        match self.names.is_empty() || self.left == Left::TornWrite {
+        match self.names.is_empty() || self.left == LossKind::TornWrite {
             true => Ok(()),
             false => write!(f, ", and directory changes{}", listed(self.names.clone())),
         }

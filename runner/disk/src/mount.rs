@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::unistd::{getgid, getuid};
-use whitewater_processes::own_users;
+use whitewater_processes::enter_user_namespace;
 use whitewater_redirect::{receive_descriptor, send_descriptor};
 
 const DEVICE: &str = "/dev/fuse";
@@ -34,7 +34,7 @@ pub fn mount_over(folders: &[PathBuf], socket: impl AsFd) -> io::Result<()> {
     let mut namespaces = vec!["mnt"];
     let (user, group) = (getuid(), getgid());
     if unshare(CloneFlags::CLONE_NEWNS).is_err() {
-        own_users(CloneFlags::CLONE_NEWNS)
+        enter_user_namespace(CloneFlags::CLONE_NEWNS)
             .map_err(context("create a user namespace, which is needed to mount without root"))?;
         namespaces.insert(0, "user");
     }

@@ -8,44 +8,44 @@ use std::time::Duration;
 /// The creations, renames and removals that a power loss may undo. `N` is a name and `F` identifies
 /// a file.
 #[derive(Clone, Debug)]
-pub struct Renames<N, F> {
+pub struct EntryLog<N, F> {
     /// Changes whose sync failed. The kernel treats them as written, so later syncs skip them.
-    failed: Vec<Renamed<N, F>>,
-    unsynced: Vec<Renamed<N, F>>,
+    failed: Vec<EntryGroup<N, F>>,
+    unsynced: Vec<EntryGroup<N, F>>,
 }
 
 /// A group of names that changed atomically.
 #[derive(Clone, Debug)]
-pub struct Renamed<N, F> {
+pub struct EntryGroup<N, F> {
     /// The time of the change.
     pub at: Duration,
     /// The names that changed.
-    pub names: Vec<Changed<N, F>>,
+    pub names: Vec<EntryChange<N, F>>,
 }
 
 /// A name, the file that it referred to before, and the file that it refers to afterwards.
-pub type Changed<N, F> = (N, Option<F>, Option<F>);
+pub type EntryChange<N, F> = (N, Option<F>, Option<F>);
 
-impl<N, F> Default for Renames<N, F> {
+impl<N, F> Default for EntryLog<N, F> {
     fn default() -> Self {
         Self { failed: Vec::new(), unsynced: Vec::new() }
     }
 }
 
-impl<N: Clone + Ord, F: Copy> Renames<N, F> {
+impl<N: Clone + Ord, F: Copy> EntryLog<N, F> {
     /// Records that these names changed atomically.
-    pub fn push(&mut self, at: Duration, names: Vec<Changed<N, F>>) {
-        self.unsynced.push(Renamed { at, names });
+    pub fn push(&mut self, at: Duration, names: Vec<EntryChange<N, F>>) {
+        self.unsynced.push(EntryGroup { at, names });
     }
 
     /// Returns all changes, oldest first.
-    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Renamed<N, F>> {
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &EntryGroup<N, F>> {
         self.failed.iter().chain(&self.unsynced)
     }
 
     /// Marks the selected changes as durable. Earlier changes to the same names are dropped,
     /// because they can no longer affect the result.
-    pub fn commit(&mut self, is_committed: impl Fn(&Renamed<N, F>) -> bool) {
+    pub fn commit(&mut self, is_committed: impl Fn(&EntryGroup<N, F>) -> bool) {
         for renamed in mem::take(&mut self.unsynced) {
             if !is_committed(&renamed) {
                 self.unsynced.push(renamed);

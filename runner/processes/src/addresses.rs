@@ -15,10 +15,10 @@ use std::thread;
 use nix::libc::{AF_INET, AF_INET6, IPPROTO_TCP, NLM_F_DUMP};
 use nix::sys::socket::SockProtocol;
 
-use crate::kin;
 use crate::netlink::{ask, number};
 use crate::network::enter;
-use crate::process::Refusal;
+use crate::process::SetupError;
+use crate::process_tree;
 
 /// The default for the first port.
 pub const PORT_DEFAULT: u16 = 7100;
@@ -27,7 +27,7 @@ const BLOCKS_TRIED_MAX: u32 = 50;
 /// The number of slots reserved for each port name, which exceeds the maximum number of nodes.
 const NODES_MAX: u16 = 16;
 /// The start of Linux's default ephemeral port range.
-const KERNELS_PORTS: u16 = 32_768;
+const FIRST_EPHEMERAL_PORT: u16 = 32_768;
 /// The maximum number of derived ports per node.
 const DERIVED_MAX: usize = 8;
 /// The largest distance between the ports of two nodes that is tried.
@@ -128,13 +128,13 @@ impl Ports {
         for slot in (0..NODES_MAX).take(nodes as usize) {
             let derived = self.numbers(slot).into_iter().skip(self.of_each.into());
             for (port, (_, offset)) in derived.zip(self.derived.into_iter().flatten()) {
-                if !(1_024..KERNELS_PORTS.into()).contains(&port) {
+                if !(1_024..FIRST_EPHEMERAL_PORT.into()).contains(&port) {
                     return Err(format!(
                         "n{} would need port {port} ({}{offset:+}), but a derived port must be between 1024 and {}; \
                          choose another --port or a smaller offset",
                         slot + 1,
                         port - i64::from(offset),
-                        KERNELS_PORTS - 1
+                        FIRST_EPHEMERAL_PORT - 1
                     ));
                 }
             }
@@ -155,13 +155,13 @@ impl Ports {
     }
 
     /// The ports of node `number`, or `None` if one of them is out of range.
-    fn of(self, number: u32) -> Option<Vec<u16>> {
+    fn for_node(self, number: u32) -> Option<Vec<u16>> {
         let slot = u16::try_from(number).ok()?.checked_sub(1)?;
         self.numbers(slot).into_iter().map(|port| u16::try_from(port).ok()).collect()
     }
 
     /// The port of the listener that reserves a block. No node needs it on 0.0.0.0.
-    fn of_reservation(self) -> u16 {
+    fn reservation_port(self) -> u16 {
         match self.are_apart {
             false => self.first,
             true => self.first.saturating_add((NODES_MAX - 1) * self.stride),
@@ -172,7 +172,8 @@ impl Ports {
     fn beside(self, runs: u16) -> Self {
         let distance = self.of_each.saturating_mul(NODES_MAX * self.stride).saturating_mul(runs);
         let moved = Self { first: self.first.saturating_add(distance), ..self };
-        let is_below = moved.numbers(NODES_MAX).iter().all(|port| *port < KERNELS_PORTS.into());
+        let is_below =
+            moved.numbers(NODES_MAX).iter().all(|port| *port < FIRST_EPHEMERAL_PORT.into());
         if self.are_apart && is_below { moved } else { self }
     }
 }
@@ -194,7 +195,7 @@ impl Reservation {
 
     /// The ports of node `number`.
     pub fn ports(&self, number: u32) -> Vec<u16> {
-        self.ports.of(number).expect("all ports were checked when the block was reserved")
+        self.ports.for_node(number).expect("all ports were checked when the block was reserved")
     }
 
     /// Addresses for nodes in their own network namespaces. Nothing needs to be reserved, and all
@@ -211,11 +212,11 @@ impl Reservation {
         start: u32,
         ports: Ports,
         nodes: u32,
-    ) -> Result<Self, Refusal> {
-        ports.check_derived(nodes).map_err(Refusal::Usage)?;
+    ) -> Result<Self, SetupError> {
+        ports.check_derived(nodes).map_err(SetupError::Usage)?;
         if let Some(block) = asked {
             return Self::try_take(block, ports, nodes, false).map_err(|error| {
-                Refusal::Environment(format!(
+                SetupError::Environment(format!(
                     "the requested addresses are not free: {error}; choose another \
                      --address-block or --port, or omit both"
                 ))
@@ -230,7 +231,7 @@ impl Reservation {
                 Err(error) => last = error.to_string(),
             }
         }
-        Err(Refusal::Environment(format!(
+        Err(SetupError::Environment(format!(
             "found no free block of loopback addresses in {BLOCKS_TRIED_MAX} attempts (last \
              error: {last}); choose another --port, or look for leftover listeners with `ss -ltn`"
         )))
@@ -240,12 +241,12 @@ impl Reservation {
     fn try_take(block: Block, ports: Ports, nodes: u32, on_every: bool) -> io::Result<Self> {
         let everywhere = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
         let beyond = |number| io::Error::other(format!("n{number} would need a port above 65535"));
-        let of = |number| Ok((number, ports.of(number).ok_or_else(|| beyond(number))?));
+        let of = |number| Ok((number, ports.for_node(number).ok_or_else(|| beyond(number))?));
         let nodes: Vec<(u32, Vec<u16>)> = (1..=nodes).map(of).collect::<io::Result<_>>()?;
         if on_every {
-            bind(SocketAddr::new(everywhere, ports.of_reservation()))?;
+            bind(SocketAddr::new(everywhere, ports.reservation_port()))?;
         }
-        let listener = bind(SocketAddr::new(block.ip(RESERVATION), ports.of_reservation()))?;
+        let listener = bind(SocketAddr::new(block.ip(RESERVATION), ports.reservation_port()))?;
         for (number, ports) in nodes {
             let host = if on_every { everywhere } else { block.node(number) };
             for port in ports {
@@ -311,7 +312,7 @@ pub fn listening_in(group: u32) -> io::Result<Vec<SocketAddr>> {
     });
     let all = all.join().unwrap_or_else(|_| Err(ErrorKind::Other.into()))?;
     let (mut found, mut denied) = (Vec::new(), None);
-    for pid in kin::members(group) {
+    for pid in process_tree::members(group) {
         match sockets(pid) {
             Ok(own) => {
                 let own = all.iter().filter(|it| own.contains(&it.inode));
@@ -386,11 +387,11 @@ mod tests {
     #[test]
     fn spread_ports_are_unique_and_in_range() {
         let ports = Ports::apart(7411, 3);
-        let all: Vec<u16> = (1..=15).flat_map(|node| ports.of(node).unwrap()).collect();
+        let all: Vec<u16> = (1..=15).flat_map(|node| ports.for_node(node).unwrap()).collect();
         let once: std::collections::BTreeSet<u16> = all.iter().copied().collect();
         assert_eq!((all.len(), once.len()), (45, 45));
-        assert_eq!(ports.of(2), Some(vec![7412, 7428, 7444]));
-        assert_eq!(Ports::same(7411).of(2), Some(vec![7411]));
+        assert_eq!(ports.for_node(2), Some(vec![7412, 7428, 7444]));
+        assert_eq!(Ports::same(7411).for_node(2), Some(vec![7411]));
         let error = Reservation::take(None, 4712, Ports::apart(65_530, 2), 3).unwrap_err();
         assert!(error.to_string().contains("above 65535"), "{error}");
     }
@@ -400,8 +401,8 @@ mod tests {
         for offsets in [&[10_000][..], &[1], &[1, 2], &[-1, 16], &[100, 1_000]] {
             let derive = |ports: Ports, offset: &i32| ports.with_derived(0, *offset);
             let ports = offsets.iter().fold(Ports::apart(7_100, 2), derive);
-            let mut seen = BTreeSet::from([ports.of_reservation()]);
-            for own in (1..=15).map(|node| ports.of(node).unwrap()) {
+            let mut seen = BTreeSet::from([ports.reservation_port()]);
+            for own in (1..=15).map(|node| ports.for_node(node).unwrap()) {
                 let actual: Vec<i32> =
                     own[2..].iter().map(|it| i32::from(*it) - i32::from(own[0])).collect();
                 assert_eq!(actual, offsets);

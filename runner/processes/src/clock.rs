@@ -6,7 +6,7 @@ const MILLISECOND: i64 = 1_000_000;
 
 /// A change to the clocks of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Warp {
+pub enum ClockChange {
     /// Sets the wall clock (`CLOCK_REALTIME`) this many milliseconds ahead of the host's, or behind
     /// if negative.
     Jump(i64),
@@ -21,14 +21,14 @@ pub enum Warp {
 
 /// The result of making a process read its changed clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Told {
+pub struct ClockReading {
     /// How far the reading was ahead of the host's clock.
     pub ahead_ns: i64,
     /// The time between the change and the reading.
     pub after_ns: i64,
 }
 
-impl fmt::Display for Told {
+impl fmt::Display for ClockReading {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = |ns: i64| ns.unsigned_abs() as f64 / 1e9;
         let way = if self.ahead_ns < 0 { "behind" } else { "ahead" };
@@ -74,25 +74,31 @@ pub struct Clocks {
 
 impl Clocks {
     /// The clocks after applying `warp` at the host's wall time `host_ns`.
-    pub fn after(self, warp: Warp, host_ns: i64) -> Self {
+    pub fn after(self, warp: ClockChange, host_ns: i64) -> Self {
         let right = Skew { since_ns: host_ns, ..Skew::default() };
         let wall = match warp {
-            Warp::Leap(ms) => {
+            ClockChange::Leap(ms) => {
                 let ahead_ns = self.monotonic.ahead_ns + i64::from(ms) * MILLISECOND;
                 return Self { monotonic: Skew { ahead_ns, ..self.monotonic }, ..self };
             }
-            Warp::Jump(ms) => Skew { ahead_ns: ms * MILLISECOND, ..right },
-            Warp::Speed(percent) => {
+            ClockChange::Jump(ms) => Skew { ahead_ns: ms * MILLISECOND, ..right },
+            ClockChange::Speed(percent) => {
                 Skew { faster: (i64::from(percent) - 100) * 65_536 / 100, ..right }
             }
-            Warp::Right => right,
+            ClockChange::Right => right,
         };
         Self { wall, ..self }
     }
 
     /// The clock that `warp` affects.
-    pub fn of(self, warp: Warp) -> Skew {
-        if let Warp::Leap(_) = warp { self.monotonic } else { self.wall }
+    pub fn affected_by(self, warp: ClockChange) -> Skew {
+        if let ClockChange::Leap(_) = warp { self.monotonic } else { self.wall }
+    }
+
+    /// The former name of [`Self::affected_by`].
+    #[deprecated(note = "renamed to `affected_by`")]
+    pub fn of(self, warp: ClockChange) -> Skew {
+        self.affected_by(warp)
     }
 }
 
@@ -106,12 +112,12 @@ mod tests {
     fn wall_clock_changes_can_be_reset_but_monotonic_leaps_persist() {
         let mut clocks = Clocks::default();
         for (warp, after_1_s) in [
-            (Warp::Jump(-5_000), (-4 * SECOND, SECOND)),
-            (Warp::Leap(7_000), (-4 * SECOND, 8 * SECOND)),
-            (Warp::Speed(200), (2 * SECOND, 8 * SECOND)),
-            (Warp::Speed(50), (SECOND / 2, 8 * SECOND)),
-            (Warp::Leap(1), (SECOND / 2, 8 * SECOND + MILLISECOND)),
-            (Warp::Right, (SECOND, 8 * SECOND + MILLISECOND)),
+            (ClockChange::Jump(-5_000), (-4 * SECOND, SECOND)),
+            (ClockChange::Leap(7_000), (-4 * SECOND, 8 * SECOND)),
+            (ClockChange::Speed(200), (2 * SECOND, 8 * SECOND)),
+            (ClockChange::Speed(50), (SECOND / 2, 8 * SECOND)),
+            (ClockChange::Leap(1), (SECOND / 2, 8 * SECOND + MILLISECOND)),
+            (ClockChange::Right, (SECOND, 8 * SECOND + MILLISECOND)),
         ] {
             clocks = clocks.after(warp, 0);
             let reading = (clocks.wall.at(SECOND), clocks.monotonic.at(SECOND));
@@ -123,7 +129,12 @@ mod tests {
     #[test]
     fn a_deadline_maps_to_the_first_host_time_at_which_the_skewed_clock_reaches_it() {
         let start = 1_000 * SECOND;
-        for warp in [Warp::Jump(-5_000), Warp::Jump(7), Warp::Speed(90), Warp::Speed(200)] {
+        for warp in [
+            ClockChange::Jump(-5_000),
+            ClockChange::Jump(7),
+            ClockChange::Speed(90),
+            ClockChange::Speed(200),
+        ] {
             let skew = Clocks::default().after(warp, start).wall;
             for deadline in [start - SECOND, start, start + 1, start + 7 * SECOND + 3] {
                 let host = i64::try_from(skew.host_time(deadline.into())).unwrap();
@@ -134,7 +145,7 @@ mod tests {
 
     #[test]
     fn a_clock_reading_is_displayed_in_seconds() {
-        let reading = Told { ahead_ns: -3_600 * SECOND, after_ns: 2_100_000 };
+        let reading = ClockReading { ahead_ns: -3_600 * SECOND, after_ns: 2_100_000 };
         assert_eq!(
             reading.to_string(),
             "reads a clock 3600.000 s behind, 0.002 s after it was set"

@@ -24,7 +24,7 @@ const RIGHTS: u64 = 1 << 12 | 1 << 13 | 1 << 21;
 /// The network namespace of the calling thread.
 const OWN_NETWORK: &str = "/proc/thread-self/ns/net";
 /// The MAC address of all interfaces, from the locally administered range.
-const HARDWARE: [u8; 6] = [2, 0, 0, 0, 0, 1];
+const MAC_ADDRESS: [u8; 6] = [2, 0, 0, 0, 0, 1];
 /// The index of the loopback interface in every namespace.
 const LOOPBACK: u16 = 1;
 /// The index of the veth interface in each namespace, above those that the kernel assigns itself.
@@ -34,7 +34,7 @@ const UP: i32 = IFF_UP | IFF_NOARP;
 /// Caps TCP's retransmission timeout, so that connections resume soon after a partition heals.
 /// Needs Linux 6.15; on older kernels a connection can stay idle for as long as the partition
 /// lasted.
-const REPEATS_WITHIN: (&str, &str) = ("/proc/sys/net/ipv4/tcp_rto_max_ms", "1000");
+const RTO_MAX: (&str, &str) = ("/proc/sys/net/ipv4/tcp_rto_max_ms", "1000");
 
 /// Attributes from linux/if_link.h, linux/veth.h and linux/if_addr.h.
 const IFLA_ADDRESS: u16 = 1;
@@ -62,13 +62,13 @@ pub struct Networks {
 ///
 /// # Errors
 /// Fails if the kernel or the container forbids user namespaces.
-pub fn claim() -> io::Result<()> {
+pub fn ensure_namespace_rights() -> io::Result<()> {
     let status = fs::read_to_string("/proc/self/status")?;
     let rights = status.lines().find_map(|line| line.strip_prefix("CapEff:"));
     let rights = rights.and_then(|rights| u64::from_str_radix(rights.trim(), 16).ok());
     match rights.is_some_and(|rights| rights & RIGHTS == RIGHTS) {
         true => Ok(()),
-        false => own_users(CloneFlags::empty()),
+        false => enter_user_namespace(CloneFlags::empty()),
     }
 }
 
@@ -77,7 +77,7 @@ pub fn claim() -> io::Result<()> {
 ///
 /// # Errors
 /// Fails if the kernel or the container forbids it.
-pub fn own_users(and: CloneFlags) -> io::Result<()> {
+pub fn enter_user_namespace(and: CloneFlags) -> io::Result<()> {
     let (user, group) = (geteuid(), getegid());
     unshare(CloneFlags::CLONE_NEWUSER | and)?;
     fs::write("/proc/self/setgroups", "deny")?;
@@ -89,12 +89,12 @@ pub fn own_users(and: CloneFlags) -> io::Result<()> {
 ///
 /// # Errors
 /// Fails if the process lacks the capability.
-pub fn leave() -> io::Result<()> {
+pub fn enter_new_network() -> io::Result<()> {
     unshare(CloneFlags::CLONE_NEWNET)?;
     let up = interface(LOOPBACK, IFF_UP);
     ask(RTM_NEWLINK, 0, &up)?;
     // This fails on older kernels, and in containers with a read-only /proc/sys.
-    let _ = fs::write(REPEATS_WITHIN.0, REPEATS_WITHIN.1);
+    let _ = fs::write(RTO_MAX.0, RTO_MAX.1);
     Ok(())
 }
 
@@ -111,7 +111,7 @@ pub fn enter(network: &File) -> io::Result<()> {
 ///
 /// # Errors
 /// Fails if the process lacks the capability, or the kernel has no veth(4) support.
-pub fn wire(addresses: &[IpAddr]) -> io::Result<Networks> {
+pub fn create_networks(addresses: &[IpAddr]) -> io::Result<Networks> {
     let made = thread::scope(|scope| scope.spawn(|| made(addresses)).join());
     made.unwrap_or_else(|_| {
         Err(io::Error::other("the thread that creates the network namespaces panicked"))
@@ -122,12 +122,12 @@ pub fn wire(addresses: &[IpAddr]) -> io::Result<Networks> {
 fn made(addresses: &[IpAddr]) -> io::Result<Networks> {
     let mut networks = vec![File::open(OWN_NETWORK)?];
     for _ in addresses.iter().skip(1) {
-        leave()?;
+        enter_new_network()?;
         networks.push(File::open(OWN_NETWORK)?);
     }
     // All links end in this namespace. It has no addresses, so only the packet sockets receive
     // frames.
-    leave()?;
+    enter_new_network()?;
     let mut wires = Vec::new();
     for (number, network) in (INTERFACE..).zip(&networks) {
         ask(RTM_NEWLINK, NLM_F_CREATE, &pair(number, network))?;
@@ -148,7 +148,7 @@ fn pair(number: u16, there: &File) -> Vec<u8> {
     let peer = [
         interface(INTERFACE, IFF_NOARP),
         attribute(IFLA_IFNAME, b"eth0\0"),
-        attribute(IFLA_ADDRESS, &HARDWARE),
+        attribute(IFLA_ADDRESS, &MAC_ADDRESS),
         attribute(IFLA_NET_NS_FD, &there.as_raw_fd().to_ne_bytes()),
     ];
     let data = attribute(IFLA_INFO_DATA, &attribute(VETH_INFO_PEER, &peer.concat()));

@@ -32,9 +32,9 @@ use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use tokio::sync::watch;
 use whitewater_redirect::{Answers, wait_event};
 
-use crate::clock::{Told, Warp};
-use crate::kin::{self, Kin, MARK, pid_of};
+use crate::clock::{ClockChange, ClockReading};
 use crate::network::enter;
+use crate::process_tree::{self, MARK, ProcessTree, pid_of};
 
 /// The path of the running executable. It stays valid if a new build replaces the file.
 pub const OWN_PROGRAM: &str = "/proc/self/exe";
@@ -279,7 +279,7 @@ impl Spawner {
         let gone = || io::Error::other("the spawning thread has exited");
         self.requests.send(Request { command, reply }).map_err(|_| gone())?;
         let pid = answer.recv().map_err(|_| gone())??;
-        Child::watch(Kin { first: pid, mark }, on_exit)
+        Child::watch(ProcessTree { first: pid, mark }, on_exit)
     }
 }
 
@@ -303,7 +303,7 @@ fn open_log(path: &Path) -> io::Result<File> {
 /// A child process that is running or has exited.
 #[derive(Clone, Debug)]
 pub struct Child {
-    kin: Kin,
+    kin: ProcessTree,
     shared: Arc<Shared>,
 }
 
@@ -322,7 +322,10 @@ struct Life {
 }
 
 impl Child {
-    fn watch(kin: Kin, on_exit: impl FnOnce(&str, bool) + Send + 'static) -> io::Result<Self> {
+    fn watch(
+        kin: ProcessTree,
+        on_exit: impl FnOnce(&str, bool) + Send + 'static,
+    ) -> io::Result<Self> {
         let shared = Arc::new(Shared {
             life: Mutex::default(),
             exit: watch::Sender::new(None),
@@ -389,14 +392,14 @@ impl Child {
     ///
     /// # Errors
     /// Returns the reason if the clock of any of these processes could not be changed.
-    pub fn warp(&self, warp: Warp) -> Result<Option<Told>, String> {
+    pub fn change_clocks(&self, warp: ClockChange) -> Result<Option<ClockReading>, String> {
         let life = self.life();
         if life.is_reaped {
             return Err("it has exited".into());
         }
         let clocks = match self.shared.clocks.get() {
             Some(clocks) => clocks,
-            None if warp == Warp::Right => return Ok(None),
+            None if warp == ClockChange::Right => return Ok(None),
             None => {
                 let started = ClockControl::start(self.kin.first)?;
                 self.shared.clocks.get_or_init(|| started)
@@ -406,11 +409,19 @@ impl Child {
         for pid in self.kin.living(false).into_keys() {
             match clocks.warp(pid, warp) {
                 // A descendant has exited in the meantime.
-                Err(_) if pid != self.kin.first && kin::state(pid).is_none_or(|it| it == 'Z') => {}
+                Err(_)
+                    if pid != self.kin.first
+                        && process_tree::state(pid).is_none_or(|it| it == 'Z') => {}
                 answer => reading = answer?.or(reading),
             }
         }
         Ok(reading)
+    }
+
+    /// The former name of [`Self::change_clocks`].
+    #[deprecated(note = "renamed to `change_clocks`")]
+    pub fn warp(&self, warp: ClockChange) -> Result<Option<ClockReading>, String> {
+        self.change_clocks(warp)
     }
 
     /// Waits for the exit. Returns `None` if the deadline passes first.
@@ -428,7 +439,7 @@ impl Child {
         // /proc shows `t` for every stop of a traced process. Only the tracer knows which are SIGSTOP.
         let is_paused = |pid| self.shared.clocks.get().is_some_and(|clocks| clocks.is_paused(pid));
         let untraced = |pid, state| if state == 't' && is_paused(pid) { 'T' } else { state };
-        let own = untraced(self.kin.first, kin::state(self.kin.first)?);
+        let own = untraced(self.kin.first, process_tree::state(self.kin.first)?);
         if own != 'T' {
             return Some(own);
         }
@@ -489,7 +500,7 @@ fn reap(pid: u32, shared: &Shared) -> (String, bool) {
 }
 
 #[cfg(target_arch = "x86_64")]
-use crate::held::ClockControl;
+use crate::clock_control::ClockControl;
 
 /// Clock faults are not available on this architecture, so this type has no values.
 #[cfg(not(target_arch = "x86_64"))]
@@ -513,7 +524,7 @@ impl ClockControl {
 
 /// An error that says whether the invocation or the environment is at fault.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum SetupError {
     /// The user can fix it by changing the arguments.
     #[error("{0}")]
     Usage(String),
@@ -592,11 +603,16 @@ mod tests {
     #[tokio::test]
     async fn a_child_with_skewed_clocks_can_be_paused_resumed_and_reaped() {
         let (child, exits, _folder) = spawn(&["sleep", "60"]);
-        for warp in [Warp::Jump(5_000), Warp::Jump(-5_000), Warp::Speed(50), Warp::Right] {
-            assert!(child.warp(warp).unwrap().is_some());
+        for warp in [
+            ClockChange::Jump(5_000),
+            ClockChange::Jump(-5_000),
+            ClockChange::Speed(50),
+            ClockChange::Right,
+        ] {
+            assert!(child.change_clocks(warp).unwrap().is_some());
             child.signal(Signal::SIGSTOP).unwrap();
             assert!(child.wait_stopped(true, DEADLINE).await);
-            assert!(child.warp(warp).unwrap().is_some());
+            assert!(child.change_clocks(warp).unwrap().is_some());
             assert!(
                 child.wait_stopped(true, DEADLINE).await,
                 "a clock change must not end a pause"
@@ -642,7 +658,7 @@ mod tests {
         let (child, exits, _folder) = spawn(&["sh", "-c", FAMILY]);
         let kin = until_kin(&child, 6).await;
         let states = |wanted: char| {
-            let states = kin.iter().map(|pid| kin::state(*pid));
+            let states = kin.iter().map(|pid| process_tree::state(*pid));
             states.filter(|state| *state == Some(wanted)).count()
         };
         child.signal(Signal::SIGSTOP).unwrap();
@@ -654,7 +670,7 @@ mod tests {
         child.expect_exit();
         child.signal(Signal::SIGKILL).unwrap();
         assert_eq!(child.wait_exit(DEADLINE).await.as_deref(), Some("signal 9"));
-        let is_alive = |pid: &u32| !matches!(kin::state(*pid), None | Some('Z'));
+        let is_alive = |pid: &u32| !matches!(process_tree::state(*pid), None | Some('Z'));
         assert_eq!(kin.iter().filter(|pid| is_alive(pid)).count(), 0);
         assert_eq!(exits.recv_timeout(DEADLINE).unwrap(), ("signal 9".into(), true));
     }
@@ -665,7 +681,7 @@ mod tests {
         let kin = until_kin(&child, 2).await;
         nix::sys::signal::kill(pid_of(child.pid()), Signal::SIGSTOP).unwrap();
         let own = async {
-            while kin::state(kin[0]) != Some('T') {
+            while process_tree::state(kin[0]) != Some('T') {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         };

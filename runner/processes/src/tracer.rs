@@ -19,7 +19,7 @@ use whitewater_redirect::{WaitEvent, resume_traced, wait_event};
 
 use crate::clock::Clocks;
 use crate::deadline::Deadline;
-use crate::kin;
+use crate::process_tree;
 use crate::vdso::Image;
 
 /// How long the threads of a process may take to stop.
@@ -289,5 +289,6 @@ impl Tracer {
 }
 
 fn is_alive(thread: Pid) -> bool {
-    kin::state(thread.as_raw().unsigned_abs()).is_some_and(|state| !matches!(state, 'Z' | 'X'))
+    process_tree::state(thread.as_raw().unsigned_abs())
+        .is_some_and(|state| !matches!(state, 'Z' | 'X'))
 }

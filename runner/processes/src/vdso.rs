@@ -137,14 +137,14 @@ impl Image {
     }
 
     /// The patches for these clock settings, as offset and bytes.
-    pub(crate) fn pieces(&self, clocks: Clocks) -> Vec<(usize, Vec<u8>)> {
+    pub(crate) fn patches(&self, clocks: Clocks) -> Vec<(usize, Vec<u8>)> {
         let mut pieces = vec![(self.code, [CODE.to_vec(), bytes(clocks)].concat())];
         pieces.extend(self.jumps.iter().map(|(at, jump)| (*at, jump.to_vec())));
         pieces
     }
 
     /// Whether a thread that is stopped at this offset would resume in the middle of patched code.
-    pub(crate) fn is_in_the_way(&self, place: usize) -> bool {
+    pub(crate) fn is_inside_patch(&self, place: usize) -> bool {
         let is_within = |(at, _): &(usize, _)| (at + 1..at + JUMP_BYTES).contains(&place);
         (self.code..self.code + TRAP).contains(&place) || self.jumps.iter().any(is_within)
     }
@@ -219,7 +219,7 @@ mod tests {
         assert_eq!((before.clocks, before.jumps.len()), (None, FUNCTIONS.len()));
         let skew = |ahead_ns| Skew { ahead_ns, faster: -7, since_ns: 1 << 60 };
         let clocks = Clocks { wall: skew(-5), monotonic: skew(9) };
-        for (at, piece) in before.pieces(clocks) {
+        for (at, piece) in before.patches(clocks) {
             bytes[at..at + piece.len()].copy_from_slice(&piece);
         }
         assert_eq!(Image::read(&bytes).unwrap(), Image { clocks: Some(clocks), ..before });
@@ -236,7 +236,7 @@ mod tests {
         let places = [(99, false), (100, false), (101, true), (104, true), (105, false)];
         let ours = [(3_999, false), (4_000, true), (4_000 + TRAP - 1, true), (4_000 + TRAP, false)];
         for (place, is_in_the_way) in places.into_iter().chain(ours) {
-            assert_eq!(image.is_in_the_way(place), is_in_the_way, "{place}");
+            assert_eq!(image.is_inside_patch(place), is_in_the_way, "{place}");
         }
     }
 

@@ -62,7 +62,7 @@ impl FileSyscall {
 
 /// A CPU architecture and its numbers for the relevant system calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Machine {
+pub(crate) struct Architecture {
     /// The `AUDIT_ARCH_…` value from linux/audit.h.
     instruction_set: u32,
     has_x32: bool,
@@ -74,7 +74,7 @@ pub(crate) struct Machine {
     sends: [(u32, u32); 3],
 }
 
-pub(crate) const X86_64: Machine = Machine {
+pub(crate) const X86_64: Architecture = Architecture {
     instruction_set: 0xc000_003e,
     has_x32: true,
     connect: 42,
@@ -100,7 +100,7 @@ pub(crate) const X86_64: Machine = Machine {
     sends: [(44, 3), (46, 2), (307, 3)],
 };
 
-pub(crate) const AARCH64: Machine = Machine {
+pub(crate) const AARCH64: Architecture = Architecture {
     instruction_set: 0xc000_00b7,
     has_x32: false,
     connect: 203,
@@ -124,9 +124,9 @@ pub(crate) const AARCH64: Machine = Machine {
     sends: [(206, 3), (211, 2), (269, 3)],
 };
 
-impl Machine {
+impl Architecture {
     /// The architecture of this build, or `None` if it is not supported.
-    pub(crate) fn here() -> Option<Machine> {
+    pub(crate) fn current() -> Option<Architecture> {
         match std::env::consts::ARCH {
             "x86_64" => Some(X86_64),
             "aarch64" => Some(AARCH64),
@@ -236,7 +236,7 @@ mod tests {
 
     const DIALS: Calls = Calls { dials: true, syncs: false };
 
-    fn call(machine: Machine, number: u32, arguments: [u32; 6]) -> u32 {
+    fn call(machine: Architecture, number: u32, arguments: [u32; 6]) -> u32 {
         let mut data = [0; 16];
         (data[0], data[1]) = (number, machine.instruction_set);
         for (index, argument) in arguments.into_iter().enumerate() {
@@ -318,7 +318,7 @@ mod tests {
 
     #[test]
     fn system_call_numbers_match_libc() {
-        let here = Machine::here().expect("the tests run on a supported architecture");
+        let here = Architecture::current().expect("the tests run on a supported architecture");
         let number = |number: libc::c_long| u32::try_from(number).unwrap();
         assert_eq!(here.connect, number(libc::SYS_connect));
         assert_eq!(here.io_uring_setup, number(libc::SYS_io_uring_setup));

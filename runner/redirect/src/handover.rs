@@ -10,7 +10,7 @@ use nix::errno::Errno;
 use nix::sys::prctl;
 use nix::sys::socket::{ControlMessage, MsgFlags, recvmsg, sendmsg};
 
-use crate::filter::{Calls, Machine};
+use crate::filter::{Architecture, Calls};
 use crate::kernel;
 
 /// Creates a socket pair: one end for [`crate::supervise`], and one for [`hand_over`] in the
@@ -31,7 +31,8 @@ pub fn pair() -> io::Result<(UnixStream, OwnedFd)> {
 /// Fails if the kernel is older than Linux 5.9, if a container's own filter forbids it, or if the
 /// process already has a filter with a listener (EBUSY).
 pub fn hand_over(socket: BorrowedFd<'_>, calls: Calls) -> io::Result<()> {
-    let machine = Machine::here().ok_or_else(|| io::Error::from(io::ErrorKind::Unsupported))?;
+    let machine =
+        Architecture::current().ok_or_else(|| io::Error::from(io::ErrorKind::Unsupported))?;
     prctl::set_no_new_privs()?;
     let listener = kernel::install(&machine.filter(calls))?;
     send_descriptor(socket, listener.as_fd())

@@ -91,7 +91,7 @@ pub(crate) fn is_waiting(listener: &OwnedFd, id: u64) -> bool {
 }
 
 /// Lets the kernel execute the call normally.
-pub(crate) fn let_go(listener: &OwnedFd, id: u64) -> io::Result<()> {
+pub(crate) fn continue_call(listener: &OwnedFd, id: u64) -> io::Result<()> {
     let flags = libc::SECCOMP_USER_NOTIF_FLAG_CONTINUE as u32;
     let mut response = libc::seccomp_notif_resp { id, val: 0, error: 0, flags };
     control(listener, libc::SECCOMP_IOCTL_NOTIF_SEND, &mut response).map(drop)

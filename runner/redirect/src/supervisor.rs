@@ -25,7 +25,7 @@ use nix::sys::socket::{SockType, SockaddrIn, SockaddrIn6, connect, getsockopt};
 
 use crate::address::{Destination, LENGTH_MAX};
 use crate::file_call::{self, FileCall, FileEffect};
-use crate::filter::{Calls, FileSyscall, Machine};
+use crate::filter::{Architecture, Calls, FileSyscall};
 use crate::handover;
 use crate::kernel::{self, Notification};
 
@@ -171,7 +171,9 @@ impl Supervisor {
             }
             // This fails if the caller has been killed meanwhile.
             let Ok(notification) = kernel::receive(&self.listener) else { continue };
-            match Machine::here().and_then(|machine| machine.file_syscall(notification.number)) {
+            match Architecture::current()
+                .and_then(|machine| machine.file_syscall(notification.number))
+            {
                 Some(syscall) => {
                     let Answer { after, error } = self.answer_file_call(syscall, &notification);
                     let then = error.map_or(Response::Continue, Response::Answer);
@@ -199,7 +201,7 @@ impl Supervisor {
     /// Errors are ignored because the caller may have been killed.
     fn answer(&self, id: u64, response: Response) {
         let _ = match response {
-            Response::Continue => kernel::let_go(&self.listener, id),
+            Response::Continue => kernel::continue_call(&self.listener, id),
             Response::Answer(error) => kernel::answer(&self.listener, id, error),
         };
     }

@@ -17,7 +17,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
 use whitewater_processes::Child;
 
-use super::write::{Files, folders};
+use super::file_watch::{FileWatcher, folders};
 
 /// The most files that are examined, so that a server with one file per key does not delay the
 /// kill.
@@ -43,7 +43,7 @@ pub(super) fn file(folder: &Path, turn: usize, lately: Duration) -> Option<PathB
 
 /// Waits until shortly after the node's next write, or until the timeout.
 pub(super) fn wait_for_work(folder: &Path, within: Duration) {
-    let Some(mut files) = Files::below([(0, folder.to_owned())], true) else { return };
+    let Some(mut files) = FileWatcher::below([(0, folder.to_owned())], true) else { return };
     if files.next(within).is_some_and(|changes| !changes.is_empty()) {
         thread::sleep(AFTER_WRITE);
     }
@@ -67,7 +67,7 @@ impl Trap {
 
     /// Waits until the trap has killed the process and returns the file name, or `None` after the
     /// timeout.
-    pub(super) fn sprung(&self, within: Duration) -> Option<String> {
+    pub(super) fn wait(&self, within: Duration) -> Option<String> {
         let mut ready = [PollFd::new(self.inotify.as_fd(), PollFlags::POLLIN)];
         let timeout = PollTimeout::try_from(within).unwrap_or(PollTimeout::ZERO);
         (poll(&mut ready, timeout).ok()? > 0).then(|| self.name.clone())
@@ -121,11 +121,11 @@ mod tests {
             child.expect_exit();
             let idle = Trap::set(&path("idle"), &child).unwrap();
             let trap = Trap::set(&path(trapped), &child).unwrap();
-            assert_eq!(trap.sprung(LONG).as_deref(), Some(trapped));
+            assert_eq!(trap.wait(LONG).as_deref(), Some(trapped));
             assert_eq!(end.recv_timeout(LONG).unwrap(), "signal 9");
             let bytes = |name| fs::metadata(path(name)).unwrap().len();
             assert_eq!(bytes("change"), bytes("applied") + ahead);
-            assert_eq!(idle.sprung(Duration::ZERO), None);
+            assert_eq!(idle.wait(Duration::ZERO), None);
             assert!(
                 Trap::set(&path("idle"), &child).is_none(),
                 "the process id may have been reused"

@@ -6,10 +6,10 @@
 mod crash_point;
 mod disk;
 mod excuses;
+mod file_watch;
 mod node_log;
 mod power;
 mod preparation;
-mod write;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -23,24 +23,24 @@ use nix::sys::signal::Signal;
 use tokio::sync::mpsc;
 use whitewater_checker::fact::Fact;
 use whitewater_checker::observation::ProcessChange;
-use whitewater_disk::{Disks, Left};
+use whitewater_disk::{Disks, LossKind};
 
 use crash_point::Trap;
 use disk::NodeDisk;
-pub(crate) use disk::tells_of;
+pub(crate) use disk::mentions_errno;
 use excuses::Excuses;
-use node_log::LogRead;
+pub(crate) use file_watch::{FileChange, FileEvent};
+use node_log::LogScanner;
 pub(crate) use node_log::open_log;
-pub(crate) use power::supply_power;
-use preparation::Settled;
-pub(crate) use preparation::in_words;
-pub(crate) use write::{Changed, FileChange};
+pub(crate) use power::mount_disks;
+use preparation::AfterStartState;
+pub(crate) use preparation::command_line;
 
+use crate::error_message::target_file_hint;
 use crate::nemesis::{DiskFault, ProcessState};
 use crate::proxy::Router;
 use crate::record::Recorder;
-use crate::sentence::to_write;
-use whitewater_processes::{Child, Spawner, Told, Warp};
+use whitewater_processes::{Child, ClockChange, ClockReading, Spawner};
 use whitewater_redirect::{Answers, Dials, Syncs};
 use whitewater_target::{NodeSetup, NodeStatus, Probe, Readiness, Target};
 
@@ -64,7 +64,7 @@ pub(crate) struct Cluster {
     /// The handler for each node's connections, if connections are redirected.
     pub(crate) dials: BTreeMap<u32, Arc<dyn Dials>>,
     /// Whether the nodes' syncs are intercepted, which disk faults require.
-    pub(crate) are_syncs_answered: bool,
+    pub(crate) intercepts_syncs: bool,
     /// Routes messages between nodes that communicate over standard input and output.
     pub(crate) router: Option<Arc<Router>>,
     target: Arc<dyn Target>,
@@ -77,7 +77,7 @@ pub(crate) struct Cluster {
     is_upgrade: bool,
     recorder: Recorder,
     /// Whether the initial cluster setup has finished.
-    is_introduced: AtomicBool,
+    is_formed: AtomicBool,
     /// The number of kills so far, used to rotate through the crash points.
     kills: AtomicUsize,
 }
@@ -94,8 +94,8 @@ struct Node {
     swaps: AtomicU32,
     disk: Arc<NodeDisk>,
     excuses: Arc<Excuses>,
-    log: Mutex<LogRead>,
-    settled: tokio::sync::Mutex<Settled>,
+    log: Mutex<LogScanner>,
+    settled: tokio::sync::Mutex<AfterStartState>,
 }
 
 impl Node {
@@ -119,7 +119,7 @@ impl Node {
         locked(&self.child)
     }
 
-    fn log(&self) -> MutexGuard<'_, LogRead> {
+    fn log(&self) -> MutexGuard<'_, LogScanner> {
         locked(&self.log)
     }
 
@@ -148,7 +148,7 @@ impl Cluster {
             spawner,
             isolated: BTreeMap::new(),
             dials: BTreeMap::new(),
-            are_syncs_answered: false,
+            intercepts_syncs: false,
             router: None,
             power: None,
             target,
@@ -156,7 +156,7 @@ impl Cluster {
             is_upgrade: false,
             kills: AtomicUsize::default(),
             recorder,
-            is_introduced: AtomicBool::default(),
+            is_formed: AtomicBool::default(),
         }
     }
 
@@ -172,7 +172,7 @@ impl Cluster {
             // The process may have exited already.
             let _ = child.signal(Signal::SIGKILL);
         };
-        self.disk(number).fail(fault, kill);
+        self.disk(number).inject(fault, kill);
         Ok(())
     }
 
@@ -184,7 +184,7 @@ impl Cluster {
     }
 
     /// Makes nodes start on emulated disks that support power losses from now on.
-    pub(crate) fn have_power(&mut self, power: Disks) {
+    pub(crate) fn set_disks(&mut self, power: Disks) {
         for spawner in self.isolated.values_mut().chain([&mut self.spawner]) {
             *spawner = spawner.inside(power.namespaces());
         }
@@ -192,7 +192,7 @@ impl Cluster {
     }
 
     /// Sets the other server build, so that nodes can be swapped to it.
-    pub(crate) fn have_other(&mut self, program: PathBuf) -> Result<(), String> {
+    pub(crate) fn set_other_build(&mut self, program: PathBuf) -> Result<(), String> {
         let first =
             self.nodes.values().next().map(|node| self.target.launch(&node.setup()).program);
         let version = |program: &Path| self.target.minor_version(&self.spawner, program);
@@ -225,7 +225,7 @@ impl Cluster {
     }
 
     /// The first of the nodes that were swapped least often, or `None` if there is only one build.
-    pub(crate) fn turn(&self) -> Option<u32> {
+    pub(crate) fn next_to_swap(&self) -> Option<u32> {
         self.other.as_ref()?;
         let swaps = |(number, node): (&u32, &Node)| (node.swaps.load(Ordering::SeqCst), *number);
         self.nodes.iter().map(swaps).min().map(|(_, number)| number)
@@ -270,7 +270,7 @@ impl Cluster {
             launch.program.clone_from(other);
         }
         let (pid_sender, pid) = std::sync::mpsc::channel();
-        self.power.iter().for_each(|power| power.of(number).started());
+        self.power.iter().for_each(|power| power.folder(number).started());
         let on_exit = self.exit_handler(number, launch.log.clone(), pid);
         let (started, pipes) = match &self.router {
             Some(_) => {
@@ -280,7 +280,7 @@ impl Cluster {
             None => {
                 let dials = self.dials.get(&number).cloned();
                 let disk: Arc<dyn Syncs> = node.disk.clone();
-                let syncs = self.are_syncs_answered.then_some(disk);
+                let syncs = self.intercepts_syncs.then_some(disk);
                 (spawner.spawn_answered(&launch, Answers { dials, syncs }, on_exit)?, None)
             }
         };
@@ -310,12 +310,14 @@ impl Cluster {
             (self.recorder.clone(), self.power.clone(), node_name(number));
         let (disk, excuses) = (self.node(number).disk.clone(), self.node(number).excuses.clone());
         move |how, is_expected| {
-            if let Some(mut folder) = power.as_ref().map(|power| power.of(number)) {
+            if let Some(mut folder) = power.as_ref().map(|power| power.folder(number)) {
                 if let Err(error) = folder.ended() {
                     let reason = format!("could not simulate the power loss of {name}: {error}");
                     recorder.event(Fact::Incomplete { reason }.event());
                 }
-                excuses.decide(folder.lost().is_some_and(|loss| loss.left == Left::FailedSync));
+                excuses.decide(
+                    folder.last_loss().is_some_and(|loss| loss.left == LossKind::FailedSync),
+                );
             }
             let excused_from = excuses.current_start();
             let expected = is_expected || excused_from.is_some();
@@ -344,13 +346,13 @@ impl Cluster {
         probe: Option<&dyn Probe>,
         deadline: Duration,
     ) -> Result<NodeStatus, String> {
-        if self.is_introduced.load(Ordering::SeqCst) {
-            self.settle(number).await?;
+        if self.is_formed.load(Ordering::SeqCst) {
+            self.try_after_start(number).await?;
         }
         match (probe, &self.router) {
             (Some(probe), _) => return probe.status(number, deadline).await,
-            (None, Some(router)) => router.look(number)?,
-            (None, None) => Readiness::Listens.look(&self.node(number).setup()).await?,
+            (None, Some(router)) => router.check_ready(number)?,
+            (None, None) => Readiness::Listens.check(&self.node(number).setup()).await?,
         }
         Ok(NodeStatus { node: number, ..NodeStatus::default() })
     }
@@ -362,10 +364,9 @@ impl Cluster {
         if let Some(how) = child.exit() {
             let wrote = locked(&self.node(number).wrote);
             let wrote = wrote.as_ref().map(|file| format!(" as it wrote {file}"));
-            let lost = self
-                .power
-                .as_ref()
-                .and_then(|power| Some(format!(" (power loss: {})", power.of(number).lost()?)));
+            let lost = self.power.as_ref().and_then(|power| {
+                Some(format!(" (power loss: {})", power.folder(number).last_loss()?))
+            });
             return ProcessState::Down(
                 how + &wrote.unwrap_or_default() + &lost.unwrap_or_default(),
             );
@@ -400,7 +401,8 @@ impl Cluster {
         let (power, excuses) = (self.power.clone(), node.excuses.clone());
         let kill = move || {
             let writes = POWER_LOSS_WRITES[turn % POWER_LOSS_WRITES.len()];
-            let power_cut = power.as_ref().and_then(|power| power.of(number).cut_at(writes));
+            let power_cut =
+                power.as_ref().and_then(|power| power.folder(number).cut_after_writes(writes));
             // An emulated disk chooses the crash point itself.
             let file = power.is_none().then(|| crash_point::file(&folder, turn, WRITES_WITHIN));
             let trap = file.flatten().and_then(|file| Trap::set(&file, &child));
@@ -417,41 +419,41 @@ impl Cluster {
                     // The process dies before we learn the file name. Holding the lock makes
                     // readers wait for it.
                     let mut wrote = locked(&wrote);
-                    *wrote = trap.sprung(WRITES_WITHIN);
+                    *wrote = trap.wait(WRITES_WITHIN);
                 }
                 (None, None) => crash_point::wait_for_work(&folder, WRITES_WITHIN),
             }
             // The process may have exited already. If it survives, the nemesis reports that.
             let _ = child.signal(Signal::SIGKILL);
-            power.iter().for_each(|power| power.of(number).killed());
+            power.iter().for_each(|power| power.folder(number).killed());
         };
         let thread = thread::Builder::new().spawn(kill);
         thread.map(drop).map_err(|error| format!("could not start a thread: {error}"))
     }
 
     /// Kills a node and simulates a power loss on its disk.
-    pub(crate) fn cut_power(&self, number: u32, left: Left) -> Result<(), String> {
+    pub(crate) fn cut_power(&self, number: u32, left: LossKind) -> Result<(), String> {
         let power = self
             .power
             .as_ref()
             .ok_or("the node is not on an emulated disk that supports power losses")?;
         // The server may exit by itself when its sync fails.
         self.running(number)?.expect_exit();
-        if left == Left::FailedSync {
+        if left == LossKind::FailedSync {
             self.node(number).excuses.begin_provisionally();
         }
-        power.of(number).order(left);
+        power.folder(number).schedule_loss(left);
         self.kill(number)
     }
 
     /// Reports when nodes create, rename or remove files, until the receiver is dropped. Writes are
     /// not reported.
-    pub(crate) fn watch_files(&self) -> io::Result<mpsc::UnboundedReceiver<Changed>> {
+    pub(crate) fn watch_files(&self) -> io::Result<mpsc::UnboundedReceiver<FileEvent>> {
         let (sender, receiver) = mpsc::unbounded_channel();
         let folders = self.setups().into_iter().map(|(number, setup)| (number, setup.data_dir));
         let folders: Vec<(u32, PathBuf)> = folders.filter(|(_, folder)| folder.exists()).collect();
         let watch = move || {
-            let mut files = write::Files::below(folders, false)?;
+            let mut files = file_watch::FileWatcher::below(folders, false)?;
             while !sender.is_closed() {
                 for changed in files.next(WATCH_INTERVAL)? {
                     let _ = sender.send(changed);
@@ -472,8 +474,8 @@ impl Cluster {
         // overwriting the old ones.
         setup.journal = setup.journal.as_deref().map(journal_after_wipe);
         let wiped = power::empty(&setup.data_dir);
-        let wiped =
-            wiped.and_then(|()| self.power.iter().try_for_each(|it| it.of(number).forget()));
+        let wiped = wiped
+            .and_then(|()| self.power.iter().try_for_each(|it| it.folder(number).mark_durable()));
         wiped.map_err(|error| format!("could not empty {}: {error}", setup.data_dir.display()))
     }
 
@@ -491,8 +493,12 @@ impl Cluster {
     }
 
     /// Changes a node's clocks, and returns a description of the change that the node observed.
-    pub(crate) fn warp(&self, number: u32, warp: Warp) -> Result<Option<Told>, String> {
-        self.running(number)?.warp(warp)
+    pub(crate) fn skew_clock(
+        &self,
+        number: u32,
+        warp: ClockChange,
+    ) -> Result<Option<ClockReading>, String> {
+        self.running(number)?.change_clocks(warp)
     }
 
     /// Whether something other than a fault has stopped the node's process (state `T`). Returns
@@ -548,7 +554,7 @@ impl Cluster {
 
     /// Explains why the cluster did not start if a node has exited, with its exit status and its
     /// error message.
-    pub(crate) fn obituary(&self) -> Option<String> {
+    pub(crate) fn explain_early_exit(&self) -> Option<String> {
         self.numbers().find_map(|number| {
             let how = self.child(number)?.exit()?;
             let log = self.node(number).setup().log;
@@ -568,7 +574,7 @@ impl Cluster {
                      node has its own address"
                 }
             };
-            let write = to_write(self.target.place_of("command"), "command", advice);
+            let write = target_file_hint(self.target.place_of("command"), "command", advice);
             Some(format!("n{number} ended at once with {how}: {output}{write}"))
         })
     }

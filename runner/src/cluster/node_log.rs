@@ -55,7 +55,7 @@ pub(crate) fn open_log(log: &Path) -> io::Result<BufReader<File>> {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct LogRead {
+pub(super) struct LogScanner {
     /// The patterns of lines that indicate a broken node; `None` before the first scan.
     patterns: Option<RegexSet>,
     /// The log has been scanned up to this offset.
@@ -67,7 +67,7 @@ pub(super) struct LogRead {
     is_unread: bool,
 }
 
-impl LogRead {
+impl LogScanner {
     /// Scans the next part of the log and returns the new matching lines, each joined with its
     /// continuation lines. `is_over` says that nothing more will be written.
     fn scan(&mut self, log: &Path, excuses: &Excuses, is_over: bool) -> io::Result<Vec<String>> {
@@ -120,7 +120,7 @@ impl LogRead {
 impl Cluster {
     /// Records new lines of a node's log that match the `panics` patterns, and limits the size of
     /// the log.
-    pub(crate) fn bound_log(&self, number: u32) {
+    pub(crate) fn scan_and_trim_log(&self, number: u32) {
         let node = self.node(number);
         let (log, mut read) = (node.setup().log, node.log());
         if read.patterns.is_none() {
@@ -141,7 +141,7 @@ impl Cluster {
 
     /// Scans the rest of all logs for these patterns and records the matches. Returns all matches
     /// of the run, such as `n2: panic: …`.
-    pub(crate) fn note_complaints(&self, patterns: &[String]) -> Vec<String> {
+    pub(crate) fn finish_log_scan(&self, patterns: &[String]) -> Vec<String> {
         let mut reported = Vec::new();
         let unread = |why: String| {
             let reason = format!("could not search for the `panics` patterns in {why}");
@@ -320,8 +320,8 @@ mod tests {
         }
     }
 
-    fn reading(patterns: &[&str]) -> LogRead {
-        LogRead { patterns: Some(RegexSet::new(patterns).unwrap()), ..LogRead::default() }
+    fn reading(patterns: &[&str]) -> LogScanner {
+        LogScanner { patterns: Some(RegexSet::new(patterns).unwrap()), ..LogScanner::default() }
     }
 
     #[test]

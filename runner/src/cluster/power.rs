@@ -6,11 +6,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use whitewater_disk::{Disks, Names};
+use whitewater_disk::{Disks, MetadataRules};
 use whitewater_processes::OWN_PROGRAM;
 
 /// Mounts an emulated disk over each node's data folder.
-pub(crate) fn supply_power(folders: &BTreeMap<u32, PathBuf>, names: Names) -> io::Result<Disks> {
+pub(crate) fn mount_disks(
+    folders: &BTreeMap<u32, PathBuf>,
+    names: MetadataRules,
+) -> io::Result<Disks> {
     folders.values().try_for_each(fs::create_dir_all)?;
     let mut mounter = Command::new(OWN_PROGRAM);
     mounter.arg("mount");

@@ -9,10 +9,10 @@ use std::{fs, io};
 use tokio::time::sleep;
 use whitewater_checker::fact::Fact;
 use whitewater_processes::{Child, Launch, Spawner, listening_in};
-use whitewater_target::{Preparation, Step};
+use whitewater_target::{Preparation, SetupStep};
 
 use super::{Cluster, node_log, node_name};
-use crate::sentence::{plain, to_write};
+use crate::error_message::{reword, target_file_hint};
 
 /// The timeout for a setup command. Initializing a database usually takes under a second, but a
 /// loaded machine may need longer.
@@ -23,7 +23,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Tracks whether the `after_start` commands have succeeded for a node's current process.
 #[derive(Debug, Default)]
-pub(super) struct Settled {
+pub(super) struct AfterStartState {
     pid: u32,
     is_done: bool,
     /// When a continuing failure is reported; `None` once it has been reported.
@@ -32,22 +32,22 @@ pub(super) struct Settled {
 
 impl Cluster {
     /// Runs the steps that form a cluster from newly started nodes.
-    pub(crate) async fn introduce(&self) -> io::Result<()> {
+    pub(crate) async fn form(&self) -> io::Result<()> {
         let numbers: Vec<u32> = self.numbers().collect();
         for number in &numbers {
-            let step = if *number == numbers[0] { Step::Setup } else { Step::JoinAfter };
-            self.take(step, *number).await?;
-            self.settled(*number).await.map_err(io::Error::other)?;
+            let step = if *number == numbers[0] { SetupStep::Setup } else { SetupStep::JoinAfter };
+            self.run_step(step, *number).await?;
+            self.finish_after_start(*number).await.map_err(io::Error::other)?;
         }
         if let Some(first) = numbers.first() {
-            self.take(Step::SetupLast, *first).await?;
+            self.run_step(SetupStep::SetupLast, *first).await?;
         }
-        self.is_introduced.store(true, Ordering::SeqCst);
+        self.is_formed.store(true, Ordering::SeqCst);
         Ok(())
     }
 
     /// Waits until the node is ready and runs its commands for this step, if it has any.
-    async fn take(&self, step: Step, number: u32) -> io::Result<()> {
+    async fn run_step(&self, step: SetupStep, number: u32) -> io::Result<()> {
         let commands = self.target.step(step, &self.node(number).setup());
         if commands.is_empty() {
             return Ok(());
@@ -56,7 +56,7 @@ impl Cluster {
         self.run(step, number, commands).await
     }
 
-    async fn run(&self, step: Step, number: u32, commands: Vec<Launch>) -> io::Result<()> {
+    async fn run(&self, step: SetupStep, number: u32, commands: Vec<Launch>) -> io::Result<()> {
         // Keep the output of these commands out of the node's own log.
         let log = self.node(number).setup().log.with_extension("steps.log");
         let spawner = self.spawner.clone();
@@ -71,21 +71,21 @@ impl Cluster {
 
     /// Makes one attempt at the node's `after_start` commands, unless they have already succeeded
     /// for its current process.
-    pub(super) async fn settle(&self, number: u32) -> Result<(), String> {
+    pub(super) async fn try_after_start(&self, number: u32) -> Result<(), String> {
         let Some(child) = self.child(number).filter(Child::is_alive) else { return Ok(()) };
         let node = self.node(number);
         let mut settled = node.settled.lock().await;
         if settled.pid != child.pid() {
             let report_at = Some(Instant::now() + self.ready_within());
-            *settled = Settled { pid: child.pid(), is_done: false, report_at };
+            *settled = AfterStartState { pid: child.pid(), is_done: false, report_at };
         }
         if settled.is_done {
             return Ok(());
         }
-        let commands = self.target.step(Step::AfterStart, &node.setup());
+        let commands = self.target.step(SetupStep::AfterStart, &node.setup());
         if !commands.is_empty() {
-            self.look(number).await?;
-            if let Err(error) = self.run(Step::AfterStart, number, commands).await {
+            self.check_ready(number).await?;
+            if let Err(error) = self.run(SetupStep::AfterStart, number, commands).await {
                 let reason = error.to_string();
                 // If the node was killed meanwhile, the commands run again after its next start.
                 let is_late = settled.report_at.is_some_and(|at| Instant::now() >= at);
@@ -101,12 +101,12 @@ impl Cluster {
     }
 
     pub(crate) async fn ready(&self, number: u32) -> Result<(), String> {
-        self.retry_until_timeout(|| self.look(number)).await
+        self.retry_until_timeout(|| self.check_ready(number)).await
     }
 
     /// Retries the node's `after_start` commands until they succeed or time runs out.
-    pub(crate) async fn settled(&self, number: u32) -> Result<(), String> {
-        self.retry_until_timeout(|| self.settle(number)).await
+    pub(crate) async fn finish_after_start(&self, number: u32) -> Result<(), String> {
+        self.retry_until_timeout(|| self.try_after_start(number)).await
     }
 
     /// Retries until the attempt succeeds or the target's restart timeout has passed.
@@ -124,29 +124,30 @@ impl Cluster {
     }
 
     /// Runs the target's readiness check once.
-    async fn look(&self, number: u32) -> Result<(), String> {
+    async fn check_ready(&self, number: u32) -> Result<(), String> {
         match &self.router {
-            Some(router) => router.look(number),
-            None => self.target.profile().manner.ready.look(&self.node(number).setup()).await,
+            Some(router) => router.check_ready(number),
+            None => self.target.profile().manner.ready.check(&self.node(number).setup()).await,
         }
     }
 
     /// Explains why the cluster did not start although all nodes are running, by describing the
     /// first node that is not ready.
-    pub(crate) async fn unready(&self) -> Option<String> {
+    pub(crate) async fn explain_not_ready(&self) -> Option<String> {
         for number in self.numbers() {
             let Some(child) = self.child(number).filter(Child::is_alive) else { continue };
-            let Err(seen) = self.look(number).await else { continue };
+            let Err(seen) = self.check_ready(number).await else { continue };
             let within_s = self.ready_within().as_secs();
-            let place = self.node(number).setup().place().clone();
+            let place = self.node(number).setup().address().clone();
             let listening = listening_in(child.pid()).unwrap_or_default();
-            let is_elsewhere = listening.iter().all(|it| place.clients().port() != it.port());
+            let is_elsewhere =
+                listening.iter().all(|it| place.client_address().port() != it.port());
             let elsewhere = listening.first().filter(|_| is_elsewhere);
             let seen = match elsewhere {
-                Some(address) => format!("{}, but the process listens on {address}", plain(&seen)),
-                None => plain(&seen),
+                Some(address) => format!("{}, but the process listens on {address}", reword(&seen)),
+                None => reword(&seen),
             };
-            let command = to_write(
+            let command = target_file_hint(
                 self.target.place_of("command"),
                 "command",
                 "where it listens must match {host} and the declared ports",
@@ -201,11 +202,11 @@ pub(super) fn run_to_end(spawner: &Spawner, launch: &Launch) -> io::Result<()> {
     let output = node_log::last_words(&launch.log, log_start..u64::MAX, false);
     let output =
         output.last().map_or_else(String::new, |line| format!(" and printed “{}”", line.trim()));
-    Err(io::Error::other(format!("`{}` ended with {how}{output}", in_words(launch))))
+    Err(io::Error::other(format!("`{}` ended with {how}{output}", command_line(launch))))
 }
 
 /// Formats the program and its arguments as a command line.
-pub(crate) fn in_words(launch: &Launch) -> String {
+pub(crate) fn command_line(launch: &Launch) -> String {
     let arguments = launch.arguments.iter().map(|it| it.to_string_lossy().into_owned());
     let words = std::iter::once(launch.program.display().to_string()).chain(arguments);
     words.collect::<Vec<_>>().join(" ")

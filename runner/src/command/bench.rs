@@ -10,9 +10,9 @@ use anyhow::Result;
 use serde::Serialize;
 use serde_json::Value;
 
+use crate::child_run;
 use crate::exit::Exit;
 use crate::progress::{print, print_error, print_json};
-use crate::series;
 use crate::signals::Signals;
 use whitewater_bench::failover::{self, Kill};
 use whitewater_bench::server::{self, Round};
@@ -130,7 +130,7 @@ impl ClusterArguments {
 
 /// Runs the benchmark. If it is interrupted, no processes or data are left behind.
 pub(crate) fn run(arguments: BenchArguments) -> Result<Exit> {
-    series::wait_for(async {
+    child_run::block_on(async {
         let mut signals = Signals::listen()?;
         tokio::select! {
             measured = measure(arguments.benchmark) => measured,

@@ -18,10 +18,10 @@ use tokio::task::JoinSet;
 use whitewater_server::Mutant;
 
 use super::server::Color;
+use crate::child_run;
 use crate::cluster::node_name;
 use crate::exit::{Exit, usage};
 use crate::invocation::program;
-use crate::series;
 use crate::signals::Signals;
 use whitewater_processes::{OWN_PROGRAM, server_arguments};
 
@@ -80,7 +80,7 @@ pub(crate) fn run(arguments: ClusterArguments) -> Result<Exit> {
         }
     };
     // Stay on this thread, because a child is killed when the thread that started it exits.
-    series::wait_for(watch(&arguments, &data_dir))
+    child_run::block_on(watch(&arguments, &data_dir))
 }
 
 async fn watch(arguments: &ClusterArguments, data_dir: &Path) -> Result<Exit> {

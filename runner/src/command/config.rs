@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use crate::configuration::{
-    Configuration, FILE, Flags, Origin, Profile, Scenario, USUAL_PROFILE, schema,
+    Configuration, DEFAULT_PROFILE, FILE, Flags, Profile, Scenario, SettingSource, schema,
 };
-use crate::exit::{Exit, Refusal};
+use crate::exit::{Exit, SetupError};
 use crate::flags;
 use crate::progress::print;
 
@@ -33,12 +33,12 @@ pub(super) struct ProfileArguments {
     #[arg(long, env = "WHITEWATER_CONFIG", default_value = FILE, value_name = "FILE")]
     config: PathBuf,
     /// Profile to use from the configuration file
-    #[arg(long, short, env = "WHITEWATER_PROFILE", default_value = USUAL_PROFILE, value_name = "NAME")]
+    #[arg(long, short, env = "WHITEWATER_PROFILE", default_value = DEFAULT_PROFILE, value_name = "NAME")]
     pub(super) profile: String,
 }
 
 impl ProfileArguments {
-    pub(super) fn read(&self) -> Result<(Configuration, Profile), Refusal> {
+    pub(super) fn read(&self) -> Result<(Configuration, Profile), SetupError> {
         let configuration = Configuration::read(&self.config)?;
         let profile = configuration.profile(&self.profile)?;
         Ok((configuration, profile))
@@ -87,11 +87,11 @@ fn format_scenario(scenario: &Scenario, has_defaults: bool) -> String {
         .map(|(key, setting)| (key.as_str(), setting.texts.join(","), setting.origin.to_string()))
         .collect();
     let is_unset = |flag: &&flags::Flag| !scenario.settings.contains_key(&flag.key);
-    let defaults = flags::of_file().filter(|flag| has_defaults && !flag.default.is_empty());
+    let defaults = flags::configurable().filter(|flag| has_defaults && !flag.default.is_empty());
     rows.extend(
-        defaults
-            .filter(is_unset)
-            .map(|flag| (flag.key.as_str(), flag.default.clone(), Origin::Default.to_string())),
+        defaults.filter(is_unset).map(|flag| {
+            (flag.key.as_str(), flag.default.clone(), SettingSource::Default.to_string())
+        }),
     );
     let width = rows.iter().map(|(_, value, _)| value.chars().count()).max().unwrap_or(0).min(40);
     let lines =
@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn every_value_is_shown_with_its_source() {
-        let nodes = Setting { texts: vec!["3".into()], origin: Origin::File { line: 7 } };
+        let nodes = Setting { texts: vec!["3".into()], origin: SettingSource::File { line: 7 } };
         let scenario = Scenario {
             name: "kills".into(),
             settings: [("nodes".to_owned(), nodes)].into(),

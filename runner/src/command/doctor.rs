@@ -13,19 +13,19 @@ use nix::sys::resource::{Resource, getrlimit};
 use serde_json::json;
 use whitewater_checker::fault::Scope;
 use whitewater_processes::{OWN_PROGRAM, PORT_DEFAULT, Ports, Reservation};
-use whitewater_target::{BUNDLED, Build, Target};
+use whitewater_target::{BUNDLED, ServerBuild, Target};
 
-use super::run::target_of;
+use super::run::load_target;
+use crate::child_run;
 use crate::environment;
-use crate::exit::{Exit, Refusal};
+use crate::exit::{Exit, SetupError};
 use crate::flags::StoreArguments;
-use crate::nemesis::{Aim, FAMILIES, Family, Needs, lacking};
+use crate::nemesis::{FAMILIES, Family, Requirement, Targeting, unsupported_reason};
 use crate::plan::NODES_MAX;
 use crate::progress::{print, print_json};
 use crate::scratch::Scratch;
-use crate::series;
+use crate::self_test::{EchoServer, SelfTest, SelfTestResult, TestCluster, link, partition};
 use crate::tier::Tier;
-use crate::trials::{Bench, Echo, Seen, Trio, link, partition};
 
 /// The file descriptors that a default run needs, with some margin.
 const FILES_NEEDED: u64 = 1024;
@@ -66,22 +66,22 @@ Examples:
 
 pub(crate) fn run(arguments: &DoctorArguments) -> anyhow::Result<Exit> {
     if arguments.namespaces {
-        Tier::Namespaces.claim()?;
-        Tier::Namespaces.leave()?;
-        let seen = series::wait_for(async { Ok(partition(Echo::isolated()).await) })?;
-        print(&seen.map_err(Refusal::Environment)?);
+        Tier::Namespaces.acquire_privileges()?;
+        Tier::Namespaces.leave_host_network()?;
+        let seen = child_run::block_on(async { Ok(partition(EchoServer::isolated()).await) })?;
+        print(&seen.map_err(SetupError::Environment)?);
         return Ok(Exit::Pass);
     }
     let mut findings = vec![
         ("machine".to_owned(), None, machine()),
         ("addresses".to_owned(), None, addresses()),
         ("files".to_owned(), None, files()),
-        ("folder of runs".to_owned(), None, runs_folder(arguments)),
+        ("runs folder".to_owned(), None, runs_folder(arguments)),
     ];
     let folder = Scratch::new("doctor")?;
-    let bench = Bench::new(folder.path()).map_err(Refusal::Environment)?;
+    let bench = SelfTest::new(folder.path()).map_err(SetupError::Environment)?;
     let tried = async { Ok((tiers(&bench).await, families(&bench).await)) };
-    let (tiers, families) = series::wait_for(tried)?;
+    let (tiers, families) = child_run::block_on(tried)?;
     findings.extend(tiers.map(|(tier, finding)| (format!("tier {tier}"), None, finding)));
     findings.extend(
         families
@@ -110,7 +110,7 @@ pub(crate) fn run(arguments: &DoctorArguments) -> anyhow::Result<Exit> {
     Ok(if is_able { Exit::Pass } else { Exit::Environment })
 }
 
-async fn tiers(bench: &Bench<'_>) -> [(&'static str, Diagnosis); 3] {
+async fn tiers(bench: &SelfTest<'_>) -> [(&'static str, Diagnosis); 3] {
     let redirect = match bench.redirect().await {
         Ok(seen) => Diagnosis::Works(seen),
         Err(why) => Diagnosis::Limited(format!(
@@ -124,7 +124,7 @@ async fn tiers(bench: &Bench<'_>) -> [(&'static str, Diagnosis); 3] {
 }
 
 /// Tests network namespaces in a child process.
-fn namespaces() -> Seen {
+fn namespaces() -> SelfTestResult {
     let tried = Command::new(OWN_PROGRAM).args(["doctor", "--namespaces"]).output();
     let Output { status, stdout, stderr } = tried.map_err(|error| error.to_string())?;
     let text = String::from_utf8_lossy(if status.success() { &stdout } else { &stderr });
@@ -205,10 +205,10 @@ fn runs_folder(arguments: &DoctorArguments) -> Diagnosis {
     }
 }
 
-async fn families(bench: &Bench<'_>) -> Vec<(&'static str, Diagnosis)> {
+async fn families(bench: &SelfTest<'_>) -> Vec<(&'static str, Diagnosis)> {
     let mut found = Vec::new();
     // One cluster serves all the families that send admin requests.
-    let mut trio = Trio::start(bench).await;
+    let mut trio = TestCluster::start(bench).await;
     for family in FAMILIES {
         if let Some(seen) = test_optional(family.needs, bench).await {
             // This family is optional, so a failure is only a limitation.
@@ -217,7 +217,7 @@ async fn families(bench: &Bench<'_>) -> Vec<(&'static str, Diagnosis)> {
             continue;
         }
         let seen = match (&mut trio, family.scope) {
-            _ if family.needs == Needs::OtherBuild => {
+            _ if family.needs == Requirement::OtherBuild => {
                 Ok("not tested separately: works if `kill` works; needs --other-server".to_owned())
             }
             (_, Scope::Disk) => {
@@ -225,7 +225,7 @@ async fn families(bench: &Bench<'_>) -> Vec<(&'static str, Diagnosis)> {
             }
             (_, Scope::ProcessDown) => bench.kill().await,
             (_, Scope::ProcessPaused) => bench.pause().await,
-            (_, Scope::LinksCut) => partition(Echo::open()).await,
+            (_, Scope::LinksCut) => partition(EchoServer::open()).await,
             (_, Scope::LinksDegraded) => link().await,
             (Ok(trio), Scope::Members) => trio.membership().await,
             (Ok(trio), Scope::Leadership) => trio.transfer().await,
@@ -242,37 +242,42 @@ async fn families(bench: &Bench<'_>) -> Vec<(&'static str, Diagnosis)> {
 }
 
 /// Tests a capability that some machines lack. Returns `None` for other kinds of requirement.
-async fn test_optional(needs: Needs, bench: &Bench<'_>) -> Option<Seen> {
+async fn test_optional(needs: Requirement, bench: &SelfTest<'_>) -> Option<SelfTestResult> {
     Some(match needs {
-        Needs::Messages => namespaces().map(|_| "available with --tier namespaces".into()),
-        Needs::Disks => bench.power().await,
-        Needs::Syncs => bench.syncs().await,
-        Needs::Clocks => bench.clocks().await,
-        Needs::Signals | Needs::Proxies | Needs::Requests | Needs::OtherBuild => return None,
+        Requirement::Messages => namespaces().map(|_| "available with --tier namespaces".into()),
+        Requirement::Disks => bench.power().await,
+        Requirement::Syncs => bench.syncs().await,
+        Requirement::Clocks => bench.clocks().await,
+        Requirement::Signals
+        | Requirement::Proxies
+        | Requirement::Requests
+        | Requirement::OtherBuild => return None,
     })
 }
 
 /// Why this machine cannot inject a family with these requirements, if it cannot.
-fn lacking_here(needs: Needs) -> anyhow::Result<Option<String>> {
+fn lacking_here(needs: Requirement) -> anyhow::Result<Option<String>> {
     let folder = Scratch::new("faults")?;
-    let bench = Bench::new(folder.path()).map_err(Refusal::Environment)?;
-    let tried = series::wait_for(async { Ok(test_optional(needs, &bench).await) })?;
+    let bench = SelfTest::new(folder.path()).map_err(SetupError::Environment)?;
+    let tried = child_run::block_on(async { Ok(test_optional(needs, &bench).await) })?;
     Ok(tried.and_then(Result::err).map(|problem| format!("{problem}; {}", fix(needs))))
 }
 
-fn fix(needs: Needs) -> &'static str {
+fn fix(needs: Requirement) -> &'static str {
     match needs {
-        Needs::Signals => "allow this user to start and signal processes, and mount /proc",
-        Needs::Messages => "nodes that use stdin and stdout still support this fault",
-        Needs::OtherBuild => "allow this user to start processes",
-        Needs::Clocks => "allow this user to trace its own processes (ptrace)",
-        Needs::Proxies => "allow TCP connections between loopback addresses 127.x.y.z",
-        Needs::Syncs => "this fault has the same requirements as the `redirect` tier",
-        Needs::Disks => {
+        Requirement::Signals => "allow this user to start and signal processes, and mount /proc",
+        Requirement::Messages => "nodes that use stdin and stdout still support this fault",
+        Requirement::OtherBuild => "allow this user to start processes",
+        Requirement::Clocks => "allow this user to trace its own processes (ptrace)",
+        Requirement::Proxies => "allow TCP connections between loopback addresses 127.x.y.z",
+        Requirement::Syncs => "this fault has the same requirements as the `redirect` tier",
+        Requirement::Disks => {
             "this fault needs access to /dev/fuse (`chmod 666 /dev/fuse` as root), and either \
              root or user namespaces"
         }
-        Needs::Requests => "run `whitewater cluster --nodes 3` to see why a cluster does not start",
+        Requirement::Requests => {
+            "run `whitewater cluster --nodes 3` to see why a cluster does not start"
+        }
     }
 }
 
@@ -295,12 +300,12 @@ Examples:
   whitewater faults my-server.toml";
 
 pub(crate) fn faults(arguments: &FaultsArguments) -> anyhow::Result<Exit> {
-    let target = target_of(&arguments.target, &Build::default())?;
+    let target = load_target(&arguments.target, &ServerBuild::default())?;
     for family in FAMILIES {
-        let lacking = lacking(family.name, &*target, Tier::Auto);
+        let lacking = unsupported_reason(family.name, &*target, Tier::Auto);
         // A target that supports message faults without the `namespaces` tier supports them on
         // every machine.
-        let skips_test = lacking.is_some() || family.needs == Needs::Messages;
+        let skips_test = lacking.is_some() || family.needs == Requirement::Messages;
         let here = if skips_test { None } else { lacking_here(family.needs)? };
         if arguments.json {
             let faults = family.faults.iter();
@@ -319,22 +324,25 @@ pub(crate) fn faults(arguments: &FaultsArguments) -> anyhow::Result<Exit> {
 fn when(family: &Family) -> &'static str {
     match (family.is_default, family.needs) {
         (true, _) => "injected by default; required for a pass",
-        (false, Needs::OtherBuild) => "only with --faults and --other-server",
-        (false, _) if family.is_asked_for() => "only with --faults",
+        (false, Requirement::OtherBuild) => "only with --faults and --other-server",
+        (false, _) if family.is_opt_in() => "only with --faults",
         (false, _) => "injected by default as an extra; not required for a pass",
     }
 }
 
 /// Formats a family and its faults. `here` is the reason why this machine cannot inject it, if any.
 fn format_family(family: &Family, target: &dyn Target, here: Option<String>) -> String {
-    let when = match (lacking(family.name, target, Tier::Auto), here) {
+    let when = match (unsupported_reason(family.name, target, Tier::Auto), here) {
         (Some(lacking), _) => format!("not available: {} {lacking}", target.name()),
         (None, Some(here)) => format!("not available on this machine: {here}"),
         (None, None) => when(family).to_owned(),
     };
     let faults = family.faults.iter().map(|fault| {
-        let by_hand =
-            if fault.victims.aim == Aim::AtAll { "  (hand-written plans only)" } else { "" };
+        let by_hand = if fault.victims.aim == Targeting::ManualOnly {
+            "  (hand-written plans only)"
+        } else {
+            ""
+        };
         format!("  {:<34}{}{by_hand}\n", fault.slug, fault.name())
     });
     format!("{:<12}{when}\n{}", family.name, faults.collect::<String>())
@@ -349,7 +357,7 @@ mod tests {
 
     #[test]
     fn a_family_is_listed_with_its_faults_and_availability() {
-        let target = |name| by_name(name, &Build::default()).unwrap();
+        let target = |name| by_name(name, &ServerBuild::default()).unwrap();
         let kills = format_family(&KILL, &*target(BUNDLED), None);
         assert!(
             kills.starts_with(

@@ -22,7 +22,7 @@ use nix::sys::signal::Signal;
 use nix::unistd::getppid;
 use whitewater_redirect::{Calls, hand_over};
 
-use crate::exit::{Exit, Refusal};
+use crate::exit::{Exit, SetupError};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ExecNodeArguments {
@@ -100,6 +100,6 @@ pub(crate) struct MountArguments {
 /// Mounts the emulated disks over the folders and passes them to the parent over stdin.
 pub(crate) fn mount(arguments: &MountArguments) -> anyhow::Result<Exit> {
     let mounted = whitewater_disk::mount_over(&arguments.folders, std::io::stdin());
-    mounted.map_err(|error| Refusal::Environment(error.to_string()))?;
+    mounted.map_err(|error| SetupError::Environment(error.to_string()))?;
     Ok(Exit::Pass)
 }

@@ -26,10 +26,10 @@ use crate::environment;
 use crate::exit::{Exit, usage};
 use crate::flags::StoreArguments;
 use crate::invocation;
-use crate::long_work::LongWork;
-use crate::progress::{Loudness, print};
+use crate::progress::{Verbosity, print};
 use crate::scratch::Scratch;
 use crate::store::archive::{self, EXTENSION};
+use crate::task_progress::TaskProgress;
 
 #[derive(Debug, Args)]
 #[command(after_help = CONTENT)]
@@ -74,8 +74,8 @@ pub(crate) fn run(arguments: &ExportArguments) -> anyhow::Result<Exit> {
             target.display()
         )));
     }
-    let work = LongWork::begin("packing the run", Loudness::default());
-    let stage = Scratch::beside("export", Some(archive::partial(&target)))?;
+    let work = TaskProgress::start("packing the run", Verbosity::default());
+    let stage = Scratch::with_file("export", Some(archive::partial(&target)))?;
     let copy = stage.path().join(&folder.id);
     let record = RunRecord::read(&folder.path).ok().flatten().unwrap_or_default();
     let host = Some(&record.environment.host).filter(|host| !host.is_empty());

@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 
-use crate::configuration::{BEGINNING, FILE};
-use crate::exit::{Exit, Refusal};
+use crate::configuration::{FILE, TEMPLATE};
+use crate::error_message::failed;
+use crate::exit::{Exit, SetupError};
 use crate::invocation::command;
 use crate::progress::print;
-use crate::sentence::failed;
 
 /// The default file name of the schema.
 const SCHEMA: &str = "target.schema.json";
@@ -42,7 +42,7 @@ pub(crate) fn run(arguments: &InitArguments) -> anyhow::Result<Exit> {
     let named = |usual: &str| arguments.file.clone().unwrap_or_else(|| usual.into());
     let (file, text, next) = match &arguments.target {
         Some(kind) => {
-            let text = whitewater_target::beginning(kind);
+            let text = whitewater_target::template_for(kind);
             let text = text.expect("clap accepts only known kinds").to_owned();
             let file = named(&format!("{kind}.toml"));
             let again = command(["try", &file.to_string_lossy()]);
@@ -63,7 +63,7 @@ pub(crate) fn run(arguments: &InitArguments) -> anyhow::Result<Exit> {
                 true => command(["nightly"]),
                 false => command(["nightly", "--config", &name]),
             };
-            (file, BEGINNING.to_owned(), format!("run it with `{again}`"))
+            (file, TEMPLATE.to_owned(), format!("run it with `{again}`"))
         }
     };
     write_new(&file, &text)?;
@@ -71,15 +71,15 @@ pub(crate) fn run(arguments: &InitArguments) -> anyhow::Result<Exit> {
     Ok(Exit::Pass)
 }
 
-fn write_new(file: &Path, text: &str) -> Result<(), Refusal> {
+fn write_new(file: &Path, text: &str) -> Result<(), SetupError> {
     let shown = file.display();
     let created = OpenOptions::new().write(true).create_new(true).open(file);
     created.and_then(|mut file| file.write_all(text.as_bytes())).map_err(|error| {
         match error.kind() {
-            ErrorKind::AlreadyExists => Refusal::Usage(format!(
+            ErrorKind::AlreadyExists => SetupError::Usage(format!(
                 "{shown} already exists and was not overwritten; give another file name"
             )),
-            _ => Refusal::Environment(failed(&format!("write {shown}"), &error)),
+            _ => SetupError::Environment(failed(&format!("write {shown}"), &error)),
         }
     })
 }
@@ -117,7 +117,7 @@ mod tests {
         assert_eq!(run(&arguments).unwrap(), Exit::Pass);
         let schema: serde_json::Value =
             serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
-        let beginning = whitewater_target::beginning("http").unwrap();
+        let beginning = whitewater_target::template_for("http").unwrap();
         let keys = beginning.lines().filter_map(|line| line.split_once(" = "));
         let keys: Vec<&str> = keys.map(|(key, _)| key).take(2).collect();
         assert!(keys.iter().all(|key| schema["properties"][*key].is_object()), "{keys:?}");

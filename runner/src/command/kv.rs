@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
-use whitewater_client::{CallError, Caller, Change, NodeStatus, Wish, Written};
+use whitewater_client::{AdminRequest, CallError, Change, ClusterClient, NodeStatus, Written};
 use whitewater_server::Tls;
 
 use super::server::{TlsArguments, parse_duration};
-use crate::exit::{Exit, Refusal};
+use crate::exit::{Exit, SetupError};
 use crate::invocation::command;
 use crate::progress::{print, print_error, print_json};
-use crate::{sentence, series};
+use crate::{child_run, error_message};
 
 /// The default addresses of `whitewater cluster`.
 const DEFAULT_ENDPOINTS: &str =
@@ -144,12 +144,12 @@ fn parse_endpoint(text: &str) -> Result<String, String> {
 
 /// Sends one request and prints the response.
 pub(crate) fn run(arguments: KvArguments) -> Result<Exit> {
-    let mut caller = Caller::new(arguments.endpoints, arguments.timeout);
+    let mut caller = ClusterClient::new(arguments.endpoints, arguments.timeout);
     if let Some(files) = arguments.tls.files() {
-        let tls = Tls::load(&files).map_err(|error| Refusal::Usage(error.to_string()))?;
+        let tls = Tls::load(&files).map_err(|error| SetupError::Usage(error.to_string()))?;
         caller = caller.over(Box::new(move |address| tls.endpoint(address)));
     }
-    match series::wait_for(execute(&mut caller, arguments.request)) {
+    match child_run::block_on(execute(&mut caller, arguments.request)) {
         Ok(exit) => Ok(exit),
         Err(error) => match error.downcast_ref::<CallError>() {
             None => Err(error),
@@ -165,7 +165,7 @@ pub(crate) fn run(arguments: KvArguments) -> Result<Exit> {
     }
 }
 
-async fn execute(caller: &mut Caller, request: Request) -> Result<Exit> {
+async fn execute(caller: &mut ClusterClient, request: Request) -> Result<Exit> {
     match request {
         Request::Get { key } => match caller.get(&key).await? {
             Some(value) => {
@@ -190,24 +190,24 @@ async fn execute(caller: &mut Caller, request: Request) -> Result<Exit> {
         Request::Status { json } => status(caller, json).await,
         Request::WatchLeader => watch_leader(caller).await,
         Request::Transfer { node } => {
-            caller.wish(Wish::Transfer(node), "").await?;
+            caller.send_admin(AdminRequest::Transfer(node), "").await?;
             print_error("leadership transfer started");
             Ok(Exit::Pass)
         }
         Request::Member(member) => {
             let (admin_request, address) = match member {
-                Member::Add { node, address } => (Wish::AddLearner(node), address),
-                Member::Promote { node } => (Wish::Promote(node), String::new()),
-                Member::Remove { node } => (Wish::Remove(node), String::new()),
+                Member::Add { node, address } => (AdminRequest::AddLearner(node), address),
+                Member::Promote { node } => (AdminRequest::Promote(node), String::new()),
+                Member::Remove { node } => (AdminRequest::Remove(node), String::new()),
             };
-            caller.wish(admin_request, &address).await?;
+            caller.send_admin(admin_request, &address).await?;
             print_error("done");
             Ok(Exit::Pass)
         }
     }
 }
 
-async fn write(caller: &mut Caller, key: &str, change: Change) -> Result<Exit> {
+async fn write(caller: &mut ClusterClient, key: &str, change: Change) -> Result<Exit> {
     match caller.write(key, change).await? {
         Written::Done => {
             print_error(&format!("{key}: done"));
@@ -224,7 +224,7 @@ async fn write(caller: &mut Caller, key: &str, change: Change) -> Result<Exit> {
     }
 }
 
-async fn status(caller: &mut Caller, json: bool) -> Result<Exit> {
+async fn status(caller: &mut ClusterClient, json: bool) -> Result<Exit> {
     let statuses = caller.statuses().await;
     let is_answered = statuses.iter().any(|(_, report)| report.is_ok());
     if json {
@@ -241,7 +241,7 @@ async fn status(caller: &mut Caller, json: bool) -> Result<Exit> {
         for (endpoint, report) in &statuses {
             if let Err(error) = report {
                 // The error may already include the address.
-                let error = sentence::plain(error);
+                let error = error_message::reword(error);
                 let error = error.trim_start_matches(&format!("connect to {endpoint}: "));
                 print_error(&format!("{endpoint}: {error}"));
             }
@@ -251,7 +251,7 @@ async fn status(caller: &mut Caller, json: bool) -> Result<Exit> {
 }
 
 fn error_with_hint(refused: &CallError) -> String {
-    let message = sentence::plain(&refused.to_string());
+    let message = error_message::reword(&refused.to_string());
     match refused {
         CallError::Refused(_) => message,
         CallError::Unreachable { .. } => {
@@ -298,7 +298,7 @@ fn table(statuses: &[(String, Result<NodeStatus, String>)]) -> String {
     rows.iter().map(line).collect()
 }
 
-async fn watch_leader(caller: &mut Caller) -> Result<Exit> {
+async fn watch_leader(caller: &mut ClusterClient) -> Result<Exit> {
     let mut known = None;
     loop {
         let statuses = caller.statuses().await.into_iter();

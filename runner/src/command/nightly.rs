@@ -12,9 +12,10 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use clap::{Args, FromArgMatches};
 use tokio::task::JoinSet;
-use whitewater_checker::run_folder::night::Night as Nights;
+use whitewater_checker::run_folder::night::Campaign as Nights;
 use whitewater_checker::run_folder::night::{
-    Examined, Known, NightRecord, NightRun, NightRunEnd, SCHEMA_VERSION, Shard, shards,
+    CampaignRun, CampaignRunResult, Investigation, KnownFailure, SCHEMA_VERSION, Shard,
+    ShardRecord, shards,
 };
 use whitewater_checker::run_folder::plan::PlanOutline;
 use whitewater_checker::run_folder::{
@@ -25,24 +26,25 @@ use whitewater_reports::Night;
 
 use super::config::ProfileArguments;
 use super::{replay, run, shrink};
+use crate::campaign::earlier::{self, Checkout};
+use crate::campaign::shard;
+use crate::campaign::{
+    CampaignPlan, Examination, Failure, KnownFailurePolicy, Step, campaign_exit, controls,
+    is_further, lock, run_exit,
+};
+use crate::child_run::{self, FollowUp, RunRequest, RunResult};
 use crate::ci::Github;
 use crate::configuration::{Configuration, Profile, Scenario};
 use crate::environment::{self, cores};
-use crate::exit::{Exit, Refusal, usage};
+use crate::error_message;
+use crate::exit::{Exit, SetupError, usage};
 use crate::flags::{StoreArguments, duration};
-use crate::invocation::typed;
-use crate::long_work::LongWork;
-use crate::night::earlier::{self, Place};
-use crate::night::shard;
-use crate::night::{
-    Agenda, Allowed, Examination, Failure, Step, controls, is_further, lock, of_night, of_run,
-};
-use crate::progress::{Loudness, print, print_as_is, print_error};
-use crate::run::seen_from_here;
-use crate::sentence;
-use crate::series::{self, Ended, Looked, Wanted};
+use crate::invocation::current_command;
+use crate::progress::{Verbosity, print, print_error, print_raw};
+use crate::run::relative_to_cwd;
 use crate::signals::Signals;
 use crate::store::Store;
+use crate::task_progress::TaskProgress;
 
 const TIME_BUDGET: Duration = Duration::from_secs(3600);
 /// The cores needed for each parallel run. A cluster and its clients keep two busy, and the checker
@@ -63,14 +65,14 @@ pub(crate) struct NightlyArguments {
     seeds: Option<u32>,
     /// Run one shard of the campaign, such as 2/4. Detected automatically in GitLab, Buildkite and
     /// Slurm job arrays
-    #[arg(long, value_parser = shard::shard, value_name = "K/N", help_heading = "Sharding")]
+    #[arg(long, value_parser = shard::parse_shard, value_name = "K/N", help_heading = "Sharding")]
     shard: Option<Shard>,
     /// Total number of shards, for systems such as Kubernetes that provide only the shard index
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..), value_name = "N", help_heading = "Sharding")]
     shards: Option<u32>,
     /// Name of the campaign, which must be the same in all shards [default: from the CI run, or
     /// today's date]
-    #[arg(long, env = "WHITEWATER_NIGHT", value_parser = shard::night, value_name = "NAME", help_heading = "Sharding")]
+    #[arg(long, env = "WHITEWATER_NIGHT", value_parser = shard::parse_campaign_name, value_name = "NAME", help_heading = "Sharding")]
     night: Option<String>,
     /// Resume an interrupted campaign, or start a new one if there is none
     #[arg(long, help_heading = "Campaign")]
@@ -111,10 +113,10 @@ Examples:
 
 pub(crate) fn run(typed_now: &NightlyArguments) -> anyhow::Result<Exit> {
     let variable = |name: &str| std::env::var(name).ok();
-    let this = shard::this(typed_now.shard, typed_now.shards, &variable);
-    let this = this.map_err(Refusal::Usage)?;
+    let this = shard::current_shard(typed_now.shard, typed_now.shards, &variable);
+    let this = this.map_err(SetupError::Usage)?;
     let store = typed_now.store.open();
-    let engine = shard::night_of_engine(&variable);
+    let engine = shard::campaign_name_from_scheduler(&variable);
     let (name, stored) = night(&store, this, typed_now, engine)?;
     let begun_by = match &stored {
         Some(record) => Some(resumed_arguments(&record.given, words())?),
@@ -127,11 +129,11 @@ pub(crate) fn run(typed_now: &NightlyArguments) -> anyhow::Result<Exit> {
     let _held = lock(store.root(), &name, this)?;
     // Read the record again, because the previous holder of the lock may have updated it.
     let stored = match stored {
-        Some(_) => NightRecord::read(&NightRecord::path(store.root(), &name, this))?,
+        Some(_) => ShardRecord::read(&ShardRecord::path(store.root(), &name, this))?,
         None => None,
     };
-    let agenda = Agenda {
-        night: name,
+    let agenda = CampaignPlan {
+        name: name,
         shard: this,
         scenarios,
         seeds: arguments.seeds.or(profile.seeds),
@@ -146,7 +148,7 @@ pub(crate) fn run(typed_now: &NightlyArguments) -> anyhow::Result<Exit> {
         Some(record) => resumed_record(record, &agenda)?,
         None => begun(&agenda, &configuration, &profile, &store)?,
     };
-    let allowed = Allowed {
+    let allowed = KnownFailurePolicy {
         is_on: arguments.allow_known || profile.allow_known,
         today: jiff::Timestamp::now().strftime("%Y-%m-%d").to_string(),
     };
@@ -156,7 +158,7 @@ pub(crate) fn run(typed_now: &NightlyArguments) -> anyhow::Result<Exit> {
     let interrupted = drive(&agenda, &mut record, &store, &allowed, jobs)?;
     if let Some(exit) = interrupted {
         let resume = if arguments.resume { "" } else { " --resume" };
-        let again = format!("{}{resume}", typed());
+        let again = format!("{}{resume}", current_command());
         print_error(&format!(
             "campaign {} was interrupted; resume it with `{again}`",
             record.night
@@ -164,7 +166,7 @@ pub(crate) fn run(typed_now: &NightlyArguments) -> anyhow::Result<Exit> {
         return Ok(exit);
     }
     record.ended_at = Some(now());
-    record.exit = Some(of_night(&record.runs).0.code());
+    record.exit = Some(campaign_exit(&record.runs).0.code());
     record.write(store.root()).context("write the campaign record")?;
     report_result(&record, store.root())
 }
@@ -174,7 +176,7 @@ fn words() -> Vec<String> {
 }
 
 /// A resumed campaign keeps its original flags, unless the current command line overrides them.
-fn resumed_arguments(begun: &[String], now: Vec<String>) -> Result<NightlyArguments, Refusal> {
+fn resumed_arguments(begun: &[String], now: Vec<String>) -> Result<NightlyArguments, SetupError> {
     let command = NightlyArguments::augment_args(clap::Command::new("nightly"));
     let words = ["nightly".to_owned()].into_iter().chain(begun.iter().cloned()).chain(now);
     let matches = command.args_override_self(true).try_get_matches_from(words);
@@ -182,7 +184,7 @@ fn resumed_arguments(begun: &[String], now: Vec<String>) -> Result<NightlyArgume
     arguments.map_err(|error| {
         let message = error.to_string();
         let message = message.lines().next().unwrap_or_default().trim_start_matches("error: ");
-        Refusal::Usage(format!(
+        SetupError::Usage(format!(
             "cannot resume the campaign with its original flags `{}`: {message}",
             begun.join(" ")
         ))
@@ -193,12 +195,12 @@ fn now() -> String {
     jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }
 
-fn jobs(asked: u32, cores: u32) -> Result<usize, Refusal> {
+fn jobs(asked: u32, cores: u32) -> Result<usize, SetupError> {
     let room = (cores / CORES_PER_RUN).max(1);
     if asked <= room {
         return Ok(asked as usize);
     }
-    Err(Refusal::Usage(format!(
+    Err(SetupError::Usage(format!(
         "--jobs {asked} needs {} cores, but this machine has {cores}, and a cluster that is \
          starved of CPU looks broken; use --jobs {room}, or --shard on several machines",
         asked * CORES_PER_RUN
@@ -212,7 +214,7 @@ fn scenarios(
     profile: &Profile,
     arguments: &NightlyArguments,
 ) -> anyhow::Result<Vec<Scenario>> {
-    let time = arguments.time.map(|time| ("time", run::in_words(time)));
+    let time = arguments.time.map(|time| ("time", run::format_duration(time)));
     let server = arguments.server.as_ref().map(|server| ("server", server.display().to_string()));
     let flags = time.into_iter().chain(server).collect();
     let variable = |name: &str| std::env::var(name).ok();
@@ -224,8 +226,8 @@ fn scenarios(
     };
     scenarios.splice(0..0, controls(like));
     for scenario in &scenarios {
-        run::hold(&scenario.words(false)).map_err(|error| {
-            usage(format!("scenario `{}`: {}", scenario.name, sentence::of(&error)))
+        run::validate(&scenario.run_args(false)).map_err(|error| {
+            usage(format!("scenario `{}`: {}", scenario.name, error_message::format_error(&error)))
         })?;
     }
     Ok(scenarios)
@@ -236,8 +238,8 @@ fn night(
     this: Shard,
     arguments: &NightlyArguments,
     engine: Option<String>,
-) -> anyhow::Result<(String, Option<NightRecord>)> {
-    let read = |name: &str| NightRecord::read(&NightRecord::path(store.root(), name, this));
+) -> anyhow::Result<(String, Option<ShardRecord>)> {
+    let read = |name: &str| ShardRecord::read(&ShardRecord::path(store.root(), name, this));
     if let Some(name) = arguments.night.clone().or(engine) {
         let mut stored = read(&name)?;
         if arguments.night.is_none() && !arguments.resume {
@@ -254,9 +256,9 @@ fn night(
         return Ok((name, stored));
     }
     if arguments.resume {
-        let mut killed: Vec<NightRecord> = Vec::new();
+        let mut killed: Vec<ShardRecord> = Vec::new();
         for file in shards(store.root()).context("list the campaigns")? {
-            killed.extend(NightRecord::read(&file)?.filter(|record| record.ended_at.is_none()));
+            killed.extend(ShardRecord::read(&file)?.filter(|record| record.ended_at.is_none()));
         }
         killed.sort_by(|one, other| other.started_at.cmp(&one.started_at));
         if let Some(own) = killed.iter().position(|record| record.shard == this) {
@@ -283,7 +285,7 @@ fn night(
 
 /// Prepares a record for resuming: checks that its scenarios still exist, and adds any newly
 /// requested seeds.
-fn resumed_record(mut record: NightRecord, agenda: &Agenda) -> anyhow::Result<NightRecord> {
+fn resumed_record(mut record: ShardRecord, agenda: &CampaignPlan) -> anyhow::Result<ShardRecord> {
     let is_gone = |name: &&str| agenda.scenario(name).is_none();
     if let Some(gone) = record.runs.iter().map(|run| run.scenario.as_str()).find(is_gone) {
         return Err(usage(format!(
@@ -297,25 +299,25 @@ fn resumed_record(mut record: NightRecord, agenda: &Agenda) -> anyhow::Result<Ni
 }
 
 fn begun(
-    agenda: &Agenda,
+    agenda: &CampaignPlan,
     configuration: &Configuration,
     profile: &Profile,
     store: &Store,
-) -> anyhow::Result<NightRecord> {
+) -> anyhow::Result<ShardRecord> {
     let names: Vec<&str> = agenda.scenarios.iter().map(|it| it.name.as_str()).collect();
     let mut failures = earlier::failures(&earlier::runs(store), &names, agenda.shard);
     failures.retain(|failure| can_retry(failure, agenda, store));
-    Ok(NightRecord {
+    Ok(ShardRecord {
         schema_version: SCHEMA_VERSION,
-        night: agenda.night.clone(),
+        night: agenda.name.clone(),
         shard: agenda.shard,
         profile: profile.name.clone(),
         started_at: now(),
         ended_at: None,
-        command: typed(),
+        command: current_command(),
         given: words(),
         host: environment::host(),
-        runs: agenda.first(&failures),
+        runs: agenda.initial_runs(&failures),
         known: configuration.known.clone(),
         exit: None,
     })
@@ -323,19 +325,19 @@ fn begun(
 
 /// Whether an earlier failure can still be retried. A plan that is no longer valid, for example
 /// because the server lost a feature, would otherwise fail in every future campaign.
-fn can_retry(failure: &Failure, agenda: &Agenda, store: &Store) -> bool {
+fn can_retry(failure: &Failure, agenda: &CampaignPlan, store: &Store) -> bool {
     let plan = stored_plan(store.root(), &failure.run);
     let Some((scenario, plan)) = agenda.scenario(&failure.scenario).zip(plan) else { return true };
-    let mut words = scenario.words(true);
+    let mut words = scenario.run_args(true);
     words.push(format!("--plan={}", plan.display()));
     // Any executable will do here, and naming one prevents a build.
     let program = std::env::current_exe().unwrap_or_default();
     if !words.iter().any(|word| word.starts_with("--server=")) {
         words.push(format!("--server={}", program.display()));
     }
-    let held = run::hold(&words);
+    let held = run::validate(&words);
     if let Err(error) = &held {
-        let (seed, why) = (failure.seed, sentence::of(error));
+        let (seed, why) = (failure.seed, error_message::format_error(error));
         print_error(&format!(
             "warning: not retrying failed seed {seed} of `{}`, because its plan is no longer \
              valid: {why}",
@@ -346,10 +348,10 @@ fn can_retry(failure: &Failure, agenda: &Agenda, store: &Store) -> bool {
 }
 
 fn drive(
-    agenda: &Agenda,
-    record: &mut NightRecord,
+    agenda: &CampaignPlan,
+    record: &mut ShardRecord,
     store: &Store,
-    allowed: &Allowed,
+    allowed: &KnownFailurePolicy,
     jobs: usize,
 ) -> anyhow::Result<Option<Exit>> {
     let ended = || record.runs.iter().filter_map(|run| run.ended.as_ref());
@@ -360,30 +362,30 @@ fn drive(
         if agenda.shard.of > 1 { format!(", shard {}", agenda.shard) } else { String::new() };
     print(&format!(
         "campaign {}{part}: {} scenarios and controls, time budget {}\n",
-        agenda.night,
+        agenda.name,
         agenda.scenarios.len(),
-        run::in_words(agenda.time_budget)
+        run::format_duration(agenda.time_budget)
     ));
     // Without a terminal, the line printed after each run shows enough progress.
     let quiet = !std::io::stderr().is_terminal();
-    let work = LongWork::begin("run in progress", Loudness { json: false, quiet });
+    let work = TaskProgress::start("run in progress", Verbosity { json: false, quiet });
     let runs_dir = store.root();
-    let earlier = earlier::nights(runs_dir, &agenda.night);
+    let earlier = earlier::campaigns(runs_dir, &agenda.name);
     let mut driver =
         Driver { agenda, record, runs_dir, allowed, jobs, spent, earlier: &earlier, work: &work };
-    series::wait_for(driver.drive())
+    child_run::block_on(driver.drive())
 }
 
 struct Driver<'a> {
-    agenda: &'a Agenda,
-    record: &'a mut NightRecord,
+    agenda: &'a CampaignPlan,
+    record: &'a mut ShardRecord,
     runs_dir: &'a Path,
-    allowed: &'a Allowed,
+    allowed: &'a KnownFailurePolicy,
     jobs: usize,
     /// The time used before the campaign was interrupted.
     spent: Duration,
-    earlier: &'a [NightRecord],
-    work: &'a LongWork,
+    earlier: &'a [ShardRecord],
+    work: &'a TaskProgress,
 }
 
 impl Driver<'_> {
@@ -391,7 +393,7 @@ impl Driver<'_> {
     async fn drive(&mut self) -> anyhow::Result<Option<Exit>> {
         let mut signals = Signals::listen()?;
         let began = Instant::now();
-        let mut under_way: JoinSet<(usize, anyhow::Result<Ended>)> = JoinSet::new();
+        let mut under_way: JoinSet<(usize, anyhow::Result<RunResult>)> = JoinSet::new();
         let mut busy = BTreeSet::new();
         // The reason for stopping early. Runs in progress are still awaited.
         let mut stop: Option<anyhow::Result<Exit>> = None;
@@ -412,7 +414,7 @@ impl Driver<'_> {
                 None => self.agenda.next(&self.record.runs, &busy, spent),
             };
             let is_due = match &step {
-                Step::Make(at) => is_further(&self.record.runs, *at),
+                Step::Execute(at) => is_further(&self.record.runs, *at),
                 Step::Add(_) | Step::Done | Step::OutOfTime => true,
                 Step::Wait => false,
             };
@@ -425,9 +427,9 @@ impl Driver<'_> {
                 step = Step::Wait;
             }
             match step {
-                Step::Make(at) => {
+                Step::Execute(at) => {
                     let wanted = self.wanted(&self.record.runs[at]);
-                    under_way.spawn(async move { (at, series::make(&wanted).await) });
+                    under_way.spawn(async move { (at, child_run::execute(&wanted).await) });
                     busy.insert(at);
                 }
                 Step::Add(run) => self.record.runs.push(*run),
@@ -451,14 +453,14 @@ impl Driver<'_> {
         stop.transpose()
     }
 
-    fn has_found(&self, at: usize, ended: &Ended) -> bool {
+    fn has_found(&self, at: usize, ended: &RunResult) -> bool {
         ended.verdict() == Some(Verdict::Violation) && self.record.runs[at].expect.is_none()
     }
 
     /// The next failure to replay and shrink, among those that no campaign has examined yet.
     fn examination(&self, spent: Duration) -> Option<Examination> {
         let (runs, known) = (&self.record.runs, &self.record.known);
-        let is_examined = |run: &NightRun| {
+        let is_examined = |run: &CampaignRun| {
             let is_in_this_campaign =
                 run.ended.as_ref().is_some_and(|ended| ended.examined.is_some());
             is_in_this_campaign || repeated_plan(self.runs_dir, run).is_some()
@@ -473,12 +475,12 @@ impl Driver<'_> {
         let run = self.record.runs[at].ended.as_ref().and_then(|ended| ended.run.as_ref());
         let folder = self.runs_dir.join(run.context("a run that failed has a folder")?);
         let began = Instant::now();
-        let replayed = Looked::or_why(replay::after_run(&folder, times).await, "replay");
+        let replayed = FollowUp::from_result(replay::after_run(&folder, times).await, "replay");
         if let Some(exit) = replayed.interrupted() {
             return Ok(Some(exit));
         }
-        let shrunk = shrink::after_run(&folder, budget, Loudness::SILENT).await;
-        let shrunk = Looked::or_why(shrunk, "shrink");
+        let shrunk = shrink::after_run(&folder, budget, Verbosity::SILENT).await;
+        let shrunk = FollowUp::from_result(shrunk, "shrink");
         if let Some(exit) = shrunk.interrupted() {
             return Ok(Some(exit));
         }
@@ -487,7 +489,7 @@ impl Driver<'_> {
         let others = others
             .into_iter()
             .map(|(signature, run)| format!("{signature}: {}", run.join(REPORT).display()));
-        let examined = Examined {
+        let examined = Investigation {
             replays: replays(&folder),
             shrunk: Shrunk::read(&folder),
             others: others.collect(),
@@ -501,7 +503,7 @@ impl Driver<'_> {
         self.write()?;
         let night = Night { record: self.record, runs_dir: self.runs_dir, missing: &[] };
         let lines = night.examined(at);
-        self.work.aside(|| print(&lines));
+        self.work.suspend(|| print(&lines));
         Ok(None)
     }
 
@@ -512,15 +514,15 @@ impl Driver<'_> {
             return Ok(());
         }
         let name = run.file_name().unwrap_or_default().to_string_lossy();
-        let path = NightRecord::plan_path(self.runs_dir, &self.record.night, &name);
+        let path = ShardRecord::plan_path(self.runs_dir, &self.record.night, &name);
         let copied = fs::read(plan).and_then(|text| write_whole(&path, &text));
         copied.with_context(|| format!("copy {} to {}", plan.display(), path.display()))
     }
 
-    fn wanted(&self, run: &NightRun) -> Wanted {
+    fn wanted(&self, run: &CampaignRun) -> RunRequest {
         let plan = run.again.as_ref().and_then(|id| stored_plan(self.runs_dir, id));
         let scenario = self.agenda.scenario(&run.scenario).cloned().unwrap_or_default();
-        let mut words = scenario.words(plan.is_some());
+        let mut words = scenario.run_args(plan.is_some());
         words.push(match &plan {
             Some(plan) => format!("--plan={}", plan.display()),
             None => format!("--seed={}", run.seed),
@@ -531,7 +533,7 @@ impl Driver<'_> {
             scenario: run.scenario.clone(),
             control: run.expect.as_ref().is_some_and(|expect| expect != "pass"),
         };
-        Wanted {
+        RunRequest {
             arguments: words.into_iter().map(Into::into).collect(),
             time: plan.as_deref().and_then(time_of).unwrap_or(scenario.time()),
             part: Some(part),
@@ -539,19 +541,19 @@ impl Driver<'_> {
         }
     }
 
-    fn note(&mut self, at: usize, ended: &Ended) -> anyhow::Result<()> {
+    fn note(&mut self, at: usize, ended: &RunResult) -> anyhow::Result<()> {
         let verdict = ended.verdict().unwrap_or(Verdict::Error);
         let signatures = ended.record.as_ref().map(|it| ranking::signatures(&it.analysis));
         let signatures = signatures.unwrap_or_default();
         let known = (self.record.known.as_slice(), self.allowed);
         let run = &self.record.runs[at];
-        let exit = of_run(run, (verdict, ended.code), &signatures, known);
+        let exit = run_exit(run, (verdict, ended.code), &signatures, known);
         let needs_headline = verdict != Verdict::Pass || exit != Exit::Pass;
         let scenario = self.agenda.scenario(&run.scenario);
         let repository = scenario.and_then(|scenario| scenario.repository.as_deref());
-        let repository = repository.and_then(Place::of);
+        let repository = repository.and_then(Checkout::current);
         let chosen = ended.record.as_ref().filter(|_| self.agenda.is_searched(run));
-        let noted = NightRunEnd {
+        let noted = CampaignRunResult {
             run: ended.id(),
             chosen_seed: chosen.map(|record| record.seed),
             verdict,
@@ -578,7 +580,7 @@ impl Driver<'_> {
         }
         self.write()?;
         let line = Night { record: self.record, runs_dir: self.runs_dir, missing: &[] }.line(at);
-        self.work.aside(|| print(&format!("{line}\n")));
+        self.work.suspend(|| print(&format!("{line}\n")));
         Ok(())
     }
 
@@ -589,7 +591,7 @@ impl Driver<'_> {
 }
 
 /// The unknown violations of a run whose main violation is a known failure.
-fn beside(known: &[Known], today: &str, mut signatures: Vec<String>) -> Vec<String> {
+fn beside(known: &[KnownFailure], today: &str, mut signatures: Vec<String>) -> Vec<String> {
     let is_known = |signature: &String| known.iter().any(|known| known.covers(signature, today));
     if !signatures.first().is_some_and(is_known) {
         return Vec::new();
@@ -620,14 +622,14 @@ fn stored_plan(runs_dir: &Path, run: &str) -> Option<PathBuf> {
 /// The smallest plan found for a run, from its run folder or from its campaign's folder.
 fn smallest_plan(runs_dir: &Path, run: &str) -> Option<PathBuf> {
     let nights = Nights::names(runs_dir).into_iter().rev();
-    let shared = nights.map(|night| NightRecord::plan_path(runs_dir, &night, run));
+    let shared = nights.map(|night| ShardRecord::plan_path(runs_dir, &night, run));
     let mut paths = [runs_dir.join(run).join(SHRUNK_PLAN)].into_iter().chain(shared);
     paths.find(|path| path.is_file())
 }
 
 /// The smallest plan of an earlier failure, if this run executed it and failed in the same way.
 /// Such a run needs no further examination.
-fn repeated_plan(runs_dir: &Path, run: &NightRun) -> Option<PathBuf> {
+fn repeated_plan(runs_dir: &Path, run: &CampaignRun) -> Option<PathBuf> {
     let (then, now) = (run.again_signature.as_ref()?, run.ended.as_ref()?.signature.as_ref()?);
     run.again.as_ref().filter(|_| then == now).and_then(|again| smallest_plan(runs_dir, again))
 }
@@ -639,18 +641,18 @@ fn time_of(plan: &Path) -> Option<Duration> {
 }
 
 /// Reports the campaign's result and returns its exit status.
-fn report_result(record: &NightRecord, runs_dir: &Path) -> anyhow::Result<Exit> {
-    let (exit, missing) = of_night(&record.runs);
-    tell_all(record, runs_dir, &missing)?;
+fn report_result(record: &ShardRecord, runs_dir: &Path) -> anyhow::Result<Exit> {
+    let (exit, missing) = campaign_exit(&record.runs);
+    report_campaign(record, runs_dir, &missing)?;
     whitewater_reports::write_index(runs_dir).context("write the index")?;
-    print(&format!("\n  index  {}\n", seen_from_here(&runs_dir.join(INDEX)).display()));
+    print(&format!("\n  index  {}\n", relative_to_cwd(&runs_dir.join(INDEX)).display()));
     Ok(exit)
 }
 
 /// Reports the result of a campaign, or of all its shards, to the terminal, summary files and CI.
 /// `missing` lists the gaps that prevent a pass.
-pub(super) fn tell_all(
-    record: &NightRecord,
+pub(super) fn report_campaign(
+    record: &ShardRecord,
     runs_dir: &Path,
     missing: &[String],
 ) -> anyhow::Result<()> {
@@ -662,11 +664,11 @@ pub(super) fn tell_all(
     for (path, text) in files {
         write_whole(&path, text.as_bytes()).with_context(|| format!("write {}", path.display()))?;
     }
-    let github = Github::of_environment();
+    let github = Github::from_environment();
     if let Err(error) = github.add(&summary) {
         print_error(&format!("warning: could not write the step summary: {error}"));
     }
-    print_as_is(&github.annotations(&night.marks()));
+    print_raw(&github.annotations(&night.marks()));
     Ok(())
 }
 
@@ -721,7 +723,7 @@ mod tests {
         assert_eq!(stored_plan(root.path(), "r"), None);
         let own = put(root.path().join("r").join(PLAN));
         assert_eq!(stored_plan(root.path(), "r"), Some(own));
-        let shared = put(NightRecord::plan_path(root.path(), "yesterday", "r"));
+        let shared = put(ShardRecord::plan_path(root.path(), "yesterday", "r"));
         assert_eq!(stored_plan(root.path(), "r"), Some(shared));
         let shrunk = put(root.path().join("r").join(SHRUNK_PLAN));
         assert_eq!(stored_plan(root.path(), "r"), Some(shrunk));
@@ -730,17 +732,17 @@ mod tests {
     #[test]
     fn only_the_same_failure_counts_as_examined() {
         let root = tempfile::tempdir().unwrap();
-        let plan = NightRecord::plan_path(root.path(), "yesterday", "r");
+        let plan = ShardRecord::plan_path(root.path(), "yesterday", "r");
         fs::create_dir_all(plan.parent().unwrap()).unwrap();
         fs::write(&plan, "{}").unwrap();
         let looked = |signature: Option<&str>| {
             let signature = signature.map(str::to_owned);
-            let ended = NightRunEnd { signature, ..NightRunEnd::default() };
-            let again = NightRun {
+            let ended = CampaignRunResult { signature, ..CampaignRunResult::default() };
+            let again = CampaignRun {
                 again: Some("r".into()),
                 again_signature: Some("a/b".into()),
                 ended: Some(ended),
-                ..NightRun::default()
+                ..CampaignRun::default()
             };
             repeated_plan(root.path(), &again)
         };

@@ -160,7 +160,7 @@ fn known(root: &Path, now: Timestamp) -> anyhow::Result<Known> {
     let mut known = Known::default();
     let nights = night::shards(root).context("list the campaigns")?.into_iter();
     let nights = nights.map(|path| {
-        let record = night::NightRecord::read(&path).map_err(|error| error.to_string());
+        let record = night::ShardRecord::read(&path).map_err(|error| error.to_string());
         record.map(|record| record.map(|record| record.known).unwrap_or_default())
     });
     let file = Some(Path::new(FILE)).filter(|file| file.exists());

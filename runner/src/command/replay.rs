@@ -1,5 +1,5 @@
 //! `whitewater replay`: repeats a failed run and measures how often its violation recurs. `shrink`
-//! starts from the same [`Original`].
+//! starts from the same [`OriginalRun`].
 //!
 //! A real run repeats the plan but not the interleaving, because real processes are not
 //! deterministic. A simulated run is deterministic, so it is repeated once and must match bit for
@@ -24,17 +24,17 @@ use whitewater_checker::{Verdict, ranking};
 use whitewater_processes::OWN_PROGRAM;
 use whitewater_server::Mutant;
 
+use crate::child_run::{self, FollowUp, RunRequest, RunResult, read_plan};
 use crate::environment;
-use crate::exit::{Exit, Refusal, usage};
+use crate::exit::{Exit, SetupError, usage};
 use crate::flags::StoreArguments;
 use crate::invocation;
 use crate::plan::Plan;
-use crate::progress::Loudness;
-use crate::run::seen_from_here;
-use crate::series::{self, Ended, Looked, Wanted, read_plan};
-use crate::shrink::of_witness;
+use crate::progress::Verbosity;
+use crate::run::relative_to_cwd;
+use crate::shrink::from_witness;
 use crate::sim::{self, SeedOutcome};
-use crate::store::{RunFolder, Store, any_record};
+use crate::store::{RunFolder, Store, record_or_reconstruction};
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -70,25 +70,25 @@ Examples:
   whitewater replay 7f3a --times 3";
 
 pub(crate) fn run(arguments: &ReplayArguments) -> anyhow::Result<Exit> {
-    Ok(series::wait_for(replay(arguments, Loudness::of(arguments.json)))?.exit)
+    Ok(child_run::block_on(replay(arguments, Verbosity::new(arguments.json)))?.exit)
 }
 
 /// Replays a run that has just failed, to measure its reproduction rate.
-pub(crate) async fn after_run(folder: &Path, times: u32) -> anyhow::Result<Looked> {
+pub(crate) async fn after_run(folder: &Path, times: u32) -> anyhow::Result<FollowUp> {
     let arguments = ReplayArguments {
         run: folder.display().to_string(),
         times,
         witness: false,
         keep_going: false,
-        store: StoreArguments::around(folder),
+        store: StoreArguments::containing(folder),
         json: false,
     };
-    replay(&arguments, Loudness::SILENT).await
+    replay(&arguments, Verbosity::SILENT).await
 }
 
-async fn replay(arguments: &ReplayArguments, loudness: Loudness) -> anyhow::Result<Looked> {
-    let original = Original::find(&arguments.store.open(), &arguments.run)?;
-    loudness.say(&format!(
+async fn replay(arguments: &ReplayArguments, loudness: Verbosity) -> anyhow::Result<FollowUp> {
+    let original = OriginalRun::find(&arguments.store.open(), &arguments.run)?;
+    loudness.info(&format!(
         "{}: {}, {}",
         original.folder.id,
         original.signature,
@@ -105,8 +105,8 @@ async fn replay(arguments: &ReplayArguments, loudness: Loudness) -> anyhow::Resu
 
 fn plan_of(
     arguments: &ReplayArguments,
-    original: &Original,
-    loudness: Loudness,
+    original: &OriginalRun,
+    loudness: Verbosity,
 ) -> anyhow::Result<PathBuf> {
     if !arguments.witness {
         return Ok(original.folder.join(PLAN));
@@ -118,8 +118,8 @@ fn plan_of(
              operations; remove --witness",
         ));
     };
-    let plan = of_witness(&original.plan, witness);
-    loudness.say(&format!("--witness reduced the plan to {}", plan.size()));
+    let plan = from_witness(&original.plan, witness);
+    loudness.info(&format!("--witness reduced the plan to {}", plan.size()));
     fs::create_dir_all(original.folder.join(REPLAY_RUNS)).context("create the replay folder")?;
     original.folder.write_json(WITNESS_PLAN, &plan)?;
     Ok(original.folder.join(WITNESS_PLAN))
@@ -127,23 +127,23 @@ fn plan_of(
 
 async fn on_processes(
     arguments: &ReplayArguments,
-    original: &Original,
+    original: &OriginalRun,
     mut saves_rate: bool,
-    loudness: Loudness,
-) -> anyhow::Result<Looked> {
+    loudness: Verbosity,
+) -> anyhow::Result<FollowUp> {
     let plan = plan_of(arguments, original, loudness)?;
     let part = Part::Replay { run: original.folder.id.clone() };
     let runs_dir = original.folder.join(REPLAY_RUNS);
-    let wanted = original.run_of(plan, runs_dir, part, !arguments.keep_going);
+    let wanted = original.run_request(plan, runs_dir, part, !arguments.keep_going);
     let (mut rate, mut failed, mut interrupted) = (Rate::default(), 0, None);
     let (mut missing, mut others) = (None, BTreeMap::new());
     for number in 1..=arguments.times {
-        let ended = series::make(&wanted).await?;
+        let ended = child_run::execute(&wanted).await?;
         interrupted = ended.interrupted;
         if interrupted.is_some() {
             break;
         }
-        let shown = Shown::of_run(&ended, &original.signature);
+        let shown = Reproduction::from_run(&ended, &original.signature);
         if saves_rate && ended.record.as_ref().is_some_and(|it| original.has_other_server(it)) {
             loudness.warn(
                 "the server has been rebuilt since the original run; the rate applies to the new \
@@ -153,15 +153,15 @@ async fn on_processes(
         }
         report_run((number, arguments.times), &shown, &ended, loudness);
         match (shown, ended.folder) {
-            (Shown::Failed(why), _) => {
+            (Reproduction::Failed(why), _) => {
                 failed += 1;
                 missing = Some(format!("`replay` could not be executed: {why}"));
                 continue;
             }
-            (Shown::Other(signature), Some(folder)) => {
+            (Reproduction::Other(signature), Some(folder)) => {
                 others.entry(signature).or_insert(folder);
             }
-            (shown, _) => rate.hits += u64::from(shown == Shown::Same),
+            (shown, _) => rate.hits += u64::from(shown == Reproduction::Same),
         }
         rate.runs += 1;
         if saves_rate {
@@ -172,7 +172,7 @@ async fn on_processes(
         whitewater_reports::write_all(&original.folder.path).context("write the report")?;
     }
     if !saves_rate {
-        loudness.say(
+        loudness.info(
             "this rate is not added to the original report, because the plan or the server \
              differs",
         );
@@ -181,33 +181,38 @@ async fn on_processes(
         0 => String::new(),
         failed => format!("; {failed} more could not be executed"),
     };
-    loudness.say(&format!("reproduced in {rate}{failed_too}"));
+    loudness.info(&format!("reproduced in {rate}{failed_too}"));
     loudness.event(&summary(original, rate, failed));
     let exit = interrupted.unwrap_or(match (rate.hits, rate.runs) {
         (0, 0) => Exit::Environment,
         (0, _) => Exit::Undecided,
         _ => Exit::Violation,
     });
-    Ok(Looked { exit, missing: missing.filter(|_| rate.runs == 0), others })
+    Ok(FollowUp { exit, missing: missing.filter(|_| rate.runs == 0), others })
 }
 
-fn report_run((number, times): (u32, u32), shown: &Shown, ended: &Ended, loudness: Loudness) {
+fn report_run(
+    (number, times): (u32, u32),
+    shown: &Reproduction,
+    ended: &RunResult,
+    loudness: Verbosity,
+) {
     let took_ms = ended.record.as_ref().map_or(0, |record| record.duration_ms);
     let took = match took_ms {
         0 => String::new(),
         ms => format!(", {:.1} s", ms as f64 / 1e3),
     };
     let folder = ended.folder.as_deref();
-    let report = folder.map(|it| format!("  {}", seen_from_here(&it.join(REPORT)).display()));
-    let report = report.filter(|_| matches!(shown, Shown::Same | Shown::Other(_)));
-    loudness.say(&format!("{number:4} of {times}  {shown}{took}{}", report.unwrap_or_default()));
+    let report = folder.map(|it| format!("  {}", relative_to_cwd(&it.join(REPORT)).display()));
+    let report = report.filter(|_| matches!(shown, Reproduction::Same | Reproduction::Other(_)));
+    loudness.info(&format!("{number:4} of {times}  {shown}{took}{}", report.unwrap_or_default()));
     loudness.event(&json!({
         "event": "run", "number": number, "shown": shown.word(), "other": shown.other(), "run": folder,
         "duration_ms": took_ms,
     }));
 }
 
-fn summary(original: &Original, rate: Rate, failed: u32) -> Value {
+fn summary(original: &OriginalRun, rate: Rate, failed: u32) -> Value {
     let (low, high) = rate.interval();
     json!({
         "event": "summary", "run": original.folder.path, "signature": original.signature,
@@ -219,9 +224,9 @@ fn summary(original: &Original, rate: Rate, failed: u32) -> Value {
 /// has changed.
 fn in_simulator(
     arguments: &ReplayArguments,
-    original: &Original,
-    loudness: Loudness,
-) -> anyhow::Result<Looked> {
+    original: &OriginalRun,
+    loudness: Verbosity,
+) -> anyhow::Result<FollowUp> {
     if arguments.witness {
         return Err(usage(
             "--witness does not work for simulated runs, because removing clients changes the \
@@ -232,10 +237,10 @@ fn in_simulator(
     let recorded = HISTORY.read_leniently(&original.folder.path, &mut Vec::new());
     let then = sim::hash_of(&recorded);
     let outcome = sim::outcome(&original.plan, original.plan.seed, original.mutant()?)
-        .map_err(Refusal::Usage)?;
-    let shown = Shown::of_seed(&outcome, &original.signature);
+        .map_err(SetupError::Usage)?;
+    let shown = Reproduction::from_seed(&outcome, &original.signature);
     let is_identical = outcome.hash == then;
-    loudness.say(&match is_identical {
+    loudness.info(&match is_identical {
         true => format!("{shown}: the same run, bit for bit (history {then:016x})"),
         false => format!(
             "{shown}, but the run differs (history {then:016x}, now {:016x}): the server or the \
@@ -247,12 +252,12 @@ fn in_simulator(
         "event": "run", "number": 1, "shown": shown.word(), "run": null, "is_identical": is_identical,
         "other": shown.other(), "duration_ms": outcome.simulated.as_millis() as u64,
     }));
-    let rate = Rate { hits: u64::from(shown == Shown::Same), runs: 1 };
+    let rate = Rate { hits: u64::from(shown == Reproduction::Same), runs: 1 };
     loudness.event(&summary(original, rate, 0));
-    Ok(Looked::new(if rate.hits > 0 { Exit::Violation } else { Exit::Undecided }, None))
+    Ok(FollowUp::new(if rate.hits > 0 { Exit::Violation } else { Exit::Undecided }, None))
 }
 
-pub(super) struct Original {
+pub(super) struct OriginalRun {
     pub(super) folder: RunFolder,
     pub(super) record: RunRecord,
     pub(super) plan: Plan,
@@ -262,11 +267,11 @@ pub(super) struct Original {
     _shield: Option<File>,
 }
 
-impl Original {
+impl OriginalRun {
     /// Finds a run by the name the user gave. Fails if the run has no violation.
     pub(super) fn find(store: &Store, name: &str) -> anyhow::Result<Self> {
         let folder = store.find(name)?;
-        let record = any_record(&folder)?;
+        let record = record_or_reconstruction(&folder)?;
         let signature = record.signature.clone().or_else(|| ranking::signature(&record.analysis));
         let Some(signature) = signature else {
             let plan = folder.join(PLAN).display().to_string();
@@ -278,7 +283,7 @@ impl Original {
             )));
         };
         let plan = read_plan(&folder.join(PLAN))?;
-        Ok(Self { _shield: folder.shield(), folder, record, plan, signature })
+        Ok(Self { _shield: folder.lock_in_use(), folder, record, plan, signature })
     }
 
     pub(super) fn finding(&self) -> Option<&Finding> {
@@ -310,25 +315,25 @@ impl Original {
         self.record.settings.server_flags()
     }
 
-    pub(super) fn mutant(&self) -> Result<Option<Mutant>, Refusal> {
+    pub(super) fn mutant(&self) -> Result<Option<Mutant>, SetupError> {
         let name = self.record.settings.mutant.as_deref();
         let mutant = name.map(str::parse).transpose();
-        mutant.map_err(|error| Refusal::Usage(format!("{}: {error}", self.folder.id)))
+        mutant.map_err(|error| SetupError::Usage(format!("{}: {error}", self.folder.id)))
     }
 
-    pub(super) fn run_of(
+    pub(super) fn run_request(
         &self,
         plan: PathBuf,
         runs_dir: PathBuf,
         part: Part,
         fast: bool,
-    ) -> Wanted {
+    ) -> RunRequest {
         let mut arguments: Vec<OsString> = vec!["--plan".into(), plan.into()];
         arguments.extend(["--keep-data".into(), "never".into()]);
         arguments.extend(fast.then(|| format!("--fail-fast={}", self.signature).into()));
         arguments.extend(self.setup().into_iter().map(Into::into));
         let time = Duration::from_millis(self.plan.time_ms);
-        Wanted { arguments, time, part: Some(part), runs_dir }
+        RunRequest { arguments, time, part: Some(part), runs_dir }
     }
 
     /// The original server's files and their digests. Older records have only the executable's
@@ -344,7 +349,7 @@ impl Original {
 
     /// The current digest of the server. Returns `None` if one of its files is missing, since a run
     /// may still build it.
-    pub(super) fn server_now(&self) -> Option<String> {
+    pub(super) fn current_server_digest(&self) -> Option<String> {
         let files = self.record.environment.server_files.keys();
         let files = files.map(|file| Some((file.clone(), environment::digest(file)?)));
         let files = files.collect::<Option<BTreeMap<_, _>>>().filter(|files| !files.is_empty());
@@ -360,7 +365,7 @@ impl Original {
     }
 
     /// Warns if the server has changed since the original run, and returns whether it has.
-    pub(super) fn warn_of_another_build(&self, loudness: Loudness) -> bool {
+    pub(super) fn warn_of_another_build(&self, loudness: Verbosity) -> bool {
         let is_other = |(file, then): &(PathBuf, String)| {
             environment::digest(file).is_some_and(|now| now != *then)
         };
@@ -382,7 +387,7 @@ impl Original {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Shown {
+pub(super) enum Reproduction {
     Same,
     /// A different violation, with this signature.
     Other(String),
@@ -391,61 +396,65 @@ pub(super) enum Shown {
     Failed(String),
 }
 
-impl Shown {
-    fn of(verdict: Verdict, signature: Option<String>, wanted: &str) -> Self {
+impl Reproduction {
+    fn new(verdict: Verdict, signature: Option<String>, wanted: &str) -> Self {
         match signature.filter(|_| verdict == Verdict::Violation) {
-            Some(signature) if signature == wanted => Shown::Same,
-            Some(signature) => Shown::Other(signature),
-            None => Shown::Nothing(verdict),
+            Some(signature) if signature == wanted => Reproduction::Same,
+            Some(signature) => Reproduction::Other(signature),
+            None => Reproduction::Nothing(verdict),
         }
     }
 
-    pub(super) fn of_run(ended: &Ended, wanted: &str) -> Self {
+    pub(super) fn from_run(ended: &RunResult, wanted: &str) -> Self {
         match (&ended.failed, &ended.record) {
             (Some(reason), record) => {
                 let found = record.as_ref().and_then(|it| ranking::leading(&it.analysis));
                 let why = found.map(|(_, finding)| format!(": {}", finding.explanation));
-                Shown::Failed(reason.clone() + &why.unwrap_or_default())
+                Reproduction::Failed(reason.clone() + &why.unwrap_or_default())
             }
-            (None, None) => Shown::Failed("the run wrote no record".into()),
+            (None, None) => Reproduction::Failed("the run wrote no record".into()),
             // A server can have several bugs, so the wanted violation may not be the first in the
             // report.
             (None, Some(record))
                 if ranking::signatures(&record.analysis).iter().any(|it| it == wanted) =>
             {
-                Shown::Same
+                Reproduction::Same
             }
-            (None, Some(record)) => Shown::of(record.verdict, record.signature.clone(), wanted),
+            (None, Some(record)) => {
+                Reproduction::new(record.verdict, record.signature.clone(), wanted)
+            }
         }
     }
 
-    pub(super) fn of_seed(outcome: &SeedOutcome, wanted: &str) -> Self {
+    pub(super) fn from_seed(outcome: &SeedOutcome, wanted: &str) -> Self {
         let found = outcome.finding.as_ref();
         let signature = found.map(|found| format!("{}/{}", found.check, found.anomaly));
-        Shown::of(outcome.verdict, signature, wanted)
+        Reproduction::new(outcome.verdict, signature, wanted)
     }
 
     fn other(&self) -> Option<&str> {
-        if let Shown::Other(signature) = self { Some(signature) } else { None }
+        if let Reproduction::Other(signature) = self { Some(signature) } else { None }
     }
 
     fn word(&self) -> &'static str {
         match self {
-            Shown::Same => "same",
-            Shown::Other(_) => "other",
-            Shown::Nothing(_) => "nothing",
-            Shown::Failed(_) => "failed",
+            Reproduction::Same => "same",
+            Reproduction::Other(_) => "other",
+            Reproduction::Nothing(_) => "nothing",
+            Reproduction::Failed(_) => "failed",
         }
     }
 }
 
-impl std::fmt::Display for Shown {
+impl std::fmt::Display for Reproduction {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Shown::Same => f.write_str("reproduced"),
-            Shown::Other(signature) => write!(f, "different violation: {signature}"),
-            Shown::Nothing(verdict) => write!(f, "not reproduced ({verdict})"),
-            Shown::Failed(reason) => write!(f, "could not be executed (not counted): {reason}"),
+            Reproduction::Same => f.write_str("reproduced"),
+            Reproduction::Other(signature) => write!(f, "different violation: {signature}"),
+            Reproduction::Nothing(verdict) => write!(f, "not reproduced ({verdict})"),
+            Reproduction::Failed(reason) => {
+                write!(f, "could not be executed (not counted): {reason}")
+            }
         }
     }
 }
@@ -465,25 +474,37 @@ mod tests {
             ..RunRecord::default()
         };
         let shown = |record: RunRecord| {
-            Shown::of_run(&Ended { record: Some(record), ..Ended::default() }, "a/b")
+            Reproduction::from_run(
+                &RunResult { record: Some(record), ..RunResult::default() },
+                "a/b",
+            )
         };
-        assert_eq!(shown(record(Verdict::Violation, Some("a/b"))), Shown::Same);
-        assert_eq!(shown(record(Verdict::Violation, Some("a/c"))), Shown::Other("a/c".into()));
-        assert_eq!(shown(record(Verdict::Pass, None)), Shown::Nothing(Verdict::Pass));
-        assert_eq!(shown(record(Verdict::Undecided, None)), Shown::Nothing(Verdict::Undecided));
+        assert_eq!(shown(record(Verdict::Violation, Some("a/b"))), Reproduction::Same);
+        assert_eq!(
+            shown(record(Verdict::Violation, Some("a/c"))),
+            Reproduction::Other("a/c".into())
+        );
+        assert_eq!(shown(record(Verdict::Pass, None)), Reproduction::Nothing(Verdict::Pass));
+        assert_eq!(
+            shown(record(Verdict::Undecided, None)),
+            Reproduction::Nothing(Verdict::Undecided)
+        );
         let failed = Some("exit code 4: the disk is full".to_owned());
-        let full = Shown::of_run(&Ended { failed, ..Ended::default() }, "a/b");
+        let full = Reproduction::from_run(&RunResult { failed, ..RunResult::default() }, "a/b");
         assert_eq!(
             full.to_string(),
             "could not be executed (not counted): exit code 4: the disk is full"
         );
-        assert!(matches!(Shown::of_run(&Ended::default(), "a/b"), Shown::Failed(_)));
+        assert!(matches!(
+            Reproduction::from_run(&RunResult::default(), "a/b"),
+            Reproduction::Failed(_)
+        ));
     }
 
-    fn original(record: RunRecord) -> Original {
+    fn original(record: RunRecord) -> OriginalRun {
         let folder = RunFolder { id: "x".into(), path: "x".into() };
-        let plan = Plan::of_json(PLAN_TEXT.as_bytes()).unwrap();
-        Original { folder, record, plan, signature: "a/b".into(), _shield: None }
+        let plan = Plan::from_json(PLAN_TEXT.as_bytes()).unwrap();
+        OriginalRun { folder, record, plan, signature: "a/b".into(), _shield: None }
     }
 
     #[test]
@@ -499,13 +520,24 @@ mod tests {
         };
         [&program, &script].iter().for_each(|file| std::fs::write(file, "1").unwrap());
         let then = original(record());
-        assert!(!then.warn_of_another_build(Loudness::SILENT) && !then.has_other_server(&record()));
-        assert_eq!(then.server_now().as_ref(), Some(&then.record.environment.server_digest));
+        assert!(
+            !then.warn_of_another_build(Verbosity::SILENT) && !then.has_other_server(&record())
+        );
+        assert_eq!(
+            then.current_server_digest().as_ref(),
+            Some(&then.record.environment.server_digest)
+        );
         std::fs::write(&script, "2").unwrap();
-        assert!(then.warn_of_another_build(Loudness::SILENT) && then.has_other_server(&record()));
-        assert_ne!(then.server_now().as_ref(), Some(&then.record.environment.server_digest));
+        assert!(then.warn_of_another_build(Verbosity::SILENT) && then.has_other_server(&record()));
+        assert_ne!(
+            then.current_server_digest().as_ref(),
+            Some(&then.record.environment.server_digest)
+        );
         std::fs::remove_file(&script).unwrap();
-        assert!(!then.warn_of_another_build(Loudness::SILENT) && then.server_now().is_none());
+        assert!(
+            !then.warn_of_another_build(Verbosity::SILENT)
+                && then.current_server_digest().is_none()
+        );
         assert!(!then.has_other_server(&RunRecord::default()), "the server is unknown");
     }
 

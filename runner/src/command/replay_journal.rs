@@ -10,11 +10,11 @@ use serde_json::json;
 use whitewater_server::journal::{JournalError, Replayed, UnderRules, replay};
 
 use crate::conformance::{journals, lines, name};
-use crate::exit::{Exit, Refusal, usage};
+use crate::exit::{Exit, SetupError, usage};
 use crate::flags::StoreArguments;
 use crate::invocation;
-use crate::long_work::LongWork;
-use crate::progress::{Loudness, print, print_error, print_json};
+use crate::progress::{Verbosity, print, print_error, print_json};
+use crate::task_progress::TaskProgress;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -57,17 +57,17 @@ fn rules(name: &str) -> Result<UnderRules, String> {
 pub(crate) fn run(arguments: &ReplayJournalArguments) -> anyhow::Result<Exit> {
     let rules = arguments.mutant.unwrap_or(UnderRules::Recorded);
     let mut exit = Exit::Pass;
-    let work = LongWork::begin("replaying", Loudness::of(arguments.json));
+    let work = TaskProgress::start("replaying", Verbosity::new(arguments.json));
     let subjects = subjects(arguments)?;
     for (done, path) in subjects.iter().enumerate() {
-        work.at("replaying", done as u64, subjects.len() as u64, "journals");
+        work.update("replaying", done as u64, subjects.len() as u64, "journals");
         let start = Instant::now();
         let replayed = match replay(path, rules) {
             Ok(replayed) => replayed,
             Err(error @ JournalError::NoHeader { .. }) if !is_file(arguments) => {
                 // A node that was killed during startup leaves an empty journal. Report it, but do
                 // not fail.
-                work.aside(|| print_error(&error.to_string()));
+                work.suspend(|| print_error(&error.to_string()));
                 continue;
             }
             Err(error) => return Err(refused(&error).into()),
@@ -76,7 +76,7 @@ pub(crate) fn run(arguments: &ReplayJournalArguments) -> anyhow::Result<Exit> {
         if replayed.divergence.is_some() {
             exit = Exit::Violation;
         }
-        work.aside(|| match arguments.json {
+        work.suspend(|| match arguments.json {
             true => print_json(&object(path, &replayed, time)),
             false => print(&text(path, &replayed, time)),
         });
@@ -104,10 +104,10 @@ fn subjects(arguments: &ReplayJournalArguments) -> anyhow::Result<Vec<PathBuf>> 
     Ok(found)
 }
 
-fn refused(error: &JournalError) -> Refusal {
+fn refused(error: &JournalError) -> SetupError {
     match error.is_usage() {
-        true => Refusal::Usage(error.to_string()),
-        false => Refusal::Environment(error.to_string()),
+        true => SetupError::Usage(error.to_string()),
+        false => SetupError::Environment(error.to_string()),
     }
 }
 

@@ -5,18 +5,18 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 use clap::Args;
-use whitewater_checker::run_folder::night::{Night, NightRecord, ShardFile};
+use whitewater_checker::run_folder::night::{Campaign, ShardFile, ShardRecord};
 use whitewater_checker::run_folder::{INDEX, REPORT};
 
-use super::nightly::tell_all;
+use super::nightly::report_campaign;
+use crate::campaign::{campaign_exit, shard};
 use crate::exit::Exit;
 use crate::flags::StoreArguments;
-use crate::long_work::LongWork;
-use crate::night::{of_night, shard};
-use crate::progress::{Loudness, print};
-use crate::store::keeping;
+use crate::progress::{Verbosity, print};
 use crate::store::merge::merge;
+use crate::store::retention;
 use crate::store::{Store, read_record};
+use crate::task_progress::TaskProgress;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -30,7 +30,7 @@ pub(crate) struct ReportArguments {
     pub(crate) merge: Vec<PathBuf>,
     /// The campaign that the folders must contain. If it is missing, the result is undecided, even
     /// if older campaigns passed [default: the newest one found]
-    #[arg(long, requires = "merge", value_parser = shard::night, value_name = "NAME")]
+    #[arg(long, requires = "merge", value_parser = shard::parse_campaign_name, value_name = "NAME")]
     pub(crate) night: Option<String>,
     #[command(flatten)]
     pub(crate) store: StoreArguments,
@@ -47,13 +47,13 @@ pub(crate) fn run(arguments: &ReportArguments) -> anyhow::Result<Exit> {
     let store = arguments.store.open();
     let Some(run) = &arguments.run else { return merged(arguments, &store) };
     let folder = store.find(run)?;
-    let work = LongWork::begin("generating the report", Loudness::default());
+    let work = TaskProgress::start("generating the report", Verbosity::default());
     whitewater_reports::write_all(&folder.path)
         .with_context(|| format!("write the reports of {}", folder.path.display()))?;
     drop(work);
     // A run without a record may still be in progress.
     if read_record(&folder)?.is_some() {
-        keeping::settle(&folder);
+        retention::compress_run(&folder);
     }
     print(&format!("{}\n", folder.join(REPORT).display()));
     Ok(Exit::Pass)
@@ -61,14 +61,14 @@ pub(crate) fn run(arguments: &ReportArguments) -> anyhow::Result<Exit> {
 
 /// Merges runs folders, reports their campaign's result, and returns its exit status.
 fn merged(arguments: &ReportArguments, store: &Store) -> anyhow::Result<Exit> {
-    let work = LongWork::begin("merging the folders", Loudness::default());
+    let work = TaskProgress::start("merging the folders", Verbosity::default());
     let merged = merge(&arguments.merge, store.root())?;
     let overview = whitewater_reports::write_index(store.root()).context("write the index")?;
     drop(work);
     // Use the campaign that was merged, not another one already in the destination.
     let night = match &arguments.night {
-        Some(name) => Night::read(store.root(), name),
-        None => Night::newest_of(store.root(), merged.nights.iter().cloned()),
+        Some(name) => Campaign::read(store.root(), name),
+        None => Campaign::newest_of(store.root(), merged.campaigns.iter().cloned()),
     };
     let mut text = format!("{}\n", overview.size);
     let none = night.is_none().then(|| match &arguments.night {
@@ -89,15 +89,19 @@ fn merged(arguments: &ReportArguments, store: &Store) -> anyhow::Result<Exit> {
     let exit = Exit::worst(night.iter().flat_map(exits).chain(left_out).chain(missing));
     if let Some((night, joined)) = night.as_ref().and_then(|night| Some((night, night.joined()?))) {
         // Write a combined summary and JUnit file in addition to those of each shard.
-        let not_made = of_night(&joined.runs).1;
+        let not_made = campaign_exit(&joined.runs).1;
         let missing = [night.gaps(), merged.missing.clone(), not_made].concat();
-        tell_all(&NightRecord { exit: Some(exit.code()), ..joined }, store.root(), &missing)?;
+        report_campaign(
+            &ShardRecord { exit: Some(exit.code()), ..joined },
+            store.root(),
+            &missing,
+        )?;
     }
     Ok(exit)
 }
 
 /// The exit statuses of a campaign's shards. A shard that did not finish is never a pass.
-fn exits(night: &Night) -> Vec<Exit> {
+fn exits(night: &Campaign) -> Vec<Exit> {
     let of_shard = |file: &ShardFile| match file {
         ShardFile::Read(record) => exits_of(record),
         ShardFile::Unreadable(_) | ShardFile::Missing => vec![Exit::Undecided],
@@ -105,8 +109,8 @@ fn exits(night: &Night) -> Vec<Exit> {
     night.shards.iter().flat_map(|(_, file)| of_shard(file)).collect()
 }
 
-fn exits_of(record: &NightRecord) -> Vec<Exit> {
-    let known = |code: u8| Exit::of_code(code).unwrap_or(Exit::Internal);
+fn exits_of(record: &ShardRecord) -> Vec<Exit> {
+    let known = |code: u8| Exit::from_code(code).unwrap_or(Exit::Internal);
     if let (Some(_), Some(code)) = (&record.ended_at, record.exit) {
         return vec![known(code)];
     }
@@ -116,21 +120,21 @@ fn exits_of(record: &NightRecord) -> Vec<Exit> {
 
 #[cfg(test)]
 mod tests {
-    use whitewater_checker::run_folder::night::{NightRun, NightRunEnd, Shard};
+    use whitewater_checker::run_folder::night::{CampaignRun, CampaignRunResult, Shard};
     use whitewater_checker::run_folder::{RUN, RunRecord};
 
     use super::*;
 
     /// A shard with this exit code. `None` means that it was killed after a run that exited with 1.
-    fn record(shard: Shard, exit: Option<u8>) -> NightRecord {
-        let ended = NightRunEnd { exit: exit.unwrap_or(1), ..NightRunEnd::default() };
-        NightRecord {
+    fn record(shard: Shard, exit: Option<u8>) -> ShardRecord {
+        let ended = CampaignRunResult { exit: exit.unwrap_or(1), ..CampaignRunResult::default() };
+        ShardRecord {
             night: "n".into(),
             shard,
             ended_at: exit.map(|_| String::new()),
-            runs: vec![NightRun { ended: Some(ended), ..NightRun::default() }],
+            runs: vec![CampaignRun { ended: Some(ended), ..CampaignRun::default() }],
             exit,
-            ..NightRecord::default()
+            ..ShardRecord::default()
         }
     }
 
@@ -140,7 +144,7 @@ mod tests {
             let shard = Shard { index, of };
             (shard, Ok(record(shard, *exit)))
         };
-        let night = Night::of("n", (1..).zip(shards).map(record).collect()).unwrap();
+        let night = Campaign::from_shards("n", (1..).zip(shards).map(record).collect()).unwrap();
         Exit::worst(exits(&night)).code()
     }
 

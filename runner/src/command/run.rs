@@ -1,4 +1,4 @@
-//! `whitewater run`: turns the command line or a stored plan into an [`Order`], and executes it.
+//! `whitewater run`: turns the command line or a stored plan into an [`RunConfig`], and executes it.
 
 use std::ffi::OsString;
 use std::fs;
@@ -10,29 +10,29 @@ use std::time::Duration;
 use anyhow::Context;
 use whitewater_checker::run_folder::{RunLine, RunRecord};
 use whitewater_checker::target::TargetOutline;
-use whitewater_checker::{Promises, Verdict};
-use whitewater_target::{BUNDLED, Build, EtcdReads, Target, by_name};
+use whitewater_checker::{LivenessBounds, Verdict};
+use whitewater_target::{BUNDLED, EtcdReads, ServerBuild, Target, by_name};
 
 use super::shrink;
-use crate::exit::{Exit, Refusal, usage};
-use crate::flags::{self, DRAWN, NO_FAULTS, RunArguments, SERVER};
+use crate::child_run::{self, read_plan};
+use crate::error_message::reason;
+use crate::exit::{Exit, SetupError, usage};
+use crate::flags::{self, NO_FAULTS, PLAN_FLAGS, RunArguments, SERVER_FLAGS};
 use crate::invocation::program;
-use crate::nemesis::{self, Needs, family};
+use crate::nemesis::{self, Requirement, family};
 use crate::plan::{Plan, PlanSettings, ServerSettings, WorkloadPlan};
-use crate::progress::{Loudness, print_error};
-use crate::run::{CURRENT_RUN, Order, execute, seen_from_here};
+use crate::progress::{Verbosity, print_error};
+use crate::run::{CURRENT_RUN, RunConfig, execute, relative_to_cwd};
 use crate::search;
-use crate::sentence::reason;
-use crate::series::{self, read_plan};
-use crate::tempo::Tempo;
 use crate::tier::Tier;
+use crate::timing::Timing;
 use crate::workload;
 
 pub(crate) fn run(arguments: RunArguments) -> anyhow::Result<Exit> {
     let (shrinks_for, json) = (arguments.shrink, arguments.json);
-    arguments.tier.claim()?;
+    arguments.tier.acquire_privileges()?;
     let order = order(arguments)?;
-    order.arguments.tier.leave()?;
+    order.arguments.tier.leave_host_network()?;
     let runtime = tokio::runtime::Runtime::new().context("start the runtime")?;
     let result = runtime.block_on(execute(order));
     // Do not wait for tasks that hang. The servers are already stopped, and cannot outlive this
@@ -46,17 +46,17 @@ pub(crate) fn run(arguments: RunArguments) -> anyhow::Result<Exit> {
         return Ok(exit);
     }
     // Shrinking does not change the run's exit status.
-    let shrunk = series::wait_for(shrink::after_run(folder, budget, Loudness::of(json)))?;
+    let shrunk = child_run::block_on(shrink::after_run(folder, budget, Verbosity::new(json)))?;
     Ok(shrunk.interrupted().unwrap_or(exit))
 }
 
 /// Validates the arguments of a run without starting it, for runs that will later execute
 /// unattended.
-pub(crate) fn hold(words: &[String]) -> anyhow::Result<()> {
+pub(crate) fn validate(words: &[String]) -> anyhow::Result<()> {
     order(flags::arguments(words)?).map(drop)
 }
 
-fn order(arguments: RunArguments) -> anyhow::Result<Order> {
+fn order(arguments: RunArguments) -> anyhow::Result<RunConfig> {
     if let Some(server) = &arguments.server {
         check_executable("--server", server)?;
     }
@@ -68,7 +68,7 @@ fn order(arguments: RunArguments) -> anyhow::Result<Order> {
 
 /// Like [`order`], but does not check the executables. A bad one is then reported when it fails to
 /// start.
-pub(super) fn order_unchecked(arguments: RunArguments) -> anyhow::Result<Order> {
+pub(super) fn order_unchecked(arguments: RunArguments) -> anyhow::Result<RunConfig> {
     let (target, plan) = target_and_plan(&arguments)?;
     if arguments.etcd_reads.is_some() && arguments.target == BUNDLED {
         return Err(usage(
@@ -81,11 +81,11 @@ pub(super) fn order_unchecked(arguments: RunArguments) -> anyhow::Result<Order> 
         )));
     }
     let command = format!("{} {}", program(), command_line(&arguments, &plan));
-    let setup = arguments.given.clone().with_paths(from_anywhere);
-    let setup = setup.typed(&flags::RUN, |key| SERVER.contains(&key));
+    let setup = arguments.given.clone().with_paths(absolute_path);
+    let setup = setup.to_split_args(&flags::RUN, |key| SERVER_FLAGS.contains(&key));
     let mut server_arguments: Vec<OsString> = arguments.server_arg.iter().map(Into::into).collect();
     check_fits(&plan, &*target, arguments.tier)?;
-    let swaps = |name: &String| family(name).is_some_and(|it| it.needs == Needs::OtherBuild);
+    let swaps = |name: &String| family(name).is_some_and(|it| it.needs == Requirement::OtherBuild);
     if let Some(name) = plan.families.iter().find(|name| swaps(name))
         && arguments.other_server.is_none()
     {
@@ -98,42 +98,42 @@ pub(super) fn order_unchecked(arguments: RunArguments) -> anyhow::Result<Order> 
         server_arguments.extend(target.snapshot_arguments(entries).unwrap_or_default());
     }
     // Use absolute paths, because each node runs in its own folder.
-    let build = Build {
-        program: arguments.server.as_deref().map(from_anywhere),
-        other: arguments.other_server.as_deref().map(from_anywhere),
+    let build = ServerBuild {
+        program: arguments.server.as_deref().map(absolute_path),
+        other: arguments.other_server.as_deref().map(absolute_path),
         mutant: arguments.mutant.clone().filter(|_| !arguments.is_canary()),
         arguments: server_arguments,
         arguments_each: own.map(ServerSettings::arguments).unwrap_or_default(),
         environment: own.map(ServerSettings::environment).unwrap_or_default(),
         etcd_reads: arguments.etcd_reads.as_deref().and_then(EtcdReads::named),
     };
-    let target = target_of(&arguments.target, &build)?;
-    Ok(Order { arguments, plan, target, build, command, setup })
+    let target = load_target(&arguments.target, &build)?;
+    Ok(RunConfig { arguments, plan, target, build, command, setup })
 }
 
 pub(super) fn target_and_plan(arguments: &RunArguments) -> anyhow::Result<(Arc<dyn Target>, Plan)> {
     // An explicit executable overrides the target's build step.
-    let program = arguments.server.as_deref().map(from_anywhere);
-    let build = Build { program, ..Build::default() };
-    let target = target_of(&arguments.target, &build)?;
+    let program = arguments.server.as_deref().map(absolute_path);
+    let build = ServerBuild { program, ..ServerBuild::default() };
+    let target = load_target(&arguments.target, &build)?;
     let plan = match &arguments.plan {
         Some(path) => read_plan(path)?,
         None if arguments.search => search_plan(arguments, &*target)?,
-        None => draw_plan(arguments, &*target, arguments.seed.unwrap_or_else(drawn_seed))?,
+        None => generate_plan(arguments, &*target, arguments.seed.unwrap_or_else(random_seed))?,
     };
-    let plan = fitted(plan, arguments, &*target)?.aiming_at(&arguments.slo);
+    let plan = adapt_to_target(plan, arguments, &*target)?.with_objectives(&arguments.slo);
     Ok((target, plan))
 }
 
-pub(super) fn target_of(name: &str, build: &Build) -> Result<Arc<dyn Target>, Refusal> {
-    by_name(name, build).map_err(Refusal::Usage)
+pub(super) fn load_target(name: &str, build: &ServerBuild) -> Result<Arc<dyn Target>, SetupError> {
+    by_name(name, build).map_err(SetupError::Usage)
 }
 
 /// Picks the candidate plan most likely to reach states that no run in the runs folder has covered.
 fn search_plan(arguments: &RunArguments, target: &dyn Target) -> anyhow::Result<Plan> {
-    let seed = arguments.seed.unwrap_or_else(drawn_seed);
+    let seed = arguments.seed.unwrap_or_else(random_seed);
     let seeds = search::candidates(seed);
-    let plans = seeds.map(|seed| draw_plan(arguments, target, seed));
+    let plans = seeds.map(|seed| generate_plan(arguments, target, seed));
     let plans = plans.collect::<anyhow::Result<Vec<_>>>()?;
     let earlier = RunLine::read_all(&arguments.store.runs_dir, &mut Vec::new())?;
     let seen = earlier.into_iter().flat_map(|run| run.figures.situations).collect();
@@ -146,19 +146,19 @@ fn search_plan(arguments: &RunArguments, target: &dyn Target) -> anyhow::Result<
             search::CANDIDATES,
             plan.seed,
             forecast.new,
-            forecast.met,
+            forecast.covered,
         ));
     }
     Ok(plan)
 }
 
-fn draw_plan(arguments: &RunArguments, target: &dyn Target, seed: u64) -> anyhow::Result<Plan> {
+fn generate_plan(arguments: &RunArguments, target: &dyn Target, seed: u64) -> anyhow::Result<Plan> {
     let profile = target.profile();
     let mut families: Vec<String> =
         arguments.faults.iter().filter(|family| *family != NO_FAULTS).cloned().collect();
     let mut extras = Vec::new();
     if arguments.faults.is_empty() {
-        extras = nemesis::families_of(target, false, arguments.tier);
+        extras = nemesis::supported_families(target, false, arguments.tier);
         families =
             extras.extract_if(.., |name| family(name).is_some_and(|it| it.is_default)).collect();
     }
@@ -179,47 +179,52 @@ fn draw_plan(arguments: &RunArguments, target: &dyn Target, seed: u64) -> anyhow
         operation_deadline_ms: arguments.operation_deadline.as_millis() as u64,
         // Traces already show every entry on every node.
         reads_at_every_node: !profile.traces,
-        scrutiny: workload::Scrutiny::drawn(seed, arguments.clients),
-        ..WorkloadPlan::of(&arguments.workload.join(","))
+        scrutiny: workload::Probing::from_seed(seed, arguments.clients),
+        ..WorkloadPlan::named(&arguments.workload.join(","))
     };
     // Randomize the server's settings only if the user specified neither faults nor server options.
     let is_open = arguments.faults.is_empty() && arguments.snapshot_entries.is_none();
     let is_ours = target.name() == BUNDLED && arguments.server_arg.is_empty();
-    let server_settings = (is_open && is_ours).then(|| ServerSettings::of(seed));
-    let usual = Tempo::of(target);
+    let server_settings = (is_open && is_ours).then(|| ServerSettings::from_seed(seed));
+    let usual = Timing::for_target(target);
     let plan = Plan::new(PlanSettings {
         seed,
         nodes: arguments.nodes,
         time_ms: arguments.time.as_millis() as u64,
-        workload: workload::offered(workload, &profile.offers).map_err(Refusal::Usage)?,
+        workload: workload::adapt_to_target(workload, &profile.offers)
+            .map_err(SetupError::Usage)?,
         families,
         extras,
         snapshot_entries: arguments.snapshot_entries,
-        is_led: profile.tells.leads,
-        tempo: server_settings.map_or(usual, |own| own.pace(usual)),
+        reports_leader: profile.tells.leads,
+        timing: server_settings.map_or(usual, |own| own.adjust_timing(usual)),
     });
-    let plan = Plan { server_settings, ..plan.map_err(Refusal::Usage)? };
-    let bounds = bounds(target, arguments).map(|usual| plan.bounding(usual));
-    Ok(plan.within(bounds))
+    let plan = Plan { server_settings, ..plan.map_err(SetupError::Usage)? };
+    let bounds = bounds(target, arguments).map(|usual| plan.adjust_bounds(usual));
+    Ok(plan.with_bounds(bounds))
 }
 
 /// The target's timing guarantees. Returns `None` if there are server arguments, which may change
 /// them.
-fn bounds(target: &dyn Target, arguments: &RunArguments) -> Option<Promises> {
+fn bounds(target: &dyn Target, arguments: &RunArguments) -> Option<LivenessBounds> {
     let promises = whitewater_target::promises(target.name(), arguments.nodes);
     promises.filter(|_| arguments.server_arg.is_empty())
 }
 
 /// Adapts a plan to a target's features and guarantees. The plan may have been written for another
 /// target.
-fn fitted(plan: Plan, arguments: &RunArguments, target: &dyn Target) -> Result<Plan, Refusal> {
+fn adapt_to_target(
+    plan: Plan,
+    arguments: &RunArguments,
+    target: &dyn Target,
+) -> Result<Plan, SetupError> {
     let (profile, name) = (target.profile(), target.name().to_owned());
-    let mut plan = offered(plan, target)?
-        .without_extras(|name| nemesis::lacking(name, target, arguments.tier).is_some());
+    let mut plan = restrict_workload(plan, target)?
+        .without_extras(|name| nemesis::unsupported_reason(name, target, arguments.tier).is_some());
     if name == BUNDLED {
         let is_for_other_target = plan.target.take().is_some();
         return Ok(match is_for_other_target || !arguments.server_arg.is_empty() {
-            true => plan.within(bounds(target, arguments)),
+            true => plan.with_bounds(bounds(target, arguments)),
             // The plan already has the bundled server's bounds.
             false => plan,
         });
@@ -229,7 +234,7 @@ fn fitted(plan: Plan, arguments: &RunArguments, target: &dyn Target) -> Result<P
     let without = &plan.workload.without;
     plan.requirements.operations_ok_min.retain(|kind, _| !without.contains(kind));
     let bounds = whitewater_target::promises(&name, arguments.nodes);
-    Ok(plan.within(bounds).against(TargetOutline {
+    Ok(plan.with_bounds(bounds).with_target(TargetOutline {
         name,
         promises: profile.promised,
         tells_leader: profile.tells.leads,
@@ -238,40 +243,42 @@ fn fitted(plan: Plan, arguments: &RunArguments, target: &dyn Target) -> Result<P
     }))
 }
 
-pub(super) fn offered(plan: Plan, target: &dyn Target) -> Result<Plan, Refusal> {
-    let workload = workload::offered(plan.workload.clone(), &target.profile().offers);
-    Ok(Plan { workload: workload.map_err(Refusal::Usage)?, ..plan })
+pub(super) fn restrict_workload(plan: Plan, target: &dyn Target) -> Result<Plan, SetupError> {
+    let workload = workload::adapt_to_target(plan.workload.clone(), &target.profile().offers);
+    Ok(Plan { workload: workload.map_err(SetupError::Usage)?, ..plan })
 }
 
-fn check_fits(plan: &Plan, target: &dyn Target, tier: Tier) -> Result<(), Refusal> {
+fn check_fits(plan: &Plan, target: &dyn Target, tier: Tier) -> Result<(), SetupError> {
     let name = target.name();
-    let cannot =
-        plan.families.iter().find_map(|it| Some((it, nemesis::lacking(it, target, tier)?)));
+    let cannot = plan
+        .families
+        .iter()
+        .find_map(|it| Some((it, nemesis::unsupported_reason(it, target, tier)?)));
     if let Some((family, why)) = cannot {
-        return Err(Refusal::Usage(format!("--faults {family}: `{name}` {why}")));
+        return Err(SetupError::Usage(format!("--faults {family}: `{name}` {why}")));
     }
     let is_settable = |entries| target.snapshot_arguments(entries).is_some();
     if plan.snapshot_entries.is_some_and(|entries| !is_settable(entries)) {
         let text = format!("--snapshot-entries: `{name}` has no such setting");
-        return Err(Refusal::Usage(text));
+        return Err(SetupError::Usage(text));
     }
     Ok(())
 }
 
 /// A random seed that is short enough to type.
-pub(super) fn drawn_seed() -> u64 {
+pub(super) fn random_seed() -> u64 {
     RandomState::new().hash_one(std::process::id()) % 1_000_000
 }
 
 /// Makes a path absolute without resolving symlinks, because an interpreter finds its packages
 /// through the path it was started with.
-pub(super) fn from_anywhere(path: &Path) -> PathBuf {
+pub(super) fn absolute_path(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }
 
 /// Checks that `server` is an executable file. The error names `flag`.
-pub(super) fn check_executable(flag: &str, server: &Path) -> Result<(), Refusal> {
-    let wrong = |why: &str| Err(Refusal::Usage(format!("{flag} {}: {why}", server.display())));
+pub(super) fn check_executable(flag: &str, server: &Path) -> Result<(), SetupError> {
+    let wrong = |why: &str| Err(SetupError::Usage(format!("{flag} {}: {why}", server.display())));
     match fs::metadata(server) {
         Err(error) => wrong(&format!("{}; pass the path of the server executable", reason(&error))),
         Ok(metadata) if !metadata.is_file() => {
@@ -290,9 +297,9 @@ fn command_line(arguments: &RunArguments, plan: &Plan) -> String {
     if let Some(file) = &arguments.plan {
         // Resolve `latest`, which will later point to another run.
         let path = file.canonicalize().unwrap_or_else(|_| file.clone());
-        given.set("plan", seen_from_here(&path).display());
+        given.set("plan", relative_to_cwd(&path).display());
     } else {
-        given.or_defaults(&flags::RUN, &DRAWN);
+        given.fill_defaults(&flags::RUN, &PLAN_FLAGS);
         given.set("seed", plan.seed);
         // Omit --faults unless it was given, because the default also injects extra families.
         if !arguments.faults.is_empty() {
@@ -302,13 +309,13 @@ fn command_line(arguments: &RunArguments, plan: &Plan) -> String {
     }
     let is_repeated = |key: &str| {
         let others = ["plan", "slo", "fail_fast", "expect"];
-        DRAWN.contains(&key) || SERVER.contains(&key) || others.contains(&key)
+        PLAN_FLAGS.contains(&key) || SERVER_FLAGS.contains(&key) || others.contains(&key)
     };
-    format!("run {}", given.line(&flags::RUN, is_repeated))
+    format!("run {}", given.to_shell_line(&flags::RUN, is_repeated))
 }
 
 /// Formats a duration such as `1m30s`, in the form that [`crate::flags::duration`] parses.
-pub(super) fn in_words(time: Duration) -> String {
+pub(super) fn format_duration(time: Duration) -> String {
     let time = jiff::SignedDuration::try_from(time).unwrap_or_default();
     format!("{time:#}").replace(' ', "")
 }
@@ -319,12 +326,13 @@ mod tests {
 
     use clap::Parser;
     use whitewater_target::{
-        Client, LeaderSeen, Manner, NodeSetup, Offers, Probe, Profile, Promised, Tells,
+        Client, Guarantees, LeaderHint, Lifecycle, NodeSetup, Probe, Profile, StatusFields,
+        SupportedOperations,
     };
 
     use super::*;
     use crate::cli::{Cli, Command};
-    use crate::nemesis::{Aim, find};
+    use crate::nemesis::{Targeting, find};
 
     fn parse(line: &str) -> RunArguments {
         match Cli::try_parse_from(line.split_whitespace()).unwrap().command {
@@ -334,8 +342,8 @@ mod tests {
     }
 
     fn draw(arguments: &RunArguments) -> anyhow::Result<Plan> {
-        let target = by_name(BUNDLED, &Build::default()).unwrap();
-        draw_plan(arguments, &*target, arguments.seed.unwrap_or(1))
+        let target = by_name(BUNDLED, &ServerBuild::default()).unwrap();
+        generate_plan(arguments, &*target, arguments.seed.unwrap_or(1))
     }
 
     #[test]
@@ -356,10 +364,10 @@ mod tests {
     fn a_plan_from_a_weaker_target_gets_the_guarantees_of_the_bundled_server() {
         let arguments = parse("whitewater run --time 20s --seed 7 --faults kill");
         let ours = draw(&arguments).unwrap();
-        let target = |name: &str| by_name(name, &Build::default()).unwrap();
-        let theirs = fitted(ours.clone(), &arguments, &*target("ovsdb")).unwrap();
+        let target = |name: &str| by_name(name, &ServerBuild::default()).unwrap();
+        let theirs = adapt_to_target(ours.clone(), &arguments, &*target("ovsdb")).unwrap();
         assert!(theirs.target.is_some() && theirs.bounds.is_none());
-        let again = fitted(theirs, &arguments, &*target(BUNDLED)).unwrap();
+        let again = adapt_to_target(theirs, &arguments, &*target(BUNDLED)).unwrap();
         assert!(again.target.is_none() && again.bounds.is_some());
         assert_eq!(again.bounds, ours.bounds);
     }
@@ -376,10 +384,10 @@ mod tests {
             Profile {
                 ports: vec!["http".into()],
                 ports_apart: true,
-                offers: Offers::default(),
-                tells: Tells::default(),
-                promised: Promised { persistent: false, ..Promised::default() },
-                manner: Manner::default(),
+                offers: SupportedOperations::default(),
+                tells: StatusFields::default(),
+                promised: Guarantees { persistent: false, ..Guarantees::default() },
+                manner: Lifecycle::default(),
                 traces: false,
                 panics: Vec::new(),
             }
@@ -389,7 +397,7 @@ mod tests {
             unreachable!("nothing is started")
         }
 
-        fn client(&self, _: BTreeMap<u32, std::net::SocketAddr>, _: LeaderSeen) -> Box<dyn Client> {
+        fn client(&self, _: BTreeMap<u32, std::net::SocketAddr>, _: LeaderHint) -> Box<dyn Client> {
             unreachable!("no client is created")
         }
 
@@ -400,7 +408,7 @@ mod tests {
 
     #[test]
     fn unsupported_features_are_rejected_before_the_run() {
-        let bundled = by_name("bundled", &Build::default()).unwrap();
+        let bundled = by_name("bundled", &ServerBuild::default()).unwrap();
         let cases = [
             (
                 "--faults membership",
@@ -421,18 +429,23 @@ mod tests {
         ];
         for (flags, expected) in cases {
             let plan = draw(&parse(&format!("whitewater run {flags}"))).unwrap();
-            assert_eq!(check_fits(&plan, &Plain, Tier::Auto), Err(Refusal::Usage(expected.into())));
+            assert_eq!(
+                check_fits(&plan, &Plain, Tier::Auto),
+                Err(SetupError::Usage(expected.into()))
+            );
             assert_eq!(check_fits(&plan, &*bundled, Tier::Auto), Ok(()));
         }
-        let plan = draw_plan(&parse("whitewater run --time 20s"), &Plain, 1).unwrap();
+        let plan = generate_plan(&parse("whitewater run --time 20s"), &Plain, 1).unwrap();
         assert_eq!(plan.families, ["partition", "pause"]);
         assert_eq!(plan.workload.without, ["cas"]);
         assert!(
-            plan.faults.iter().all(|it| find(&it.fault).unwrap().1.victims.aim == Aim::AtAnybody)
+            plan.faults
+                .iter()
+                .all(|it| find(&it.fault).unwrap().1.victims.aim == Targeting::Random)
         );
         assert_eq!(check_fits(&plan, &Plain, Tier::Auto), Ok(()));
         let append = parse("whitewater run --workload append");
-        let refused = draw_plan(&append, &Plain, 1).unwrap_err().to_string();
+        let refused = generate_plan(&append, &Plain, 1).unwrap_err().to_string();
         assert!(refused.contains("needs a target whose clients can append"), "{refused}");
     }
 
@@ -446,8 +459,8 @@ mod tests {
         let again = parse(&format!("whitewater {}", command_line(&arguments, &plan)));
         assert_eq!(draw(&again).unwrap(), plan);
         // Another target keeps only the extras that it supports.
-        let etcd = by_name("etcd", &Build::default()).unwrap();
-        let theirs = fitted(plan, &arguments, &*etcd).unwrap();
+        let etcd = by_name("etcd", &ServerBuild::default()).unwrap();
+        let theirs = adapt_to_target(plan, &arguments, &*etcd).unwrap();
         assert_eq!(theirs.extras, ["link", "disk"]);
         assert_eq!(theirs.validate(), Ok(()));
         let narrow = draw(&parse("whitewater run --time 60s --seed 7 --faults kill")).unwrap();

@@ -7,7 +7,7 @@ use clap::Args;
 use tokio::net::TcpListener;
 
 use crate::environment;
-use crate::exit::{Exit, Refusal, usage};
+use crate::exit::{Exit, SetupError, usage};
 use crate::flags::StoreArguments;
 use crate::progress::print;
 use crate::signals::Signals;
@@ -60,7 +60,7 @@ pub(crate) fn run(arguments: &ServeArguments) -> anyhow::Result<Exit> {
         let wanted = (arguments.listen, arguments.port);
         let listener = TcpListener::bind(wanted).await.map_err(|error| {
             let (address, port) = wanted;
-            Refusal::Environment(format!(
+            SetupError::Environment(format!(
                 "could not listen on {address} port {port}: {error}; choose another port with \
                  --port"
             ))

@@ -21,7 +21,7 @@ use crate::flags::duration;
 use crate::plan::{ELECTIONS, Elections, SEGMENT_BYTES};
 use crate::progress::print_error;
 use crate::signals::Signals;
-use crate::{sentence, series};
+use crate::{child_run, error_message};
 
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = mutants_help())]
@@ -214,7 +214,7 @@ impl ServerArguments {
 pub(crate) fn run(arguments: ServerArguments) -> Result<Exit> {
     abort_on_panic();
     // One thread is enough: the node is a single event loop, and several nodes share a machine.
-    let served = series::wait_for(async {
+    let served = child_run::block_on(async {
         let mut signals = Signals::listen()?;
         let stop = async move {
             signals.next().await;
@@ -234,7 +234,7 @@ pub(crate) fn run(arguments: ServerArguments) -> Result<Exit> {
         4 => Exit::Environment,
         _ => Exit::Internal,
     };
-    print_error(&format!("error: {}", sentence::of(&error.into())));
+    print_error(&format!("error: {}", error_message::format_error(&error.into())));
     Ok(exit)
 }
 

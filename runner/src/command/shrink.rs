@@ -20,15 +20,15 @@ use whitewater_checker::run_folder::{
 };
 use whitewater_server::Mutant;
 
-use super::replay::{Original, Shown};
+use super::replay::{OriginalRun, Reproduction};
+use crate::child_run::{self, FollowUp};
 use crate::environment::cores;
-use crate::exit::{Exit, Refusal};
+use crate::exit::{Exit, SetupError};
 use crate::flags::{SHRINK_BUDGET, StoreArguments, duration};
 use crate::invocation::command;
 use crate::plan::{Plan, Size};
-use crate::progress::Loudness;
-use crate::run::seen_from_here;
-use crate::series::{self, Looked};
+use crate::progress::Verbosity;
+use crate::run::relative_to_cwd;
 use crate::shrink::{Decided, MinHits, Next, Shrink};
 use crate::sim::{self, Origin};
 use crate::store::{RunFolder, Store};
@@ -75,34 +75,34 @@ Examples:
   whitewater shrink 7f3a --budget 30m";
 
 pub(crate) fn run(arguments: &ShrinkArguments) -> anyhow::Result<Exit> {
-    Ok(series::wait_for(shrink(arguments, Loudness::of(arguments.json)))?.exit)
+    Ok(child_run::block_on(shrink(arguments, Verbosity::new(arguments.json)))?.exit)
 }
 
 /// Shrinks the plan of a run that has just failed.
 pub(crate) async fn after_run(
     folder: &Path,
     budget: Duration,
-    loudness: Loudness,
-) -> anyhow::Result<Looked> {
+    loudness: Verbosity,
+) -> anyhow::Result<FollowUp> {
     let arguments = ShrinkArguments {
         run: folder.display().to_string(),
         budget,
         min_hits: None,
         anew: false,
-        store: StoreArguments::around(folder),
+        store: StoreArguments::containing(folder),
         json: false,
     };
     shrink(&arguments, loudness).await
 }
 
-async fn shrink(arguments: &ShrinkArguments, loudness: Loudness) -> anyhow::Result<Looked> {
-    let original = &Original::find(&arguments.store.open(), &arguments.run)?;
+async fn shrink(arguments: &ShrinkArguments, loudness: Verbosity) -> anyhow::Result<FollowUp> {
+    let original = &OriginalRun::find(&arguments.store.open(), &arguments.run)?;
     let is_simulated = original.record.settings.is_simulated();
-    let usual = if is_simulated { MinHits::EXACT } else { MinHits::USUAL };
+    let usual = if is_simulated { MinHits::EXACT } else { MinHits::DEFAULT };
     let wanted = arguments.min_hits.unwrap_or(usual);
     let runs_dir = original.folder.join(SHRINK_RUNS);
     fs::create_dir_all(&runs_dir).with_context(|| format!("create {}", runs_dir.display()))?;
-    let server = original.server_now();
+    let server = original.current_server_digest();
     let is_other = |steps: &SearchState| {
         !steps.server.is_empty() && server.as_ref().is_some_and(|server| *server != steps.server)
     };
@@ -112,7 +112,7 @@ async fn shrink(arguments: &ShrinkArguments, loudness: Loudness) -> anyhow::Resu
         .filter(|steps| !is_rebuilt && steps.is_of(original) && steps.shrink.wanted() == wanted);
     // If the original plan failed too rarely last time, try it again, but keep the other violations
     // that were found.
-    let kept = kept.map(|steps| match steps.shrink.is_seldom() {
+    let kept = kept.map(|steps| match steps.shrink.is_too_rare() {
         true => SearchState { shrink: SearchState::new(original, wanted).shrink, ..steps },
         false => steps,
     });
@@ -127,12 +127,12 @@ async fn shrink(arguments: &ShrinkArguments, loudness: Loudness) -> anyhow::Resu
         has_restarted: false,
         loudness,
     };
-    loudness.say(&format!("{}: {}", original.folder.id, original.signature));
+    loudness.info(&format!("{}: {}", original.folder.id, original.signature));
     if is_rebuilt {
-        loudness.say(REBUILT);
+        loudness.info(REBUILT);
     }
     if search.steps.shrink.smallest() != &original.plan {
-        loudness.say(&format!("resuming from {}", search.steps.shrink.smallest().size()));
+        loudness.info(&format!("resuming from {}", search.steps.shrink.smallest().size()));
     }
     search.steps.shrink.resume();
     if is_simulated {
@@ -142,8 +142,8 @@ async fn shrink(arguments: &ShrinkArguments, loudness: Loudness) -> anyhow::Resu
         original.warn_of_another_build(loudness);
         if let Some(exit) = search.on_processes().await? {
             let again = command(["shrink", &original.folder.id]);
-            loudness.say(&format!("interrupted; resume with `{again}`"));
-            return Ok(Looked::new(exit, None));
+            loudness.info(&format!("interrupted; resume with `{again}`"));
+            return Ok(FollowUp::new(exit, None));
         }
     }
     search.conclude()
@@ -173,7 +173,7 @@ struct OtherViolation {
 }
 
 impl SearchState {
-    fn new(original: &Original, wanted: MinHits) -> Self {
+    fn new(original: &OriginalRun, wanted: MinHits) -> Self {
         let shrink = Shrink::new(original.plan.clone(), original.suspects(), wanted);
         let (server, others, newest) = (String::new(), BTreeMap::new(), None);
         Self { signature: original.signature.clone(), server, others, newest, shrink }
@@ -184,7 +184,7 @@ impl SearchState {
         serde_json::from_slice(&fs::read(folder.join(SHRINK_STEPS)).ok()?).ok()
     }
 
-    fn is_of(&self, original: &Original) -> bool {
+    fn is_of(&self, original: &OriginalRun) -> bool {
         self.signature == original.signature && self.shrink.original() == &original.plan
     }
 
@@ -199,7 +199,7 @@ impl SearchState {
 }
 
 struct Search<'a> {
-    original: &'a Original,
+    original: &'a OriginalRun,
     runs_dir: PathBuf,
     steps: SearchState,
     begun: Instant,
@@ -209,7 +209,7 @@ struct Search<'a> {
     failed: u32,
     /// The search has already restarted because the server changed.
     has_restarted: bool,
-    loudness: Loudness,
+    loudness: Verbosity,
 }
 
 impl Search<'_> {
@@ -221,8 +221,8 @@ impl Search<'_> {
             self.original.folder.write_json(SHRINK_CANDIDATE, &*plan)?;
             let part = Part::Shrink { run: self.original.folder.id.clone() };
             let file = self.original.folder.join(SHRINK_CANDIDATE);
-            let wanted = self.original.run_of(file, self.runs_dir.clone(), part, true);
-            let ended = series::make(&wanted).await?;
+            let wanted = self.original.run_request(file, self.runs_dir.clone(), part, true);
+            let ended = child_run::execute(&wanted).await?;
             if ended.interrupted.is_some() {
                 return Ok(ended.interrupted);
             }
@@ -230,14 +230,14 @@ impl Search<'_> {
             let other = ended.record.as_ref().filter(|it| self.steps.is_of_another(it));
             // Restart only once, because a server may modify its own files in every run.
             if let Some(record) = other.filter(|_| !self.has_restarted) {
-                self.loudness.say(REBUILT);
+                self.loudness.info(REBUILT);
                 self.has_restarted = true;
                 let server = record.environment.server_digest.clone();
                 let fresh = SearchState::new(self.original, self.steps.shrink.wanted());
                 self.steps = SearchState { server, ..fresh };
                 continue;
             }
-            let shown = Shown::of_run(&ended, &self.original.signature);
+            let shown = Reproduction::from_run(&ended, &self.original.signature);
             self.keep(&shown, ended.folder.as_deref());
             self.record_result(&plan, &shown)?;
         }
@@ -249,7 +249,7 @@ impl Search<'_> {
     fn in_simulator(&mut self, mutant: Option<Mutant>) -> anyhow::Result<()> {
         let cores = cores() as usize;
         while self.has_time() {
-            let plans = self.steps.shrink.ahead(cores);
+            let plans = self.steps.shrink.upcoming_runs(cores);
             if plans.is_empty() {
                 break;
             }
@@ -265,10 +265,10 @@ impl Search<'_> {
             self.longest = self.longest.max(begun.elapsed());
             for ((plan, _), outcome) in plans.iter().zip(outcomes) {
                 let outcome = outcome.map_err(|_| anyhow::anyhow!("the simulator failed"))?;
-                let outcome = outcome.map_err(Refusal::Usage)?;
-                let shown = Shown::of_seed(&outcome, &self.original.signature);
+                let outcome = outcome.map_err(SetupError::Usage)?;
+                let shown = Reproduction::from_seed(&outcome, &self.original.signature);
                 self.record_result(plan, &shown)?;
-                if shown == Shown::Same {
+                if shown == Reproduction::Same {
                     break;
                 }
             }
@@ -284,33 +284,33 @@ impl Search<'_> {
     fn has_time(&mut self) -> bool {
         let confirming = self.longest * self.steps.shrink.wanted().tries;
         let is_late = self.begun.elapsed() + confirming >= self.budget;
-        !is_late || self.steps.shrink.hurry()
+        !is_late || self.steps.shrink.end_search()
     }
 
-    fn record_result(&mut self, plan: &Plan, shown: &Shown) -> anyhow::Result<()> {
-        if let Shown::Failed(reason) = shown {
+    fn record_result(&mut self, plan: &Plan, shown: &Reproduction) -> anyhow::Result<()> {
+        if let Reproduction::Failed(reason) = shown {
             self.failed += 1;
-            self.loudness.say(&format!("{shown}"));
+            self.loudness.info(&format!("{shown}"));
             if self.failed < FAILED_MAX {
                 return Ok(());
             }
             let text = format!("{FAILED_MAX} runs in a row could not be executed: {reason}");
-            return Err(Refusal::Environment(text).into());
+            return Err(SetupError::Environment(text).into());
         }
         self.failed = 0;
-        if let Shown::Other(signature) = shown {
+        if let Reproduction::Other(signature) = shown {
             self.steps.others.entry(signature.clone()).or_default().count += 1;
         }
-        let decided = self.steps.shrink.told(*shown == Shown::Same);
+        let decided = self.steps.shrink.record_run(*shown == Reproduction::Same);
         self.original.folder.write_json(SHRINK_STEPS, &self.steps)?;
         let (word, tries) = match decided {
             Decided::Nothing => return Ok(()),
             Decided::Fails(tries) => ("fails", tries),
-            Decided::Holds(tries) => ("passes", tries),
+            Decided::Passes(tries) => ("passes", tries),
         };
         let (size, Rate { hits, runs }) = (plan.size(), tries.rate());
         let elapsed_s = self.begun.elapsed().as_secs_f64();
-        self.loudness.say(&format!("[{elapsed_s:7.1}s] {word:8}  {hits} of {runs}  {size}"));
+        self.loudness.info(&format!("[{elapsed_s:7.1}s] {word:8}  {hits} of {runs}  {size}"));
         self.loudness.event(&json!({
             "event": "plan", "fails": word == "fails", "hits": hits, "runs": runs, "size": size,
         }));
@@ -319,11 +319,11 @@ impl Search<'_> {
 
     /// Keeps only the newest run with the violation, which in the end is a run of the smallest
     /// plan. Also keeps the first run of every other violation, because it may never recur.
-    fn keep(&mut self, shown: &Shown, folder: Option<&Path>) {
+    fn keep(&mut self, shown: &Reproduction, folder: Option<&Path>) {
         let Some(folder) = folder else { return };
         let left = match shown {
-            Shown::Same => self.steps.newest.replace(folder.to_owned()),
-            Shown::Other(signature) if !self.steps.others.contains_key(signature) => {
+            Reproduction::Same => self.steps.newest.replace(folder.to_owned()),
+            Reproduction::Other(signature) if !self.steps.others.contains_key(signature) => {
                 let run = Some(folder.to_owned());
                 self.steps.others.insert(signature.clone(), OtherViolation { count: 0, run });
                 self.loudness
@@ -346,7 +346,9 @@ impl Search<'_> {
         let tries = (0..self.steps.shrink.wanted().tries).map(u64::from);
         let shows = |seed: &u64| {
             let outcome = sim::outcome(&plan, *seed, mutant);
-            outcome.is_ok_and(|it| Shown::of_seed(&it, &self.original.signature) == Shown::Same)
+            outcome.is_ok_and(|it| {
+                Reproduction::from_seed(&it, &self.original.signature) == Reproduction::Same
+            })
         };
         let seed = tries.map(|attempt| plan.seed.wrapping_add(attempt)).find(shows);
         Ok(Plan { seed: seed.unwrap_or(plan.seed), ..plan })
@@ -355,14 +357,14 @@ impl Search<'_> {
     fn keep_simulated(&self, plan: &Plan, mutant: Option<Mutant>) -> anyhow::Result<PathBuf> {
         let mutant = mutant.map(|mutant| mutant.to_string());
         let origin = Origin { command: self.again(), mutant };
-        let carried_out = sim::carried_out(plan, plan.seed).map_err(Refusal::Usage)?;
+        let carried_out = sim::effective_plan(plan, plan.seed).map_err(SetupError::Usage)?;
         let run = sim::simulate(&carried_out, self.original.mutant()?);
         let store = Store::new(self.runs_dir.clone());
-        Ok(sim::keep(&store, &carried_out, &run, &origin)?.path)
+        Ok(sim::save(&store, &carried_out, &run, &origin)?.path)
     }
 
     fn again(&self) -> String {
-        let plan = seen_from_here(&self.original.folder.join(SHRUNK_PLAN)).display().to_string();
+        let plan = relative_to_cwd(&self.original.folder.join(SHRUNK_PLAN)).display().to_string();
         let setup = self.original.setup();
         let is_simulated = self.original.record.settings.is_simulated();
         let mutant = self.original.record.settings.mutant.iter();
@@ -374,12 +376,12 @@ impl Search<'_> {
         command([verb, "--plan", &plan].into_iter().chain(server))
     }
 
-    fn conclude(self) -> anyhow::Result<Looked> {
+    fn conclude(self) -> anyhow::Result<FollowUp> {
         let before = self.original.plan.size();
         let (plan, rate) = match self.steps.shrink.next() {
             Next::Shrunk(plan, rate) => (plan, rate),
-            Next::Seldom(rate) => {
-                self.loudness.say(&format!(
+            Next::TooRare(rate) => {
+                self.loudness.info(&format!(
                     "the original plan reproduced the violation in {rate}, but {} are required, \
                      so smaller plans cannot be evaluated; try a lower --min-hits",
                     self.steps.shrink.wanted()
@@ -390,7 +392,7 @@ impl Search<'_> {
             }
             Next::Try(..) => {
                 let again = command(["shrink", &self.original.folder.id]);
-                self.loudness.say(&format!(
+                self.loudness.info(&format!(
                     "time ran out before any plan was confirmed; continue with `{again}`"
                 ));
                 self.emit_summary("out-of-time", before, None, Rate::default());
@@ -412,33 +414,33 @@ impl Search<'_> {
         self.original.folder.write_json(SHRUNK, &shrunk)?;
         whitewater_reports::write_all(&self.original.folder.path).context("write the report")?;
         if self.longest.is_zero() {
-            self.loudness.say(
+            self.loudness.info(
                 "nothing left to try; showing the earlier result (use `--anew` to start \
                      again)",
             );
         }
-        self.loudness.say(&format!("{before} -> {after}; {} of {}", rate.hits, rate.runs));
+        self.loudness.info(&format!("{before} -> {after}; {} of {}", rate.hits, rate.runs));
         for (signature, OtherViolation { count, run }) in &self.steps.others {
-            let report = run.as_ref().map(|run| seen_from_here(&run.join(REPORT)));
+            let report = run.as_ref().map(|run| relative_to_cwd(&run.join(REPORT)));
             let report = report.map(|path| format!("  {}", path.display())).unwrap_or_default();
-            self.loudness.say(&format!(
+            self.loudness.info(&format!(
                 "  also     {signature}: a different violation, seen {count} times{report}"
             ));
         }
-        self.loudness.say(&format!("  repeat   {}", self.again()));
+        self.loudness.info(&format!("  repeat   {}", self.again()));
         if let Some(newest) = &self.steps.newest {
             self.loudness
-                .say(&format!("  report   {}", seen_from_here(&newest.join(REPORT)).display()));
+                .info(&format!("  report   {}", relative_to_cwd(&newest.join(REPORT)).display()));
         }
         self.emit_summary("shrunk", before, Some(after), rate);
         Ok(self.looked(Exit::Pass, None))
     }
 
-    fn looked(self, exit: Exit, missing: Option<&str>) -> Looked {
+    fn looked(self, exit: Exit, missing: Option<&str>) -> FollowUp {
         let others = self.steps.others.into_iter();
         let others =
             others.filter_map(|(signature, other)| Some((signature, other.run?))).collect();
-        Looked { exit, missing: missing.map(|why| format!("no smaller plan: {why}")), others }
+        FollowUp { exit, missing: missing.map(|why| format!("no smaller plan: {why}")), others }
     }
 
     fn emit_summary(&self, result: &str, before: Size, after: Option<Size>, rate: Rate) {

@@ -12,22 +12,22 @@ use whitewater_checker::Verdict;
 use whitewater_checker::objectives::Outcomes;
 use whitewater_checker::run_folder::REPORT;
 use whitewater_server::Mutant;
-use whitewater_target::{BUNDLED, Build};
+use whitewater_target::{BUNDLED, ServerBuild};
 
-use super::run::{offered, target_of};
+use super::run::{load_target, restrict_workload};
+use crate::child_run::read_plan;
 use crate::detection::Detection;
 use crate::environment::cores;
-use crate::exit::{Exit, Expectation, Refusal, expected, usage};
-use crate::flags::{Flag, Given, StoreArguments};
+use crate::exit::{Exit, Expectation, SetupError, expected, usage};
+use crate::flags::{ExplicitFlags, Flag, StoreArguments};
 use crate::invocation::program;
-use crate::long_work::LongWork;
-use crate::nemesis::{Needs, default_argument, family, family_names};
+use crate::nemesis::{Requirement, default_argument, family, family_names};
 use crate::plan::WorkloadPlan;
-use crate::progress::{Loudness, print, print_error, print_json};
-use crate::series::read_plan;
+use crate::progress::{Verbosity, print, print_error, print_json};
 use crate::sim::{
-    Batch, Found, Origin, SeedOutcome, Summary, keep, simulate, simulate_with_journals,
+    Batch, MainFinding, Origin, SeedOutcome, Summary, save, simulate, simulate_with_journals,
 };
+use crate::task_progress::TaskProgress;
 use crate::workload;
 
 const LISTED_MAX: usize = 10;
@@ -36,7 +36,7 @@ const LISTED_MAX: usize = 10;
 #[command(after_help = EXAMPLES)]
 pub(crate) struct SimArguments {
     #[command(flatten)]
-    given: Given,
+    given: ExplicitFlags,
     /// Seeds to simulate: an inclusive range such as 1..200, or one seed [default: 1..200, or the
     /// seed of --plan]
     #[arg(long, value_name = "A..B", value_parser = seeds, help_heading = "Simulation")]
@@ -105,17 +105,17 @@ Examples:
 
 pub(crate) fn run(arguments: &SimArguments) -> anyhow::Result<Exit> {
     let batch = batch(arguments)?;
-    let loudness = Loudness::of(arguments.json);
-    let work = LongWork::begin("simulating", loudness);
-    work.at("simulating", 0, batch.seeds.end() - batch.seeds.start() + 1, "seeds");
+    let loudness = Verbosity::new(arguments.json);
+    let work = TaskProgress::start("simulating", loudness);
+    work.update("simulating", 0, batch.seeds.end() - batch.seeds.start() + 1, "seeds");
     let failed = AtomicU64::new(0);
     let on_seed = |outcome: &SeedOutcome| {
         let more = u64::from(outcome.verdict != Verdict::Pass);
         let failed = failed.fetch_add(more, Ordering::Relaxed) + more;
-        work.aside(|| print_seed(arguments, outcome));
+        work.suspend(|| print_seed(arguments, outcome));
         work.step(&format!("{failed} did not pass"));
     };
-    let summary = batch.run(on_seed).map_err(Refusal::Usage)?;
+    let summary = batch.run(on_seed).map_err(SetupError::Usage)?;
     drop(work);
     let kept = keep_first(arguments, &batch, &summary)?;
     if arguments.json {
@@ -123,7 +123,7 @@ pub(crate) fn run(arguments: &SimArguments) -> anyhow::Result<Exit> {
     } else {
         print(&text(arguments, &summary, kept.as_deref()));
     }
-    let broken = summary.broken();
+    let broken = summary.violated_checks();
     let (exit, line) =
         expected(arguments.expect.as_ref(), summary.verdict(), &broken, &Outcomes::default());
     line.into_iter().for_each(|line| print_error(&line));
@@ -131,19 +131,19 @@ pub(crate) fn run(arguments: &SimArguments) -> anyhow::Result<Exit> {
 }
 
 fn batch(arguments: &SimArguments) -> anyhow::Result<Batch> {
-    let swaps = |name: &&String| family(name).is_some_and(|it| it.needs == Needs::OtherBuild);
+    let swaps = |name: &&String| family(name).is_some_and(|it| it.needs == Requirement::OtherBuild);
     if let Some(name) = arguments.faults.iter().find(swaps) {
         return Err(usage(format!(
             "--faults {name} needs two server builds, but the simulator has only one; use `run`"
         )));
     }
     let given = arguments.plan.as_deref().map(read_plan).transpose()?;
-    let ours = target_of(BUNDLED, &Build::default())?;
-    let given = given.map(|plan| offered(plan, &*ours)).transpose()?;
+    let ours = load_target(BUNDLED, &ServerBuild::default())?;
+    let given = given.map(|plan| restrict_workload(plan, &*ours)).transpose()?;
     let own = given.as_ref().map(|plan| plan.seed..=plan.seed);
     Ok(Batch {
         seeds: arguments.seeds.clone().or(own).unwrap_or(SEEDS),
-        given,
+        fixed_plan: given,
         is_calm: arguments.calm,
         nodes: arguments.nodes,
         time_ms: arguments.time.as_millis() as u64,
@@ -159,10 +159,13 @@ pub(super) fn threads(asked: usize) -> usize {
     if asked == 0 { cores() as usize } else { asked }
 }
 
-pub(super) fn workload_of(name: &str, clients: u32, rate: u32) -> Result<WorkloadPlan, Refusal> {
-    let plan = WorkloadPlan { clients, rate, ..WorkloadPlan::of(name) };
-    workload::offered(plan, &target_of(BUNDLED, &Build::default())?.profile().offers)
-        .map_err(Refusal::Usage)
+pub(super) fn workload_of(name: &str, clients: u32, rate: u32) -> Result<WorkloadPlan, SetupError> {
+    let plan = WorkloadPlan { clients, rate, ..WorkloadPlan::named(name) };
+    workload::adapt_to_target(
+        plan,
+        &load_target(BUNDLED, &ServerBuild::default())?.profile().offers,
+    )
+    .map_err(SetupError::Usage)
 }
 
 fn print_seed(arguments: &SimArguments, outcome: &SeedOutcome) {
@@ -170,7 +173,7 @@ fn print_seed(arguments: &SimArguments, outcome: &SeedOutcome) {
         print_json(&json!({
             "event": "seed", "seed": outcome.seed, "nodes": outcome.nodes, "verdict": outcome.verdict,
             "hash": format!("{:016x}", outcome.hash),
-            "simulated_s": outcome.simulated.as_secs_f64(), "happened": outcome.happened,
+            "simulated_s": outcome.simulated.as_secs_f64(), "happened": outcome.events,
             "check": outcome.finding.as_ref().map(|it| &it.check),
             "anomaly": outcome.finding.as_ref().map(|it| &it.anomaly),
             "after_s": outcome.finding.as_ref().and_then(|it| it.after).map(|it| it.as_secs_f64()),
@@ -186,16 +189,16 @@ fn keep_first(
     summary: &Summary,
 ) -> anyhow::Result<Option<String>> {
     let worst = summary.verdict();
-    let failed = summary.of(worst).next().filter(|_| worst != Verdict::Pass);
+    let failed = summary.with_verdict(worst).next().filter(|_| worst != Verdict::Pass);
     let wanted = failed.or(summary.seeds.first().filter(|_| arguments.keep));
     let Some(outcome) = wanted else { return Ok(None) };
-    let plan = batch.plan(outcome.seed).map_err(Refusal::Usage)?;
+    let plan = batch.plan(outcome.seed).map_err(SetupError::Usage)?;
     let simulate = if arguments.journal { simulate_with_journals } else { simulate };
     let run = simulate(&plan, batch.mutant);
     let mutant = batch.mutant.map(|mutant| mutant.to_string());
     let origin = Origin { command: command_line(arguments, outcome.seed), mutant };
     let store = arguments.store.open();
-    let folder = keep(&store, &plan, &run, &origin)?;
+    let folder = save(&store, &plan, &run, &origin)?;
     Ok(Some(folder.path.display().to_string()))
 }
 
@@ -213,10 +216,11 @@ fn text(arguments: &SimArguments, summary: &Summary, kept: Option<&str>) -> Stri
         text += &format!("history {:016x}\n", only.hash);
     }
     let worst = summary.verdict();
-    let failed: Vec<&SeedOutcome> = summary.of(worst).filter(|_| worst != Verdict::Pass).collect();
+    let failed: Vec<&SeedOutcome> =
+        summary.with_verdict(worst).filter(|_| worst != Verdict::Pass).collect();
     for outcome in failed.iter().take(LISTED_MAX) {
         let seed = outcome.seed;
-        if let Some(Found { check, headline, after, .. }) = &outcome.finding {
+        if let Some(MainFinding { check, headline, after, .. }) = &outcome.finding {
             let after =
                 after.map_or("at the end".into(), |it| format!("after {:.1} s", it.as_secs_f64()));
             text += &format!("  seed {seed}: {check} {after}: {headline}\n");
@@ -225,14 +229,14 @@ fn text(arguments: &SimArguments, summary: &Summary, kept: Option<&str>) -> Stri
     if failed.len() > LISTED_MAX {
         text += &format!("  and {} more seeds\n", failed.len() - LISTED_MAX);
     }
-    let undecided = summary.of(Verdict::Undecided).count();
+    let undecided = summary.with_verdict(Verdict::Undecided).count();
     if undecided > 0 && worst != Verdict::Undecided {
         text += &format!("  {undecided} more seeds are undecided\n");
     }
     if let Some(kept) = kept {
         text += &format!("report: {kept}/{REPORT}\n");
     }
-    let violations = summary.of(Verdict::Violation).count();
+    let violations = summary.with_verdict(Verdict::Violation).count();
     if let Some(mutant) = arguments.mutant {
         let detection = Detection::from(summary);
         let median = detection.median_s().map(|median_s| format!(", median {median_s:.1} s"));
@@ -273,15 +277,15 @@ fn summary_json(
     kept: Option<&str>,
 ) -> serde_json::Value {
     let worst = summary.verdict();
-    let first = summary.of(worst).next().filter(|_| worst != Verdict::Pass);
+    let first = summary.with_verdict(worst).next().filter(|_| worst != Verdict::Pass);
     let detection = Detection::from(summary);
     json!({
         "event": "summary",
         "verdict": worst,
         "mutant": arguments.mutant.map(|mutant| mutant.to_string()),
         "seeds": summary.seeds.len(),
-        "violations": summary.of(Verdict::Violation).count(),
-        "undecided": summary.of(Verdict::Undecided).count(),
+        "violations": summary.with_verdict(Verdict::Violation).count(),
+        "undecided": summary.with_verdict(Verdict::Undecided).count(),
         "simulated_s": summary.simulated().as_secs_f64(),
         "wall_s": summary.wall.as_secs_f64(),
         "cpu_s": summary.cpu.as_secs_f64(),
@@ -299,10 +303,10 @@ fn command_line(arguments: &SimArguments, seed: u64) -> String {
     let mut given = arguments.given.clone();
     given.set("seeds", format!("{seed}..{seed}"));
     if arguments.plan.is_none() {
-        given.or_defaults(&flags, &["time", "workload", "faults", "rate", "clients"]);
+        given.fill_defaults(&flags, &["time", "workload", "faults", "rate", "clients"]);
     }
     let elsewhere = ["threads", "keep", "journal", "runs_dir", "expect", "json"];
-    format!("{} sim {}", program(), given.line(&flags, |key| !elsewhere.contains(&key)))
+    format!("{} sim {}", program(), given.to_shell_line(&flags, |key| !elsewhere.contains(&key)))
 }
 
 pub(super) fn seeds(text: &str) -> Result<RangeInclusive<u64>, String> {

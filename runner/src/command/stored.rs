@@ -12,7 +12,7 @@ use crate::exit::Exit;
 use crate::flags::StoreArguments;
 use crate::progress::{print, print_error, print_json};
 use crate::run::footer;
-use crate::store::{RunFolder, any_record, read_record};
+use crate::store::{RunFolder, read_record, record_or_reconstruction};
 use crate::terminal;
 
 #[derive(Debug, Args)]
@@ -123,7 +123,7 @@ Examples:
 pub(crate) fn show(arguments: &ShowArguments) -> anyhow::Result<Exit> {
     let opened = arguments.store.open().open(&arguments.run)?;
     let folder = &opened.folder;
-    let record = any_record(folder)?;
+    let record = record_or_reconstruction(folder)?;
     if arguments.json {
         let mut output = serde_json::to_value(&record)?;
         output["analysis"]["checks"] = checks(&record.analysis);
@@ -141,7 +141,7 @@ pub(crate) fn show(arguments: &ShowArguments) -> anyhow::Result<Exit> {
 
 #[cfg(test)]
 mod tests {
-    use whitewater_checker::objectives::Seen;
+    use whitewater_checker::objectives::MeasuredObjective;
 
     use super::*;
 
@@ -152,7 +152,8 @@ mod tests {
         let plain = line(&folder, Ok(Some(record.clone())));
         assert!(!plain.contains("objective"), "{plain}");
         assert_eq!(object(&folder, &record).get("objectives"), None);
-        let missed = Seen { objective: "served>=99%".to_owned(), seen: "97.1%".to_owned() };
+        let missed =
+            MeasuredObjective { objective: "served>=99%".to_owned(), seen: "97.1%".to_owned() };
         record.objectives.objectives_missed.push(missed);
         let missed = &object(&folder, &record)["objectives"]["objectives_missed"];
         assert_eq!(missed[0]["seen"], "97.1%");

@@ -10,11 +10,11 @@ use serde_json::json;
 use whitewater_processes::{Block, PORT_DEFAULT};
 
 use crate::exit::Exit;
-use crate::flags::{self, Flag, Given, NO_FAULTS};
+use crate::flags::{self, ExplicitFlags, Flag, NO_FAULTS};
 use crate::invocation::command;
 use crate::plan::NODES_MAX;
 use crate::progress::{print, print_error, print_json};
-use crate::run::{Facts, Order, try_out};
+use crate::run::{RunConfig, TestResults, smoke_test};
 use crate::scratch::Scratch;
 use crate::tier::Tier;
 
@@ -22,7 +22,7 @@ use crate::tier::Tier;
 #[command(after_help = EXAMPLES)]
 pub(crate) struct TryArguments {
     #[command(flatten)]
-    given: Given,
+    given: ExplicitFlags,
     /// A target file (FILE.toml) or the name of a built-in target
     #[arg(value_name = "TARGET")]
     target: String,
@@ -53,17 +53,17 @@ Examples:
   whitewater run --target my-server.toml    then run it with faults";
 
 pub(crate) fn run(arguments: &TryArguments) -> anyhow::Result<Exit> {
-    arguments.tier.claim()?;
+    arguments.tier.acquire_privileges()?;
     let folder = Scratch::new("try")?;
     let mut order = order(arguments, folder.path())?;
-    order.arguments.tier.leave()?;
+    order.arguments.tier.leave_host_network()?;
     let runtime = tokio::runtime::Runtime::new()?;
-    let trial = runtime.block_on(try_out(&mut order));
+    let trial = runtime.block_on(smoke_test(&mut order));
     runtime.shutdown_background();
     let (facts, trouble) = trial?;
     let place_of = |key: &str| order.target.place_of(key);
-    tell(arguments, &facts, &place_of, trouble.as_deref());
-    let exit = match (&trouble, facts.is_sound()) {
+    print_results(arguments, &facts, &place_of, trouble.as_deref());
+    let exit = match (&trouble, facts.passed()) {
         (Some(_), _) => Exit::Environment,
         (None, false) => Exit::Usage,
         (None, true) => Exit::Pass,
@@ -76,20 +76,20 @@ pub(crate) fn run(arguments: &TryArguments) -> anyhow::Result<Exit> {
 }
 
 /// Builds the options of a fault-free run with one client. Only its setup is used, not its plan.
-fn order(arguments: &TryArguments, folder: &Path) -> anyhow::Result<Order> {
+fn order(arguments: &TryArguments, folder: &Path) -> anyhow::Result<RunConfig> {
     let mut given = arguments.given.clone();
-    given.or_defaults(&Flag::all::<TryArguments>(), &["nodes"]);
+    given.fill_defaults(&Flag::all::<TryArguments>(), &["nodes"]);
     given.set("runs_dir", folder.display());
     let calm =
         [("time", "1s"), ("faults", NO_FAULTS), ("clients", "1"), ("keys", "1"), ("rate", "0")];
     calm.iter().for_each(|(key, text)| given.set(key, text));
-    let run = flags::arguments(&given.words(&flags::RUN, |key| key != "json"))?;
+    let run = flags::arguments(&given.to_args(&flags::RUN, |key| key != "json"))?;
     super::run::order_unchecked(run)
 }
 
-fn tell(
+fn print_results(
     arguments: &TryArguments,
-    facts: &Facts,
+    facts: &TestResults,
     place_of: &dyn Fn(&str) -> Option<String>,
     trouble: Option<&str>,
 ) {
@@ -121,7 +121,7 @@ fn tell(
             print(&format!("  - {}{advice}\n", place.unwrap_or_default()));
         }
     }
-    if trouble.is_none() && facts.is_sound() {
+    if trouble.is_none() && facts.passed() {
         let words = ["run", "--target", &arguments.target, "--time", "20s"];
         let faults = facts.faults.iter().flat_map(|faults| ["--faults", faults]);
         let again = command(words.into_iter().chain(faults));

@@ -19,18 +19,18 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value as Json, json};
 use toml::{Spanned, Value};
-use whitewater_checker::run_folder::night::Known;
-use whitewater_target::description::{Flaw, tables, those_there_are};
+use whitewater_checker::run_folder::night::KnownFailure;
+use whitewater_target::description::{FileError, from_toml, suggest_names};
 
-use crate::exit::Refusal;
-use crate::flags::{self, DRAWN, Flag, Takes, duration, find, of_file};
+use crate::error_message::failed;
+use crate::exit::SetupError;
+use crate::flags::{self, Arity, Flag, PLAN_FLAGS, configurable, duration, find};
 use crate::invocation::command;
-use crate::sentence::failed;
 
 /// The default configuration file.
 pub(crate) const FILE: &str = "whitewater.toml";
 /// The template that `whitewater init` writes. It works without changes.
-pub(crate) const BEGINNING: &str = include_str!("beginning.toml");
+pub(crate) const TEMPLATE: &str = include_str!("beginning.toml");
 pub(crate) const CONTROLS: [&str; 3] = ["canary", "clean", "mutant"];
 
 type Table = BTreeMap<Spanned<String>, Spanned<Value>>;
@@ -78,27 +78,27 @@ pub(crate) struct Configuration {
     targets: BTreeMap<String, Scenario>,
     scenarios: Vec<(String, Settings)>,
     profiles: Vec<Profile>,
-    pub(crate) known: Vec<Known>,
+    pub(crate) known: Vec<KnownFailure>,
 }
 
 impl Configuration {
-    pub(crate) fn read(file: &Path) -> Result<Configuration, Refusal> {
+    pub(crate) fn read(file: &Path) -> Result<Configuration, SetupError> {
         let shown = file.display();
         let text = whitewater_checker::text_of(file).map_err(|error| {
             let text = failed(&format!("read {shown}"), &error);
-            Refusal::Usage(match error.kind() {
+            SetupError::Usage(match error.kind() {
                 ErrorKind::NotFound => {
                     format!("{shown} does not exist; create it with `{}`", command(["init"]))
                 }
                 _ => text,
             })
         })?;
-        Self::of(file, &text).map_err(|flaw| Refusal::Usage(flaw.to_string()))
+        Self::parse(file, &text).map_err(|flaw| SetupError::Usage(flaw.to_string()))
     }
 
-    fn of(file: &Path, text: &str) -> Result<Configuration, Flaw> {
+    fn parse(file: &Path, text: &str) -> Result<Configuration, FileError> {
         let name = file.display().to_string();
-        let document: Document = tables(&name, text)?;
+        let document: Document = from_toml(&name, text)?;
         let reader = Reader { file, name: &name, text };
         let known = document.known.into_iter().map(|known| reader.known(known));
         let mut configuration = Configuration {
@@ -117,14 +117,14 @@ impl Configuration {
             if CONTROLS.contains(&word) {
                 let message =
                     format!("the scenario name `{word}` is reserved for a built-in control");
-                return Err(reader.flaw(name.span(), message).helped("choose another name"));
+                return Err(reader.flaw(name.span(), message).with_help("choose another name"));
             }
             let settings = reader.settings(table, &["expect"])?;
             configuration.scenarios.push((word.to_owned(), settings));
         }
         if configuration.scenarios.is_empty() {
             let help = "add one, such as [scenarios.kills] with faults = [\"kill\"]";
-            return Err(Flaw::whole(&name, "no scenarios are defined", Some(help.into())));
+            return Err(FileError::whole(&name, "no scenarios are defined", Some(help.into())));
         }
         let scenarios: Vec<&str> =
             configuration.scenarios.iter().map(|(name, _)| name.as_str()).collect();
@@ -136,17 +136,17 @@ impl Configuration {
     }
 
     /// Looks up a profile. If the default profile is not defined, it runs all scenarios unchanged.
-    pub(crate) fn profile(&self, name: &str) -> Result<Profile, Refusal> {
+    pub(crate) fn profile(&self, name: &str) -> Result<Profile, SetupError> {
         let known: Vec<&str> = self.profiles.iter().map(|profile| profile.name.as_str()).collect();
         match self.profiles.iter().find(|profile| profile.name == name) {
             Some(profile) => Ok(profile.clone()),
-            None if name == USUAL_PROFILE => {
+            None if name == DEFAULT_PROFILE => {
                 Ok(Profile { name: name.to_owned(), ..Profile::default() })
             }
-            None => Err(Refusal::Usage(format!(
+            None => Err(SetupError::Usage(format!(
                 "{} has no profile `{name}`: {}",
                 self.file.display(),
-                those_there_are(name, &known)
+                suggest_names(name, &known)
             ))),
         }
     }
@@ -167,34 +167,34 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    fn flaw(&self, span: Range<usize>, message: impl Into<String>) -> Flaw {
-        Flaw::at(self.name, self.text, span, message)
+    fn flaw(&self, span: Range<usize>, message: impl Into<String>) -> FileError {
+        FileError::at(self.name, self.text, span, message)
     }
 
     /// The flags that a table sets. `also` lists extra valid keys; `expect` is valid only if listed
     /// there, because it applies to a single scenario.
-    fn settings(&self, table: &Table, also: &[&str]) -> Result<Settings, Flaw> {
+    fn settings(&self, table: &Table, also: &[&str]) -> Result<Settings, FileError> {
         let is_here = |key: &str| key != "expect" || also.contains(&key);
         let mut settings = Settings::new();
         for (key, value) in table {
             let (name, span) = (key.get_ref().as_str(), key.span());
             let Some(flag) = flags::find(name).filter(|flag| is_here(&flag.key)) else {
-                let known = flags::of_file().map(|flag| flag.key.as_str());
+                let known = flags::configurable().map(|flag| flag.key.as_str());
                 let known = known.filter(|key| is_here(key)).chain(also.iter().copied());
                 let mut known: Vec<&str> = known.collect();
                 known.sort_unstable();
                 known.dedup();
-                return Err(Flaw::unknown((self.name, self.text, span), name, known));
+                return Err(FileError::unknown((self.name, self.text, span), name, known));
             };
-            let texts = flag.texts(value.get_ref());
+            let texts = flag.values_from_toml(value.get_ref());
             let texts = texts.map_err(|message| self.flaw(value.span(), message))?;
-            if let Some((message, help)) = flag.refusal(&texts) {
+            if let Some((message, help)) = flag.validate(&texts) {
                 let flaw = self.flaw(value.span(), message);
-                return Err(help.into_iter().fold(flaw, Flaw::helped));
+                return Err(help.into_iter().fold(flaw, FileError::with_help));
             }
             let line = self.text[..span.start].matches('\n').count() + 1;
             let texts = texts.into_iter().map(|text| self.resolved(name, text)).collect();
-            let origin = Origin::File { line };
+            let origin = SettingSource::File { line };
             settings.insert(name.to_owned(), Setting { texts, origin });
         }
         Ok(settings)
@@ -212,7 +212,7 @@ impl Reader<'_> {
     }
 
     /// Reads a `[targets.NAME]` table, whose settings apply to every run of that server.
-    fn server(&self, table: &Table) -> Result<Scenario, Flaw> {
+    fn server(&self, table: &Table) -> Result<Scenario, FileError> {
         const REPOSITORY: &str = "repository";
         let (own, others): (Vec<_>, Vec<_>) =
             table.iter().partition(|(key, _)| key.get_ref() == REPOSITORY);
@@ -225,7 +225,7 @@ impl Reader<'_> {
         Ok(Scenario { name: String::new(), settings, repository: repository.transpose()? })
     }
 
-    fn known(&self, known: Spanned<KnownEntry>) -> Result<Known, Flaw> {
+    fn known(&self, known: Spanned<KnownEntry>) -> Result<KnownFailure, FileError> {
         let span = known.span();
         let KnownEntry { signature, owner, link, expires } = known.into_inner();
         // Dates are compared as strings, so reject other valid forms such as `20270131`.
@@ -234,17 +234,17 @@ impl Reader<'_> {
         let message = match is_date {
             false => format!("`{expires}` is not a valid date"),
             true if !signature.contains('/') => format!("`{signature}` is not a valid signature"),
-            true => return Ok(Known { signature, owner, link, expires }),
+            true => return Ok(KnownFailure { signature, owner, link, expires }),
         };
         let help = match is_date {
             false => "use the form 2027-01-31",
             true => "copy it from the failure's report, for example linearizability/stale-read",
         };
-        Err(self.flaw(span, message).helped(help))
+        Err(self.flaw(span, message).with_help(help))
     }
 }
 
-pub(crate) const USUAL_PROFILE: &str = "nightly";
+pub(crate) const DEFAULT_PROFILE: &str = "nightly";
 /// The keys of a profile that configure the campaign itself, with their descriptions.
 pub(crate) const PROFILE_KEYS: [(&str, &str); 5] = [
     ("scenarios", "Names of the scenarios to run; all by default"),
@@ -266,7 +266,7 @@ pub(crate) struct Profile {
 }
 
 impl Reader<'_> {
-    fn profile(&self, name: &str, table: &Table, scenarios: &[&str]) -> Result<Profile, Flaw> {
+    fn profile(&self, name: &str, table: &Table, scenarios: &[&str]) -> Result<Profile, FileError> {
         let mut profile = Profile { name: name.to_owned(), ..Profile::default() };
         let mut others = Table::new();
         for (key, value) in table {
@@ -297,7 +297,7 @@ impl Reader<'_> {
         Ok(profile)
     }
 
-    fn names(&self, list: &Spanned<Value>, scenarios: &[&str]) -> Result<Vec<String>, Flaw> {
+    fn names(&self, list: &Spanned<Value>, scenarios: &[&str]) -> Result<Vec<String>, FileError> {
         let texts = |list: &Vec<Value>| -> Option<Vec<String>> {
             list.iter().map(|name| name.as_str().map(str::to_owned)).collect()
         };
@@ -310,7 +310,7 @@ impl Reader<'_> {
             None => Ok(names),
             Some(name) => Err(self
                 .flaw(list.span(), format!("unknown scenario `{name}`"))
-                .helped(those_there_are(name, scenarios))),
+                .with_help(suggest_names(name, scenarios))),
         }
     }
 }
@@ -321,24 +321,24 @@ pub(crate) type Settings = BTreeMap<String, Setting>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Setting {
     pub(crate) texts: Vec<String>,
-    pub(crate) origin: Origin,
+    pub(crate) origin: SettingSource,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Origin {
+pub(crate) enum SettingSource {
     Flag,
     Variable(String),
     File { line: usize },
     Default,
 }
 
-impl fmt::Display for Origin {
+impl fmt::Display for SettingSource {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Origin::Flag => to.write_str("flag"),
-            Origin::Variable(name) => to.write_str(name),
-            Origin::File { line } => write!(to, "line {line}"),
-            Origin::Default => to.write_str("default"),
+            SettingSource::Flag => to.write_str("flag"),
+            SettingSource::Variable(name) => to.write_str(name),
+            SettingSource::File { line } => write!(to, "line {line}"),
+            SettingSource::Default => to.write_str("default"),
         }
     }
 }
@@ -366,22 +366,22 @@ impl Scenario {
 
     #[must_use]
     pub(crate) fn with(mut self, key: &str, text: &str) -> Self {
-        let setting = Setting { texts: vec![text.to_owned()], origin: Origin::Default };
+        let setting = Setting { texts: vec![text.to_owned()], origin: SettingSource::Default };
         self.settings.insert(key.to_owned(), setting);
         self
     }
 
     /// The arguments of `run` for this scenario. With `has_plan`, omits the flags that generate a
     /// plan.
-    pub(crate) fn words(&self, has_plan: bool) -> Vec<String> {
+    pub(crate) fn run_args(&self, has_plan: bool) -> Vec<String> {
         let is_wanted = |key: &str| {
             // `run` expects a pass by default.
             let is_passed = key != "expect" || self.expect() != Some("pass");
-            is_passed && !(has_plan && DRAWN.contains(&key))
+            is_passed && !(has_plan && PLAN_FLAGS.contains(&key))
         };
         let settings = self.settings.iter().filter(|(key, _)| is_wanted(key));
         settings
-            .filter_map(|(key, setting)| Some(find(key)?.words(&setting.texts)))
+            .filter_map(|(key, setting)| Some(find(key)?.to_args(&setting.texts)))
             .flatten()
             .collect()
     }
@@ -400,7 +400,7 @@ impl Configuration {
         profile: &Profile,
         flags: &Flags,
         variable: Variables<'_>,
-    ) -> Result<Vec<Scenario>, Refusal> {
+    ) -> Result<Vec<Scenario>, SetupError> {
         let is_wanted = |name: &String| {
             profile.scenarios.is_empty() || profile.scenarios.iter().any(|wanted| wanted == name)
         };
@@ -444,22 +444,22 @@ impl Configuration {
 }
 
 /// The settings from the environment and the command line. The command line wins.
-fn overrides(flags: &Flags, variable: Variables<'_>) -> Result<Settings, Refusal> {
+fn overrides(flags: &Flags, variable: Variables<'_>) -> Result<Settings, SetupError> {
     let mut settings = Settings::new();
-    for flag in of_file() {
+    for flag in configurable() {
         let of_variable = flag.variable.as_ref().and_then(|name| {
             let text = variable(name).filter(|text| !text.is_empty())?;
-            Some((text, Origin::Variable(name.clone())))
+            Some((text, SettingSource::Variable(name.clone())))
         });
-        let of_flag = flags.get(flag.key.as_str()).map(|text| (text.clone(), Origin::Flag));
+        let of_flag = flags.get(flag.key.as_str()).map(|text| (text.clone(), SettingSource::Flag));
         let Some((text, origin)) = of_flag.or(of_variable) else { continue };
         let texts = match flag.takes {
-            Takes::Joined(between) => text.split(between).map(str::to_owned).collect(),
+            Arity::Joined(between) => text.split(between).map(str::to_owned).collect(),
             _ => vec![text],
         };
-        if let Some((message, help)) = flag.refusal(&texts) {
+        if let Some((message, help)) = flag.validate(&texts) {
             let help = help.map(|help| format!("; {help}")).unwrap_or_default();
-            return Err(Refusal::Usage(format!("{origin}: {message}{help}")));
+            return Err(SetupError::Usage(format!("{origin}: {message}{help}")));
         }
         settings.insert(flag.key.clone(), Setting { texts, origin });
     }
@@ -468,7 +468,7 @@ fn overrides(flags: &Flags, variable: Variables<'_>) -> Result<Settings, Refusal
 
 pub(crate) fn schema() -> Json {
     let flags = |is_wanted: &dyn Fn(&str) -> bool| -> Map<String, Json> {
-        let flags = of_file().filter(|flag| is_wanted(&flag.key));
+        let flags = configurable().filter(|flag| is_wanted(&flag.key));
         flags.map(|flag| (flag.key.clone(), of_flag(flag))).collect()
     };
     let table = |properties: Map<String, Json>| json!({"type": "object", "properties": properties, "additionalProperties": false});
@@ -525,10 +525,10 @@ fn of_flag(flag: &Flag) -> Json {
         values => json!({"enum": values}),
     };
     let mut schema = match flag.takes {
-        Takes::Nothing => json!({"type": "boolean"}),
-        Takes::One => one,
+        Arity::Nothing => json!({"type": "boolean"}),
+        Arity::One => one,
         // A comma-separated string can only be validated by `run`.
-        Takes::Joined(_) | Takes::Repeated => {
+        Arity::Joined(_) | Arity::Repeated => {
             json!({"anyOf": [{"type": "string"}, {"type": "array", "items": one}]})
         }
     };

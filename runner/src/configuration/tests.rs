@@ -3,7 +3,7 @@
 use super::*;
 
 fn read(text: &str) -> Result<Configuration, String> {
-    Configuration::of(Path::new("ci/whitewater.toml"), text).map_err(|flaw| flaw.to_string())
+    Configuration::parse(Path::new("ci/whitewater.toml"), text).map_err(|flaw| flaw.to_string())
 }
 
 fn scenarios(text: &str, profile: &str, variables: &[(&str, &str)]) -> Vec<Scenario> {
@@ -30,8 +30,8 @@ fn the_template_is_valid_with_and_without_its_commented_lines() {
         let configuration = read(text).unwrap();
         (configuration.scenarios.len(), configuration.targets.len(), configuration.known.len())
     };
-    assert_eq!(names(BEGINNING), (3, 0, 0));
-    assert_eq!(names(&uncommented(BEGINNING)), (4, 1, 1));
+    assert_eq!(names(TEMPLATE), (3, 0, 0));
+    assert_eq!(names(&uncommented(TEMPLATE)), (4, 1, 1));
 }
 
 #[test]
@@ -39,7 +39,7 @@ fn errors_show_the_line_a_caret_and_a_hint() {
     let cases: [(&str, &[&str]); 12] = [
         (
             "[scenarios.a]\nfualts = ['kill']",
-            &["ci/whitewater.toml, line 2: no key here is called `fualts`", "^^^^^^", "`faults`?"],
+            &["ci/whitewater.toml, line 2: unknown key `fualts`", "^^^^^^", "`faults`?"],
         ),
         (
             "[scenarios.a]\nfaults = ['kil']",
@@ -50,9 +50,9 @@ fn errors_show_the_line_a_caret_and_a_hint() {
             &["line 2: invalid value `0` for `nodes`: 0 is not in 1..=15"],
         ),
         ("[scenarios.a]\noperation-deadline = '1s'", &["did you mean `operation_deadline`?"]),
-        ("[scenarios.a]\nseed = 1", &["no key here is called `seed`"]),
-        ("[defaults]\nexpect = 'violation'\n[scenarios.a]", &["no key here is called `expect`"]),
-        ("[scenario.a]", &["line 1: no key here is called `scenario`", "`scenarios`?"]),
+        ("[scenarios.a]\nseed = 1", &["unknown key `seed`"]),
+        ("[defaults]\nexpect = 'violation'\n[scenarios.a]", &["unknown key `expect`"]),
+        ("[scenario.a]", &["line 1: unknown key `scenario`", "`scenarios`?"]),
         ("[scenarios.canary]", &["the scenario name `canary` is reserved"]),
         ("", &["no scenarios are defined", "[scenarios.kills]"]),
         (
@@ -116,9 +116,9 @@ fn precedence_is_flag_environment_profile_scenario_target_defaults() {
     let a = &of[0];
     let all = ["nodes", "clients", "keys", "rate", "time", "server"].map(|key| a.text(key));
     assert_eq!(all, ["3", "40", "500", "6000", "8s", "flag/server"].map(Some));
-    assert_eq!(a.settings["rate"].origin, Origin::File { line: 21 });
+    assert_eq!(a.settings["rate"].origin, SettingSource::File { line: 21 });
     assert_eq!(a.settings["time"].origin.to_string(), "WHITEWATER_TIME");
-    assert_eq!(a.settings["server"].origin, Origin::Flag);
+    assert_eq!(a.settings["server"].origin, SettingSource::Flag);
     assert_eq!(a.time(), std::time::Duration::from_secs(8));
     // Paths are relative to the file's folder.
     assert_eq!(a.text("target"), Some("ci/mine.toml"));
@@ -138,12 +138,16 @@ fn overrides_do_not_apply_to_controls() {
     let old = &of[1];
     assert_eq!((old.name.as_str(), old.expect()), ("old", Some("violation")));
     assert_eq!((old.text("server"), old.text("time")), (Some("ci/old"), None));
-    assert!(old.words(false).contains(&"--expect=violation".to_owned()), "{:?}", old.words(false));
+    assert!(
+        old.run_args(false).contains(&"--expect=violation".to_owned()),
+        "{:?}",
+        old.run_args(false)
+    );
 }
 
 #[test]
 fn only_server_flags_remain_with_a_stored_plan() {
-    let words = scenarios(LAYERS, "x", &[])[0].words(true);
+    let words = scenarios(LAYERS, "x", &[])[0].run_args(true);
     assert_eq!(words, ["--server=flag/server", "--target=ci/mine.toml"]);
 }
 

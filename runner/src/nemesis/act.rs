@@ -4,13 +4,13 @@
 use std::collections::BTreeSet;
 
 use nix::errno::Errno;
-use whitewater_disk::Left;
+use whitewater_disk::LossKind;
 
-use crate::proxy::{Party, Rule};
-use whitewater_processes::Warp;
+use crate::proxy::{Endpoint, Rule};
+use whitewater_processes::ClockChange;
 
 /// A directed link, from the first party to the second.
-pub(crate) type Way = (Party, Party);
+pub(crate) type DirectedLink = (Endpoint, Endpoint);
 
 /// One primitive operation on the cluster. [`super::action`] executes and undoes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,22 +22,22 @@ pub(crate) enum Act {
     /// SIGKILL; undone by a restart with the other server build, which the node then keeps.
     Swap(u32),
     /// Power loss, which discards unsynced writes; undone by a restart.
-    CutPower(u32, Left),
+    CutPower(u32, LossKind),
     /// A disk fault. Undoing it restarts the node if writes were lost.
     Disk(u32, DiskFault),
     /// Applies a rule to these links; undone by removing the rule.
-    Rule(Vec<Way>, Rule),
+    Rule(Vec<DirectedLink>, Rule),
     /// Changes the process's clock; undone by restoring it, except after a monotonic leap.
-    Clock(u32, Warp),
-    Ask(Request),
+    Clock(u32, ClockChange),
+    Admin(AdminOperation),
 }
 
 impl Act {
-    pub(crate) fn block(ways: Vec<Way>) -> Act {
+    pub(crate) fn block(ways: Vec<DirectedLink>) -> Act {
         Act::Rule(ways, Rule::Block)
     }
 
-    pub(crate) fn ways(&self) -> &[Way] {
+    pub(crate) fn links(&self) -> &[DirectedLink] {
         match self {
             Act::Rule(ways, _) => ways,
             _ => &[],
@@ -47,13 +47,13 @@ impl Act {
     /// Whether this is an admin request. A fault's other acts then only prepare for the request,
     /// and only the request's outcome counts as the fault's effect.
     pub(crate) fn is_request(&self) -> bool {
-        matches!(self, Act::Ask(_))
+        matches!(self, Act::Admin(_))
     }
 
     /// The node whose membership this act may change.
     pub(crate) fn member(&self) -> Option<u32> {
         match self {
-            Act::Ask(request) => request.member(),
+            Act::Admin(request) => request.member(),
             _ => None,
         }
     }
@@ -70,7 +70,7 @@ pub(crate) enum DiskFault {
     /// Silent corruption: while the node is down, one byte of its synced data changes.
     Flipped,
     /// Silent corruption: while the node is down, the end of its synced data is removed.
-    Cut,
+    Truncated,
 }
 
 /// A smaller file may have been written all at once. Damage in its middle would then have no later
@@ -85,15 +85,15 @@ impl DiskFault {
     }
 
     /// Whether this fault corrupts data that was already synced.
-    pub(crate) fn is_lie(self) -> bool {
-        matches!(self, DiskFault::Flipped | DiskFault::Cut)
+    pub(crate) fn is_corruption(self) -> bool {
+        matches!(self, DiskFault::Flipped | DiskFault::Truncated)
     }
 
     /// Corrupts a file's content and describes the damage. Returns `None` if the file is too small.
-    pub(crate) fn harm(self, bytes: &mut Vec<u8>) -> Option<String> {
+    pub(crate) fn corrupt(self, bytes: &mut Vec<u8>) -> Option<String> {
         let written = bytes.iter().rposition(|byte| *byte != 0)? + 1;
         let part = written / 8;
-        if self == DiskFault::Cut {
+        if self == DiskFault::Truncated {
             bytes.truncate(written - part);
             return Some(format!("the last {part} bytes were removed"));
         }
@@ -105,7 +105,7 @@ impl DiskFault {
 
 /// An admin operation, which the nemesis retries until it takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Request {
+pub(crate) enum AdminOperation {
     /// Transfers leadership to this node, or to any node. There is nothing to undo.
     Transfer(Option<u32>),
     /// Transfers leadership to a node that cannot take over. There is nothing to undo.
@@ -118,18 +118,18 @@ pub(crate) enum Request {
     Replace(u32),
     /// Asks a leader that cannot commit to remove a node. If the change commits after all, it is
     /// undone like `Remove`.
-    RemoveInVain { leader: u32, node: u32 },
+    RemoveUncommitted { leader: u32, node: u32 },
 }
 
-impl Request {
+impl AdminOperation {
     /// The node whose membership this request may change.
     pub(crate) fn member(self) -> Option<u32> {
         match self {
-            Request::Remove(node)
-            | Request::Add(node)
-            | Request::Replace(node)
-            | Request::RemoveInVain { node, .. } => Some(node),
-            Request::Transfer(_) | Request::FailTransfer(_) => None,
+            AdminOperation::Remove(node)
+            | AdminOperation::Add(node)
+            | AdminOperation::Replace(node)
+            | AdminOperation::RemoveUncommitted { node, .. } => Some(node),
+            AdminOperation::Transfer(_) | AdminOperation::FailTransfer(_) => None,
         }
     }
 }
@@ -146,7 +146,7 @@ pub(crate) enum ProcessState {
 
 /// The desired state of a node's process. If faults disagree, the later variant wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Wanted {
+pub(crate) enum DesiredState {
     Up,
     Stopped,
     Down,
@@ -158,11 +158,11 @@ pub(crate) enum Wanted {
 /// An act is added *before* it is executed, and removed *before* it is undone. Undoing then sets
 /// the node or link to the state that the remaining acts require.
 #[derive(Debug, Default)]
-pub(crate) struct InForce {
+pub(crate) struct ActiveActs {
     pub(super) acts: Vec<(u32, Act)>,
     /// Killed nodes whose restart is deferred because another fault still holds them. They restart
     /// when the last such fault ends.
-    pub(super) owed: BTreeSet<u32>,
+    pub(super) deferred_restarts: BTreeSet<u32>,
     /// Recent restarts as `(time, node)`. The injector drains this list.
     pub(super) started: Vec<(u64, u32)>,
     /// Every node whose membership was ever changed. A change can take effect long after its fault
@@ -170,41 +170,43 @@ pub(crate) struct InForce {
     pub(super) members: BTreeSet<u32>,
 }
 
-impl InForce {
-    pub(super) fn enter(&mut self, fault: u32, act: &Act) {
+impl ActiveActs {
+    pub(super) fn add(&mut self, fault: u32, act: &Act) {
         self.members.extend(act.member());
         self.acts.push((fault, act.clone()));
     }
 
-    pub(super) fn leave(&mut self, fault: u32, act: &Act) {
+    pub(super) fn remove(&mut self, fault: u32, act: &Act) {
         let index = self.acts.iter().position(|(of, entry)| *of == fault && entry == act);
         if let Some(index) = index {
             self.acts.remove(index);
         }
     }
 
-    pub(crate) fn wanted(&self, node: u32) -> Wanted {
+    pub(crate) fn desired_state(&self, node: u32) -> DesiredState {
         let wanted = self.acts.iter().map(|(_, act)| match act {
-            Act::Kill(it) | Act::Swap(it) | Act::CutPower(it, _) if *it == node => Wanted::Down,
-            Act::Disk(it, fault) if *it == node && fault.ends_node() => Wanted::Down,
-            Act::Pause(it) if *it == node => Wanted::Stopped,
-            _ => Wanted::Up,
+            Act::Kill(it) | Act::Swap(it) | Act::CutPower(it, _) if *it == node => {
+                DesiredState::Down
+            }
+            Act::Disk(it, fault) if *it == node && fault.ends_node() => DesiredState::Down,
+            Act::Pause(it) if *it == node => DesiredState::Stopped,
+            _ => DesiredState::Up,
         });
-        wanted.max().unwrap_or(Wanted::Up)
+        wanted.max().unwrap_or(DesiredState::Up)
     }
 
     /// The desired state of a node's wall clock. The newest active clock fault wins.
-    pub(super) fn warp(&self, node: u32) -> Warp {
+    pub(super) fn warp(&self, node: u32) -> ClockChange {
         let newest = self.acts.iter().rev().find_map(|(_, act)| match act {
-            Act::Clock(_, Warp::Leap(_)) => None,
+            Act::Clock(_, ClockChange::Leap(_)) => None,
             Act::Clock(of, warp) if *of == node => Some(*warp),
             _ => None,
         });
-        newest.unwrap_or(Warp::Right)
+        newest.unwrap_or(ClockChange::Right)
     }
 
     /// The combination of all active rules on a link.
-    pub(crate) fn rule(&self, way: Way) -> Rule {
+    pub(crate) fn rule(&self, way: DirectedLink) -> Rule {
         let rules = self.acts.iter().filter_map(|(_, act)| match act {
             Act::Rule(ways, rule) if ways.contains(&way) => Some(*rule),
             _ => None,
@@ -219,63 +221,71 @@ mod tests {
 
     use super::*;
 
-    const WAY: Way = (Party::Node(1), Party::Node(2));
-    const LATE: Rule = Rule::late(Duration::from_millis(20), Duration::ZERO);
-    const NARROW: Rule = Rule::narrow(20_000);
+    const WAY: DirectedLink = (Endpoint::Node(1), Endpoint::Node(2));
+    const LATE: Rule = Rule::delayed(Duration::from_millis(20), Duration::ZERO);
+    const NARROW: Rule = Rule::throttled(20_000);
 
     #[test]
     fn a_link_is_blocked_until_its_last_block_ends() {
-        let mut in_force = InForce::default();
+        let mut in_force = ActiveActs::default();
         let (block, late) = (Act::block(vec![WAY]), Act::Rule(vec![WAY], LATE));
-        in_force.enter(1, &block);
-        in_force.enter(2, &late);
-        in_force.enter(3, &block);
+        in_force.add(1, &block);
+        in_force.add(2, &late);
+        in_force.add(3, &block);
         assert_eq!(in_force.rule(WAY), Rule::Block);
-        in_force.leave(1, &block);
+        in_force.remove(1, &block);
         assert_eq!(in_force.rule(WAY), Rule::Block);
-        in_force.leave(3, &block);
+        in_force.remove(3, &block);
         assert_eq!(in_force.rule(WAY), LATE);
-        in_force.leave(2, &late);
+        in_force.remove(2, &late);
         assert_eq!(in_force.rule(WAY), Rule::Pass);
         assert_eq!(in_force.rule((WAY.1, WAY.0)), Rule::Pass);
     }
 
     #[test]
     fn the_newest_active_clock_fault_wins() {
-        let mut in_force = InForce::default();
-        let acts = [Warp::Jump(9), Warp::Speed(50), Warp::Leap(7)].map(|it| Act::Clock(1, it));
-        acts.iter().zip(1..).for_each(|(act, fault)| in_force.enter(fault, act));
-        assert_eq!((in_force.warp(1), in_force.warp(2)), (Warp::Speed(50), Warp::Right));
-        in_force.leave(2, &acts[1]);
-        assert_eq!(in_force.warp(1), Warp::Jump(9));
-        in_force.leave(1, &acts[0]);
-        assert_eq!(in_force.warp(1), Warp::Right, "a leap does not affect the wall clock");
+        let mut in_force = ActiveActs::default();
+        let acts = [ClockChange::Jump(9), ClockChange::Speed(50), ClockChange::Leap(7)]
+            .map(|it| Act::Clock(1, it));
+        acts.iter().zip(1..).for_each(|(act, fault)| in_force.add(fault, act));
+        assert_eq!(
+            (in_force.warp(1), in_force.warp(2)),
+            (ClockChange::Speed(50), ClockChange::Right)
+        );
+        in_force.remove(2, &acts[1]);
+        assert_eq!(in_force.warp(1), ClockChange::Jump(9));
+        in_force.remove(1, &acts[0]);
+        assert_eq!(in_force.warp(1), ClockChange::Right, "a leap does not affect the wall clock");
     }
 
     #[test]
     fn slow_rules_combine_and_end_independently() {
-        let mut in_force = InForce::default();
+        let mut in_force = ActiveActs::default();
         let (late, narrow) = (Act::Rule(vec![WAY], LATE), Act::Rule(vec![WAY], NARROW));
-        in_force.enter(1, &late);
-        in_force.enter(2, &narrow);
+        in_force.add(1, &late);
+        in_force.add(2, &narrow);
         assert_eq!(in_force.rule(WAY), LATE.and(NARROW));
-        in_force.leave(1, &late);
+        in_force.remove(1, &late);
         assert_eq!(in_force.rule(WAY), NARROW);
     }
 
     #[test]
     fn a_node_stays_down_or_stopped_while_any_fault_requires_it() {
-        let mut in_force = InForce::default();
+        let mut in_force = ActiveActs::default();
         for (fault, act) in [(1, Act::Pause(1)), (2, Act::Kill(1)), (3, Act::Kill(1))] {
-            in_force.enter(fault, &act);
+            in_force.add(fault, &act);
         }
-        in_force.leave(2, &Act::Kill(1));
-        assert_eq!(in_force.wanted(1), Wanted::Down, "another fault still holds it");
-        in_force.leave(3, &Act::Kill(1));
-        assert_eq!(in_force.wanted(1), Wanted::Stopped);
-        in_force.leave(3, &Act::Pause(1));
-        assert_eq!(in_force.wanted(1), Wanted::Stopped, "a fault cannot end another fault's pause");
-        in_force.leave(1, &Act::Pause(1));
-        assert_eq!(in_force.wanted(1), Wanted::Up);
+        in_force.remove(2, &Act::Kill(1));
+        assert_eq!(in_force.desired_state(1), DesiredState::Down, "another fault still holds it");
+        in_force.remove(3, &Act::Kill(1));
+        assert_eq!(in_force.desired_state(1), DesiredState::Stopped);
+        in_force.remove(3, &Act::Pause(1));
+        assert_eq!(
+            in_force.desired_state(1),
+            DesiredState::Stopped,
+            "a fault cannot end another fault's pause"
+        );
+        in_force.remove(1, &Act::Pause(1));
+        assert_eq!(in_force.desired_state(1), DesiredState::Up);
     }
 }

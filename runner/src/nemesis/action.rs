@@ -7,12 +7,12 @@
 
 use tokio::sync::oneshot;
 use whitewater_checker::MILLISECOND;
-use whitewater_processes::Warp;
-use whitewater_target::{Members, NodeStatus, Wish};
+use whitewater_processes::ClockChange;
+use whitewater_target::{AdminRequest, Members, NodeStatus};
 
-use super::act::{Act, DiskFault, InForce, ProcessState, Request, Wanted};
-use super::ground::Ground;
-use crate::observe::View;
+use super::act::{Act, ActiveActs, AdminOperation, DesiredState, DiskFault, ProcessState};
+use super::backend::FaultBackend;
+use crate::observe::ClusterView;
 
 /// The kernel delivers a signal within milliseconds, but a loaded machine can take longer.
 const SIGNAL_DEADLINE_NS: u64 = 5_000 * MILLISECOND;
@@ -42,26 +42,26 @@ const QUIET_NS: u64 = 1_500 * MILLISECOND;
 
 /// The observed result of executing or undoing an act.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Seen {
+pub(crate) struct Observation {
     /// When the effect was observed, or `None` if it never was.
     pub(crate) at_ns: Option<u64>,
     pub(crate) effects: Vec<String>,
 }
 
-impl Seen {
+impl Observation {
     pub(super) fn at(at_ns: u64, fact: String) -> Self {
         Self { at_ns: Some(at_ns), effects: vec![fact] }
     }
 
-    pub(super) fn nothing(reason: String) -> Self {
+    pub(super) fn no_effect(reason: String) -> Self {
         Self { at_ns: None, effects: vec![reason] }
     }
 }
 
 /// The backend and state that actions work on, and the fault they belong to.
 pub(super) struct Context<'a> {
-    pub(super) backend: &'a mut dyn Ground,
-    pub(super) in_force: &'a mut InForce,
+    pub(super) backend: &'a mut dyn FaultBackend,
+    pub(super) active: &'a mut ActiveActs,
     pub(super) fault: u32,
     /// Kill immediately, instead of at the node's next disk write.
     pub(super) at_once: bool,
@@ -72,7 +72,7 @@ impl Context<'_> {
         let is_down = matches!(self.backend.process(node), ProcessState::Down(_));
         self.backend.start(node)?;
         if is_down {
-            self.in_force.started.push((self.backend.now_ns(), node));
+            self.active.started.push((self.backend.now_ns(), node));
         }
         Ok(())
     }
@@ -81,14 +81,14 @@ impl Context<'_> {
 /// An act that is being executed or undone.
 #[derive(Debug)]
 pub(super) enum Action {
-    Process { node: u32, goal: Becomes, since_ns: u64 },
+    Process { node: u32, goal: ProcessGoal, since_ns: u64 },
     Restart { node: u32, since_ns: u64 },
-    Request(Box<Underway>),
-    Done(Seen),
+    Request(Box<PendingRequest>),
+    Done(Observation),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Becomes {
+pub(super) enum ProcessGoal {
     Ended,
     Stopped,
     Continued,
@@ -98,15 +98,17 @@ pub(super) enum Becomes {
 
 impl Action {
     /// Marks an act as active and starts executing it.
-    pub(super) fn carry_out(act: &Act, context: &mut Context<'_>) -> Action {
-        context.in_force.enter(context.fault, act);
+    pub(super) fn execute(act: &Act, context: &mut Context<'_>) -> Action {
+        context.active.add(context.fault, act);
         let (node, goal) = match act {
             Act::Rule(..) => return Action::apply_rules(act, context),
             Act::Clock(node, warp) => return Action::warped(*node, *warp, context),
-            Act::Ask(request) => return Action::request(*request, context),
-            Act::Kill(node) | Act::Swap(node) | Act::CutPower(node, _) => (*node, Becomes::Ended),
-            Act::Pause(node) => (*node, Becomes::Stopped),
-            Act::Disk(node, fault) => (*node, Becomes::FailedBy(*fault)),
+            Act::Admin(request) => return Action::request(*request, context),
+            Act::Kill(node) | Act::Swap(node) | Act::CutPower(node, _) => {
+                (*node, ProcessGoal::Ended)
+            }
+            Act::Pause(node) => (*node, ProcessGoal::Stopped),
+            Act::Disk(node, fault) => (*node, ProcessGoal::FailedBy(*fault)),
         };
         let state = context.backend.process(node);
         let ordered = match (act, state) {
@@ -127,19 +129,19 @@ impl Action {
 
     /// Marks an act as inactive and starts undoing it. This is harmless if the act is not active.
     pub(super) fn undo(act: &Act, context: &mut Context<'_>) -> Action {
-        context.in_force.leave(context.fault, act);
+        context.active.remove(context.fault, act);
         match act {
             Act::Kill(node) | Act::Swap(node) | Act::CutPower(node, _) => {
                 Action::release(*node, true, context)
             }
             Act::Pause(node) => Action::release(*node, false, context),
-            Act::Disk(node, _) if context.backend.mend_disk(*node) => {
+            Act::Disk(node, _) if context.backend.heal_disk(*node) => {
                 Action::release(*node, false, context)
             }
             Act::Disk(node, _) => {
                 // The node may already have exited, which is the correct reaction.
                 let _ = context.backend.kill(*node, true);
-                context.in_force.owed.insert(*node);
+                context.active.deferred_restarts.insert(*node);
                 Action::Restart { node: *node, since_ns: context.backend.now_ns() }
             }
             Act::Rule(..) => Action::apply_rules(act, context),
@@ -149,12 +151,12 @@ impl Action {
             {
                 Action::done(context, Vec::new())
             }
-            Act::Clock(_, Warp::Leap(_)) => Action::done(context, Vec::new()),
-            Act::Clock(node, _) => Action::warped(*node, context.in_force.warp(*node), context),
-            Act::Ask(request) => match request.member() {
+            Act::Clock(_, ClockChange::Leap(_)) => Action::done(context, Vec::new()),
+            Act::Clock(node, _) => Action::warped(*node, context.active.warp(*node), context),
+            Act::Admin(request) => match request.member() {
                 Some(node) => {
                     // If the request was interrupted, release its hold on the node.
-                    context.in_force.leave(context.fault, &Act::Kill(node));
+                    context.active.remove(context.fault, &Act::Kill(node));
                     Action::bring_back(node, context)
                 }
                 None => Action::done(context, Vec::new()),
@@ -164,12 +166,12 @@ impl Action {
 
     /// Starts a node if necessary, and makes it a voter again.
     pub(super) fn bring_back(node: u32, context: &mut Context<'_>) -> Action {
-        if context.in_force.wanted(node) == Wanted::Up
+        if context.active.desired_state(node) == DesiredState::Up
             && let Err(error) = context.start(node)
         {
-            return Action::in_vain(node, &format!("start failed: {error}"));
+            return Action::no_effect(node, &format!("start failed: {error}"));
         }
-        Action::request(Request::Add(node), context)
+        Action::request(AdminOperation::Add(node), context)
     }
 
     /// Releases one fault's hold on a process. `was_killed` means that this fault killed it, so it
@@ -177,85 +179,89 @@ impl Action {
     fn release(node: u32, was_killed: bool, context: &mut Context<'_>) -> Action {
         let state = context.backend.process(node);
         let is_down = matches!(state, ProcessState::Down(_));
-        match context.in_force.wanted(node) {
-            Wanted::Up => {}
+        match context.active.desired_state(node) {
+            DesiredState::Up => {}
             wanted => {
                 if was_killed && is_down {
-                    context.in_force.owed.insert(node);
+                    context.active.deferred_restarts.insert(node);
                 }
-                let how = if wanted == Wanted::Down || is_down { "down" } else { "stopped" };
+                let how = if wanted == DesiredState::Down || is_down { "down" } else { "stopped" };
                 return Action::done(
                     context,
                     vec![format!("n{node}: another fault keeps it {how}")],
                 );
             }
         }
-        let is_deferred = context.in_force.owed.remove(&node);
+        let is_deferred = context.active.deferred_restarts.remove(&node);
         match state {
             ProcessState::Stopped => {
                 let ordered = context.backend.resume(node);
-                Action::ordered(node, Becomes::Continued, ordered, context)
+                Action::ordered(node, ProcessGoal::Continued, ordered, context)
             }
             _ if was_killed || (is_deferred && is_down) => {
                 let ordered = context.start(node);
                 let ordered = ordered.map_err(|error| format!("restart failed: {error}"));
-                Action::ordered(node, Becomes::Answering, ordered, context)
+                Action::ordered(node, ProcessGoal::Answering, ordered, context)
             }
-            ProcessState::Down(how) => Action::in_vain(node, &format!("already exited with {how}")),
+            ProcessState::Down(how) => {
+                Action::no_effect(node, &format!("already exited with {how}"))
+            }
             ProcessState::Runs(_) => Action::done(context, Vec::new()),
         }
     }
 
     /// Applies the currently active rules to each of the act's links.
     fn apply_rules(act: &Act, context: &mut Context<'_>) -> Action {
-        for way in act.ways() {
-            context.backend.set_rule(*way, context.in_force.rule(*way));
+        for way in act.links() {
+            context.backend.set_rule(*way, context.active.rule(*way));
         }
         Action::done(context, Vec::new())
     }
 
     /// Changes a process's clock and records the time it then reads.
-    fn warped(node: u32, warp: Warp, context: &mut Context<'_>) -> Action {
+    fn warped(node: u32, warp: ClockChange, context: &mut Context<'_>) -> Action {
         match context.backend.warp(node, warp) {
             Ok(reading) => {
                 let effect = reading.map(|reading| format!("n{node}: {reading}"));
                 Action::done(context, effect.into_iter().collect())
             }
-            Err(reason) => Action::in_vain(node, &reason),
+            Err(reason) => Action::no_effect(node, &reason),
         }
     }
 
-    fn request(request: Request, context: &mut Context<'_>) -> Action {
-        Action::Request(Box::new(Underway::new(request, context.backend)))
+    fn request(request: AdminOperation, context: &mut Context<'_>) -> Action {
+        Action::Request(Box::new(PendingRequest::new(request, context.backend)))
     }
 
     fn ordered(
         node: u32,
-        goal: Becomes,
+        goal: ProcessGoal,
         ordered: Result<(), String>,
         context: &Context<'_>,
     ) -> Action {
         match ordered {
             Ok(()) => Action::Process { node, goal, since_ns: context.backend.now_ns() },
-            Err(reason) => Action::in_vain(node, &reason),
+            Err(reason) => Action::no_effect(node, &reason),
         }
     }
 
-    fn in_vain(node: u32, reason: &str) -> Action {
-        Action::Done(Seen::nothing(format!("n{node}: {reason}")))
+    fn no_effect(node: u32, reason: &str) -> Action {
+        Action::Done(Observation::no_effect(format!("n{node}: {reason}")))
     }
 
     fn done(context: &Context<'_>, effects: Vec<String>) -> Action {
-        Action::Done(Seen { at_ns: Some(context.backend.now_ns()), effects })
+        Action::Done(Observation { at_ns: Some(context.backend.now_ns()), effects })
     }
 
     pub(super) fn give_up(&mut self) {
-        if self.seen().is_none() {
-            *self = Action::Done(Seen::nothing("interrupted before any effect was seen".into()));
+        if self.observation().is_none() {
+            *self = Action::Done(Observation::no_effect(
+                "interrupted before any effect was seen".into(),
+            ));
         }
     }
 
-    pub(super) fn seen(&self) -> Option<&Seen> {
+    pub(super) fn observation(&self) -> Option<&Observation> {
         match self {
             Action::Done(seen) => Some(seen),
             Action::Process { .. } | Action::Restart { .. } | Action::Request(_) => None,
@@ -271,35 +277,35 @@ impl Action {
             Action::Request(request) => (request.step(context), now_ns + REQUEST_POLL_NS),
             // The node correctly refused to start with corrupt files. Restore them and start it
             // again.
-            Action::Process { node, goal: Becomes::Answering, since_ns }
+            Action::Process { node, goal: ProcessGoal::Answering, since_ns }
                 if matches!(context.backend.process(*node), ProcessState::Down(_))
                     && context.backend.restore_disk(*node) =>
             {
                 // Earlier responses came from the previous process.
                 *since_ns = now_ns;
-                (context.start(*node).err().map(Seen::nothing), now_ns + PROCESS_POLL_NS)
+                (context.start(*node).err().map(Observation::no_effect), now_ns + PROCESS_POLL_NS)
             }
             Action::Process { node, goal, since_ns } => {
                 let seen = match (*goal, context.backend.process(*node)) {
                     // No fault holds the node, so nothing will restart it.
-                    (Becomes::Answering, ProcessState::Down(how))
-                        if context.in_force.wanted(*node) == Wanted::Up =>
+                    (ProcessGoal::Answering, ProcessState::Down(how))
+                        if context.active.desired_state(*node) == DesiredState::Up =>
                     {
                         let ended = format!("n{node}: exited with {how} after its restart");
-                        Some(Seen::nothing(ended))
+                        Some(Observation::no_effect(ended))
                     }
                     _ => check_process(*node, *goal, *since_ns, context.backend),
                 };
                 let has_read = now_ns >= *since_ns + READING_NS;
-                let is_sure = |seen: &Seen| {
-                    let is_up = *goal == Becomes::Answering && seen.at_ns.is_some();
+                let is_sure = |seen: &Observation| {
+                    let is_up = *goal == ProcessGoal::Answering && seen.at_ns.is_some();
                     !is_up || context.backend.accepts_disk(*node, has_read)
                 };
                 let seen = seen.filter(is_sure);
                 (seen, now_ns + PROCESS_POLL_NS)
             }
             Action::Restart { node, since_ns } => {
-                let seen = check_process(*node, Becomes::Ended, *since_ns, context.backend);
+                let seen = check_process(*node, ProcessGoal::Ended, *since_ns, context.backend);
                 if seen.as_ref().is_some_and(|seen| seen.at_ns.is_some()) {
                     *self = Action::release(*node, true, context);
                     return self.step(context);
@@ -318,38 +324,47 @@ impl Action {
 }
 
 /// Checks whether a process has reached `goal`. Returns `None` while still waiting.
-fn check_process(node: u32, goal: Becomes, since_ns: u64, backend: &dyn Ground) -> Option<Seen> {
+fn check_process(
+    node: u32,
+    goal: ProcessGoal,
+    since_ns: u64,
+    backend: &dyn FaultBackend,
+) -> Option<Observation> {
     let now_ns = backend.now_ns();
     let took = format!("{:.1} ms", (now_ns - since_ns) as f64 / MILLISECOND as f64);
-    let seen = |fact: String| Some(Seen::at(now_ns, format!("n{node}: {fact}")));
+    let seen = |fact: String| Some(Observation::at(now_ns, format!("n{node}: {fact}")));
     let (failure, within_ns) = match (goal, backend.process(node)) {
-        (Becomes::Ended, ProcessState::Down(how)) => {
+        (ProcessGoal::Ended, ProcessState::Down(how)) => {
             return seen(format!("exited with {how} after {took}"));
         }
-        (Becomes::Ended, _) => ("did not exit within 5 s of SIGKILL".into(), SIGNAL_DEADLINE_NS),
-        (Becomes::Stopped, ProcessState::Stopped) => {
+        (ProcessGoal::Ended, _) => {
+            ("did not exit within 5 s of SIGKILL".into(), SIGNAL_DEADLINE_NS)
+        }
+        (ProcessGoal::Stopped, ProcessState::Stopped) => {
             return seen(format!("stopped (state T) after {took}"));
         }
-        (Becomes::Stopped, _) => ("did not stop within 5 s of SIGSTOP".into(), SIGNAL_DEADLINE_NS),
-        (Becomes::Continued, ProcessState::Runs(_)) => {
+        (ProcessGoal::Stopped, _) => {
+            ("did not stop within 5 s of SIGSTOP".into(), SIGNAL_DEADLINE_NS)
+        }
+        (ProcessGoal::Continued, ProcessState::Runs(_)) => {
             return seen(format!("continued after {took}"));
         }
-        (Becomes::Continued, ProcessState::Down(how)) => (format!("exited with {how}"), 0),
-        (Becomes::Continued, ProcessState::Stopped) => {
+        (ProcessGoal::Continued, ProcessState::Down(how)) => (format!("exited with {how}"), 0),
+        (ProcessGoal::Continued, ProcessState::Stopped) => {
             ("still stopped 5 s after SIGCONT".into(), SIGNAL_DEADLINE_NS)
         }
-        (Becomes::Answering, _) => {
+        (ProcessGoal::Answering, _) => {
             let view = backend.view();
             if view.answers.get(&node).is_some_and(|(at_ns, _)| *at_ns > since_ns) {
                 let build = backend.build(node).map_or("".into(), |build| format!(" as {build}"));
                 return seen(format!("restarted{build}, answered after {took}"));
             }
-            let within_ns = backend.tempo().restart_ms * MILLISECOND;
+            let within_ns = backend.timing().restart_ms * MILLISECOND;
             let within_s = within_ns / (1_000 * MILLISECOND);
             (format!("no answer within {within_s} s of its restart"), within_ns)
         }
-        (Becomes::FailedBy(fault), state) => {
-            let failure = match (backend.disk_seen(node), fault, state) {
+        (ProcessGoal::FailedBy(fault), state) => {
+            let failure = match (backend.disk_effect(node), fault, state) {
                 (Ok(_), DiskFault::Fails(_) | DiskFault::Slow, _) => {
                     return seen(format!("the disk fault took effect after {took}"));
                 }
@@ -359,38 +374,42 @@ fn check_process(node: u32, goal: Becomes, since_ns: u64, backend: &dyn Ground) 
                 (seen, ..) => seen.err().unwrap_or_default(),
             };
             // Corrupting a large file takes longer.
-            (failure, if fault.is_lie() { SIGNAL_DEADLINE_NS } else { SYNC_DEADLINE_NS })
+            (failure, if fault.is_corruption() { SIGNAL_DEADLINE_NS } else { SYNC_DEADLINE_NS })
         }
     };
-    (now_ns >= since_ns + within_ns).then(|| Seen::nothing(format!("n{node}: {failure}")))
+    (now_ns >= since_ns + within_ns).then(|| Observation::no_effect(format!("n{node}: {failure}")))
 }
 
 /// Heals everything, even if the injector has died: undoes the active acts, starts nodes that are
 /// down, and makes every node whose membership changed a voter again.
 #[derive(Debug)]
-pub(crate) struct Mender {
+pub(crate) struct Healer {
     actions: Vec<Action>,
     stage: u32,
     /// Descriptions of the faults that could not be undone.
-    pub(crate) trouble: Vec<String>,
+    pub(crate) failures: Vec<String>,
 }
 
-impl Mender {
-    pub(crate) fn new(backend: &mut dyn Ground, in_force: &mut InForce) -> Self {
+impl Healer {
+    pub(crate) fn new(backend: &mut dyn FaultBackend, in_force: &mut ActiveActs) -> Self {
         let mut actions = Vec::new();
         for (fault, act) in in_force.acts.clone() {
-            let mut context = Context { backend, in_force, fault, at_once: false };
+            let mut context = Context { backend, active: in_force, fault, at_once: false };
             actions.push(Action::undo(&act, &mut context));
         }
-        Self { actions, stage: 0, trouble: Vec::new() }
+        Self { actions, stage: 0, failures: Vec::new() }
     }
 
     /// Makes progress. Returns the time of the next poll, or `None` when nothing more can be done.
-    pub(crate) fn step(&mut self, backend: &mut dyn Ground, in_force: &mut InForce) -> Option<u64> {
+    pub(crate) fn step(
+        &mut self,
+        backend: &mut dyn FaultBackend,
+        in_force: &mut ActiveActs,
+    ) -> Option<u64> {
         loop {
             let mut context = Context {
                 backend: &mut *backend,
-                in_force: &mut *in_force,
+                active: &mut *in_force,
                 fault: 0,
                 at_once: false,
             };
@@ -399,9 +418,9 @@ impl Mender {
             if again_ns.is_some() {
                 return again_ns;
             }
-            let seen = self.actions.iter().filter_map(Action::seen);
+            let seen = self.actions.iter().filter_map(Action::observation);
             let failed = seen.filter(|seen| seen.at_ns.is_none());
-            self.trouble.extend(failed.flat_map(|seen| seen.effects.clone()));
+            self.failures.extend(failed.flat_map(|seen| seen.effects.clone()));
             self.stage += 1;
             self.actions = match self.stage {
                 // No node may remain stopped or down, whatever the cause.
@@ -412,7 +431,7 @@ impl Mender {
                     nodes.iter().map(|node| Action::release(*node, true, &mut context)).collect()
                 }
                 2 => {
-                    let members = context.in_force.members.clone();
+                    let members = context.active.members.clone();
                     members.iter().map(|node| Action::bring_back(*node, &mut context)).collect()
                 }
                 _ => return None,
@@ -422,8 +441,8 @@ impl Mender {
 }
 
 #[derive(Debug)]
-pub(super) struct Underway {
-    request: Request,
+pub(super) struct PendingRequest {
+    request: AdminOperation,
     since_ns: u64,
     /// The leader and term at the start.
     first: Option<(u32, u64)>,
@@ -445,8 +464,8 @@ struct SentRequest {
     answer: Option<oneshot::Receiver<Result<(), String>>>,
 }
 
-impl Underway {
-    fn new(request: Request, backend: &dyn Ground) -> Self {
+impl PendingRequest {
+    fn new(request: AdminOperation, backend: &dyn FaultBackend) -> Self {
         let since_ns = backend.now_ns();
         let first = backend.view().leader(since_ns);
         let (sent, last_error, begun, emptied) = (None, String::new(), None, None);
@@ -454,24 +473,28 @@ impl Underway {
     }
 
     /// Polls and sends the next request. Returns the result when the operation is over.
-    fn step(&mut self, context: &mut Context<'_>) -> Option<Seen> {
+    fn step(&mut self, context: &mut Context<'_>) -> Option<Observation> {
         self.listen(context.backend.now_ns());
         match self.request {
-            Request::Transfer(target) => self.transfer(target, context.backend),
-            Request::FailTransfer(target) => self.fail_transfer(target, context.backend),
-            Request::Add(node) => self.reach(node, true, context.backend),
-            Request::Remove(node) => self.reach(node, false, context.backend),
-            Request::Replace(node) => self.replace(node, context),
-            Request::RemoveInVain { leader, node } => {
+            AdminOperation::Transfer(target) => self.transfer(target, context.backend),
+            AdminOperation::FailTransfer(target) => self.fail_transfer(target, context.backend),
+            AdminOperation::Add(node) => self.reach(node, true, context.backend),
+            AdminOperation::Remove(node) => self.reach(node, false, context.backend),
+            AdminOperation::Replace(node) => self.replace(node, context),
+            AdminOperation::RemoveUncommitted { leader, node } => {
                 self.remove_uncommitted(leader, node, context.backend)
             }
         }
     }
 
-    fn transfer(&mut self, target: Option<u32>, backend: &mut dyn Ground) -> Option<Seen> {
+    fn transfer(
+        &mut self,
+        target: Option<u32>,
+        backend: &mut dyn FaultBackend,
+    ) -> Option<Observation> {
         let now_ns = backend.now_ns();
         let Some(first) = self.first else {
-            return Some(Seen::nothing("there was no leader".into()));
+            return Some(Observation::no_effect("there was no leader".into()));
         };
         let led = backend.view().leader(now_ns);
         if let Some((next, term)) = led.filter(|(_, term)| *term > first.1) {
@@ -481,30 +504,34 @@ impl Underway {
                 first.1,
                 self.took_ms(now_ns)
             );
-            return Some(Seen::at(now_ns, fact));
+            return Some(Observation::at(now_ns, fact));
         }
         if self.is_late(now_ns, DEADLINE_NS) {
             let reason =
                 format!("no leader was elected after term {}{}", first.1, self.last_error());
-            return Some(Seen::nothing(reason));
+            return Some(Observation::no_effect(reason));
         }
         if let Some((leader, _)) = led
             && self.may_ask(now_ns, TRANSFER_PATIENCE_NS)
         {
-            self.ask(leader, Wish::Transfer(target), backend);
+            self.ask(leader, AdminRequest::Transfer(target), backend);
         }
         None
     }
 
     /// Asks the leader to transfer to a node that cannot take over. The leader must give up and
     /// resume committing.
-    fn fail_transfer(&mut self, target: u32, backend: &mut dyn Ground) -> Option<Seen> {
+    fn fail_transfer(
+        &mut self,
+        target: u32,
+        backend: &mut dyn FaultBackend,
+    ) -> Option<Observation> {
         let (now_ns, view) = (backend.now_ns(), backend.view());
         let Some((leader, term)) = self.first else {
-            return Some(Seen::nothing("there was no leader".into()));
+            return Some(Observation::no_effect("there was no leader".into()));
         };
         if self.sent.is_none() {
-            self.ask(leader, Wish::Transfer(Some(target)), backend);
+            self.ask(leader, AdminRequest::Transfer(Some(target)), backend);
             return None;
         }
         let own = self.fresh_status(leader, &view).filter(|it| it.is_leader() && it.term == term);
@@ -519,7 +546,7 @@ impl Underway {
         let Some((begun, since)) = &mut self.begun else {
             let is_late = self.is_late(now_ns, ANSWER_DEADLINE_NS + STATUS_DEADLINE_NS);
             let reason = format!("n{leader} did not start a transfer to n{target}");
-            return is_late.then(|| Seen::nothing(reason));
+            return is_late.then(|| Observation::no_effect(reason));
         };
         if let Some(status) = own.filter(|status| status.transfer.is_none())
             // Any entry committed from now on was committed after the leader gave up.
@@ -528,22 +555,27 @@ impl Underway {
             let begun = begun.clone();
             let took_ms = self.took_ms(now_ns);
             let fact = format!("{begun}, and committed again in term {term} after {took_ms} ms");
-            return Some(Seen::at(now_ns, fact));
+            return Some(Observation::at(now_ns, fact));
         }
         let begun = begun.clone();
         match view.leader(now_ns) {
             Some((next, later)) if later > term => {
-                Some(Seen::nothing(format!("{begun}, and n{next} led term {later}")))
+                Some(Observation::no_effect(format!("{begun}, and n{next} led term {later}")))
             }
             _ => self
                 .is_late(now_ns, DEADLINE_NS)
-                .then(|| Seen::nothing(format!("{begun}, and did not commit again"))),
+                .then(|| Observation::no_effect(format!("{begun}, and did not commit again"))),
         }
     }
 
     /// Changes the membership until `node` is a voter, or is not a member, and that change is
     /// committed.
-    fn reach(&mut self, node: u32, is_to_vote: bool, backend: &mut dyn Ground) -> Option<Seen> {
+    fn reach(
+        &mut self,
+        node: u32,
+        is_to_vote: bool,
+        backend: &mut dyn FaultBackend,
+    ) -> Option<Observation> {
         let (now_ns, view) = (backend.now_ns(), backend.view());
         let led = view.leader(now_ns);
         // A status from before the latest request may be stale.
@@ -561,7 +593,7 @@ impl Underway {
                     members.index,
                     self.took_ms(now_ns)
                 );
-                return Some(Seen::at(now_ns, fact));
+                return Some(Observation::at(now_ns, fact));
             };
             if self.may_ask(now_ns, 0) {
                 self.ask(leader, admin_request, backend);
@@ -573,12 +605,12 @@ impl Underway {
             DEADLINE_NS / 1_000_000_000,
             self.last_error()
         );
-        self.is_late(now_ns, DEADLINE_NS).then(|| Seen::nothing(reason))
+        self.is_late(now_ns, DEADLINE_NS).then(|| Observation::no_effect(reason))
     }
 
     /// Replaces a node. Its disk is wiped only after its removal is committed, when its votes and
     /// acknowledgements no longer matter.
-    fn replace(&mut self, node: u32, context: &mut Context<'_>) -> Option<Seen> {
+    fn replace(&mut self, node: u32, context: &mut Context<'_>) -> Option<Observation> {
         let now_ns = context.backend.now_ns();
         let hold = Act::Kill(node);
         let Some((facts, from_ns)) = &mut self.emptied else {
@@ -587,7 +619,7 @@ impl Underway {
                 return Some(seen);
             }
             // Keep the node down until it is wiped and old messages have drained.
-            context.in_force.enter(context.fault, &hold);
+            context.active.add(context.fault, &hold);
             let is_down = matches!(context.backend.process(node), ProcessState::Down(_));
             let killed = if is_down { Ok(()) } else { context.backend.kill(node, false) };
             self.emptied = Some((seen.effects, None));
@@ -606,7 +638,7 @@ impl Underway {
             }
             Some(from_ns) if now_ns < from_ns => None,
             Some(_) => {
-                context.in_force.leave(context.fault, &hold);
+                context.active.remove(context.fault, &hold);
                 if let Err(error) = context.start(node) {
                     return Some(self.not_emptied(
                         node,
@@ -616,16 +648,16 @@ impl Underway {
                 }
                 let mut effects = std::mem::take(facts);
                 effects.push(format!("n{node}: disk wiped, restarted as a joining node"));
-                Some(Seen { at_ns: Some(now_ns), effects })
+                Some(Observation { at_ns: Some(now_ns), effects })
             }
         }
     }
 
-    fn not_emptied(&mut self, node: u32, error: &str, context: &mut Context<'_>) -> Seen {
-        context.in_force.leave(context.fault, &Act::Kill(node));
+    fn not_emptied(&mut self, node: u32, error: &str, context: &mut Context<'_>) -> Observation {
+        context.active.remove(context.fault, &Act::Kill(node));
         let mut effects = self.emptied.take().map_or_else(Vec::new, |(facts, _)| facts);
         effects.push(format!("n{node}: {error}"));
-        Seen { at_ns: None, effects }
+        Observation { at_ns: None, effects }
     }
 
     /// Asks a leader that cannot commit to remove a node, and waits until the change is in its log.
@@ -633,8 +665,8 @@ impl Underway {
         &mut self,
         leader: u32,
         node: u32,
-        backend: &mut dyn Ground,
-    ) -> Option<Seen> {
+        backend: &mut dyn FaultBackend,
+    ) -> Option<Observation> {
         let now_ns = backend.now_ns();
         let holds = self.fresh_status(leader, &backend.view()).is_some_and(|status| {
             !status.members.voters.contains(&node) && status.members.index > status.commit
@@ -642,29 +674,29 @@ impl Underway {
         if holds {
             let fact =
                 format!("n{leader} appended the removal of n{node} but has not committed it");
-            return Some(Seen::at(now_ns, fact));
+            return Some(Observation::at(now_ns, fact));
         }
         if self.is_late(now_ns, UNCOMMITTED_DEADLINE_NS) {
             let last_error = self.last_error();
-            return Some(Seen::nothing(format!(
+            return Some(Observation::no_effect(format!(
                 "n{leader} did not report an uncommitted membership change{last_error}"
             )));
         }
         // The leader responds only after committing, so do not wait for a response.
         if self.may_ask(now_ns, STATUS_DEADLINE_NS) {
-            self.ask(leader, Wish::Remove(node), backend);
+            self.ask(leader, AdminRequest::Remove(node), backend);
         }
         None
     }
 
     /// A node's status, if it is newer than the start of this operation.
-    fn fresh_status<'a>(&self, node: u32, view: &'a View) -> Option<&'a NodeStatus> {
+    fn fresh_status<'a>(&self, node: u32, view: &'a ClusterView) -> Option<&'a NodeStatus> {
         let (at_ns, status) = view.answers.get(&node)?;
         (*at_ns > self.since_ns).then_some(status)
     }
 
-    fn ask(&mut self, node: u32, admin_request: Wish, backend: &mut dyn Ground) {
-        let answer = Some(backend.ask(node, admin_request));
+    fn ask(&mut self, node: u32, admin_request: AdminRequest, backend: &mut dyn FaultBackend) {
+        let answer = Some(backend.send_admin_request(node, admin_request));
         self.sent = Some(SentRequest { node, asked_ns: backend.now_ns(), answer });
     }
 
@@ -707,11 +739,11 @@ impl Underway {
 
 /// The next request needed to make `node` a voter, or a non-member. Returns `None` if it already
 /// is.
-fn next_request(node: u32, is_to_vote: bool, members: &Members) -> Option<Wish> {
+fn next_request(node: u32, is_to_vote: bool, members: &Members) -> Option<AdminRequest> {
     match is_to_vote {
-        false => members.contains(node).then_some(Wish::Remove(node)),
-        true if members.learners.contains(&node) => Some(Wish::Promote(node)),
-        true => (!members.voters.contains(&node)).then_some(Wish::AddLearner(node)),
+        false => members.contains(node).then_some(AdminRequest::Remove(node)),
+        true if members.learners.contains(&node) => Some(AdminRequest::Promote(node)),
+        true => (!members.voters.contains(&node)).then_some(AdminRequest::AddLearner(node)),
     }
 }
 
@@ -729,13 +761,13 @@ mod tests {
         let all = members(&[1, 2, 3], &[], &[]);
         assert!(!all.is_settled(6) && all.is_settled(7), "settled only once committed");
         assert!(!members(&[1, 2], &[1, 2, 3], &[]).is_settled(9), "joint consensus is not settled");
-        assert_eq!(next_request(3, false, &all), Some(Wish::Remove(3)));
+        assert_eq!(next_request(3, false, &all), Some(AdminRequest::Remove(3)));
         assert_eq!(next_request(3, true, &all), None, "a repeated request does nothing");
         let two = members(&[1, 2], &[], &[]);
         assert_eq!(next_request(3, false, &two), None);
-        assert_eq!(next_request(3, true, &two), Some(Wish::AddLearner(3)));
+        assert_eq!(next_request(3, true, &two), Some(AdminRequest::AddLearner(3)));
         let learns = members(&[1, 2], &[], &[3]);
-        assert_eq!(next_request(3, true, &learns), Some(Wish::Promote(3)));
-        assert_eq!(next_request(3, false, &learns), Some(Wish::Remove(3)));
+        assert_eq!(next_request(3, true, &learns), Some(AdminRequest::Promote(3)));
+        assert_eq!(next_request(3, false, &learns), Some(AdminRequest::Remove(3)));
     }
 }

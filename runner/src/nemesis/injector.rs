@@ -1,5 +1,5 @@
 //! Injects each fault of a plan at its time or trigger, and records the observed effects. This
-//! module only makes decisions; a [`Ground`] applies them.
+//! module only makes decisions; a [`FaultBackend`] applies them.
 
 use std::mem;
 
@@ -8,14 +8,14 @@ use whitewater_checker::MILLISECOND;
 use whitewater_checker::event::{Event, EventType, Process};
 use whitewater_checker::fault::{FaultRecord, FaultStatus};
 
-use super::act::{Act, InForce, ProcessState, Wanted};
+use super::act::{Act, ActiveActs, DesiredState, ProcessState};
 use super::action::{Action, Context};
-use super::catalogue::{Aim, Fault, Roster, Strike, find};
-use super::ground::{Ground, LinkWatch};
-use super::moment::{Moment, What};
-use super::trigger::{On, PlannedFault};
+use super::backend::{FaultBackend, LinkWatch};
+use super::catalogue::{Fault, ResolvedFault, Roster, Targeting, find};
+use super::trigger::{PlannedFault, TriggerKind};
+use super::trigger_event::{TriggerEvent, TriggerEventKind};
 use crate::cluster::node_name;
-use crate::dice::Dice;
+use crate::rng::SeededRng;
 
 const LEADER_POLL_NS: u64 = 10 * MILLISECOND;
 /// How often link counters are polled until they show an effect.
@@ -28,35 +28,35 @@ const EFFECT_DEADLINE_NS: u64 = 800 * MILLISECOND;
 pub(crate) struct Injector {
     origin_ns: u64,
     clients: u32,
-    waiting: Vec<Waiting>,
-    live: Vec<Live>,
+    waiting: Vec<PendingFault>,
+    live: Vec<ActiveFault>,
     /// When the most recent fault ended. `over_by_plan_ms` is its planned end.
     over_ns: u64,
     over_by_plan_ms: Option<u64>,
     /// The number of faults injected so far, which gives each one a sequence number.
-    struck: u32,
+    injected: u32,
     /// The first node that the most recent fault hit.
     last_hit: Option<u32>,
     /// Nodes that did not recover from a fault, each with the time when the wait ended.
     given_up: Vec<(u32, u64)>,
-    notes: Vec<Note>,
+    notes: Vec<FaultUpdate>,
 }
 
 /// A planned fault that has not been injected yet.
 #[derive(Debug)]
-struct Waiting {
+struct PendingFault {
     planned: PlannedFault,
     /// When the wait for the trigger began.
     armed_ns: Option<u64>,
     /// When the trigger fired, and the event that fired it.
-    fired: Option<(u64, Moment)>,
+    fired: Option<(u64, TriggerEvent)>,
     leaderless_since_ns: Option<u64>,
 }
 
 impl Injector {
     /// Creates an injector for faults whose times are relative to `origin_ns`.
     pub(crate) fn new(faults: &[PlannedFault], clients: u32, origin_ns: u64) -> Self {
-        let waiting = |planned: &PlannedFault| Waiting {
+        let waiting = |planned: &PlannedFault| PendingFault {
             planned: planned.clone(),
             armed_ns: None,
             fired: None,
@@ -75,26 +75,26 @@ impl Injector {
     }
 
     /// The triggers that are currently armed.
-    pub(crate) fn awaited(&self) -> impl Iterator<Item = On> {
+    pub(crate) fn awaited(&self) -> impl Iterator<Item = TriggerKind> {
         let armed = self.waiting.iter().filter(|it| it.is_armed());
         armed.filter_map(|it| Some(it.planned.trigger?.on))
     }
 
-    pub(crate) fn take_notes(&mut self) -> Vec<Note> {
+    pub(crate) fn take_updates(&mut self) -> Vec<FaultUpdate> {
         mem::take(&mut self.notes)
     }
 
     /// Handles a cluster event. Returns true if it fired a trigger, in which case the next step is
     /// due.
-    pub(crate) fn notice(&mut self, now_ns: u64, moment: &Moment) -> bool {
+    pub(crate) fn on_event(&mut self, now_ns: u64, moment: &TriggerEvent) -> bool {
         let over_ns = self.over_ns;
-        let is_met = |it: &&mut Waiting| {
+        let is_met = |it: &&mut PendingFault| {
             let trigger = it.planned.trigger.filter(|_| it.is_armed());
             // Clients succeed all the time. Only the first success after a fault that ended during
             // the wait counts.
             let is_again = || it.armed_ns < Some(over_ns) && over_ns < moment.at_ns;
-            trigger.is_some_and(|trigger| trigger.is_met_by(moment))
-                && (moment.what != What::Served || is_again())
+            trigger.is_some_and(|trigger| trigger.is_fired_by(moment))
+                && (moment.kind != TriggerEventKind::Served || is_again())
         };
         let met = self.waiting.iter_mut().find(is_met);
         met.map(|it| it.fired = Some((now_ns, moment.clone()))).is_some()
@@ -103,12 +103,16 @@ impl Injector {
     /// Cancels the remaining faults. Active ones are healed in the next step.
     pub(crate) fn stop(&mut self) {
         self.waiting.clear();
-        self.live.iter_mut().for_each(Live::cut_short);
+        self.live.iter_mut().for_each(ActiveFault::cut_short);
     }
 
     /// Does the work that is due. Returns the time of the next step, or `None` if nothing is
     /// pending.
-    pub(crate) fn step(&mut self, backend: &mut dyn Ground, in_force: &mut InForce) -> Option<u64> {
+    pub(crate) fn step(
+        &mut self,
+        backend: &mut dyn FaultBackend,
+        in_force: &mut ActiveActs,
+    ) -> Option<u64> {
         let mut again_ns = self.advance(backend, in_force);
         // A fault that just ended may have been blocking the next one.
         let mut index = 0;
@@ -116,16 +120,16 @@ impl Injector {
             match self.when(&self.waiting[index], backend) {
                 When::Never => {
                     let waiting = self.waiting.remove(index);
-                    let missed = waiting.planned.trigger.map(|it| it.missed());
+                    let missed = waiting.planned.trigger.map(|it| it.timeout_message());
                     let reason =
                         format!("the trigger did not fire: {}", missed.unwrap_or_default());
                     let record = self.skipped(&waiting, reason);
-                    self.notes.push(Note::Over(record));
+                    self.notes.push(FaultUpdate::Over(record));
                     again_ns = Some(backend.now_ns());
                 }
                 When::Now => {
                     let waiting = self.waiting.remove(index);
-                    self.strike(&waiting, backend);
+                    self.inject(&waiting, backend);
                     let then_ns = self.advance(backend, in_force);
                     again_ns = sooner(again_ns, then_ns);
                 }
@@ -146,7 +150,11 @@ impl Injector {
         again_ns
     }
 
-    fn advance(&mut self, backend: &mut dyn Ground, in_force: &mut InForce) -> Option<u64> {
+    fn advance(
+        &mut self,
+        backend: &mut dyn FaultBackend,
+        in_force: &mut ActiveActs,
+    ) -> Option<u64> {
         let mut again_ns = None;
         for live in &mut self.live {
             again_ns = sooner(again_ns, live.step(backend, in_force, &mut self.notes));
@@ -154,7 +162,7 @@ impl Injector {
         for over in self.live.extract_if(.., |live| live.stage == Stage::Over) {
             (self.over_ns, self.over_by_plan_ms) = (backend.now_ns(), Some(over.plan_end_ms));
             if over.record.healed_at_ns.is_none() {
-                let restart_ns = backend.tempo().restart_ms * MILLISECOND;
+                let restart_ns = backend.timing().restart_ms * MILLISECOND;
                 let silent_ns = self.over_ns.saturating_sub(restart_ns);
                 let answers = backend.view().answers;
                 let is_silent = |node: &u32| answers.get(node).is_none_or(|it| it.0 <= silent_ns);
@@ -164,7 +172,7 @@ impl Injector {
         }
         for (at_ns, node) in mem::take(&mut in_force.started) {
             let now_ns = backend.now_ns();
-            if self.notice(now_ns, &Moment::new(at_ns, node, What::Restarted)) {
+            if self.on_event(now_ns, &TriggerEvent::new(at_ns, node, TriggerEventKind::Restarted)) {
                 again_ns = Some(now_ns);
             }
         }
@@ -173,7 +181,7 @@ impl Injector {
 
     /// The leader, if it is known. With slow polling, a status from before the end of the last
     /// fault may be stale and is ignored.
-    fn leader(&self, backend: &dyn Ground) -> Option<(u32, u64)> {
+    fn leader(&self, backend: &dyn FaultBackend) -> Option<(u32, u64)> {
         let view = backend.view();
         let leader = view.leader(backend.now_ns())?;
         let polled_ns = view.answers.get(&leader.0).map_or(0, |(time_ns, _)| *time_ns);
@@ -181,7 +189,7 @@ impl Injector {
     }
 
     /// Decides when a planned fault can be injected.
-    fn when(&self, it: &Waiting, backend: &dyn Ground) -> When {
+    fn when(&self, it: &PendingFault, backend: &dyn FaultBackend) -> When {
         let now_ns = backend.now_ns();
         let planned = &it.planned;
         let mut at_ns = it.at_ns(self.origin_ns);
@@ -208,11 +216,11 @@ impl Injector {
             }
         }
         let is_aimed =
-            find(&planned.fault).is_none_or(|(_, fault)| fault.victims.aim == Aim::ByRole);
+            find(&planned.fault).is_none_or(|(_, fault)| fault.victims.aim == Targeting::ByRole);
         let is_led = || !is_aimed || self.leader(backend).is_some();
         // Wait for a leader, because a skipped fault prevents a pass.
         let leaderless_ns = now_ns - it.leaderless_since_ns.unwrap_or(now_ns);
-        let patience_ns = backend.tempo().recovers_within_ms() * MILLISECOND;
+        let patience_ns = backend.timing().recovers_within_ms() * MILLISECOND;
         match now_ns >= at_ns {
             false => When::At(at_ns),
             true if is_led() || leaderless_ns >= patience_ns => When::Now,
@@ -221,30 +229,30 @@ impl Injector {
     }
 
     /// Whether a fault that was planned to end before this one starts is still pending or active.
-    fn is_blocked(&self, it: &Waiting) -> bool {
+    fn is_blocked(&self, it: &PendingFault) -> bool {
         let begins_ms = it.planned.at_ms;
         let mut waiting = self.waiting.iter().map(|other| other.planned.end_ms());
         let mut live = self.live.iter().map(|live| live.plan_end_ms);
         waiting.any(|end_ms| end_ms <= begins_ms) || live.any(|end_ms| end_ms <= begins_ms)
     }
 
-    fn strike(&mut self, waiting: &Waiting, backend: &dyn Ground) {
+    fn inject(&mut self, waiting: &PendingFault, backend: &dyn FaultBackend) {
         let planned = &waiting.planned;
         let Some((_, fault)) = find(&planned.fault) else {
             let record = self.skipped(waiting, "unknown fault".into());
-            return self.notes.push(Note::Over(record));
+            return self.notes.push(FaultUpdate::Over(record));
         };
         let moment = waiting.fired.as_ref().map(|(_, moment)| moment);
         let mut roster = self.roster(moment, backend);
         if planned.strikes_again {
             roster.subject = self.last_hit.or(roster.subject);
         }
-        let resolved = fault.resolve(&roster, &mut Dice::new(planned.pick, 0));
+        let resolved = fault.resolve(&roster, &mut SeededRng::new(planned.pick, 0));
         let resolved = match resolved.and_then(|resolved| self.if_recoverable(resolved, backend)) {
             Ok(resolved) => resolved,
             Err(reason) => {
                 let record = self.skipped(waiting, reason);
-                return self.notes.push(Note::Over(record));
+                return self.notes.push(FaultUpdate::Over(record));
             }
         };
         self.last_hit = resolved.nodes.first().copied();
@@ -257,10 +265,10 @@ impl Injector {
             effects: waiting.trigger_description(now_ns).into_iter().collect(),
             ..self.record(waiting)
         };
-        self.notes.push(Note::Begins(record.clone()));
-        self.struck += 1;
-        self.live.push(Live {
-            number: self.struck,
+        self.notes.push(FaultUpdate::Begins(record.clone()));
+        self.injected += 1;
+        self.live.push(ActiveFault {
+            number: self.injected,
             nodes: resolved.nodes,
             record,
             watch: LinkWatch::start(&resolved.acts, backend),
@@ -270,14 +278,19 @@ impl Injector {
             until_ns: now_ns + planned.duration_ms * MILLISECOND,
             plan_end_ms: planned.end_ms(),
             // The node is already writing its files.
-            at_once: moment.is_some_and(|moment| matches!(moment.what, What::Filed(..))),
+            at_once: moment
+                .is_some_and(|moment| matches!(moment.kind, TriggerEventKind::FileChanged(..))),
             is_noted: false,
         });
     }
 
     /// Skips a fault if all its nodes have twice failed to recover, because it would only wait for
     /// the same timeout again.
-    fn if_recoverable(&self, resolved: Strike, backend: &dyn Ground) -> Result<Strike, String> {
+    fn if_recoverable(
+        &self,
+        resolved: ResolvedFault,
+        backend: &dyn FaultBackend,
+    ) -> Result<ResolvedFault, String> {
         let answers = backend.view().answers;
         let is_missing = |node: &u32| {
             let answered_ns = answers.get(node).map_or(0, |(time_ns, _)| *time_ns);
@@ -291,11 +304,11 @@ impl Injector {
         }
     }
 
-    fn roster(&self, moment: Option<&Moment>, backend: &dyn Ground) -> Roster {
+    fn roster(&self, moment: Option<&TriggerEvent>, backend: &dyn FaultBackend) -> Roster {
         let view = backend.view();
         // A leader that was just elected may not appear in the polled status yet.
-        let new_leader = moment.and_then(|moment| match moment.what {
-            What::Led { term } => Some((moment.node, term)),
+        let new_leader = moment.and_then(|moment| match moment.kind {
+            TriggerEventKind::Led { term } => Some((moment.node, term)),
             _ => None,
         });
         let leader = self.leader(backend).into_iter().chain(new_leader).max_by_key(|it| it.1);
@@ -309,23 +322,31 @@ impl Injector {
         let struck = nodes.iter().copied().filter(is_faulted).collect();
         let subject = moment.map(|moment| moment.node);
         let (size, clients) = (backend.nodes().len() as u32, self.clients);
-        Roster { nodes, size, clients, leader, subject, struck, turn: backend.turn() }
+        Roster {
+            nodes,
+            size,
+            clients,
+            leader,
+            subject,
+            faulted: struck,
+            next_swap: backend.next_swap(),
+        }
     }
 
-    fn record(&self, waiting: &Waiting) -> FaultRecord {
+    fn record(&self, waiting: &PendingFault) -> FaultRecord {
         let (family, fault) = find(&waiting.planned.fault).unzip();
         FaultRecord {
             id: waiting.planned.id,
             kind: family.map_or("unknown", |family| family.name).into(),
             scope: family.map(|family| family.scope),
             name: fault.map_or(waiting.planned.fault.clone(), Fault::name),
-            target: fault.map_or("", |fault| fault.victims.words).into(),
+            target: fault.map_or("", |fault| fault.victims.label).into(),
             planned_at_ns: waiting.at_ns(self.origin_ns),
             ..FaultRecord::default()
         }
     }
 
-    fn skipped(&self, waiting: &Waiting, reason: String) -> FaultRecord {
+    fn skipped(&self, waiting: &PendingFault, reason: String) -> FaultRecord {
         FaultRecord { status: FaultStatus::Skipped { reason }, ..self.record(waiting) }
     }
 }
@@ -344,7 +365,7 @@ enum When {
     Never,
 }
 
-impl Waiting {
+impl PendingFault {
     fn at_ns(&self, origin_ns: u64) -> u64 {
         origin_ns + self.planned.at_ms * MILLISECOND
     }
@@ -359,10 +380,10 @@ impl Waiting {
     fn trigger_description(&self, now_ns: u64) -> Option<String> {
         let trigger = self.planned.trigger?;
         Some(match &self.fired {
-            None => format!("injected without its trigger: {}", trigger.missed()),
+            None => format!("injected without its trigger: {}", trigger.timeout_message()),
             Some((_, moment)) => {
                 let late_ms = now_ns.saturating_sub(moment.at_ns) as f64 / MILLISECOND as f64;
-                format!("injected {late_ms:.1} ms after {}", moment.words())
+                format!("injected {late_ms:.1} ms after {}", moment.describe())
             }
         })
     }
@@ -370,7 +391,7 @@ impl Waiting {
 
 /// A fault that has been injected and is not over yet.
 #[derive(Debug)]
-struct Live {
+struct ActiveFault {
     number: u32,
     nodes: Vec<u32>,
     record: FaultRecord,
@@ -390,12 +411,12 @@ struct Live {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     Installing,
-    InForce,
+    Active,
     Healing,
     Over,
 }
 
-impl Live {
+impl ActiveFault {
     /// Ends the fault at the next step, even if it is still being injected.
     fn cut_short(&mut self) {
         if self.stage == Stage::Installing {
@@ -407,17 +428,18 @@ impl Live {
     /// Takes the next step. Returns the time of the following one, or `None` if the fault is over.
     fn step(
         &mut self,
-        backend: &mut dyn Ground,
-        in_force: &mut InForce,
-        notes: &mut Vec<Note>,
+        backend: &mut dyn FaultBackend,
+        in_force: &mut ActiveActs,
+        notes: &mut Vec<FaultUpdate>,
     ) -> Option<u64> {
-        let mut context = Context { backend, in_force, fault: self.number, at_once: self.at_once };
+        let mut context =
+            Context { backend, active: in_force, fault: self.number, at_once: self.at_once };
         loop {
             let stage = self.stage;
-            self.watch.look(context.backend);
+            self.watch.poll(context.backend);
             let again_ns = match stage {
                 Stage::Installing => self.install(&mut context),
-                Stage::InForce => self.hold(&mut context, notes),
+                Stage::Active => self.hold(&mut context, notes),
                 Stage::Healing => {
                     let again_ns = step_all(&mut self.actions, &mut context);
                     if again_ns.is_none() {
@@ -440,7 +462,7 @@ impl Live {
         let others = self.acts.iter().filter(|act| !act.is_request()).count();
         for end in [others, self.acts.len()] {
             for act in self.acts[..end].iter().skip(self.actions.len()) {
-                self.actions.push(Action::carry_out(act, context));
+                self.actions.push(Action::execute(act, context));
             }
             let again_ns = step_all(&mut self.actions, context);
             if again_ns.is_some() {
@@ -448,7 +470,7 @@ impl Live {
             }
         }
         self.note_effects();
-        self.stage = Stage::InForce;
+        self.stage = Stage::Active;
         None
     }
 
@@ -456,11 +478,11 @@ impl Live {
         let has_request = self.acts.iter().any(Act::is_request);
         let mut missing = 0;
         for (act, action) in self.acts.iter().zip(&self.actions) {
-            let Some(seen) = action.seen() else { continue };
+            let Some(seen) = action.observation() else { continue };
             self.record.effects.extend(seen.effects.iter().cloned());
             match seen.at_ns {
                 // The effect of a link rule is read from its counters.
-                Some(_) if !act.ways().is_empty() => {}
+                Some(_) if !act.links().is_empty() => {}
                 Some(_) if has_request && !act.is_request() => {}
                 Some(at_ns) => {
                     let effective_at_ns = &mut self.record.effective_at_ns;
@@ -476,14 +498,14 @@ impl Live {
         }
     }
 
-    fn hold(&mut self, context: &mut Context<'_>, notes: &mut Vec<Note>) -> Option<u64> {
+    fn hold(&mut self, context: &mut Context<'_>, notes: &mut Vec<FaultUpdate>) -> Option<u64> {
         let now_ns = context.backend.now_ns();
         self.note_link_effect();
         let is_seen = self.record.effective || self.watch.is_idle();
         let announce_ns = self.record.started_at_ns.unwrap_or(now_ns) + EFFECT_DEADLINE_NS;
         if !self.is_noted && (is_seen || now_ns >= announce_ns) {
             self.is_noted = true;
-            notes.push(Note::Struck(self.record.clone()));
+            notes.push(FaultUpdate::Injected(self.record.clone()));
         }
         if now_ns >= self.until_ns {
             self.verify_pauses(context);
@@ -505,10 +527,11 @@ impl Live {
 
     /// Detects pauses that did not last, for example because something else resumed the process.
     fn verify_pauses(&mut self, context: &Context<'_>) {
-        let in_force = &context.in_force;
+        let in_force = &context.active;
         for act in &self.acts {
             let Act::Pause(node) = act else { continue };
-            let is_killed = in_force.owed.contains(node) || in_force.wanted(*node) == Wanted::Down;
+            let is_killed = in_force.deferred_restarts.contains(node)
+                || in_force.desired_state(*node) == DesiredState::Down;
             let state = match context.backend.process(*node) {
                 ProcessState::Stopped => continue,
                 // Another fault killed the process while it was stopped.
@@ -524,30 +547,30 @@ impl Live {
         }
     }
 
-    fn close(&mut self, backend: &dyn Ground, notes: &mut Vec<Note>) {
-        self.watch.look(backend);
+    fn close(&mut self, backend: &dyn FaultBackend, notes: &mut Vec<FaultUpdate>) {
+        self.watch.poll(backend);
         self.note_link_effect();
         self.record.effects.extend(self.watch.report(backend));
         for act in &self.acts {
             if let Act::Disk(node, _) = act
-                && let Ok((_, seen)) = backend.disk_seen(*node)
+                && let Ok((_, seen)) = backend.disk_effect(*node)
             {
                 self.record.effects.push(format!("n{node}: {seen}"));
             }
         }
         let mut is_healed = true;
-        for seen in self.actions.iter().filter_map(Action::seen) {
+        for seen in self.actions.iter().filter_map(Action::observation) {
             self.record.effects.extend(seen.effects.iter().cloned());
             is_healed &= seen.at_ns.is_some();
         }
         self.record.healed_at_ns = is_healed.then(|| backend.now_ns());
         self.note_leaders(backend);
         self.stage = Stage::Over;
-        notes.push(Note::Over(self.record.clone()));
+        notes.push(FaultUpdate::Over(self.record.clone()));
     }
 
     /// Records the leader changes between the start and the end of the fault.
-    fn note_leaders(&mut self, backend: &dyn Ground) {
+    fn note_leaders(&mut self, backend: &dyn FaultBackend) {
         let Some(started_ns) = self.record.started_at_ns else { return };
         for led in backend.leaders_since(started_ns) {
             let after_s = (led.at_ns - started_ns) as f64 / 1e9;
@@ -568,20 +591,20 @@ fn sooner(one: Option<u64>, other: Option<u64>) -> Option<u64> {
 
 /// A change in a fault's state.
 #[derive(Clone, Debug)]
-pub(crate) enum Note {
+pub(crate) enum FaultUpdate {
     /// The fault is about to be injected.
     Begins(FaultRecord),
-    Struck(FaultRecord),
+    Injected(FaultRecord),
     /// The fault has ended or was skipped.
     Over(FaultRecord),
 }
 
-impl Note {
+impl FaultUpdate {
     pub(crate) fn event(&self) -> Option<Event> {
         let (f, record) = match self {
-            Note::Begins(record) => ("start", record),
-            Note::Over(record) if record.started_at_ns.is_some() => ("heal", record),
-            Note::Over(_) | Note::Struck(_) => return None,
+            FaultUpdate::Begins(record) => ("start", record),
+            FaultUpdate::Over(record) if record.started_at_ns.is_some() => ("heal", record),
+            FaultUpdate::Over(_) | FaultUpdate::Injected(_) => return None,
         };
         let value = json!({
             "fault": record.id, "kind": record.kind, "scope": record.scope(), "name": record.name,

@@ -3,34 +3,34 @@
 //! A plan names faults from the [`catalogue`]. Each is *resolved* at injection time, by a pure
 //! function from the cluster's state (such as the current leader) to a list of acts. The
 //! [`Injector`] executes the plan and records the effects, and an [`action`] executes or undoes
-//! each act. [`InForce`] tracks the active acts, so that faults can overlap and everything can be
+//! each act. [`ActiveActs`] tracks the active acts, so that faults can overlap and everything can be
 //! undone at any time.
 //!
-//! None of these do any I/O. They work through a [`Ground`], which is either a [`Field`] of real
+//! None of these do any I/O. They work through a [`FaultBackend`], which is either a [`RealBackend`] of real
 //! processes and proxies, or the simulator.
 
 mod act;
 mod action;
+mod backend;
 mod catalogue;
-mod ground;
 mod injector;
-mod moment;
 mod real;
 #[cfg(test)]
 mod tests;
 mod trigger;
+mod trigger_event;
 
-pub(crate) use act::{DiskFault, InForce, ProcessState, Wanted, Way};
-pub(crate) use action::Mender;
+pub(crate) use act::{ActiveActs, DesiredState, DirectedLink, DiskFault, ProcessState};
+pub(crate) use action::Healer;
+pub(crate) use backend::FaultBackend;
 pub(crate) use catalogue::{
-    Aim, FAMILIES, Family, Fault, Needs, PARTITION, POWER_STRICT, SWAP, SWAP_NEXT,
-    default_argument, default_families, families_of, family, family_names, find, lacking,
-    uncut_argument,
+    FAMILIES, Family, Fault, PARTITION, POWER_STRICT, Requirement, SWAP, SWAP_NEXT, Targeting,
+    default_argument, default_families, family, family_names, find, signal_only_argument,
+    supported_families, unsupported_reason,
 };
 #[cfg(test)]
 pub(crate) use catalogue::{KILL, MEMBERSHIP};
-pub(crate) use ground::Ground;
-pub(crate) use injector::{Injector, Note};
-pub(crate) use moment::{Moment, Traffic, What};
-pub(crate) use real::Field;
-pub(crate) use trigger::{On, PlannedFault, Trigger};
+pub(crate) use injector::{FaultUpdate, Injector};
+pub(crate) use real::RealBackend;
+pub(crate) use trigger::{PlannedFault, Trigger, TriggerKind};
+pub(crate) use trigger_event::{BurstDetector, TriggerEvent, TriggerEventKind};

@@ -7,12 +7,12 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use whitewater_checker::fault::{FaultRecord, FaultStatus};
 
-use super::trigger::{On, Trigger};
+use super::trigger::{Trigger, TriggerKind};
 use super::*;
-use crate::observe::{Led, Pace, View};
-use crate::proxy::{Party, Rule, Touched};
-use whitewater_processes::{Told, Warp};
-use whitewater_target::{NodeStatus, Wish};
+use crate::observe::{ClusterView, LeaderChange, PollInterval};
+use crate::proxy::{Endpoint, Rule, TrafficCounters};
+use whitewater_processes::{ClockChange, ClockReading};
+use whitewater_target::{AdminRequest, NodeStatus};
 
 const MS: u64 = 1_000_000;
 
@@ -26,9 +26,9 @@ struct FakeBackend {
     starts_ms: u64,
     down: BTreeMap<u32, String>,
     stopped: BTreeMap<u32, ()>,
-    rules: BTreeMap<Way, Rule>,
+    rules: BTreeMap<DirectedLink, Rule>,
     starts: Vec<(u64, u32)>,
-    warps: Vec<(u32, Warp)>,
+    warps: Vec<(u32, ClockChange)>,
 }
 
 impl FakeBackend {
@@ -37,7 +37,7 @@ impl FakeBackend {
     }
 }
 
-impl Ground for FakeBackend {
+impl FaultBackend for FakeBackend {
     fn now_ns(&self) -> u64 {
         self.now_ns
     }
@@ -46,7 +46,7 @@ impl Ground for FakeBackend {
         vec![1, 2, 3]
     }
 
-    fn view(&self) -> View {
+    fn view(&self) -> ClusterView {
         let answer = |node: &u32| {
             let role = if *node == 1 { "leader" } else { "follower" };
             let status = NodeStatus { role: role.into(), term: 1, ..NodeStatus::default() };
@@ -61,13 +61,13 @@ impl Ground for FakeBackend {
         let is_up = |node: &u32| !self.down.contains_key(node) && !is_starting(node);
         let reported = [1, 2, 3].into_iter().filter(is_up);
         let pace = match self.asked_every_ms {
-            0 => Pace::default(),
-            every_ms => Pace::every(Duration::from_millis(every_ms)),
+            0 => PollInterval::default(),
+            every_ms => PollInterval::every(Duration::from_millis(every_ms)),
         };
-        View { answers: reported.map(|node| answer(&node)).collect(), pace }
+        ClusterView { answers: reported.map(|node| answer(&node)).collect(), pace }
     }
 
-    fn leaders_since(&self, _since_ns: u64) -> Vec<Led> {
+    fn leaders_since(&self, _since_ns: u64) -> Vec<LeaderChange> {
         Vec::new()
     }
 
@@ -102,30 +102,34 @@ impl Ground for FakeBackend {
         Ok(())
     }
 
-    fn warp(&mut self, node: u32, warp: Warp) -> Result<Option<Told>, String> {
+    fn warp(&mut self, node: u32, warp: ClockChange) -> Result<Option<ClockReading>, String> {
         self.warps.push((node, warp));
-        Ok(Some(Told { ahead_ns: 0, after_ns: 0 }))
+        Ok(Some(ClockReading { ahead_ns: 0, after_ns: 0 }))
     }
 
     fn wipe(&mut self, _node: u32) -> Result<(), String> {
         Ok(())
     }
 
-    fn set_rule(&mut self, way: Way, rule: Rule) {
+    fn set_rule(&mut self, way: DirectedLink, rule: Rule) {
         self.rules.insert(way, rule);
     }
 
-    fn touched(&self, way: Way) -> Touched {
+    fn link_counters(&self, way: DirectedLink) -> TrafficCounters {
         // Every link that ever had a rule blocks one message per millisecond.
         let blocked = if self.rules.contains_key(&way) { self.now_ns / MS } else { 0 };
-        Touched { blocked, last_ns: self.now_ns, ..Touched::default() }
+        TrafficCounters { blocked, last_ns: self.now_ns, ..TrafficCounters::default() }
     }
 
     fn unit(&self) -> &'static str {
         "messages"
     }
 
-    fn ask(&mut self, _node: u32, _request: Wish) -> oneshot::Receiver<Result<(), String>> {
+    fn send_admin_request(
+        &mut self,
+        _node: u32,
+        _request: AdminRequest,
+    ) -> oneshot::Receiver<Result<(), String>> {
         oneshot::channel().1
     }
 }
@@ -135,30 +139,33 @@ fn planned(id: u32, fault: &str, (at_ms, duration_ms): (u64, u64)) -> PlannedFau
     PlannedFault { id, fault, at_ms, duration_ms, pick: 7, ..PlannedFault::default() }
 }
 
-fn waits_for(on: On, within_ms: u64) -> Trigger {
+fn waits_for(on: TriggerKind, within_ms: u64) -> Trigger {
     Trigger { on, entries: None, after_ms: 0, within_ms, strikes_anyway: false }
 }
 
 /// Executes a plan and delivers each event at its time.
-fn execute(faults: &[PlannedFault], moments: &[(u64, Moment)]) -> (FakeBackend, Vec<FaultRecord>) {
+fn execute(
+    faults: &[PlannedFault],
+    moments: &[(u64, TriggerEvent)],
+) -> (FakeBackend, Vec<FaultRecord>) {
     execute_on(FakeBackend::default(), faults, moments)
 }
 
 fn execute_on(
     mut backend: FakeBackend,
     faults: &[PlannedFault],
-    moments: &[(u64, Moment)],
+    moments: &[(u64, TriggerEvent)],
 ) -> (FakeBackend, Vec<FaultRecord>) {
-    let mut in_force = InForce::default();
+    let mut in_force = ActiveActs::default();
     let mut injector = Injector::new(faults, 4, 0);
     let mut records = Vec::new();
     while !injector.is_over() {
         for (_, moment) in moments.iter().filter(|(at_ms, _)| at_ms * MS == backend.now_ns) {
-            injector.notice(backend.now_ns, moment);
+            injector.on_event(backend.now_ns, moment);
         }
         injector.step(&mut backend, &mut in_force);
-        records.extend(injector.take_notes().into_iter().filter_map(|note| match note {
-            Note::Over(record) => Some(record),
+        records.extend(injector.take_updates().into_iter().filter_map(|note| match note {
+            FaultUpdate::Over(record) => Some(record),
             _ => None,
         }));
         backend.now_ns += MS;
@@ -205,9 +212,10 @@ fn two_blocks_on_one_way_are_lifted_when_the_last_one_ends() {
         planned(1, "partition-isolate-leader", (0, 200)),
         planned(2, "partition-leader-deaf", (100, 300)),
     ];
-    let (mut backend, mut in_force) = (FakeBackend::default(), InForce::default());
+    let (mut backend, mut in_force) = (FakeBackend::default(), ActiveActs::default());
     let mut injector = Injector::new(&faults, 4, 0);
-    let (to, from) = ((Party::Node(2), Party::Node(1)), (Party::Node(1), Party::Node(2)));
+    let (to, from) =
+        ((Endpoint::Node(2), Endpoint::Node(1)), (Endpoint::Node(1), Endpoint::Node(2)));
     let mut seen = Vec::new();
     for at_ms in 0..=450 {
         backend.now_ns = at_ms * MS;
@@ -236,14 +244,14 @@ fn a_stale_status_does_not_identify_the_leader() {
 #[test]
 fn a_pause_that_was_resumed_externally_had_no_effect() {
     for continued in [false, true] {
-        let (mut backend, mut in_force) = (FakeBackend::default(), InForce::default());
+        let (mut backend, mut in_force) = (FakeBackend::default(), ActiveActs::default());
         let mut injector = Injector::new(&[planned(1, "pause-leader", (0, 200))], 4, 0);
         let mut records = Vec::new();
         for at_ms in 0..=300 {
             backend.now_ns = at_ms * MS;
             injector.step(&mut backend, &mut in_force);
-            records.extend(injector.take_notes().into_iter().filter_map(|note| match note {
-                Note::Over(record) => Some(record),
+            records.extend(injector.take_updates().into_iter().filter_map(|note| match note {
+                FaultUpdate::Over(record) => Some(record),
                 _ => None,
             }));
             if continued && at_ms == 100 {
@@ -264,9 +272,12 @@ fn clocks_are_restored_except_after_a_leap() {
     {
         let (backend, records) = execute(&[planned(1, fault, (0, 200))], &[]);
         assert_eq!(times(&records[0]), (0, 200));
-        assert_eq!(records[0].effects[0], format!("n1: {}", Told { ahead_ns: 0, after_ns: 0 }));
+        assert_eq!(
+            records[0].effects[0],
+            format!("n1: {}", ClockReading { ahead_ns: 0, after_ns: 0 })
+        );
         assert_eq!(backend.warps.len(), warps);
-        assert_eq!(backend.warps.last() == Some(&(1, Warp::Right)), is_undone);
+        assert_eq!(backend.warps.last() == Some(&(1, ClockChange::Right)), is_undone);
     }
 }
 
@@ -312,9 +323,10 @@ fn a_server_that_does_not_come_back_is_waited_for_twice() {
 
 #[test]
 fn a_triggered_fault_hits_the_events_node_after_its_delay() {
-    let trigger = Some(Trigger { entries: Some(9), after_ms: 5, ..waits_for(On::Behind, 900) });
+    let trigger =
+        Some(Trigger { entries: Some(9), after_ms: 5, ..waits_for(TriggerKind::Behind, 900) });
     let fault = PlannedFault { trigger, ..planned(1, "kill-follower", (100, 50)) };
-    let behind = |node, entries| Moment::new(0, node, What::Behind { entries });
+    let behind = |node, entries| TriggerEvent::new(0, node, TriggerEventKind::Behind { entries });
     let moments =
         [(50, behind(2, 99)), (150, behind(2, 8)), (200, behind(3, 9)), (210, behind(2, 9))];
     let (backend, records) = execute(&[fault], &moments);
@@ -326,11 +338,14 @@ fn a_triggered_fault_hits_the_events_node_after_its_delay() {
 
 #[test]
 fn a_fault_with_an_optional_trigger_records_whether_it_fired() {
-    let trigger = Trigger { strikes_anyway: true, ..waits_for(On::NewLeader, 400) };
+    let trigger = Trigger { strikes_anyway: true, ..waits_for(TriggerKind::NewLeader, 400) };
     // The first fault overruns, which delays the start of the second one's wait.
     let fault = PlannedFault { trigger: Some(trigger), ..planned(2, "kill-leader", (200, 50)) };
     let faults = [planned(1, "kill-follower", (0, 100)), fault];
-    let led = Moment { is_polled: true, ..Moment::new(999 * MS, 1, What::Led { term: 7 }) };
+    let led = TriggerEvent {
+        is_polled: true,
+        ..TriggerEvent::new(999 * MS, 1, TriggerEventKind::Led { term: 7 })
+    };
     for (moments, injected_ms, reported) in [
         (vec![], 1_100 + 400, "injected without its trigger: no new leader was seen within 0.4 s"),
         (
@@ -362,11 +377,11 @@ fn a_fault_can_hit_the_same_node_as_the_previous_one() {
 #[test]
 fn a_new_leader_event_overrides_older_statuses() {
     let fault = PlannedFault {
-        trigger: Some(waits_for(On::NewLeader, 400)),
+        trigger: Some(waits_for(TriggerKind::NewLeader, 400)),
         ..planned(1, "kill-leader", (0, 50))
     };
     for (term, hit) in [(2, "n3"), (0, "n1")] {
-        let led = Moment::new(100 * MS, 3, What::Led { term });
+        let led = TriggerEvent::new(100 * MS, 3, TriggerEventKind::Led { term });
         let (_, records) = execute(std::slice::from_ref(&fault), &[(100, led)]);
         assert_eq!(records[0].nodes, [hit], "n1 claims to be the leader of term 1");
     }
@@ -374,7 +389,7 @@ fn a_new_leader_event_overrides_older_statuses() {
 
 #[test]
 fn a_fault_is_skipped_if_its_trigger_never_fires() {
-    let trigger = Some(waits_for(On::NewLeader, 400));
+    let trigger = Some(waits_for(TriggerKind::NewLeader, 400));
     let fault = PlannedFault { trigger, ..planned(1, "kill-leader", (100, 50)) };
     let (backend, records) = execute(&[fault, planned(2, "pause-leader", (550, 10))], &[]);
     let reason = "the trigger did not fire: no new leader was seen within 0.4 s".to_owned();
@@ -385,7 +400,7 @@ fn a_fault_is_skipped_if_its_trigger_never_fires() {
 
 #[test]
 fn stopping_heals_and_records_active_faults() {
-    let (mut backend, mut in_force) = (FakeBackend::default(), InForce::default());
+    let (mut backend, mut in_force) = (FakeBackend::default(), ActiveActs::default());
     let faults = [planned(1, "pause-leader", (0, 9_000)), planned(2, "kill-leader", (9_500, 10))];
     let mut injector = Injector::new(&faults, 4, 0);
     injector.step(&mut backend, &mut in_force);
@@ -393,13 +408,14 @@ fn stopping_heals_and_records_active_faults() {
     injector.stop();
     injector.step(&mut backend, &mut in_force);
     assert!(backend.is_up(1) && injector.is_over());
-    let over = injector.take_notes().into_iter().filter(|note| matches!(note, Note::Over(_)));
+    let over =
+        injector.take_updates().into_iter().filter(|note| matches!(note, FaultUpdate::Over(_)));
     assert_eq!(over.count(), 1);
 }
 
 #[test]
 fn the_healer_undoes_all_active_faults() {
-    let (mut backend, mut in_force) = (FakeBackend::default(), InForce::default());
+    let (mut backend, mut in_force) = (FakeBackend::default(), ActiveActs::default());
     let faults = [
         planned(1, "pause-follower", (0, 9_000)),
         planned(2, "kill-leader", (0, 9_000)),
@@ -408,11 +424,11 @@ fn the_healer_undoes_all_active_faults() {
     let mut injector = Injector::new(&faults, 4, 0);
     injector.step(&mut backend, &mut in_force);
     drop(injector);
-    let mut healer = Mender::new(&mut backend, &mut in_force);
+    let mut healer = Healer::new(&mut backend, &mut in_force);
     while healer.step(&mut backend, &mut in_force).is_some() {
         backend.now_ns += MS;
     }
-    assert_eq!(healer.trouble, [""; 0]);
+    assert_eq!(healer.failures, [""; 0]);
     assert!([1, 2, 3].iter().all(|node| backend.is_up(*node)));
     assert!(backend.rules.values().all(|rule| *rule == Rule::Pass));
 }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::moment::{Moment, What};
+use super::trigger_event::{TriggerEvent, TriggerEventKind};
 use crate::cluster::FileChange;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,7 +38,7 @@ impl PlannedFault {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Trigger {
-    pub(crate) on: On,
+    pub(crate) on: TriggerKind,
     /// For `behind`: the minimum lag in entries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) entries: Option<u64>,
@@ -59,7 +59,7 @@ pub(crate) struct Trigger {
 /// random fault such as `kill-random`, which then hits the event's node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum On {
+pub(crate) enum TriggerKind {
     /// A node becomes leader.
     NewLeader,
     /// A snapshot is being sent to a follower.
@@ -88,10 +88,10 @@ pub(crate) enum On {
     RemovedFile,
 }
 
-impl On {
+impl TriggerKind {
     /// Whether this event is detected by watching the nodes' data folders.
-    pub(super) fn is_of_files(self) -> bool {
-        matches!(self, On::NewFile | On::RenamedFile | On::RemovedFile)
+    pub(super) fn is_file_event(self) -> bool {
+        matches!(self, TriggerKind::NewFile | TriggerKind::RenamedFile | TriggerKind::RemovedFile)
     }
 }
 
@@ -99,10 +99,10 @@ impl Trigger {
     /// Checks that the fields are consistent.
     pub(crate) fn validate(&self) -> Result<(), String> {
         match (self.on, self.entries) {
-            (On::Behind, None | Some(0)) => {
+            (TriggerKind::Behind, None | Some(0)) => {
                 Err("a `behind` trigger needs `entries`, the minimum lag (1 or more)".into())
             }
-            (On::Behind, Some(_)) | (_, None) => {
+            (TriggerKind::Behind, Some(_)) | (_, None) => {
                 if self.within_ms == 0 {
                     return Err("within_ms must be greater than 0".into());
                 }
@@ -113,42 +113,53 @@ impl Trigger {
     }
 
     /// Whether this event fires the trigger.
-    pub(super) fn is_met_by(&self, moment: &Moment) -> bool {
-        match &moment.what {
-            What::Led { .. } => self.on == On::NewLeader,
-            What::SnapshotSent { .. } | What::SnapshotInstalled => self.on == On::SnapshotSent,
-            What::Appended => self.on == On::Append,
-            What::Behind { entries } => {
-                self.on == On::Behind && self.entries.is_some_and(|least| *entries >= least)
+    pub(super) fn is_fired_by(&self, moment: &TriggerEvent) -> bool {
+        match &moment.kind {
+            TriggerEventKind::Led { .. } => self.on == TriggerKind::NewLeader,
+            TriggerEventKind::SnapshotSent { .. } | TriggerEventKind::SnapshotInstalled => {
+                self.on == TriggerKind::SnapshotSent
             }
-            What::Campaigned | What::Unled => self.on == On::Election,
-            What::Voted => self.on == On::Vote,
-            What::Restarted => self.on == On::Restart,
-            What::Fed { .. } => self.on == On::CatchUp,
-            What::Served => self.on == On::ServedAgain,
-            What::Filed(FileChange::Made, _) => self.on == On::NewFile,
-            What::Filed(FileChange::Renamed, _) => self.on == On::RenamedFile,
-            What::Filed(FileChange::Removed, _) => self.on == On::RemovedFile,
+            TriggerEventKind::Appended => self.on == TriggerKind::Append,
+            TriggerEventKind::Behind { entries } => {
+                self.on == TriggerKind::Behind
+                    && self.entries.is_some_and(|least| *entries >= least)
+            }
+            TriggerEventKind::Campaigned | TriggerEventKind::LostLeader => {
+                self.on == TriggerKind::Election
+            }
+            TriggerEventKind::Voted => self.on == TriggerKind::Vote,
+            TriggerEventKind::Restarted => self.on == TriggerKind::Restart,
+            TriggerEventKind::Burst { .. } => self.on == TriggerKind::CatchUp,
+            TriggerEventKind::Served => self.on == TriggerKind::ServedAgain,
+            TriggerEventKind::FileChanged(FileChange::Created, _) => {
+                self.on == TriggerKind::NewFile
+            }
+            TriggerEventKind::FileChanged(FileChange::Renamed, _) => {
+                self.on == TriggerKind::RenamedFile
+            }
+            TriggerEventKind::FileChanged(FileChange::Removed, _) => {
+                self.on == TriggerKind::RemovedFile
+            }
         }
     }
 
     /// Describes a timeout, as in `no new leader was seen within 3 s`.
-    pub(super) fn missed(&self) -> String {
+    pub(super) fn timeout_message(&self) -> String {
         let absence = match self.on {
-            On::NewLeader => "no new leader was seen",
-            On::SnapshotSent => "no snapshot transfer was seen",
-            On::Append => "no append by a leader was seen",
-            On::Behind => {
+            TriggerKind::NewLeader => "no new leader was seen",
+            TriggerKind::SnapshotSent => "no snapshot transfer was seen",
+            TriggerKind::Append => "no append by a leader was seen",
+            TriggerKind::Behind => {
                 &format!("no follower was seen {} entries behind", self.entries.unwrap_or(0))
             }
-            On::Election => "no election was seen",
-            On::Vote => "no vote was seen",
-            On::Restart => "no node was restarted",
-            On::CatchUp => "no catch-up traffic was seen",
-            On::ServedAgain => "no client operation succeeded after another fault",
-            On::NewFile => "no node created a file",
-            On::RenamedFile => "no node renamed a file",
-            On::RemovedFile => "no node removed a file",
+            TriggerKind::Election => "no election was seen",
+            TriggerKind::Vote => "no vote was seen",
+            TriggerKind::Restart => "no node was restarted",
+            TriggerKind::CatchUp => "no catch-up traffic was seen",
+            TriggerKind::ServedAgain => "no client operation succeeded after another fault",
+            TriggerKind::NewFile => "no node created a file",
+            TriggerKind::RenamedFile => "no node renamed a file",
+            TriggerKind::RemovedFile => "no node removed a file",
         };
         format!("{absence} within {} s", self.within_ms as f64 / 1000.0)
     }
@@ -161,17 +172,20 @@ mod tests {
     #[test]
     fn a_trigger_fires_only_for_its_own_event() {
         let trigger = Trigger {
-            on: On::Behind,
+            on: TriggerKind::Behind,
             entries: Some(20),
             after_ms: 0,
             within_ms: 500,
             strikes_anyway: false,
         };
-        let behind = |entries| Moment::new(5, 3, What::Behind { entries });
-        assert!(trigger.is_met_by(&behind(20)) && !trigger.is_met_by(&behind(19)));
-        let led = Moment::new(5, 3, What::Led { term: 7 });
-        assert!(!trigger.is_met_by(&led));
-        assert_eq!(trigger.missed(), "no follower was seen 20 entries behind within 0.5 s");
+        let behind = |entries| TriggerEvent::new(5, 3, TriggerEventKind::Behind { entries });
+        assert!(trigger.is_fired_by(&behind(20)) && !trigger.is_fired_by(&behind(19)));
+        let led = TriggerEvent::new(5, 3, TriggerEventKind::Led { term: 7 });
+        assert!(!trigger.is_fired_by(&led));
+        assert_eq!(
+            trigger.timeout_message(),
+            "no follower was seen 20 entries behind within 0.5 s"
+        );
     }
 
     #[test]

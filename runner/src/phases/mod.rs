@@ -1,7 +1,7 @@
 //! The phases of a run as a state machine: the current phase, the condition it waits for, its
 //! deadline, and the notes recorded on a timeout.
 //!
-//! It has no clock, socket or task. A driver passes in observations ([`Sight`]) and executes the
+//! It has no clock, socket or task. A driver passes in observations ([`PhaseInput`]) and executes the
 //! returned [`Step`]. The driver is [`crate::run`] for a real cluster, or the simulator's event
 //! queue.
 
@@ -14,12 +14,12 @@ use whitewater_checker::fact::Fact;
 use whitewater_checker::strength::PhaseMinimum;
 
 use crate::exit::Exit;
-use crate::observe::View;
+use crate::observe::ClusterView;
 use crate::plan::Plan;
 use crate::record::HistoryWriter;
-use crate::tempo::Tempo;
-use crate::workload::{Operation, Shared, Tally, Work, kinds};
-use whitewater_target::{NodeStatus, Tells};
+use crate::timing::Timing;
+use crate::workload::{Operation, SharedWorkload, Tally, Work, kinds};
+use whitewater_target::{NodeStatus, StatusFields};
 
 const SECOND: u64 = 1_000 * MILLISECOND;
 /// The timeout for each final operation. It can be longer than usual, because no more faults are
@@ -54,7 +54,7 @@ impl Ending {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Log {
+pub(crate) struct PhaseLog {
     /// Each phase and its start time.
     pub(crate) phases: Vec<(String, u64)>,
     pub(crate) final_status: BTreeMap<u32, NodeStatus>,
@@ -67,7 +67,7 @@ pub(crate) struct Log {
     pub(crate) notes: Vec<String>,
 }
 
-impl Log {
+impl PhaseLog {
     /// Records the start of a phase, here and in the history.
     pub(crate) fn begin(
         &mut self,
@@ -99,38 +99,38 @@ impl Log {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Sight {
+pub(crate) struct PhaseInput {
     pub(crate) now_ns: u64,
     pub(crate) nodes: Vec<u32>,
-    pub(crate) view: View,
+    pub(crate) view: ClusterView,
     /// Describes a node that exited on its own, if any.
-    pub(crate) obituary: Option<String>,
+    pub(crate) unexpected_exit: Option<String>,
     /// Whether so many nodes have exited that no majority is left.
-    pub(crate) is_lost: bool,
+    pub(crate) has_lost_majority: bool,
     /// Whether all clients have run out of work.
     pub(crate) is_idle: bool,
     /// Whether every planned fault is over.
-    pub(crate) is_calm: bool,
+    pub(crate) are_faults_over: bool,
     /// Set once healing has finished. Lists the faults that could not be undone.
-    pub(crate) mended: Option<Vec<String>>,
+    pub(crate) unhealed: Option<Vec<String>>,
     /// The signature of a certain violation that should end the run early.
     pub(crate) certain: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Order {
+pub(crate) enum PhaseCommand {
     Start,
     /// Idle clients start on the current work. The value is a new operation timeout, if it changes.
     Work(Option<u64>),
     /// The nemesis starts executing the plan, with times relative to now.
-    Unleash,
+    StartFaults,
     /// Stop the nemesis and heal everything.
-    Mend,
+    Heal,
     /// The nemesis heals its active faults and injects no more.
-    Relent,
+    StopFaults,
     /// Abort the clients that are still busy. Their operations get no completion, so the outcomes
     /// are unknown.
-    Dismiss,
+    AbortClients,
     /// Poll every member once more for its final status.
     Poll,
 }
@@ -138,9 +138,9 @@ pub(crate) enum Order {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     /// Execute this command, then call `step` again.
-    Do(Order),
+    Do(PhaseCommand),
     /// Call `step` again when something changes, or at this time at the latest.
-    Look {
+    Wait {
         until_ns: u64,
     },
     Over(Ending),
@@ -152,9 +152,9 @@ pub(crate) struct Phases<'a> {
     /// The folder with the nodes' logs, for error messages.
     logs: PathBuf,
     /// The status fields that the target reports. Conditions on other fields are skipped.
-    tells: Tells,
+    reported: StatusFields,
     /// The source of the timeouts.
-    tempo: Tempo,
+    timing: Timing,
     /// The quiet period between the final writes and the final reads. It lets delayed updates
     /// arrive, so that nodes that still differ have really diverged.
     pub(crate) rest_ns: u64,
@@ -171,7 +171,7 @@ pub(crate) struct Phases<'a> {
     committed: Option<u64>,
     /// The final reads, until they start.
     reads: Vec<Operation>,
-    pub(crate) log: Log,
+    pub(crate) log: PhaseLog,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -204,12 +204,12 @@ enum Awaited {
 }
 
 impl<'a> Phases<'a> {
-    pub(crate) fn new(plan: &'a Plan, logs: PathBuf, tells: Tells, tempo: Tempo) -> Self {
+    pub(crate) fn new(plan: &'a Plan, logs: PathBuf, tells: StatusFields, timing: Timing) -> Self {
         Self {
             plan,
             logs,
-            tells,
-            tempo,
+            reported: tells,
+            timing: timing,
             rest_ns: 0,
             served: (0, 0),
             is_cut_short: false,
@@ -219,7 +219,7 @@ impl<'a> Phases<'a> {
             since: Tally::default(),
             committed: None,
             reads: Vec::new(),
-            log: Log::default(),
+            log: PhaseLog::default(),
         }
     }
 
@@ -241,8 +241,8 @@ impl<'a> Phases<'a> {
     /// Processes an observation and returns the next step.
     pub(crate) fn step(
         &mut self,
-        sight: Sight,
-        shared: &mut Shared,
+        sight: PhaseInput,
+        shared: &mut SharedWorkload,
         history: &mut impl HistoryWriter,
     ) -> Step {
         let now_ns = sight.now_ns;
@@ -250,17 +250,21 @@ impl<'a> Phases<'a> {
         if self.certain.is_none() && sight.certain.is_some() {
             self.certain = sight.certain;
             shared.work = Work::Nothing;
-            return self.order(Order::Relent, Awaited::Calm, now_ns + EARLY_HEAL_DEADLINE_NS);
+            return self.order(
+                PhaseCommand::StopFaults,
+                Awaited::Calm,
+                now_ns + EARLY_HEAL_DEADLINE_NS,
+            );
         }
         let is_late = now_ns >= self.until_ns;
         let next = match self.awaited {
             Awaited::Beginning => {
                 self.log.begin("start", None, history);
-                Some(self.order(Order::Start, Awaited::Started, 0))
+                Some(self.order(PhaseCommand::Start, Awaited::Started, 0))
             }
             // Starting the nodes has its own timeouts.
             Awaited::Started => {
-                let until_ns = now_ns + self.tempo.starts_within_ms() * MILLISECOND;
+                let until_ns = now_ns + self.timing.starts_within_ms() * MILLISECOND;
                 (self.awaited, self.until_ns) = (Awaited::Health, until_ns);
                 self.warm_up(&sight, false, shared, history)
             }
@@ -272,10 +276,10 @@ impl<'a> Phases<'a> {
                 self.end_load(was_healthy, &sight, is_late, shared)
             }
             Awaited::EndOfLoad => (is_late || sight.is_idle)
-                .then(|| self.order(Order::Dismiss, Awaited::LoadEnded, 0)),
+                .then(|| self.order(PhaseCommand::AbortClients, Awaited::LoadEnded, 0)),
             Awaited::LoadEnded => {
                 self.log.begin("final", None, history);
-                let until_ns = now_ns + self.tempo.recovers_within_ms() * MILLISECOND;
+                let until_ns = now_ns + self.timing.recovers_within_ms() * MILLISECOND;
                 (self.awaited, self.until_ns) = (Awaited::CatchingUp, until_ns);
                 self.final_writes(&sight, false, shared)
             }
@@ -306,15 +310,15 @@ impl<'a> Phases<'a> {
             }
             Awaited::Agreement => {
                 let is_settled = sight.view.is_settled(sight.nodes.len(), now_ns);
-                self.poll(is_settled || !self.tells.applied, is_late)
+                self.poll(is_settled || !self.reported.applied, is_late)
             }
             Awaited::FinalPoll => Some(Step::Over(Ending::Complete)),
             Awaited::Calm => {
                 let signature = self.certain.clone().unwrap_or_default();
-                (is_late || sight.is_calm).then_some(Step::Over(Ending::Certain(signature)))
+                (is_late || sight.are_faults_over).then_some(Step::Over(Ending::Certain(signature)))
             }
         };
-        next.unwrap_or(Step::Look { until_ns: self.until_ns })
+        next.unwrap_or(Step::Wait { until_ns: self.until_ns })
     }
 
     fn note_served(&mut self, ok: u64, now_ns: u64) {
@@ -323,85 +327,95 @@ impl<'a> Phases<'a> {
         }
     }
 
-    fn order(&mut self, order: Order, awaited: Awaited, until_ns: u64) -> Step {
+    fn order(&mut self, order: PhaseCommand, awaited: Awaited, until_ns: u64) -> Step {
         (self.awaited, self.until_ns) = (awaited, until_ns);
         Step::Do(order)
     }
 
     fn warm_up(
         &mut self,
-        sight: &Sight,
+        sight: &PhaseInput,
         is_late: bool,
-        shared: &mut Shared,
+        shared: &mut SharedWorkload,
         history: &mut impl HistoryWriter,
     ) -> Option<Step> {
         let is_healthy = self.is_healthy(sight);
-        if !is_healthy && !is_late && sight.obituary.is_none() {
+        if !is_healthy && !is_late && sight.unexpected_exit.is_none() {
             return None;
         }
         let first = sight.view.answers.values().next();
         self.log.server_version =
             first.map(|(_, status)| status.version.clone()).unwrap_or_default();
         if !is_healthy {
-            let trouble = sight.obituary.clone().unwrap_or_else(|| self.describe_unhealthy(sight));
+            let trouble =
+                sight.unexpected_exit.clone().unwrap_or_else(|| self.describe_unhealthy(sight));
             return Some(Step::Over(Ending::Environment(trouble)));
         }
         self.log.begin("warm-up", None, history);
         shared.work = Work::Load;
-        let until_ns = sight.now_ns + self.tempo.starts_within_ms() * MILLISECOND;
-        Some(self.order(Order::Work(None), Awaited::Service, until_ns))
+        let until_ns = sight.now_ns + self.timing.starts_within_ms() * MILLISECOND;
+        Some(self.order(PhaseCommand::Work(None), Awaited::Service, until_ns))
     }
 
     fn faults(
         &mut self,
         now_ns: u64,
         is_late: bool,
-        shared: &Shared,
+        shared: &SharedWorkload,
         history: &mut impl HistoryWriter,
     ) -> Option<Step> {
         if self.has_served(shared, |minimum| minimum.before) {
             self.log.begin("faults", None, history);
             self.served.1 = now_ns;
-            let overrun_ns = self.plan.overrun_ms(self.tempo) * MILLISECOND;
+            let overrun_ns = self.plan.overrun_ms(self.timing) * MILLISECOND;
             let until_ns = now_ns + self.faults_ns() + overrun_ns;
-            return Some(self.order(Order::Unleash, Awaited::Plan(now_ns), until_ns));
+            return Some(self.order(PhaseCommand::StartFaults, Awaited::Plan(now_ns), until_ns));
         }
-        let within_s = self.tempo.starts_within_ms() / 1_000;
+        let within_s = self.timing.starts_within_ms() / 1_000;
         is_late.then(|| Step::Over(Ending::Environment(warm_up_error(&shared.tally, within_s))))
     }
 
-    fn heal_when_done(&mut self, sight: &Sight, origin_ns: u64, is_late: bool) -> Option<Step> {
+    fn heal_when_done(
+        &mut self,
+        sight: &PhaseInput,
+        origin_ns: u64,
+        is_late: bool,
+    ) -> Option<Step> {
         if !self.is_cut_short
             && let Some(reason) = self.give_up_reason(sight)
         {
             self.is_cut_short = true;
             self.log.incomplete.push(format!("{reason}, so the remaining faults were skipped"));
-            return Some(self.order(Order::Relent, Awaited::Plan(origin_ns), self.until_ns));
+            return Some(self.order(
+                PhaseCommand::StopFaults,
+                Awaited::Plan(origin_ns),
+                self.until_ns,
+            ));
         }
-        if is_late && !sight.is_calm {
+        if is_late && !sight.are_faults_over {
             let cut = "the faults took too long and were stopped early";
             self.log.incomplete.push(cut.into());
-        } else if !sight.is_calm {
+        } else if !sight.are_faults_over {
             return None;
         }
         let end_ns = origin_ns + self.faults_ns();
         if sight.now_ns < end_ns && !self.is_cut_short {
-            return Some(Step::Look { until_ns: end_ns });
+            return Some(Step::Wait { until_ns: end_ns });
         }
         // Healing has its own timeouts.
-        Some(self.order(Order::Mend, Awaited::Healing, u64::MAX))
+        Some(self.order(PhaseCommand::Heal, Awaited::Healing, u64::MAX))
     }
 
     /// Starts the recovery phase once healing has finished. Healing can take longer than the
     /// recovery timeout, which applies only from the point when no fault is active.
     fn recover(
         &mut self,
-        sight: Sight,
-        shared: &Shared,
+        sight: PhaseInput,
+        shared: &SharedWorkload,
         history: &mut impl HistoryWriter,
     ) -> Option<Step> {
-        self.log.unhealed.extend(sight.mended?);
-        let within_ns = self.tempo.recovers_within_ms() * MILLISECOND;
+        self.log.unhealed.extend(sight.unhealed?);
+        let within_ns = self.timing.recovers_within_ms() * MILLISECOND;
         self.log.begin("recovery", Some(within_ns), history);
         self.since = shared.tally.clone();
         self.awaited = Awaited::Recovery { was_healthy: false };
@@ -412,9 +426,9 @@ impl<'a> Phases<'a> {
     fn end_load(
         &mut self,
         was_healthy: bool,
-        sight: &Sight,
+        sight: &PhaseInput,
         is_late: bool,
-        shared: &mut Shared,
+        shared: &mut SharedWorkload,
     ) -> Option<Step> {
         let (now_ns, is_healthy) = (sight.now_ns, was_healthy || self.is_healthy(sight));
         let commits = sight.view.fresh(now_ns).map(|(_, status)| status.commit);
@@ -434,19 +448,24 @@ impl<'a> Phases<'a> {
         shared.work = Work::Nothing;
         let deadline_ns = self.plan.workload.operation_deadline_ms * MILLISECOND;
         let until_ns = now_ns + deadline_ns + STOP_LOAD_GRACE_NS;
-        Some(self.order(Order::Work(None), Awaited::EndOfLoad, until_ns))
+        Some(self.order(PhaseCommand::Work(None), Awaited::EndOfLoad, until_ns))
     }
 
-    fn final_writes(&mut self, sight: &Sight, is_late: bool, shared: &mut Shared) -> Option<Step> {
+    fn final_writes(
+        &mut self,
+        sight: &PhaseInput,
+        is_late: bool,
+        shared: &mut SharedWorkload,
+    ) -> Option<Step> {
         let (view, now_ns, committed) = (&sight.view, sight.now_ns, self.committed.unwrap_or(0));
-        let members = view.belonging(sight.nodes.iter().copied(), now_ns);
+        let members = view.members(sight.nodes.iter().copied(), now_ns);
         // A commit index of 0 means that the target does not report it. Without a leader, no node
         // can catch up.
         let behind = view.fresh(now_ns).filter(|(node, status)| {
             let is_led = members.contains(node) && view.leader(now_ns).is_some();
             is_led && (1..committed).contains(&status.commit)
         });
-        let within_s = self.tempo.recovers_within_ms() / 1_000;
+        let within_s = self.timing.recovers_within_ms() / 1_000;
         let behind = behind.map(|(node, NodeStatus { commit, .. })| {
             format!(
                 "{within_s} s after the workload stopped, n{node} had committed only {commit} of \
@@ -469,16 +488,21 @@ impl<'a> Phases<'a> {
         list: Vec<Operation>,
         next: Awaited,
         now_ns: u64,
-        shared: &mut Shared,
+        shared: &mut SharedWorkload,
     ) -> Step {
         shared.unanswered = 0;
         shared.work = Work::list(list);
         self.served.1 = now_ns;
         let until_ns = now_ns + self.plan.final_ms() * MILLISECOND;
-        self.order(Order::Work(Some(FINAL_OPERATION_DEADLINE_NS)), next, until_ns)
+        self.order(PhaseCommand::Work(Some(FINAL_OPERATION_DEADLINE_NS)), next, until_ns)
     }
 
-    fn final_reads(&mut self, unchanged: usize, now_ns: u64, shared: &mut Shared) -> Option<Step> {
+    fn final_reads(
+        &mut self,
+        unchanged: usize,
+        now_ns: u64,
+        shared: &mut SharedWorkload,
+    ) -> Option<Step> {
         if now_ns < self.until_ns {
             return None;
         }
@@ -505,12 +529,12 @@ impl<'a> Phases<'a> {
     fn quiesce(
         &mut self,
         now_ns: u64,
-        shared: &mut Shared,
+        shared: &mut SharedWorkload,
         history: &mut impl HistoryWriter,
     ) -> Step {
         shared.work = Work::Nothing;
         self.log.begin("quiesce", None, history);
-        self.order(Order::Dismiss, Awaited::Agreement, now_ns + self.quiesce_ns())
+        self.order(PhaseCommand::AbortClients, Awaited::Agreement, now_ns + self.quiesce_ns())
     }
 
     fn poll(&mut self, is_settled: bool, is_late: bool) -> Option<Step> {
@@ -520,33 +544,34 @@ impl<'a> Phases<'a> {
                 self.quiesce_ns() / SECOND
             ));
         }
-        (is_late || is_settled).then(|| self.order(Order::Poll, Awaited::FinalPoll, 0))
+        (is_late || is_settled).then(|| self.order(PhaseCommand::Poll, Awaited::FinalPoll, 0))
     }
 
     /// Whether all nodes follow one leader, as far as the target reports it.
-    fn is_healthy(&self, sight: &Sight) -> bool {
-        !self.tells.leads || sight.view.is_healthy(sight.nodes.len(), self.tells, sight.now_ns)
+    fn is_healthy(&self, sight: &PhaseInput) -> bool {
+        !self.reported.leads
+            || sight.view.is_healthy(sight.nodes.len(), self.reported, sight.now_ns)
     }
 
     /// Long enough to distinguish a stuck follower from a slow one.
     fn quiesce_ns(&self) -> u64 {
         let within_ms = self.plan.bounds.and_then(|bounds| bounds.leader_within_ms);
         let stuck_ns = within_ms.map_or(0, |within_ms| within_ms * MILLISECOND + SECOND);
-        stuck_ns.max(self.tempo.settles_within_ms() * MILLISECOND)
+        stuck_ns.max(self.timing.settles_within_ms() * MILLISECOND)
     }
 
     /// The reason to give up, if any: no majority is running, or nothing has succeeded for longer
     /// than a recovery can take.
-    fn give_up_reason(&self, sight: &Sight) -> Option<String> {
-        if sight.is_lost {
+    fn give_up_reason(&self, sight: &PhaseInput) -> Option<String> {
+        if sight.has_lost_majority {
             return Some("so many servers exited on their own that no majority was left".into());
         }
         let patience_ms = if matches!(self.awaited, Awaited::Plan(_)) {
             let longest_ms = self.plan.faults.iter().map(|fault| fault.duration_ms).max();
-            longest_ms.unwrap_or(0) + 2 * self.tempo.recovers_within_ms()
+            longest_ms.unwrap_or(0) + 2 * self.timing.recovers_within_ms()
         } else {
             // All faults are healed, and the recovery time has already passed.
-            self.tempo.settles_within_ms()
+            self.timing.settles_within_ms()
         };
         let silent_ms = (sight.now_ns - self.served.1) / MILLISECOND;
         (silent_ms >= patience_ms)
@@ -558,19 +583,19 @@ impl<'a> Phases<'a> {
     }
 
     /// Whether every kind of operation has succeeded as often in this phase as the plan requires.
-    fn has_served(&self, shared: &Shared, minimum: impl Fn(&PhaseMinimum) -> u64) -> bool {
+    fn has_served(&self, shared: &SharedWorkload, minimum: impl Fn(&PhaseMinimum) -> u64) -> bool {
         let least = self.plan.requirements.operations_ok_min.values().map(minimum).max();
         shared.tally.has_served(&kinds(&self.plan.workload), &self.since, least.unwrap_or(0))
     }
 
-    fn describe_unhealthy(&self, sight: &Sight) -> String {
+    fn describe_unhealthy(&self, sight: &PhaseInput) -> String {
         let states = sight.nodes.iter().map(|node| match sight.view.answers.get(node) {
             None => format!("n{node} never responded"),
             Some((_, status)) => format!("n{node} is {} in term {}", status.role, status.term),
         });
         format!(
             "the cluster did not become healthy within {} s: {}; see the node logs in {}",
-            self.tempo.starts_within_ms() / 1_000,
+            self.timing.starts_within_ms() / 1_000,
             states.collect::<Vec<_>>().join(", "),
             self.logs.display()
         )
@@ -588,7 +613,7 @@ fn warm_up_error(tally: &Tally, within_s: u64) -> String {
 }
 
 /// The number of listed operations that failed or were never started.
-fn unanswered(shared: &Shared) -> usize {
+fn unanswered(shared: &SharedWorkload) -> usize {
     let left = if let Work::List(list) = &shared.work { list.len() } else { 0 };
     shared.unanswered + left
 }

@@ -5,13 +5,13 @@ use whitewater_checker::event::Event;
 
 use super::*;
 use crate::plan::{PlanSettings, WorkloadPlan};
-use crate::tempo::Tempo;
+use crate::timing::Timing;
 use crate::workload::Outcome;
 
 /// The cluster's scripted behaviour, and the commands it received.
 struct Cluster {
     now_ns: u64,
-    tells: Tells,
+    tells: StatusFields,
     never_healthy: bool,
     ended: Option<String>,
     /// No operation succeeds from this phase on.
@@ -24,12 +24,12 @@ struct Cluster {
     /// A violation becomes certain in this phase.
     certain_in: Option<&'static str>,
     rest_ns: u64,
-    tempo: Tempo,
+    timing: Timing,
     workload: &'static str,
     agrees: bool,
     /// Adds a second node that stays at this commit index until this time.
     behind: Option<(u64, u64)>,
-    orders: Vec<Order>,
+    orders: Vec<PhaseCommand>,
     events: Vec<Event>,
 }
 
@@ -37,7 +37,7 @@ impl Default for Cluster {
     fn default() -> Self {
         Cluster {
             now_ns: SECOND,
-            tells: Tells::ALL,
+            tells: StatusFields::ALL,
             never_healthy: false,
             ended: None,
             serves_until: "no phase",
@@ -47,7 +47,7 @@ impl Default for Cluster {
             trouble: Vec::new(),
             certain_in: None,
             rest_ns: 0,
-            tempo: Tempo::default(),
+            timing: Timing::default(),
             workload: "register",
             agrees: true,
             behind: None,
@@ -67,7 +67,7 @@ impl HistoryWriter for History<'_> {
 }
 
 impl Cluster {
-    fn sight(&self, phase: &str, has_work: bool) -> Sight {
+    fn sight(&self, phase: &str, has_work: bool) -> PhaseInput {
         let status = |applied| NodeStatus {
             role: if self.never_healthy { "candidate" } else { "leader" }.into(),
             term: 3,
@@ -84,23 +84,23 @@ impl Cluster {
             let follower = NodeStatus { role: "follower".into(), commit, ..status(commit) };
             answers.insert(2, (self.now_ns, follower));
         }
-        Sight {
+        PhaseInput {
             now_ns: self.now_ns,
             nodes: answers.keys().copied().collect(),
-            view: View { answers, ..View::default() },
-            obituary: self.ended.clone(),
+            view: ClusterView { answers, ..ClusterView::default() },
+            unexpected_exit: self.ended.clone(),
             is_idle: !has_work && phase != self.busy_in,
-            is_calm: self.is_calm,
-            is_lost: self.is_lost,
-            mended: Some(self.trouble.clone()),
+            are_faults_over: self.is_calm,
+            has_lost_majority: self.is_lost,
+            unhealed: Some(self.trouble.clone()),
             certain: self.certain_in.filter(|it| *it == phase).map(|_| "a/b".to_owned()),
         }
     }
 
-    fn execute(&mut self) -> (Ending, Log) {
+    fn execute(&mut self) -> (Ending, PhaseLog) {
         let plan = plan(self.workload);
-        let mut shared = Shared::new(&plan.workload, plan.nodes);
-        let mut phases = Phases::new(&plan, "logs".into(), self.tells, self.tempo);
+        let mut shared = SharedWorkload::new(&plan.workload, plan.nodes);
+        let mut phases = Phases::new(&plan, "logs".into(), self.tells, self.timing);
         phases.rest_ns = self.rest_ns;
         let ending = loop {
             let phase = phases.log.phases.last().map_or("", |(phase, _)| phase).to_owned();
@@ -117,7 +117,7 @@ impl Cluster {
             let sight = self.sight(&phase, shared.work == Work::Load);
             match phases.step(sight, &mut shared, &mut History(self)) {
                 Step::Do(order) => self.orders.push(order),
-                Step::Look { until_ns } => {
+                Step::Wait { until_ns } => {
                     assert!(until_ns > self.now_ns, "a wait ends in the future: {phase}");
                     self.now_ns = until_ns.min(self.now_ns + 100 * MILLISECOND);
                 }
@@ -143,13 +143,13 @@ fn plan(workload: &str) -> Plan {
             clients: 2,
             keys: 3,
             rate: 200,
-            ..WorkloadPlan::of_tests()
+            ..WorkloadPlan::for_tests()
         },
         families: vec!["kill".into()],
         extras: Vec::new(),
         snapshot_entries: None,
-        is_led: true,
-        tempo: Tempo::default(),
+        reports_leader: true,
+        timing: Timing::default(),
     })
     .unwrap()
 }
@@ -161,9 +161,16 @@ fn a_good_run_goes_through_every_phase_and_nothing_is_noted() {
     assert_eq!(ending, Ending::Complete);
     let names: Vec<&str> = log.phases.iter().map(|(name, _)| name.as_str()).collect();
     assert_eq!(names, ["start", "warm-up", "faults", "recovery", "final", "quiesce"]);
-    let last = Order::Work(Some(FINAL_OPERATION_DEADLINE_NS));
-    let load = [Order::Start, Order::Work(None), Order::Unleash, Order::Mend, Order::Work(None)];
-    let end = [Order::Dismiss, last, last, Order::Dismiss, Order::Poll];
+    let last = PhaseCommand::Work(Some(FINAL_OPERATION_DEADLINE_NS));
+    let load = [
+        PhaseCommand::Start,
+        PhaseCommand::Work(None),
+        PhaseCommand::StartFaults,
+        PhaseCommand::Heal,
+        PhaseCommand::Work(None),
+    ];
+    let end =
+        [PhaseCommand::AbortClients, last, last, PhaseCommand::AbortClients, PhaseCommand::Poll];
     assert_eq!(cluster.orders, [load, end].concat());
     let lists = [&log.unhealed, &log.incomplete, &log.notes];
     assert!(lists.iter().all(|list| list.is_empty()), "{lists:?}");
@@ -184,12 +191,12 @@ fn a_cluster_that_never_works_ends_the_run_with_a_reason() {
     let reason = "the cluster did not become healthy within 30 s: n1 is candidate in term 3; see the node \
          logs in logs";
     assert_eq!(ending, Ending::Environment(reason.into()));
-    assert_eq!((log.phases.len(), sick.orders), (1, vec![Order::Start]));
+    assert_eq!((log.phases.len(), sick.orders), (1, vec![PhaseCommand::Start]));
     let ended = Some("n1 ended at once".to_owned());
     let mut dead = Cluster { never_healthy: true, ended, ..Cluster::default() };
     assert_eq!(dead.execute().0, Ending::Environment("n1 ended at once".into()));
     assert_eq!(dead.now_ns, SECOND, "the run does not wait for a dead node");
-    let tells = Tells::default();
+    let tells = StatusFields::default();
     let mut silent = Cluster { never_healthy: true, agrees: false, tells, ..Cluster::default() };
     let (ending, log) = silent.execute();
     assert_eq!(
@@ -208,7 +215,7 @@ fn a_certain_violation_ends_the_run_after_healing() {
     let mut early = Cluster { certain_in: Some("faults"), ..Cluster::default() };
     let (ending, log) = early.execute();
     assert_eq!((&ending, ending.signal()), (&Ending::Certain("a/b".into()), None));
-    assert_eq!(early.orders.last(), Some(&Order::Relent));
+    assert_eq!(early.orders.last(), Some(&PhaseCommand::StopFaults));
     assert_eq!(log.phases.last().map(|(name, _)| name.as_str()), Some("faults"));
     assert_eq!(early.facts("certain")[0]["signature"], "a/b");
     let mut stuck = Cluster { certain_in: Some("faults"), is_calm: false, ..Cluster::default() };
@@ -249,16 +256,16 @@ fn timeouts_are_recorded_and_the_run_continues() {
 /// A single election of some servers takes longer than the bundled server's whole recovery timeout.
 #[test]
 fn the_recovery_timeout_follows_the_target_and_has_a_minimum() {
-    let usual = Tempo::default();
-    let waited_ns = |tempo| {
-        let mut mute = Cluster { serves_until: "recovery", tempo, ..Cluster::default() };
+    let usual = Timing::default();
+    let waited_ns = |timing| {
+        let mut mute = Cluster { serves_until: "recovery", timing, ..Cluster::default() };
         let (_, log) = mute.execute();
         assert_eq!(log.notes, ["too few operations succeeded after the last fault"]);
         log.phases[4].1 - log.phases[3].1
     };
-    assert_eq!(waited_ns(Tempo { election_ms: 8_000, ..usual }) - waited_ns(usual), 30 * SECOND);
-    assert_eq!(waited_ns(Tempo { restart_ms: 120_000, ..usual }) - waited_ns(usual), 110 * SECOND);
-    assert_eq!(waited_ns(Tempo { election_ms: 300, ..usual }), waited_ns(usual));
+    assert_eq!(waited_ns(Timing { election_ms: 8_000, ..usual }) - waited_ns(usual), 30 * SECOND);
+    assert_eq!(waited_ns(Timing { restart_ms: 120_000, ..usual }) - waited_ns(usual), 110 * SECOND);
+    assert_eq!(waited_ns(Timing { election_ms: 300, ..usual }), waited_ns(usual));
 }
 
 #[test]

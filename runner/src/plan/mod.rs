@@ -8,8 +8,8 @@
 //! This module is pure: it uses no clock, file or process.
 
 pub(crate) mod requirements;
-mod scenes;
 mod schedule;
+mod sequences;
 mod server_settings;
 #[cfg(test)]
 mod tests;
@@ -18,7 +18,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use whitewater_checker::Promises;
+use whitewater_checker::LivenessBounds;
 use whitewater_checker::fault::Scope;
 use whitewater_checker::objectives::Objective;
 use whitewater_checker::run_folder::plan::SCHEMA_VERSION;
@@ -27,7 +27,7 @@ use whitewater_checker::target::TargetOutline;
 use whitewater_checker::version::Newer;
 
 use crate::nemesis::{PlannedFault, SWAP, SWAP_NEXT, find};
-use crate::tempo::Tempo;
+use crate::timing::Timing;
 pub(crate) use crate::workload::WorkloadPlan;
 pub(crate) use server_settings::{ELECTIONS, Elections, SEGMENT_BYTES, ServerSettings};
 
@@ -71,7 +71,7 @@ pub(crate) struct Plan {
     pub(crate) target: Option<TargetOutline>,
     /// The target's timing guarantees. If `None`, they are not checked.
     #[serde(default, skip_serializing_if = "Option::is_none", alias = "promises")]
-    pub(crate) bounds: Option<Promises>,
+    pub(crate) bounds: Option<LivenessBounds>,
     /// The service-level objectives that the run must meet.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) objectives: Vec<Objective>,
@@ -96,20 +96,20 @@ pub(crate) struct PlanSettings {
     /// The number of entries between snapshots, or `None` for the server's default.
     pub(crate) snapshot_entries: Option<u64>,
     /// Whether the target reports its leader, so that faults can hit or spare it.
-    pub(crate) is_led: bool,
+    pub(crate) reports_leader: bool,
     /// The speed of the server.
-    pub(crate) tempo: Tempo,
+    pub(crate) timing: Timing,
 }
 
 impl Plan {
     /// How much longer than planned the faults may take. This allows for a loaded machine, waiting
     /// for a leader, and slow restarts.
-    pub(crate) fn overrun_ms(&self, tempo: Tempo) -> u64 {
+    pub(crate) fn overrun_ms(&self, timing: Timing) -> u64 {
         let is_down =
             |scope: Scope| matches!(scope, Scope::ProcessDown | Scope::Members | Scope::Disk);
         let scope = |fault: &PlannedFault| find(&fault.fault).map(|(family, _)| family.scope);
         let restarts = self.faults.iter().filter_map(scope).filter(|scope| is_down(*scope)).count();
-        20_000 + tempo.election_ms * self.faults.len() as u64 + tempo.restart_ms * restarts as u64
+        20_000 + timing.election_ms * self.faults.len() as u64 + timing.restart_ms * restarts as u64
     }
 
     /// The time allowed for the final reads. A longer run has more keys to read.
@@ -118,7 +118,7 @@ impl Plan {
     }
 
     /// Adds a fault-free period of `calm_ms` at the start of the plan.
-    pub(crate) fn after_calm(mut self, calm_ms: u64) -> Self {
+    pub(crate) fn with_quiet_start(mut self, calm_ms: u64) -> Self {
         self.time_ms += calm_ms;
         self.faults.iter_mut().for_each(|fault| fault.at_ms += calm_ms);
         self
@@ -130,7 +130,11 @@ impl Plan {
         let PlanSettings { seed, nodes, time_ms, workload, families, snapshot_entries, .. } =
             settings;
         workload.validate()?;
-        let cluster = Known { nodes, is_led: settings.is_led, tempo: settings.tempo };
+        let cluster = ClusterTraits {
+            nodes,
+            reports_leader: settings.reports_leader,
+            timing: settings.timing,
+        };
         let least_ms = schedule::least_ms(cluster, &families)?;
         if time_ms < least_ms {
             return Err(too_short(time_ms, least_ms, cluster, &families));
@@ -140,8 +144,8 @@ impl Plan {
             faults.iter().any(|it| find(&it.fault).is_some_and(|(family, _)| family.name == name))
         };
         let extras = settings.extras.into_iter().filter(is_injected).collect();
-        let requirements = requirements::of(&families, cluster, &workload, time_ms)?;
-        requirements::reachable(&requirements, &workload, time_ms, settings.tempo)?;
+        let requirements = requirements::for_families(&families, cluster, &workload, time_ms)?;
+        requirements::reachable(&requirements, &workload, time_ms, settings.timing)?;
         let schema_version = SCHEMA_VERSION;
         let plan = Self {
             schema_version,
@@ -165,17 +169,17 @@ impl Plan {
     }
 
     /// Adds the requirements of the plan's families, unless the plan file already specifies them.
-    pub(crate) fn judged_by_its_families(mut self) -> Result<Self, String> {
-        let (nodes, is_led) = (self.nodes, self.is_led());
-        let cluster = Known { nodes, is_led, tempo: Tempo::default() };
+    pub(crate) fn with_family_requirements(mut self) -> Result<Self, String> {
+        let (nodes, is_led) = (self.nodes, self.reports_leader());
+        let cluster = ClusterTraits { nodes, reports_leader: is_led, timing: Timing::default() };
         requirements::complete(&mut self.requirements, &self.families, cluster)?;
         Ok(self)
     }
 
     /// Lowers the requirements to those that this plan's faults and clients can meet, so that a
     /// shrunk plan passes on a correct server.
-    pub(crate) fn requiring_what_it_has(self) -> Self {
-        let requirements = requirements::of_itself(&self);
+    pub(crate) fn with_attainable_requirements(self) -> Self {
+        let requirements = requirements::attainable(&self);
         Self { requirements, ..self }
     }
 
@@ -190,17 +194,17 @@ impl Plan {
     }
 
     /// Sets the timing guarantees to check.
-    pub(crate) fn within(self, bounds: Option<Promises>) -> Self {
+    pub(crate) fn with_bounds(self, bounds: Option<LivenessBounds>) -> Self {
         Self { bounds, ..self }
     }
 
     /// Adjusts the server's default timing guarantees for this plan's server settings.
-    pub(crate) fn bounding(&self, usual: Promises) -> Promises {
-        self.server_settings.map_or(usual, |own| own.bounding(usual))
+    pub(crate) fn adjust_bounds(&self, usual: LivenessBounds) -> LivenessBounds {
+        self.server_settings.map_or(usual, |own| own.adjust_bounds(usual))
     }
 
     /// Sets the target.
-    pub(crate) fn against(self, target: TargetOutline) -> Self {
+    pub(crate) fn with_target(self, target: TargetOutline) -> Self {
         Self { target: Some(target), ..self }
     }
 
@@ -234,7 +238,7 @@ impl Plan {
         }
         self.time_ms = at_ms;
         self.families.push(SWAP.name.to_owned());
-        self.requiring_what_it_has()
+        self.with_attainable_requirements()
     }
 
     pub(crate) fn size(&self) -> Size {
@@ -248,12 +252,12 @@ impl Plan {
     }
 
     /// Whether the target reports its leader.
-    pub(crate) fn is_led(&self) -> bool {
+    pub(crate) fn reports_leader(&self) -> bool {
         self.target.as_ref().is_none_or(|target| target.tells_leader)
     }
 
     /// Adds service-level objectives.
-    pub(crate) fn aiming_at(mut self, objectives: &[Objective]) -> Self {
+    pub(crate) fn with_objectives(mut self, objectives: &[Objective]) -> Self {
         for objective in objectives {
             if !self.objectives.contains(objective) {
                 self.objectives.push(objective.clone());
@@ -266,7 +270,7 @@ impl Plan {
     ///
     /// # Errors
     /// Returns a message that describes the problem.
-    pub(crate) fn of_json(bytes: &[u8]) -> Result<Self, String> {
+    pub(crate) fn from_json(bytes: &[u8]) -> Result<Self, String> {
         if bytes.iter().all(u8::is_ascii_whitespace) {
             return Err("the file is empty".into());
         }
@@ -366,24 +370,24 @@ impl fmt::Display for Size {
 
 /// The properties of a cluster that planning depends on.
 #[derive(Clone, Copy, Debug)]
-struct Known {
+struct ClusterTraits {
     nodes: u32,
     /// Whether the target reports its leader.
-    is_led: bool,
-    tempo: Tempo,
+    reports_leader: bool,
+    timing: Timing,
 }
 
-impl Known {
+impl ClusterTraits {
     /// Whether elections take longer than the bundled server's.
     fn is_slow(self) -> bool {
-        self.tempo.election_ms > Tempo::default().election_ms
+        self.timing.election_ms > Timing::default().election_ms
     }
 
     /// Scales down a duration chosen for the bundled server's defaults, if this cluster's elections
     /// are faster.
-    fn at_its_pace_ms(self, usual_ms: u64) -> u64 {
-        let usual = Tempo::default().election_ms;
-        usual_ms * self.tempo.election_ms.min(usual) / usual
+    fn scaled_ms(self, usual_ms: u64) -> u64 {
+        let usual = Timing::default().election_ms;
+        usual_ms * self.timing.election_ms.min(usual) / usual
     }
 }
 
@@ -430,14 +434,14 @@ fn reword_type_error(error: &str) -> String {
 }
 
 /// The error for a fault phase that is too short. It gives the minimum, rounded up to 10 ms.
-fn too_short(time_ms: u64, least_ms: u64, cluster: Known, families: &[String]) -> String {
+fn too_short(time_ms: u64, least_ms: u64, cluster: ClusterTraits, families: &[String]) -> String {
     let shown = |ms: u64| format!("{}", ms as f64 / 1000.0);
-    let election = match cluster.tempo == Tempo::default() {
+    let election = match cluster.timing == Timing::default() {
         true => String::new(),
         false => {
             format!(
                 ", and one fault must outlast an election ({}s)",
-                shown(cluster.tempo.election_ms)
+                shown(cluster.timing.election_ms)
             )
         }
     };

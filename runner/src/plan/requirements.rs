@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use whitewater_checker::strength::{FamilyMinimum, PhaseMinimum, Requirements};
 
-use super::{CLIENTS_MAX, KEYS_MAX, Known, Plan, WorkloadPlan, schedule};
+use super::{CLIENTS_MAX, ClusterTraits, KEYS_MAX, Plan, WorkloadPlan, schedule};
 use crate::nemesis::find;
-use crate::tempo::Tempo;
-use crate::workload::{self, Habit};
+use crate::timing::Timing;
+use crate::workload::{self, Routing};
 
 /// The successful operations of each kind required before the first fault and after the last. This
 /// is enough to show that the workload works.
@@ -26,9 +26,9 @@ const RATE_ASSUMED: u64 = 500;
 const EXPECTED_OK_PERCENT: u64 = 50;
 
 /// The requirements for a plan with these families.
-pub(super) fn of(
+pub(super) fn for_families(
     families: &[String],
-    cluster: Known,
+    cluster: ClusterTraits,
     workload: &WorkloadPlan,
     time_ms: u64,
 ) -> Result<Requirements, String> {
@@ -44,7 +44,7 @@ pub(super) fn of(
         };
         operations_ok_min.insert(kind.to_owned(), minimum);
     }
-    let leader_replaced = cluster.is_led && schedule::replaces_leader(families, cluster)?;
+    let leader_replaced = cluster.reports_leader && schedule::replaces_leader(families, cluster)?;
     let mut requirements =
         Requirements { operations_ok_min, leader_replaced, ..Requirements::default() };
     complete(&mut requirements, families, cluster)?;
@@ -53,7 +53,7 @@ pub(super) fn of(
 
 /// The requirements that a shrunk plan can meet: its own faults, and a share of its clients'
 /// operations.
-pub(super) fn of_itself(plan: &Plan) -> Requirements {
+pub(super) fn attainable(plan: &Plan) -> Requirements {
     let workload = &plan.workload;
     let rate = if workload.rate == 0 { RATE_ASSUMED } else { u64::from(workload.rate) };
     let rate = rate.min(RATE_PER_CLIENT * u64::from(workload.clients));
@@ -88,7 +88,7 @@ pub(super) fn of_itself(plan: &Plan) -> Requirements {
 pub(super) fn complete(
     requirements: &mut Requirements,
     families: &[String],
-    cluster: Known,
+    cluster: ClusterTraits,
 ) -> Result<(), String> {
     for family in families {
         let (leader_hit, leader_spared) = schedule::roles(family, cluster)?;
@@ -106,7 +106,7 @@ pub(super) fn reachable(
     requirements: &Requirements,
     workload: &WorkloadPlan,
     time_ms: u64,
-    tempo: Tempo,
+    timing: Timing,
 ) -> Result<(), String> {
     // Without a rate limit, the throughput is not known in advance.
     if workload.rate == 0 {
@@ -117,9 +117,9 @@ pub(super) fn reachable(
     for (kind, percent) in workload::kinds(workload) {
         let Some(minimum) = requirements.operations_ok_min.get(kind) else { continue };
         let parts = [
-            ("before the faults", minimum.before, tempo.starts_within_ms()),
+            ("before the faults", minimum.before, timing.starts_within_ms()),
             ("during the faults", minimum.during, time_ms),
-            ("after the faults", minimum.after, tempo.recovers_within_ms()),
+            ("after the faults", minimum.after, timing.recovers_within_ms()),
         ];
         for (when, least, within_ms) in parts {
             needs.push(Need { kind, percent, when, least, within_ms });
@@ -148,7 +148,7 @@ impl LoadSettings {
 
     /// The number of clients that write. The others are pinned to a node and only read.
     fn writers(&self) -> u64 {
-        (0..self.clients).filter(|it| !Habit::of(*it, 1).only_reads()).count() as u64
+        (0..self.clients).filter(|it| !Routing::for_client(*it, 1).only_reads()).count() as u64
     }
 }
 

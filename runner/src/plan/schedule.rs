@@ -8,17 +8,19 @@
 //!    short run gets some of each kind and a long run gets all of them. One to three faults are
 //!    active at a time.
 //!
-//! Durations follow from the server's [`Tempo`]. Some faults end before any election, and others
+//! Durations follow from the server's [`Timing`]. Some faults end before any election, and others
 //! outlast one, because a leader that returns in its own term exposes different bugs than one that
 //! was replaced.
 
 use whitewater_checker::fault::Scope;
 
-use super::Known;
-use super::scenes::{Beat, DIES_AS_IT_CATCHES_UP, LAST, SCENES, SHARPEST, STAYS_AWAY, Scene};
-use crate::dice::Dice;
-use crate::nemesis::{Aim, Family, Fault, PlannedFault, Trigger, family, find};
-use crate::tempo::Tempo;
+use super::ClusterTraits;
+use super::sequences::{
+    ESSENTIAL, FaultSequence, KILL_DURING_CATCH_UP, LAST, LONG_REMOVAL, SEQUENCES, SequenceStep,
+};
+use crate::nemesis::{Family, Fault, PlannedFault, Targeting, Trigger, family, find};
+use crate::rng::SeededRng;
+use crate::timing::Timing;
 
 /// The RNG stream for the schedule.
 const PURPOSE: u64 = 1;
@@ -49,7 +51,7 @@ const SEQUENCES_EACH: usize = 4;
 const AWAY_ONCE_IN: u64 = 4;
 
 /// A fault and its family.
-pub(super) type Card = (&'static Family, &'static Fault);
+pub(super) type CatalogueEntry = (&'static Family, &'static Fault);
 
 /// A range of durations. It can shrink to `least_ms` if the run is short.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,11 +65,11 @@ struct DurationRange {
 /// extras appear if there is time.
 pub(super) fn faults(
     seed: u64,
-    cluster: Known,
+    cluster: ClusterTraits,
     time_ms: u64,
     (families, extras): (&[String], &[String]),
 ) -> Result<Vec<PlannedFault>, String> {
-    let rng = Dice::new(seed, PURPOSE);
+    let rng = SeededRng::new(seed, PURPOSE);
     let mut pools = pools(families, cluster)?;
     if pools.is_empty() {
         return Ok(Vec::new());
@@ -92,10 +94,10 @@ pub(super) fn faults(
 
 /// A schedule under construction.
 struct Draft<'a> {
-    cluster: Known,
+    cluster: ClusterTraits,
     time_ms: u64,
-    pools: &'a [Vec<Card>],
-    rng: Dice,
+    pools: &'a [Vec<CatalogueEntry>],
+    rng: SeededRng,
     planned: Vec<PlannedFault>,
     /// The earliest start of the next fault: after all planned faults and the gap that follows
     /// them.
@@ -111,13 +113,13 @@ struct Placed {
     lasts_ms: u64,
     pick: u64,
     trigger: Option<Trigger>,
-    strikes_again: bool,
+    same_node: bool,
 }
 
 impl Placed {
     fn new(fault: &Fault, from_ms: u64, lasts_ms: u64, pick: u64) -> Self {
         let (trigger, strikes_again) = (None, false);
-        Self { fault: fault.slug, from_ms, lasts_ms, pick, trigger, strikes_again }
+        Self { fault: fault.slug, from_ms, lasts_ms, pick, trigger, same_node: strikes_again }
     }
 
     fn end_ms(&self) -> u64 {
@@ -136,7 +138,7 @@ impl Draft<'_> {
         while self.cluster.nodes >= 3 && self.at_ms < spare_ms.min(VOLLEY_MAX_MS) {
             let lasts_ms = self.rng.between(AT_ONCE.from_ms, AT_ONCE.to_ms);
             let pause_ms = self.rng.between(VOLLEY_APART_MS.0, VOLLEY_APART_MS.1);
-            let pick = self.rng.draw();
+            let pick = self.rng.next_u64();
             self.place(&[Placed::new(fault, 0, lasts_ms, pick)], pause_ms);
         }
     }
@@ -162,7 +164,7 @@ impl Draft<'_> {
         let wanted_ms = total_ms(&pool, pause, |it| it.to_ms) - least_ms;
         let spare_ms = (time_ms / 3).saturating_sub(least_ms).min(wanted_ms);
         // Scale the ranges so that all required faults fit, whichever values are drawn.
-        let drawn = |lasts: DurationRange, rng: &mut Dice| {
+        let drawn = |lasts: DurationRange, rng: &mut SeededRng| {
             let fitted = |ms| lasts.least_ms + (ms - lasts.least_ms) * spare_ms / wanted_ms;
             rng.between(fitted(lasts.from_ms), fitted(lasts.to_ms))
         };
@@ -172,7 +174,7 @@ impl Draft<'_> {
             if self.at_ms + lasts_ms > self.time_ms {
                 return;
             }
-            let pick = self.rng.draw();
+            let pick = self.rng.next_u64();
             self.place(&[Placed::new(fault, 0, lasts_ms, pick)], pause_ms);
         }
     }
@@ -195,13 +197,15 @@ impl Draft<'_> {
     /// become four, which can be partitioned evenly and can split votes. The member returns to
     /// snapshots and configurations that it has never seen.
     fn add_absence(&mut self, lasts_ms: u64) {
-        let Some((_, fault)) = choices(&STAYS_AWAY, self.pools, self.cluster).pop() else { return };
+        let Some((_, fault)) = choices(&LONG_REMOVAL, self.pools, self.cluster).pop() else {
+            return;
+        };
         // Start as late as possible, because the essential sequences come first and need two spare
         // nodes.
         let pause = self.pauses.iter().rfind(|at_ms| *at_ms + lasts_ms <= self.time_ms);
         let Some(&at_ms) = pause.filter(|_| self.cluster.nodes >= 5) else { return };
-        if self.rng.once_in(AWAY_ONCE_IN) {
-            let (fault, pick) = (fault.slug.to_owned(), self.rng.draw());
+        if self.rng.one_in(AWAY_ONCE_IN) {
+            let (fault, pick) = (fault.slug.to_owned(), self.rng.next_u64());
             let away =
                 PlannedFault { fault, at_ms, duration_ms: lasts_ms, pick, ..Default::default() };
             self.planned.insert(self.planned.partition_point(|it| it.at_ms < at_ms), away);
@@ -212,9 +216,9 @@ impl Draft<'_> {
     /// Alternates sequences and single faults until time runs out. It uses all of them in random
     /// order before repeating any.
     fn fill(&mut self) {
-        let usable = scenes(self.pools, self.cluster);
+        let usable = sequences(self.pools, self.cluster);
         let (mut scenes, mut entries) = (interleave(usable.clone(), &mut self.rng), Vec::new());
-        let sharpest = SHARPEST.iter().copied();
+        let sharpest = ESSENTIAL.iter().copied();
         let sharpest = sharpest.filter(|it| is_usable(it, self.pools, self.cluster));
         scenes.extend(interleave(vec![sharpest.collect()], &mut self.rng));
         loop {
@@ -251,7 +255,7 @@ impl Draft<'_> {
     /// The fault-free gap after an optional fault.
     fn gap_ms(&mut self) -> u64 {
         let pause = pause(self.cluster);
-        self.rng.between(pause.least_ms, pause.from_ms.max(self.cluster.tempo.election_ms))
+        self.rng.between(pause.least_ms, pause.from_ms.max(self.cluster.timing.election_ms))
     }
 
     fn place(&mut self, faults: &[Placed], pause_ms: u64) {
@@ -263,13 +267,13 @@ impl Draft<'_> {
                 duration_ms: placed.lasts_ms,
                 pick: placed.pick,
                 trigger: placed.trigger,
-                strikes_again: placed.strikes_again,
+                strikes_again: placed.same_node,
             });
         }
         self.at_ms += faults.iter().map(Placed::end_ms).max().unwrap_or(0) + pause_ms;
     }
 
-    fn place_sequence(&mut self, sequence: Scene) -> Vec<Placed> {
+    fn place_sequence(&mut self, sequence: FaultSequence) -> Vec<Placed> {
         let (cluster, rng) = (self.cluster, &mut self.rng);
         let mut placed_steps: Vec<Placed> = Vec::new();
         for step in sequence {
@@ -278,10 +282,10 @@ impl Draft<'_> {
             let percent = rng.between(step.after_percent.0, step.after_percent.1);
             let after_ms = |last: &Placed| last.from_ms + last.lasts_ms * percent / 100;
             let from_ms = placed_steps.last().map_or(0, after_ms);
-            let lasts_ms = step.lasts_ms(cluster.tempo.election_ms, rng);
-            let placed = Placed::new(fault, from_ms, lasts_ms, rng.draw());
-            let trigger = step.trigger(cluster.tempo.election_ms, rng);
-            placed_steps.push(Placed { trigger, strikes_again: step.strikes_again, ..placed });
+            let lasts_ms = step.lasts_ms(cluster.timing.election_ms, rng);
+            let placed = Placed::new(fault, from_ms, lasts_ms, rng.next_u64());
+            let trigger = step.trigger(cluster.timing.election_ms, rng);
+            placed_steps.push(Placed { trigger, same_node: step.same_node, ..placed });
         }
         placed_steps
     }
@@ -291,23 +295,23 @@ impl Draft<'_> {
     /// that it happens by chance.
     fn kill_in_catch_up(&mut self, behind: &[Placed]) -> Option<Placed> {
         let (cluster, rng) = (self.cluster, &mut self.rng);
-        let election_ms = cluster.tempo.election_ms;
-        let choices = choices(&DIES_AS_IT_CATCHES_UP, self.pools, cluster);
+        let election_ms = cluster.timing.election_ms;
+        let choices = choices(&KILL_DURING_CATCH_UP, self.pools, cluster);
         let (_, fault) = choices.first().filter(|_| cluster.is_slow() && cluster.nodes >= 3)?;
         let is_away = |it: &&Placed| it.lasts_ms >= election_ms && takes_nodes_away(it.fault);
         let back_ms = behind.iter().filter(is_away).map(|it| it.from_ms + it.lasts_ms).max()?;
-        let lasts_ms = DIES_AS_IT_CATCHES_UP.lasts_ms(election_ms, rng);
-        let trigger = DIES_AS_IT_CATCHES_UP.trigger(election_ms / 2, rng);
+        let lasts_ms = KILL_DURING_CATCH_UP.lasts_ms(election_ms, rng);
+        let trigger = KILL_DURING_CATCH_UP.trigger(election_ms / 2, rng);
         let from_ms = (back_ms - election_ms / 10).max(behind.last()?.from_ms);
-        Some(Placed { trigger, ..Placed::new(fault, from_ms, lasts_ms, rng.draw()) })
+        Some(Placed { trigger, ..Placed::new(fault, from_ms, lasts_ms, rng.next_u64()) })
     }
 
     /// One fault plus a few quick kills. Crash-recovery bugs need many kills, and these take little
     /// time. If the cluster can spare the nodes, they overlap the main fault.
-    fn single(&mut self, entry: Card) -> Vec<Placed> {
+    fn single(&mut self, entry: CatalogueEntry) -> Vec<Placed> {
         let lasts = any_length(entry, self.cluster, &mut self.rng);
         let lasts_ms = self.rng.between(lasts.from_ms, lasts.to_ms);
-        let mut placed = vec![Placed::new(entry.1, 0, lasts_ms, self.rng.draw())];
+        let mut placed = vec![Placed::new(entry.1, 0, lasts_ms, self.rng.next_u64())];
         let caught = self.kill_in_catch_up(&placed);
         let (cluster, rng) = (self.cluster, &mut self.rng);
         let quick = quick_kills(self.pools);
@@ -321,7 +325,7 @@ impl Draft<'_> {
         for _ in 0..if quick.is_empty() { 0 } else { QUICK_KILLS } {
             let (_, fault) = quick[rng.index(quick.len())];
             let lasts_ms = rng.between(AT_ONCE.from_ms, AT_ONCE.to_ms);
-            placed.push(Placed::new(fault, from_ms, lasts_ms, rng.draw()));
+            placed.push(Placed::new(fault, from_ms, lasts_ms, rng.next_u64()));
             from_ms += lasts_ms + rng.between(gap.least_ms, gap.from_ms);
         }
         placed
@@ -329,8 +333,8 @@ impl Draft<'_> {
 }
 
 /// The kills that keep a majority and do not target the leader. The single-node kill is first.
-fn quick_kills(pools: &[Vec<Card>]) -> Vec<Card> {
-    let is_quick = |(family, fault): &Card| {
+fn quick_kills(pools: &[Vec<CatalogueEntry>]) -> Vec<CatalogueEntry> {
+    let is_quick = |(family, fault): &CatalogueEntry| {
         let is_kill = family.is_default && family.scope == Scope::ProcessDown;
         is_kill && fault.victims.keeps_quorum && fault.victims.has_leader != Some(true)
     };
@@ -339,7 +343,7 @@ fn quick_kills(pools: &[Vec<Card>]) -> Vec<Card> {
 
 /// Shuffles the pools and interleaves them, so that a short run gets some of each. The result is
 /// reversed, for popping.
-fn interleave<T: Copy>(mut pools: Vec<Vec<T>>, rng: &mut Dice) -> Vec<T> {
+fn interleave<T: Copy>(mut pools: Vec<Vec<T>>, rng: &mut SeededRng) -> Vec<T> {
     pools.iter_mut().for_each(|pool| rng.shuffle(pool));
     rng.shuffle(&mut pools);
     let turns = pools.iter().map(Vec::len).max().unwrap_or(0);
@@ -348,24 +352,35 @@ fn interleave<T: Copy>(mut pools: Vec<Vec<T>>, rng: &mut Dice) -> Vec<T> {
 }
 
 /// The sequences whose faults are all available, grouped by theme.
-pub(super) fn scenes(pools: &[Vec<Card>], cluster: Known) -> Vec<Vec<Scene>> {
-    let usable = |scenes: &&[Scene]| {
+pub(super) fn sequences(
+    pools: &[Vec<CatalogueEntry>],
+    cluster: ClusterTraits,
+) -> Vec<Vec<FaultSequence>> {
+    let usable = |scenes: &&[FaultSequence]| {
         scenes.iter().copied().filter(|sequence| is_usable(sequence, pools, cluster)).collect()
     };
-    SCENES.iter().map(usable).collect()
+    SEQUENCES.iter().map(usable).collect()
 }
 
-fn is_usable(sequence: Scene, pools: &[Vec<Card>], cluster: Known) -> bool {
+fn is_usable(
+    sequence: FaultSequence,
+    pools: &[Vec<CatalogueEntry>],
+    cluster: ClusterTraits,
+) -> bool {
     // A two-node cluster cannot spare a node.
     cluster.nodes >= 3 && sequence.iter().all(|it| !choices(it, pools, cluster).is_empty())
 }
 
 /// The faults that can fill a step of a sequence: the named one, or any of its family if the target
 /// does not report its leader.
-fn choices(step: &Beat, pools: &[Vec<Card>], cluster: Known) -> Vec<Card> {
+fn choices(
+    step: &SequenceStep,
+    pools: &[Vec<CatalogueEntry>],
+    cluster: ClusterTraits,
+) -> Vec<CatalogueEntry> {
     let own = find(step.fault);
-    let is_it = |(family, fault): &&Card| {
-        own.is_some_and(|own| match cluster.is_led {
+    let is_it = |(family, fault): &&CatalogueEntry| {
+        own.is_some_and(|own| match cluster.reports_leader {
             true => own.1.slug == fault.slug,
             false => own.0.name == family.name,
         })
@@ -377,15 +392,15 @@ fn choices(step: &Beat, pools: &[Vec<Card>], cluster: Known) -> Vec<Card> {
 ///
 /// # Errors
 /// Fails if a family cannot be used in this cluster.
-pub(super) fn least_ms(cluster: Known, families: &[String]) -> Result<u64, String> {
+pub(super) fn least_ms(cluster: ClusterTraits, families: &[String]) -> Result<u64, String> {
     // The result is the same for every seed.
-    let required = required(&pools(families, cluster)?, cluster, &mut Dice::new(0, PURPOSE));
+    let required = required(&pools(families, cluster)?, cluster, &mut SeededRng::new(0, PURPOSE));
     Ok(total_ms(&required, pause(cluster), |it| it.least_ms))
 }
 
 /// The total time for these faults in sequence, or 0 if there are none.
 fn total_ms(
-    faults: &[(Card, DurationRange)],
+    faults: &[(CatalogueEntry, DurationRange)],
     pause: DurationRange,
     of: fn(&DurationRange) -> u64,
 ) -> u64 {
@@ -394,30 +409,30 @@ fn total_ms(
 }
 
 /// Whether a family can hit the leader, and whether it can spare it, in this cluster.
-pub(super) fn roles(family: &str, cluster: Known) -> Result<(bool, bool), String> {
+pub(super) fn roles(family: &str, cluster: ClusterTraits) -> Result<(bool, bool), String> {
     let pool = usable(family, cluster)?;
     Ok((has_role(&pool, true), has_role(&pool, false)))
 }
 
 /// Whether these families can force a leader change.
-pub(super) fn replaces_leader(families: &[String], cluster: Known) -> Result<bool, String> {
+pub(super) fn replaces_leader(families: &[String], cluster: ClusterTraits) -> Result<bool, String> {
     Ok(pools(families, cluster)?.iter().flatten().any(|entry| may_depose(*entry, cluster)))
 }
 
 /// The roles that a run must cover: hitting the leader and sparing it. If neither can be
 /// guaranteed, any one fault will do.
-fn wanted(pool: &[Card]) -> Vec<Option<bool>> {
+fn wanted(pool: &[CatalogueEntry]) -> Vec<Option<bool>> {
     let roles: Vec<_> =
         [true, false].into_iter().filter(|hits| has_role(pool, *hits)).map(Some).collect();
     if roles.is_empty() { vec![None] } else { roles }
 }
 
 /// Whether one of these faults is certain to hit (or to spare) the leader while keeping a majority.
-fn has_role(pool: &[Card], hits: bool) -> bool {
+fn has_role(pool: &[CatalogueEntry], hits: bool) -> bool {
     pool.iter().any(|entry| is_of_role(entry, hits))
 }
 
-fn is_of_role((_, fault): &Card, hits: bool) -> bool {
+fn is_of_role((_, fault): &CatalogueEntry, hits: bool) -> bool {
     fault.victims.has_leader == Some(hits) && fault.victims.keeps_quorum
 }
 
@@ -429,7 +444,7 @@ fn takes_nodes_away(fault: &str) -> bool {
 }
 
 /// Whether the fault can take the leader away while the others are still able to elect a new one.
-fn may_depose((_, fault): Card, cluster: Known) -> bool {
+fn may_depose((_, fault): CatalogueEntry, cluster: ClusterTraits) -> bool {
     let may_hit_leader = fault.victims.has_leader != Some(false);
     takes_nodes_away(fault.slug)
         && may_hit_leader
@@ -439,20 +454,20 @@ fn may_depose((_, fault): Card, cluster: Known) -> bool {
 
 /// The timing from which a fault's duration is drawn. If the fault cannot cause an election, the
 /// bundled server's timing is long enough for any server.
-fn tempo(entry: Card, cluster: Known) -> Tempo {
-    let ours = Tempo::default();
-    let is_its_own = may_depose(entry, cluster) || cluster.tempo.election_ms < ours.election_ms;
-    if is_its_own { cluster.tempo } else { ours }
+fn timing(entry: CatalogueEntry, cluster: ClusterTraits) -> Timing {
+    let ours = Timing::default();
+    let is_its_own = may_depose(entry, cluster) || cluster.timing.election_ms < ours.election_ms;
+    if is_its_own { cluster.timing } else { ours }
 }
 
 /// Picks a range of durations: very short, shorter than an election, or longer than one.
-fn any_length(entry: Card, cluster: Known, rng: &mut Dice) -> DurationRange {
-    let Tempo { election_ms, away_ms, .. } = tempo(entry, cluster);
+fn any_length(entry: CatalogueEntry, cluster: ClusterTraits, rng: &mut SeededRng) -> DurationRange {
+    let Timing { election_ms, isolation_ms: away_ms, .. } = timing(entry, cluster);
     let between = |from_ms, to_ms| DurationRange { least_ms: from_ms, from_ms, to_ms };
     match (rng.below(3), entry.0.scope == Scope::ProcessDown) {
         (0, true) => AT_ONCE,
         (0, false) | (1, true) => {
-            let short_ms = cluster.at_its_pace_ms(SHORT_MS);
+            let short_ms = cluster.scaled_ms(SHORT_MS);
             between(short_ms, election_ms.max(short_ms))
         }
         _ => between(election_ms, away_ms),
@@ -460,32 +475,36 @@ fn any_length(entry: Card, cluster: Known, rng: &mut Dice) -> DurationRange {
 }
 
 /// The time between the end of one fault and the next.
-fn pause(cluster: Known) -> DurationRange {
-    let [least_ms, from_ms] = [WORK_MS, LEAST_MS].map(|ms| cluster.at_its_pace_ms(ms));
-    let to_ms = least_ms + cluster.tempo.election_ms;
+fn pause(cluster: ClusterTraits) -> DurationRange {
+    let [least_ms, from_ms] = [WORK_MS, LEAST_MS].map(|ms| cluster.scaled_ms(ms));
+    let to_ms = least_ms + cluster.timing.election_ms;
     DurationRange { least_ms, from_ms: from_ms.min(to_ms), to_ms }
 }
 
 /// The usable faults of each family.
-pub(super) fn pools(families: &[String], cluster: Known) -> Result<Vec<Vec<Card>>, String> {
+pub(super) fn pools(
+    families: &[String],
+    cluster: ClusterTraits,
+) -> Result<Vec<Vec<CatalogueEntry>>, String> {
     families.iter().map(|family| usable(family, cluster)).collect()
 }
 
 /// The faults of a family that can be used in this cluster.
-fn usable(name: &str, cluster: Known) -> Result<Vec<Card>, String> {
-    let aim = if cluster.is_led { Aim::ByRole } else { Aim::AtAnybody };
+fn usable(name: &str, cluster: ClusterTraits) -> Result<Vec<CatalogueEntry>, String> {
+    let aim = if cluster.reports_leader { Targeting::ByRole } else { Targeting::Random };
     let nodes = cluster.nodes;
     let entries = |family: &'static Family| family.faults.iter().map(move |fault| (family, fault));
     let of_family = family(name).into_iter().flat_map(entries);
-    let aimed: Vec<Card> = of_family.filter(|(_, fault)| fault.victims.aim == aim).collect();
-    if aimed.is_empty() && !cluster.is_led {
+    let aimed: Vec<CatalogueEntry> =
+        of_family.filter(|(_, fault)| fault.victims.aim == aim).collect();
+    if aimed.is_empty() && !cluster.reports_leader {
         return Err(format!(
             "the fault family `{name}` needs to know the leader, but the target does not report \
              it; remove `{name}` from --faults, or add a status section to the target file"
         ));
     }
-    let is_usable = |(_, fault): &Card| fault.nodes_min() <= nodes;
-    let usable: Vec<Card> = aimed.into_iter().filter(is_usable).collect();
+    let is_usable = |(_, fault): &CatalogueEntry| fault.nodes_min() <= nodes;
+    let usable: Vec<CatalogueEntry> = aimed.into_iter().filter(is_usable).collect();
     if usable.is_empty() {
         return Err(format!(
             "the fault family `{name}` needs more nodes than {nodes}; remove it from --faults, \
@@ -497,14 +516,18 @@ fn usable(name: &str, cluster: Known) -> Result<Vec<Card>, String> {
 
 /// Picks the required faults, alternating between families. Each keeps a majority if that can be
 /// guaranteed, and one lasts long enough to force an election.
-fn required(pools: &[Vec<Card>], cluster: Known, rng: &mut Dice) -> Vec<(Card, DurationRange)> {
-    let mut rounds: [Vec<Card>; 2] = [Vec::new(), Vec::new()];
+fn required(
+    pools: &[Vec<CatalogueEntry>],
+    cluster: ClusterTraits,
+    rng: &mut SeededRng,
+) -> Vec<(CatalogueEntry, DurationRange)> {
+    let mut rounds: [Vec<CatalogueEntry>; 2] = [Vec::new(), Vec::new()];
     for pool in pools {
         if wanted(pool) == [None] {
             rounds[0].push(pool[rng.index(pool.len())]);
             continue;
         }
-        let hits_first = rng.once_in(2);
+        let hits_first = rng.one_in(2);
         for (round, hits_leader) in [hits_first, !hits_first].into_iter().enumerate() {
             let choice: Vec<_> = pool.iter().filter(|it| is_of_role(it, hits_leader)).collect();
             if !choice.is_empty() {
@@ -515,9 +538,12 @@ fn required(pools: &[Vec<Card>], cluster: Known, rng: &mut Dice) -> Vec<(Card, D
     for round in &mut rounds {
         rng.shuffle(round);
     }
-    let least_ms = cluster.at_its_pace_ms(LEAST_MS);
-    let lasts =
-        |entry| DurationRange { least_ms, from_ms: least_ms, to_ms: tempo(entry, cluster).away_ms };
+    let least_ms = cluster.scaled_ms(LEAST_MS);
+    let lasts = |entry| DurationRange {
+        least_ms,
+        from_ms: least_ms,
+        to_ms: timing(entry, cluster).isolation_ms,
+    };
     let mut required: Vec<_> =
         rounds.concat().into_iter().map(|entry| (entry, lasts(entry))).collect();
     let mut long: Vec<_> =
@@ -525,7 +551,7 @@ fn required(pools: &[Vec<Card>], cluster: Known, rng: &mut Dice) -> Vec<(Card, D
     if !long.is_empty() {
         let chosen = rng.index(long.len());
         let (_, lasts) = &mut long[chosen];
-        lasts.least_ms = least_ms.max(cluster.tempo.election_ms);
+        lasts.least_ms = least_ms.max(cluster.timing.election_ms);
         lasts.from_ms = lasts.to_ms * 2 / 3;
     }
     required

@@ -5,10 +5,10 @@ use std::ffi::OsString;
 
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
-use whitewater_checker::Promises;
+use whitewater_checker::LivenessBounds;
 
-use crate::dice::Dice;
-use crate::tempo::Tempo;
+use crate::rng::SeededRng;
+use crate::timing::Timing;
 
 /// The RNG stream for server settings.
 const PURPOSE: u64 = 3;
@@ -101,8 +101,8 @@ impl ServerSettings {
 
     /// Generates settings from a seed. Elections take half the default time, so twice as much
     /// happens in a run.
-    pub(crate) fn of(seed: u64) -> Self {
-        let mut rng = Dice::new(seed, PURPOSE);
+    pub(crate) fn from_seed(seed: u64) -> Self {
+        let mut rng = SeededRng::new(seed, PURPOSE);
         Self {
             snapshot_entries: 50 << rng.below(3),
             snapshot_entries_times: 4,
@@ -142,18 +142,18 @@ impl ServerSettings {
     }
 
     /// Adjusts the default timing for these settings.
-    pub(crate) fn pace(self, usual: Tempo) -> Tempo {
+    pub(crate) fn adjust_timing(self, usual: Timing) -> Timing {
         let scaled = |ms: u64| ms * self.election_timeout_min_ms / USUAL_MIN_MS;
-        let (election_ms, away_ms) = (scaled(usual.election_ms), scaled(usual.away_ms));
-        Tempo { election_ms, away_ms, ..usual }
+        let (election_ms, away_ms) = (scaled(usual.election_ms), scaled(usual.isolation_ms));
+        Timing { election_ms, isolation_ms: away_ms, ..usual }
     }
 
     /// Adjusts the default timing guarantees for these settings.
-    pub(crate) fn bounding(self, usual: Promises) -> Promises {
+    pub(crate) fn adjust_bounds(self, usual: LivenessBounds) -> LivenessBounds {
         let timeouts_ms = Some((self.election_timeout_min_ms, self.election_timeout_max_ms));
         let undisturbed_ms = usual.undisturbed_ms.map(|it| it.min(self.election_timeout_min_ms));
         let undisturbed_ms = undisturbed_ms.filter(|_| self.elections.has_pre_vote());
-        Promises { timeouts_ms, undisturbed_ms, ..usual }
+        LivenessBounds { timeouts_ms, undisturbed_ms, ..usual }
     }
 
     /// The server arguments for each node. Larger clusters cycle through them.
@@ -189,15 +189,15 @@ mod tests {
     #[test]
     fn nodes_of_one_cluster_take_snapshots_at_different_times_and_elections_are_quick() {
         for seed in 0..20 {
-            let settings = ServerSettings::of(seed);
+            let settings = ServerSettings::from_seed(seed);
             let arguments = settings.arguments();
             let entries: std::collections::BTreeSet<_> =
                 arguments.iter().map(|it| &it[0]).collect();
             let variables = 1 + usize::from(!settings.elections.is_usual());
             assert_eq!((entries.len(), settings.environment().len()), (4, variables));
             assert_eq!(settings.validate(), Ok(()));
-            let usual = Tempo::default();
-            assert_eq!(settings.pace(usual).election_ms * 2, usual.election_ms);
+            let usual = Timing::default();
+            assert_eq!(settings.adjust_timing(usual).election_ms * 2, usual.election_ms);
         }
     }
 
@@ -214,25 +214,28 @@ mod tests {
             "--election-timeout=300ms-450ms",
         ];
         assert!(read.arguments().iter().all(|it| *it == expected));
-        assert!(read.environment().is_empty() && read.pace(Tempo::default()) == Tempo::default());
+        assert!(
+            read.environment().is_empty()
+                && read.adjust_timing(Timing::default()) == Timing::default()
+        );
         let huge = ServerSettings { snapshot_entries_times: u64::MAX, ..read }.arguments();
         assert_eq!(huge[3][0], *format!("--snapshot-entries={}", u64::MAX));
     }
 
     #[test]
     fn some_seeds_disable_pre_vote_and_its_guarantee() {
-        let usual = Promises { undisturbed_ms: Some(300), ..Promises::default() };
+        let usual = LivenessBounds { undisturbed_ms: Some(300), ..LivenessBounds::default() };
         for kind in Elections::value_variants() {
             let settings =
-                (0..40).map(ServerSettings::of).find(|it| it.elections == *kind).unwrap();
-            let is_guaranteed = settings.bounding(usual).undisturbed_ms.is_some();
+                (0..40).map(ServerSettings::from_seed).find(|it| it.elections == *kind).unwrap();
+            let is_guaranteed = settings.adjust_bounds(usual).undisturbed_ms.is_some();
             assert_eq!(is_guaranteed, *kind == Elections::PreVote);
         }
     }
 
     #[test]
     fn invalid_settings_are_rejected_by_name() {
-        let good = ServerSettings::of(1);
+        let good = ServerSettings::from_seed(1);
         for (wrong, field) in [
             (ServerSettings { snapshot_chunk_bytes: 0, ..good }, "snapshot_chunk_bytes is 0"),
             (ServerSettings { segment_bytes: Some(9), ..good }, "segment_bytes is 9"),

@@ -6,8 +6,8 @@ use whitewater_checker::run_folder::{PLAN, PlanOutline, write_json};
 use whitewater_checker::strength::FamilyMinimum;
 
 use super::*;
-use crate::nemesis::{Aim, On, default_families, family_names};
-use crate::tempo::Tempo;
+use crate::nemesis::{Targeting, TriggerKind, default_families, family_names};
+use crate::timing::Timing;
 
 fn plan(seed: u64, nodes: u32, time_ms: u64) -> Plan {
     let families = default_families();
@@ -67,17 +67,17 @@ fn settings(nodes: u32, time_ms: u64, families: Vec<String>) -> PlanSettings {
         seed: 1,
         nodes,
         time_ms,
-        workload: WorkloadPlan::of_tests(),
+        workload: WorkloadPlan::for_tests(),
         families,
         extras: Vec::new(),
         snapshot_entries: None,
-        is_led: true,
-        tempo: Tempo::default(),
+        reports_leader: true,
+        timing: Timing::default(),
     }
 }
 
-fn known(nodes: u32) -> Known {
-    Known { nodes, is_led: true, tempo: Tempo::default() }
+fn known(nodes: u32) -> ClusterTraits {
+    ClusterTraits { nodes, reports_leader: true, timing: Timing::default() }
 }
 
 /// Every set of up to three families, and the set of all. Larger sets combine in the same way.
@@ -171,13 +171,13 @@ fn a_plan_file_gets_the_requirements_of_its_families() {
     let mut short = plan(1, 5, 20_000);
     short.faults.truncate(1);
     short.requirements = Requirements::default();
-    let completed = short.clone().judged_by_its_families().unwrap();
+    let completed = short.clone().with_family_requirements().unwrap();
     assert_eq!(completed.requirements.fault_kinds, ["kill", "partition", "pause"]);
     assert_eq!(completed.requirements.families.len(), 3);
     // Requirements in the file take precedence.
     let hits = FamilyMinimum { leader_hit: true, leader_spared: false };
     short.requirements.families.insert("kill".into(), hits);
-    let completed = short.clone().judged_by_its_families().unwrap();
+    let completed = short.clone().with_family_requirements().unwrap();
     assert_eq!(completed.requirements.families["kill"], hits);
     assert!(completed.requirements.families["pause"].leader_spared);
     // A fault must belong to a listed family.
@@ -190,7 +190,7 @@ fn a_workload_too_small_for_what_is_required_is_refused_with_the_numbers() {
     let families = vec!["kill".to_owned()];
     let with = |rate, clients, name: &str, time_ms| {
         let workload =
-            WorkloadPlan { rate, clients, name: name.into(), ..WorkloadPlan::of_tests() };
+            WorkloadPlan { rate, clients, name: name.into(), ..WorkloadPlan::for_tests() };
         Plan::new(PlanSettings { workload, ..settings(3, time_ms, families.clone()) })
     };
     let message = with(5, 10, "register", 20_000).unwrap_err();
@@ -206,7 +206,7 @@ fn a_workload_too_small_for_what_is_required_is_refused_with_the_numbers() {
     assert!(with(0, 1, "register", 3_000).is_ok());
     // On a single key, every CAS competes with all other writers, so a higher rate does not help.
     let one_key = |keys| {
-        let workload = WorkloadPlan { rate: 1_000, clients: 10, keys, ..WorkloadPlan::of_tests() };
+        let workload = WorkloadPlan { rate: 1_000, clients: 10, keys, ..WorkloadPlan::for_tests() };
         Plan::new(PlanSettings { workload, ..settings(3, 20_000, families.clone()) })
     };
     let message = one_key(1).unwrap_err();
@@ -277,7 +277,7 @@ fn extras_change_neither_the_requirements_nor_the_minimum_time() {
         if time_ms == 120_000 {
             assert_eq!(with.extras, extras);
         }
-        let needed = with.clone().requiring_what_it_has().requirements.fault_kinds;
+        let needed = with.clone().with_attainable_requirements().requirements.fault_kinds;
         assert_eq!(needed, ["kill", "partition", "pause"]);
         assert_eq!(with.clone().without_extras(|_| true).extras, [""; 0]);
         assert_eq!(with.without_extras(|_| true).validate(), Ok(()));
@@ -287,11 +287,11 @@ fn extras_change_neither_the_requirements_nor_the_minimum_time() {
 #[test]
 fn every_sequence_is_usable_with_its_families() {
     let scenes = |is_led, nodes, families: &[String]| {
-        let cluster = Known { is_led, ..known(nodes) };
-        let usable = schedule::scenes(&schedule::pools(families, cluster).unwrap(), cluster);
+        let cluster = ClusterTraits { reports_leader: is_led, ..known(nodes) };
+        let usable = schedule::sequences(&schedule::pools(families, cluster).unwrap(), cluster);
         usable.concat().len()
     };
-    let every = scenes::SCENES.iter().map(|scenes| scenes.len()).sum::<usize>();
+    let every = sequences::SEQUENCES.iter().map(|scenes| scenes.len()).sum::<usize>();
     let usual = default_families();
     let others = ["clock", "disk", "link", "membership", "transfer"].map(str::to_owned);
     let all = [&usual[..], &others].concat();
@@ -305,11 +305,13 @@ fn every_sequence_is_usable_with_its_families() {
 #[test]
 fn on_slow_servers_nodes_that_were_away_die_again_as_they_catch_up() {
     let kills = |election_ms, seed| {
-        let tempo = Tempo { election_ms, away_ms: 9_000, restart_ms: 30_000 };
+        let timing = Timing { election_ms, isolation_ms: 9_000, restart_ms: 30_000 };
         let settings = settings(3, 120_000, default_families());
-        let plan = Plan::new(PlanSettings { seed, tempo, ..settings }).unwrap();
+        let plan = Plan::new(PlanSettings { seed, timing: timing, ..settings }).unwrap();
         let on = |it: &PlannedFault| it.trigger.map(|trigger| trigger.on);
-        let is_it = |it: &&PlannedFault| it.fault == "kill-follower" && on(it) == Some(On::CatchUp);
+        let is_it = |it: &&PlannedFault| {
+            it.fault == "kill-follower" && on(it) == Some(TriggerKind::CatchUp)
+        };
         plan.faults.iter().filter(is_it).count()
     };
     for seed in 0..20 {
@@ -321,9 +323,9 @@ fn on_slow_servers_nodes_that_were_away_die_again_as_they_catch_up() {
 #[test]
 fn slow_servers_begin_with_a_volley_of_kills_where_there_is_time() {
     let volley = |election_ms, nodes, time_ms, families: &str, seed| {
-        let tempo = Tempo { election_ms, away_ms: 9_000, restart_ms: 30_000 };
+        let timing = Timing { election_ms, isolation_ms: 9_000, restart_ms: 30_000 };
         let settings = settings(nodes, time_ms, families.split(',').map(str::to_owned).collect());
-        let plan = Plan::new(PlanSettings { seed, tempo, ..settings }).unwrap();
+        let plan = Plan::new(PlanSettings { seed, timing: timing, ..settings }).unwrap();
         assert_eq!(missing(&plan), [""; 0]);
         let is_quick = |it: &&PlannedFault| it.fault == "kill-follower" && it.duration_ms <= 200;
         plan.faults.iter().take_while(is_quick).count()
@@ -364,10 +366,11 @@ const SERVERS: [(u64, u64); 4] = [(300, 3_270), (1_000, 7_400), (3_000, 9_400), 
 #[test]
 fn every_run_keeps_a_leader_away_for_an_election_and_has_one_back_at_once() {
     for (election_ms, least_ms) in SERVERS {
-        let tempo = Tempo { election_ms, away_ms: 9_000.max(3 * election_ms), restart_ms: 30_000 };
+        let timing =
+            Timing { election_ms, isolation_ms: 9_000.max(3 * election_ms), restart_ms: 30_000 };
         let with = |seed, time_ms| {
             let settings = settings(3, time_ms, default_families());
-            Plan::new(PlanSettings { seed, tempo, ..settings })
+            Plan::new(PlanSettings { seed, timing: timing, ..settings })
         };
         let refused = with(1, least_ms - 1).unwrap_err();
         let expected_end = format!("use at least --time {}s", least_ms as f64 / 1_000.0);
@@ -381,7 +384,8 @@ fn every_run_keeps_a_leader_away_for_an_election_and_has_one_back_at_once() {
                 let plan = with(seed, time_ms).unwrap();
                 assert!(plan.requirements.leader_replaced);
                 assert_eq!(missing(&plan), [""; 0], "{election_ms}, seed {seed}");
-                let away_ms = if time_ms < 30_000 { election_ms } else { tempo.away_ms * 2 / 3 };
+                let away_ms =
+                    if time_ms < 30_000 { election_ms } else { timing.isolation_ms * 2 / 3 };
                 let is_replaced = leader_hits(&plan).any(|(lasts_ms, _)| lasts_ms >= away_ms);
                 assert!(is_replaced, "{election_ms}, seed {seed}, {time_ms}");
                 let is_back =
@@ -403,7 +407,7 @@ fn every_run_keeps_a_leader_away_for_an_election_and_has_one_back_at_once() {
 fn a_leader_change_is_required_only_if_it_is_possible() {
     let replaced = |nodes, families: &str, is_led| {
         let families = families.split(',').map(str::to_owned).collect();
-        let settings = PlanSettings { is_led, ..settings(nodes, 20_000, families) };
+        let settings = PlanSettings { reports_leader: is_led, ..settings(nodes, 20_000, families) };
         Plan::new(settings).unwrap().requirements.leader_replaced
     };
     assert!(replaced(3, "kill", true) && replaced(3, "link,partition", true));
@@ -449,7 +453,7 @@ fn older_plans_can_be_executed_and_newer_ones_are_rejected() {
     let before = kept.replace("\"schema_version\": 1,", "");
     assert_ne!(before, kept);
     for text in [kept, &before] {
-        let plan = Plan::of_json(text.as_bytes()).unwrap();
+        let plan = Plan::from_json(text.as_bytes()).unwrap();
         plan.validate().unwrap();
         assert_eq!((plan.schema_version, plan.faults.is_empty()), (SCHEMA_VERSION, false));
         let folder = tempfile::tempdir().unwrap();
@@ -462,7 +466,7 @@ fn older_plans_can_be_executed_and_newer_ones_are_rejected() {
     let newer = kept.replace("\"schema_version\": 1", &format!("\"schema_version\": {next}"));
     let message = Newer::in_json(SCHEMA_VERSION, newer.as_bytes()).unwrap().to_string();
     assert!(message.contains(&format!("schema_version {next}")), "{message}");
-    assert_eq!(Plan::of_json(newer.as_bytes()).unwrap_err(), message);
+    assert_eq!(Plan::from_json(newer.as_bytes()).unwrap_err(), message);
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join(PLAN), newer).unwrap();
     let error = PlanOutline::read(folder.path()).unwrap_err().to_string();
@@ -474,7 +478,7 @@ fn older_plans_can_be_executed_and_newer_ones_are_rejected() {
 fn a_plan_may_begin_with_a_byte_order_mark() {
     let plan = plan(7, 5, 20_000);
     let text = format!("\u{feff}{}", serde_json::to_string(&plan).unwrap());
-    assert_eq!(Plan::of_json(text.as_bytes()).unwrap(), plan);
+    assert_eq!(Plan::from_json(text.as_bytes()).unwrap(), plan);
 }
 
 #[test]
@@ -482,7 +486,7 @@ fn out_of_range_numbers_are_rejected_by_name() {
     let trigger = r#"{"on":"append","after_ms":5,"within_ms":6}"#;
     let text = serde_json::to_string(&plan(7, 5, 20_000)).unwrap();
     let text = text.replacen("\"pick\"", &format!("\"trigger\":{trigger},\"pick\""), 1);
-    assert!(Plan::of_json(text.as_bytes()).is_ok(), "{text}");
+    assert!(Plan::from_json(text.as_bytes()).is_ok(), "{text}");
     let names = [
         ("time_ms", "time_ms"),
         ("operation_deadline_ms", "workload.operation_deadline_ms"),
@@ -500,7 +504,7 @@ fn out_of_range_numbers_are_rejected_by_name() {
             let (before, after) = text.split_once(&format!("\"{field}\":")).unwrap();
             let rest = after.trim_start_matches(|letter: char| letter.is_ascii_digit());
             let text = format!("{before}\"{field}\":{number}{rest}");
-            let message = Plan::of_json(text.as_bytes()).unwrap_err();
+            let message = Plan::from_json(text.as_bytes()).unwrap_err();
             assert!(message.starts_with(&format!("{name} is ")), "{message}");
         }
     }
@@ -528,7 +532,7 @@ fn one_node_cannot_be_partitioned() {
 /// These plans target known bugs in specific releases.
 #[test]
 fn the_built_in_target_plans_are_valid_and_need_no_leader() {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/target/targets");
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/targets/builtin");
     let mut found = 0;
     for entry in std::fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
@@ -536,9 +540,10 @@ fn the_built_in_target_plans_are_valid_and_need_no_leader() {
             continue;
         }
         found += 1;
-        let plan = Plan::of_json(&std::fs::read(&path).unwrap()).unwrap();
+        let plan = Plan::from_json(&std::fs::read(&path).unwrap()).unwrap();
         plan.validate().unwrap();
-        let is_unaimed = |it: &PlannedFault| find(&it.fault).unwrap().1.victims.aim != Aim::ByRole;
+        let is_unaimed =
+            |it: &PlannedFault| find(&it.fault).unwrap().1.victims.aim != Targeting::ByRole;
         assert!(plan.faults.iter().all(is_unaimed), "{}", path.display());
         assert!(plan.workload.reads_at_every_node && !plan.requirements.fault_kinds.is_empty());
     }
@@ -556,7 +561,7 @@ fn sizes_use_singular_and_plural() {
 #[test]
 fn a_rolling_plan_swaps_every_node_between_its_own_faults() {
     let own = plan(1, 5, 12_000);
-    let rolled = own.clone().rolling(2).after_calm(5_000);
+    let rolled = own.clone().rolling(2).with_quiet_start(5_000);
     let (swaps, others): (Vec<_>, Vec<_>) =
         rolled.faults.iter().partition(|fault| fault.fault == SWAP_NEXT);
     assert_eq!(swaps.len(), 10);

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::rule::{Direction, Rule, Schedule};
-use crate::dice::Dice;
+use crate::rng::SeededRng;
 
 /// The size of a read: enough for an HTTP/2 frame of the default maximum size, with its header.
 const READ_BYTES: usize = 32 * 1024;
@@ -51,8 +51,8 @@ impl Path {
 
     pub(super) async fn blocked(&self) {
         tokio::select! {
-            () = self.forward.obeys(|rule| rule == Rule::Block) => {}
-            () = self.backward.obeys(|rule| rule == Rule::Block) => {}
+            () = self.forward.wait_for_rule(|rule| rule == Rule::Block) => {}
+            () = self.backward.wait_for_rule(|rule| rule == Rule::Block) => {}
         }
     }
 
@@ -63,8 +63,8 @@ impl Path {
     /// Waits until neither direction is blocked.
     pub(super) async fn healed(&self) {
         while self.is_blocked() {
-            self.forward.obeys(|rule| rule != Rule::Block).await;
-            self.backward.obeys(|rule| rule != Rule::Block).await;
+            self.forward.wait_for_rule(|rule| rule != Rule::Block).await;
+            self.backward.wait_for_rule(|rule| rule != Rule::Block).await;
         }
     }
 
@@ -84,7 +84,11 @@ impl Path {
 
 /// Proxies an accepted connection until it ends. Unless the caller closed it, returns the caller's
 /// socket: the caller only sees the end when that is dropped.
-pub(super) async fn carry(near: TcpStream, path: Path, mut dice: Dice) -> Option<TcpStream> {
+pub(super) async fn proxy_connection(
+    near: TcpStream,
+    path: Path,
+    mut dice: SeededRng,
+) -> Option<TcpStream> {
     if path.is_reset() {
         path.count_reset();
         return Some(to_reset(near));
@@ -102,8 +106,8 @@ pub(super) async fn carry(near: TcpStream, path: Path, mut dice: Dice) -> Option
     let _ = near.set_nodelay(true);
     let _ = far.set_nodelay(true);
     let (end, is_by_caller) = {
-        let mut forward = Pump::new(&near, &far, &path.forward, dice.draw());
-        let mut backward = Pump::new(&far, &near, &path.backward, dice.draw());
+        let mut forward = Pump::new(&near, &far, &path.forward, dice.next_u64());
+        let mut backward = Pump::new(&far, &near, &path.backward, dice.next_u64());
         tokio::select! {
             end = forward.run() => (end, true),
             end = backward.run() => (end, false),
@@ -189,7 +193,7 @@ impl<'a> Pump<'a> {
             to,
             direction,
             rules: direction.rule.subscribe(),
-            schedule: Schedule::new(Instant::now(), Dice::new(seed, 0)),
+            schedule: Schedule::new(Instant::now(), SeededRng::new(seed, 0)),
             queue: VecDeque::new(),
             queued_bytes: 0,
             is_ended: false,

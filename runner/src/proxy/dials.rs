@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use whitewater_checker::fact::Fact;
 use whitewater_redirect::{Dial, Dials};
 
-use super::{Network, Party};
+use super::{Endpoint, Network};
 
 /// The maximum number of addresses outside the cluster that are reported individually, over all
 /// nodes.
@@ -21,7 +21,7 @@ const UNREAD: &str = "not inspected";
 
 /// The connection attempts of all nodes.
 #[derive(Debug, Default)]
-pub(crate) struct Dialled(Mutex<Counts>);
+pub(crate) struct DialStats(Mutex<Counts>);
 
 #[derive(Debug, Default)]
 struct Counts {
@@ -33,13 +33,13 @@ struct Counts {
     trouble: BTreeMap<String, u64>,
 }
 
-impl Dialled {
+impl DialStats {
     /// Returns the handler for the connection attempts of node `from`.
-    pub(crate) fn of(self: &Arc<Self>, from: u32, network: &Network) -> Arc<dyn Dials> {
+    pub(crate) fn handler_for(self: &Arc<Self>, from: u32, network: &Network) -> Arc<dyn Dials> {
         let mut routes = BTreeMap::new();
         for (to, addresses) in &network.nodes {
             for address in addresses {
-                let proxy = network.proxy(Party::Node(from), *address);
+                let proxy = network.proxy(Endpoint::Node(from), *address);
                 routes.insert(*address, (*to, proxy));
             }
         }
@@ -70,7 +70,7 @@ impl Dialled {
 
     /// Describes the connection attempts that could not be inspected. A partition cannot cut them
     /// either.
-    pub(crate) fn unread(&self) -> Vec<String> {
+    pub(crate) fn uninspected(&self) -> Vec<String> {
         let counts = self.counts();
         counts.trouble.keys().filter(|it| it.contains(UNREAD)).cloned().collect()
     }
@@ -122,7 +122,7 @@ struct NodeDials {
     /// The same by port, for ports that only one node uses. A server may listen on all local
     /// addresses, and advertise a different one from the one that it was configured with.
     by_port: BTreeMap<u16, (u32, Option<SocketAddr>)>,
-    all: Arc<Dialled>,
+    all: Arc<DialStats>,
 }
 
 impl NodeDials {
@@ -183,7 +183,7 @@ mod tests {
     use std::net::Ipv4Addr;
 
     use super::*;
-    use crate::dice::Dice;
+    use crate::rng::SeededRng;
 
     #[tokio::test]
     async fn connections_to_all_ports_of_other_nodes_are_redirected_and_counted() {
@@ -192,16 +192,16 @@ mod tests {
             (vec![at("127.7.7.1:7100")], vec![at("127.7.7.2:7100"), at("127.7.7.2:7116")]);
         let nodes = BTreeMap::from([(1, one.clone()), (2, two.clone())]);
         let ip = IpAddr::V4(Ipv4Addr::LOCALHOST);
-        let network = Network::open(ip, &nodes, 1, Dice::new(1, 0)).await.unwrap();
-        let dialled = Arc::new(Dialled::default());
-        let dials = dialled.of(1, &network);
+        let network = Network::open(ip, &nodes, 1, SeededRng::new(1, 0)).await.unwrap();
+        let dialled = Arc::new(DialStats::default());
+        let dials = dialled.handler_for(1, &network);
         for address in &two {
-            assert_eq!(dials.route(*address), network.proxy(Party::Node(1), *address));
+            assert_eq!(dials.route(*address), network.proxy(Endpoint::Node(1), *address));
             assert!(dials.route(*address).is_some());
             dials.note(Dial::Redirected(*address));
         }
         assert_eq!(dials.route(one[0]), None, "a node reaches itself without a proxy");
-        let of_two = network.proxy(Party::Node(1), two[1]);
+        let of_two = network.proxy(Endpoint::Node(1), two[1]);
         assert_eq!(
             dials.route(at("127.0.0.1:7116")),
             of_two,
@@ -220,10 +220,10 @@ mod tests {
         assert!(dialled.undeclared().is_empty());
         dials.note(Dial::Passed(at("127.7.7.2:9000")));
         assert_eq!(dialled.undeclared(), ["n1 connected to n2 on port 9000"]);
-        assert!(dialled.unread().is_empty());
+        assert!(dialled.uninspected().is_empty());
         dials.note(Dial::Unread("permission denied".into()));
         assert_eq!(
-            dialled.unread(),
+            dialled.uninspected(),
             ["n1: a connection attempt was not inspected: permission denied"]
         );
         let text = "1 of 2 pairs of nodes connected through the proxies, and 101 connection attempts \

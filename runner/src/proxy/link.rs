@@ -17,8 +17,8 @@ use tokio::time::sleep;
 use whitewater_processes::listeners;
 use whitewater_redirect::connections_dropped;
 
-use super::connection::{Path, carry, to_reset};
-use crate::dice::Dice;
+use super::connection::{Path, proxy_connection, to_reset};
+use crate::rng::SeededRng;
 
 /// The maximum number of open connections on one link, far more than a client pool or a peer needs.
 /// A caller that keeps reconnecting during a block is reset once it exceeds this.
@@ -51,7 +51,7 @@ impl Link {
         ip: IpAddr,
         path: Path,
         servers: Arc<Listening>,
-        dice: Dice,
+        dice: SeededRng,
     ) -> io::Result<Self> {
         let open = || {
             let reserved = bound(SocketAddr::new(ip, 0))?;
@@ -130,7 +130,7 @@ impl Gate {
     }
 }
 
-async fn serve(mut gate: Gate, mut dice: Dice) {
+async fn serve(mut gate: Gate, mut dice: SeededRng) {
     let mut connections: JoinSet<Option<TcpStream>> = JoinSet::new();
     loop {
         gate.settle();
@@ -140,7 +140,7 @@ async fn serve(mut gate: Gate, mut dice: Dice) {
                 gate.settle();
                 match &gate.listener {
                     // A TCP handshake needs both directions.
-                    Some(listener) => deaf_until_healed(listener, &gate.path).await,
+                    Some(listener) => drop_syns_until_healed(listener, &gate.path).await,
                     None => sleep(PAUSE).await,
                 }
                 continue;
@@ -149,7 +149,7 @@ async fn serve(mut gate: Gate, mut dice: Dice) {
                 if let Ok(Some(near)) = ended {
                     // Close the listener first, so that a caller that sees its server go away is
                     // refused when it reconnects.
-                    gate.servers.look();
+                    gate.servers.poll();
                     gate.settle();
                     drop(near);
                 }
@@ -162,7 +162,11 @@ async fn serve(mut gate: Gate, mut dice: Dice) {
             drop(to_reset(near));
             continue;
         }
-        connections.spawn(carry(near, gate.path.clone(), Dice::new(dice.draw(), 0)));
+        connections.spawn(proxy_connection(
+            near,
+            gate.path.clone(),
+            SeededRng::new(dice.next_u64(), 0),
+        ));
     }
 }
 
@@ -173,7 +177,7 @@ async fn serve(mut gate: Gate, mut dice: Dice) {
 /// after a second and then repeatedly. A listener with a backlog of one, filled by a connection
 /// that is never accepted, is therefore as silent as a cut cable. Once the backlog is emptied,
 /// pending attempts succeed through TCP's own retransmission.
-pub(super) async fn deaf_until_healed(listener: &TcpListener, path: &Path) {
+pub(super) async fn drop_syns_until_healed(listener: &TcpListener, path: &Path) {
     set_backlog(listener, 0);
     let filler = fill(listener).await;
     let mut dropped = connections_dropped(listener).unwrap_or_default();
@@ -232,13 +236,13 @@ pub(super) struct Listening {
 
 impl Listening {
     /// Polls these addresses until the result is dropped.
-    pub(super) fn at(addresses: Vec<SocketAddr>) -> Arc<Self> {
+    pub(super) fn watch(addresses: Vec<SocketAddr>) -> Arc<Self> {
         let all = Arc::new(Self { addresses, open: watch::Sender::default() });
-        all.look();
+        all.poll();
         let watched = Arc::downgrade(&all);
         tokio::spawn(async move {
             while let Some(all) = watched.upgrade() {
-                all.look();
+                all.poll();
                 drop(all);
                 tokio::time::sleep(LISTENER_POLL_INTERVAL).await;
             }
@@ -247,7 +251,7 @@ impl Listening {
     }
 
     /// Polls now. If the kernel cannot list its listening sockets, all addresses count as open.
-    fn look(&self) {
+    fn poll(&self) {
         let listeners = listeners();
         let is_open = |address: &&SocketAddr| match &listeners {
             Ok(all) => all.iter().map(|listener| listener.address).any(|own| {

@@ -31,11 +31,11 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-pub(crate) use dials::Dialled;
+pub(crate) use dials::DialStats;
 pub(crate) use router::Router;
-pub(crate) use rule::{Direction, Rule, Touched};
+pub(crate) use rule::{Direction, Rule, TrafficCounters};
 
-use crate::dice::Dice;
+use crate::rng::SeededRng;
 use connection::Path;
 use link::{Link, Listening};
 
@@ -44,27 +44,27 @@ use link::{Link, Listening};
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize,
 )]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Party {
+pub(crate) enum Endpoint {
     /// A server, numbered from 1.
     Node(u32),
     /// A client, numbered from 0.
     Client(u32),
 }
 
-impl fmt::Display for Party {
+impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Party::Node(number) => write!(f, "n{number}"),
-            Party::Client(number) => write!(f, "c{number}"),
+            Endpoint::Node(number) => write!(f, "n{number}"),
+            Endpoint::Client(number) => write!(f, "c{number}"),
         }
     }
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Network {
-    directions: BTreeMap<(Party, Party), Arc<Direction>>,
+    directions: BTreeMap<(Endpoint, Endpoint), Arc<Direction>>,
     /// Keyed by the connecting endpoint and the real address that it wants to reach.
-    links: BTreeMap<(Party, SocketAddr), Link>,
+    links: BTreeMap<(Endpoint, SocketAddr), Link>,
     nodes: BTreeMap<u32, Vec<SocketAddr>>,
     /// Whether this network forwards packets of any protocol, instead of proxying TCP streams.
     pub(crate) has_packets: bool,
@@ -81,22 +81,27 @@ impl Network {
         ip: IpAddr,
         nodes: &BTreeMap<u32, Vec<SocketAddr>>,
         clients: u32,
-        mut dice: Dice,
+        mut dice: SeededRng,
     ) -> io::Result<Self> {
         let mut network = Self { nodes: nodes.clone(), ..Self::default() };
-        let servers = Listening::at(nodes.values().flatten().copied().collect());
+        let servers = Listening::watch(nodes.values().flatten().copied().collect());
         for (&to, targets) in nodes {
             let others = nodes.iter().filter(|(from, _)| **from != to);
             let others = others.filter_map(|(from, own)| {
-                Some((Party::Node(*from), Some(own.first()?.ip()), targets.len()))
+                Some((Endpoint::Node(*from), Some(own.first()?.ip()), targets.len()))
             });
-            let clients = (0..clients).map(|number| (Party::Client(number), None, 1));
+            let clients = (0..clients).map(|number| (Endpoint::Client(number), None, 1));
             for (from, source, ports) in others.chain(clients) {
                 for target in targets.iter().take(ports) {
-                    let forward = network.add_direction(from, Party::Node(to));
-                    let backward = network.add_direction(Party::Node(to), from);
+                    let forward = network.add_direction(from, Endpoint::Node(to));
+                    let backward = network.add_direction(Endpoint::Node(to), from);
                     let path = Path { target: *target, source, forward, backward };
-                    let link = Link::listen(ip, path, servers.clone(), Dice::new(dice.draw(), 0))?;
+                    let link = Link::listen(
+                        ip,
+                        path,
+                        servers.clone(),
+                        SeededRng::new(dice.next_u64(), 0),
+                    )?;
                     network.links.insert((from, *target), link);
                 }
             }
@@ -106,11 +111,11 @@ impl Network {
 
     /// Creates the rules for nodes 1 to `nodes`, whose messages a [`Router`] delivers. No proxies
     /// are started.
-    pub(crate) fn of_messages(nodes: u32, clients: u32) -> Self {
+    pub(crate) fn for_messages(nodes: u32, clients: u32) -> Self {
         let mut network = Self::default();
-        for to in (1..=nodes).map(Party::Node) {
-            let others = (1..=nodes).map(Party::Node).filter(|from| *from != to);
-            for from in others.chain((0..clients).map(Party::Client)) {
+        for to in (1..=nodes).map(Endpoint::Node) {
+            let others = (1..=nodes).map(Endpoint::Node).filter(|from| *from != to);
+            for from in others.chain((0..clients).map(Endpoint::Client)) {
                 network.add_direction(from, to);
                 network.add_direction(to, from);
             }
@@ -120,14 +125,14 @@ impl Network {
 
     /// Starts a packet switch for nodes in their own network namespaces, with the addresses
     /// 10.0.0.N. `wires` are their interfaces, preceded by that of this process.
-    pub(crate) fn of_packets(
+    pub(crate) fn for_packets(
         nodes: BTreeMap<u32, Vec<SocketAddr>>,
         clients: u32,
         wires: Vec<File>,
-        dice: Dice,
+        dice: SeededRng,
     ) -> io::Result<Self> {
         let count = u32::try_from(nodes.len()).map_err(io::Error::other)?;
-        let network = Self { nodes, has_packets: true, ..Self::of_messages(count, clients) };
+        let network = Self { nodes, has_packets: true, ..Self::for_messages(count, clients) };
         switch::start(&network.directions, wires, dice)?;
         Ok(network)
     }
@@ -137,35 +142,35 @@ impl Network {
         if self.has_packets { "packets" } else { "bytes" }
     }
 
-    fn add_direction(&mut self, from: Party, to: Party) -> Arc<Direction> {
+    fn add_direction(&mut self, from: Endpoint, to: Endpoint) -> Arc<Direction> {
         self.directions.entry((from, to)).or_default().clone()
     }
 
     /// The address at which `from` reaches node `to`.
-    pub(crate) fn address(&self, from: Party, to: u32) -> Option<SocketAddr> {
+    pub(crate) fn address(&self, from: Endpoint, to: u32) -> Option<SocketAddr> {
         let address = *self.nodes.get(&to)?.first()?;
         match from {
             _ if !self.has_packets => self.proxy(from, address),
-            Party::Node(_) => Some(address),
-            Party::Client(client) => {
-                Some((packet::seen_by(client, u8::try_from(to).ok()?), address.port()).into())
+            Endpoint::Node(_) => Some(address),
+            Endpoint::Client(client) => {
+                Some((packet::client_alias(client, u8::try_from(to).ok()?), address.port()).into())
             }
         }
     }
 
     /// The proxy through which `from` reaches this real address of a node.
-    pub(crate) fn proxy(&self, from: Party, target: SocketAddr) -> Option<SocketAddr> {
+    pub(crate) fn proxy(&self, from: Endpoint, target: SocketAddr) -> Option<SocketAddr> {
         self.links.get(&(from, target)).map(|link| link.address)
     }
 
-    pub(crate) fn direction(&self, from: Party, to: Party) -> Option<&Arc<Direction>> {
+    pub(crate) fn direction(&self, from: Endpoint, to: Endpoint) -> Option<&Arc<Direction>> {
         self.directions.get(&(from, to))
     }
 
     /// The amount of traffic delivered for each (sender, receiver) pair of nodes.
     pub(crate) fn sent(&self) -> BTreeMap<(u32, u32), u64> {
         let of_nodes = self.directions.iter().filter_map(|(way, direction)| match way {
-            (Party::Node(from), Party::Node(to)) => {
+            (Endpoint::Node(from), Endpoint::Node(to)) => {
                 Some(((*from, *to), direction.counters().passed))
             }
             _ => None,

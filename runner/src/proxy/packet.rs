@@ -7,7 +7,7 @@
 
 use std::net::Ipv4Addr;
 
-use super::Party;
+use super::Endpoint;
 
 /// The last byte of the runner's address.
 pub(super) const RUNNER: u8 = 253;
@@ -25,17 +25,17 @@ const RST: u8 = 4;
 const ACK: u8 = 16;
 
 /// The alias at which a client reaches a node.
-pub(super) fn seen_by(client: u32, node: u8) -> Ipv4Addr {
+pub(super) fn client_alias(client: u32, node: u8) -> Ipv4Addr {
     let [_, _, high, low] = (client + 1).to_be_bytes();
     Ipv4Addr::new(10, high, low, node)
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Course {
+pub(super) struct Route {
     /// The interface to send the packet to: 0 for the runner, otherwise the node's number.
     pub(super) wire: u8,
     /// The sender and the receiver. `None` for the runner's own requests and their replies.
-    pub(super) way: Option<(Party, Party)>,
+    pub(super) endpoints: Option<(Endpoint, Endpoint)>,
 }
 
 /// A complete frame that contains an IPv4 packet.
@@ -44,7 +44,7 @@ pub(super) struct Packet<'a>(&'a mut [u8]);
 
 impl<'a> Packet<'a> {
     /// Returns `None` if the frame is not IPv4 or is too short.
-    pub(super) fn of(frame: &'a mut [u8]) -> Option<Self> {
+    pub(super) fn parse(frame: &'a mut [u8]) -> Option<Self> {
         let is_whole = frame.len() >= IP + 20 && frame[IP] >> 4 == 4;
         let packet = Self(frame);
         (is_whole && packet.0.len() >= packet.payload_offset()).then_some(packet)
@@ -52,11 +52,11 @@ impl<'a> Packet<'a> {
 
     /// Finds the destination of a packet that arrived on this interface, and rewrites its addresses
     /// to those that the receiver expects.
-    pub(super) fn direct(&mut self, wire: u8) -> Option<Course> {
+    pub(super) fn route(&mut self, wire: u8) -> Option<Route> {
         let [_, high, low, last] = self.0[IP + 16..IP + 20].try_into().ok()?;
         let to = if last == RUNNER { 0 } else { last };
-        let client = u32::from_be_bytes([0, 0, high, low]).checked_sub(1).map(Party::Client);
-        let node = |number: u8| Party::Node(number.into());
+        let client = u32::from_be_bytes([0, 0, high, low]).checked_sub(1).map(Endpoint::Client);
+        let node = |number: u8| Endpoint::Node(number.into());
         let way = match (wire, client, to) {
             (0, None, 1..) | (1.., None, 0) => None,
             (0, Some(client), 1..) => Some((client, node(to))),
@@ -68,16 +68,16 @@ impl<'a> Packet<'a> {
             let own = self.0[IP + 15];
             self.readdress([10, high, low, own, 10, 0, 0, last]);
         }
-        Some(Course { wire: to, way })
+        Some(Route { wire: to, endpoints: way })
     }
 
-    pub(super) fn is_attempt(&self) -> bool {
+    pub(super) fn is_syn(&self) -> bool {
         self.tcp().is_some_and(|tcp| tcp[13] & (SYN | ACK) == SYN)
     }
 
     /// Builds the TCP RST that answers this packet. Returns `None` if it is not TCP, or is itself
     /// an RST.
-    pub(super) fn refusal(&self) -> Option<Vec<u8>> {
+    pub(super) fn reset_reply(&self) -> Option<Vec<u8>> {
         let tcp = self.tcp().filter(|tcp| tcp[13] & RST == 0)?;
         let length = usize::from(u16::from_be_bytes([self.0[IP + 2], self.0[IP + 3]]));
         let header = self.payload_offset() - IP + usize::from(tcp[12] >> 4) * 4;
@@ -235,9 +235,9 @@ mod tests {
 
     #[test]
     fn packets_are_routed_and_rewritten_with_valid_checksums() {
-        let (client, node) = (Party::Client(299), Party::Node);
+        let (client, node) = (Endpoint::Client(299), Endpoint::Node);
         let (there, back) = ([10, 1, 44, 2], [10, 1, 44, RUNNER]);
-        assert_eq!(seen_by(299, 2).octets(), there);
+        assert_eq!(client_alias(299, 2).octets(), there);
         for (wire, from, to, course, seen) in [
             (1, A, B, Some((2, Some((node(1), node(2))))), (A, B)),
             (0, US, there, Some((2, Some((client, node(2))))), (back, B)),
@@ -250,10 +250,10 @@ mod tests {
             for (protocol, is_partial) in [(TCP, true), (TCP, false), (UDP, true), (UDP, false)] {
                 let mut frame = frame(protocol, from, to, ACK, is_partial);
                 assert!(has_valid_checksums(&frame));
-                let found = Packet::of(&mut frame).unwrap().direct(wire);
+                let found = Packet::parse(&mut frame).unwrap().route(wire);
                 assert_eq!(
                     found,
-                    course.map(|(wire, way)| Course { wire, way }),
+                    course.map(|(wire, way)| Route { wire, endpoints: way }),
                     "{from:?} {to:?}"
                 );
                 assert_eq!(ends(&frame), seen);
@@ -270,33 +270,33 @@ mod tests {
             (FIN | ACK, [0, 0, 2, 0, 0, 0, 0, 0], RST),
         ] {
             let mut sent = frame(TCP, A, B, flags, true);
-            let packet = Packet::of(&mut sent).unwrap();
-            assert_eq!(packet.is_attempt(), flags == SYN);
-            let mut refusal = packet.refusal().unwrap();
+            let packet = Packet::parse(&mut sent).unwrap();
+            assert_eq!(packet.is_syn(), flags == SYN);
+            let mut refusal = packet.reset_reply().unwrap();
             assert!(has_valid_checksums(&refusal));
             assert_eq!(ends(&refusal), (B, A));
             assert_eq!(refusal[IP + 20..IP + 24], [0x90, 0x01, 0x1b, 0xbc]);
             assert_eq!(refusal[IP + 24..IP + 32], numbers);
             assert_eq!(refusal[IP + 33], expected);
-            assert_eq!(Packet::of(&mut refusal).unwrap().refusal(), None);
+            assert_eq!(Packet::parse(&mut refusal).unwrap().reset_reply(), None);
         }
-        assert_eq!(Packet::of(&mut frame(UDP, A, B, 0, true)).unwrap().refusal(), None);
+        assert_eq!(Packet::parse(&mut frame(UDP, A, B, 0, true)).unwrap().reset_reply(), None);
     }
 
     #[test]
     fn truncated_and_ipv6_frames_are_rejected() {
         let whole = frame(TCP, A, B, ACK, false);
         for length in 0..IP + 20 {
-            assert!(Packet::of(&mut whole[..length].to_vec()).is_none(), "{length}");
+            assert!(Packet::parse(&mut whole[..length].to_vec()).is_none(), "{length}");
         }
         for length in IP + 20..whole.len() {
             let mut cut = whole[..length].to_vec();
-            let mut packet = Packet::of(&mut cut).unwrap();
-            packet.direct(1);
-            packet.refusal();
+            let mut packet = Packet::parse(&mut cut).unwrap();
+            packet.route(1);
+            packet.reset_reply();
         }
         let mut of_six = whole;
         of_six[IP] = 0x60;
-        assert!(Packet::of(&mut of_six).is_none());
+        assert!(Packet::parse(&mut of_six).is_none());
     }
 }

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use whitewater_server::clock::monotonic_ns;
 
-use crate::dice::Dice;
+use crate::rng::SeededRng;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Rule {
@@ -35,12 +35,12 @@ pub(crate) enum Rule {
 
 impl Rule {
     /// Delays traffic by `delay` plus up to `jitter`.
-    pub(crate) const fn late(delay: Duration, jitter: Duration) -> Rule {
+    pub(crate) const fn delayed(delay: Duration, jitter: Duration) -> Rule {
         Rule::Slow { delay, jitter, bytes_per_s: None }
     }
 
     /// Limits the bandwidth. The limit must not be 0.
-    pub(crate) const fn narrow(bytes_per_s: u64) -> Rule {
+    pub(crate) const fn throttled(bytes_per_s: u64) -> Rule {
         let none = Duration::ZERO;
         Rule::Slow { delay: none, jitter: none, bytes_per_s: Some(bytes_per_s) }
     }
@@ -84,12 +84,12 @@ pub(crate) struct Schedule {
     last_due: Instant,
     /// The time at which all earlier data will have passed the bandwidth limit.
     free: Instant,
-    dice: Dice,
+    rng: SeededRng,
 }
 
 impl Schedule {
-    pub(crate) fn new(now: Instant, dice: Dice) -> Self {
-        Self { last_due: now, free: now, dice }
+    pub(crate) fn new(now: Instant, dice: SeededRng) -> Self {
+        Self { last_due: now, free: now, rng: dice }
     }
 
     /// The time at which `length` bytes of a stream that arrived now are due. They never overtake
@@ -113,10 +113,10 @@ impl Schedule {
             Rule::Slow { .. } => Fate::Late(self.due_alone(rule, now, length)),
             Rule::Unreliable { lost_percent, doubled_percent } => {
                 let (lost, doubled) = (u64::from(lost_percent), u64::from(doubled_percent));
-                match self.dice.below(100) {
+                match self.rng.below(100) {
                     drawn if drawn < lost => Fate::Lost,
                     drawn if drawn < lost + doubled => {
-                        let after = self.dice.between(1, AGAIN_WITHIN.as_micros() as u64);
+                        let after = self.rng.between(1, AGAIN_WITHIN.as_micros() as u64);
                         Fate::Twice(now + Duration::from_micros(after))
                     }
                     _ => Fate::Now,
@@ -133,7 +133,7 @@ impl Schedule {
                     let seconds = length as f64 / bytes_per_s.max(1) as f64;
                     self.free = self.free.max(now) + Duration::from_secs_f64(seconds);
                 }
-                let extra = self.dice.between(0, jitter.as_micros() as u64);
+                let extra = self.rng.between(0, jitter.as_micros() as u64);
                 self.free.max(now) + delay + Duration::from_micros(extra)
             }
         }
@@ -148,12 +148,12 @@ impl Schedule {
 #[derive(Debug, Default)]
 pub(crate) struct Direction {
     pub(super) rule: watch::Sender<Rule>,
-    touched: Mutex<Touched>,
+    lock_counters: Mutex<TrafficCounters>,
 }
 
 /// Counts the traffic of one direction that rules have affected, in bytes, packets or messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Touched {
+pub(crate) struct TrafficCounters {
     pub(crate) passed: u64,
     pub(crate) blocked: u64,
     /// Connections that were stalled by a block, plus each SYN that was dropped.
@@ -162,7 +162,7 @@ pub(crate) struct Touched {
     pub(crate) slowed: u64,
     /// Connections that were reset, or messages that a reset rule dropped.
     pub(crate) reset: u64,
-    pub(crate) doubled: u64,
+    pub(crate) duplicated: u64,
     /// When a rule last affected any traffic, or 0 if none has.
     pub(crate) last_ns: u64,
 }
@@ -177,16 +177,16 @@ impl Direction {
         *self.rule.borrow()
     }
 
-    pub(crate) fn counters(&self) -> Touched {
-        *self.touched()
+    pub(crate) fn counters(&self) -> TrafficCounters {
+        *self.lock_counters()
     }
 
-    fn touched(&self) -> MutexGuard<'_, Touched> {
-        self.touched.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_counters(&self) -> MutexGuard<'_, TrafficCounters> {
+        self.lock_counters.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn count(&self, change: impl FnOnce(&mut Touched)) {
-        let mut touched = self.touched();
+    pub(super) fn count(&self, change: impl FnOnce(&mut TrafficCounters)) {
+        let mut touched = self.lock_counters();
         change(&mut touched);
         touched.last_ns = monotonic_ns();
     }
@@ -221,11 +221,11 @@ impl Direction {
     }
 
     pub(super) fn count_passed(&self, bytes: usize) {
-        self.touched().passed += bytes as u64;
+        self.lock_counters().passed += bytes as u64;
     }
 
     /// Waits until the rule satisfies a condition.
-    pub(super) async fn obeys(&self, is_such: impl Fn(Rule) -> bool) {
+    pub(super) async fn wait_for_rule(&self, is_such: impl Fn(Rule) -> bool) {
         // `self` owns the sender, so the wait cannot fail.
         let _ = self.rule.subscribe().wait_for(|rule| is_such(*rule)).await;
     }
@@ -236,13 +236,13 @@ mod tests {
     use super::*;
 
     fn schedule(now: Instant) -> Schedule {
-        Schedule::new(now, Dice::new(1, 0))
+        Schedule::new(now, SeededRng::new(1, 0))
     }
 
     #[tokio::test]
     async fn jitter_never_reorders_a_stream() {
         let now = Instant::now();
-        let rule = Rule::late(Duration::from_millis(20), Duration::from_millis(30));
+        let rule = Rule::delayed(Duration::from_millis(20), Duration::from_millis(30));
         let mut schedule = schedule(now);
         let due: Vec<Instant> = (0..100).map(|_| schedule.due(rule, now, 10)).collect();
         assert!(due.is_sorted());
@@ -262,13 +262,13 @@ mod tests {
         assert!((150..250).contains(&lost) && (60..140).contains(&twice), "{lost} {twice}");
         assert_eq!(schedule.due(rule, now, 10), now);
         assert_eq!(rule.and(Rule::Block), Rule::Block);
-        assert_eq!(Rule::narrow(7).and(rule), rule);
+        assert_eq!(Rule::throttled(7).and(rule), rule);
     }
 
     #[tokio::test]
     async fn jitter_reorders_messages() {
         let now = Instant::now();
-        let rule = Rule::late(Duration::from_millis(20), Duration::from_millis(30));
+        let rule = Rule::delayed(Duration::from_millis(20), Duration::from_millis(30));
         let mut schedule = schedule(now);
         let due: Vec<Instant> = (0..100)
             .map(|_| match schedule.fate(rule, now, 10) {
@@ -286,7 +286,7 @@ mod tests {
     #[tokio::test]
     async fn a_rate_spreads_pieces_by_their_length() {
         let now = Instant::now();
-        let rule = Rule::narrow(1_000_000);
+        let rule = Rule::throttled(1_000_000);
         let mut schedule = schedule(now);
         schedule.due(rule, now, 500_000);
         assert_eq!(schedule.due(rule, now, 500_000), now + Duration::from_secs(1));
@@ -295,8 +295,8 @@ mod tests {
     #[tokio::test]
     async fn two_slow_rules_act_in_series() {
         let now = Instant::now();
-        let late = Rule::late(Duration::from_millis(20), Duration::ZERO);
-        let both = late.and(Rule::narrow(1_000_000)).and(Rule::narrow(2_000_000)).and(late);
+        let late = Rule::delayed(Duration::from_millis(20), Duration::ZERO);
+        let both = late.and(Rule::throttled(1_000_000)).and(Rule::throttled(2_000_000)).and(late);
         let mut schedule = schedule(now);
         let wait = |seconds: f64| now + Duration::from_secs_f64(seconds);
         assert_eq!(schedule.due(both, now, 500_000), wait(0.54));

@@ -17,10 +17,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::Party;
-use super::packet::{Course, Packet};
+use super::Endpoint;
+use super::packet::{Packet, Route};
 use super::rule::{Direction, Fate, Rule, Schedule};
-use crate::dice::Dice;
+use crate::rng::SeededRng;
 
 /// The largest frame that the kernel delivers, including its headers.
 const FRAME_BYTES_MAX: usize = (64 << 10) + 64;
@@ -32,15 +32,15 @@ const WAITING_MAX: usize = 10_000;
 /// Starts the threads that forward packets between these interfaces, the first of which is the
 /// runner's. They run until the network namespaces are gone.
 pub(super) fn start(
-    directions: &BTreeMap<(Party, Party), Arc<Direction>>,
+    directions: &BTreeMap<(Endpoint, Endpoint), Arc<Direction>>,
     wires: Vec<File>,
-    mut dice: Dice,
+    mut dice: SeededRng,
 ) -> io::Result<()> {
     let (late, waits) = mpsc::channel();
     let (directions, waiting) = (directions.clone(), AtomicUsize::new(0));
     let switch = Arc::new(Switch { directions, wires, late, waiting });
     for wire in 0..switch.wires.len() {
-        let (switch, dice) = (switch.clone(), Dice::new(dice.draw(), 0));
+        let (switch, dice) = (switch.clone(), SeededRng::new(dice.next_u64(), 0));
         let wire = u8::try_from(wire).map_err(io::Error::other)?;
         let carry = move || switch.carry(wire, dice);
         thread::Builder::new().name(format!("wire-{wire}")).spawn(carry)?;
@@ -50,7 +50,7 @@ pub(super) fn start(
 }
 
 struct Switch {
-    directions: BTreeMap<(Party, Party), Arc<Direction>>,
+    directions: BTreeMap<(Endpoint, Endpoint), Arc<Direction>>,
     /// Indexed by node number. Index 0 is the runner's interface.
     wires: Vec<File>,
     late: mpsc::Sender<Reverse<Late>>,
@@ -62,26 +62,26 @@ struct Switch {
 struct Late {
     due: Instant,
     wire: u8,
-    way: (Party, Party),
+    way: (Endpoint, Endpoint),
     frame: Vec<u8>,
 }
 
 impl Switch {
     /// Forwards the packets from one interface until it is closed.
-    fn carry(&self, wire: u8, mut dice: Dice) {
+    fn carry(&self, wire: u8, mut dice: SeededRng) {
         let mut frame = vec![0; FRAME_BYTES_MAX];
         let mut schedules = BTreeMap::new();
         while let Ok(length) = (&self.wires[usize::from(wire)]).read(&mut frame) {
-            let Some(mut packet) = Packet::of(&mut frame[..length]) else { continue };
-            let Some(Course { wire: to, way }) = packet.direct(wire) else { continue };
+            let Some(mut packet) = Packet::parse(&mut frame[..length]) else { continue };
+            let Some(Route { wire: to, endpoints: way }) = packet.route(wire) else { continue };
             let ruled = way.and_then(|way| Some((way, self.directions.get(&way)?)));
             let Some((way, direction)) = ruled else {
                 let _ = self.send_frame(to, packet.frame());
                 continue;
             };
-            let schedule = schedules
-                .entry(way)
-                .or_insert_with(|| Schedule::new(Instant::now(), Dice::new(dice.draw(), 0)));
+            let schedule = schedules.entry(way).or_insert_with(|| {
+                Schedule::new(Instant::now(), SeededRng::new(dice.next_u64(), 0))
+            });
             let (rule, now) = (direction.current(), Instant::now());
             let wait = |due: Instant| {
                 self.waiting.fetch_add(1, Ordering::Relaxed);
@@ -104,7 +104,7 @@ impl Switch {
                     Ok(())
                 }
                 Fate::Twice(due) => {
-                    direction.count(|it| it.doubled += 1);
+                    direction.count(|it| it.duplicated += 1);
                     wait(due);
                     self.pass(direction, to, packet.frame())
                 }
@@ -130,16 +130,16 @@ impl Switch {
     /// answered with an RST are delivered.
     fn lose(&self, direction: &Direction, rule: Rule, (from, to): (u8, u8), packet: &Packet<'_>) {
         if rule == Rule::Reset {
-            let Some(mut refusal) = packet.refusal() else {
+            let Some(mut refusal) = packet.reset_reply() else {
                 let _ = self.send_frame(to, packet.frame());
                 return;
             };
-            if Packet::of(&mut refusal).is_some_and(|mut it| it.direct(to).is_some()) {
+            if Packet::parse(&mut refusal).is_some_and(|mut it| it.route(to).is_some()) {
                 let _ = self.send_frame(from, &refusal);
             }
         }
         direction.count_lost(rule, 1);
-        direction.count(|it| it.connections_blocked += u64::from(packet.is_attempt()));
+        direction.count(|it| it.connections_blocked += u64::from(packet.is_syn()));
     }
 
     /// Delivers the delayed packets when they are due.

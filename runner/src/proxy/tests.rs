@@ -12,8 +12,8 @@ use tokio::sync::mpsc;
 use super::*;
 
 const DEADLINE: Duration = Duration::from_secs(5);
-const A: Party = Party::Client(0);
-const B: Party = Party::Node(1);
+const A: Endpoint = Endpoint::Client(0);
+const B: Endpoint = Endpoint::Node(1);
 
 /// An echo server behind a proxy. It also reports each byte that it receives.
 struct Bench {
@@ -39,7 +39,7 @@ impl Bench {
             }
         });
         let ip = IpAddr::V4(Ipv4Addr::LOCALHOST);
-        let network = Network::open(ip, &nodes, 1, Dice::new(1, 0)).await.unwrap();
+        let network = Network::open(ip, &nodes, 1, SeededRng::new(1, 0)).await.unwrap();
         Self { network, received }
     }
 
@@ -47,11 +47,11 @@ impl Bench {
         TcpStream::connect(self.network.address(A, 1).unwrap()).await.unwrap()
     }
 
-    fn set(&self, from: Party, to: Party, rule: Rule) {
+    fn set(&self, from: Endpoint, to: Endpoint, rule: Rule) {
         self.network.direction(from, to).unwrap().set(rule);
     }
 
-    fn counters(&self, from: Party, to: Party) -> Touched {
+    fn counters(&self, from: Endpoint, to: Endpoint) -> TrafficCounters {
         self.network.direction(from, to).unwrap().counters()
     }
 
@@ -143,7 +143,8 @@ async fn the_backlog_is_restored_after_a_block() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let target = listener.local_addr().unwrap();
     let (forward, backward) = (Arc::new(Direction::default()), Arc::new(Direction::default()));
-    link::deaf_until_healed(&listener, &Path { target, source: None, forward, backward }).await;
+    link::drop_syns_until_healed(&listener, &Path { target, source: None, forward, backward })
+        .await;
     let mut waiting = Vec::new();
     for _ in 0..64 {
         let dial = tokio::time::timeout(DEADLINE, TcpStream::connect(target));
@@ -162,7 +163,7 @@ async fn a_connection_accepted_just_before_a_block_is_reset_by_the_heal() {
     let target = bench.network.nodes[&1][0];
     bench.set(A, B, Rule::Block);
     let path = Path { target, source: None, forward, backward };
-    tokio::spawn(connection::carry(near, path, Dice::new(1, 0)));
+    tokio::spawn(connection::proxy_connection(near, path, SeededRng::new(1, 0)));
     stream.write_all(&[9]).await.unwrap();
     bench.until("the byte to be discarded", |bench| bench.counters(A, B).blocked == 1).await;
     assert_eq!(bench.counters(A, B).connections_blocked, 1);
@@ -209,8 +210,8 @@ async fn a_node_has_one_rule_for_all_its_ports_and_is_called_from_the_callers_ad
     let one = vec![SocketAddr::from((ips[0], 7100))];
     let nodes = BTreeMap::from([(1, one.clone()), (2, two.clone())]);
     let proxies = IpAddr::V4(Ipv4Addr::LOCALHOST);
-    let network = Network::open(proxies, &nodes, 1, Dice::new(1, 0)).await.unwrap();
-    let (n1, n2) = (Party::Node(1), Party::Node(2));
+    let network = Network::open(proxies, &nodes, 1, SeededRng::new(1, 0)).await.unwrap();
+    let (n1, n2) = (Endpoint::Node(1), Endpoint::Node(2));
     assert_eq!(network.address(n1, 2), network.proxy(n1, two[0]));
     assert_eq!(network.proxy(A, two[1]), None, "clients only reach the first port");
     assert_eq!(network.proxy(n2, two[0]), None, "a node has no proxy to itself");
@@ -258,14 +259,14 @@ async fn a_reset_rule_breaks_live_and_new_connections() {
 async fn delay_and_rate_slow_bytes_without_losing_any() {
     let bench = Bench::new().await;
     let delay = Duration::from_millis(30);
-    bench.set(A, B, Rule::late(delay, Duration::from_millis(5)));
+    bench.set(A, B, Rule::delayed(delay, Duration::from_millis(5)));
     let mut stream = bench.connect().await;
     let start = std::time::Instant::now();
     for byte in 0..3 {
         assert_eq!(echo(&mut stream, byte).await.unwrap(), byte);
     }
     assert!(start.elapsed() >= 3 * delay, "{:?}", start.elapsed());
-    bench.set(A, B, Rule::narrow(1000));
+    bench.set(A, B, Rule::throttled(1000));
     let start = std::time::Instant::now();
     stream.write_all(&[5; 100]).await.unwrap();
     let mut answers = [0; 100];
@@ -281,7 +282,7 @@ async fn connections_are_refused_while_the_server_is_down() {
     let target = server.local_addr().unwrap();
     let nodes = BTreeMap::from([(1, vec![target])]);
     let ip = IpAddr::V4(Ipv4Addr::LOCALHOST);
-    let network = Network::open(ip, &nodes, 1, Dice::new(1, 0)).await.unwrap();
+    let network = Network::open(ip, &nodes, 1, SeededRng::new(1, 0)).await.unwrap();
     let address = network.address(A, 1).unwrap();
     let refusal = |dialled: std::io::Result<TcpStream>| dialled.unwrap_err().kind();
     let mut stream = TcpStream::connect(address).await.unwrap();

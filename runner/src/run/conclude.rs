@@ -16,18 +16,18 @@ use whitewater_checker::run_folder::{DATA, REPORT, RunRecord};
 use whitewater_checker::statistics::Statistics;
 use whitewater_checker::{Options, Verdict, check_run};
 
-use super::setup::Stage;
-use super::{Order, seen_from_here};
-use crate::account::Account;
+use super::setup::RunContext;
+use super::{RunConfig, relative_to_cwd};
 use crate::ci::Github;
 use crate::conformance;
 use crate::exit::{Exit, expected};
 use crate::flags::KeepData;
-use crate::long_work::LongWork;
-use crate::nemesis::{Family, Needs, lacking};
-use crate::phases::{Ending, Log};
+use crate::nemesis::{Family, Requirement, unsupported_reason};
+use crate::phases::{Ending, PhaseLog};
 use crate::progress;
-use crate::store::keeping;
+use crate::record_builder::RecordInputs;
+use crate::store::retention;
+use crate::task_progress::TaskProgress;
 use crate::terminal;
 use whitewater_server::clock::monotonic_ns;
 
@@ -37,32 +37,32 @@ const INTERRUPTED_BUDGET: Duration = Duration::from_secs(5);
 /// Checks the run folder, writes the record and the reports, and prints the verdict. `noted` is the
 /// result of flushing the history.
 pub(super) async fn conclude(
-    order: &Order,
-    stage: &Stage,
+    order: &RunConfig,
+    stage: &RunContext,
     ending: Ending,
-    log: Log,
+    log: PhaseLog,
     noted: io::Result<()>,
 ) -> anyhow::Result<Exit> {
     let options = options(order, &ending);
     let analysis = match noted {
-        Ok(()) => judge(order, stage, &ending, options.clone()).await?,
+        Ok(()) => check_folder(order, stage, &ending, options.clone()).await?,
         // The history is incomplete, so it cannot be checked. Report only the reason.
         Err(error) => {
             let reason = match &ending {
                 Ending::Environment(reason) => reason.clone(),
                 _ => error.to_string(),
             };
-            Analysis::of(vec![error_check("run", "the run was recorded", reason)])
+            Analysis::from_checks(vec![error_check("run", "the run was recorded", reason)])
         }
     };
-    let account = Account {
+    let account = RecordInputs {
         folder: &stage.folder,
         plan: &order.plan,
         target: stage.target.name().into(),
         is_simulated: false,
         server: order.build.program.clone(),
         mutant: order.arguments.mutant.clone(),
-        hindrance: &|family| hindrance(order, stage, family),
+        unavailable_reason: &|family| unavailable_reason(order, stage, family),
         command: &order.command,
         setup: order.setup.clone(),
         part: order.arguments.part.clone(),
@@ -73,20 +73,20 @@ pub(super) async fn conclude(
         ending: &ending,
         options: &options,
     };
-    let record = account.record(analysis);
+    let record = account.into_record(analysis);
     let store = order.arguments.store.open();
     store.complete(&stage.folder, &record)?;
     drop_data(order, stage, record.verdict);
     let reports = whitewater_reports::write_all(&stage.folder.path)
         .context("write the reports")
         .and_then(|()| whitewater_reports::write_index(store.root()).context("write the index"));
-    tell(order, stage, &record);
-    tell_ci(order, stage, &record);
-    keeping::settle(&stage.folder);
+    print_verdict(order, stage, &record);
+    report_to_ci(order, stage, &record);
+    retention::compress_run(&stage.folder);
     if order.arguments.keep_data != KeepData::Always {
-        keeping::settle_data(&stage.folder);
+        retention::trim_data(&stage.folder);
     }
-    missed(reports.map(drop), record.verdict)?;
+    report_write_error(reports.map(drop), record.verdict)?;
     Ok(match ending {
         Ending::Interrupted(exit) => exit,
         Ending::Complete | Ending::Certain(_) | Ending::Environment(_) => {
@@ -105,25 +105,25 @@ pub(super) async fn conclude(
 
 /// Explains why a fault family was unavailable: because of the target, the machine, or a missing
 /// option.
-fn hindrance(order: &Order, stage: &Stage, family: &Family) -> Option<String> {
+fn unavailable_reason(order: &RunConfig, stage: &RunContext, family: &Family) -> Option<String> {
     let name = stage.target.name();
-    if let Some(why) = lacking(family.name, &*stage.target, order.arguments.tier) {
+    if let Some(why) = unsupported_reason(family.name, &*stage.target, order.arguments.tier) {
         return Some(format!("`{name}` {why}"));
     }
     match family.needs {
-        Needs::OtherBuild if order.build.other.is_none() => {
+        Requirement::OtherBuild if order.build.other.is_none() => {
             Some("it needs a second build; pass --other-server".to_owned())
         }
-        Needs::Proxies if stage.is_uncut() => Some(format!(
+        Requirement::Proxies if stage.cannot_partition() => Some(format!(
             "traffic between the nodes of `{name}` cannot be intercepted on this machine"
         )),
-        Needs::Syncs => stage.no_disks.clone(),
+        Requirement::Syncs => stage.no_disks.clone(),
         _ => None,
     }
 }
 
 /// Failing to write a report is an error, but it must not replace the exit code of a violation.
-fn missed(written: anyhow::Result<()>, verdict: Verdict) -> anyhow::Result<()> {
+fn report_write_error(written: anyhow::Result<()>, verdict: Verdict) -> anyhow::Result<()> {
     match written {
         Err(error) if verdict == Verdict::Violation => {
             progress::print_error(&format!("error: {error:#}"));
@@ -133,7 +133,7 @@ fn missed(written: anyhow::Result<()>, verdict: Verdict) -> anyhow::Result<()> {
     }
 }
 
-fn options(order: &Order, ending: &Ending) -> Options {
+fn options(order: &RunConfig, ending: &Ending) -> Options {
     let budget = match ending {
         Ending::Interrupted(_) => order.arguments.check_budget.min(INTERRUPTED_BUDGET),
         Ending::Complete | Ending::Certain(_) | Ending::Environment(_) => {
@@ -143,16 +143,16 @@ fn options(order: &Order, ending: &Ending) -> Options {
     Options { budget, ..Options::default() }
 }
 
-async fn judge(
-    order: &Order,
-    stage: &Stage,
+async fn check_folder(
+    order: &RunConfig,
+    stage: &RunContext,
     ending: &Ending,
     options: Options,
 ) -> anyhow::Result<Analysis> {
     let path = stage.folder.path.clone();
-    let (has_journals, loudness) = (order.arguments.journal, order.arguments.loudness());
+    let (has_journals, loudness) = (order.arguments.journal, order.arguments.verbosity());
     let check = move || {
-        let work = LongWork::begin("judging", loudness);
+        let work = TaskProgress::start("judging", loudness);
         if has_journals {
             conformance::write(&path, &conformance::replay_all(&path, &work))?;
         }
@@ -169,7 +169,7 @@ async fn judge(
                 }
                 Ending::Complete | Ending::Certain(_) | Ending::Interrupted(_) => None,
             };
-            Analysis::of(environment.into_iter().chain([unread]).collect())
+            Analysis::from_checks(environment.into_iter().chain([unread]).collect())
         }
     })
 }
@@ -190,7 +190,7 @@ fn error_check(name: &str, title: &str, explanation: String) -> CheckResult {
 }
 
 /// Removes the nodes' data unless it is to be kept. Errors are ignored.
-fn drop_data(order: &Order, stage: &Stage, verdict: Verdict) {
+fn drop_data(order: &RunConfig, stage: &RunContext, verdict: Verdict) {
     let keeps = match order.arguments.keep_data {
         KeepData::Always => true,
         KeepData::Never => false,
@@ -201,10 +201,10 @@ fn drop_data(order: &Order, stage: &Stage, verdict: Verdict) {
     }
 }
 
-fn tell(order: &Order, stage: &Stage, record: &RunRecord) {
+fn print_verdict(order: &RunConfig, stage: &RunContext, record: &RunRecord) {
     let statistics = Statistics::of_run(&stage.folder.path).unwrap_or_default();
     // With --json, the text for people goes to stderr.
-    let loudness = order.arguments.loudness();
+    let loudness = order.arguments.verbosity();
     let style = terminal::style(loudness.json);
     let mut text = whitewater_reports::terminal(record, &statistics, style);
     text.extend(stage.target.warnings().iter().map(|warning| format!("  warning: {warning}\n")));
@@ -220,15 +220,15 @@ fn tell(order: &Order, stage: &Stage, record: &RunRecord) {
 }
 
 /// Writes the GitHub Actions summary and annotation. A failure here does not change the exit code.
-fn tell_ci(order: &Order, stage: &Stage, record: &RunRecord) {
-    let github = Github::of_environment();
+fn report_to_ci(order: &RunConfig, stage: &RunContext, record: &RunRecord) {
+    let github = Github::from_environment();
     if let Err(error) = github.summarise(&stage.folder.path) {
         progress::print_error(&format!("warning: the step summary could not be written: {error}"));
     }
-    let report = seen_from_here(&stage.folder.join(REPORT));
+    let report = relative_to_cwd(&stage.folder.join(REPORT));
     match github.annotation(record, &report) {
         Some(line) if order.arguments.json => anstream::eprint!("{line}"),
-        Some(line) => progress::print_as_is(&line),
+        Some(line) => progress::print_raw(&line),
         None => {}
     }
 }
@@ -236,11 +236,15 @@ fn tell_ci(order: &Order, stage: &Stage, record: &RunRecord) {
 /// The lines below the verdict: the seed and the path of the report.
 pub(crate) fn footer(record: &RunRecord, report: &Path) -> String {
     let seed = record.known_seed().map(|seed| format!("  seed    {seed}\n")).unwrap_or_default();
-    format!("{seed}  report  {}\n", seen_from_here(report).display())
+    format!("{seed}  report  {}\n", relative_to_cwd(report).display())
 }
 
 /// The last line of `--json` output.
-fn verdict_event(stage: &Stage, record: &RunRecord, statistics: &Statistics) -> serde_json::Value {
+fn verdict_event(
+    stage: &RunContext,
+    record: &RunRecord,
+    statistics: &Statistics,
+) -> serde_json::Value {
     let mut effective: BTreeMap<String, u64> =
         record.settings.faults.iter().map(|family| (family.clone(), 0)).collect();
     for fault in &statistics.faults {

@@ -17,20 +17,20 @@ use whitewater_checker::run_folder::TRACES;
 use whitewater_checker::{Options, check_run};
 use whitewater_server::clock::monotonic_ns;
 
-use super::setup::Stage;
+use super::setup::RunContext;
 use crate::cluster::Cluster;
+use crate::error_message::{failed, target_file_hint};
 use crate::exit::Exit;
 use crate::flags::ANY;
-use crate::nemesis::{Injector, Note, PlannedFault, find};
-use crate::observe::View;
-use crate::phases::{Ending, Log, Order, Phases, Sight, Step};
+use crate::nemesis::{FaultUpdate, Injector, PlannedFault, find};
+use crate::observe::ClusterView;
+use crate::phases::{Ending, PhaseCommand, PhaseInput, PhaseLog, Phases, Step};
 use crate::plan::Plan;
-use crate::progress::{Moment, Progress};
-use crate::sentence::{failed, to_write};
-use crate::workload::Crew;
+use crate::progress::{Progress, ProgressSnapshot};
+use crate::workload::ClientPool;
 
 /// The polling interval while waiting for a condition.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL: Duration = Duration::from_millis(10);
 /// The interval between progress updates.
 const TICK: Duration = Duration::from_millis(200);
 
@@ -38,7 +38,7 @@ const TICK: Duration = Duration::from_millis(200);
 /// future is cancelled, faults stay active.
 pub(super) async fn live(
     plan: &Plan,
-    stage: &Stage,
+    stage: &RunContext,
     enough: Option<&str>,
     progress: &mut Progress,
     phases: &mut Phases<'_>,
@@ -50,33 +50,33 @@ pub(super) async fn live(
         let replaces = |planned: &PlannedFault| {
             find(&planned.fault).is_some_and(|(family, _)| family.scope == Scope::Members)
         };
-        let certainty = Certainty::of_nodes_that(plan.faults.iter().any(replaces));
+        let certainty = Certainty::new(plan.faults.iter().any(replaces));
         let (folder, enough) = (stage.folder.path.clone(), enough.to_owned());
-        sentinel.spawn(watch_over(folder, enough, certainty, certain.clone()));
+        sentinel.spawn(check_continuously(folder, enough, certainty, certain.clone()));
     }
-    let mut run = Run { plan, stage, progress, crew, nemesis, mended: None, certain, news, inbox };
+    let mut run = Run { plan, stage, progress, crew, nemesis, healed: None, certain, news, inbox };
     let mut recorder = stage.recorder.clone();
     let mut last_tick = Instant::now();
     loop {
-        run.hear_nemesis(&mut phases.log);
-        let (sight, begun) = (run.sight(phases.awaits_nodes()), phases.log.phases.len());
-        let step = run.crew.decide(|shared| phases.step(sight, shared, &mut recorder));
+        run.poll_nemesis(&mut phases.log);
+        let (sight, begun) = (run.observe(phases.awaits_nodes()), phases.log.phases.len());
+        let step = run.crew.with_shared(|shared| phases.step(sight, shared, &mut recorder));
         if let Some((phase, _)) = phases.log.phases.get(begun) {
             run.progress.phase(phase);
         }
         match step {
             Step::Do(order) => {
-                if let Err(reason) = run.carry_out(order, &mut phases.log).await {
+                if let Err(reason) = run.execute(order, &mut phases.log).await {
                     return Ending::Environment(reason);
                 }
             }
-            Step::Look { until_ns } => {
+            Step::Wait { until_ns } => {
                 if last_tick.elapsed() >= TICK {
                     last_tick = Instant::now();
                     run.tick(phases.faults_for_ns(monotonic_ns()));
                 }
                 let left = Duration::from_nanos(until_ns.saturating_sub(monotonic_ns()));
-                sleep(left.min(LOOK)).await;
+                sleep(left.min(POLL)).await;
             }
             Step::Over(ending) => return ending,
         }
@@ -85,7 +85,7 @@ pub(super) async fn live(
 
 /// Heals all faults and stops all servers. Returns the log lines that match a panic pattern, each
 /// with its node's name.
-pub(super) async fn tear_down(stage: &Stage, log: &mut Log) -> Vec<String> {
+pub(super) async fn tear_down(stage: &RunContext, log: &mut PhaseLog) -> Vec<String> {
     log.begin("end", None, &mut stage.recorder.clone());
     stage.field.heal_now();
     let stubborn = stage.cluster.stop().await;
@@ -95,7 +95,7 @@ pub(super) async fn tear_down(stage: &Stage, log: &mut Log) -> Vec<String> {
     log.notes.extend(notes);
     let (cluster, patterns) = (stage.cluster.clone(), stage.profile.panics.clone());
     // Reading long logs can block for a while.
-    let complaints = tokio::task::spawn_blocking(move || cluster.note_complaints(&patterns)).await;
+    let complaints = tokio::task::spawn_blocking(move || cluster.finish_log_scan(&patterns)).await;
     if let Some(dialled) = &stage.dialled {
         stage.recorder.event(dialled.fact().event());
     }
@@ -104,7 +104,7 @@ pub(super) async fn tear_down(stage: &Stage, log: &mut Log) -> Vec<String> {
 
 /// Starts all nodes as the target specifies, and waits until they are ready if their status would
 /// not show that.
-pub(super) async fn bring_up(stage: &Stage) -> Result<(), String> {
+pub(super) async fn bring_up(stage: &RunContext) -> Result<(), String> {
     let (cluster, manner) = (&stage.cluster, &stage.profile.manner);
     for node in cluster.numbers() {
         let started = cluster.start(node);
@@ -112,7 +112,7 @@ pub(super) async fn bring_up(stage: &Stage) -> Result<(), String> {
             let place = stage.target.place_of("command");
             let what =
                 "check the program's path, or that it is on PATH; also check `prepare`, if set";
-            failed(&format!("start n{node}"), &error) + &to_write(place, "command", what)
+            failed(&format!("start n{node}"), &error) + &target_file_hint(place, "command", what)
         })?;
         if manner.one_by_one {
             ready(cluster, node).await?;
@@ -127,23 +127,23 @@ pub(super) async fn bring_up(stage: &Stage) -> Result<(), String> {
             ready(cluster, node).await?;
         }
     }
-    cluster.introduce().await.map_err(|error| {
+    cluster.form().await.map_err(|error| {
         let place = stage.target.place_of("setup").or_else(|| stage.target.place_of("join_after"));
         let what = "check this and `join_after`, the commands that form the cluster once the nodes are \
              up";
-        failed("set up the cluster", &error) + &to_write(place, "setup", what)
+        failed("set up the cluster", &error) + &target_file_hint(place, "setup", what)
     })
 }
 
 async fn ready(cluster: &Cluster, node: u32) -> Result<(), String> {
     let Err(seen) = cluster.ready(node).await else { return Ok(()) };
-    Err(cluster.unready().await.unwrap_or(seen))
+    Err(cluster.explain_not_ready().await.unwrap_or(seen))
 }
 
 /// Waits until a node exits unexpectedly, and describes the exit.
 pub(super) async fn early_end(cluster: &Cluster) -> String {
     loop {
-        if let Some(obituary) = cluster.obituary() {
+        if let Some(obituary) = cluster.explain_early_exit() {
             return obituary;
         }
         sleep(TICK).await;
@@ -152,36 +152,36 @@ pub(super) async fn early_end(cluster: &Cluster) -> String {
 
 struct Run<'a> {
     plan: &'a Plan,
-    stage: &'a Stage,
+    stage: &'a RunContext,
     progress: &'a mut Progress,
-    crew: Crew,
+    crew: ClientPool,
     /// The nemesis runs in its own task, so that a panic in it cannot prevent healing. Dropping the
     /// set cancels it.
     nemesis: JoinSet<()>,
-    mended: Option<Vec<String>>,
+    healed: Option<Vec<String>>,
     /// The signature of a certain violation that ends the run early.
     certain: Arc<OnceLock<String>>,
-    news: mpsc::UnboundedSender<Note>,
-    inbox: mpsc::UnboundedReceiver<Note>,
+    news: mpsc::UnboundedSender<FaultUpdate>,
+    inbox: mpsc::UnboundedReceiver<FaultUpdate>,
 }
 
 impl Run<'_> {
-    fn sight(&mut self, awaits_nodes: bool) -> Sight {
+    fn observe(&mut self, awaits_nodes: bool) -> PhaseInput {
         let (cluster, observer) = (&self.stage.cluster, &self.stage.observer);
-        Sight {
+        PhaseInput {
             now_ns: monotonic_ns(),
             nodes: cluster.numbers().collect(),
-            view: if awaits_nodes { observer.view() } else { View::default() },
-            obituary: awaits_nodes.then(|| cluster.obituary()).flatten(),
-            is_lost: self.stage.field.is_lost(),
+            view: if awaits_nodes { observer.view() } else { ClusterView::default() },
+            unexpected_exit: awaits_nodes.then(|| cluster.explain_early_exit()).flatten(),
+            has_lost_majority: self.stage.field.has_lost_majority(),
             is_idle: self.crew.is_idle(),
-            is_calm: self.nemesis.is_empty(),
-            mended: self.mended.take(),
+            are_faults_over: self.nemesis.is_empty(),
+            unhealed: self.healed.take(),
             certain: self.certain.get().cloned(),
         }
     }
 
-    fn hear_nemesis(&mut self, log: &mut Log) {
+    fn poll_nemesis(&mut self, log: &mut PhaseLog) {
         while let Some(result) = self.nemesis.try_join_next() {
             let failed = result.err().map(|error| format!("the nemesis failed: {error}"));
             log.incomplete.extend(failed);
@@ -191,32 +191,32 @@ impl Run<'_> {
         }
     }
 
-    async fn carry_out(&mut self, order: Order, log: &mut Log) -> Result<(), String> {
+    async fn execute(&mut self, order: PhaseCommand, log: &mut PhaseLog) -> Result<(), String> {
         let stage = self.stage;
         match order {
-            Order::Start => tokio::select! {
+            PhaseCommand::Start => tokio::select! {
                 brought_up = bring_up(stage) => brought_up?,
                 obituary = early_end(&stage.cluster) => return Err(obituary),
             },
-            Order::Work(each_ns) => self.crew.work(each_ns),
-            Order::Dismiss => self.crew.dismiss().await,
-            Order::Unleash => {
+            PhaseCommand::Work(each_ns) => self.crew.work(each_ns),
+            PhaseCommand::AbortClients => self.crew.abort().await,
+            PhaseCommand::StartFaults => {
                 let (faults, clients) = (&self.plan.faults, self.plan.workload.clients);
                 let injector = Injector::new(faults, clients, monotonic_ns());
                 let (field, recorder) = (stage.field.clone(), stage.recorder.clone());
                 let (traces, news) = (stage.folder.join(TRACES), self.news.clone());
-                let work = async move { field.work(injector, &recorder, &traces, &news).await };
+                let work = async move { field.run(injector, &recorder, &traces, &news).await };
                 self.nemesis.spawn(work);
             }
-            Order::Mend => {
+            PhaseCommand::Heal => {
                 self.nemesis.shutdown().await;
-                self.mended = Some(stage.field.heal().await);
+                self.healed = Some(stage.field.heal().await);
             }
-            Order::Relent => {
-                self.progress.say("ending the run early: no more faults will be injected");
-                stage.field.relent();
+            PhaseCommand::StopFaults => {
+                self.progress.info("ending the run early: no more faults will be injected");
+                stage.field.stop();
             }
-            Order::Poll => {
+            PhaseCommand::Poll => {
                 log.final_status = stage.observer.final_poll().await;
                 let tells_state = stage.profile.traces || stage.target.place_of("state").is_some();
                 if tells_state && log.final_status.values().all(|it| it.state_hash.is_none()) {
@@ -231,7 +231,10 @@ impl Run<'_> {
 
     fn tick(&mut self, faults_for_ns: Option<u64>) {
         let leader = self.stage.observer.view().leader(monotonic_ns());
-        let moment = Moment { counts: self.crew.decide(|shared| shared.tally.total()), leader };
+        let moment = ProgressSnapshot {
+            counts: self.crew.with_shared(|shared| shared.tally.total()),
+            leader,
+        };
         self.progress.tick(moment, faults_for_ns.map(Duration::from_nanos));
     }
 }
@@ -252,7 +255,7 @@ const MEMORY_BYTES: u64 = 512 << 20;
 
 /// Checks the run folder repeatedly until a violation with the signature `enough` (or [`ANY`]) is
 /// certain, and stores its signature. Stops if a check panics.
-async fn watch_over(
+async fn check_continuously(
     folder: PathBuf,
     enough: String,
     mut certainty: Certainty,
@@ -353,18 +356,20 @@ async fn relay(seen: &watch::Sender<Option<Exit>>, limit: Duration) -> anyhow::R
         let since_first = first.map(|first| first.elapsed());
         match (exit, answer(since_first)) {
             // Exit immediately. The servers die with this process.
-            (Exit::Internal, _) | (_, Answer::EndAtOnce) => std::process::exit(exit.code().into()),
-            (_, Answer::EndInOrder) => {
+            (Exit::Internal, _) | (_, SignalReaction::EndAtOnce) => {
+                std::process::exit(exit.code().into())
+            }
+            (_, SignalReaction::EndInOrder) => {
                 first = Some(Instant::now());
                 seen.send_replace(Some(exit));
             }
-            (_, Answer::Ignore) => {}
+            (_, SignalReaction::Ignore) => {}
         }
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Answer {
+enum SignalReaction {
     EndInOrder,
     /// A duplicate of the previous signal.
     Ignore,
@@ -372,11 +377,11 @@ enum Answer {
 }
 
 /// The reaction to a signal that arrives this long after the first; `None` for the first signal.
-fn answer(since_first: Option<Duration>) -> Answer {
+fn answer(since_first: Option<Duration>) -> SignalReaction {
     match since_first {
-        None => Answer::EndInOrder,
-        Some(since) if since < ONE_REQUEST => Answer::Ignore,
-        Some(_) => Answer::EndAtOnce,
+        None => SignalReaction::EndInOrder,
+        Some(since) if since < ONE_REQUEST => SignalReaction::Ignore,
+        Some(_) => SignalReaction::EndAtOnce,
     }
 }
 
@@ -404,9 +409,9 @@ mod tests {
 
     #[test]
     fn signals_within_a_second_are_one_request_and_a_later_one_ends_at_once() {
-        assert_eq!(answer(None), Answer::EndInOrder);
-        assert_eq!(answer(Some(Duration::ZERO)), Answer::Ignore);
-        assert_eq!(answer(Some(Duration::from_millis(999))), Answer::Ignore);
-        assert_eq!(answer(Some(Duration::from_secs(1))), Answer::EndAtOnce);
+        assert_eq!(answer(None), SignalReaction::EndInOrder);
+        assert_eq!(answer(Some(Duration::ZERO)), SignalReaction::Ignore);
+        assert_eq!(answer(Some(Duration::from_millis(999))), SignalReaction::Ignore);
+        assert_eq!(answer(Some(Duration::from_secs(1))), SignalReaction::EndAtOnce);
     }
 }

@@ -8,7 +8,7 @@
 mod conclude;
 mod live;
 mod setup;
-mod trial;
+mod smoke_test;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -19,21 +19,21 @@ use serde_json::json;
 
 use crate::exit::Exit;
 use crate::flags::RunArguments;
-use crate::nemesis::{Needs, PlannedFault, find};
+use crate::nemesis::{PlannedFault, Requirement, find};
 use crate::phases::{Ending, Phases};
 use crate::plan::Plan;
 use crate::progress::Progress;
-use crate::tempo::Tempo;
+use crate::timing::Timing;
 use crate::workload;
 pub(crate) use conclude::footer;
 use live::Interrupt;
-use setup::Stage;
-pub(crate) use trial::{Facts, try_out};
+use setup::RunContext;
+pub(crate) use smoke_test::{TestResults, smoke_test};
 use whitewater_checker::MILLISECOND;
 use whitewater_checker::run_folder::{LOGS, RUNNER_LOG};
 use whitewater_checker::starvation::Starvation;
 use whitewater_server::clock::monotonic_ns;
-use whitewater_target::{Build, Reads, Target};
+use whitewater_target::{Reads, ServerBuild, Target};
 
 /// The maximum number of connections to undeclared ports that a message lists.
 const UNDECLARED_SHOWN_MAX: usize = 3;
@@ -41,13 +41,13 @@ const UNDECLARED_SHOWN_MAX: usize = 3;
 /// The folder of the current run, for the panic message.
 pub(crate) static CURRENT_RUN: OnceLock<PathBuf> = OnceLock::new();
 
-pub(crate) struct Order {
+pub(crate) struct RunConfig {
     /// The command-line options. The other fields take precedence.
     pub(crate) arguments: RunArguments,
     pub(crate) plan: Plan,
     pub(crate) target: Arc<dyn Target>,
     /// The build of the target, and extra settings for its nodes.
-    pub(crate) build: Build,
+    pub(crate) build: ServerBuild,
     /// The command line that repeats the run.
     pub(crate) command: String,
     /// The flags of that command that select and configure the server.
@@ -55,36 +55,36 @@ pub(crate) struct Order {
 }
 
 /// Makes a path relative to the current directory if it is inside it.
-pub(crate) fn seen_from_here(path: &Path) -> PathBuf {
+pub(crate) fn relative_to_cwd(path: &Path) -> PathBuf {
     let here = std::env::current_dir().unwrap_or_default();
     path.strip_prefix(&here).unwrap_or(path).to_owned()
 }
 
 /// Executes a run and returns its exit status.
-pub(crate) async fn execute(mut order: Order) -> anyhow::Result<Exit> {
+pub(crate) async fn execute(mut order: RunConfig) -> anyhow::Result<Exit> {
     let interrupt = Interrupt::listen(limit(&order))?;
     let time = Duration::from_millis(order.plan.time_ms);
-    let mut progress = Progress::new(order.arguments.loudness(), time);
-    let mut stage = Stage::set(&mut order).await?;
+    let mut progress = Progress::new(order.arguments.verbosity(), time);
+    let mut stage = RunContext::create(&mut order).await?;
     progress
         .log_to(&stage.folder.join(RUNNER_LOG))
         .with_context(|| format!("create {RUNNER_LOG}"))?;
-    progress.say(&format!(
+    progress.info(&format!(
         "{} nodes, {} clients, seed {}, {} faults planned: {}",
         order.plan.nodes,
         order.plan.workload.clients,
         order.plan.seed,
         order.plan.faults.len(),
-        seen_from_here(&stage.folder.path).display()
+        relative_to_cwd(&stage.folder.path).display()
     ));
-    progress.say(&stage.environment.fault_tier);
-    let fitting = workload::fitting(&order.plan.workload);
-    fitting.iter().for_each(|fitting| progress.say(fitting));
+    progress.info(&stage.environment.fault_tier);
+    let fitting = workload::adaptation_note(&order.plan.workload);
+    fitting.iter().for_each(|fitting| progress.info(fitting));
     progress.event(&json!({
         "event": "start", "run": stage.folder.path, "seed": order.plan.seed,
         "nodes": order.plan.nodes, "faults_planned": order.plan.faults.len(),
     }));
-    let timing = Tempo::of(&*order.target);
+    let timing = Timing::for_target(&*order.target);
     let rest_ms = match stage.profile.promised.reads {
         Reads::Stale => timing.settles_within_ms(),
         Reads::Linearizable => 0,
@@ -100,27 +100,31 @@ pub(crate) async fn execute(mut order: Order) -> anyhow::Result<Exit> {
     };
     let mut log = phases.log;
     live::tear_down(&stage, &mut log).await;
-    let watched = stage.lookout.end();
+    let watched = stage.lookout.stop();
     stage.environment.pace_ns = watched.pace_ns;
-    let starvation = Starvation::of(&watched.noted);
+    let starvation = Starvation::from_events(&watched.events);
     let weakness = starvation.weakness((stage.origin_ns, monotonic_ns()));
     if let Some(dialled) = &stage.dialled {
         let summary = dialled.summary(order.plan.nodes as usize);
-        progress.say(&summary);
+        progress.info(&summary);
         stage.environment.fault_tier += &format!("; {summary}");
-        log.incomplete.extend(uncut(&order.plan, &dialled.undeclared(), &dialled.unread()));
+        log.incomplete.extend(unblocked_traffic(
+            &order.plan,
+            &dialled.undeclared(),
+            &dialled.uninspected(),
+        ));
     }
     log.notes.extend(fitting);
     log.notes.extend(stage.target.warnings());
     log.notes.extend(stage.router.iter().flat_map(|router| router.notes()));
     log.note(&ending, &mut stage.recorder.clone());
     let noted = stage.recorder.flush();
-    weakness.iter().for_each(|weakness| progress.say(weakness));
+    weakness.iter().for_each(|weakness| progress.info(weakness));
     progress.finish();
     conclude::conclude(&order, &stage, ending, log, noted).await
 }
 
-fn takes(plan: &Plan, needs: Needs) -> bool {
+fn plan_needs(plan: &Plan, needs: Requirement) -> bool {
     let takes = |planned: &PlannedFault| {
         find(&planned.fault).is_some_and(|(family, _)| family.needs == needs)
     };
@@ -129,8 +133,8 @@ fn takes(plan: &Plan, needs: Needs) -> bool {
 
 /// Explains why a run with partitions is incomplete, if some traffic between nodes bypassed the
 /// proxies.
-fn uncut(plan: &Plan, undeclared: &[String], unread: &[String]) -> Option<String> {
-    if !takes(plan, Needs::Proxies) {
+fn unblocked_traffic(plan: &Plan, undeclared: &[String], unread: &[String]) -> Option<String> {
+    if !plan_needs(plan, Requirement::Proxies) {
         return None;
     }
     let shown = |all: &[String]| all[..all.len().min(UNDECLARED_SHOWN_MAX)].join(", ");
@@ -148,11 +152,11 @@ fn uncut(plan: &Plan, undeclared: &[String], unread: &[String]) -> Option<String
 
 /// The hard time limit of a run. Every phase has its own deadline, so only a bug reaches it. It
 /// allows for starting and stopping the nodes one by one.
-fn limit(order: &Order) -> Duration {
+fn limit(order: &RunConfig) -> Duration {
     const PHASES: Duration = Duration::from_secs(300);
     let manner = order.target.profile().manner;
     let nodes = (manner.ready_within + manner.stop_within) * order.plan.nodes;
-    let (plan, timing) = (&order.plan, Tempo::of(&*order.target));
+    let (plan, timing) = (&order.plan, Timing::for_target(&*order.target));
     let own = Duration::from_millis(plan.time_ms + plan.overrun_ms(timing) + plan.final_ms());
     // Four waits: for the first leader, the first operations, nodes still down after the faults,
     // and recovery.

@@ -14,32 +14,32 @@ use whitewater_checker::run_folder::{
 };
 use whitewater_server::journal::EXTENSION;
 
-use super::{CURRENT_RUN, Order, takes};
-use crate::cluster::{Cluster, node_name, supply_power};
-use crate::dice::Dice;
+use super::{CURRENT_RUN, RunConfig, plan_needs};
+use crate::cluster::{Cluster, mount_disks, node_name};
 use crate::environment;
-use crate::exit::Refusal;
-use crate::nemesis::{Field, Needs, POWER_STRICT, family, uncut_argument};
-use crate::observe::{Observer, Pace, Watch};
+use crate::exit::SetupError;
+use crate::nemesis::{POWER_STRICT, RealBackend, Requirement, family, signal_only_argument};
+use crate::observe::{Observer, ObserverConfig, PollInterval};
 use crate::plan::Plan;
-use crate::proxy::{Dialled, Network, Party, Router};
+use crate::proxy::{DialStats, Endpoint, Network, Router};
 use crate::record::Recorder;
-use crate::starvation::Lookout;
+use crate::rng::SeededRng;
+use crate::self_test::SelfTest;
+use crate::starvation::StarvationMonitor;
 use crate::store::RunFolder;
-use crate::tempo::Tempo;
 use crate::tier::{self, Tier};
-use crate::trials::Bench;
-use crate::workload::{Client, ClientSetup, Crew, Habit, Shared, Worker};
-use whitewater_disk::{Disks, Names};
-use whitewater_processes::{Reservation, Spawner, wire};
+use crate::timing::Timing;
+use crate::workload::{Client, ClientPool, ClientSetup, Routing, SharedWorkload, Worker};
+use whitewater_disk::{Disks, MetadataRules};
+use whitewater_processes::{Reservation, Spawner, create_networks};
 use whitewater_server::clock::monotonic_ns;
-use whitewater_target::{BUNDLED, LeaderSeen, NodeSetup, Place, Probe, Profile, Target};
+use whitewater_target::{BUNDLED, LeaderHint, NodeAddress, NodeSetup, Probe, Profile, Target};
 
 /// Keeps the proxies' random stream separate from the plan's.
 const PROXY_PURPOSE: u64 = 2;
 
 /// A run that is ready to start. Dropping it heals all faults; the servers die with this process.
-pub(super) struct Stage {
+pub(super) struct RunContext {
     pub(super) folder: RunFolder,
     pub(super) started: jiff::Timestamp,
     pub(super) origin_ns: u64,
@@ -47,17 +47,17 @@ pub(super) struct Stage {
     pub(super) recorder: Recorder,
     pub(super) cluster: Arc<Cluster>,
     pub(super) network: Arc<Network>,
-    pub(super) field: Arc<Field>,
+    pub(super) field: Arc<RealBackend>,
     pub(super) observer: Arc<Observer>,
     pub(super) target: Arc<dyn Target>,
     pub(super) profile: Profile,
     /// Routes messages for nodes that communicate over stdin and stdout.
     pub(super) router: Option<Arc<Router>>,
     /// The connections between nodes, if they are redirected.
-    pub(super) dialled: Option<Arc<Dialled>>,
+    pub(super) dialled: Option<Arc<DialStats>>,
     /// Detects when an overloaded machine delays the run.
-    pub(super) lookout: Lookout,
-    leader: LeaderSeen,
+    pub(super) lookout: StarvationMonitor,
+    leader: LeaderHint,
     nodes: Vec<u32>,
     /// The reason that disk faults were dropped from the plan, if they were.
     pub(super) no_disks: Option<String>,
@@ -67,16 +67,16 @@ pub(super) struct Stage {
 }
 
 /// Starts recording the history and monitoring the machine's load.
-fn recording(folder: &RunFolder, canary: bool) -> anyhow::Result<(Recorder, Lookout)> {
+fn recording(folder: &RunFolder, canary: bool) -> anyhow::Result<(Recorder, StarvationMonitor)> {
     let recorder = Recorder::create(&folder.path).context("create the history")?;
     recorder.event(Fact::Recording { schema_version: SCHEMA_VERSION, canary }.event());
-    let lookout = Lookout::post(recorder.clone()).context("start a thread")?;
+    let lookout = StarvationMonitor::start(recorder.clone()).context("start a thread")?;
     Ok((recorder, lookout))
 }
 
 /// Describes the machine and the server build for the run's record.
-fn surroundings(
-    order: &Order,
+fn describe_environment(
+    order: &RunConfig,
     node: &NodeSetup,
     folder: &RunFolder,
     fault_tier: String,
@@ -88,39 +88,45 @@ fn surroundings(
 
 /// Rejects network faults that would have no effect. A target file cannot refer to proxy addresses,
 /// so its nodes can be partitioned only if their connections are intercepted.
-fn refuse_uncut(order: &Order, (tier, description): &Chosen) -> Result<(), Refusal> {
+fn require_interception(
+    order: &RunConfig,
+    (tier, description): &SelectedTier,
+) -> Result<(), SetupError> {
     let name = order.target.name();
-    if *tier != Tier::Proxy || name == BUNDLED || !takes(&order.plan, Needs::Proxies) {
+    if *tier != Tier::Proxy || name == BUNDLED || !plan_needs(&order.plan, Requirement::Proxies) {
         return Ok(());
     }
-    Err(Refusal::Environment(format!(
+    Err(SetupError::Environment(format!(
         "network faults would have no effect on {name}, because its connections are not \
          intercepted; remove partition and link, for example with --faults {} ({})",
-        uncut_argument(&*order.target),
+        signal_only_argument(&*order.target),
         description
     )))
 }
 
 /// Checks that disk faults work on this machine. If they do not, fails if the user requested them,
 /// and otherwise drops them from the plan and returns the reason.
-async fn settle_disks(plan: &mut Plan, bench: &Bench<'_>) -> Result<Option<String>, Refusal> {
-    let is_of_disks = |name: &str| family(name).is_some_and(|it| it.needs == Needs::Syncs);
-    if !takes(plan, Needs::Syncs) {
+async fn check_disk_faults(
+    plan: &mut Plan,
+    bench: &SelfTest<'_>,
+) -> Result<Option<String>, SetupError> {
+    let is_of_disks = |name: &str| family(name).is_some_and(|it| it.needs == Requirement::Syncs);
+    if !plan_needs(plan, Requirement::Syncs) {
         return Ok(None);
     }
     let Err(why) = bench.syncs().await else { return Ok(None) };
     let why = format!("disk faults do not work on this machine: {why}");
     if plan.families.iter().any(|name| is_of_disks(name)) {
-        return Err(Refusal::Environment(format!("{why}; remove disk from --faults")));
+        return Err(SetupError::Environment(format!("{why}; remove disk from --faults")));
     }
     *plan = plan.clone().without_extras(is_of_disks);
     Ok(Some(why))
 }
 
-async fn refuse_clocks(order: &Order, bench: &Bench<'_>) -> Result<(), Refusal> {
-    if takes(&order.plan, Needs::Clocks) {
+async fn refuse_clocks(order: &RunConfig, bench: &SelfTest<'_>) -> Result<(), SetupError> {
+    if plan_needs(&order.plan, Requirement::Clocks) {
         let refused = |why| {
-            Refusal::Environment(format!(
+            SetupError::Environment(format!(
                 "clock faults do not work on this machine: {why}; remove clock from --faults"
             ))
         };
@@ -131,10 +137,10 @@ async fn refuse_clocks(order: &Order, bench: &Bench<'_>) -> Result<(), Refusal> 
 
 /// The selected tier, never `auto`, and a text that describes it, its limits, and the reason for
 /// any fallback.
-type Chosen = (Tier, String);
+type SelectedTier = (Tier, String);
 
 /// Selects the tier. Returns `None` for nodes that do not use the network.
-async fn tier(order: &Order, bench: &Bench<'_>) -> anyhow::Result<Option<Chosen>> {
+async fn tier(order: &RunConfig, bench: &SelfTest<'_>) -> anyhow::Result<Option<SelectedTier>> {
     if order.target.profile().manner.is_wired {
         return Ok(None);
     }
@@ -150,7 +156,7 @@ async fn tier(order: &Order, bench: &Bench<'_>) -> anyhow::Result<Option<Chosen>
             (Tier::Proxy, format!(" (redirect does not work on this machine: {why})"))
         }
         (Some(Err(why)), _) => {
-            return Err(Refusal::Environment(format!(
+            return Err(SetupError::Environment(format!(
                 "--tier redirect does not work on this machine: {why}; use --tier proxy, which \
                  needs no kernel support"
             ))
@@ -158,16 +164,18 @@ async fn tier(order: &Order, bench: &Bench<'_>) -> anyhow::Result<Option<Chosen>
         }
     };
     let chosen = (tier, tier.description().to_owned() + &why);
-    refuse_uncut(order, &chosen)?;
+    require_interception(order, &chosen)?;
     Ok(Some(chosen))
 }
 
 /// Tests the machine's capabilities before the run folder is created. Returns the reason that disk
 /// faults were dropped, if any, and the selected tier.
-async fn try_machine(order: &mut Order) -> anyhow::Result<(Option<String>, Option<Chosen>)> {
+async fn check_machine(
+    order: &mut RunConfig,
+) -> anyhow::Result<(Option<String>, Option<SelectedTier>)> {
     let scratch = tempfile::tempdir().context("create a temporary folder")?;
-    let bench = Bench::new(scratch.path()).map_err(Refusal::Environment)?;
-    let no_disks = settle_disks(&mut order.plan, &bench).await?;
+    let bench = SelfTest::new(scratch.path()).map_err(SetupError::Environment)?;
+    let no_disks = check_disk_faults(&mut order.plan, &bench).await?;
     let tier = tier(order, &bench).await?;
     refuse_clocks(order, &bench).await?;
     power(order, scratch.path())?;
@@ -175,36 +183,40 @@ async fn try_machine(order: &mut Order) -> anyhow::Result<(Option<String>, Optio
 }
 
 /// Mounts emulated disks for the nodes' data under `folder`, if the plan has power faults.
-fn power(order: &Order, folder: &Path) -> Result<Option<Disks>, Refusal> {
+fn power(order: &RunConfig, folder: &Path) -> Result<Option<Disks>, SetupError> {
     let plan = &order.plan;
-    if !takes(plan, Needs::Disks) {
+    if !plan_needs(plan, Requirement::Disks) {
         return Ok(None);
     }
     let folders = (1..=plan.nodes).map(|node| (node, folder.join(data(&node_name(node)))));
     let is_strict = plan.faults.iter().any(|it| it.fault == POWER_STRICT);
-    let names = if is_strict { Names::Strict } else { Names::Journaled };
-    supply_power(&folders.collect(), names).map(Some).map_err(|error| {
-        Refusal::Environment(format!(
+    let names = if is_strict { MetadataRules::Strict } else { MetadataRules::Journaled };
+    mount_disks(&folders.collect(), names).map(Some).map_err(|error| {
+        SetupError::Environment(format!(
             "power faults do not work on this machine: {error}; remove `power` from --faults, or \
              run with access to /dev/fuse, as root or with user namespaces enabled"
         ))
     })
 }
 
-fn equip(cluster: &mut Cluster, order: &Order, folder: &RunFolder) -> Result<(), Refusal> {
+fn configure_cluster(
+    cluster: &mut Cluster,
+    order: &RunConfig,
+    folder: &RunFolder,
+) -> Result<(), SetupError> {
     // Intercepting syncs slows each of them down, so do it only if needed.
-    cluster.are_syncs_answered = takes(&order.plan, Needs::Syncs);
+    cluster.intercepts_syncs = plan_needs(&order.plan, Requirement::Syncs);
     if let Some(other) = &order.build.other {
-        cluster.have_other(other.clone()).map_err(Refusal::Usage)?;
+        cluster.set_other_build(other.clone()).map_err(SetupError::Usage)?;
     }
     if let Some(power) = power(order, &folder.path)? {
         order.target.use_namespaces(power.namespaces().collect());
-        cluster.have_power(power);
+        cluster.set_disks(power);
     }
     Ok(())
 }
 
-fn journals(order: &Order, folder: &RunFolder) -> anyhow::Result<Option<PathBuf>> {
+fn journals(order: &RunConfig, folder: &RunFolder) -> anyhow::Result<Option<PathBuf>> {
     let journals = order.arguments.journal.then(|| folder.join(JOURNALS));
     if let Some(journals) = &journals {
         std::fs::create_dir(journals).context("create the journal folder")?;
@@ -212,9 +224,9 @@ fn journals(order: &Order, folder: &RunFolder) -> anyhow::Result<Option<PathBuf>
     Ok(journals)
 }
 
-impl Stage {
-    pub(super) async fn set(order: &mut Order) -> anyhow::Result<Self> {
-        let (no_disks, tier) = try_machine(order).await?;
+impl RunContext {
+    pub(super) async fn create(order: &mut RunConfig) -> anyhow::Result<Self> {
+        let (no_disks, tier) = check_machine(order).await?;
         let order = &*order;
         raise_file_limit();
         let plan = &order.plan;
@@ -223,7 +235,7 @@ impl Stage {
         let profile = target.profile();
         let reservation = reserve(order, &profile)?;
         let folder = order.arguments.store.open().create(started, plan.nodes)?;
-        let (held, _) = (folder.hold(), CURRENT_RUN.set(folder.path.clone()));
+        let (held, _) = (folder.lock_running(), CURRENT_RUN.set(folder.path.clone()));
         folder.write_json(PLAN, plan)?;
         let (recorder, lookout) = recording(&folder, order.arguments.is_canary())?;
         let nodes: Vec<u32> = (1..=plan.nodes).collect();
@@ -231,8 +243,8 @@ impl Stage {
             nodes.iter().map(|node| (*node, reservation.node(*node))).collect();
         let active = tier.as_ref().map_or(Tier::Proxy, |(tier, _)| *tier);
         let (network, router, networks, description) =
-            ways(order, tier, &reservation, &nodes).await?;
-        let place = |node: &u32| (*node, profile.place(&reservation, *node));
+            create_network(order, tier, &reservation, &nodes).await?;
+        let place = |node: &u32| (*node, profile.node_address(&reservation, *node));
         let places = Arc::new(nodes.iter().map(place).collect());
         let journals = journals(order, &folder)?;
         let setups = nodes.iter().map(|node| NodeSetup {
@@ -241,26 +253,30 @@ impl Stage {
             ..node_setup(*node, &folder, &places)
         });
         let setups: Vec<NodeSetup> = setups.collect();
-        let environment = surroundings(order, &setups[0], &folder, description);
-        let dialled = (active == Tier::Redirect).then(Arc::<Dialled>::default);
+        let environment = describe_environment(order, &setups[0], &folder, description);
+        let dialled = (active == Tier::Redirect).then(Arc::<DialStats>::default);
         let spawner = Spawner::new().context("start the spawning thread")?;
         let mut cluster = Cluster::new(spawner, setups, target.clone(), recorder.clone());
         cluster.isolate(networks).context("start the nodes in their network namespaces")?;
         if let Some(dialled) = &dialled {
-            cluster.dials = nodes.iter().map(|node| (*node, dialled.of(*node, &network))).collect();
+            cluster.dials =
+                nodes.iter().map(|node| (*node, dialled.handler_for(*node, &network))).collect();
         }
         cluster.router.clone_from(&router);
-        equip(&mut cluster, order, &folder)?;
+        configure_cluster(&mut cluster, order, &folder)?;
         let cluster = Arc::new(cluster);
         let operator = target.operator(addresses.clone());
         let probe = probe(&*target, &cluster, router.as_deref());
-        let leader = LeaderSeen::default();
-        let watch =
-            Watch { probe, pace: Pace::every(profile.manner.poll_every), leader: leader.clone() };
+        let leader = LeaderHint::default();
+        let watch = ObserverConfig {
+            probe,
+            pace: PollInterval::every(profile.manner.poll_every),
+            leader: leader.clone(),
+        };
         let observer = Arc::new(Observer::start(cluster.clone(), watch, recorder.clone()));
-        let timing = Tempo::of(&*target);
+        let timing = Timing::for_target(&*target);
         let field =
-            Field::new(cluster.clone(), network.clone(), operator, observer.clone(), timing);
+            RealBackend::new(cluster.clone(), network.clone(), operator, observer.clone(), timing);
         Ok(Self {
             folder,
             started,
@@ -285,7 +301,7 @@ impl Stage {
     }
 
     /// Whether the nodes cannot be partitioned on this machine.
-    pub(super) fn is_uncut(&self) -> bool {
+    pub(super) fn cannot_partition(&self) -> bool {
         let is_carried =
             self.dialled.is_some() || self.router.is_some() || self.network.has_packets;
         !is_carried && self.target.name() != BUNDLED
@@ -308,27 +324,27 @@ impl Stage {
         });
         wired.unwrap_or_else(|| {
             let reach = |node: &u32| {
-                Some((*node, self.network.address(Party::Client(client(*node)), *node)?))
+                Some((*node, self.network.address(Endpoint::Client(client(*node)), *node)?))
             };
             let reached = self.nodes.iter().filter_map(reach).collect();
             self.target.client(reached, self.leader.clone())
         })
     }
 
-    pub(super) fn crew(&self, plan: &Plan) -> Crew {
+    pub(super) fn crew(&self, plan: &Plan) -> ClientPool {
         let clients = plan.workload.clients;
         // With stdin/stdout nodes, every caller needs its own client name and only regular clients
         // have one, so there are no watchers.
         let watchers = if self.router.is_some() { 0 } else { plan.workload.scrutiny.watchers };
         let workers = (0..clients + watchers).map(|number| Worker {
-            client: Client::new(ClientSetup::of(plan, number)),
+            client: Client::new(ClientSetup::from_plan(plan, number)),
             connections: match number < clients {
                 true => self.connections(number),
-                false => self.connections_by(number, |node| Habit::beside(node, clients)),
+                false => self.connections_by(number, |node| Routing::watcher_host(node, clients)),
             },
             recorder: self.recorder.clone(),
         });
-        Crew::new(workers.collect(), Shared::new(&plan.workload, plan.nodes))
+        ClientPool::new(workers.collect(), SharedWorkload::new(&plan.workload, plan.nodes))
     }
 }
 
@@ -347,18 +363,18 @@ fn probe(
 
 /// Creates the network for the selected tier. Also returns the message router and the nodes'
 /// network namespaces, if any, and a description of the tier.
-async fn ways(
-    order: &Order,
-    tier: Option<Chosen>,
+async fn create_network(
+    order: &RunConfig,
+    tier: Option<SelectedTier>,
     reservation: &Reservation,
     nodes: &[u32],
 ) -> anyhow::Result<(Arc<Network>, Option<Arc<Router>>, BTreeMap<u32, File>, String)> {
     let (plan, clients) = (&order.plan, order.plan.workload.clients);
-    let (rng, block) = (Dice::new(plan.seed, PROXY_PURPOSE), reservation.block);
+    let (rng, block) = (SeededRng::new(plan.seed, PROXY_PURPOSE), reservation.block);
     let mut networks = BTreeMap::new();
     let Some((tier, description)) = tier else {
         let description = tier::router(order.arguments.tier)?.to_owned();
-        let network = Arc::new(Network::of_messages(plan.nodes, clients));
+        let network = Arc::new(Network::for_messages(plan.nodes, clients));
         let listener = order.target.listener();
         let router = Some(Arc::new(Router::new(network.clone(), plan.nodes, rng, listener)));
         return Ok((network, router, networks, description));
@@ -367,9 +383,9 @@ async fn ways(
     let network = if tier == Tier::Namespaces {
         let own = nodes.iter().map(|node| block.node(*node));
         let hosts: Vec<_> = [block.proxies()].into_iter().chain(own).collect();
-        let wired = wire(&hosts).context("create network namespaces for the nodes")?;
+        let wired = create_networks(&hosts).context("create network namespaces for the nodes")?;
         networks = nodes.iter().copied().zip(wired.networks.into_iter().skip(1)).collect();
-        Network::of_packets(addresses, clients, wired.wires, rng)
+        Network::for_packets(addresses, clients, wired.wires, rng)
             .context("start forwarding packets between the nodes")?
     } else {
         let opened = Network::open(block.proxies(), &addresses, clients, rng).await;
@@ -395,23 +411,27 @@ fn peers(
 ) -> BTreeMap<u32, SocketAddr> {
     let others = addresses.iter().filter(|(peer, _)| **peer != number);
     let reachable = others.filter_map(|(peer, address)| match proxies {
-        Some(network) => Some((*peer, network.address(Party::Node(number), *peer)?)),
+        Some(network) => Some((*peer, network.address(Endpoint::Node(number), *peer)?)),
         None => Some((*peer, *address)),
     });
     reachable.collect()
 }
 
-fn node_setup(number: u32, folder: &RunFolder, places: &Arc<BTreeMap<u32, Place>>) -> NodeSetup {
+fn node_setup(
+    number: u32,
+    folder: &RunFolder,
+    places: &Arc<BTreeMap<u32, NodeAddress>>,
+) -> NodeSetup {
     let name = node_name(number);
     let (data_dir, trace) = (folder.join(data(&name)), trace(&name).path(&folder.path));
     let first = NodeSetup::first(number, &folder.id, places, data_dir, folder.join(log(&name)));
     NodeSetup { trace: Some(trace), ..first }
 }
 
-fn reserve(order: &Order, profile: &Profile) -> Result<Reservation, Refusal> {
+fn reserve(order: &RunConfig, profile: &Profile) -> Result<Reservation, SetupError> {
     let ports = profile.ports_from(order.arguments.port);
     if order.arguments.tier == Tier::Namespaces {
-        ports.check_derived(1).map_err(Refusal::Usage)?;
+        ports.check_derived(1).map_err(SetupError::Usage)?;
         return Ok(Reservation::alone(ports));
     }
     let start = std::process::id().wrapping_mul(7);

@@ -19,7 +19,7 @@ use whitewater_checker::target::BUNDLED;
 
 use crate::nemesis::{PlannedFault, find};
 use crate::plan::Plan;
-use crate::workload::catalogue::cards;
+use crate::workload::catalogue::specs;
 
 /// The state of a search for a smaller plan.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -57,14 +57,14 @@ pub(crate) enum Next {
     Try(Box<Plan>, u32),
     /// The smallest plan found, and its failure rate.
     Shrunk(Box<Plan>, Rate),
-    Seldom(Rate),
+    TooRare(Rate),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Decided {
     Nothing,
     Fails(Tries),
-    Holds(Tries),
+    Passes(Tries),
 }
 
 impl Shrink {
@@ -94,27 +94,27 @@ impl Shrink {
         let plan = Box::new(plan.unwrap_or(&self.smallest).clone());
         match self.stage {
             Stage::Shrunk => Next::Shrunk(plan, self.tries.rate()),
-            Stage::Seldom => Next::Seldom(self.tries.rate()),
+            Stage::Seldom => Next::TooRare(self.tries.rate()),
             _ => Next::Try(plan, self.tries.made()),
         }
     }
 
     /// Predicts the next `count` runs on the assumption that none of them fails, so that they can
     /// be executed in parallel. The first failing run invalidates the rest.
-    pub(crate) fn ahead(&self, count: usize) -> Vec<(Box<Plan>, u32)> {
+    pub(crate) fn upcoming_runs(&self, count: usize) -> Vec<(Box<Plan>, u32)> {
         let mut guess = self.clone();
         let mut tries = Vec::new();
         while tries.len() < count
             && let Next::Try(plan, attempt) = guess.next()
         {
-            guess.told(false);
+            guess.record_run(false);
             tries.push((plan, attempt));
         }
         tries
     }
 
     /// Records whether a run failed in the same way as the original one.
-    pub(crate) fn told(&mut self, is_hit: bool) -> Decided {
+    pub(crate) fn record_run(&mut self, is_hit: bool) -> Decided {
         self.tries.add(is_hit);
         let decided = match self.stage {
             Stage::Confirm => self.tries.counted(self.wanted),
@@ -137,12 +137,12 @@ impl Shrink {
             (Stage::Original | Stage::Confirm, false) => self.stage = Stage::Seldom,
             (Stage::Shrunk | Stage::Seldom, _) => {}
         }
-        if fails { Decided::Fails(tries) } else { Decided::Holds(tries) }
+        if fails { Decided::Fails(tries) } else { Decided::Passes(tries) }
     }
 
     /// Ends the search early and moves on to confirming the smallest plan so far. Returns false if
     /// the original plan has not been confirmed to fail yet.
-    pub(crate) fn hurry(&mut self) -> bool {
+    pub(crate) fn end_search(&mut self) -> bool {
         if self.stage == Stage::Search {
             self.enter(Stage::Confirm);
         }
@@ -150,7 +150,7 @@ impl Shrink {
     }
 
     /// Whether the search gave up because the plan failed too rarely. That may have been bad luck.
-    pub(crate) fn is_seldom(&self) -> bool {
+    pub(crate) fn is_too_rare(&self) -> bool {
         self.stage == Stage::Seldom
     }
 
@@ -187,7 +187,7 @@ impl MinHits {
     /// For simulated runs, which are deterministic.
     pub(crate) const EXACT: MinHits = MinHits { hits: 1, tries: 1 };
     /// The default for real runs.
-    pub(crate) const USUAL: MinHits = MinHits { hits: 2, tries: 3 };
+    pub(crate) const DEFAULT: MinHits = MinHits { hits: 2, tries: 3 };
 }
 
 impl std::str::FromStr for MinHits {
@@ -341,7 +341,7 @@ impl Search<'_> {
 
     fn less(&mut self, dimension: Dimension) -> Searched<()> {
         let mut step = 0;
-        while let Some(plan) = dimension.ladder(&self.plan, self.packs).into_iter().nth(step) {
+        while let Some(plan) = dimension.candidates(&self.plan, self.packs).into_iter().nth(step) {
             match self.fails(plan)? {
                 false => step += 1,
                 true if dimension.is_halved() => {}
@@ -384,7 +384,7 @@ impl Dimension {
     ];
 
     /// Returns plans that are smaller in this dimension, smallest first.
-    fn ladder(self, plan: &Plan, packs: bool) -> Vec<Plan> {
+    fn candidates(self, plan: &Plan, packs: bool) -> Vec<Plan> {
         let with = |change: &dyn Fn(&mut Plan)| {
             let mut smaller = plan.clone();
             change(&mut smaller);
@@ -408,7 +408,7 @@ impl Dimension {
                     with(&|smaller| {
                         smaller.nodes = nodes;
                         let usual = plan.bounds.and(whitewater_target::promises(target, nodes));
-                        smaller.bounds = usual.map(|usual| plan.bounding(usual));
+                        smaller.bounds = usual.map(|usual| plan.adjust_bounds(usual));
                     })
                 })
                 .collect(),
@@ -467,7 +467,7 @@ fn keeping(plan: &Plan, kept: &[usize], packs: bool) -> Plan {
 
 /// Reduces a plan to the clients and keys that appear in a witness. A client's behavior depends on
 /// its number, so all clients up to the highest one are kept.
-pub(crate) fn of_witness(plan: &Plan, witness: &Witness) -> Plan {
+pub(crate) fn from_witness(plan: &Plan, witness: &Witness) -> Plan {
     let clients = u64::from(plan.workload.clients.max(1));
     let processes = clients + u64::from(plan.workload.scrutiny.watchers);
     let last = witness.operations.iter().map(|operation| operation.process % processes).max();
@@ -475,7 +475,7 @@ pub(crate) fn of_witness(plan: &Plan, witness: &Witness) -> Plan {
     // Watchers are numbered after the clients.
     smaller.workload.clients = last.map_or(clients, |last| (last + 1).min(clients)) as u32;
     // Keys are checked independently, so a witness has only one. Keep one key for each workload.
-    smaller.workload.keys = cards(&plan.workload.name).len() as u32;
+    smaller.workload.keys = specs(&plan.workload.name).len() as u32;
     fitted(smaller)
 }
 
@@ -486,5 +486,5 @@ fn fitted(plan: Plan) -> Plan {
     let mut families: Vec<String> = families.collect();
     families.sort_unstable();
     families.dedup();
-    Plan { families, objectives: Vec::new(), ..plan }.requiring_what_it_has()
+    Plan { families, objectives: Vec::new(), ..plan }.with_attainable_requirements()
 }

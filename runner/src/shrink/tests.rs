@@ -3,7 +3,7 @@
 use super::*;
 use crate::nemesis::{PlannedFault, default_families, find};
 use crate::plan::{PlanSettings, ServerSettings, WorkloadPlan};
-use crate::tempo::Tempo;
+use crate::timing::Timing;
 
 /// A generated plan with at least a dozen faults.
 fn generated(seed: u64) -> Plan {
@@ -11,12 +11,12 @@ fn generated(seed: u64) -> Plan {
         seed,
         nodes: 5,
         time_ms: 40_000,
-        workload: WorkloadPlan::of_tests(),
+        workload: WorkloadPlan::for_tests(),
         families: default_families(),
         extras: Vec::new(),
         snapshot_entries: None,
-        is_led: true,
-        tempo: Tempo::default(),
+        reports_leader: true,
+        timing: Timing::default(),
     };
     Plan::new(settings).unwrap()
 }
@@ -27,7 +27,7 @@ fn searched(shrink: &mut Shrink, mut fails: impl FnMut(&Plan, u32) -> bool) -> (
     for runs in 0..2_000 {
         let Next::Try(plan, attempt) = shrink.next() else { return (shrink.next(), runs) };
         assert_eq!(plan.validate(), Ok(()), "only valid plans are tried");
-        shrink.told(fails(&plan, attempt));
+        shrink.record_run(fails(&plan, attempt));
     }
     panic!("the search does not terminate");
 }
@@ -53,7 +53,7 @@ fn one_fault_of_many_is_found_whichever_it_is() {
         let plan = generated(seed);
         assert!(plan.faults.len() >= 12, "{}", plan.faults.len());
         for (index, needed) in plan.faults.iter().enumerate() {
-            let mut shrink = Shrink::new(plan.clone(), index + 1, MinHits::USUAL);
+            let mut shrink = Shrink::new(plan.clone(), index + 1, MinHits::DEFAULT);
             let (end, runs) = searched(&mut shrink, |plan, _| has(plan, needed.pick));
             let found = smallest(&end);
             assert_eq!(found.faults.len(), 1);
@@ -100,9 +100,9 @@ fn a_violation_that_comes_four_times_of_five_is_still_found() {
     let plan = generated(5);
     let needed = plan.faults[4].pick;
     for salt in 0..8 {
-        let mut dice = crate::dice::Dice::new(salt, 0);
-        let mut shrink = Shrink::new(plan.clone(), 5, MinHits::USUAL);
-        let (end, _) = searched(&mut shrink, |plan, _| has(plan, needed) && !dice.once_in(5));
+        let mut dice = crate::rng::SeededRng::new(salt, 0);
+        let mut shrink = Shrink::new(plan.clone(), 5, MinHits::DEFAULT);
+        let (end, _) = searched(&mut shrink, |plan, _| has(plan, needed) && !dice.one_in(5));
         match &end {
             Next::Shrunk(plan, rate) => {
                 assert!(has(plan, needed), "a plan without the causing fault never fails");
@@ -112,7 +112,7 @@ fn a_violation_that_comes_four_times_of_five_is_still_found() {
                 );
             }
             // About one time in ten, the original plan passes twice in its first three runs.
-            Next::Seldom(rate) => assert!(rate.hits < 2, "{rate}"),
+            Next::TooRare(rate) => assert!(rate.hits < 2, "{rate}"),
             Next::Try(..) => unreachable!(),
         }
     }
@@ -120,16 +120,16 @@ fn a_violation_that_comes_four_times_of_five_is_still_found() {
 
 #[test]
 fn a_plan_that_rarely_fails_is_abandoned_at_once() {
-    let mut shrink = Shrink::new(generated(1), 3, MinHits::USUAL);
+    let mut shrink = Shrink::new(generated(1), 3, MinHits::DEFAULT);
     let (end, runs) = searched(&mut shrink, |_, _| false);
-    assert_eq!((end, runs), (Next::Seldom(Rate { hits: 0, runs: 2 }), 2));
+    assert_eq!((end, runs), (Next::TooRare(Rate { hits: 0, runs: 2 }), 2));
 }
 
 #[test]
 fn a_lucky_plan_is_not_confirmed_and_the_one_before_it_is() {
     let plan = generated(2);
     let needed = plan.faults[0].pick;
-    let mut shrink = Shrink::new(plan, 1, MinHits::USUAL);
+    let mut shrink = Shrink::new(plan, 1, MinHits::DEFAULT);
     // The plan without faults fails twice, and then never again.
     let mut luck = 2;
     let (end, _) = searched(&mut shrink, |plan, _| {
@@ -145,12 +145,12 @@ fn a_search_can_be_ended_early_and_resumed() {
     let plan = generated(1);
     let needed = plan.faults[5].pick;
     let mut shrink = Shrink::new(plan, 6, MinHits::EXACT);
-    assert!(!shrink.hurry(), "the original plan has not been tried yet");
+    assert!(!shrink.end_search(), "the original plan has not been tried yet");
     for _ in 0..2 {
         let Next::Try(plan, _) = shrink.next() else { panic!("the search ended early") };
-        shrink.told(has(&plan, needed));
+        shrink.record_run(has(&plan, needed));
     }
-    assert!(shrink.hurry());
+    assert!(shrink.end_search());
     let (end, runs) = searched(&mut shrink, |plan, _| has(plan, needed));
     let early = smallest(&end).clone();
     assert_eq!(
@@ -180,12 +180,12 @@ fn parallel_runs_give_the_same_result_as_sequential_ones() {
         let mut shrink = Shrink::new(plan.clone(), 12, MinHits::EXACT);
         for round in 0.. {
             assert!(round < 200, "the search does not terminate");
-            let tries = shrink.ahead(cores);
+            let tries = shrink.upcoming_runs(cores);
             if tries.is_empty() {
                 break;
             }
             for (plan, _) in tries {
-                shrink.told(fails(&plan));
+                shrink.record_run(fails(&plan));
                 if fails(&plan) {
                     break;
                 }
@@ -217,9 +217,9 @@ fn a_plan_is_decided_as_soon_as_the_rest_could_not_change_it() {
 /// violate `election-timeouts`.
 #[test]
 fn a_smaller_cluster_keeps_the_bounds_of_the_plans_settings() {
-    let plan = Plan { server_settings: Some(ServerSettings::of(1)), ..generated(1) };
-    let bounds = plan.bounding(whitewater_target::promises(BUNDLED, 5).unwrap());
-    let fewer = Dimension::Nodes.ladder(&plan.within(Some(bounds)), true).remove(0);
+    let plan = Plan { server_settings: Some(ServerSettings::from_seed(1)), ..generated(1) };
+    let bounds = plan.adjust_bounds(whitewater_target::promises(BUNDLED, 5).unwrap());
+    let fewer = Dimension::Nodes.candidates(&plan.with_bounds(Some(bounds)), true).remove(0);
     let kept = fewer.bounds.unwrap();
     assert_eq!((fewer.nodes, kept.timeouts_ms), (3, bounds.timeouts_ms));
     assert_eq!(kept.undisturbed_ms, bounds.undisturbed_ms);

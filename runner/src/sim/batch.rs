@@ -14,11 +14,11 @@ use whitewater_checker::analysis::Analysis;
 use whitewater_checker::ranking;
 use whitewater_server::Mutant;
 
-use super::weather::Weather;
-use super::{ambushes, judge, simulate};
-use crate::nemesis::{FAMILIES, Family, Needs};
+use super::conditions::Conditions;
+use super::{check, simulate, triggered};
+use crate::nemesis::{FAMILIES, Family, Requirement};
 use crate::plan::{Plan, PlanSettings, WorkloadPlan};
-use crate::tempo::Tempo;
+use crate::timing::Timing;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Batch {
@@ -30,7 +30,7 @@ pub(crate) struct Batch {
     pub(crate) workload: WorkloadPlan,
     pub(crate) families: Vec<String>,
     /// If set, every seed executes this plan instead of generating its own.
-    pub(crate) given: Option<Plan>,
+    pub(crate) fixed_plan: Option<Plan>,
     /// Injects only the faults in the plan, without random background faults.
     pub(crate) is_calm: bool,
     pub(crate) mutant: Option<Mutant>,
@@ -46,15 +46,15 @@ pub(crate) struct SeedOutcome {
     /// The hash of the run's history.
     pub(crate) hash: u64,
     pub(crate) simulated: Duration,
-    pub(crate) happened: u64,
+    pub(crate) events: u64,
     /// The names of the checks that found a violation.
-    pub(crate) broken: Vec<String>,
+    pub(crate) violated_checks: Vec<String>,
     /// The main finding of the report, if the run did not pass.
-    pub(crate) finding: Option<Found>,
+    pub(crate) finding: Option<MainFinding>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Found {
+pub(crate) struct MainFinding {
     pub(crate) check: String,
     pub(crate) anomaly: String,
     pub(crate) headline: String,
@@ -73,14 +73,14 @@ pub(crate) struct Summary {
 
 impl Batch {
     /// A batch that executes this plan with a single seed.
-    fn of_plan(plan: &Plan, seed: u64, mutant: Option<Mutant>) -> Self {
+    fn from_plan(plan: &Plan, seed: u64, mutant: Option<Mutant>) -> Self {
         Self {
             seeds: seed..=seed,
             nodes: None,
             time_ms: plan.time_ms,
             workload: plan.workload.clone(),
             families: Vec::new(),
-            given: Some(plan.clone()),
+            fixed_plan: Some(plan.clone()),
             is_calm: plan.is_calm,
             mutant,
             threads: 1,
@@ -88,12 +88,12 @@ impl Batch {
     }
 
     pub(crate) fn nodes(&self, seed: u64) -> u32 {
-        let given = self.given.as_ref().map(|plan| plan.nodes);
-        given.or(self.nodes).unwrap_or_else(|| Weather::nodes(seed))
+        let given = self.fixed_plan.as_ref().map(|plan| plan.nodes);
+        given.or(self.nodes).unwrap_or_else(|| Conditions::nodes(seed))
     }
 
     pub(crate) fn plan(&self, seed: u64) -> Result<Plan, String> {
-        let mut plan = match &self.given {
+        let mut plan = match &self.fixed_plan {
             Some(given) => Plan { seed, ..given.clone() },
             None => Plan::new(PlanSettings {
                 seed,
@@ -102,13 +102,13 @@ impl Batch {
                 workload: self.workload.clone(),
                 families: self.families.clone(),
                 extras: if self.is_calm { Vec::new() } else { extra_families(&self.families) },
-                is_led: true,
-                tempo: Tempo::default(),
+                reports_leader: true,
+                timing: Timing::default(),
                 snapshot_entries: None,
             })?,
         };
-        if self.given.is_none() && !self.is_calm {
-            ambushes::lay(&mut plan);
+        if self.fixed_plan.is_none() && !self.is_calm {
+            triggered::add_to_plan(&mut plan);
         }
         // A triggered fault may take down the node that another fault was aimed at. To keep such a
         // seed from being undecided, require a hit on the leader and a spared leader from the run
@@ -122,8 +122,8 @@ impl Batch {
             minimum.during /= 2;
         }
         plan.is_calm |= self.is_calm;
-        let promises = Weather::over(&plan).promises(plan.nodes);
-        Ok(plan.within(Some(promises)))
+        let promises = Conditions::for_plan(&plan).bounds(plan.nodes);
+        Ok(plan.with_bounds(Some(promises)))
     }
 
     /// Simulates every seed. The callback receives each outcome as soon as it is ready, in no
@@ -160,15 +160,15 @@ impl Batch {
     fn seed(&self, seed: u64) -> SeedOutcome {
         let plan = self.plan(seed).expect("all plans were validated before the batch started");
         let run = simulate(&plan, self.mutant);
-        let analysis = judge(&plan, &run);
+        let analysis = check(&plan, &run);
         SeedOutcome {
             seed,
             nodes: plan.nodes,
             verdict: analysis.verdict,
             hash: run.hash(),
             simulated: Duration::from_nanos(run.simulated_ns),
-            happened: run.happened,
-            broken: analysis.broken(),
+            events: run.events,
+            violated_checks: analysis.broken(),
             finding: found(&analysis),
         }
     }
@@ -178,7 +178,7 @@ impl Batch {
 /// without `--faults`.
 fn extra_families(families: &[String]) -> Vec<String> {
     let is_extra = |family: &&&Family| {
-        let is_usual = !family.is_asked_for() && family.needs != Needs::OtherBuild;
+        let is_usual = !family.is_opt_in() && family.needs != Requirement::OtherBuild;
         is_usual && !families.iter().any(|name| name == family.name)
     };
     FAMILIES.iter().filter(is_extra).map(|family| family.name.to_owned()).collect()
@@ -193,7 +193,7 @@ pub(crate) fn outcome(
     seed: u64,
     mutant: Option<Mutant>,
 ) -> Result<SeedOutcome, String> {
-    let batch = Batch::of_plan(plan, seed, mutant);
+    let batch = Batch::from_plan(plan, seed, mutant);
     batch.plan(seed)?;
     Ok(batch.seed(seed))
 }
@@ -202,8 +202,8 @@ pub(crate) fn outcome(
 ///
 /// # Errors
 /// See [`outcome`].
-pub(crate) fn carried_out(plan: &Plan, seed: u64) -> Result<Plan, String> {
-    Batch::of_plan(plan, seed, None).plan(seed)
+pub(crate) fn effective_plan(plan: &Plan, seed: u64) -> Result<Plan, String> {
+    Batch::from_plan(plan, seed, None).plan(seed)
 }
 
 /// The CPU time that this process has used, summed over all cores.
@@ -218,9 +218,9 @@ fn cpu_time() -> Duration {
     duration(usage.user_time()) + duration(usage.system_time())
 }
 
-fn found(analysis: &Analysis) -> Option<Found> {
+fn found(analysis: &Analysis) -> Option<MainFinding> {
     let (check, finding) = ranking::leading(analysis)?;
-    Some(Found {
+    Some(MainFinding {
         check: check.name.clone(),
         anomaly: finding.anomaly.clone(),
         headline: finding.headline.clone(),
@@ -230,7 +230,7 @@ fn found(analysis: &Analysis) -> Option<Found> {
 
 impl Summary {
     /// The seeds that ended with this verdict.
-    pub(crate) fn of(&self, verdict: Verdict) -> impl Iterator<Item = &SeedOutcome> {
+    pub(crate) fn with_verdict(&self, verdict: Verdict) -> impl Iterator<Item = &SeedOutcome> {
         self.seeds.iter().filter(move |outcome| outcome.verdict == verdict)
     }
 
@@ -239,8 +239,9 @@ impl Summary {
     }
 
     /// The names of the checks that found a violation in any seed.
-    pub(crate) fn broken(&self) -> Vec<String> {
-        let names: BTreeSet<&String> = self.seeds.iter().flat_map(|seed| &seed.broken).collect();
+    pub(crate) fn violated_checks(&self) -> Vec<String> {
+        let names: BTreeSet<&String> =
+            self.seeds.iter().flat_map(|seed| &seed.violated_checks).collect();
         names.into_iter().cloned().collect()
     }
 

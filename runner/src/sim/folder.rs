@@ -4,24 +4,24 @@ use std::path::Path;
 
 use anyhow::Context;
 use whitewater_checker::run_folder::{
-    DATA, FAULTS, HISTORY, PLAN, PROCESSES, STATUS, WEATHER, log, trace, write_whole,
+    BACKGROUND_FAULTS, DATA, FAULTS, HISTORY, PLAN, PROCESSES, STATUS, log, trace, write_whole,
 };
 use whitewater_checker::{Options, check_run};
 use whitewater_processes::OWN_PROGRAM;
 use whitewater_server::log::line;
 
 use super::Simulated;
-use super::weather::Weather;
-use crate::account::Account;
+use super::conditions::Conditions;
 use crate::cluster::node_name;
 use crate::conformance;
 use crate::environment;
-use crate::long_work::LongWork;
-use crate::nemesis::{Family, Needs};
+use crate::nemesis::{Family, Requirement};
 use crate::plan::Plan;
-use crate::progress::Loudness;
-use crate::store::keeping;
+use crate::progress::Verbosity;
+use crate::record_builder::RecordInputs;
+use crate::store::retention;
 use crate::store::{RunFolder, Store};
+use crate::task_progress::TaskProgress;
 
 /// The verbosity of simulated server logs. It includes elections, because readers usually look for
 /// them.
@@ -40,26 +40,26 @@ pub(crate) struct Origin {
 
 /// Returns why the simulator cannot inject a fault family, if it cannot.
 fn hindrance(family: &Family) -> Option<String> {
-    let is_hindered = family.needs == Needs::OtherBuild;
+    let is_hindered = family.needs == Requirement::OtherBuild;
     is_hindered.then(|| "the simulator cannot run a second build of the server".to_owned())
 }
 
 /// Writes the run to a new run folder, checks it from those files, and writes the report.
-pub(crate) fn keep(
+pub(crate) fn save(
     store: &Store,
     plan: &Plan,
     run: &Simulated,
     origin: &Origin,
 ) -> anyhow::Result<RunFolder> {
-    let work = LongWork::begin("checking the saved run", Loudness::default());
+    let work = TaskProgress::start("checking the saved run", Verbosity::default());
     let started = jiff::Timestamp::now();
     let folder = store.create(started, plan.nodes)?;
-    let _held = folder.hold();
+    let _held = folder.lock_running();
     // Simulated disks exist only in memory, so there are no data folders.
     std::fs::remove_dir_all(folder.join(DATA)).context("remove the data folder")?;
     let recording = &run.recording;
     folder.write_json(PLAN, plan)?;
-    folder.write_json(WEATHER, &Weather::over(plan))?;
+    folder.write_json(BACKGROUND_FAULTS, &Conditions::for_plan(plan))?;
     HISTORY.write(&folder.path, &recording.history)?;
     FAULTS.write(&folder.path, &recording.faults)?;
     STATUS.write(&folder.path, &recording.status)?;
@@ -83,14 +83,14 @@ pub(crate) fn keep(
     let files = environment::digest(own).map(|digest| (own.to_owned(), digest));
     let mut environment = environment::collect(&folder.path, files.into_iter().collect());
     environment.fault_tier = TIER.into();
-    let account = Account {
+    let account = RecordInputs {
         folder: &folder,
         plan,
         target: "bundled (simulated)".into(),
         is_simulated: true,
         server: None,
         mutant: origin.mutant.clone(),
-        hindrance: &hindrance,
+        unavailable_reason: &hindrance,
         command: &origin.command,
         setup: Vec::new(),
         part: None,
@@ -101,9 +101,9 @@ pub(crate) fn keep(
         ending: &run.ending,
         options: &options,
     };
-    let record = account.record(analysis);
+    let record = account.into_record(analysis);
     store.complete(&folder, &record)?;
     whitewater_reports::write_all(&folder.path).context("write the report")?;
-    keeping::settle(&folder);
+    retention::compress_run(&folder);
     Ok(folder)
 }

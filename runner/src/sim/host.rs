@@ -23,19 +23,19 @@ use whitewater_server::chunks::{Chunk, Incoming, Outgoing};
 use whitewater_server::machine::Machine;
 use whitewater_server::node::{Effects, Node, Setup, SnapshotPolicy};
 use whitewater_server::storage::{
-    Disk, FileDisk, Job, Recovered, Report, StorageError, WalOptions, carry_out,
+    Disk, FileDisk, Job, Recovered, Report, StorageError, WalOptions, execute_batch,
 };
 
+use super::conditions::Conditions;
 use super::record::Journals;
 use super::volume::{Crash, MemoryVolume};
-use super::weather::Weather;
 use crate::plan::Plan;
 
 /// The settings with which every process of a run is started.
-pub(super) struct Build<'a> {
+pub(super) struct ServerSetup<'a> {
     pub(super) plan: &'a Plan,
     pub(super) mutant: Option<Mutant>,
-    pub(super) weather: Weather,
+    pub(super) weather: Conditions,
     /// The destination of the journals, if they are recorded.
     pub(super) journals: Option<Journals>,
 }
@@ -63,7 +63,7 @@ pub(super) struct Host {
     pub(super) tick_ns: u64,
     pub(super) process: Option<Process>,
     /// The result of recovery, held while the process is still starting.
-    found: Option<Found>,
+    recovery: Option<Recovery>,
     /// The disk was wiped, so the server starts without a membership and waits to be added.
     pub(super) joins: bool,
     /// How the last process ended.
@@ -84,10 +84,10 @@ pub(super) struct Process {
 }
 
 /// The state recovered from a disk, together with the disk.
-type Found = Result<(Recovered, Box<dyn Disk>), StorageError>;
+type Recovery = Result<(Recovered, Box<dyn Disk>), StorageError>;
 
 #[derive(Debug)]
-pub(super) struct Batch {
+pub(super) struct DiskBatch {
     pub(super) done_ns: u64,
     pub(super) reports: Vec<Report>,
     /// Set if the disk failed, which ends the process.
@@ -96,7 +96,7 @@ pub(super) struct Batch {
 
 /// The reason why a server did not start.
 #[derive(Debug)]
-pub(super) enum NotStarted {
+pub(super) enum StartError {
     /// A background fault made the disk fail during recovery.
     DiskFailed(String),
     /// The server rejected the data on its disk.
@@ -107,54 +107,58 @@ impl Host {
     pub(super) fn new(node: u32, volume: MemoryVolume, tick_ns: u64) -> Self {
         let (boot, process, found) = (0, None, None);
         let ended = "no start at all".into();
-        Self { node, boot, volume, tick_ns, process, found, joins: false, ended }
+        Self { node, boot, volume, tick_ns, process, recovery: found, joins: false, ended }
     }
 
     /// Whether a server is running or starting.
     pub(super) fn is_up(&self) -> bool {
-        self.process.is_some() || self.found.is_some()
+        self.process.is_some() || self.recovery.is_some()
     }
 
     /// Starts the server's recovery from disk. Returns the time at which it finishes.
-    pub(super) fn start(&mut self, now_ns: u64, build: &Build<'_>) -> u64 {
+    pub(super) fn start(&mut self, now_ns: u64, build: &ServerSetup<'_>) -> u64 {
         self.boot += 1;
         self.volume.begin(now_ns);
         let options = WalOptions::new(self.node.into(), build.weather.segment_bytes, true);
         let disk = FileDisk::on(Arc::new(self.volume.clone()), options);
         let mut disk = Mutant::disk(build.mutant, disk);
         let recovered = disk.recover();
-        self.found = Some(recovered.map(|recovered| (recovered, disk)));
+        self.recovery = Some(recovered.map(|recovered| (recovered, disk)));
         self.volume.now_ns()
     }
 
     /// Finishes starting the server after recovery. Returns `None` if it was killed in the
     /// meantime.
-    pub(super) fn run(&mut self, now_ns: u64, build: &Build<'_>) -> Option<Result<(), NotStarted>> {
-        let found = self.found.take()?;
+    pub(super) fn run(
+        &mut self,
+        now_ns: u64,
+        build: &ServerSetup<'_>,
+    ) -> Option<Result<(), StartError>> {
+        let found = self.recovery.take()?;
         Some(self.process_of(now_ns, build, found).map(|process| self.process = Some(process)))
     }
 
     fn process_of(
         &self,
         now_ns: u64,
-        build: &Build<'_>,
-        found: Found,
-    ) -> Result<Process, NotStarted> {
+        build: &ServerSetup<'_>,
+        found: Recovery,
+    ) -> Result<Process, StartError> {
         let (recovered, disk) = found.map_err(|error| match error {
-            StorageError::Io { .. } => NotStarted::DiskFailed(error.to_string()),
-            other => NotStarted::Refused(other.to_string()),
+            StorageError::Io { .. } => StartError::DiskFailed(error.to_string()),
+            other => StartError::Refused(other.to_string()),
         })?;
         let outbox = Outbox { now_ns, ..Outbox::default() };
         let node = Node::new(self.setup(build), recovered, outbox);
-        let node = node.map_err(|error| NotStarted::Refused(error.to_string()))?;
+        let node = node.map_err(|error| StartError::Refused(error.to_string()))?;
         let queued = VecDeque::new();
         let (is_writing, is_paused, requests) = (false, false, None);
         let transfers = Transfers::new(self.boot, build.mutant);
         Ok(Process { node, disk, queued, is_writing, is_paused, requests, transfers })
     }
 
-    fn setup(&self, build: &Build<'_>) -> Setup {
-        let Build { plan, mutant, weather, journals } = build;
+    fn setup(&self, build: &ServerSetup<'_>) -> Setup {
+        let ServerSetup { plan, mutant, weather, journals } = build;
         let (id, mutant) = (NodeId::from(self.node), *mutant);
         let voters = if self.joins { [].into() } else { (1..=u64::from(plan.nodes)).collect() };
         let entries = plan.server_settings.map(|it| it.snapshot_entries(self.node));
@@ -195,14 +199,14 @@ impl Host {
     pub(super) fn crash(&mut self, now_ns: u64, how: &str, crash: Crash) {
         how.clone_into(&mut self.ended);
         self.process = None;
-        self.found = None;
+        self.recovery = None;
         self.volume.crash(now_ns, crash);
     }
 }
 
 impl Process {
     /// Queues the node's disk jobs, and executes them as one batch if the disk is idle.
-    pub(super) fn write(&mut self, volume: &MemoryVolume, now_ns: u64) -> Option<Batch> {
+    pub(super) fn write(&mut self, volume: &MemoryVolume, now_ns: u64) -> Option<DiskBatch> {
         self.queued.extend(mem::take(&mut self.node.effects().jobs));
         if self.is_writing || self.queued.is_empty() {
             return None;
@@ -210,9 +214,9 @@ impl Process {
         self.is_writing = true;
         volume.begin(now_ns);
         let mut reports = Vec::new();
-        let result = carry_out(&mut *self.disk, self.queued.drain(..), |it| reports.push(it));
+        let result = execute_batch(&mut *self.disk, self.queued.drain(..), |it| reports.push(it));
         let (done_ns, failure) = (volume.now_ns(), result.err());
-        Some(Batch { done_ns, reports, failure })
+        Some(DiskBatch { done_ns, reports, failure })
     }
 
     pub(super) fn written(&mut self, reports: Vec<Report>) {
@@ -228,7 +232,7 @@ impl Process {
         }
     }
 
-    pub(super) fn asked(&mut self, request: u64) {
+    pub(super) fn note_request(&mut self, request: u64) {
         let (first, last) = self.requests.get_or_insert((request, request));
         (*first, *last) = ((*first).min(request), (*last).max(request));
     }
@@ -317,7 +321,7 @@ impl Effects for Outbox {
 
 /// A snapshot chunk in flight.
 #[derive(Clone, Debug)]
-pub(super) struct Parcel {
+pub(super) struct ChunkMessage {
     /// The Raft message that the whole snapshot belongs to.
     pub(super) message: Message,
     pub(super) chunk: Chunk,
@@ -330,7 +334,7 @@ pub(super) struct Parcel {
 
 /// The acknowledgement of a chunk other than the last one.
 #[derive(Clone, Debug)]
-pub(super) struct Receipt {
+pub(super) struct ChunkAck {
     pub(super) from: NodeId,
     pub(super) to: NodeId,
     attempt: u64,
@@ -348,8 +352,8 @@ struct Transfers {
     sent: BTreeMap<NodeId, Transfer>,
     attempts: u64,
     incoming: Incoming,
-    parcels: Vec<Parcel>,
-    receipts: Vec<Receipt>,
+    parcels: Vec<ChunkMessage>,
+    receipts: Vec<ChunkAck>,
 }
 
 #[derive(Debug)]
@@ -377,20 +381,20 @@ impl Transfers {
         self.attempts += 1;
         sent.attempt = self.attempts;
         let (message, chunk) = (sent.message.clone(), sent.outgoing.chunk());
-        self.parcels.push(Parcel { message, chunk, attempt: self.attempts, boot: self.boot });
+        self.parcels.push(ChunkMessage { message, chunk, attempt: self.attempts, boot: self.boot });
     }
 }
 
 impl Process {
     /// Starts sending these snapshots. Returns all chunks and acknowledgements that are ready to be
     /// sent.
-    pub(super) fn post(
+    pub(super) fn send_snapshots(
         &mut self,
         snapshots: Vec<(Message, Bytes)>,
         chunk_bytes: usize,
-    ) -> (Vec<Parcel>, Vec<Receipt>) {
+    ) -> (Vec<ChunkMessage>, Vec<ChunkAck>) {
         for (message, data) in snapshots {
-            self.asked(message.request);
+            self.note_request(message.request);
             self.transfers.begin(message, data, chunk_bytes);
         }
         (mem::take(&mut self.transfers.parcels), mem::take(&mut self.transfers.receipts))
@@ -406,8 +410,8 @@ impl Process {
     }
 
     /// Receives a chunk. After the last one, passes the complete snapshot to the Raft core.
-    pub(super) fn take_parcel(&mut self, parcel: Parcel) {
-        let Parcel { message, chunk, attempt, boot } = parcel;
+    pub(super) fn receive_chunk(&mut self, parcel: ChunkMessage) {
+        let ChunkMessage { message, chunk, attempt, boot } = parcel;
         let Body::Snapshot { meta, .. } = &message.body else { return };
         let (from, term) = (message.from, message.term);
         // A rejected chunk gets no reply, so its sender times out.
@@ -419,14 +423,14 @@ impl Process {
             Some(data) => self.node.step(message, Some(data)),
             None => {
                 let (to, from) = (message.from, message.to);
-                let receipt = Receipt { from, to, attempt, boot, is_in_order, next_offset };
+                let receipt = ChunkAck { from, to, attempt, boot, is_in_order, next_offset };
                 self.transfers.receipts.push(receipt);
             }
         }
     }
 
     /// Handles an acknowledgement, which says which offset the peer expects next.
-    pub(super) fn take_receipt(&mut self, receipt: &Receipt) {
+    pub(super) fn receive_ack(&mut self, receipt: &ChunkAck) {
         let (peer, next_offset) = (receipt.from, receipt.next_offset);
         self.continue_transfer(peer, receipt.attempt, |outgoing| {
             outgoing.answered(receipt.is_in_order, next_offset)
@@ -461,7 +465,7 @@ impl Process {
 ///
 /// A mutant can break an invariant that the core asserts. On a real machine the process would exit
 /// and log the reason. The caller simulates that.
-pub(super) fn guarded<R>(work: impl FnOnce() -> R) -> Result<R, String> {
+pub(super) fn catch_panic<R>(work: impl FnOnce() -> R) -> Result<R, String> {
     HOOK.call_once(|| {
         let usual = take_hook();
         set_hook(Box::new(move |info| {
@@ -496,7 +500,7 @@ mod tests {
 
     use whitewater_raft::{Chain, Entry, HardState, Payload, Position};
 
-    use super::super::chance::Chance;
+    use super::super::rng::SimRng;
     use super::*;
 
     const OPTIONS: WalOptions = WalOptions::new(1, 4_096, true);
@@ -570,7 +574,7 @@ mod tests {
             let volume = killed_before_a_sync(seed);
             let began_ns = volume.now_ns();
             recover(&volume);
-            let mut chance = Chance::new(seed, 1);
+            let mut chance = SimRng::new(seed, 1);
             let at_ns = chance.between((began_ns, volume.now_ns()));
             let crash = if seed % 4 == 0 { Crash::Process } else { Crash::Power };
             volume.crash(at_ns, crash);
@@ -643,7 +647,7 @@ mod tests {
     fn failed_syncs_never_lose_acknowledged_state() {
         let mut failures = 0;
         for seed in 0..400 {
-            let mut chance = Chance::new(seed, 2);
+            let mut chance = SimRng::new(seed, 2);
             let volume = MemoryVolume::calm(seed);
             let mut durable = Durable::default();
             for boot in 0..12 {
@@ -680,8 +684,8 @@ mod tests {
 
     #[test]
     fn the_panic_message_of_a_simulated_server_is_captured() {
-        assert_eq!(guarded(|| 7), Ok(7));
-        let message = guarded(|| assert_eq!(1, 2, "the log has a gap")).unwrap_err();
+        assert_eq!(catch_panic(|| 7), Ok(7));
+        let message = catch_panic(|| assert_eq!(1, 2, "the log has a gap")).unwrap_err();
         assert!(message.contains("the log has a gap"), "{message}");
     }
 }

@@ -5,46 +5,46 @@
 //! with its sessions, and the log with its recovery. It shares plans, workloads, file formats, the
 //! checker and reports with real runs. It does not cover gRPC, or real threads and processes.
 //!
-//! [`World`] holds the state of a run. [`Weather`] holds the background faults of links, disks and
+//! [`World`] holds the state of a run. [`Conditions`] holds the background faults of links, disks and
 //! clocks that a seed adds to its plan.
 
-mod ambushes;
 mod batch;
-mod chance;
+mod conditions;
 mod folder;
 mod host;
 mod network;
 mod record;
+mod rng;
+mod triggered;
 mod volume;
-mod weather;
 mod world;
 
 use std::collections::BTreeSet;
 
 use whitewater_checker::analysis::Analysis;
-use whitewater_checker::statistics::{Recording as Cluster, Situations, Statistics};
+use whitewater_checker::statistics::{Recording as Cluster, StateCoverage, Statistics};
 use whitewater_checker::{Options, Recorded, check_recorded};
 use whitewater_server::Mutant;
 
-use crate::phases::{Ending, Log};
+use crate::phases::{Ending, PhaseLog};
 use crate::plan::Plan;
-pub(crate) use batch::{Batch, Found, SeedOutcome, Summary, carried_out, outcome};
-pub(crate) use folder::{Origin, keep};
-use host::Build;
+pub(crate) use batch::{Batch, MainFinding, SeedOutcome, Summary, effective_plan, outcome};
+use conditions::Conditions;
+pub(crate) use folder::{Origin, save};
+use host::ServerSetup;
 pub(crate) use record::hash_of;
 use record::{Journals, Recording};
-use weather::Weather;
 use world::World;
 
 #[derive(Debug)]
 pub(crate) struct Simulated {
     recording: Recording,
     ending: Ending,
-    log: Log,
+    log: PhaseLog,
     /// The inputs and outputs of each Raft core, if they were recorded.
     pub(crate) journals: Option<Journals>,
     pub(crate) simulated_ns: u64,
-    pub(crate) happened: u64,
+    pub(crate) events: u64,
 }
 
 impl Simulated {
@@ -54,39 +54,39 @@ impl Simulated {
     }
 
     /// The state coverage of the run.
-    pub(crate) fn situations(&self) -> Situations {
+    pub(crate) fn state_coverage(&self) -> StateCoverage {
         let Recording { trace, processes, faults, .. } = &self.recording;
         Statistics::of_recording(&Cluster::of_cluster(trace, processes, faults)).situations
     }
 }
 
 pub(crate) fn simulate(plan: &Plan, mutant: Option<Mutant>) -> Simulated {
-    live(plan, mutant, None)
+    run_world(plan, mutant, None)
 }
 
 /// Simulates a plan and records the journal of every Raft core.
 pub(crate) fn simulate_with_journals(plan: &Plan, mutant: Option<Mutant>) -> Simulated {
-    live(plan, mutant, Some(Journals::default()))
+    run_world(plan, mutant, Some(Journals::default()))
 }
 
-fn live(plan: &Plan, mutant: Option<Mutant>, journals: Option<Journals>) -> Simulated {
-    let weather = Weather::over(plan);
-    let mut world = World::new(Build { plan, mutant, weather, journals: journals.clone() });
-    let (ending, log) = world.live();
-    let (simulated_ns, happened) = (world.now_ns, world.happened);
+fn run_world(plan: &Plan, mutant: Option<Mutant>, journals: Option<Journals>) -> Simulated {
+    let weather = Conditions::for_plan(plan);
+    let mut world = World::new(ServerSetup { plan, mutant, weather, journals: journals.clone() });
+    let (ending, log) = world.run_to_end();
+    let (simulated_ns, happened) = (world.now_ns, world.events);
     let recording = std::mem::take(&mut world.recording);
     // Running processes flush their journals when they are dropped.
     drop(world);
-    Simulated { recording, ending, log, journals, simulated_ns, happened }
+    Simulated { recording, ending, log, journals, simulated_ns, events: happened }
 }
 
 /// Simulates a plan and returns the names of the cluster states that it covers.
-pub(crate) fn situations(plan: &Plan) -> BTreeSet<String> {
-    simulate(plan, None).situations().met
+pub(crate) fn covered_states(plan: &Plan) -> BTreeSet<String> {
+    simulate(plan, None).state_coverage().met
 }
 
 /// Checks a run with the same checker as real runs, but in memory.
-pub(crate) fn judge(plan: &Plan, run: &Simulated) -> Analysis {
+pub(crate) fn check(plan: &Plan, run: &Simulated) -> Analysis {
     let recording = &run.recording;
     let recorded = Recorded {
         history: &recording.history,

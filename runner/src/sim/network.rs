@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::chance::Chance;
-use crate::nemesis::Way;
-use crate::proxy::{Party, Rule, Touched};
+use super::rng::SimRng;
+use crate::nemesis::DirectedLink;
+use crate::proxy::{Endpoint, Rule, TrafficCounters};
 
 #[derive(Clone, Copy, Debug, Default, Serialize)]
-pub(super) struct LinkHabits {
+pub(super) struct LinkProfile {
     /// The minimum and maximum normal delay.
     pub(super) delay_ns: (u64, u64),
     /// The number of messages per million that are delayed much longer.
@@ -34,53 +34,53 @@ const CLIENT_DELAY_NS: (u64, u64) = (50_000, 500_000);
 
 #[derive(Debug, Default)]
 pub(super) struct Network {
-    habits: LinkHabits,
-    chance: Chance,
-    rules: BTreeMap<Way, Rule>,
+    profile: LinkProfile,
+    chance: SimRng,
+    rules: BTreeMap<DirectedLink, Rule>,
     /// How many messages the rules have affected on each link since the start of the run.
-    touched: BTreeMap<Way, Touched>,
+    counters: BTreeMap<DirectedLink, TrafficCounters>,
     /// The time at which each bandwidth-limited link will have drained its queue.
-    free_ns: BTreeMap<Way, u64>,
+    free_ns: BTreeMap<DirectedLink, u64>,
 }
 
 impl Network {
-    pub(super) fn new(habits: LinkHabits, chance: Chance) -> Self {
-        Self { habits, chance, ..Self::default() }
+    pub(super) fn new(habits: LinkProfile, chance: SimRng) -> Self {
+        Self { profile: habits, chance, ..Self::default() }
     }
 
     /// Returns the arrival times of a message sent now between two nodes. It arrives zero, one or
     /// two times.
     pub(super) fn peer(&mut self, now_ns: u64, from: u32, to: u32, bytes: u64) -> [Option<u64>; 2] {
-        let way = (Party::Node(from), Party::Node(to));
+        let way = (Endpoint::Node(from), Endpoint::Node(to));
         let Some(late_ns) = self.apply_rule(now_ns, way, bytes) else { return [None, None] };
-        if self.chance.in_a_million(self.habits.lost_in_a_million) {
+        if self.chance.in_a_million(self.profile.lost_in_a_million) {
             return [None, None];
         }
         let first = now_ns + late_ns + self.delay_ns();
         let second =
-            self.is_duplicated(way) || self.chance.in_a_million(self.habits.doubled_in_a_million);
+            self.is_duplicated(way) || self.chance.in_a_million(self.profile.doubled_in_a_million);
         [Some(first), second.then(|| now_ns + late_ns + self.delay_ns())]
     }
 
     /// Returns the arrival time of a message to or from a client, or `None` if it is dropped.
-    pub(super) fn client(&mut self, now_ns: u64, from: Party, to: Party) -> Option<u64> {
+    pub(super) fn client(&mut self, now_ns: u64, from: Endpoint, to: Endpoint) -> Option<u64> {
         let late_ns = self.apply_rule(now_ns, (from, to), 0)?;
-        if self.chance.in_a_million(self.habits.client_lost_in_a_million) {
+        if self.chance.in_a_million(self.profile.client_lost_in_a_million) {
             return None;
         }
         Some(now_ns + late_ns + self.chance.between(CLIENT_DELAY_NS))
     }
 
     fn delay_ns(&mut self) -> u64 {
-        let is_late = self.chance.in_a_million(self.habits.late_in_a_million);
-        self.chance.between(if is_late { self.habits.late_ns } else { self.habits.delay_ns })
+        let is_late = self.chance.in_a_million(self.profile.late_in_a_million);
+        self.chance.between(if is_late { self.profile.late_ns } else { self.profile.delay_ns })
     }
 
     /// Applies the link's rule to a message and counts the effect. Returns the extra delay, or
     /// `None` if the message is dropped.
-    fn apply_rule(&mut self, now_ns: u64, way: Way, bytes: u64) -> Option<u64> {
+    fn apply_rule(&mut self, now_ns: u64, way: DirectedLink, bytes: u64) -> Option<u64> {
         let Some(rule) = self.rules.get(&way).copied() else { return Some(0) };
-        let touched = self.touched.entry(way).or_default();
+        let touched = self.counters.entry(way).or_default();
         touched.last_ns = now_ns;
         match rule {
             Rule::Pass => Some(0),
@@ -119,21 +119,21 @@ impl Network {
     }
 
     /// Decides whether the link's rule duplicates a message, and counts it if so.
-    fn is_duplicated(&mut self, way: Way) -> bool {
+    fn is_duplicated(&mut self, way: DirectedLink) -> bool {
         let Some(Rule::Unreliable { doubled_percent, .. }) = self.rules.get(&way) else {
             return false;
         };
         let is_doubled = self.chance.below(100) < u64::from(*doubled_percent);
-        self.touched.entry(way).or_default().doubled += u64::from(is_doubled);
+        self.counters.entry(way).or_default().duplicated += u64::from(is_doubled);
         is_doubled
     }
 
     /// Returns how many messages the rules have affected on this link since the start of the run.
-    pub(super) fn touched(&self, way: Way) -> Touched {
-        self.touched.get(&way).copied().unwrap_or_default()
+    pub(super) fn counters(&self, way: DirectedLink) -> TrafficCounters {
+        self.counters.get(&way).copied().unwrap_or_default()
     }
 
-    pub(super) fn set_rule(&mut self, way: Way, rule: Rule) {
+    pub(super) fn set_rule(&mut self, way: DirectedLink, rule: Rule) {
         match rule {
             Rule::Pass => self.rules.remove(&way),
             rule => self.rules.insert(way, rule),
@@ -142,10 +142,10 @@ impl Network {
     }
 
     /// Stops the random message loss and long delays.
-    pub(super) fn calm_down(&mut self) {
-        self.habits.late_in_a_million = 0;
-        self.habits.lost_in_a_million = 0;
-        self.habits.client_lost_in_a_million = 0;
+    pub(super) fn stop_random_faults(&mut self) {
+        self.profile.late_in_a_million = 0;
+        self.profile.lost_in_a_million = 0;
+        self.profile.client_lost_in_a_million = 0;
     }
 }
 
@@ -157,54 +157,54 @@ fn nanos(duration: Duration) -> u64 {
 mod tests {
     use super::*;
 
-    const WAY: Way = (Party::Node(1), Party::Node(2));
+    const WAY: DirectedLink = (Endpoint::Node(1), Endpoint::Node(2));
 
     /// A network with these settings and a fixed delay range.
-    fn network(habits: LinkHabits) -> Network {
-        Network::new(LinkHabits { delay_ns: (100, 200), ..habits }, Chance::new(1, 0))
+    fn network(habits: LinkProfile) -> Network {
+        Network::new(LinkProfile { delay_ns: (100, 200), ..habits }, SimRng::new(1, 0))
     }
 
     #[test]
     fn a_rule_applies_in_one_direction_and_its_effects_are_counted() {
-        let mut network = network(LinkHabits::default());
+        let mut network = network(LinkProfile::default());
         network.set_rule(WAY, Rule::Block);
         assert_eq!(network.peer(7, 1, 2, 100), [None, None]);
         assert!(network.peer(7, 2, 1, 100)[0].is_some());
         network.set_rule(WAY, Rule::Reset);
         assert_eq!(network.peer(8, 1, 2, 100), [None, None]);
         let (delay, jitter) = (Duration::from_micros(1), Duration::from_micros(1));
-        network.set_rule(WAY, Rule::late(delay, jitter));
+        network.set_rule(WAY, Rule::delayed(delay, jitter));
         let late_ns = network.peer(9, 1, 2, 100)[0].unwrap() - 9;
         assert!((1_100..=2_200).contains(&late_ns), "{late_ns}");
         network.set_rule(WAY, Rule::Unreliable { lost_percent: 50, doubled_percent: 50 });
         let fates: Vec<_> = (0..100).map(|_| network.peer(9, 1, 2, 100)).collect();
-        let (lost, doubled) = (network.touched(WAY).blocked - 1, network.touched(WAY).doubled);
+        let (lost, doubled) = (network.counters(WAY).blocked - 1, network.counters(WAY).duplicated);
         assert_eq!(fates.iter().filter(|fate| fate[0].is_none()).count() as u64, lost);
         assert_eq!(fates.iter().filter(|fate| fate[1].is_some()).count() as u64, doubled);
         assert!(lost > 20 && doubled > 10, "{lost} lost, {doubled} duplicated");
         network.set_rule(WAY, Rule::Pass);
         assert!(network.peer(10, 1, 2, 100)[0].unwrap() <= 210);
-        let touched = Touched {
+        let touched = TrafficCounters {
             blocked: 1 + lost,
-            doubled,
+            duplicated: doubled,
             reset: 1,
             slowed: 1,
             last_ns: 9,
-            ..Touched::default()
+            ..TrafficCounters::default()
         };
-        assert_eq!(network.touched(WAY), touched);
-        assert_eq!(network.touched((WAY.1, WAY.0)), Touched::default());
+        assert_eq!(network.counters(WAY), touched);
+        assert_eq!(network.counters((WAY.1, WAY.0)), TrafficCounters::default());
     }
 
     #[test]
     fn a_bandwidth_limit_queues_messages_until_the_queue_is_full() {
-        let mut network = network(LinkHabits::default());
-        network.set_rule(WAY, Rule::narrow(1_000));
+        let mut network = network(LinkProfile::default());
+        network.set_rule(WAY, Rule::throttled(1_000));
         let mut arrives = |bytes| network.peer(0, 1, 2, bytes)[0].map(|at_ns| at_ns / 1_000_000);
         assert_eq!([arrives(500), arrives(1_000), arrives(1_000)], [Some(500), Some(1_500), None]);
         assert_eq!(arrives(400), Some(1_900), "a dropped message uses no bandwidth");
-        let late = Rule::late(Duration::from_millis(30), Duration::ZERO);
-        network.set_rule(WAY, Rule::narrow(1_000).and(late));
+        let late = Rule::delayed(Duration::from_millis(30), Duration::ZERO);
+        network.set_rule(WAY, Rule::throttled(1_000).and(late));
         let mut arrives = |bytes| network.peer(0, 1, 2, bytes)[0].map(|at_ns| at_ns / 1_000_000);
         assert_eq!(
             [arrives(500), arrives(500)],
@@ -217,7 +217,7 @@ mod tests {
     fn messages_are_lost_and_duplicated_at_the_configured_rates() {
         let (lost_in_a_million, doubled_in_a_million) = (100_000, 200_000);
         let habits =
-            LinkHabits { lost_in_a_million, doubled_in_a_million, ..LinkHabits::default() };
+            LinkProfile { lost_in_a_million, doubled_in_a_million, ..LinkProfile::default() };
         let mut network = network(habits);
         let arrivals: Vec<_> = (0..10_000).map(|_| network.peer(1_000, 1, 2, 0)).collect();
         let lost = arrivals.iter().filter(|arrival| arrival[0].is_none()).count();
@@ -230,13 +230,14 @@ mod tests {
     #[test]
     fn clients_lose_messages_until_background_faults_stop() {
         let client_lost_in_a_million = 100_000;
-        let mut network = network(LinkHabits { client_lost_in_a_million, ..LinkHabits::default() });
-        let (client, server) = (Party::Client(0), Party::Node(1));
+        let mut network =
+            network(LinkProfile { client_lost_in_a_million, ..LinkProfile::default() });
+        let (client, server) = (Endpoint::Client(0), Endpoint::Node(1));
         let mut lost =
             || (0..10_000).filter(|_| network.client(0, client, server).is_none()).count();
         let before = lost();
         assert!((800..1_200).contains(&before), "{before} of 10,000 lost");
-        network.calm_down();
+        network.stop_random_faults();
         assert!((0..10_000).all(|_| network.client(0, client, server).is_some()));
     }
 }

@@ -37,7 +37,7 @@ fn folder() -> PathBuf {
 }
 
 fn plan(mutant: &str) -> Plan {
-    Plan::of_json(&fs::read(folder().join(format!("{mutant}.json"))).unwrap()).unwrap()
+    Plan::from_json(&fs::read(folder().join(format!("{mutant}.json"))).unwrap()).unwrap()
 }
 
 fn assert_exposes_mutant(mutant: &str, signature: &str) {

@@ -12,10 +12,10 @@ use whitewater_checker::{Options, Verdict, check_history, check_run, ranking};
 use whitewater_raft::event::{Event, Record};
 use whitewater_server::Mutant;
 use whitewater_server::journal::{Divergence, UnderRules, replay_bytes};
-use whitewater_server::mutants::{CATALOGUE, Card};
+use whitewater_server::mutants::{CATALOGUE, MutantSpec};
 
 use super::*;
-use crate::nemesis::{Aim, Fault};
+use crate::nemesis::{Fault, Targeting};
 use crate::plan::WorkloadPlan;
 use crate::store::Store;
 
@@ -24,9 +24,9 @@ fn batch(mutant: Option<Mutant>, workload: &str, time_ms: u64) -> Batch {
         seeds: 1..=3,
         nodes: Some(5),
         time_ms,
-        workload: WorkloadPlan { name: workload.into(), rate: 200, ..WorkloadPlan::of_tests() },
+        workload: WorkloadPlan { name: workload.into(), rate: 200, ..WorkloadPlan::for_tests() },
         families: ["kill", "partition", "pause"].map(String::from).to_vec(),
-        given: None,
+        fixed_plan: None,
         is_calm: false,
         mutant,
         threads: 2,
@@ -40,7 +40,7 @@ fn the_same_seed_is_the_same_run() {
     assert_eq!(one.hash(), other.hash(), "whitewater sim --nodes 5 --seeds 7..7 --time 8s");
     assert_eq!(one.recording.trace, other.recording.trace);
     assert_eq!(one.recording.history, other.recording.history);
-    assert_eq!((one.happened, one.simulated_ns), (other.happened, other.simulated_ns));
+    assert_eq!((one.events, one.simulated_ns), (other.events, other.simulated_ns));
     let different = batch(None, "register", 8_000).plan(8).unwrap();
     assert_ne!(simulate(&different, None).hash(), one.hash());
 }
@@ -68,7 +68,7 @@ fn several_workloads_share_a_run_and_each_shows_a_bug_on_its_own_keys() {
         let mut plan = batch.plan(1).unwrap();
         plan.workload.scrutiny.repeats_once_in = 2;
         plan.workload.scrutiny.sessionless = 1;
-        judge(&plan, &simulate(&plan, mutant))
+        check(&plan, &simulate(&plan, mutant))
     };
     assert_eq!(checked(None, "register,append").verdict, Verdict::Pass);
     let broken = checked(Some(Mutant::NoDedupe), "register,append");
@@ -103,14 +103,14 @@ fn assert_faults_take_effect_and_pass(families: &[&str], seeds: u64) {
         let run = simulate(&plan, None);
         let faults = families.join(",");
         let line = format!("whitewater sim --nodes 5 --seeds {seed} --time 20s --faults {faults}");
-        assert_eq!(judge(&plan, &run).verdict, Verdict::Pass, "{line}");
+        assert_eq!(check(&plan, &run).verdict, Verdict::Pass, "{line}");
         let effective = run.recording.faults.iter().filter(|fault| fault.effective);
         seen.extend(effective.map(|fault| fault.name.clone()));
     }
     let asked = crate::nemesis::FAMILIES
         .iter()
         .filter(|it| batch.families.iter().any(|name| name == it.name));
-    let drawn = asked.flat_map(|it| it.faults).filter(|it| it.victims.aim == Aim::ByRole);
+    let drawn = asked.flat_map(|it| it.faults).filter(|it| it.victims.aim == Targeting::ByRole);
     let names = drawn.map(Fault::name);
     let missing: Vec<String> = names.filter(|name| !seen.contains(name)).collect();
     assert_eq!(missing, [""; 0], "the effective faults were {seen:?}");
@@ -149,7 +149,7 @@ fn default_seeds_change_membership_and_check_joint_majorities() {
     let is_found = |seed: &u64| {
         let plan = batch.plan(*seed).unwrap();
         let run = simulate(&plan, batch.mutant);
-        judge(&plan, &run).verdict == Verdict::Violation
+        check(&plan, &run).verdict == Verdict::Violation
     };
     let mut seeds = Vec::new();
     let is_caught =
@@ -169,13 +169,13 @@ fn clusters_have_several_sizes() {
 #[test]
 fn snapshots_are_installed_from_chunks() {
     let batch = batch(None, "register", 20_000);
-    let is_small = |seed: &u64| Weather::of(*seed).chunk_bytes <= 128;
+    let is_small = |seed: &u64| Conditions::for_seed(*seed).chunk_bytes <= 128;
     let mut installed = 0;
     for seed in (1..).filter(is_small).take(4) {
         let plan = batch.plan(seed).unwrap();
         let run = simulate(&plan, None);
         let line = format!("whitewater sim --nodes 5 --seeds {seed} --time 20s");
-        assert_ne!(judge(&plan, &run).verdict, Verdict::Violation, "{line}");
+        assert_ne!(check(&plan, &run).verdict, Verdict::Violation, "{line}");
         let is_installed =
             |record: &&Record| matches!(record.event, Event::SnapshotInstalled { .. });
         installed += run.recording.trace.iter().filter(is_installed).count();
@@ -201,10 +201,10 @@ fn a_saved_run_gets_the_same_verdicts_from_its_folder() {
     let plan = batch(None, "register", 8_000).plan(2).unwrap();
     let mutant = Some(Mutant::AckOnAppend);
     let run = simulate(&plan, mutant);
-    let analysis = judge(&plan, &run);
+    let analysis = check(&plan, &run);
     let origin = Origin { command: "whitewater sim --seeds 2..2".into(), mutant: None };
     let store = Store::new(runs.path().to_owned());
-    let folder = keep(&store, &plan, &run, &origin).unwrap();
+    let folder = save(&store, &plan, &run, &origin).unwrap();
     let again = check_run(&folder.path, &Options::default()).unwrap();
     let verdicts = |analysis: &Analysis| {
         let of = |check: &whitewater_checker::analysis::CheckResult| {
@@ -430,7 +430,7 @@ fn the_saved_witness_gives_the_same_finding_as_the_report() {
             let plan = batch(Some(mutant), "register", 30_000).plan(seed).unwrap();
             let run = simulate(&plan, Some(mutant));
             let origin = Origin { command: "whitewater sim".into(), mutant: None };
-            let folder = keep(&store, &plan, &run, &origin).unwrap();
+            let folder = save(&store, &plan, &run, &origin).unwrap();
             let analysis = check_run(&folder.path, &Options::default()).unwrap();
             let witness = folder.join("witness/history.jsonl");
             let seen = ranking::seen_by_clients(&analysis);
@@ -487,7 +487,7 @@ fn reports_contain_no_debug_output_and_list_faults_in_time_order() {
     let plan = batch(None, "register", 20_000).plan(1).unwrap();
     let run = simulate(&plan, None);
     let origin = Origin { command: "whitewater sim".into(), mutant: None };
-    let folder = keep(&store, &plan, &run, &origin).unwrap();
+    let folder = save(&store, &plan, &run, &origin).unwrap();
     for name in ["report.html", "summary.md", "junit.xml", "faults.jsonl", "logs/n1.log"] {
         let text = std::fs::read_to_string(folder.join(name)).unwrap();
         assert_eq!(debug_text(&visible_text(&text)), None, "{name}");
@@ -500,11 +500,11 @@ fn reports_contain_no_debug_output_and_list_faults_in_time_order() {
 
 /// Finds the first seed that exposes a mutant, and checks that the report starts with one of the
 /// checks in the mutant's spec.
-fn check_main_finding(spec: &Card, seeds: RangeInclusive<u64>) -> Option<Result<(), String>> {
+fn check_main_finding(spec: &MutantSpec, seeds: RangeInclusive<u64>) -> Option<Result<(), String>> {
     let batch = batch(Some(spec.mutant), "register", 30_000);
     for seed in seeds {
         let plan = batch.plan(seed).unwrap();
-        let analysis = judge(&plan, &simulate(&plan, batch.mutant));
+        let analysis = check(&plan, &simulate(&plan, batch.mutant));
         if analysis.verdict != Verdict::Violation {
             continue;
         }

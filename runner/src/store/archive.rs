@@ -16,12 +16,12 @@ use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
 use tar::{Archive, Builder, EntryType, Header};
 use whitewater_checker::run_folder::{
-    CONFORMANCE, EXPLANATION, FAULTS, FIGURES, HISTORY, JUNIT, LOGS, PLAN, PROCESSES, REPLAYS,
-    REPORT, RUN, RUNNER_LOG, SHRUNK_PLAN, STATUS, SUMMARY, TRACES, WEATHER, WITNESS, log,
-    plain_name, trace,
+    BACKGROUND_FAULTS, CONFORMANCE, EXPLANATION, FAULTS, FIGURES, HISTORY, JUNIT, LOGS, PLAN,
+    PROCESSES, REPLAYS, REPORT, RUN, RUNNER_LOG, SHRUNK_PLAN, STATUS, SUMMARY, TRACES, WITNESS,
+    log, plain_name, trace,
 };
 
-use crate::exit::Refusal;
+use crate::exit::SetupError;
 
 const BYTES_MAX: u64 = 4 << 30;
 /// The most files in an archive. A run has a few, plus two per node.
@@ -52,7 +52,7 @@ pub(crate) fn is_listed(name: &str) -> bool {
         REPLAYS,
         SHRUNK_PLAN,
         EXPLANATION,
-        WEATHER,
+        BACKGROUND_FAULTS,
         RUNNER_LOG,
     ];
     others.contains(&name) || streams.iter().any(|stream| stream == name) || node_of(name).is_some()
@@ -143,7 +143,7 @@ pub(crate) fn is_archive(path: &Path) -> bool {
 pub(crate) fn unpack(path: &Path, into: &Path) -> anyhow::Result<PathBuf> {
     let file = File::open(path).with_context(|| format!("read {}", path.display()))?;
     unpack_from(BufReader::new(file), into, BYTES_MAX)
-        .map_err(|reason| Refusal::Usage(format!("{}: {reason}", path.display())).into())
+        .map_err(|reason| SetupError::Usage(format!("{}: {reason}", path.display())).into())
 }
 
 /// Unpacks at most `bytes_max` bytes. The error describes the problem with the archive.

@@ -12,20 +12,20 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use tempfile::NamedTempFile;
-use whitewater_checker::run_folder::night::{Night, NightRecord};
+use whitewater_checker::run_folder::night::{Campaign, ShardRecord};
 use whitewater_checker::run_folder::{LINKS, NIGHTS, RUN, RUN_LINES, RunLine, RunRecord, is_run};
 
+use crate::campaign::LOCK;
 use crate::exit::Exit;
-use crate::night::LOCK;
 
 #[derive(Debug, Default)]
 pub(crate) struct Merged {
     pub(crate) runs: usize,
     /// Descriptions of missing data. Any entry prevents a pass.
     pub(crate) missing: Vec<String>,
-    pub(crate) nights: BTreeSet<String>,
+    pub(crate) campaigns: BTreeSet<String>,
     /// Shard records that lost to another with the same name. Their violations still count.
-    pub(crate) left_out: Vec<NightRecord>,
+    pub(crate) left_out: Vec<ShardRecord>,
 }
 
 /// Merges `folders` into `into`, which may already contain runs and may be one of `folders`.
@@ -66,7 +66,7 @@ pub(crate) fn merge(folders: &[PathBuf], into: &Path) -> anyhow::Result<Merged> 
             }
             runs.insert(name);
         }
-        merged.nights.extend(Night::names(folder));
+        merged.campaigns.extend(Campaign::names(folder));
         take_nights(folder, into, &mut merged)?;
     }
     merged.runs = runs.len();
@@ -79,7 +79,7 @@ pub(crate) fn merge(folders: &[PathBuf], into: &Path) -> anyhow::Result<Merged> 
 /// The names of the runs in a folder, or the reason why it cannot be read.
 fn list(folder: &Path) -> Result<Vec<String>, String> {
     let entries = folder.read_dir().map_err(|error| {
-        let why = crate::sentence::reason(&error);
+        let why = crate::error_message::reason(&error);
         format!("{} is missing: {why}", folder.display())
     })?;
     let folders = entries.flatten().filter(|it| it.file_type().is_ok_and(|kind| kind.is_dir()));
@@ -183,7 +183,7 @@ fn is_same(one: &Metadata, other: &Metadata) -> bool {
 /// [`precedence`] decides which one counts. If they were started with different flags, they are
 /// different campaigns with the same name.
 fn take_nights(from: &Path, into: &Path, merged: &mut Merged) -> anyhow::Result<()> {
-    for name in Night::names(from) {
+    for name in Campaign::names(from) {
         let (theirs, ours) = (from.join(NIGHTS).join(&name), into.join(NIGHTS).join(&name));
         fs::create_dir_all(&ours).with_context(|| format!("create {}", ours.display()))?;
         for entry in theirs.read_dir().with_context(|| format!("read {}", theirs.display()))? {
@@ -222,13 +222,13 @@ fn take_nights(from: &Path, into: &Path, merged: &mut Merged) -> anyhow::Result<
     Ok(())
 }
 
-fn read(file: &Path) -> Option<NightRecord> {
-    NightRecord::read(file).ok().flatten()
+fn read(file: &Path) -> Option<ShardRecord> {
+    ShardRecord::read(file).ok().flatten()
 }
 
 /// The precedence of a shard record. A violation ranks first, because a repeat must not erase it;
 /// then completion, start time and progress. An unreadable record ranks lowest.
-fn precedence(record: Option<&NightRecord>) -> Option<(bool, bool, &str, usize, Option<&str>)> {
+fn precedence(record: Option<&ShardRecord>) -> Option<(bool, bool, &str, usize, Option<&str>)> {
     let record = record?;
     let ended = || record.runs.iter().filter_map(|run| run.ended.as_ref());
     let has_found = ended().any(|run| run.exit == Exit::Violation.code());
@@ -240,7 +240,7 @@ fn precedence(record: Option<&NightRecord>) -> Option<(bool, bool, &str, usize, 
 mod tests {
     use std::os::unix::fs::symlink;
 
-    use whitewater_checker::run_folder::night::{NightRun, NightRunEnd, SCHEMA_VERSION};
+    use whitewater_checker::run_folder::night::{CampaignRun, CampaignRunResult, SCHEMA_VERSION};
     use whitewater_checker::run_folder::write_json;
 
     use super::*;
@@ -314,15 +314,15 @@ mod tests {
     }
 
     /// The record of a single-shard campaign with `made` runs.
-    fn night(given: &str, made: usize, ended_at: Option<&str>) -> NightRecord {
-        let ended = Some(NightRunEnd { exit: 1, ..NightRunEnd::default() });
-        NightRecord {
+    fn night(given: &str, made: usize, ended_at: Option<&str>) -> ShardRecord {
+        let ended = Some(CampaignRunResult { exit: 1, ..CampaignRunResult::default() });
+        ShardRecord {
             schema_version: SCHEMA_VERSION,
             night: "n".into(),
             given: vec![given.into()],
-            runs: vec![NightRun { ended, ..NightRun::default() }; made],
+            runs: vec![CampaignRun { ended, ..CampaignRun::default() }; made],
             ended_at: ended_at.map(str::to_owned),
-            ..NightRecord::default()
+            ..ShardRecord::default()
         }
     }
 

@@ -5,8 +5,8 @@
 //! `last-failed` point to the newest run and the newest violation.
 
 pub(crate) mod archive;
-pub(crate) mod keeping;
 pub(crate) mod merge;
+pub(crate) mod retention;
 
 use std::fs::{self, File, TryLockError};
 use std::hash::{BuildHasher, RandomState};
@@ -26,7 +26,7 @@ use whitewater_checker::run_folder::{
 use whitewater_checker::{CheckError, Verdict};
 
 use crate::cluster::node_name;
-use crate::exit::Refusal;
+use crate::exit::SetupError;
 use crate::invocation;
 use crate::scratch::Scratch;
 
@@ -47,13 +47,13 @@ pub(crate) struct RunFolder {
 /// A run that was opened by name. If it was unpacked from an archive, dropping this deletes the
 /// folder.
 #[derive(Debug)]
-pub(crate) struct Opened {
+pub(crate) struct OpenedRun {
     pub(crate) folder: RunFolder,
     /// The archive, and the folder it was unpacked into.
     unpacked: Option<(PathBuf, Scratch)>,
 }
 
-impl Opened {
+impl OpenedRun {
     pub(crate) fn archive(&self) -> Option<&Path> {
         self.unpacked.as_ref().map(|(archive, _)| archive.as_path())
     }
@@ -63,13 +63,13 @@ const ID_TIME: &str = "%Y-%m-%dT%H-%M-%SZ";
 
 impl RunFolder {
     /// Marks the run as in progress, until the file is dropped or the process ends.
-    pub(crate) fn hold(&self) -> Option<File> {
+    pub(crate) fn lock_running(&self) -> Option<File> {
         File::open(&self.path).ok().filter(|folder| folder.lock().is_ok())
     }
 
     /// Protects the run from removal, until the file is dropped or the process ends. It does not
     /// count as in progress.
-    pub(crate) fn shield(&self) -> Option<File> {
+    pub(crate) fn lock_in_use(&self) -> Option<File> {
         File::open(&self.path).ok().filter(|folder| folder.lock_shared().is_ok())
     }
 
@@ -204,14 +204,14 @@ impl Store {
     }
 
     /// Finds a run like [`Store::find`], and also accepts an archive from `export`.
-    pub(crate) fn open(&self, name: &str) -> anyhow::Result<Opened> {
+    pub(crate) fn open(&self, name: &str) -> anyhow::Result<OpenedRun> {
         let archive = Path::new(name);
         if !archive::is_archive(archive) {
-            return Ok(Opened { folder: self.find(name)?, unpacked: None });
+            return Ok(OpenedRun { folder: self.find(name)?, unpacked: None });
         }
         let into = Scratch::new("archive")?;
         let folder = run_at(&archive::unpack(archive, into.path())?)?;
-        Ok(Opened { folder, unpacked: Some((archive.to_owned(), into)) })
+        Ok(OpenedRun { folder, unpacked: Some((archive.to_owned(), into)) })
     }
 
     /// Finds a run by its folder, `latest`, `last-failed`, or a prefix of its id or of the id's
@@ -227,7 +227,7 @@ impl Store {
                 return run_at(&link);
             }
             let none = format!("there is no {name} run in {} yet", self.root.display());
-            return Err(Refusal::Usage(none).into());
+            return Err(SetupError::Usage(none).into());
         }
         let matches = |run: &RunFolder| {
             let suffix = run.id.rsplit('-').next().unwrap_or_default();
@@ -236,7 +236,7 @@ impl Store {
         let mut found: Vec<RunFolder> = self.list()?.into_iter().filter(matches).collect();
         match (found.len(), name.is_empty()) {
             (1, false) => Ok(found.remove(0)),
-            (0, _) | (_, true) => Err(Refusal::Usage(format!(
+            (0, _) | (_, true) => Err(SetupError::Usage(format!(
                 "no run `{name}` in {}; pass a folder, an id prefix (see `{}`), {LATEST} or \
                  {LAST_FAILED}",
                 self.root.display(),
@@ -246,7 +246,7 @@ impl Store {
             _ => {
                 let ids: Vec<&str> = found.iter().map(|run| run.id.as_str()).collect();
                 let many = format!("`{name}` matches several runs: {}", ids.join(", "));
-                Err(Refusal::Usage(many).into())
+                Err(SetupError::Usage(many).into())
             }
         }
     }
@@ -278,7 +278,7 @@ impl Store {
                     "{} should be a link to a run, but is a folder; move it away",
                     link_path.display()
                 );
-                return Err(Refusal::Environment(text).into());
+                return Err(SetupError::Environment(text).into());
             };
         moved.with_context(|| format!("move {} out of the way", link_path.display()))
     }
@@ -299,7 +299,11 @@ impl Store {
     }
 
     /// Updates `last-failed` after a run has been checked again.
-    pub(crate) fn rejudged(&self, folder: &RunFolder, record: &RunRecord) -> anyhow::Result<()> {
+    pub(crate) fn update_last_failed(
+        &self,
+        folder: &RunFolder,
+        record: &RunRecord,
+    ) -> anyhow::Result<()> {
         let link_path = self.root.join(LAST_FAILED);
         // The run's parent folder may not be a runs folder.
         if !self.root.join(LATEST).is_symlink() {
@@ -341,7 +345,7 @@ fn run_at(path: &Path) -> anyhow::Result<RunFolder> {
             invocation::command(["ls"])
         ),
     };
-    Err(Refusal::Usage(format!("{} is not a run: {reason}", path.display())).into())
+    Err(SetupError::Usage(format!("{} is not a run: {reason}", path.display())).into())
 }
 
 fn folder_of(path: &Path) -> anyhow::Result<RunFolder> {
@@ -356,7 +360,7 @@ pub(crate) fn read_record(folder: &RunFolder) -> anyhow::Result<Option<RunRecord
 }
 
 /// Reads a run's record, or reconstructs one from the files of an incomplete run.
-pub(crate) fn any_record(folder: &RunFolder) -> anyhow::Result<RunRecord> {
+pub(crate) fn record_or_reconstruction(folder: &RunFolder) -> anyhow::Result<RunRecord> {
     whitewater_reports::record(&folder.path).map_err(|error| refused(folder, error))
 }
 
@@ -364,7 +368,7 @@ fn refused(folder: &RunFolder, error: CheckError) -> anyhow::Error {
     match error {
         CheckError::Malformed { .. } => {
             let again = invocation::command(["check", &folder.id]);
-            Refusal::Usage(format!("{error}; run `{again}` to check the run again")).into()
+            SetupError::Usage(format!("{error}; run `{again}` to check the run again")).into()
         }
         other => other.into(),
     }
@@ -430,11 +434,11 @@ mod tests {
         let listed = store.list().unwrap().remove(0);
         assert_eq!(listed.started(), Some(time));
         assert!(!listed.is_running());
-        let held = run.hold();
+        let held = run.lock_running();
         assert!(listed.is_running());
         drop(held);
         assert!(!listed.is_running() && !listed.is_in_use());
-        let shielded = run.shield();
+        let shielded = run.lock_in_use();
         assert!(
             listed.is_in_use() && !listed.is_running(),
             "a replayed run is in use, but not running"
@@ -445,7 +449,7 @@ mod tests {
         fs::create_dir_all(half.join("data")).unwrap();
         fs::create_dir(store.root().join(".notes-removed")).unwrap();
         store.finish_removals();
-        let shielded = run.shield();
+        let shielded = run.lock_in_use();
         assert!(!store.remove(&listed).unwrap() && listed.path.exists());
         drop(shielded);
         assert!(store.remove(&listed).unwrap());
@@ -499,7 +503,7 @@ mod tests {
         let path = folder.path().to_str().unwrap();
         let error_for = |path: &str| {
             let error = store.find(path).unwrap_err();
-            assert_eq!(crate::exit::Exit::of_error(&error), crate::exit::Exit::Usage);
+            assert_eq!(crate::exit::Exit::from_error(&error), crate::exit::Exit::Usage);
             error.to_string()
         };
         assert!(
@@ -525,7 +529,7 @@ mod tests {
         let (store, _folder) = store();
         for name in ["latest", "last-failed", "7f3a", ""] {
             let error = store.find(name).unwrap_err();
-            assert!(error.is::<Refusal>(), "{name}: {error}");
+            assert!(error.is::<SetupError>(), "{name}: {error}");
         }
     }
 
@@ -625,7 +629,7 @@ mod tests {
         let check_as = |run: &RunFolder, verdict| {
             let record = RunRecord { id: run.id.clone(), verdict, ..RunRecord::default() };
             run.write_json(RUN, &record).unwrap();
-            store.rejudged(run, &record).unwrap();
+            store.update_last_failed(run, &record).unwrap();
         };
         let time: Timestamp = "2026-11-24T06:40:00Z".parse().unwrap();
         let runs = [0, 1, 2].map(|second| {

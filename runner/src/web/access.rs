@@ -31,7 +31,7 @@ pub(crate) struct Access {
 pub(super) enum Admission {
     Granted,
     /// The token is in the URL. The client is redirected to the same path with a cookie instead.
-    Welcome,
+    TokenInUrl,
     /// The `Host` header does not name this machine.
     WrongHost,
     /// The token is missing or wrong.
@@ -54,7 +54,7 @@ impl Access {
         let mut parts = query.unwrap_or_default().split('&');
         let is_in_address =
             parts.any(|part| part.strip_prefix("token=").is_some_and(|it| is_same(it, token)));
-        if is_in_address { Admission::Welcome } else { Admission::NoToken }
+        if is_in_address { Admission::TokenInUrl } else { Admission::NoToken }
     }
 
     fn is_own(&self, host: &str) -> bool {
@@ -85,7 +85,7 @@ fn is_same(shown: &str, token: &str) -> bool {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Stored {
+pub(super) struct ServedFile {
     pub(super) path: PathBuf,
     pub(super) kind: &'static str,
     /// The file is stored with gzip, and the browser should show its decompressed contents.
@@ -106,7 +106,7 @@ const KINDS: [(&str, &str); 8] = [
 ];
 
 /// Finds the file for a request path. Returns `None` if it does not exist or must not be served.
-pub(super) fn find(root: &Path, asked: &str) -> Option<Stored> {
+pub(super) fn find(root: &Path, asked: &str) -> Option<ServedFile> {
     let asked = asked.strip_prefix('/')?;
     let name = if asked.is_empty() { INDEX } else { asked };
     // The names of runs and their files never need URL escaping.
@@ -133,7 +133,7 @@ pub(super) fn find(root: &Path, asked: &str) -> Option<Stored> {
     let path = fs::canonicalize(found).ok()?;
     let is_below = path.starts_with(fs::canonicalize(root).ok()?);
     let is_compressed = plain_name(path.to_str()?) != path.to_str()?;
-    is_below.then_some(Stored { path, kind, is_compressed })
+    is_below.then_some(ServedFile { path, kind, is_compressed })
 }
 
 #[cfg(test)]
@@ -189,7 +189,7 @@ mod tests {
             assert_eq!(cookie(wrong), Admission::NoToken);
         }
         let in_address = |query: &str| asked(&access, &[(header::HOST, "10.0.0.1")], Some(query));
-        assert_eq!(in_address(&format!("x=1&token={TOKEN}")), Admission::Welcome);
+        assert_eq!(in_address(&format!("x=1&token={TOKEN}")), Admission::TokenInUrl);
         assert_eq!(in_address("token="), Admission::NoToken);
     }
 

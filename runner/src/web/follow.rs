@@ -83,7 +83,7 @@ impl Follower {
         &self.folder.id
     }
 
-    pub(super) fn look(&mut self) -> &Live {
+    pub(super) fn poll(&mut self) -> &Live {
         self.live.is_running = self.folder.is_running();
         // The run's record exists once it has been checked. By then its files are compressed.
         if let Ok(Some(record)) = read_record(&self.folder) {
@@ -110,7 +110,7 @@ impl Follower {
 /// Parses the new lines of a file. Invalid lines are skipped, because this view does not affect the
 /// verdict.
 fn lines<T: DeserializeOwned>(tail: &mut Tail) -> Vec<T> {
-    let bytes = tail.news().unwrap_or_default();
+    let bytes = tail.read_new_lines().unwrap_or_default();
     let parsed = bytes.split(|byte| *byte == b'\n').map(serde_json::from_slice);
     parsed.filter_map(Result::ok).collect()
 }
@@ -252,9 +252,9 @@ mod tests {
         fs::write(run.join("status.jsonl"), POLLS).unwrap();
         let exit = r#"{"node":"n1","time_ns":3000000000,"pid":7,"change":"exited","how":"signal 9","expected":true}"#;
         fs::write(run.join("processes.jsonl"), format!("{exit}\n")).unwrap();
-        let held = run.hold();
+        let held = run.lock_running();
         let mut follower = Follower::new(store.list().unwrap().remove(0));
-        let live = follower.look().clone();
+        let live = follower.poll().clone();
         assert!(live.is_running && live.verdict.is_none());
         assert_eq!((live.scenario.as_str(), live.phase.as_str()), ("register · pause", "faults"));
         assert_eq!((live.now_ms, live.operations), (2_000, [1, 0, 1]));
@@ -262,8 +262,8 @@ mod tests {
         assert_eq!(live.nodes[0].turns, [(50, "leader", 3), (2_000, "down", 3)]);
         assert_eq!(live.nodes[1].turns, [(160, "follower", 3), (1_500, "paused", 3)]);
         assert_eq!((live.faults[0].from_ms, live.faults[0].to_ms), (1_500, None));
-        assert_eq!(*follower.look(), live, "there are no new lines");
+        assert_eq!(*follower.poll(), live, "there are no new lines");
         drop(held);
-        assert!(!follower.look().is_running);
+        assert!(!follower.poll().is_running);
     }
 }

@@ -1,4 +1,4 @@
-//! A read-only web server for a folder of runs: their reports, their files, and a live view of the
+//! A read-only web server for a runs folder: their reports, their files, and a live view of the
 //! run in progress.
 //!
 //! [`access`] decides who may read and which file a path refers to. [`follow`] collects the data
@@ -21,7 +21,7 @@ use tokio::net::TcpListener;
 use whitewater_checker::run_folder::file_text;
 
 pub(crate) use access::{Access, TOKEN_LENGTH_MIN};
-use access::{Admission, COOKIE, Stored};
+use access::{Admission, COOKIE, ServedFile};
 use follow::Follower;
 
 use crate::store::Store;
@@ -44,7 +44,7 @@ struct Site {
     follower: Mutex<Option<Follower>>,
 }
 
-/// Serves a folder of runs until the future is dropped.
+/// Serves a runs folder until the future is dropped.
 pub(crate) async fn serve(
     listener: TcpListener,
     root: PathBuf,
@@ -74,7 +74,7 @@ async fn respond(site: &Arc<Site>, head: &Parts) -> Response {
     let (headers, path) = (&head.headers, head.uri.path());
     match site.access.admit(headers, head.uri.query()) {
         Admission::Granted => {}
-        Admission::Welcome => return welcome(path, site.access.token.as_deref()),
+        Admission::TokenInUrl => return welcome(path, site.access.token.as_deref()),
         Admission::WrongHost => {
             return refuse(
                 StatusCode::FORBIDDEN,
@@ -133,7 +133,7 @@ async fn live(site: Arc<Site>) -> Response {
             *follower = Some(Follower::new(running));
         }
         match follower.as_mut() {
-            Some(follower) => serde_json::to_string(follower.look()),
+            Some(follower) => serde_json::to_string(follower.poll()),
             None => Ok("{}".to_owned()),
         }
     };
@@ -145,7 +145,7 @@ async fn live(site: Arc<Site>) -> Response {
 
 /// Sends a file. A compressed file is sent unchanged if the client accepts gzip, as all browsers
 /// do.
-async fn send(stored: Stored, headers: &HeaderMap) -> Response {
+async fn send(stored: ServedFile, headers: &HeaderMap) -> Response {
     let accepted = headers.get(header::ACCEPT_ENCODING).and_then(|value| value.to_str().ok());
     let takes_gzip = accepted.is_some_and(|accepted| accepted.contains("gzip"));
     let as_gzip = stored.is_compressed && takes_gzip;
@@ -167,7 +167,7 @@ async fn send(stored: Stored, headers: &HeaderMap) -> Response {
 }
 
 /// Reads the response body for a file. Returns `None` if the file is too large.
-fn read(stored: &Stored, as_gzip: bool) -> anyhow::Result<Option<Vec<u8>>> {
+fn read(stored: &ServedFile, as_gzip: bool) -> anyhow::Result<Option<Vec<u8>>> {
     let mut content = Vec::new();
     let limit = BYTES_MAX + 1;
     match as_gzip {

@@ -7,26 +7,26 @@
 
 use bytes::Bytes;
 use serde_json::Value;
-use whitewater_target::{Change, Offer};
+use whitewater_target::{Change, OperationKind};
 
 use super::Action;
-use crate::dice::Dice;
+use crate::rng::SeededRng;
 
 #[derive(Debug)]
-pub(crate) struct Card {
+pub(crate) struct WorkloadSpec {
     pub(crate) name: &'static str,
     /// The kinds of operation and their shares.
-    pub(crate) kinds: &'static [Kind],
+    pub(crate) kinds: &'static [WeightedOperation],
     /// Generates the next operation on a key. The arguments are its last observed value, an unused
     /// number, whether the target supports CAS, and the RNG.
-    pub(crate) next: fn(Option<Bytes>, u64, bool, &mut Dice) -> Action,
+    pub(crate) next: fn(Option<Bytes>, u64, bool, &mut SeededRng) -> Action,
     /// The final write to each key in use, if the workload has one.
-    pub(crate) last: Option<fn(u64) -> Action>,
+    pub(crate) final_write: Option<fn(u64) -> Action>,
     /// The operation that observes each key at the end, if there is one.
-    pub(crate) look: Option<Action>,
+    pub(crate) final_read: Option<Action>,
     /// Converts a stored value to its form in the history. A value that no client could have
     /// written is kept as is, for the checker to report.
-    pub(crate) shown: fn(Option<&Bytes>) -> Value,
+    pub(crate) to_history: fn(Option<&Bytes>) -> Value,
     /// A key is retired after this many operations, so that its history stays cheap to check and
     /// display.
     pub(crate) operations_per_key: u32,
@@ -34,13 +34,13 @@ pub(crate) struct Card {
     /// double the checker's search.
     pub(crate) unknown_per_key: u32,
     /// Whether a key with many concurrent clients can still be checked without a search.
-    pub(crate) stands_contention: bool,
+    pub(crate) tolerates_contention: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Kind {
+pub(crate) struct WeightedOperation {
     /// The operation's name in the history.
-    pub(crate) word: &'static str,
+    pub(crate) name: &'static str,
     /// Its share of a writing client's operations.
     pub(crate) percent: u32,
     /// The support that it needs from the target.
@@ -52,17 +52,17 @@ pub(crate) struct Kind {
 pub(crate) enum Need {
     Nothing,
     /// Optional: without it, the workload uses only its other operations.
-    Wish(Offer),
+    Optional(OperationKind),
     /// Required, but it can be emulated with CAS.
-    OrCas(Offer),
+    OrCas(OperationKind),
     /// Required.
-    Must(Offer),
+    Required(OperationKind),
 }
 
-impl Card {
+impl WorkloadSpec {
     /// Whether the workload has a read-only operation.
     pub(crate) fn has_reads(&self) -> bool {
-        self.look == Some(Action::Read)
+        self.final_read == Some(Action::Read)
     }
 }
 
@@ -70,24 +70,24 @@ impl Card {
 ///
 /// Each value is written only once per key, so a read identifies its write and checking is nearly
 /// linear.
-static REGISTER: Card = Card {
+static REGISTER: WorkloadSpec = WorkloadSpec {
     name: "register",
     kinds: &[
-        Kind { word: "read", percent: 50, needs: Need::Nothing },
-        Kind { word: "write", percent: 30, needs: Need::Nothing },
-        Kind { word: "cas", percent: 20, needs: Need::Wish(Offer::Cas) },
+        WeightedOperation { name: "read", percent: 50, needs: Need::Nothing },
+        WeightedOperation { name: "write", percent: 30, needs: Need::Nothing },
+        WeightedOperation { name: "cas", percent: 20, needs: Need::Optional(OperationKind::Cas) },
     ],
     next,
-    last: Some(|fresh| change(Change::Put, fresh)),
-    look: Some(Action::Read),
-    shown: number,
+    final_write: Some(|fresh| change(Change::Put, fresh)),
+    final_read: Some(Action::Read),
+    to_history: number,
     operations_per_key: 300,
     // With unique values, unknown outcomes are cheap to check.
     unknown_per_key: 20,
-    stands_contention: true,
+    tolerates_contention: true,
 };
 
-fn next(expected: Option<Bytes>, fresh: u64, has_cas: bool, rng: &mut Dice) -> Action {
+fn next(expected: Option<Bytes>, fresh: u64, has_cas: bool, rng: &mut SeededRng) -> Action {
     match rng.below(100) {
         0..50 => Action::Read,
         50..80 => change(Change::Put, fresh),
@@ -106,121 +106,145 @@ fn change(kind: fn(Bytes) -> Change, number: u64) -> Action {
 ///
 /// A read reveals the order of all earlier appends, so checking is linear. A command that was
 /// applied twice shows as a duplicate word.
-static APPEND: Card = Card {
+static APPEND: WorkloadSpec = WorkloadSpec {
     name: "append",
     kinds: &[
-        Kind { word: "read", percent: 50, needs: Need::Nothing },
-        Kind { word: "append", percent: 50, needs: Need::OrCas(Offer::Append) },
+        WeightedOperation { name: "read", percent: 50, needs: Need::Nothing },
+        WeightedOperation {
+            name: "append",
+            percent: 50,
+            needs: Need::OrCas(OperationKind::Append),
+        },
     ],
-    next: |_, fresh, _, rng| match rng.once_in(2) {
+    next: |_, fresh, _, rng| match rng.one_in(2) {
         true => Action::Read,
         false => append(fresh),
     },
-    last: Some(append),
-    look: Some(Action::Read),
-    shown: |stored| stored.map(text).into(),
+    final_write: Some(append),
+    final_read: Some(Action::Read),
+    to_history: |stored| stored.map(text).into(),
     operations_per_key: 300,
     unknown_per_key: 20,
-    stands_contention: true,
+    tolerates_contention: true,
 };
 
 /// `set`: adds an element to a set, and reads the whole set.
 ///
 /// Each element is added only once, so an element that is lost or reappears maps to a single
 /// operation.
-static SET: Card = Card {
+static SET: WorkloadSpec = WorkloadSpec {
     name: "set",
     kinds: &[
-        Kind { word: "read", percent: 50, needs: Need::Nothing },
-        Kind { word: "add", percent: 50, needs: Need::OrCas(Offer::Add) },
+        WeightedOperation { name: "read", percent: 50, needs: Need::Nothing },
+        WeightedOperation { name: "add", percent: 50, needs: Need::OrCas(OperationKind::Add) },
     ],
-    next: |_, fresh, _, rng| match rng.once_in(2) {
+    next: |_, fresh, _, rng| match rng.one_in(2) {
         true => Action::Read,
         false => change(Change::Add, fresh),
     },
-    last: Some(|fresh| change(Change::Add, fresh)),
-    look: Some(Action::Read),
-    shown: |stored| stored.map(elements).into(),
+    final_write: Some(|fresh| change(Change::Add, fresh)),
+    final_read: Some(Action::Read),
+    to_history: |stored| stored.map(elements).into(),
     operations_per_key: 300,
     unknown_per_key: 20,
-    stands_contention: true,
+    tolerates_contention: true,
 };
 
 /// `counter`: increments a counter, and reads it.
 ///
 /// A sum does not identify its increments, so checking needs a search and keys are retired early.
-static COUNTER: Card = Card {
+static COUNTER: WorkloadSpec = WorkloadSpec {
     name: "counter",
     kinds: &[
-        Kind { word: "read", percent: 50, needs: Need::Nothing },
-        Kind { word: "add", percent: 50, needs: Need::OrCas(Offer::Increment) },
+        WeightedOperation { name: "read", percent: 50, needs: Need::Nothing },
+        WeightedOperation {
+            name: "add",
+            percent: 50,
+            needs: Need::OrCas(OperationKind::Increment),
+        },
     ],
-    next: |_, _, _, rng| match rng.once_in(2) {
+    next: |_, _, _, rng| match rng.one_in(2) {
         true => Action::Read,
         false => change(Change::Increment, 1),
     },
-    last: Some(|_| change(Change::Increment, 1)),
-    look: Some(Action::Read),
-    shown: sum,
+    final_write: Some(|_| change(Change::Increment, 1)),
+    final_read: Some(Action::Read),
+    to_history: sum,
     operations_per_key: 300,
     unknown_per_key: 5,
-    stands_contention: false,
+    tolerates_contention: false,
 };
 
 /// `queue`: enqueues and dequeues elements.
 ///
 /// Each element is enqueued only once. All queues are drained at the end, so that a lost element
 /// has a witness.
-static QUEUE: Card = Card {
+static QUEUE: WorkloadSpec = WorkloadSpec {
     name: "queue",
     kinds: &[
-        Kind { word: "enqueue", percent: 50, needs: Need::Must(Offer::Enqueue) },
-        Kind { word: "dequeue", percent: 50, needs: Need::Must(Offer::Dequeue) },
+        WeightedOperation {
+            name: "enqueue",
+            percent: 50,
+            needs: Need::Required(OperationKind::Enqueue),
+        },
+        WeightedOperation {
+            name: "dequeue",
+            percent: 50,
+            needs: Need::Required(OperationKind::Dequeue),
+        },
     ],
-    next: |_, fresh, _, rng| match rng.once_in(2) {
+    next: |_, fresh, _, rng| match rng.one_in(2) {
         true => Action::Change(Change::Dequeue),
         false => change(Change::Enqueue, fresh),
     },
-    last: None,
-    look: Some(Action::Change(Change::Dequeue)),
-    shown: number,
+    final_write: None,
+    final_read: Some(Action::Change(Change::Dequeue)),
+    to_history: number,
     operations_per_key: 300,
     unknown_per_key: 5,
-    stands_contention: false,
+    tolerates_contention: false,
 };
 
 /// `lock`: acquires and releases a lock.
 ///
 /// A client that acquires a lock releases it in its next operation. A lock whose state is unknown
 /// is retired.
-static LOCK: Card = Card {
+static LOCK: WorkloadSpec = WorkloadSpec {
     name: "lock",
     kinds: &[
-        Kind { word: "acquire", percent: 50, needs: Need::Must(Offer::Acquire) },
-        Kind { word: "release", percent: 50, needs: Need::Must(Offer::Release) },
+        WeightedOperation {
+            name: "acquire",
+            percent: 50,
+            needs: Need::Required(OperationKind::Acquire),
+        },
+        WeightedOperation {
+            name: "release",
+            percent: 50,
+            needs: Need::Required(OperationKind::Release),
+        },
     ],
     next: |_, fresh, _, _| change(Change::Acquire, fresh),
-    last: None,
-    look: None,
-    shown: number,
+    final_write: None,
+    final_read: None,
+    to_history: number,
     operations_per_key: 300,
     unknown_per_key: 1,
-    stands_contention: false,
+    tolerates_contention: false,
 };
 
 /// The default workload.
 pub(crate) const DEFAULT: &str = "register";
 
 /// All workloads. The default is first.
-static CARDS: [&Card; 6] = [&REGISTER, &APPEND, &SET, &COUNTER, &QUEUE, &LOCK];
+static WORKLOADS: [&WorkloadSpec; 6] = [&REGISTER, &APPEND, &SET, &COUNTER, &QUEUE, &LOCK];
 
 pub(crate) fn names() -> Vec<&'static str> {
-    CARDS.iter().map(|spec| spec.name).collect()
+    WORKLOADS.iter().map(|spec| spec.name).collect()
 }
 
 /// Looks up a comma-separated list of workloads, skipping unknown names.
-pub(crate) fn cards(names: &str) -> Vec<&'static Card> {
-    let spec = |name: &str| CARDS.iter().copied().find(|spec| spec.name == name);
+pub(crate) fn specs(names: &str) -> Vec<&'static WorkloadSpec> {
+    let spec = |name: &str| WORKLOADS.iter().copied().find(|spec| spec.name == name);
     names.split(',').filter_map(spec).collect()
 }
 
@@ -278,7 +302,7 @@ fn sum(stored: Option<&Bytes>) -> Value {
 }
 
 /// The stored value after one increment. Returns `None` if the current value is not a number.
-pub(super) fn counted(stored: Option<&Bytes>) -> Option<Bytes> {
+pub(super) fn incremented(stored: Option<&Bytes>) -> Option<Bytes> {
     let sum = sum(stored).as_i64()?.checked_add(1)?;
     Some(sum.to_string().into())
 }
@@ -291,8 +315,8 @@ mod tests {
 
     #[test]
     fn workload_names_are_unique_and_shares_sum_to_100() {
-        for spec in CARDS {
-            assert_eq!(CARDS.iter().filter(|other| other.name == spec.name).count(), 1);
+        for spec in WORKLOADS {
+            assert_eq!(WORKLOADS.iter().filter(|other| other.name == spec.name).count(), 1);
             let shares: u32 = spec.kinds.iter().map(|kind| kind.percent).sum();
             assert_eq!(shares, 100, "{}", spec.name);
         }
@@ -314,8 +338,8 @@ mod tests {
 
     #[test]
     fn only_numbers_are_incremented() {
-        let after = |text: &'static str| counted(Some(&Bytes::from(text)));
-        assert_eq!(counted(None), Some("1".into()));
+        let after = |text: &'static str| incremented(Some(&Bytes::from(text)));
+        assert_eq!(incremented(None), Some("1".into()));
         assert_eq!(after("41"), Some("42".into()));
         assert_eq!(after("forty"), None);
         assert_eq!(sum(Some(&"forty".into())), json!("forty"));

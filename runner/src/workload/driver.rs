@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use whitewater_server::clock::monotonic_ns;
 
-use super::{Client, Input, Shared, Step};
+use super::{Client, Input, SharedWorkload, Step};
 use crate::record::Recorder;
 
 /// A client with its connections and recorder.
@@ -19,19 +19,19 @@ pub(crate) struct Worker {
 }
 
 /// The clients of a run and their shared state. Dropping this aborts the busy ones.
-pub(crate) struct Crew {
-    shared: Arc<Mutex<Shared>>,
+pub(crate) struct ClientPool {
+    shared: Arc<Mutex<SharedWorkload>>,
     idle: Vec<Worker>,
     busy: JoinSet<Worker>,
 }
 
-impl Crew {
-    pub(crate) fn new(workers: Vec<Worker>, shared: Shared) -> Self {
+impl ClientPool {
+    pub(crate) fn new(workers: Vec<Worker>, shared: SharedWorkload) -> Self {
         Self { shared: Arc::new(Mutex::new(shared)), idle: workers, busy: JoinSet::new() }
     }
 
     /// Gives `decide` exclusive access to the shared state, for example to set the next work.
-    pub(crate) fn decide<R>(&self, decide: impl FnOnce(&mut Shared) -> R) -> R {
+    pub(crate) fn with_shared<R>(&self, decide: impl FnOnce(&mut SharedWorkload) -> R) -> R {
         decide(&mut locked(&self.shared))
     }
 
@@ -52,24 +52,24 @@ impl Crew {
         }
     }
 
-    pub(crate) async fn dismiss(&mut self) {
+    pub(crate) async fn abort(&mut self) {
         self.is_idle();
         self.busy.shutdown().await;
     }
 }
 
-fn locked(shared: &Mutex<Shared>) -> MutexGuard<'_, Shared> {
+fn locked(shared: &Mutex<SharedWorkload>) -> MutexGuard<'_, SharedWorkload> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Drives a client until it runs out of work.
-async fn drive(mut worker: Worker, shared: Arc<Mutex<Shared>>) -> Worker {
+async fn drive(mut worker: Worker, shared: Arc<Mutex<SharedWorkload>>) -> Worker {
     let mut input = Input::Woken;
     loop {
         let Worker { client, recorder, .. } = &mut worker;
         let step = client.step(monotonic_ns(), input, &mut locked(&shared), recorder);
         input = match step {
-            Step::Rest => return worker,
+            Step::Idle => return worker,
             Step::Wait { until_ns } => {
                 match time_until(until_ns) {
                     Duration::ZERO => tokio::task::yield_now().await,
@@ -77,9 +77,9 @@ async fn drive(mut worker: Worker, shared: Arc<Mutex<Shared>>) -> Worker {
                 }
                 Input::Woken
             }
-            Step::Ask { node, request, deadline_ns } => {
+            Step::Send { node, request, deadline_ns } => {
                 let ask = worker.connections.ask(node, request, time_until(deadline_ns));
-                Input::Settled(ask.await)
+                Input::Response(ask.await)
             }
         };
     }

@@ -7,13 +7,13 @@ use std::mem;
 use bytes::Bytes;
 use whitewater_target::Change;
 
-use super::catalogue::{self, Card};
-use super::{Action, Operation, Outcome, Scrutiny, Way, WorkloadPlan};
-use crate::dice::Dice;
+use super::catalogue::{self, WorkloadSpec};
+use super::{Action, Method, Operation, Outcome, Probing, WorkloadPlan};
+use crate::rng::SeededRng;
 
 /// The clients' shared state. The driver must give it to one client at a time.
 #[derive(Clone, Debug)]
-pub(crate) struct Shared {
+pub(crate) struct SharedWorkload {
     pub(crate) generator: Generator,
     pub(crate) tally: Tally,
     pub(crate) work: Work,
@@ -37,7 +37,7 @@ pub(crate) struct Task {
     pub(crate) tried: u32,
 }
 
-impl Shared {
+impl SharedWorkload {
     /// The initial state, with no work.
     pub(crate) fn new(plan: &WorkloadPlan, nodes: u32) -> Self {
         let read_at = if plan.reads_at_every_node { (1..=nodes).collect() } else { Vec::new() };
@@ -70,7 +70,7 @@ pub(crate) struct Generator {
     by_cas: Vec<String>,
     /// The nodes through which every key is read at the end. If empty, any one node is used.
     read_at: Vec<u32>,
-    scrutiny: Scrutiny,
+    probing: Probing,
     acknowledged: Acknowledged,
     /// The number of successful writes.
     changes: u64,
@@ -95,14 +95,14 @@ impl Generator {
             has_cas: !plan.without.iter().any(|kind| kind == "cas"),
             by_cas: plan.by_cas.clone(),
             read_at: Vec::new(),
-            scrutiny: plan.scrutiny,
+            probing: plan.scrutiny,
             acknowledged: Acknowledged::default(),
             changes: 0,
         }
     }
 
     /// The workload that a key belongs to.
-    pub(super) fn card(&self, key: &str) -> &'static Card {
+    pub(super) fn spec(&self, key: &str) -> &'static WorkloadSpec {
         let specs = &self.keys.specs;
         specs.iter().find(|spec| key.starts_with(spec.name)).unwrap_or(&specs[0])
     }
@@ -111,52 +111,53 @@ impl Generator {
         self.keys.specs.iter().all(|spec| spec.has_reads())
     }
 
-    fn is_by_cas(&self, spec: &Card) -> bool {
-        spec.kinds.iter().any(|kind| self.by_cas.iter().any(|word| word == kind.word))
+    fn is_by_cas(&self, spec: &WorkloadSpec) -> bool {
+        spec.kinds.iter().any(|kind| self.by_cas.iter().any(|word| word == kind.name))
     }
 
     /// Generates the next operation. `may_change` is false for pinned clients, and for clients
     /// without a session, whose retried writes could not be deduplicated.
-    pub(crate) fn next(&mut self, may_change: bool, rng: &mut Dice) -> Operation {
+    pub(crate) fn next(&mut self, may_change: bool, rng: &mut SeededRng) -> Operation {
         let slot_index = self.choose_slot(may_change, rng);
         let fresh = self.values + 1;
-        let spec = self.keys.card(slot_index);
+        let spec = self.keys.spec(slot_index);
         let (is_by_cas, has_cas) = (self.is_by_cas(spec), self.has_cas);
         let slot = self.keys.take(slot_index);
         let drawn = match may_change {
             true => (spec.next)(slot.last_value.clone(), fresh, has_cas, rng),
             false => Action::Read,
         };
-        let way = if is_by_cas { way(slot) } else { Some(Way::Asked) };
+        let way = if is_by_cas { way(slot) } else { Some(Method::Native) };
         let (action, way) = match way {
             Some(way) if drawn != Action::Read => (drawn, way),
-            _ => (Action::Read, Way::Asked),
+            _ => (Action::Read, Method::Native),
         };
-        if way == Way::First {
+        if way == Method::FirstWrite {
             slot.first_write = FirstWrite::Open;
         }
         let operation =
-            Operation { key: slot.key.clone(), slot: slot_index, action, way, node: None };
+            Operation { key: slot.key.clone(), slot: slot_index, action, method: way, node: None };
         self.values = fresh;
         operation
     }
 
-    fn choose_slot(&self, may_change: bool, rng: &mut Dice) -> usize {
-        let Scrutiny { hot_keys, reads_back_once_in, .. } = self.scrutiny;
+    fn choose_slot(&self, may_change: bool, rng: &mut SeededRng) -> usize {
+        let Probing { hot_keys, reads_back_once_in, .. } = self.probing;
         let all = self.keys.slots.len();
         if let Some(slot_index) = self.acknowledged.slot_index
             && !may_change
             && reads_back_once_in > 0
-            && !rng.once_in(OTHER_KEY_ONCE_IN)
+            && !rng.one_in(OTHER_KEY_ONCE_IN)
         {
             return slot_index;
         }
         // Do not use hot keys if contention would starve CAS loops or make the checker's search too
         // slow.
         let specs = &self.keys.specs;
-        let tolerates_it = |spec: &&Card| spec.stands_contention && !self.is_by_cas(spec);
+        let tolerates_it =
+            |spec: &&WorkloadSpec| spec.tolerates_contention && !self.is_by_cas(spec);
         let is_hot = hot_keys > 0 && specs.iter().all(tolerates_it);
-        match is_hot && rng.once_in(2) {
+        match is_hot && rng.one_in(2) {
             true => rng.index(all.min(hot_keys as usize * specs.len())),
             false => rng.index(all),
         }
@@ -173,9 +174,9 @@ impl Generator {
     /// A watcher's next read, sent to the node that most recently acknowledged a write or to its
     /// predecessor. A paused leader thus has connections from before the election, and is asked on
     /// them for values that it cannot know. Returns `None` if there is no such node.
-    pub(crate) fn watched(&mut self, rng: &mut Dice) -> Option<Operation> {
+    pub(crate) fn next_watcher_read(&mut self, rng: &mut SeededRng) -> Option<Operation> {
         let Acknowledged { node, node_before, .. } = self.acknowledged;
-        let node = node_before.filter(|_| rng.once_in(2)).or(node);
+        let node = node_before.filter(|_| rng.one_in(2)).or(node);
         let node = node.filter(|_| self.has_reads())?;
         Some(Operation { node: Some(node), ..self.next(false, rng) })
     }
@@ -190,7 +191,7 @@ impl Generator {
             }
             _ => {}
         }
-        if operation.way == Way::First {
+        if operation.method == Method::FirstWrite {
             match outcome {
                 Outcome::Ok(_) => slot.first_write = FirstWrite::Done,
                 Outcome::Fail | Outcome::Mismatch(_) => slot.first_write = FirstWrite::NotStarted,
@@ -224,22 +225,22 @@ impl Generator {
     pub(crate) fn final_operations(&mut self) -> (Vec<Operation>, Vec<Operation>) {
         let (mut changes, mut looks) = (Vec::new(), Vec::new());
         for slot in self.keys.slots.iter().chain(&self.keys.suspects) {
-            let spec = self.card(&slot.key);
-            let way = if self.is_by_cas(spec) { way(slot) } else { Some(Way::Asked) };
-            let (Some(way), Some(last)) = (way, spec.last) else { continue };
+            let spec = self.spec(&slot.key);
+            let way = if self.is_by_cas(spec) { way(slot) } else { Some(Method::Native) };
+            let (Some(way), Some(last)) = (way, spec.final_write) else { continue };
             self.values += 1;
             let (key, action) = (slot.key.clone(), last(self.values));
-            changes.push(Operation { key, slot: 0, action, way, node: None });
+            changes.push(Operation { key, slot: 0, action, method: way, node: None });
         }
         // All workloads that can share a run use the same final read.
-        let Some(look) = &self.keys.specs[0].look else { return (changes, looks) };
+        let Some(look) = &self.keys.specs[0].final_read else { return (changes, looks) };
         let nodes: Vec<Option<u32>> = match self.read_at.is_empty() || !self.has_reads() {
             true => vec![None],
             false => self.read_at.iter().copied().map(Some).collect(),
         };
         for node in nodes {
-            let (action, way) = (look.clone(), Way::Asked);
-            let look = |key| Operation { key, slot: 0, action: action.clone(), way, node };
+            let (action, way) = (look.clone(), Method::Native);
+            let look = |key| Operation { key, slot: 0, action: action.clone(), method: way, node };
             looks.extend(self.keys.used.iter().cloned().map(look));
         }
         (changes, looks)
@@ -247,11 +248,11 @@ impl Generator {
 }
 
 /// How to update a key with an emulated operation. Returns `None` while its first write is pending.
-fn way(slot: &Slot) -> Option<Way> {
+fn way(slot: &Slot) -> Option<Method> {
     match slot.first_write {
-        FirstWrite::NotStarted => Some(Way::First),
+        FirstWrite::NotStarted => Some(Method::FirstWrite),
         FirstWrite::Open => None,
-        FirstWrite::Done => Some(Way::ByCas),
+        FirstWrite::Done => Some(Method::ByCas),
     }
 }
 
@@ -285,7 +286,7 @@ enum FirstWrite {
 #[derive(Clone, Debug)]
 struct Keys {
     /// The workloads, which are assigned to the slots in turn.
-    specs: Vec<&'static Card>,
+    specs: Vec<&'static WorkloadSpec>,
     slots: Vec<Slot>,
     /// Every key ever used.
     used: Vec<String>,
@@ -298,7 +299,7 @@ struct Keys {
 impl Keys {
     fn new(plan: &WorkloadPlan) -> Self {
         let mut keys = Self {
-            specs: catalogue::cards(&plan.name),
+            specs: catalogue::specs(&plan.name),
             slots: Vec::new(),
             used: Vec::new(),
             suspects: Vec::new(),
@@ -312,7 +313,7 @@ impl Keys {
         keys
     }
 
-    fn card(&self, slot: usize) -> &'static Card {
+    fn spec(&self, slot: usize) -> &'static WorkloadSpec {
         self.specs[slot % self.specs.len()]
     }
 
@@ -322,7 +323,7 @@ impl Keys {
         let number = self.used.len() + 1;
         let key = match self.specs.len() {
             1 => format!("k{number}"),
-            _ => format!("{}-k{number}", self.card(slot).name),
+            _ => format!("{}-k{number}", self.spec(slot).name),
         };
         self.used.push(key.clone());
         Slot { key, ..Slot::default() }
@@ -416,13 +417,13 @@ mod tests {
             rate: 0,
             operations_per_key: 50,
             unknown_per_key: 5,
-            ..WorkloadPlan::of_tests()
+            ..WorkloadPlan::for_tests()
         })
     }
 
     #[test]
     fn written_values_are_unique_and_half_of_the_operations_are_reads() {
-        let (mut generator, mut rng) = (generator("register"), Dice::new(1, 0));
+        let (mut generator, mut rng) = (generator("register"), SeededRng::new(1, 0));
         let (mut values, mut reads) = (BTreeSet::new(), 0);
         for _ in 0..2000 {
             match generator.next(true, &mut rng).action {
@@ -438,14 +439,14 @@ mod tests {
 
     #[test]
     fn a_cas_expects_the_last_observed_value() {
-        let (mut generator, mut rng) = (generator("register"), Dice::new(2, 0));
+        let (mut generator, mut rng) = (generator("register"), SeededRng::new(2, 0));
         for slot_index in 0..3 {
             let key = format!("k{}", slot_index + 1);
             let read = Operation {
                 key,
                 slot: slot_index,
                 action: Action::Read,
-                way: Way::Asked,
+                method: Method::Native,
                 node: None,
             };
             generator.learn(&read, &Outcome::Ok(Some(77.into())));
@@ -461,42 +462,53 @@ mod tests {
 
     #[test]
     fn without_a_session_clients_only_read() {
-        let (mut generator, mut rng) = (generator("append"), Dice::new(1, 0));
+        let (mut generator, mut rng) = (generator("append"), SeededRng::new(1, 0));
         assert!((0..50).all(|_| generator.next(false, &mut rng).action == Action::Read));
     }
 
     #[test]
     fn an_emulated_key_has_one_first_write_and_is_retired_if_that_is_unknown() {
-        let plan = WorkloadPlan { keys: 1, by_cas: vec!["add".into()], ..WorkloadPlan::of("set") };
+        let plan =
+            WorkloadPlan { keys: 1, by_cas: vec!["add".into()], ..WorkloadPlan::named("set") };
         let new = || Generator::new(&plan);
-        let mut rng = Dice::new(3, 0);
+        let mut rng = SeededRng::new(3, 0);
         let mut changes = |generator: &mut Generator| {
             let drawn = (0..50).map(|_| generator.next(true, &mut rng));
             drawn.filter(|it| it.action != Action::Read).collect::<Vec<_>>()
         };
         let mut keys = new();
         let first = changes(&mut keys);
-        assert_eq!((first.len(), first[0].way), (1, Way::First), "other writes wait for the first");
+        assert_eq!(
+            (first.len(), first[0].method),
+            (1, Method::FirstWrite),
+            "other writes wait for the first"
+        );
         keys.learn(&first[0], &Outcome::Fail);
         let again = changes(&mut keys);
         assert_eq!(
-            (again.len(), again[0].way),
-            (1, Way::First),
+            (again.len(), again[0].method),
+            (1, Method::FirstWrite),
             "a failed write never takes effect"
         );
         keys.learn(&again[0], &Outcome::Ok(None));
         let others = changes(&mut keys);
-        assert!(others.len() > 9 && others.iter().all(|it| it.way == Way::ByCas), "{others:?}");
+        assert!(
+            others.len() > 9 && others.iter().all(|it| it.method == Method::ByCas),
+            "{others:?}"
+        );
         let mut keys = new();
         let lost = changes(&mut keys).remove(0);
         keys.learn(&lost, &Outcome::Info);
         let next = changes(&mut keys).remove(0);
-        assert!(next.key != lost.key && next.way == Way::First, "{next:?} after {lost:?}");
+        assert!(
+            next.key != lost.key && next.method == Method::FirstWrite,
+            "{next:?} after {lost:?}"
+        );
     }
 
     #[test]
     fn the_final_phase_writes_active_keys_and_reads_all_keys() {
-        let (mut generator, mut rng) = (generator("append"), Dice::new(1, 0));
+        let (mut generator, mut rng) = (generator("append"), SeededRng::new(1, 0));
         for _ in 0..400 {
             generator.next(true, &mut rng);
         }
@@ -509,7 +521,7 @@ mod tests {
     fn the_final_phase_also_writes_retired_keys_that_may_be_stuck() {
         // `fails` decides from the key and the operation's number whether a write fails.
         let left_and_changed = |fails: fn(&str, u32) -> bool| {
-            let (mut generator, mut rng) = (generator("register"), Dice::new(1, 0));
+            let (mut generator, mut rng) = (generator("register"), SeededRng::new(1, 0));
             for number in 0..1_000 {
                 let operation = generator.next(true, &mut rng);
                 let has_failed = operation.action != Action::Read && fails(&operation.key, number);
@@ -531,7 +543,7 @@ mod tests {
             keys: 2,
             operations_per_key: 3,
             unknown_per_key: 2,
-            ..WorkloadPlan::of_tests()
+            ..WorkloadPlan::for_tests()
         });
         for _ in 0..3 {
             assert_eq!(keys.take(0).key, "k1");

@@ -8,7 +8,7 @@ pub(crate) mod catalogue;
 mod client;
 mod driver;
 mod generator;
-mod scrutiny;
+mod probing;
 
 use std::collections::BTreeSet;
 
@@ -16,14 +16,14 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use whitewater_reports::together;
-use whitewater_target::{Change, Offer, Offers};
+use whitewater_reports::group_by_key;
+use whitewater_target::{Change, OperationKind, SupportedOperations};
 
-use catalogue::{Card, Kind, Need, number};
-pub(crate) use client::{Client, ClientSetup, Doze, Input, Step};
-pub(crate) use driver::{Crew, Worker};
-pub(crate) use generator::{Counts, Shared, Tally, Task, Work};
-pub(crate) use scrutiny::Scrutiny;
+use catalogue::{Need, WeightedOperation, WorkloadSpec, number};
+pub(crate) use client::{Client, ClientSetup, IdlePeriod, Input, Step};
+pub(crate) use driver::{ClientPool, Worker};
+pub(crate) use generator::{Counts, SharedWorkload, Tally, Task, Work};
+pub(crate) use probing::Probing;
 
 /// The workload section of a plan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,14 +53,14 @@ pub(crate) struct WorkloadPlan {
     #[serde(default, skip_serializing_if = "is_false")]
     pub(crate) reads_at_every_node: bool,
     /// Extra client behaviours that expose wrong responses.
-    #[serde(default, skip_serializing_if = "Scrutiny::is_none")]
-    pub(crate) scrutiny: Scrutiny,
+    #[serde(default, skip_serializing_if = "Probing::is_none")]
+    pub(crate) scrutiny: Probing,
 }
 
 impl WorkloadPlan {
-    pub(crate) fn of(name: &str) -> Self {
-        let specs = catalogue::cards(name);
-        let least = |of: fn(&&Card) -> u32| specs.iter().map(of).min().unwrap_or(1);
+    pub(crate) fn named(name: &str) -> Self {
+        let specs = catalogue::specs(name);
+        let least = |of: fn(&&WorkloadSpec) -> u32| specs.iter().map(of).min().unwrap_or(1);
         Self {
             name: name.into(),
             clients: 10,
@@ -72,14 +72,14 @@ impl WorkloadPlan {
             without: Vec::new(),
             by_cas: Vec::new(),
             reads_at_every_node: false,
-            scrutiny: Scrutiny::default(),
+            scrutiny: Probing::default(),
         }
     }
 
     /// Rejects unknown workloads and invalid combinations.
     pub(crate) fn validate(&self) -> Result<(), String> {
         let Self { name, keys, .. } = self;
-        let specs = catalogue::cards(name);
+        let specs = catalogue::specs(name);
         let count = name.split(',').count();
         if specs.len() < count {
             let known = catalogue::names().join(", ");
@@ -91,7 +91,7 @@ impl WorkloadPlan {
             _ if distinct.len() < count => {
                 Err(format!("--workload {name}: list each workload only once"))
             }
-            Some(Card { name: alone, .. }) => Err(format!(
+            Some(WorkloadSpec { name: alone, .. }) => Err(format!(
                 "--workload {name}: `{alone}` cannot be combined with other workloads, because \
                  it has no reads and half of the clients only read; run it separately"
             )),
@@ -103,8 +103,8 @@ impl WorkloadPlan {
     }
 
     #[cfg(test)]
-    pub(crate) fn of_tests() -> Self {
-        Self::of(catalogue::DEFAULT)
+    pub(crate) fn for_tests() -> Self {
+        Self::named(catalogue::DEFAULT)
     }
 }
 
@@ -115,10 +115,11 @@ fn is_false(flag: &bool) -> bool {
 
 /// The workload's kinds of operation that the target supports, with their shares in percent.
 pub(crate) fn kinds(workload: &WorkloadPlan) -> Vec<(&'static str, u32)> {
-    let specs = catalogue::cards(&workload.name);
+    let specs = catalogue::specs(&workload.name);
     let all = specs.iter().flat_map(|spec| spec.kinds);
-    let is_there = |kind: &&Kind| !workload.without.iter().any(|missing| missing == kind.word);
-    let shares = together(all.filter(is_there).map(|kind| (kind.word, kind.percent)));
+    let is_there =
+        |kind: &&WeightedOperation| !workload.without.iter().any(|missing| missing == kind.name);
+    let shares = group_by_key(all.filter(is_there).map(|kind| (kind.name, kind.percent)));
     let mean = |percents: Vec<u32>| percents.iter().sum::<u32>() / specs.len() as u32;
     shares.into_iter().map(|(word, percents)| (word, mean(percents))).collect()
 }
@@ -127,16 +128,20 @@ pub(crate) fn kinds(workload: &WorkloadPlan) -> Vec<(&'static str, u32)> {
 ///
 /// # Errors
 /// Fails if the workload needs an operation that the target cannot provide.
-pub(crate) fn offered(workload: WorkloadPlan, offers: &Offers) -> Result<WorkloadPlan, String> {
+pub(crate) fn adapt_to_target(
+    workload: WorkloadPlan,
+    offers: &SupportedOperations,
+) -> Result<WorkloadPlan, String> {
     let (mut without, mut by_cas) = (Vec::new(), Vec::new());
-    for kind in catalogue::cards(&workload.name).iter().flat_map(|spec| spec.kinds) {
+    for kind in catalogue::specs(&workload.name).iter().flat_map(|spec| spec.kinds) {
         match kind.needs {
             Need::Nothing => {}
-            Need::Wish(offer) | Need::OrCas(offer) | Need::Must(offer) if offers.has(offer) => {}
-            Need::Wish(_) => without.push(kind.word.to_owned()),
-            Need::OrCas(_) if offers.has(Offer::Cas) => by_cas.push(kind.word.to_owned()),
-            Need::OrCas(offer) | Need::Must(offer) => {
-                let or = if kind.needs == Need::Must(offer) { "" } else { ", or cas" };
+            Need::Optional(offer) | Need::OrCas(offer) | Need::Required(offer)
+                if offers.has(offer) => {}
+            Need::Optional(_) => without.push(kind.name.to_owned()),
+            Need::OrCas(_) if offers.has(OperationKind::Cas) => by_cas.push(kind.name.to_owned()),
+            Need::OrCas(offer) | Need::Required(offer) => {
+                let or = if kind.needs == Need::Required(offer) { "" } else { ", or cas" };
                 return Err(format!(
                     "--workload {} needs a target whose clients can {}{or}; add that request to \
                      the target file, or use --workload register",
@@ -153,7 +158,7 @@ pub(crate) fn offered(workload: WorkloadPlan, offers: &Offers) -> Result<Workloa
 }
 
 /// Describes how the workload was adapted to the target, or returns `None` if it is unchanged.
-pub(crate) fn fitting(workload: &WorkloadPlan) -> Option<String> {
+pub(crate) fn adaptation_note(workload: &WorkloadPlan) -> Option<String> {
     let WorkloadPlan { name, without, by_cas, .. } = workload;
     let has_none = |words: &[String], treatment: &str| {
         let sentence =
@@ -172,18 +177,18 @@ pub(crate) struct Operation {
     /// The key's slot among the keys in use.
     pub(crate) slot: usize,
     pub(crate) action: Action,
-    pub(crate) way: Way,
+    pub(crate) method: Method,
     /// The node to try first, or `None` to let the client choose.
     pub(crate) node: Option<u32>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum Method {
     /// With the target's native request.
-    Asked,
+    Native,
     /// With a plain write, because this is the key's first update and no other client is writing
     /// it.
-    First,
+    FirstWrite,
     /// With a loop of read and CAS, until the CAS succeeds.
     ByCas,
 }
@@ -229,13 +234,13 @@ impl Action {
 
     /// The key's value after applying this operation to `held`. Returns `None` if it cannot be
     /// applied.
-    fn grown(&self, held: Option<&Bytes>) -> Option<Bytes> {
+    fn applied_to(&self, held: Option<&Bytes>) -> Option<Bytes> {
         let Action::Change(change) = self else { return None };
         let held_bytes = held.map_or(&[][..], |it| it);
         match change {
             Change::Append(word) => Some([held_bytes, word].concat().into()),
             Change::Add(element) => Some([held_bytes, element, b";"].concat().into()),
-            Change::Increment(_) => catalogue::counted(held),
+            Change::Increment(_) => catalogue::incremented(held),
             Change::Put(value) | Change::Cas { new: value, .. } => Some(value.clone()),
             _ => None,
         }
@@ -244,7 +249,7 @@ impl Action {
 
 /// How a client chooses its node. Faults and plans rely on this assignment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Habit {
+pub(crate) enum Routing {
     /// Follows redirects, and moves on from nodes that do not respond.
     Roaming,
     /// Always tries this node first and waits for it, to observe its responses during a partition
@@ -253,26 +258,26 @@ pub(crate) enum Habit {
     Pinned(u32),
 }
 
-impl Habit {
+impl Routing {
     /// Every second client is pinned, to each node in turn. The first client roams, so that a
     /// single client performs all operations.
-    pub(crate) fn of(client: u32, nodes: u32) -> Self {
+    pub(crate) fn for_client(client: u32, nodes: u32) -> Self {
         if client.is_multiple_of(2) {
-            Habit::Roaming
+            Routing::Roaming
         } else {
-            Habit::Pinned(client / 2 % nodes + 1)
+            Routing::Pinned(client / 2 % nodes + 1)
         }
     }
 
     /// The client whose connection to `node` a watcher shares: the one pinned to that node, if any.
     /// A node that is isolated with its clients is then still observed.
-    pub(crate) fn beside(node: u32, clients: u32) -> u32 {
+    pub(crate) fn watcher_host(node: u32, clients: u32) -> u32 {
         let pinned = 2 * node - 1;
         if pinned < clients { pinned } else { 0 }
     }
 
     pub(crate) fn only_reads(self) -> bool {
-        matches!(self, Habit::Pinned(_))
+        matches!(self, Routing::Pinned(_))
     }
 }
 

@@ -152,7 +152,7 @@ fn a_history_may_come_by_standard_input() {
 fn doctor_passes_on_this_machine() {
     let bench = Bench::new();
     let outcome = bench.call("doctor").expect(0);
-    for line in ["machine", "addresses", "files", "folder of runs"] {
+    for line in ["machine", "addresses", "files", "runs folder"] {
         assert!(outcome.stdout.contains(line), "{}", outcome.stdout);
     }
     // The result of each family's self-test.

@@ -18,7 +18,7 @@ const AT_A_TIME: usize = 4;
 pub(crate) const FILES: [(&str, &str); 3] = [
     ("habits.py", include_str!("../targets/habits.py")),
     ("habits_shim.py", include_str!("../targets/habits_shim.py")),
-    ("minimal.py", include_str!("../../target/targets/minimal.py")),
+    ("minimal.py", include_str!("../../targets/builtin/minimal.py")),
 ];
 const HTTP: &str = r#"
 [client.http]
@@ -48,14 +48,14 @@ struct Case {
     line: String,
     exit: i32,
     /// Strings that the output must contain.
-    told: &'static [&'static str],
+    expected: &'static [&'static str],
     /// The time limit in seconds for a node to become ready and acknowledge a first write.
     restart: u32,
 }
 
 fn case(name: &'static str, exit: i32, told: &'static [&'static str]) -> Case {
     let command = format!("python3 {{here}}/habits.py {name} {{id}} {{dir}} {{all.http}}");
-    Case { name, command, client: HTTP.into(), line: TRY.into(), exit, told, restart: 5 }
+    Case { name, command, client: HTTP.into(), line: TRY.into(), exit, expected: told, restart: 5 }
 }
 
 fn shim(name: &'static str, exit: i32, told: &'static [&'static str]) -> Case {
@@ -122,7 +122,7 @@ fn starts() -> Vec<Case> {
                 &[
                     "ended at once with exit code 1",
                     "Address already in use",
-                    "t.toml, line 2, `command`: its arguments: {host} and the declared ports",
+                    "t.toml, line 2, `command`: check the arguments, and use {host} and the declared ports",
                 ],
             )
         },
@@ -309,7 +309,7 @@ fn workloads() -> Vec<Case> {
 
 #[test]
 fn every_misbehaviour_is_reported_and_leaves_no_process() {
-    if !python_is_there() {
+    if !has_python() {
         return;
     }
     let (_turn, bench) = (turn(), Bench::new());
@@ -323,7 +323,7 @@ fn every_misbehaviour_is_reported_and_leaves_no_process() {
             scope.spawn(|| {
                 loop {
                     let Some(case) = cases.lock().unwrap().pop() else { return };
-                    if let Err(told) = carried_out(&bench, &case, 1) {
+                    if let Err(told) = run_case(&bench, &case, 1) {
                         amiss.lock().unwrap().push((case, told));
                     }
                 }
@@ -332,7 +332,7 @@ fn every_misbehaviour_is_reported_and_leaves_no_process() {
     });
     // A busy machine can fail a case, so retry failed cases alone and with more time.
     let is_wrong = |(case, told): (Case, String)| {
-        let again = (2..=ATTEMPTS).map(|attempt| carried_out(&bench, &case, attempt));
+        let again = (2..=ATTEMPTS).map(|attempt| run_case(&bench, &case, attempt));
         let told: Vec<String> = iter::once(Err(told)).chain(again).map_while(Result::err).collect();
         (told.len() == ATTEMPTS as usize).then(|| told.concat())
     };
@@ -340,7 +340,7 @@ fn every_misbehaviour_is_reported_and_leaves_no_process() {
     assert!(wrong.is_empty(), "{} cases:\n{}", wrong.len(), wrong.join("\n"));
 }
 
-pub(crate) fn python_is_there() -> bool {
+pub(crate) fn has_python() -> bool {
     let mut python = Command::new("python3");
     let is_there =
         python.arg("--version").stdout(Stdio::null()).status().is_ok_and(|status| status.success());
@@ -351,7 +351,7 @@ pub(crate) fn python_is_there() -> bool {
 }
 
 /// Runs a case in its own folder. Returns the unmet expectations as an error.
-fn carried_out(bench: &Bench, case: &Case, attempt: u32) -> Result<(), String> {
+fn run_case(bench: &Bench, case: &Case, attempt: u32) -> Result<(), String> {
     let way = case.line.split(' ').next().unwrap();
     let folder = bench.path(&format!("{way}-{}-{attempt}", case.name));
     fs::create_dir(&folder).unwrap();
@@ -372,7 +372,7 @@ fn carried_out(bench: &Bench, case: &Case, attempt: u32) -> Result<(), String> {
         .env("TMPDIR", &folder)
         .env("WHITEWATER_RUNS_DIR", folder.join("runs"));
     let outcome = finish(command.spawn().unwrap(), &line);
-    let amiss = amiss(case, &restart, &folder, &outcome);
+    let amiss = unmet_expectations(case, &restart, &folder, &outcome);
     if amiss.is_empty() {
         return Ok(());
     }
@@ -384,13 +384,13 @@ fn carried_out(bench: &Bench, case: &Case, attempt: u32) -> Result<(), String> {
     ))
 }
 
-fn amiss(case: &Case, restart: &str, folder: &Path, outcome: &Outcome) -> Vec<String> {
+fn unmet_expectations(case: &Case, restart: &str, folder: &Path, outcome: &Outcome) -> Vec<String> {
     let told = format!("{}\n{}", outcome.stdout, outcome.stderr);
     // Output for people is wrapped, so also compare with normalized whitespace.
     let words: Vec<&str> = told.split_whitespace().collect();
     let words = words.join(" ");
     let is_missing = |text: &String| !told.contains(text) && !words.contains(text);
-    let expected = case.told.iter().map(|text| text.replace("{restart}", restart));
+    let expected = case.expected.iter().map(|text| text.replace("{restart}", restart));
     let missing =
         expected.filter(is_missing).map(|text| format!("`{text}` is missing from the output"));
     let exit = (outcome.exit != case.exit).then(|| format!("exit code {} was expected", case.exit));

@@ -4,7 +4,7 @@ use std::fs;
 
 use nix::sys::signal::Signal;
 
-use crate::habits::{FILES, python_is_there};
+use crate::habits::{FILES, has_python};
 use crate::harness::{Bench, finish, processes, turn, until};
 
 /// A server that never responds, so `whitewater try` is still waiting when the signal arrives.
@@ -52,7 +52,7 @@ command = "sh shim.sh"
 
 #[test]
 fn children_of_a_shim_end_when_the_runner_is_killed() {
-    if !python_is_there() {
+    if !has_python() {
         return;
     }
     let _turn = turn();

@@ -3,13 +3,13 @@
 use std::fs;
 use std::path::Path;
 
-use crate::habits::python_is_there;
+use crate::habits::has_python;
 use crate::harness::{Bench, Outcome, turn};
 
 /// Writes a target file for the test node into a new folder. Returns `None` if Python is not
 /// installed.
 fn described(switch: &str) -> Option<(Bench, String)> {
-    if !python_is_there() {
+    if !has_python() {
         return None;
     }
     let bench = Bench::new();

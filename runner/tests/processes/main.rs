@@ -3,9 +3,9 @@
 #![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod bench;
+mod ci_jobs;
 mod cli;
 mod comparison;
-mod engines;
 mod errors;
 mod finished;
 mod habits;

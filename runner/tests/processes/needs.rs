@@ -4,12 +4,12 @@
 use std::fs;
 use std::thread;
 
-use crate::habits::python_is_there;
+use crate::habits::has_python;
 use crate::harness::{Bench, Outcome, finish, turn};
 
 const FILES: [(&str, &str); 2] = [
     ("needy.py", include_str!("../targets/needy.py")),
-    ("minimal.py", include_str!("../../target/targets/minimal.py")),
+    ("minimal.py", include_str!("../../targets/builtin/minimal.py")),
 ];
 const CLIENT: &str = r#"
 [client.http]
@@ -43,7 +43,7 @@ fn tried(bench: &Bench, name: &str, need: &str, keys: &str, line: &str) -> Outco
 
 #[test]
 fn after_start_is_suggested_when_needed_and_run_when_set() {
-    if !python_is_there() {
+    if !has_python() {
         return;
     }
     let (_turn, bench) = (turn(), Bench::new());
@@ -92,7 +92,7 @@ fn after_start_is_suggested_when_needed_and_run_when_set() {
 
 #[test]
 fn setup_steps_run_in_order_and_after_start_runs_after_every_start() {
-    if !python_is_there() {
+    if !has_python() {
         return;
     }
     let (_turn, bench) = (turn(), Bench::new());
@@ -119,7 +119,7 @@ fn setup_steps_run_in_order_and_after_start_runs_after_every_start() {
 
 #[test]
 fn the_first_suggestion_for_a_slow_server_is_a_longer_restart_time() {
-    if !python_is_there() {
+    if !has_python() {
         return;
     }
     let (_turn, bench) = (turn(), Bench::new());
@@ -127,7 +127,7 @@ fn the_first_suggestion_for_a_slow_server_is_a_longer_restart_time() {
     let Outcome { exit, stdout, .. } = tried(&bench, "slow", "slow", "", line);
     let at = |text: &str| stdout.find(text).unwrap_or_else(|| panic!("`{text}`: {stdout}"));
     assert_eq!(exit, 4);
-    assert!(at("it said last “reading the catalogue”") < at("`[times] restart`"));
+    assert!(at("its last output was “reading the catalogue”") < at("`[times] restart`"));
     assert!(at("`[times] restart`") < at("`command`: where it listens"));
 }
 
@@ -136,7 +136,7 @@ fn unreadable_connections_are_not_blamed_on_the_target_file() {
     if nix::unistd::geteuid().is_root() {
         return eprintln!("skipped: root can inspect every process");
     }
-    if python_is_there() {
+    if has_python() {
         let (_turn, bench) = (turn(), Bench::new());
         let output = tried(&bench, "shy", "shy", "", "try t.toml").expect(0).stdout;
         assert!(output.contains("n2 and n3 could not be read (Permission denied)"), "{output}");
@@ -151,7 +151,7 @@ fn a_status_command_sees_the_emulated_disk_under_power_faults() {
     let (_turn, bench) = (turn(), Bench::new());
     let families = bench.call("faults --json").expect(0).stdout;
     let power = families.lines().find(|line| line.contains(r#""family":"power""#)).unwrap();
-    if !python_is_there() || !power.contains(r#""lacking":null"#) {
+    if !has_python() || !power.contains(r#""lacking":null"#) {
         return eprintln!("skipped: {power}");
     }
     let keys = "[status.command]\nrun = 'stat -f -c %T {dir}'\nleads = '^fuse'\n";
@@ -164,7 +164,7 @@ fn a_status_command_sees_the_emulated_disk_under_power_faults() {
 
 #[test]
 fn the_tutorial_server_passes_try() {
-    if python_is_there() {
+    if has_python() {
         let (_turn, bench) = (turn(), Bench::new());
         let output = bench.call("try minimal").expect(0).stdout;
         assert!(

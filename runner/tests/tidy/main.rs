@@ -161,7 +161,7 @@ const CRATES: [&str; 11] = [
     "runner/disk/src",
     "runner/processes/src",
     "runner/client/src",
-    "runner/target/src",
+    "runner/targets/src",
     "runner/bench/src",
 ];
 
@@ -199,10 +199,10 @@ fn a_module_with_files_of_its_own_begins_in_its_folder() {
 const SPECS: [&str; 5] = [
     "runner/src/nemesis/",
     "runner/src/workload/",
-    "runner/target/src/found.rs",
+    "runner/targets/src/catalogue.rs",
     // Fault sequences, which are scheduled as a unit.
-    "runner/src/plan/scenes.rs",
-    "runner/src/sim/ambushes.rs",
+    "runner/src/plan/sequences.rs",
+    "runner/src/sim/triggered.rs",
 ];
 /// Places where such a name has another meaning.
 const OTHER_MEANINGS: [(&str, &str); 4] = [

@@ -32,7 +32,7 @@ use crate::machine::Machine;
 use crate::metrics::{self, Metrics, TimedDisk};
 use crate::mutants::Mutant;
 use crate::node::{Effects, Node, Setup};
-use crate::rpc::{self, Addresses, Doors, Link, LinkSettings, Tls};
+use crate::rpc::{self, Addresses, Link, LinkSettings, ServiceContext, Tls};
 use crate::slowness::Pauses;
 use crate::storage::{
     DataDirectory, Disk, FileDisk, Identity, Job, Recovered, Report, WalOptions, Writer,
@@ -74,7 +74,7 @@ pub(crate) async fn serve(
     let writer = Writer::start(disk, reports)
         .map_err(|error| ServeError::Internal(format!("start the disk thread: {error}")))?;
     let addresses = Addresses::new(Arc::clone(&config));
-    let doors = Doors { config: Arc::clone(&config), addresses, clients, peers };
+    let doors = ServiceContext { config: Arc::clone(&config), addresses, clients, peers };
     let _metrics_server = match config.metrics {
         None => None,
         Some(address) => {
@@ -85,7 +85,7 @@ pub(crate) async fn serve(
     let journal = open_journal(&config, directory.boot)?;
     let node = Node::new(setup(&config, &directory, journal), recovered, effects)?;
     if let Some(mutant) = config.mutant {
-        log.warn(format_args!("running as the mutant {mutant}: {}", mutant.card().broken));
+        log.warn(format_args!("running as the mutant {mutant}: {}", mutant.spec().broken));
     }
     if let Some(slowness) = config.slow {
         log.warn(format_args!("deliberately slowed down: the same work takes {slowness} longer"));
@@ -435,7 +435,7 @@ impl DiskWatch {
 /// The node's real I/O: the trace file, the log, peer links, the disk thread and waiting clients.
 #[derive(Debug)]
 struct RealEffects {
-    doors: Doors,
+    doors: ServiceContext,
     trace: Option<(PathBuf, TraceFile)>,
     log: Log,
     links: BTreeMap<NodeId, Link>,
@@ -450,7 +450,7 @@ struct RealEffects {
 
 impl RealEffects {
     fn new(
-        doors: Doors,
+        doors: ServiceContext,
         writer: Writer,
         tls: Option<Arc<Tls>>,
         metrics: Metrics,
@@ -632,7 +632,7 @@ mod tests {
         let writer = Writer::start(disk, reports).unwrap();
         let log = Log::new(1, 0, config.color);
         let addresses = Addresses::new(Arc::clone(&config));
-        let doors = Doors { config, addresses, clients, peers };
+        let doors = ServiceContext { config, addresses, clients, peers };
         (RealEffects::new(doors, writer, None, Metrics::new(), log).unwrap(), inputs, folder)
     }
 

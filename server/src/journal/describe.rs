@@ -7,7 +7,7 @@ use whitewater_raft::event::Traced;
 use whitewater_raft::{Body, Input, MembershipChange, Message, Position, Refused};
 
 use super::Divergence;
-use super::step::{Entries, Kept, Outline, Output, Sent};
+use super::step::{Entries, Outline, Output, Sent, StoredPersist};
 
 /// Describes the difference between two outputs of the same step.
 pub(super) fn differs(
@@ -156,7 +156,7 @@ fn sends(sent: &Sent, when: &str) -> String {
     )
 }
 
-fn writes(kept: &Kept) -> String {
+fn writes(kept: &StoredPersist) -> String {
     let mut parts = Vec::new();
     if let Some(state) = kept.persist.hard_state {
         let vote = state.vote.map_or("no vote".into(), |node| format!("the vote for n{node}"));

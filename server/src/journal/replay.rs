@@ -118,7 +118,7 @@ impl Replayer {
             replayed.steps += 1;
             self.remember(&input);
             let raft = &mut self.raft;
-            let actual = match unwound(|| raft.take(input).account(Outline::of)) {
+            let actual = match unwound(|| raft.take(input).account(Outline::from_ready)) {
                 Ok(actual) => actual,
                 Err(panic) => {
                     let inputs = self.inputs();

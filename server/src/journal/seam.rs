@@ -98,7 +98,7 @@ impl Core {
         let Some(recorder) = &mut self.recorder else { return self.raft.take(input) };
         recorder.input(&input);
         let output = self.raft.take(input);
-        recorder.output(&output.account(Outline::of));
+        recorder.output(&output.account(Outline::from_ready));
         output
     }
 }

@@ -18,7 +18,7 @@ pub(super) type Output = whitewater_raft::Output<Outline>;
 pub(super) struct Outline {
     pub(super) events: Vec<Traced>,
     pub(super) messages: Vec<Sent>,
-    pub(super) persist: Option<Kept>,
+    pub(super) persist: Option<StoredPersist>,
     pub(super) events_after_persist: Vec<Traced>,
     pub(super) messages_after_persist: Vec<Sent>,
     pub(super) committed: Option<Entries>,
@@ -36,7 +36,7 @@ pub(super) struct Sent {
 
 /// A persist whose entries are replaced by a summary.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct Kept {
+pub(super) struct StoredPersist {
     /// The persist with its entries removed.
     pub(super) persist: Persist,
     pub(super) entries: Option<Entries>,
@@ -53,7 +53,7 @@ pub(super) struct Entries {
 }
 
 impl Outline {
-    pub(super) fn of(ready: &Ready) -> Outline {
+    pub(super) fn from_ready(ready: &Ready) -> Outline {
         // Reuse one buffer, since a `Ready` often writes, sends and commits the same entries.
         let mut bytes = Vec::new();
         let mut sent = |messages: &[Message]| -> Vec<Sent> {
@@ -61,7 +61,7 @@ impl Outline {
         };
         let messages = sent(&ready.messages);
         let messages_after_persist = sent(&ready.messages_after_persist);
-        let persist = ready.persist.as_ref().map(|persist| Kept {
+        let persist = ready.persist.as_ref().map(|persist| StoredPersist {
             persist: Persist {
                 number: persist.number,
                 hard_state: persist.hard_state,

@@ -9,12 +9,12 @@ use whitewater_raft::{
     HardState, Index, Membership, NodeId, Payload, Persist, Position, Rules, SnapshotMeta, Term,
 };
 
-use super::{BLANK, Bug, Card, Real};
+use super::{Bug, DEFAULTS, MutantSpec, RunSettings};
 use crate::command::{Command, Operation, SessionId};
 use crate::intake::Intake;
 use crate::kv::Effect;
 use crate::machine::{Machine, Reply};
-use crate::session::{Seen, Session, SessionTable, Sessions};
+use crate::session::{CommandStatus, Session, SessionTable, Sessions};
 use crate::storage::{Disk, FileDisk, Recovered, StorageError, Syncing, skipped, snapshot, synced};
 
 /// Generates the [`Mutant`] enum and the list of specs from one list, so that they cannot get out
@@ -28,8 +28,8 @@ macro_rules! catalogue {
         }
 
         /// All mutants, in the order of the enum.
-        pub const CATALOGUE: [Card; [$(Mutant::$mutant),*].len()] =
-            [$(Card { mutant: Mutant::$mutant, $($field: $value,)* ..BLANK }),*];
+        pub const CATALOGUE: [MutantSpec; [$(Mutant::$mutant),*].len()] =
+            [$(MutantSpec { mutant: Mutant::$mutant, $($field: $value,)* ..DEFAULTS }),*];
     };
 }
 
@@ -76,7 +76,7 @@ catalogue! {
                 self.0.append(&Persist { hard_state, ..persist.clone() })
             }
         }),
-        real: Real::registers("kill"),
+        real: RunSettings::registers("kill"),
         is_model_checked: true,
     }
     TermVolatile {
@@ -94,7 +94,7 @@ catalogue! {
                 Ok(recovered)
             }
         }),
-        real: Real::registers("kill"),
+        real: RunSettings::registers("kill"),
     }
     VoteErased {
         name: "vote-erased",
@@ -105,7 +105,7 @@ catalogue! {
         bug: bug!(Rules {
             fn vote_after_append(&self, _vote: Option<NodeId>) -> Option<NodeId> { None }
         }),
-        real: Real::registers("kill,link"),
+        real: RunSettings::registers("kill,link"),
         is_model_checked: true,
     }
     StaleVoteCounted {
@@ -115,7 +115,7 @@ catalogue! {
         expose: "messages delayed across several elections",
         leads: &["vote-once"],
         bug: bug!(Rules { fn counts_vote(&self, _election: Term, _reply: Term) -> bool { true } }),
-        real: Real::registers("kill,link"),
+        real: RunSettings::registers("kill,link"),
         is_model_checked: true,
     }
     NoLogCheck {
@@ -127,7 +127,7 @@ catalogue! {
         bug: bug!(Rules {
             fn is_up_to_date(&self, _candidate_last: Position, _own_last: Position) -> bool { true }
         }),
-        real: Real::registers("kill,partition").at(2_000),
+        real: RunSettings::registers("kill,partition").at(2_000),
     }
     LengthBeforeTerm {
         name: "length-before-term",
@@ -140,7 +140,7 @@ catalogue! {
                 (candidate.index, candidate.term) >= (own.index, own.term)
             }
         }),
-        real: Real::registers("kill,partition").at(2_000),
+        real: RunSettings::registers("kill,partition").at(2_000),
     }
     QuorumOffByOne {
         name: "quorum-off-by-one",
@@ -149,7 +149,7 @@ catalogue! {
         expose: "partition into a minority and a majority",
         leads: &["election-quorum"],
         bug: bug!(Rules { fn quorum(&self, voters: usize) -> usize { (voters / 2).max(1) } }),
-        real: Real::registers("partition"),
+        real: RunSettings::registers("partition"),
     }
     TermRegress {
         name: "term-regress",
@@ -158,7 +158,7 @@ catalogue! {
         expose: "any delayed reply",
         leads: &["monotonic"],
         bug: bug!(Rules { fn adopts_term(&self, own: Term, seen: Term) -> bool { seen != own } }),
-        real: Real::registers("partition,link"),
+        real: RunSettings::registers("partition,link"),
     }
     CommitOldTerm {
         name: "commit-old-term",
@@ -173,7 +173,7 @@ catalogue! {
             // bug.
             fn may_read(&self, _commit_term: Term, _current: Term) -> bool { true }
         }),
-        real: Real::registers("partition").at(2_000),
+        real: RunSettings::registers("partition").at(2_000),
         is_model_checked: true,
     }
     AckBeforeFlush {
@@ -185,7 +185,7 @@ catalogue! {
         bug: Bug::Disk(|disk| {
             Box::new(AckBeforeFlush { flushed: disk.volume.elapsed(), disk })
         }),
-        real: Real::registers("kill"),
+        real: RunSettings::registers("kill"),
     }
     LeaderCountsUnsynced {
         name: "leader-counts-unsynced",
@@ -194,7 +194,7 @@ catalogue! {
         expose: "kill the leader and one follower out of three nodes",
         leads: &["commit-rule"],
         bug: bug!(Rules { fn leader_match(&self, _durable: Index, last: Index) -> Index { last } }),
-        real: Real::registers("kill,partition").at(2_000),
+        real: RunSettings::registers("kill,partition").at(2_000),
     }
     TruncateAlways {
         name: "truncate-always",
@@ -203,7 +203,7 @@ catalogue! {
         expose: "reordered or duplicated appends",
         leads: &["append-entries"],
         bug: bug!(Rules { fn truncates(&self, _own: Term, _leader: Term) -> bool { true } }),
-        real: Real::registers("partition,link"),
+        real: RunSettings::registers("partition,link"),
     }
     NoTruncate {
         name: "no-truncate",
@@ -212,7 +212,7 @@ catalogue! {
         expose: "isolate a leader that receives writes, then heal",
         leads: &["log-matching"],
         bug: bug!(Rules { fn truncates(&self, _own: Term, _leader: Term) -> bool { false } }),
-        real: Real::registers("partition").at(2_000),
+        real: RunSettings::registers("partition").at(2_000),
     }
     NoPrevCheck {
         name: "no-prev-check",
@@ -223,7 +223,7 @@ catalogue! {
         bug: bug!(Rules {
             fn accepts_append(&self, _prev: Position, _own: Option<Term>) -> bool { true }
         }),
-        real: Real::registers("pause,partition"),
+        real: RunSettings::registers("pause,partition"),
     }
     AckBeyondMatch {
         name: "ack-beyond-match",
@@ -234,7 +234,7 @@ catalogue! {
         bug: bug!(Rules {
             fn acked(&self, _last_in_message: Index, own_last: Index) -> Index { own_last }
         }),
-        real: Real::registers("partition").at(2_000),
+        real: RunSettings::registers("partition").at(2_000),
     }
     CommitNoMin {
         name: "commit-no-min",
@@ -247,7 +247,7 @@ catalogue! {
                 own.max(leader)
             }
         }),
-        real: Real::registers("partition").at(2_000),
+        real: RunSettings::registers("partition").at(2_000),
     }
     CommitRegress {
         name: "commit-regress",
@@ -260,7 +260,7 @@ catalogue! {
                 leader.min(last_in_message)
             }
         }),
-        real: Real::registers("partition,link"),
+        real: RunSettings::registers("partition,link"),
     }
     AckOnAppend {
         name: "ack-on-append",
@@ -269,7 +269,7 @@ catalogue! {
         expose: "partition or kill the leader",
         leads: &["answered-after-commit"],
         bug: bug!(Rules { fn acknowledges(&self, _index: Index, _commit: Index) -> bool { true } }),
-        real: Real::registers("partition").at(2_000),
+        real: RunSettings::registers("partition").at(2_000),
     }
     NoDedupe {
         name: "no-dedupe",
@@ -278,14 +278,14 @@ catalogue! {
         expose: "kill the leader while clients append with retries",
         leads: &["exactly-once"],
         bug: bug!(Sessions {
-            fn seen(&self, table: &SessionTable, id: SessionId, sequence: u64) -> Seen {
+            fn seen(&self, table: &SessionTable, id: SessionId, sequence: u64) -> CommandStatus {
                 match table.seen(id, sequence) {
-                    Seen::Unknown => Seen::Unknown,
-                    _ => Seen::Fresh,
+                    CommandStatus::Unknown => CommandStatus::Unknown,
+                    _ => CommandStatus::Fresh,
                 }
             }
         }),
-        real: Real::lists("kill,partition"),
+        real: RunSettings::lists("kill,partition"),
     }
     SnapshotDropsSessions {
         name: "snapshot-drops-sessions",
@@ -302,7 +302,7 @@ catalogue! {
                 sessions
             }
         }),
-        real: Real::lists("kill,partition").with_snapshots(),
+        real: RunSettings::lists("kill,partition").with_snapshots(),
     }
     AppliedOffByOne {
         name: "applied-off-by-one",
@@ -311,7 +311,7 @@ catalogue! {
         expose: "kill any node that has a snapshot",
         leads: &["exactly-once"],
         bug: Bug::Sessions(|| Box::<AppliedOffByOne>::default()),
-        real: Real::lists("kill,partition").with_snapshots(),
+        real: RunSettings::lists("kill,partition").with_snapshots(),
     }
     CasAtPropose {
         name: "cas-at-propose",
@@ -328,7 +328,7 @@ catalogue! {
                 if matches!(preview, Reply::Effect(Effect::Written { .. })) { Ok(command) } else { Err(preview) }
             }
         }),
-        real: Real::registers("kill,pause,partition"),
+        real: RunSettings::registers("kill,pause,partition"),
     }
     LeaderLocalRead {
         name: "leader-local-read",
@@ -342,7 +342,7 @@ catalogue! {
             fn serves_read(&self, _confirmed: bool) -> bool { true }
             fn checks_quorum(&self, _configured: bool) -> bool { false }
         }),
-        real: Real::registers("partition"),
+        real: RunSettings::registers("partition"),
     }
     ReadindexNoNoop {
         name: "readindex-no-noop",
@@ -351,7 +351,7 @@ catalogue! {
         expose: "kill the leader and read from all nodes over slow links",
         leads: &["read-index"],
         bug: bug!(Rules { fn may_read(&self, _commit_term: Term, _current: Term) -> bool { true } }),
-        real: Real::registers("kill,link"),
+        real: RunSettings::registers("kill,link"),
     }
     LeaseAcrossPause {
         name: "lease-across-pause",
@@ -360,7 +360,7 @@ catalogue! {
         expose: "pause the leader with reads in flight",
         leads: &["linearizability"],
         bug: bug!(Rules { fn makes_up_missed_ticks(&self) -> bool { false } }),
-        real: Real::registers("pause,partition"),
+        real: RunSettings::registers("pause,partition"),
         trusts_leases: true,
     }
     LeaseNoVoteRefusal {
@@ -370,7 +370,7 @@ catalogue! {
         expose: "cut one follower off from the leader, and read from the old leader",
         leads: &["linearizability"],
         bug: bug!(Rules { fn refuses_vote_within_lease(&self) -> bool { false } }),
-        real: Real::registers("partition,link"),
+        real: RunSettings::registers("partition,link"),
         trusts_leases: true,
     }
     SnapshotRegress {
@@ -382,7 +382,7 @@ catalogue! {
         bug: bug!(Rules {
             fn installs_snapshot(&self, _snapshot: Index, _commit: Index) -> bool { true }
         }),
-        real: Real::registers("pause,partition").with_snapshots(),
+        real: RunSettings::registers("pause,partition").with_snapshots(),
     }
     PurgeBeforeDurable {
         name: "purge-before-durable",
@@ -403,7 +403,7 @@ catalogue! {
                 self.0.save_snapshot(meta, data)
             }
         }),
-        real: Real::registers("kill").with_snapshots(),
+        real: RunSettings::registers("kill").with_snapshots(),
     }
     SnapshotInPlace {
         name: "snapshot-in-place",
@@ -426,7 +426,7 @@ catalogue! {
                 write().map_err(|e| StorageError::io("write snapshot", &volume.path(&name), e))
             }
         }),
-        real: Real::registers("kill").with_snapshots(),
+        real: RunSettings::registers("kill").with_snapshots(),
     }
     TornTailFatal {
         name: "torn-tail-fatal",
@@ -446,7 +446,7 @@ catalogue! {
                 Err(StorageError::corrupt(&torn.segment, torn.offset, "the tail is torn"))
             }
         }),
-        real: Real::registers("disk"),
+        real: RunSettings::registers("disk"),
     }
     FsyncRetried {
         name: "fsync-retried",
@@ -455,7 +455,7 @@ catalogue! {
         expose: "a failed fsync followed by a power loss",
         leads: &["processes", "boot-equals-disk"],
         bug: Bug::Disk(|disk| syncing(disk, retried, retried)),
-        real: Real::registers("disk"),
+        real: RunSettings::registers("disk"),
     }
     FixedTimeout {
         name: "fixed-timeout",
@@ -466,7 +466,7 @@ catalogue! {
         bug: bug!(Rules {
             fn election_timeout_ticks(&self, min: u32, _max: u32, _random: u64) -> u32 { min }
         }),
-        real: Real::registers("kill"),
+        real: RunSettings::registers("kill"),
     }
     NoBacktrack {
         name: "no-backtrack",
@@ -475,7 +475,7 @@ catalogue! {
         expose: "isolate a leader that receives writes, then heal",
         leads: &["final-state", "recovery", "liveness"],
         bug: bug!(Rules { fn next_after_conflict(&self, next: Index, _hint: Index) -> Index { next } }),
-        real: Real::registers("partition").at(2_000),
+        real: RunSettings::registers("partition").at(2_000),
     }
     NoPreVoteCheckQuorum {
         name: "no-pre-vote-check-quorum",
@@ -488,7 +488,7 @@ catalogue! {
             fn checks_quorum(&self, _configured: bool) -> bool { false }
             fn refuses_vote_within_lease(&self) -> bool { false }
         }),
-        real: Real::registers("partition"),
+        real: RunSettings::registers("partition"),
     }
     JointOneMajority {
         name: "joint-one-majority",
@@ -497,7 +497,7 @@ catalogue! {
         expose: "membership changes with elections and slow followers in between",
         leads: &["election-quorum", "commit-rule"],
         bug: bug!(Rules { fn needs_both_majorities(&self) -> bool { false } }),
-        real: Real::registers("kill,partition,membership"),
+        real: RunSettings::registers("kill,partition,membership"),
     }
     FailedCommits {
         name: "failed-commits",
@@ -506,7 +506,7 @@ catalogue! {
         expose: "pause or partition the leader while clients trust definite errors",
         leads: &["exactly-once"],
         bug: bug!(Intake { fn gives_up(&self) -> bool { true } }),
-        real: Real::lists("pause,partition"),
+        real: RunSettings::lists("pause,partition"),
     }
     ReadRoundReused {
         name: "read-round-reused",
@@ -515,7 +515,7 @@ catalogue! {
         expose: "pause or partition the leader with reads in flight",
         leads: &["read-index"],
         bug: bug!(Rules { fn read_round(&self, begun: u64) -> u64 { begun } }),
-        real: Real::registers("pause,partition"),
+        real: RunSettings::registers("pause,partition"),
     }
     ChunkMisplaced {
         name: "chunk-misplaced",
@@ -529,7 +529,7 @@ catalogue! {
             fn joins_chunk(&self, _offset: u64, _received: u64) -> bool { true }
             fn reads_received(&self) -> bool { false }
         }),
-        real: Real::registers("pause,partition,link").with_snapshots(),
+        real: RunSettings::registers("pause,partition,link").with_snapshots(),
     }
     SnapshotOldMembers {
         name: "snapshot-old-members",
@@ -538,7 +538,7 @@ catalogue! {
         expose: "change the membership, take a snapshot, then kill the node",
         leads: &["members-agree"],
         bug: Bug::Disk(|disk| Box::new(SnapshotOldMembers { disk, members: [None, None] })),
-        real: Real::registers("kill,membership").with_snapshots(),
+        real: RunSettings::registers("kill,membership").with_snapshots(),
     }
     LeadsOn {
         name: "leads-on",
@@ -548,7 +548,7 @@ catalogue! {
         expose: "pause the leader until another is elected",
         leads: &["leader-per-term", "append-entries"],
         bug: bug!(Rules { fn gives_up_lead(&self, by_heartbeat: bool) -> bool { !by_heartbeat } }),
-        real: Real::registers("pause").at(2_000),
+        real: RunSettings::registers("pause").at(2_000),
     }
     TailDropped {
         name: "tail-dropped",
@@ -557,7 +557,7 @@ catalogue! {
         expose: "kill or isolate the leader under a high write load",
         leads: &["log-matching", "append-entries", "leader-completeness"],
         bug: bug!(Rules { fn log_kept(&self, commit: Index, _last: Index) -> Index { commit } }),
-        real: Real::registers("kill,partition").at(2_000),
+        real: RunSettings::registers("kill,partition").at(2_000),
     }
     TornTailKept {
         name: "torn-tail-kept",
@@ -573,7 +573,7 @@ catalogue! {
                 Ok(recovered)
             }
         }),
-        real: Real::registers("disk,kill"),
+        real: RunSettings::registers("disk,kill"),
     }
     FsyncIgnored {
         name: "fsync-ignored",
@@ -582,7 +582,7 @@ catalogue! {
         expose: "a failed fsync followed by a power loss",
         leads: &["processes", "boot-equals-disk"],
         bug: Bug::Disk(|disk| syncing(disk, ignored, ignored)),
-        real: Real::registers("disk"),
+        real: RunSettings::registers("disk"),
     }
     ChecksumIgnored {
         name: "checksum-ignored",
@@ -594,7 +594,7 @@ catalogue! {
             disk.options.verify = false;
             Box::new(disk)
         }),
-        real: Real::registers("corruption"),
+        real: RunSettings::registers("corruption"),
     }
     LeaseOnWallClock {
         name: "lease-on-wall-clock",
@@ -605,7 +605,7 @@ catalogue! {
         bug: bug!(Rules {
             fn counts_tick(&self, latest_ms: u64, wall_ms: u64) -> bool { wall_ms > latest_ms }
         }),
-        real: Real::registers("clock,partition"),
+        real: RunSettings::registers("clock,partition"),
         trusts_leases: true,
     }
     FsyncSkipped {
@@ -615,7 +615,7 @@ catalogue! {
         expose: "a power loss of a majority at once",
         leads: &["boot-equals-disk", "processes"],
         bug: Bug::Disk(|disk| syncing(disk, skipped, skipped)),
-        real: Real::registers("power"),
+        real: RunSettings::registers("power"),
     }
     DirectoryUnsynced {
         name: "directory-unsynced",
@@ -628,7 +628,7 @@ catalogue! {
             disk.options.segment_bytes = 1;
             syncing(disk, skipped, synced)
         }),
-        real: Real::registers("power"),
+        real: RunSettings::registers("power"),
     }
 }
 
@@ -714,9 +714,9 @@ impl Sessions for AppliedOffByOne {
         self.leaves_out.set(*table == SessionTable::default());
         table.load(sessions);
     }
-    fn seen(&self, table: &SessionTable, id: SessionId, sequence: u64) -> Seen {
+    fn seen(&self, table: &SessionTable, id: SessionId, sequence: u64) -> CommandStatus {
         match self.leaves_out.take() {
-            true => Seen::Repeated(Effect::Done),
+            true => CommandStatus::Repeated(Effect::Done),
             false => table.seen(id, sequence),
         }
     }

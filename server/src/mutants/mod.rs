@@ -6,7 +6,7 @@
 //! mutant and none by default. It reports the mutant at startup, in `status` and in the first line
 //! of its trace.
 //!
-//! Each mutant has a [`Card`] that describes it. To add one, write an entry in `catalogue`.
+//! Each mutant has a [`MutantSpec`] that describes it. To add one, write an entry in `catalogue`.
 
 mod catalogue;
 
@@ -17,14 +17,14 @@ use std::sync::Arc;
 use whitewater_raft::{Paper, ReadMode, Rules};
 
 use crate::intake::{Direct, Intake};
-use crate::session::{Faithful, Sessions};
+use crate::session::{CorrectSessions, Sessions};
 use crate::storage::{Disk, FileDisk};
 
 pub use catalogue::{CATALOGUE, Mutant};
 
 /// Describes a mutant and holds its bug.
 #[derive(Clone, Copy, Debug)]
-pub struct Card {
+pub struct MutantSpec {
     pub mutant: Mutant,
     /// The name used on the command line.
     pub name: &'static str,
@@ -40,7 +40,7 @@ pub struct Card {
     /// The faulty implementation.
     pub bug: Bug,
     /// The workload and faults that expose the bug in a real run.
-    pub real: Real,
+    pub real: RunSettings,
     /// Whether the mutant turns on lease reads, because its bug only affects them.
     pub trusts_leases: bool,
     /// Whether the core's model checker (`server/raft/tests/model`) finds the bug.
@@ -62,7 +62,7 @@ pub enum Bug {
 
 /// The settings with which a real run exposes a bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Real {
+pub struct RunSettings {
     /// The workload's name.
     pub workload: &'static str,
     /// The fault families, separated by commas.
@@ -73,23 +73,23 @@ pub struct Real {
     pub snapshot_entries: Option<u64>,
 }
 
-impl Real {
+impl RunSettings {
     /// The register workload at the default rate, with these fault families.
-    const fn registers(faults: &'static str) -> Real {
-        Real { workload: "register", faults, rate: 1_000, snapshot_entries: None }
+    const fn registers(faults: &'static str) -> RunSettings {
+        RunSettings { workload: "register", faults, rate: 1_000, snapshot_entries: None }
     }
 
     /// The append workload, which reveals a command that is applied twice.
-    const fn lists(faults: &'static str) -> Real {
-        Real { workload: "append", ..Real::registers(faults) }
+    const fn lists(faults: &'static str) -> RunSettings {
+        RunSettings { workload: "append", ..RunSettings::registers(faults) }
     }
 
-    const fn at(self, rate: u32) -> Real {
-        Real { rate, ..self }
+    const fn at(self, rate: u32) -> RunSettings {
+        RunSettings { rate, ..self }
     }
 
-    const fn with_snapshots(self) -> Real {
-        Real { snapshot_entries: Some(SNAPSHOT_ENTRIES), ..self }
+    const fn with_snapshots(self) -> RunSettings {
+        RunSettings { snapshot_entries: Some(SNAPSHOT_ENTRIES), ..self }
     }
 }
 
@@ -97,7 +97,7 @@ impl Real {
 const SNAPSHOT_ENTRIES: u64 = 100;
 
 /// The defaults for fields that a [`CATALOGUE`] entry leaves out.
-const BLANK: Card = Card {
+const DEFAULTS: MutantSpec = MutantSpec {
     mutant: Mutant::VoteVolatile,
     name: "",
     broken: "",
@@ -105,15 +105,21 @@ const BLANK: Card = Card {
     expose: "",
     leads: &[],
     bug: Bug::ReadMode,
-    real: Real::registers(""),
+    real: RunSettings::registers(""),
     trusts_leases: false,
     is_model_checked: false,
 };
 
 impl Mutant {
     /// Returns the mutant's description.
-    pub fn card(self) -> &'static Card {
+    pub fn spec(self) -> &'static MutantSpec {
         &CATALOGUE[self as usize]
+    }
+
+    /// The former name of [`Self::spec`].
+    #[deprecated(note = "renamed to `spec`")]
+    pub fn card(self) -> &'static MutantSpec {
+        self.spec()
     }
 
     /// Returns the Raft rules, with the mutant's override if it has one.
@@ -126,7 +132,7 @@ impl Mutant {
 
     /// Returns the read mode to use. Some mutants need lease reads.
     pub fn read_mode(mutant: Option<Mutant>, configured: ReadMode) -> ReadMode {
-        match mutant.is_some_and(|mutant| mutant.card().trusts_leases) {
+        match mutant.is_some_and(|mutant| mutant.spec().trusts_leases) {
             true => ReadMode::Lease,
             false => configured,
         }
@@ -135,7 +141,7 @@ impl Mutant {
     pub fn sessions(mutant: Option<Mutant>) -> Box<dyn Sessions> {
         match bug(mutant) {
             Some(Bug::Sessions(make)) => make(),
-            _ => Box::new(Faithful),
+            _ => Box::new(CorrectSessions),
         }
     }
 
@@ -157,7 +163,7 @@ impl Mutant {
 }
 
 fn bug(mutant: Option<Mutant>) -> Option<Bug> {
-    mutant.map(|mutant| mutant.card().bug)
+    mutant.map(|mutant| mutant.spec().bug)
 }
 
 impl Bug {
@@ -175,7 +181,7 @@ impl Bug {
 
 impl fmt::Display for Mutant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.card().name)
+        f.pad(self.spec().name)
     }
 }
 
@@ -197,6 +203,14 @@ impl FromStr for Mutant {
 fn known_names() -> String {
     CATALOGUE.map(|card| card.name).join(", ")
 }
+
+/// The former name of [`MutantSpec`].
+#[deprecated(note = "renamed to `MutantSpec`")]
+pub type Card = MutantSpec;
+
+/// The former name of [`RunSettings`].
+#[deprecated(note = "renamed to `RunSettings`")]
+pub type Real = RunSettings;
 
 #[cfg(test)]
 mod tests {

@@ -5,13 +5,13 @@ use tonic::{Request, Response, Status};
 use whitewater_proto::admin as wire;
 use whitewater_raft::MembershipChange;
 
-use super::Doors;
+use super::ServiceContext;
 use crate::answer::Outcome;
 use crate::clock;
 use crate::inbox::{Client, ClientRequest, NodeView};
 
 #[derive(Debug)]
-pub(super) struct AdminService(pub(super) Doors);
+pub(super) struct AdminService(pub(super) ServiceContext);
 
 impl AdminService {
     async fn change(&self, request: impl FnOnce(Client) -> ClientRequest) -> wire::ChangeReply {
@@ -81,7 +81,7 @@ impl AdminService {
     fn status_reply(&self, view: NodeView) -> wire::StatusReply {
         let config = &self.0.config;
         let NodeView { status, state_hash, chain, boot, waiting: _ } = view;
-        let leader_address = status.leader.map(|leader| self.0.addresses.of(leader));
+        let leader_address = status.leader.map(|leader| self.0.addresses.client_address(leader));
         wire::StatusReply {
             node_id: config.node_id,
             cluster_id: config.cluster_id.clone(),
@@ -97,7 +97,7 @@ impl AdminService {
             snapshot_index: status.snapshot.index,
             state_hash: state_hash.0,
             chain: chain.0,
-            mutant: config.planted(),
+            mutant: config.deliberate_defects(),
             boot,
             version: env!("CARGO_PKG_VERSION").into(),
             peers: status.peers.into_iter().map(peer_to_wire).collect(),

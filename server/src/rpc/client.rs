@@ -8,7 +8,7 @@ use std::time::Duration;
 use tonic::{Request, Response, Status};
 use whitewater_proto::kv as wire;
 
-use super::{Doors, KEY_BYTES_MAX};
+use super::{KEY_BYTES_MAX, ServiceContext};
 use crate::answer::{Answer, Failure, FailureKind, Outcome};
 use crate::clock;
 use crate::command::{Command, Operation};
@@ -20,7 +20,7 @@ use crate::machine::Reply;
 const DEADLINE_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
-pub(super) struct KvService(pub(super) Doors);
+pub(super) struct KvService(pub(super) ServiceContext);
 
 impl KvService {
     async fn ask(
@@ -38,7 +38,7 @@ impl KvService {
 
     fn failure(&self, failure: Failure, term: u64) -> wire::Failure {
         let leader = failure.leader.map(|node_id| {
-            let address = self.0.addresses.of(node_id);
+            let address = self.0.addresses.client_address(node_id);
             wire::Leader { node_id, address, term }
         });
         wire::Failure {

@@ -41,14 +41,14 @@ pub(crate) const KEY_BYTES_MAX: usize = 4 << 10;
 
 /// The state shared by all services, including the queues to the event loop.
 #[derive(Clone, Debug)]
-pub(crate) struct Doors {
+pub(crate) struct ServiceContext {
     pub(crate) config: Arc<Config>,
     pub(crate) addresses: Addresses,
     pub(crate) clients: mpsc::Sender<ClientRequest>,
     pub(crate) peers: mpsc::Sender<PeerInput>,
 }
 
-impl Doors {
+impl ServiceContext {
     /// Queues a request for the event loop and waits up to `time` for the response.
     async fn ask(
         &self,
@@ -98,7 +98,7 @@ impl Addresses {
         learned.clone_from(addresses);
     }
 
-    pub(crate) fn of(&self, node: NodeId) -> String {
+    pub(crate) fn client_address(&self, node: NodeId) -> String {
         let learned = self.learned.read().unwrap_or_else(std::sync::PoisonError::into_inner);
         let Config { client_addresses, peers, node_id, listen, .. } = &*self.config;
         let known = client_addresses.get(&node).or_else(|| learned.get(&node));
@@ -109,7 +109,7 @@ impl Addresses {
 
 /// Serves all three services until `stop` completes, then shuts down gracefully.
 pub(crate) async fn serve(
-    doors: Doors,
+    doors: ServiceContext,
     tls: Option<Arc<Tls>>,
     listener: TcpListener,
     stop: impl Future<Output = ()> + Send + 'static,
@@ -218,7 +218,7 @@ mod tests {
         config.client_addresses = [(3, "public:3".to_owned())].into();
         let addresses = Addresses::new(Arc::new(config));
         addresses.learn(&[(2, "new:2".to_owned()), (3, "new:3".to_owned())].into());
-        let of = |node| addresses.of(node);
+        let of = |node| addresses.client_address(node);
         assert_eq!([1, 2, 3, 4].map(of), ["127.0.0.1:7101", "new:2", "public:3", ""]);
     }
 

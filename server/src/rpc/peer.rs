@@ -12,7 +12,7 @@ use tonic::{Request, Response, Status};
 use whitewater_proto::raft as wire;
 use whitewater_raft::{Body, Message, Position, SnapshotMeta};
 
-use super::{Doors, convert};
+use super::{ServiceContext, convert};
 use crate::chunks::{Chunk, Incoming, Outgoing};
 use crate::inbox::PeerInput;
 use crate::mutants::Mutant;
@@ -20,7 +20,7 @@ use crate::mutants::Mutant;
 /// The service, with the snapshots that this node is receiving.
 #[derive(Debug)]
 pub(super) struct RaftService {
-    doors: Doors,
+    doors: ServiceContext,
     incoming: Mutex<Incoming>,
     /// Numbers incoming requests locally. gRPC already matches replies to requests, so the sender's
     /// number is not transmitted.
@@ -28,7 +28,7 @@ pub(super) struct RaftService {
 }
 
 impl RaftService {
-    pub(super) fn new(doors: Doors) -> RaftService {
+    pub(super) fn new(doors: ServiceContext) -> RaftService {
         let incoming = Mutex::new(Incoming::new(Mutant::rules(doors.config.mutant)));
         RaftService { doors, incoming, requests: AtomicU64::new(0) }
     }

@@ -22,7 +22,7 @@ pub(crate) use volume::{skipped, synced};
 use wal::Wal;
 pub use wal::WalOptions;
 pub(crate) use wal::encode_entry;
-pub use writer::{Job, Report, Writer, carry_out};
+pub use writer::{Job, Report, Writer, execute_batch};
 
 /// A storage failure.
 #[derive(Debug, thiserror::Error)]
@@ -195,3 +195,7 @@ fn sync_names(volume: &dyn Volume, syncing: Syncing) -> Result<(), StorageError>
     let synced = syncing(&mut || volume.sync());
     synced.map_err(|source| StorageError::io("sync directory", &volume.path(""), source))
 }
+
+/// The former name of [`execute_batch`].
+#[deprecated(note = "renamed to `execute_batch`")]
+pub use self::execute_batch as carry_out;

@@ -67,14 +67,14 @@ fn run(
     while let Ok(first) = queue.recv() {
         let batch = std::iter::once(first).chain(queue.try_iter());
         // Sending only fails if the node is already gone.
-        carry_out(&mut *disk, batch, |report| drop(reports.send(report)))?;
+        execute_batch(&mut *disk, batch, |report| drop(reports.send(report)))?;
     }
     Ok(())
 }
 
 /// Executes a batch of jobs with a single flush at the end. The disk thread and the simulator both
 /// use this.
-pub fn carry_out(
+pub fn execute_batch(
     disk: &mut dyn Disk,
     batch: impl IntoIterator<Item = Job>,
     mut report: impl FnMut(Report),

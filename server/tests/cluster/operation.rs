@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use whitewater_client::{CallError, Caller, Change};
+use whitewater_client::{CallError, Change, ClusterClient};
 use whitewater_proto::kv;
 use whitewater_server::{Config, ServeError, Tls, TlsFiles, serve};
 
@@ -49,7 +49,7 @@ async fn a_tls_cluster_rejects_clients_without_a_certificate_from_its_ca() {
         config.tls = Some(own.files(&format!("n{}", config.node_id)));
     });
     let endpoints: Vec<_> = cluster.addresses.values().map(ToString::to_string).collect();
-    let caller = |patience| Caller::new(endpoints.clone(), patience);
+    let caller = |patience| ClusterClient::new(endpoints.clone(), patience);
     let over = |files: &TlsFiles, patience| {
         let tls = Tls::load(files).unwrap();
         caller(patience).over(Box::new(move |address| tls.endpoint(address)))

@@ -74,10 +74,10 @@ fn checksum_ignored_takes_another_value_for_the_one_that_was_written() {
 
 #[test]
 fn only_the_lease_mutants_change_how_reads_are_served() {
-    for card in &CATALOGUE {
-        let mode = Mutant::read_mode(Some(card.mutant), ReadMode::Log);
+    for spec in &CATALOGUE {
+        let mode = Mutant::read_mode(Some(spec.mutant), ReadMode::Log);
         let expected =
-            if card.name.starts_with("lease-") { ReadMode::Lease } else { ReadMode::Log };
-        assert_eq!(mode, expected, "{}", card.name);
+            if spec.name.starts_with("lease-") { ReadMode::Lease } else { ReadMode::Log };
+        assert_eq!(mode, expected, "{}", spec.name);
     }
 }

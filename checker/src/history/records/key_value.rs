@@ -75,7 +75,7 @@ impl Conventions {
         let is_number = |name: &&str| input.0.get(*name).is_some_and(Json::is_number);
         self.has_numbered_operations |= OPERATION.iter().any(is_number);
         let Ok(name) = take_operation(&mut input) else { return };
-        let is_read = Function::of_word(name.as_bytes()).is_some_and(Function::value_is_answer);
+        let is_read = Function::from_name(name.as_bytes()).is_some_and(Function::value_is_answer);
         self.has_empty_read |= is_read && output == "";
         if output.is_object() {
             let mut output = Object::new(output);
@@ -101,7 +101,7 @@ impl Conventions {
     pub(super) fn translate(&self, record: Record) -> Result<Translated, String> {
         let mut input = input_fields(record.input, record.rest);
         let name = take_operation(&mut input)?;
-        let function = Function::of_word(name.as_bytes());
+        let function = Function::from_name(name.as_bytes());
         let key = input.take(&["key"]);
         let from = input.take(&["expected", "expect", "old", "oldvalue", "from"]);
         let (arg1, arg2) = (input.take(&["arg1"]), input.take(&["arg2"]));

@@ -16,11 +16,11 @@ use std::collections::{BTreeMap, HashMap};
 
 use serde_json::Value as Json;
 
-use super::detect::{Places, length};
-use super::entry::{Entry, Keys};
+use super::detect::{LineCounter, length};
+use super::entry::{Entry, KeyLayout};
 use super::line::{Chunk, LineError};
 use crate::error::without_place;
-use crate::event::{EventType, Seen};
+use crate::event::{EventType, ObservedValue};
 
 /// The fields of a JSON object. Names are in lower case, without `_` and `-`.
 struct Object(BTreeMap<String, Json>);
@@ -109,9 +109,9 @@ fn objects(text: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
 
 pub(super) fn parse(text: &[u8]) -> Parsed {
     let mut parsed =
-        Parsed { chunk: Chunk::new(Keys::Apart), notes: Vec::new(), is_empty_absent: false };
+        Parsed { chunk: Chunk::new(KeyLayout::Apart), notes: Vec::new(), is_empty_absent: false };
     if let Err(((line, column), message)) = read(text, &mut parsed) {
-        parsed.chunk = Chunk::new(Keys::Apart);
+        parsed.chunk = Chunk::new(KeyLayout::Apart);
         parsed.chunk.error = Some(LineError { line, column, message });
     }
     parsed
@@ -122,9 +122,9 @@ type RecordError = ((u32, u32), String);
 
 fn read(text: &[u8], parsed: &mut Parsed) -> Result<(), RecordError> {
     let records = || {
-        let mut places = Places::new(text);
+        let mut places = LineCounter::new(text);
         objects(text).map(move |(at, object)| {
-            let place = places.of(at);
+            let place = places.locate(at);
             split(object, place).map_err(|message| (place, message))
         })
     };
@@ -205,7 +205,7 @@ fn add_events(
         if is_return {
             (entry.kind, entry.error) = (operation.outcome, operation.error.take());
             entry.value = operation.result.take();
-            entry.saw = operation.saw.take().map(|is| Seen { is });
+            entry.saw = operation.saw.take().map(|is| ObservedValue { is });
             entry.rejected = Some(true);
         }
         chunk.positions += 1;

@@ -8,7 +8,7 @@ use super::headroom;
 
 /// The most steps between two clock reads. Reading the clock costs about one cheap step, so at this
 /// interval it is free.
-const STEPS_PER_LOOK: u32 = 256;
+const STEPS_PER_CLOCK_READ: u32 = 256;
 
 /// If more time than this passes between two clock reads, steps are expensive, as with large states,
 /// and the clock is read after every step until they become cheap again.
@@ -30,7 +30,7 @@ pub(crate) struct Budget {
     system_bytes: Arc<OnceLock<u64>>,
     /// A fake clock for tests, which counts how often it is read.
     #[cfg(test)]
-    looks: Option<Arc<Looks>>,
+    looks: Option<Arc<CountingClock>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,8 +60,8 @@ impl Budget {
     /// Returns a budget that expires at the `end`th clock read, and the fake clock that counts the
     /// reads.
     #[cfg(test)]
-    pub(crate) fn counted(end: u64) -> (Budget, Arc<Looks>) {
-        let looks = Arc::new(Looks::new(end));
+    pub(crate) fn counted(end: u64) -> (Budget, Arc<CountingClock>) {
+        let looks = Arc::new(CountingClock::new(end));
         let far = Instant::now() + std::time::Duration::from_secs(3600);
         let budget = Budget { looks: Some(looks.clone()), ..Budget::new(far, 1 << 30) };
         (budget, looks)
@@ -137,7 +137,7 @@ impl<'a> Meter<'a> {
             self.until_look -= 1;
             return Ok(());
         }
-        self.look()
+        self.check_deadline()
     }
 
     /// Accounts for work outside the round's step count, such as a sort, that costs as much as
@@ -149,14 +149,15 @@ impl<'a> Meter<'a> {
             self.until_look -= steps;
             return Ok(());
         }
-        self.look()
+        self.check_deadline()
     }
 
     #[cold]
-    fn look(&mut self) -> Result<(), Halt> {
+    fn check_deadline(&mut self) -> Result<(), Halt> {
         let now = Instant::now();
         let is_slow = now - std::mem::replace(&mut self.looked_at, now) > SLOW_INTERVAL;
-        self.look_interval = if is_slow { 1 } else { STEPS_PER_LOOK.min(4 * self.look_interval) };
+        self.look_interval =
+            if is_slow { 1 } else { STEPS_PER_CLOCK_READ.min(4 * self.look_interval) };
         self.until_look = self.look_interval - 1;
         if self.budget.is_over() { Err(Halt::Time) } else { Ok(()) }
     }
@@ -225,7 +226,7 @@ pub(crate) fn table_for<T>(entries: usize) -> usize {
 /// machine.
 #[cfg(test)]
 #[derive(Debug)]
-pub(crate) struct Looks {
+pub(crate) struct CountingClock {
     /// The deadline, as a number of reads.
     end: u64,
     looks: AtomicU64,
@@ -235,10 +236,10 @@ pub(crate) struct Looks {
 }
 
 #[cfg(test)]
-impl Looks {
-    pub(super) fn new(end: u64) -> Looks {
+impl CountingClock {
+    pub(super) fn new(end: u64) -> CountingClock {
         let zero = AtomicU64::default;
-        Looks { end, looks: zero(), work: zero(), most: zero() }
+        CountingClock { end, looks: zero(), work: zero(), most: zero() }
     }
 
     /// Reads the clock and returns whether the deadline has passed.

@@ -70,7 +70,7 @@ impl<'a, M: Machine> JustInTime<'a, M> {
         }
         self.next.clear();
         let others = self.visited.bytes() + self.stacked_bytes + bytes(&self.configs);
-        walker.ways(&self.configs, (slot, is_seen_later), &mut self.next, others, meter)?;
+        walker.successors(&self.configs, (slot, is_seen_later), &mut self.next, others, meter)?;
         if !self.is_depth_first {
             std::mem::swap(&mut self.configs, &mut self.next);
             return self.prune(meter);

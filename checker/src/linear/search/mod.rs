@@ -19,7 +19,7 @@ mod wgl;
 use super::machine::{Machine, Problem};
 use crate::history::NEVER;
 #[cfg(test)]
-pub(crate) use budget::Looks;
+pub(crate) use budget::CountingClock;
 pub(crate) use budget::{Budget, Halt};
 use budget::{Meter, Search};
 use just_in_time::JustInTime;
@@ -32,39 +32,39 @@ const ROUND_STEPS: u64 = 1024;
 const ROUND_GROWTH: u64 = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum Strategy {
     Frontier,
     Depth,
     Wgl,
 }
 
-impl Kind {
+impl Strategy {
     /// All strategies, in the order in which they take turns.
-    pub(crate) const ALL: [Kind; 3] = [Kind::Frontier, Kind::Depth, Kind::Wgl];
+    pub(crate) const ALL: [Strategy; 3] = [Strategy::Frontier, Strategy::Depth, Strategy::Wgl];
 
     /// How many steps of this strategy cost about as much as one just-in-time step. A just-in-time
     /// step expands a whole configuration, while a Wing and Gong step looks at a single call.
     fn steps_per_turn(self) -> u64 {
         match self {
-            Kind::Wgl => 24,
-            Kind::Frontier | Kind::Depth => 1,
+            Strategy::Wgl => 24,
+            Strategy::Frontier | Strategy::Depth => 1,
         }
     }
 
     pub(crate) fn word(self) -> &'static str {
         match self {
-            Kind::Frontier => "search-frontier",
-            Kind::Depth => "search-depth",
-            Kind::Wgl => "search-wgl",
+            Strategy::Frontier => "search-frontier",
+            Strategy::Depth => "search-depth",
+            Strategy::Wgl => "search-wgl",
         }
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Found {
+pub(crate) struct SearchResult {
     /// Whether a valid order exists, or `None` if the budget ran out.
     pub(crate) linearizable: Option<bool>,
-    pub(crate) by: Option<Kind>,
+    pub(crate) by: Option<Strategy>,
     /// If no valid order exists, the call whose return made that certain, if known.
     pub(crate) failed: Option<u32>,
     pub(crate) steps: u64,
@@ -75,21 +75,21 @@ pub(crate) struct Found {
     pub(crate) halt: Halt,
 }
 
-pub(crate) fn search<M: Machine>(problem: &Problem<M>, budget: &Budget) -> Found {
-    search_by(&Kind::ALL, problem, budget)
+pub(crate) fn search<M: Machine>(problem: &Problem<M>, budget: &Budget) -> SearchResult {
+    search_by(&Strategy::ALL, problem, budget)
 }
 
 pub(crate) fn search_by<M: Machine>(
-    kinds: &[Kind],
+    kinds: &[Strategy],
     problem: &Problem<M>,
     budget: &Budget,
-) -> Found {
+) -> SearchResult {
     let events = walk::events(&problem.machine, &problem.steps);
-    let can_run = |kind: &&Kind| **kind == Kind::Wgl || events.is_some();
-    let runner = |kind: &Kind| Runner { kind: *kind, search: None, meter: Meter::new(budget) };
+    let can_run = |kind: &&Strategy| **kind == Strategy::Wgl || events.is_some();
+    let runner = |kind: &Strategy| Runner { kind: *kind, search: None, meter: Meter::new(budget) };
     let mut runners: Vec<Runner<'_>> = kinds.iter().filter(can_run).map(runner).collect();
     let returning = problem.steps.iter().filter(|step| step.returned != NEVER).count();
-    let mut found = Found {
+    let mut found = SearchResult {
         linearizable: None,
         by: None,
         failed: None,
@@ -104,8 +104,8 @@ pub(crate) fn search_by<M: Machine>(
             let search = search.get_or_insert_with(|| {
                 let machine = problem.machine.clone();
                 match (&events, *kind) {
-                    (Some(events), Kind::Frontier | Kind::Depth) => {
-                        Box::new(JustInTime::new(machine, events, *kind == Kind::Depth))
+                    (Some(events), Strategy::Frontier | Strategy::Depth) => {
+                        Box::new(JustInTime::new(machine, events, *kind == Strategy::Depth))
                     }
                     _ => Box::new(Wgl::new(machine, &problem.steps)),
                 }
@@ -118,7 +118,7 @@ pub(crate) fn search_by<M: Machine>(
                 Ok(linearizable) => {
                     let failed = search.failed().filter(|_| !linearizable);
                     let linearizable = Some(linearizable);
-                    return Found { linearizable, by: Some(*kind), failed, ..found };
+                    return SearchResult { linearizable, by: Some(*kind), failed, ..found };
                 }
                 Err(Halt::Round) => next += 1,
                 // Dropping this search frees its memory for the others.
@@ -126,17 +126,17 @@ pub(crate) fn search_by<M: Machine>(
                     found.halt = halt;
                     runners.remove(next);
                 }
-                Err(Halt::Time) => return Found { halt: Halt::Time, ..found },
+                Err(Halt::Time) => return SearchResult { halt: Halt::Time, ..found },
             }
         }
         total += round;
         round = round.saturating_mul(ROUND_GROWTH);
     }
-    if runners.is_empty() { found } else { Found { halt: Halt::Round, ..found } }
+    if runners.is_empty() { found } else { SearchResult { halt: Halt::Round, ..found } }
 }
 
 struct Runner<'a> {
-    kind: Kind,
+    kind: Strategy,
     /// Created on its first turn, because most keys are decided before that.
     search: Option<Box<dyn Search + 'a>>,
     meter: Meter<'a>,

@@ -386,7 +386,7 @@ impl<M: Machine> Walker<M> {
     /// Appends to `results` every useful successor of `from` when the call in `slot` returns. The
     /// call must still be in `open`, and it is closed in the results. `others` is the memory that
     /// the search holds outside the walker and the results.
-    pub(super) fn ways(
+    pub(super) fn successors(
         &mut self,
         from: &[Config],
         (slot, is_seen_later): (u8, bool),

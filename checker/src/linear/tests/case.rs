@@ -12,7 +12,7 @@ const OPERATIONS_MAX: usize = 16;
 
 /// An invocation or a completion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Moment {
+pub(super) enum CaseEvent {
     Begin(usize),
     /// The operation completes with a result or a failure. An operation without this event has an
     /// unknown outcome.
@@ -24,7 +24,7 @@ pub(super) enum Moment {
 pub(super) struct Case {
     pub(super) model: ModelKind,
     pub(super) labels: Vec<(Word, Ending)>,
-    pub(super) moments: Vec<Moment>,
+    pub(super) moments: Vec<CaseEvent>,
 }
 
 impl Case {
@@ -40,11 +40,11 @@ impl Case {
         let mut moments = Vec::with_capacity(2 * shape.len());
         let turns = shape.iter().map(|&(begin, _)| begin).max().map_or(0, |last| last + 1);
         for turn in 0..turns {
-            let of = |chosen: fn(&(u8, u8)) -> u8, make: fn(usize) -> Moment| {
+            let of = |chosen: fn(&(u8, u8)) -> u8, make: fn(usize) -> CaseEvent| {
                 let places = (0..shape.len()).filter(move |&place| chosen(&shape[place]) == turn);
                 places.map(make).collect::<Vec<_>>()
             };
-            for mut run in [of(|one| one.0, Moment::Begin), of(|one| one.1, Moment::End)] {
+            for mut run in [of(|one| one.0, CaseEvent::Begin), of(|one| one.1, CaseEvent::End)] {
                 for place in (1..run.len()).rev() {
                     run.swap(place, random.below(place as u64 + 1) as usize);
                 }
@@ -60,11 +60,11 @@ impl Case {
     pub(super) fn is_well_formed(&self) -> bool {
         let mut open: Vec<u8> = Vec::new();
         self.moments.iter().all(|&moment| match moment {
-            Moment::Begin(place) => self.labels[place].0.process().is_none_or(|process| {
+            CaseEvent::Begin(place) => self.labels[place].0.process().is_none_or(|process| {
                 open.push(process);
                 open.iter().filter(|&&other| other == process).count() == 1
             }),
-            Moment::End(place) => {
+            CaseEvent::End(place) => {
                 open.retain(|&process| Some(process) != self.labels[place].0.process());
                 true
             }
@@ -100,13 +100,13 @@ impl Case {
         let mut required = 0usize;
         for &moment in &self.moments {
             match moment {
-                Moment::Begin(place) => {
+                CaseEvent::Begin(place) => {
                     for part in own[place].clone() {
                         let in_turn = if part > own[place].start { 1 << (part - 1) } else { 0 };
                         before[part] = required | in_turn;
                     }
                 }
-                Moment::End(place) => own[place].clone().for_each(|part| required |= 1 << part),
+                CaseEvent::End(place) => own[place].clone().for_each(|part| required |= 1 << part),
             }
         }
         let mut states: Vec<Vec<u64>> = vec![Vec::new(); 1 << parts.len()];
@@ -141,8 +141,8 @@ impl Case {
         let mut free: Vec<usize> = (0..OPERATIONS_MAX).rev().collect();
         for (time, &moment) in self.moments.iter().enumerate() {
             let (place, is_end) = match moment {
-                Moment::Begin(place) => (place, false),
-                Moment::End(place) => (place, true),
+                CaseEvent::Begin(place) => (place, false),
+                CaseEvent::End(place) => (place, true),
             };
             if !is_end && let Some(process) = free.pop() {
                 processes[place] = process;

@@ -3,16 +3,16 @@
 //!
 //! [`shape`] enumerates one history from each equivalence class, [`word`] defines the operations
 //! with an independent specification, and [`case`] computes the true verdict. Every search strategy
-//! and [`Setting::decide`] must agree with it, and every violation must be confirmed and explained.
+//! and [`CheckContext::decide`] must agree with it, and every violation must be confirmed and explained.
 //!
 //! By default this covers all histories of up to three operations and a sample of those with four
 //! and five ([`SAMPLED`]). Set `WHITEWATER_EXHAUSTIVE=5` to cover all of them, or
 //! `WHITEWATER_RANDOM=20000` for more random histories of each model.
 
 mod case;
+mod findings;
 mod random;
 mod shape;
-mod told;
 mod word;
 
 use std::collections::HashMap;
@@ -20,13 +20,13 @@ use std::time::{Duration, Instant};
 
 use rayon::prelude::*;
 
+use super::context::{CheckContext, Evidence};
 use super::machine::{Machine, Problem};
-use super::search::{Budget, Kind, search_by};
-use super::setting::{Known, Setting};
+use super::search::{Budget, Strategy, search_by};
 use super::witness::{Confirmed, Object};
 use crate::history::History;
 use crate::history::written::source;
-use crate::object::append::{ListObject, Prefixes};
+use crate::object::append::{ListObject, PrefixMachine};
 use crate::object::counter::CounterObject;
 use crate::object::locks::LockObject;
 use crate::object::queue::QueueObject;
@@ -60,7 +60,7 @@ fn sum(counts: impl IntoIterator<Item = Counts>) -> Counts {
 
 /// One history among the keys of a file.
 struct Tried<'a> {
-    setting: &'a Setting<'a>,
+    setting: &'a CheckContext<'a>,
     own: &'a [u32],
     case: &'a Case,
     /// Whether the history is linearizable according to brute force.
@@ -69,7 +69,7 @@ struct Tried<'a> {
 
 impl Tried<'_> {
     fn search<M: Machine>(&self, problem: &Problem<M>) {
-        for kind in Kind::ALL {
+        for kind in Strategy::ALL {
             let found = search_by(&[kind], problem, self.setting.budget);
             assert_eq!(found.linearizable, Some(self.truth), "{kind:?} on\n{}", self.case.text());
         }
@@ -78,7 +78,7 @@ impl Tried<'_> {
     fn object<O: Object>(&self, object: &O) {
         self.search(&object.problem(self.own));
         if self.truth {
-            told::parts_have_orders(object, self);
+            findings::parts_have_orders(object, self);
         }
     }
 
@@ -95,7 +95,7 @@ impl Tried<'_> {
             append::KIND => {
                 let object = ListObject::new(history, own);
                 self.object(&object);
-                self.search(&Prefixes::problem(history, &object.calls(own)));
+                self.search(&PrefixMachine::problem(history, &object.calls(own)));
             }
             set::KIND => self.object(&SetObject::new(history, own)),
             counter::KIND => self.object(&CounterObject::new(history, own)),
@@ -115,21 +115,25 @@ impl Tried<'_> {
         }
         let until = Instant::now() + Duration::from_secs(20);
         let budget = &self.setting.budget.until(until + Duration::from_secs(5));
-        match (Setting { budget, ..*self.setting }).explain(self.own, &decision, until) {
-            Confirmed::Finding(finding) => told::holds(&finding, key, case),
+        match (CheckContext { budget, ..*self.setting }).explain(self.own, &decision, until) {
+            Confirmed::Finding(finding) => findings::holds(&finding, key, case),
             Confirmed::Unconfirmed(why) => panic!("{why}: {method} on\n{}", case.text()),
         }
     }
 }
 
 /// Calls `run` with a check context that has a budget of one minute.
-fn with_setting<R>(history: &History, model: ModelKind, run: impl FnOnce(&Setting<'_>) -> R) -> R {
+fn with_setting<R>(
+    history: &History,
+    model: ModelKind,
+    run: impl FnOnce(&CheckContext<'_>) -> R,
+) -> R {
     let budget = &Budget::new(Instant::now() + Duration::from_secs(60), 1 << 30);
-    run(&Setting { history, model, known: &Known::new(history, None), budget })
+    run(&CheckContext { history, model, known: &Evidence::new(history, None), budget })
 }
 
 /// Parses the cases as the keys of one file and checks each of them.
-fn judge(cases: &[Case]) -> Counts {
+fn check_cases(cases: &[Case]) -> Counts {
     let mut text = String::new();
     for (key, case) in cases.iter().enumerate() {
         case.write(key, &mut text);
@@ -188,10 +192,10 @@ fn of_shape(choice: &Choice, shape: &Shape, first: usize) -> Counts {
         }
         batch.push(case);
         if batch.len() == BATCH {
-            counts = sum([counts, judge(&std::mem::take(&mut batch))]);
+            counts = sum([counts, check_cases(&std::mem::take(&mut batch))]);
         }
     });
-    sum([counts, judge(&batch)])
+    sum([counts, check_cases(&batch)])
 }
 
 fn number_of(variable: &str, default: usize) -> usize {
@@ -235,7 +239,7 @@ fn random_histories_of_every_model() {
             .map(|seeds| {
                 let cases: Vec<Case> =
                     seeds.iter().map(|&seed| random::case(model, 12, seed)).collect();
-                judge(&cases)
+                check_cases(&cases)
             })
             .collect();
         let counts = sum(counts);
@@ -294,5 +298,5 @@ fn a_delete_may_come_between_two_appends() {
         (Word::Read(1), Ending::Answered),
     ];
     let shape = [(0, 0), (0, 0), (0, NEVER_RETURNS), (1, 1)];
-    assert_eq!(judge(&[Case::of_shape(append::KIND, &shape, &labels, 0)]), [0, 1]);
+    assert_eq!(check_cases(&[Case::of_shape(append::KIND, &shape, &labels, 0)]), [0, 1]);
 }

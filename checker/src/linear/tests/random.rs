@@ -1,6 +1,6 @@
 //! Generates random histories of about a dozen operations, some of which have a wrong result.
 
-use super::case::{Case, Moment};
+use super::case::{Case, CaseEvent};
 use super::word::{Alphabet, Ending, Word, observation, words};
 use crate::generate::Random;
 use crate::object::ModelKind;
@@ -60,7 +60,7 @@ pub(super) fn case(model: ModelKind, operations_max: usize, seed: u64) -> Case {
         if case.labels.len() < operations && open.len() < processes && random.below(2) == 0 {
             let place = case.labels.len();
             case.labels.push((answered[0], Ending::Answered));
-            case.moments.push(Moment::Begin(place));
+            case.moments.push(CaseEvent::Begin(place));
             processes_all += u8::from(idle.is_empty());
             let process = idle.pop().unwrap_or(processes_all);
             open.push(Open { place, has_effect: false, process });
@@ -72,7 +72,7 @@ pub(super) fn case(model: ModelKind, operations_max: usize, seed: u64) -> Case {
         let chosen = random.below(open.len() as u64) as usize;
         let place = open[chosen].place;
         if open[chosen].has_effect {
-            case.moments.push(Moment::End(place));
+            case.moments.push(CaseEvent::End(place));
             idle.push(open.swap_remove(chosen).process);
             continue;
         }

@@ -2,7 +2,7 @@
 //!
 //! Most violations have one of two forms: a result contains a value that no operation could have
 //! written, or it lacks a value whose write was acknowledged. Each model supplies its own wording
-//! for these ([`Nouns`]) and adds its own anomalies.
+//! for these ([`Wording`]) and adds its own anomalies.
 //!
 //! While the text is being built, operations are referred to by markers, which are replaced by
 //! labels at the end. This guarantees that every operation the text mentions is in the witness and
@@ -15,7 +15,7 @@ use crate::history::{Function, Operation, Outcome};
 const MARK: char = '\u{1}';
 
 #[derive(Clone, Debug)]
-pub(crate) struct Told {
+pub(crate) struct Explanation {
     pub(crate) anomaly: &'static str,
     /// One sentence that contains no values from the history.
     pub(crate) headline: &'static str,
@@ -23,15 +23,19 @@ pub(crate) struct Told {
     pub(crate) explanation: String,
 }
 
-impl Told {
-    pub(crate) fn new(anomaly: &'static str, headline: &'static str, explanation: String) -> Told {
-        Told { anomaly, headline, explanation }
+impl Explanation {
+    pub(crate) fn new(
+        anomaly: &'static str,
+        headline: &'static str,
+        explanation: String,
+    ) -> Explanation {
+        Explanation { anomaly, headline, explanation }
     }
 }
 
 /// A model's wording for values that should not exist. Each pair is a headline and a verb phrase in
 /// which `#` stands for the value.
-pub(crate) struct Nouns {
+pub(crate) struct Wording {
     /// The result contains a value that was never written.
     pub(crate) unmade: [&'static str; 2],
     /// The result contains a value whose write was reported as failed.
@@ -63,12 +67,12 @@ fn has_failed(operation: &Operation) -> bool {
 
 impl Case<'_> {
     /// Describes an operation, as in `client 3’s “read → 5” (C)`.
-    pub(crate) fn one(&self, index: u32) -> String {
+    pub(crate) fn describe(&self, index: u32) -> String {
         format!("{}’s {}", words::client(self.operation(index)), self.quoted(index))
     }
 
     /// Describes an operation and its node, capitalized to start a sentence.
-    pub(crate) fn capital_one(&self, index: u32) -> String {
+    pub(crate) fn describe_capitalized(&self, index: u32) -> String {
         let client = words::capital(&words::client(self.operation(index)));
         format!("{client}’s {}", self.quoted_on(index))
     }
@@ -102,7 +106,7 @@ impl Case<'_> {
 
     /// Lists operations, as in `client 1’s “write 5” (A) and client 2’s “write 6” (B)`.
     pub(crate) fn several(&self, indices: &[u32]) -> String {
-        words::listed(&indices.iter().map(|&index| self.one(index)).collect::<Vec<_>>())
+        words::listed(&indices.iter().map(|&index| self.describe(index)).collect::<Vec<_>>())
     }
 
     /// Describes the start of the blocked operation relative to `before`, as in `30.0 ms later
@@ -132,10 +136,13 @@ impl Case<'_> {
     }
 
     /// The generic explanation, used if no specific anomaly matches.
-    pub(crate) fn fallback(&self, why: &str) -> Told {
+    pub(crate) fn fallback(&self, why: &str) -> Explanation {
         let mut explanation = match self.operations {
             [alone] => {
-                format!("{} cannot have this result in any order.", self.capital_one(*alone))
+                format!(
+                    "{} cannot have this result in any order.",
+                    self.describe_capitalized(*alone)
+                )
             }
             several => format!(
                 "No order of these {} operations gives every client the result it got.",
@@ -143,7 +150,7 @@ impl Case<'_> {
             ),
         };
         if self.is_blocked && self.operations.len() > 1 {
-            let blocked = self.one(self.blocked);
+            let blocked = self.describe(self.blocked);
             explanation.push_str(&format!(" Without {blocked} there is one."));
         }
         if !why.is_empty() {
@@ -151,7 +158,7 @@ impl Case<'_> {
             explanation.push_str(why);
         }
         let headline = "No order of the operations explains what clients saw.";
-        Told::new("not-linearizable", headline, explanation)
+        Explanation::new("not-linearizable", headline, explanation)
     }
 
     /// Explains that a write was reported as failed although the blocked operation observed it.
@@ -161,23 +168,24 @@ impl Case<'_> {
             _ => "was reported as failed",
         };
         // The operation was retried and observed its own first attempt.
-        let blocked = if change == self.blocked { "it".to_owned() } else { self.one(self.blocked) };
+        let blocked =
+            if change == self.blocked { "it".to_owned() } else { self.describe(self.blocked) };
         format!(
             "{} {reported}, so it must never take effect. But {blocked} {shows}. (If an \
              operation may have taken effect, as after a timeout, record it as info.)",
-            self.capital_one(change),
+            self.describe_capitalized(change),
         )
     }
 
     /// Explains a value that no operation could have written in time, or returns `None` if one
     /// could have. `makes` returns whether an operation writes the value, or would have if it had
     /// not failed.
-    pub(crate) fn unmade(
+    pub(crate) fn explain_unwritten(
         &self,
-        nouns: &Nouns,
+        nouns: &Wording,
         shown: &str,
         makes: impl Fn(u32, &Operation) -> bool,
-    ) -> Option<Told> {
+    ) -> Option<Explanation> {
         let first = |failed: bool, is_early: bool| {
             let mut all = self.whole().filter(|(_, operation)| {
                 has_failed(operation) == failed
@@ -193,7 +201,7 @@ impl Case<'_> {
             && let Some(change) = first(true, true)
         {
             let shows = nouns.failed[1].replace('#', shown);
-            return Some(Told::new(
+            return Some(Explanation::new(
                 "failed-write-read",
                 nouns.failed[0],
                 self.failed(change, &shows),
@@ -205,18 +213,19 @@ impl Case<'_> {
         };
         let maker = late.or_else(|| first(true, false));
         let did = if maker.is_some() { nouns.early[1] } else { nouns.unmade[1] };
-        let mut text = format!("{} {}.", self.capital_one(self.blocked), did.replace('#', shown));
+        let mut text =
+            format!("{} {}.", self.describe_capitalized(self.blocked), did.replace('#', shown));
         if let Some(maker) = maker {
-            let (who, later) = (self.capital_one(maker), self.later(self.blocked, maker));
+            let (who, later) = (self.describe_capitalized(maker), self.later(self.blocked, maker));
             text.push_str(&format!(" {who} was the first, and began {later}."));
         }
-        Some(Told::new(anomaly, headline, text))
+        Some(Explanation::new(anomaly, headline, text))
     }
 
     /// Says that a write was acknowledged before the blocked operation began, and appends
     /// `and_then`.
     pub(crate) fn acknowledged(&self, change: u32, and_then: &str) -> String {
-        let (change, began) = (self.capital_one(change), self.began(change));
+        let (change, began) = (self.describe_capitalized(change), self.began(change));
         format!("{change} was acknowledged. {began}{and_then}.")
     }
 
@@ -227,16 +236,18 @@ impl Case<'_> {
     /// that no trace contains, and a write that is never seen again. The tuple holds the write, its
     /// value and the opening sentences. `shows` returns whether an operation observed the value,
     /// and `replaces` whether it may have overwritten it.
-    pub(crate) fn lacking(
+    pub(crate) fn explain_missing(
         &self,
         [is_stale, is_lost, is_unseen]: [&'static str; 3],
         (change, name, text): (u32, &str, String),
         shows: impl Fn(u32, &Operation) -> bool,
         replaces: impl Fn(u32, &Operation) -> bool,
-    ) -> Told {
-        let stale = |more: String| Told::new("stale-read", is_stale, format!("{text} {more}"));
-        let lost =
-            |headline, more: String| Told::new("lost-write", headline, format!("{text} {more}"));
+    ) -> Explanation {
+        let stale =
+            |more: String| Explanation::new("stale-read", is_stale, format!("{text} {more}"));
+        let lost = |headline, more: String| {
+            Explanation::new("lost-write", headline, format!("{text} {more}"))
+        };
         let made = self.operation(change);
         let others = self.whole().filter(|&(index, _)| index != self.blocked && index != change);
         let is_after = |operation: &Operation| operation.completed > made.invoked;
@@ -246,7 +257,7 @@ impl Case<'_> {
             .filter(|&(index, operation)| shows(index, operation))
             .min_by_key(|(_, operation)| operation.completed);
         if let Some((index, _)) = witness {
-            return stale(format!("{} shows {name}.", self.capital_one(index)));
+            return stale(format!("{} shows {name}.", self.describe_capitalized(index)));
         }
         match self.known.effect(change) {
             Some(Some((node, index))) => {
@@ -270,7 +281,7 @@ impl Case<'_> {
             .clone()
             .find(|(_, operation)| is_after(operation) && operation.invoked < blocked.completed);
         if let Some((index, _)) = replaced {
-            let by = self.one(index);
+            let by = self.describe(index);
             return stale(format!("No later read shows {name}; {by} may have replaced it."));
         }
         // If the value was overwritten before any other read, we cannot know whether the write was
@@ -293,7 +304,7 @@ impl Case<'_> {
             Some((index, _)) => stale(format!(
                 "No other client read the key between the write of {name} and {}, which may have \
                  replaced it.",
-                self.one(index)
+                self.describe(index)
             )),
             None => lost(is_unseen, format!("No later read in this history shows {name}.")),
         }

@@ -14,11 +14,11 @@ use std::collections::HashSet;
 
 use serde_json::Value as Json;
 
-use super::{Case, Object, without_pieces};
+use super::{Case, Object, delta_debug};
 use crate::analysis::{Finding, OperationId, WitnessEffect, WitnessFile, WitnessNote};
 use crate::history::{Function, History, NEVER, Operation, Outcome, Value};
+use crate::linear::context::{CheckContext, Evidence};
 use crate::linear::search::Budget;
-use crate::linear::setting::{Known, Setting};
 
 const ADDED_FIRST: usize = 8;
 
@@ -27,7 +27,7 @@ const ADDED_MAX: usize = 1 << 12;
 
 /// Explains a single-key history, given its note. Returns `None` if no violation was confirmed in
 /// time.
-pub(crate) type Tell<'a> = dyn Fn(&History, &Known<'_>) -> Option<Finding> + 'a;
+pub(crate) type Explain<'a> = dyn Fn(&History, &Evidence<'_>) -> Option<Finding> + 'a;
 
 fn id(operation: &Operation) -> OperationId {
     OperationId {
@@ -67,11 +67,11 @@ pub(super) fn is_start_open<O: Object>(object: &O, case: &Case<'_>) -> bool {
 
 /// Extends a finding's witness file until checking it gives the same finding. `all` holds the key's
 /// operations. The file is left unchanged if time runs out or too many operations are needed.
-pub(crate) fn settle(
-    setting: &Setting<'_>,
+pub(crate) fn complete(
+    setting: &CheckContext<'_>,
     all: &[u32],
     finding: &mut Finding,
-    tell: &Tell<'_>,
+    tell: &Explain<'_>,
 ) -> Option<()> {
     finding.witness.as_mut()?.file.note.model = Some(setting.model.to_string());
     let (history, file) = (setting.history, &finding.witness.as_ref()?.file);
@@ -81,7 +81,7 @@ pub(crate) fn settle(
     let lines = all.chunk_by(|&one, &next| history[one].invoked == history[next].invoked);
     let (least, others): (Vec<&[u32]>, Vec<&[u32]>) =
         lines.partition(|line| named.contains(&of_id(&id(&history[line[0]]))));
-    let trial = Trial { history, finding, note: &file.note, tell };
+    let trial = Candidate { history, finding, note: &file.note, explain: tell };
     let least = least.concat();
     let (operations, initial) = trial.grown(&least, others, setting.budget)?;
     let file = &mut finding.witness.as_mut()?.file;
@@ -92,14 +92,14 @@ pub(crate) fn settle(
     Some(())
 }
 
-struct Trial<'a> {
+struct Candidate<'a> {
     history: &'a History,
     finding: &'a Finding,
     note: &'a WitnessNote,
-    tell: &'a Tell<'a>,
+    explain: &'a Explain<'a>,
 }
 
-impl Trial<'_> {
+impl Candidate<'_> {
     /// Finds an initial value with which `operations` give the same finding: either the key's own,
     /// or the value expected by the first cas whose writer is not included. Returns `None` if
     /// neither works.
@@ -110,7 +110,7 @@ impl Trial<'_> {
         [own].into_iter().chain(found.map(Some)).find_map(|value| {
             let initial = value.map(|value| self.history.values.json(value));
             let part = self.history.part(operations, initial.as_ref());
-            let again = (self.tell)(&part, &Known::noted(&part, self.note))?;
+            let again = (self.explain)(&part, &Evidence::noted(&part, self.note))?;
             is_same(self.finding, &again).then_some(initial)
         })
     }
@@ -118,7 +118,7 @@ impl Trial<'_> {
     /// The expected value of the first successful cas whose writer is not among `operations`.
     fn unexplained(&self, operations: &[u32]) -> Option<Value> {
         let operations = || operations.iter().map(|&index| &self.history[index]);
-        let gives = |value| operations().any(|operation| operation.gives() == Some(value));
+        let gives = |value| operations().any(|operation| operation.stored_value() == Some(value));
         let cas = operations().filter(|operation| {
             operation.function == Function::Cas && operation.outcome == Outcome::Ok
         });
@@ -161,7 +161,7 @@ impl Trial<'_> {
             grown = with(&others[..added]);
         }
         others.truncate(added);
-        without_pieces(others, budget, |rest, _| {
+        delta_debug(others, budget, |rest, _| {
             grown = Some(with(&rest)?);
             Some(rest)
         });

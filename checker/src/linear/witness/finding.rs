@@ -4,12 +4,14 @@
 use std::collections::BTreeSet;
 
 use super::explain::{labelled, named};
-use super::{Asked, Case, Object, Opinion, SHOWN_MAX, Shrunk, file, observes, tiny, words};
+use super::{
+    Case, ConfirmRequest, Confirmer, Object, SHOWN_MAX, Shrunk, file, observes, tiny, words,
+};
 use crate::analysis::{Finding, Gap, OrderStep, Slot, Witness, WitnessOperation};
 use crate::history::{History, NEVER_NS, Outcome};
+use crate::linear::context::CheckContext;
 use crate::linear::machine::{Machine, Problem};
 use crate::linear::search::search;
-use crate::linear::setting::Setting;
 
 /// Shown as the initial value if operations outside the witness may have changed it.
 const AN_EARLIER_VALUE: &str = "an earlier value";
@@ -25,10 +27,14 @@ struct Blocked {
     order: Option<Vec<u32>>,
 }
 
-pub(super) fn finding<O: Object>(object: &O, asked: &Asked<'_>, shrunk: &Shrunk) -> Finding {
-    let Setting { history, known, budget, .. } = *asked.setting;
+pub(super) fn finding<O: Object>(
+    object: &O,
+    asked: &ConfirmRequest<'_>,
+    shrunk: &Shrunk,
+) -> Finding {
+    let CheckContext { history, known, budget, .. } = *asked.setting;
     let operations = &shrunk.operations;
-    let blocked = find_blocked(&Opinion { object, history, budget }, operations);
+    let blocked = find_blocked(&Confirmer { object, history, budget }, operations);
     let about = blocked
         .as_ref()
         .map_or_else(|| last_returned(history, operations), |blocked| blocked.operation);
@@ -48,7 +54,7 @@ pub(super) fn finding<O: Object>(object: &O, asked: &Asked<'_>, shrunk: &Shrunk)
         explanation.push_str(" (Shrinking ran out of time, so a smaller witness may exist.)");
     }
     let context = named(&explanation);
-    let shown = Shown::new(operations, about, &context);
+    let shown = DisplayedOperations::new(operations, about, &context);
     let mut explanation = labelled(&explanation, &|index| shown.label(index));
     let left_out = operations.iter().filter(|&&index| !shown.has(index)).count();
     if left_out > 0 {
@@ -71,11 +77,11 @@ pub(super) fn finding<O: Object>(object: &O, asked: &Asked<'_>, shrunk: &Shrunk)
 
 /// The operations that a witness displays, each with whether it belongs to the proof. The others
 /// are only mentioned in the text.
-struct Shown(Vec<(u32, bool)>);
+struct DisplayedOperations(Vec<(u32, bool)>);
 
-impl Shown {
+impl DisplayedOperations {
     /// If the proof is too long to display, keeps the part that leads up to the operation `about`.
-    fn new(essential: &[u32], about: u32, named: &[u32]) -> Shown {
+    fn new(essential: &[u32], about: u32, named: &[u32]) -> DisplayedOperations {
         let end = essential.partition_point(|&index| index <= about);
         let end = end.max(SHOWN_MAX).min(essential.len());
         let shown = essential[end.saturating_sub(SHOWN_MAX)..end].iter().chain(named);
@@ -83,7 +89,7 @@ impl Shown {
             shown.map(|index| (*index, essential.binary_search(index).is_ok())).collect();
         shown.sort_unstable();
         shown.dedup();
-        Shown(shown)
+        DisplayedOperations(shown)
     }
 
     fn has(&self, index: u32) -> bool {
@@ -98,8 +104,8 @@ impl Shown {
 
 /// Chooses the operation to blame: one without which the others are linearizable. Reads make the
 /// clearest explanation, and later ones are preferred.
-fn find_blocked<O: Object>(opinion: &Opinion<'_, O>, operations: &[u32]) -> Option<Blocked> {
-    let Opinion { object, history, budget } = *opinion;
+fn find_blocked<O: Object>(opinion: &Confirmer<'_, O>, operations: &[u32]) -> Option<Blocked> {
+    let Confirmer { object, history, budget } = *opinion;
     let mut candidates: Vec<u32> = operations
         .iter()
         .copied()
@@ -152,10 +158,10 @@ fn witness<O: Object>(
     object: &O,
     case: &Case<'_>,
     blocked: Option<&Blocked>,
-    shown: &Shown,
+    shown: &DisplayedOperations,
 ) -> Witness {
     let history = case.history;
-    let needed = Opinion { object, history, budget: case.budget }.needed(case.operations);
+    let needed = Confirmer { object, history, budget: case.budget }.needed(case.operations);
     let operations = shown
         .0
         .iter()
@@ -212,7 +218,7 @@ struct Replay<'a, O: Object> {
     object: &'a O,
     case: &'a Case<'a>,
     problem: Problem<O::Machine>,
-    shown: &'a Shown,
+    shown: &'a DisplayedOperations,
 }
 
 impl<O: Object> Replay<'_, O> {

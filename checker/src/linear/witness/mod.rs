@@ -12,12 +12,12 @@ pub(crate) mod words;
 
 use std::time::{Duration, Instant};
 
+use super::context::{CheckContext, Decision, Evidence};
 use super::machine::{Machine, Problem};
 use super::search::{Budget, search};
-use super::setting::{Decision, Known, Setting};
 use crate::analysis::Finding;
 use crate::history::{History, Operation, Value};
-pub(crate) use explain::{Nouns, Told, labelled, named};
+pub(crate) use explain::{Explanation, Wording, labelled, named};
 
 /// The extra time for confirming a witness after shrinking has stopped.
 const CONFIRM_TIME: Duration = Duration::from_secs(2);
@@ -60,7 +60,7 @@ pub(crate) trait Object {
     fn words(&self, machine: &Self::Machine, state: u32) -> String;
 
     /// Explains why a minimal set of operations is not linearizable.
-    fn explain(&self, case: &Case<'_>) -> Told;
+    fn explain(&self, case: &Case<'_>) -> Explanation;
 
     /// Adds the operations that `operations` depend on, so that `close` keeps all of them.
     fn complete(&self, operations: &[u32]) -> Vec<u32> {
@@ -91,13 +91,13 @@ pub(crate) struct Case<'a> {
     /// operation.
     pub(crate) is_blocked: bool,
     pub(crate) initial: Value,
-    pub(crate) known: &'a Known<'a>,
+    pub(crate) known: &'a Evidence<'a>,
     pub(crate) budget: &'a Budget,
 }
 
 /// A request to confirm and explain a key that was found not linearizable.
-pub(crate) struct Asked<'a> {
-    pub(crate) setting: &'a Setting<'a>,
+pub(crate) struct ConfirmRequest<'a> {
+    pub(crate) setting: &'a CheckContext<'a>,
     pub(crate) all: &'a [u32],
     pub(crate) decision: &'a Decision,
     /// The deadline for shrinking.
@@ -114,16 +114,16 @@ impl Case<'_> {
     }
 }
 
-pub(crate) fn confirm<O: Object>(object: &O, asked: &Asked<'_>) -> Confirmed {
-    let Setting { history, budget, .. } = *asked.setting;
-    let opinion = Opinion { object, history, budget: &budget.until(asked.until) };
+pub(crate) fn confirm<O: Object>(object: &O, asked: &ConfirmRequest<'_>) -> Confirmed {
+    let CheckContext { history, budget, .. } = *asked.setting;
+    let opinion = Confirmer { object, history, budget: &budget.until(asked.until) };
     let Some(start) = opinion.start(asked) else {
         return Confirmed::Unconfirmed(
             "a violation was suspected, but the second checker did not confirm it",
         );
     };
     let shrunk = opinion.shrink(start);
-    let opinion = Opinion { budget: &budget.until(asked.until + CONFIRM_TIME), ..opinion };
+    let opinion = Confirmer { budget: &budget.until(asked.until + CONFIRM_TIME), ..opinion };
     if opinion.is_confirmed(&shrunk.operations) != Some(true) {
         return Confirmed::Unconfirmed(
             "a violation was suspected, but the second checker ran out of time",
@@ -141,15 +141,15 @@ struct Shrunk {
 
 /// Confirms and shrinks a violation. It uses the small checker, or the searches for larger sets.
 /// Neither shares code with the direct algorithms.
-struct Opinion<'a, O> {
+struct Confirmer<'a, O> {
     object: &'a O,
     history: &'a History,
     budget: &'a Budget,
 }
 
-impl<O: Object> Opinion<'_, O> {
+impl<O: Object> Confirmer<'_, O> {
     /// Returns the smallest known violating set, from which shrinking starts.
-    fn start(&self, asked: &Asked<'_>) -> Option<Vec<u32>> {
+    fn start(&self, asked: &ConfirmRequest<'_>) -> Option<Vec<u32>> {
         let (object, history, all) = (self.object, self.history, asked.all);
         // A witness file lists its proof. Like every other hint, it is verified before it is used.
         let noted = asked.setting.known.proof.iter().copied();
@@ -196,7 +196,7 @@ impl<O: Object> Opinion<'_, O> {
         loop {
             let before = operations.len();
             let mut is_minimal = true;
-            operations = without_pieces(operations, self.budget, |rest, size| {
+            operations = delta_debug(operations, self.budget, |rest, size| {
                 let rest = self.object.close(&rest)?;
                 let is_violation = self.is_violation(&rest);
                 // An undecided subset might be a smaller violation.
@@ -226,7 +226,7 @@ impl<O: Object> Opinion<'_, O> {
 
 /// Delta debugging: tries to remove smaller and smaller chunks. `reduced` receives the remainder
 /// and the chunk size, and returns the new set if the removal is acceptable.
-fn without_pieces<T: Clone>(
+fn delta_debug<T: Clone>(
     mut kept: Vec<T>,
     budget: &Budget,
     mut reduced: impl FnMut(Vec<T>, usize) -> Option<Vec<T>>,

@@ -1,15 +1,15 @@
 //! Tests that the searches, the second checker, shrinking and explaining all check the deadline
-//! often enough. They count work instead of measuring time; see [`Looks`].
+//! often enough. They count work instead of measuring time; see [`CountingClock`].
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::{Asked, Case, Confirmed, Object, Opinion, Told, confirm};
+use super::{Case, ConfirmRequest, Confirmed, Confirmer, Explanation, Object, confirm};
 use crate::history::History;
 use crate::history::written::{lines, source};
+use crate::linear::context::{CheckContext, Decision, Evidence};
 use crate::linear::machine::{Machine, Need, Problem};
-use crate::linear::search::{Budget, Kind, Looks, search_by};
-use crate::linear::setting::{Decision, Known, Setting};
+use crate::linear::search::{Budget, CountingClock, Strategy, search_by};
 use crate::object::counter::CounterObject;
 use crate::object::register::{self, RegisterObject};
 
@@ -21,7 +21,7 @@ const WORK_MAX: u64 = 200_000;
 #[derive(Clone)]
 struct Watched<M> {
     machine: M,
-    looks: Arc<Looks>,
+    looks: Arc<CountingClock>,
 }
 
 impl<M: Machine> Machine for Watched<M> {
@@ -59,7 +59,7 @@ impl<M: Machine> Machine for Watched<M> {
     }
 }
 
-fn watched<M: Machine>(problem: Problem<M>, looks: &Arc<Looks>) -> Problem<Watched<M>> {
+fn watched<M: Machine>(problem: Problem<M>, looks: &Arc<CountingClock>) -> Problem<Watched<M>> {
     let Problem { machine, steps, operations } = problem;
     Problem { machine: Watched { machine, looks: looks.clone() }, steps, operations }
 }
@@ -67,7 +67,7 @@ fn watched<M: Machine>(problem: Problem<M>, looks: &Arc<Looks>) -> Problem<Watch
 /// An object whose work is counted.
 struct WatchedObject<O> {
     object: O,
-    looks: Arc<Looks>,
+    looks: Arc<CountingClock>,
 }
 
 impl<O: Object> Object for WatchedObject<O> {
@@ -87,7 +87,7 @@ impl<O: Object> Object for WatchedObject<O> {
         self.object.words(&machine.machine, state)
     }
 
-    fn explain(&self, case: &Case<'_>) -> Told {
+    fn explain(&self, case: &Case<'_>) -> Explanation {
         case.fallback("")
     }
 }
@@ -125,7 +125,7 @@ fn each_search_looks_at_the_clock_often_and_ends_with_it() {
     let history = self::history("add", 60, 20, 1_000_000);
     let own = history.by_key().operations(0);
     let counters = || CounterObject::new(&history, own).problem(own);
-    for kind in Kind::ALL {
+    for kind in Strategy::ALL {
         for end in [3, 200] {
             ends_with_the_clock(kind, registers(), end);
             let decided = ends_with_the_clock(kind, counters(), end);
@@ -135,7 +135,7 @@ fn each_search_looks_at_the_clock_often_and_ends_with_it() {
 }
 
 /// Runs one search and returns whether it finished before the deadline.
-fn ends_with_the_clock<M: Machine>(kind: Kind, problem: Problem<M>, end: u64) -> bool {
+fn ends_with_the_clock<M: Machine>(kind: Strategy, problem: Problem<M>, end: u64) -> bool {
     let (budget, looks) = Budget::counted(end);
     let found = search_by(&[kind], &watched(problem, &looks), &budget);
     let decided = found.linearizable.is_some();
@@ -153,7 +153,7 @@ fn the_second_checker_looks_at_the_clock_often_and_ends_with_it() {
     let own = history.by_key().operations(0);
     let (budget, looks) = Budget::counted(20);
     let object = WatchedObject { object: CounterObject::new(&history, own), looks: looks.clone() };
-    let opinion = Opinion { object: &object, history: &history, budget: &budget };
+    let opinion = Confirmer { object: &object, history: &history, budget: &budget };
     let decided = opinion.decide(&object.problem(own));
     assert_eq!(decided, None);
     assert_eq!(looks.looks(), 20);
@@ -169,7 +169,7 @@ fn shrinking_and_telling_look_at_the_clock_often_and_end_with_it() {
         let (budget, looks) = Budget::counted(end);
         let object = RegisterObject::new(&history, own);
         let object = WatchedObject { object, looks: looks.clone() };
-        let opinion = Opinion { object: &object, history: &history, budget: &budget };
+        let opinion = Confirmer { object: &object, history: &history, budget: &budget };
         let shrunk = opinion.shrink(own.to_vec());
         assert!(shrunk.operations.len() == 1 || !shrunk.is_minimal);
         assert!(looks.most() < WORK_MAX, "{} while shrinking, of {end}", looks.most());
@@ -178,10 +178,11 @@ fn shrinking_and_telling_look_at_the_clock_often_and_end_with_it() {
         let (budget, looks) = Budget::counted(end);
         let object = RegisterObject::new(&history, own);
         let object = WatchedObject { object, looks: looks.clone() };
-        let known = &Known::default();
-        let setting = &Setting { history: &history, model: register::KIND, known, budget: &budget };
+        let known = &Evidence::default();
+        let setting =
+            &CheckContext { history: &history, model: register::KIND, known, budget: &budget };
         let until = Instant::now() + Duration::from_secs(3600);
-        let asked = Asked { setting, all: own, decision: &Decision::default(), until };
+        let asked = ConfirmRequest { setting, all: own, decision: &Decision::default(), until };
         let is_told = matches!(confirm(&object, &asked), Confirmed::Finding(_));
         assert!(is_told || end < 1_000);
         assert!(looks.most() < WORK_MAX, "{} while explaining, of {end}", looks.most());

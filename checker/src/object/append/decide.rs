@@ -18,15 +18,15 @@ use hashbrown::{HashMap, HashSet};
 use super::lists::Lists;
 use super::{ListObject, ListOperation};
 use crate::history::{Function, History, Outcome};
+use crate::linear::context::{CheckContext, Decision};
 use crate::linear::machine::{Machine, Problem};
-use crate::linear::setting::{Decision, Setting};
 use crate::object::register::calls::{Call, Effect, NIL};
 use crate::object::register::decide_calls;
 use crate::object::{by_invocation, placed};
 
 const METHOD: &str = "list-order";
 
-pub(super) fn decide(setting: &Setting<'_>, operations: &[u32]) -> Decision {
+pub(super) fn decide(setting: &CheckContext<'_>, operations: &[u32]) -> Decision {
     let history = setting.history;
     if let Ok(lists) = Lists::new(history, operations) {
         let shown = Reads::new(history, operations, &lists);
@@ -41,7 +41,7 @@ pub(super) fn decide(setting: &Setting<'_>, operations: &[u32]) -> Decision {
         }
     }
     let object = ListObject::new(history, operations);
-    setting.search(&Prefixes::problem(history, &object.calls(operations)))
+    setting.search(&PrefixMachine::problem(history, &object.calls(operations)))
 }
 
 const EMPTY: u32 = NIL;
@@ -115,7 +115,7 @@ impl<'a> Reads<'a> {
 
     /// The prefixes of the list that a read returned.
     fn shown(&self, index: u32) -> &[u32] {
-        match self.lists.shown.get(&index) {
+        match self.lists.results.get(&index) {
             Some(shown) if shown.length > 0 => {
                 &self.prefixes[shown.sequence as usize][..shown.length as usize]
             }
@@ -184,16 +184,19 @@ enum PrefixOperation {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Prefixes {
+pub(crate) struct PrefixMachine {
     acts: Vec<PrefixOperation>,
     longer: HashMap<(u32, u32), u32>,
     /// The elements that cannot have been lost.
     kept: HashSet<u32>,
 }
 
-impl Prefixes {
+impl PrefixMachine {
     /// Each call comes with the index of its operation.
-    pub(crate) fn problem(history: &History, calls: &[(u32, ListOperation)]) -> Problem<Prefixes> {
+    pub(crate) fn problem(
+        history: &History,
+        calls: &[(u32, ListOperation)],
+    ) -> Problem<PrefixMachine> {
         let mut tree = Tree::default();
         let mut made: HashMap<u32, usize> = HashMap::new();
         let mut one_by_one = true;
@@ -220,7 +223,7 @@ impl Prefixes {
             (one_by_one && made <= tree.places(element).len()).then_some(element)
         };
         let kept = made.into_iter().filter_map(stays).collect();
-        let machine = |acts| Prefixes { acts, longer: tree.longer, kept };
+        let machine = |acts| PrefixMachine { acts, longer: tree.longer, kept };
         Problem::new(placed(history, acts.into_iter()), machine)
     }
 
@@ -236,7 +239,7 @@ impl Prefixes {
     }
 }
 
-impl Machine for Prefixes {
+impl Machine for PrefixMachine {
     fn initial(&mut self) -> u32 {
         EMPTY
     }

@@ -27,7 +27,7 @@ pub(crate) struct ReadPrefix {
 #[derive(Debug, Default)]
 pub(crate) struct Lists {
     pub(crate) sequences: Vec<Sequence>,
-    pub(crate) shown: HashMap<u32, ReadPrefix>,
+    pub(crate) results: HashMap<u32, ReadPrefix>,
     /// Maps each append or write to its element, or to `None` if its value is empty.
     pub(crate) element_of: HashMap<u32, Option<u32>>,
     /// Elements that reads returned but no operation added. No valid list contains them.
@@ -46,7 +46,7 @@ impl Lists {
     pub(crate) fn new(history: &History, operations: &[u32]) -> Result<Lists, Ambiguous> {
         let mut lists = Lists::default();
         let mut words = Dictionary::default();
-        let is_of_members = is_of_members(history, operations);
+        let is_of_members = reads_are_lists(history, operations);
         for &index in operations {
             let operation = &history[index];
             if operation.outcome == Outcome::Fail {
@@ -58,12 +58,12 @@ impl Lists {
                 }
                 Function::Append | Function::Write => {
                     let json = history.values.json(operation.value);
-                    let text = text_of(&json);
+                    let text = element_text(&json);
                     // An empty string adds nothing to a string, but it is an ordinary member of a
                     // list.
                     let is_member = is_of_members && operation.function == Function::Append;
-                    let element =
-                        (is_member || !text.is_empty()).then(|| lists.element(&name_of(&json)));
+                    let element = (is_member || !text.is_empty())
+                        .then(|| lists.element(&element_name(&json)));
                     if let Some(element) = element.filter(|_| !text.is_empty()) {
                         words.add(&text, element);
                     }
@@ -73,9 +73,9 @@ impl Lists {
             }
         }
         for &index in operations {
-            if let Some(value) = history[index].shown() {
+            if let Some(value) = history[index].read_result() {
                 let shown = lists.show(history, value, &words)?;
-                lists.shown.insert(index, shown);
+                lists.results.insert(index, shown);
             }
         }
         Ok(lists)
@@ -109,7 +109,7 @@ impl Lists {
         match history.values.json(value) {
             Json::Null => Ok(ReadPrefix { sequence: u32::MAX, length: 0 }),
             Json::Array(members) => Ok(self.show_list(&members)),
-            other => self.show_text(&text_of(&other), words),
+            other => self.show_text(&element_text(&other), words),
         }
     }
 
@@ -126,7 +126,7 @@ impl Lists {
         if let Some(&element) = number.and_then(|number| self.numbers.get(&number)) {
             return element;
         }
-        let name = name_of(member);
+        let name = element_name(member);
         let known = self.elements.get(&name).copied();
         let element = known.unwrap_or_else(|| self.element(&name));
         if known.is_none() {
@@ -204,20 +204,20 @@ fn is_written_list(json: &Json) -> bool {
     json.as_array().is_some_and(|members| !members.is_empty())
 }
 
-pub(crate) fn is_of_members(history: &History, operations: &[u32]) -> bool {
-    let mut shown = operations.iter().filter_map(|&index| history[index].shown());
+pub(crate) fn reads_are_lists(history: &History, operations: &[u32]) -> bool {
+    let mut shown = operations.iter().filter_map(|&index| history[index].read_result());
     shown.any(|value| history.values.is_list(value))
 }
 
 /// The name that identifies a value as an element. Values with empty text, such as `null` and `[]`,
 /// get distinct names.
-pub(super) fn name_of(json: &Json) -> String {
-    let text = text_of(json);
+pub(super) fn element_name(json: &Json) -> String {
+    let text = element_text(json);
     if text.is_empty() { format!("\0{json}") } else { text }
 }
 
 /// The text that a value adds to a string.
-pub(crate) fn text_of(json: &Json) -> String {
+pub(crate) fn element_text(json: &Json) -> String {
     match json {
         Json::Null => String::new(),
         Json::String(text) => text.clone(),

@@ -10,30 +10,30 @@ use std::collections::HashMap;
 
 use serde_json::Value as Json;
 
-use super::{ByElement, Card, ModelKind, by_invocation, effective, interned, list_words};
+use super::{ByElement, ModelKind, ModelSpec, by_invocation, effective, interned, list_words};
 use crate::history::{Function, History, Operation, Outcome, Value};
 use crate::linear::machine::{Interned, Problem};
 use crate::linear::search::{Budget, search};
-use crate::linear::witness::{Case, Nouns, Object, Told, confirm, words};
+use crate::linear::witness::{Case, Explanation, Object, Wording, confirm, words};
 use crate::model::Model;
 use crate::numbers::times;
-pub(crate) use decide::Prefixes;
-use lists::{Lists, is_of_members, name_of, text_of};
+pub(crate) use decide::PrefixMachine;
+use lists::{Lists, element_name, element_text, reads_are_lists};
 
 /// The append list model.
-pub const KIND: ModelKind = CARD.kind();
+pub const KIND: ModelKind = SPEC.kind();
 
-pub(crate) const CARD: Card = Card {
-    word: "append",
+pub(crate) const SPEC: ModelSpec = ModelSpec {
+    name: "append",
     plural: "append lists",
     counted: None,
     functions: &[Function::Append, Function::Read, Function::Write, Function::Delete],
-    tells: |history| history.census().has(Function::Append),
-    begins: |_| {
-        Err("empty: to give a list initial contents, put a write or an append at the start of \
-             the history")
+    matches: |history| history.census().has(Function::Append),
+    validate_initial: |_| {
+        Err("empty (for initial contents, put a write or an append at the start of \
+             the history)")
     },
-    trouble: None,
+    validate_value: None,
     other: None,
     decide: decide::decide,
     confirm: |asked| confirm(&ListObject::new(asked.setting.history, asked.all), asked),
@@ -123,7 +123,7 @@ impl<'a> ListObject<'a> {
             .collect();
         let (is_of_members, members) = match lists {
             Some(_) => (false, HashMap::new()),
-            None => (is_of_members(history, operations), number_members(history, operations)),
+            None => (reads_are_lists(history, operations), number_members(history, operations)),
         };
         let producers = ByElement::new(producers.into_iter());
         ListObject { history, lists, producers, changing, emptying, is_of_members, members }
@@ -137,7 +137,7 @@ impl<'a> ListObject<'a> {
     }
 
     pub(crate) fn producers(&self, element: u32) -> &[u32] {
-        self.producers.of(element)
+        self.producers.get(element)
     }
 
     /// The model calls for some operations. Elements whose appends are not all among them are
@@ -152,7 +152,7 @@ impl<'a> ListObject<'a> {
                 (None, function) => self.raw(function, operation.value),
                 (Some(lists), function) => {
                     let mut elements = match function {
-                        Function::Read => lists.elements(lists.shown[&index]).to_vec(),
+                        Function::Read => lists.elements(lists.results[&index]).to_vec(),
                         _ => lists.element_of.get(&index).copied().flatten().into_iter().collect(),
                     };
                     elements.retain(|&element| self.producers.is_in_view(element, operations));
@@ -169,12 +169,12 @@ impl<'a> ListObject<'a> {
     fn raw(&self, function: Function, value: Value) -> Vec<u32> {
         let json = self.history.values.json(value);
         if !self.is_of_members {
-            return text_of(&json).bytes().map(u32::from).collect();
+            return element_text(&json).bytes().map(u32::from).collect();
         }
         match (function, json) {
             (Function::Append, json) => vec![self.member(&json)],
             (_, Json::Array(members)) => members.iter().map(|member| self.member(member)).collect(),
-            (_, json) if text_of(&json).is_empty() => Vec::new(),
+            (_, json) if element_text(&json).is_empty() => Vec::new(),
             (_, json) => vec![self.member(&json)],
         }
     }
@@ -206,7 +206,7 @@ impl Object for ListObject<'_> {
     }
 
     fn search(&self, operations: &[u32], budget: &Budget) -> Option<bool> {
-        search(&Prefixes::problem(self.history, &self.calls(operations)), budget).linearizable
+        search(&PrefixMachine::problem(self.history, &self.calls(operations)), budget).linearizable
     }
 
     fn words(&self, machine: &Self::Machine, state: u32) -> String {
@@ -228,7 +228,7 @@ impl Object for ListObject<'_> {
         };
         let all_empty = self.emptying.iter().all(is_kept);
         let stays = |index: &u32| {
-            let Some(&shown) = lists.shown.get(index) else { return true };
+            let Some(&shown) = lists.results.get(index) else { return true };
             let Some(&first) = lists.elements(shown).first() else { return all_empty };
             let producers = self.producers(first);
             let is_write = |producer: &u32| self.history[*producer].function == Function::Write;
@@ -255,7 +255,7 @@ impl Object for ListObject<'_> {
         let mut complete: Vec<u32> = operations.to_vec();
         complete.extend(&self.emptying);
         for index in operations {
-            if let Some(&shown) = lists.shown.get(index) {
+            if let Some(&shown) = lists.results.get(index) {
                 let producers =
                     lists.elements(shown).iter().flat_map(|&element| self.producers(element));
                 complete.extend(producers);
@@ -266,7 +266,7 @@ impl Object for ListObject<'_> {
 
     /// Classifies the violation. It considers only elements whose operations are all in the minimal
     /// set, or that have no operations. The proof removes all other elements from every read.
-    fn explain(&self, case: &Case<'_>) -> Told {
+    fn explain(&self, case: &Case<'_>) -> Explanation {
         let view = self.lists.as_ref().map(|lists| Explainer { object: self, lists, case });
         let shown = view.as_ref().and_then(|view| Some((view, view.shown(case.blocked)?)));
         let Some((view, elements)) = shown.filter(|_| case.is_blocked) else {
@@ -301,7 +301,7 @@ struct Explainer<'a> {
 
 impl Explainer<'_> {
     fn shown(&self, read: u32) -> Option<Vec<u32>> {
-        let mut shown = self.lists.elements(*self.lists.shown.get(&read)?).to_vec();
+        let mut shown = self.lists.elements(*self.lists.results.get(&read)?).to_vec();
         shown.retain(|&element| self.object.producers.is_in_view(element, self.case.operations));
         Some(shown)
     }
@@ -316,8 +316,8 @@ impl Explainer<'_> {
     }
 
     /// The read returned an element that no client can have appended by then.
-    fn unmade(&self, element: u32) -> Option<Told> {
-        const NOUNS: Nouns = Nouns {
+    fn unmade(&self, element: u32) -> Option<Explanation> {
+        const NOUNS: Wording = Wording {
             unmade: [
                 "A read returned an element that was never appended.",
                 "returned #, which no client appended",
@@ -334,10 +334,10 @@ impl Explainer<'_> {
         let name = self.lists.name(element).unwrap_or_default();
         let would_make = |operation: &Operation| {
             let json = self.case.history.values.json(operation.value);
-            let text = text_of(&json);
+            let text = element_text(&json);
             let is_start = !text.is_empty() && name.starts_with(&text);
             matches!(operation.function, Function::Append | Function::Write)
-                && (is_start || name_of(&json) == name)
+                && (is_start || element_name(&json) == name)
         };
         let makes = |index: u32, operation: &Operation| match operation.outcome {
             Outcome::Fail => would_make(operation),
@@ -347,11 +347,11 @@ impl Explainer<'_> {
             [] => format!("“{name}”"),
             _ => self.object.element(element),
         };
-        self.case.unmade(&NOUNS, &shown, makes)
+        self.case.explain_unwritten(&NOUNS, &shown, makes)
     }
 
     /// The read contains an element more often than it was appended.
-    fn repeated(&self, elements: &[u32]) -> Option<Told> {
+    fn repeated(&self, elements: &[u32]) -> Option<Explanation> {
         let case = self.case;
         let count = |element: u32| elements.iter().filter(|&&other| other == element).count();
         let producers = |element: u32| self.object.producers(element);
@@ -364,10 +364,10 @@ impl Explainer<'_> {
             words::capital(&self.object.element(element)),
             times(producers(element).len() as u64),
             case.several(producers(element)),
-            case.one(case.blocked),
+            case.describe(case.blocked),
             times(count(element) as u64),
         );
-        Some(Told::new(
+        Some(Explanation::new(
             "duplicate-apply",
             "A read returned an element more often than it was appended.",
             explanation,
@@ -376,7 +376,7 @@ impl Explainer<'_> {
 
     /// The read lacks an element that was acknowledged, or returned by another read, before it
     /// began.
-    fn missing(&self, elements: &[u32]) -> Option<Told> {
+    fn missing(&self, elements: &[u32]) -> Option<Explanation> {
         let case = self.case;
         let blocked = case.blocked();
         let ended = case.others().filter(|(_, operation)| operation.ended_before(blocked));
@@ -405,12 +405,12 @@ impl Explainer<'_> {
         let lacks = format!(", and {name} is not in it");
         let stale = "A read is missing an element that was already in the list.";
         if operation.function == Function::Read {
-            let (read, began) = (case.capital_one(index), case.began(index));
+            let (read, began) = (case.describe_capitalized(index), case.began(index));
             let explanation = format!("{read} had shown {name}. {began}{lacks}.");
-            return Some(Told::new("stale-read", stale, explanation));
+            return Some(Explanation::new("stale-read", stale, explanation));
         }
         let shows = |other: u32, _: &Operation| {
-            let shown = self.lists.shown.get(&other);
+            let shown = self.lists.results.get(&other);
             shown.is_some_and(|&shown| self.lists.elements(shown).contains(&element))
         };
         let replaces = |_: u32, operation: &Operation| Explainer::replaces(operation);
@@ -420,11 +420,11 @@ impl Explainer<'_> {
             "An append was acknowledged, and no later read shows it.",
         ];
         let text = case.acknowledged(index, &lacks);
-        Some(case.lacking(headlines, (index, &name, text), shows, replaces))
+        Some(case.explain_missing(headlines, (index, &name, text), shows, replaces))
     }
 
     /// Two reads of which neither is a prefix of the other.
-    fn split(&self, elements: &[u32]) -> Option<Told> {
+    fn split(&self, elements: &[u32]) -> Option<Explanation> {
         let case = self.case;
         if !self.is_only_appended() {
             return None;
@@ -437,11 +437,11 @@ impl Explainer<'_> {
         let explanation = format!(
             "{} and {} disagree: neither list is a prefix of the other, but a list only grows at \
              its end.",
-            case.capital_one(other),
-            case.one(case.blocked),
+            case.describe_capitalized(other),
+            case.describe(case.blocked),
         );
         let headline = "Two reads disagree about the order of a list.";
-        Some(Told::new("split-read", headline, explanation))
+        Some(Explanation::new("split-read", headline, explanation))
     }
 
     /// Two adjacent elements of the read whose appends happened in the opposite order.
@@ -464,8 +464,8 @@ impl Explainer<'_> {
                 "It shows {} before {}, but {} had ended before {} began.",
                 words::value(case.history, case.operation(first).value),
                 words::value(case.history, case.operation(then).value),
-                case.one(then),
-                case.one(first),
+                case.describe(then),
+                case.describe(first),
             )
         })
     }

@@ -6,8 +6,8 @@ use super::timeline::Timeline;
 use super::witness::CounterObject;
 use super::{bounds, mixed, uniform};
 use crate::history::NEVER;
-use crate::linear::setting::{Decision, Setting};
-use crate::linear::witness::{self, Asked, Confirmed, Object};
+use crate::linear::context::{CheckContext, Decision};
+use crate::linear::witness::{self, ConfirmRequest, Confirmed, Object};
 
 /// The windows that are searched around a call at which a construction got stuck: how many calls on each side, and
 /// whether plain additions are included or only accounted for by their totals.
@@ -16,14 +16,14 @@ const WINDOWS: [(usize, bool); 5] = [(16, false), (8, true), (64, false), (24, t
 /// The search steps for one window.
 const WINDOW_STEPS: u64 = 200_000;
 
-pub(super) fn decide(setting: &Setting<'_>, operations: &[u32]) -> Decision {
+pub(super) fn decide(setting: &CheckContext<'_>, operations: &[u32]) -> Decision {
     decide_directly(setting, operations).unwrap_or_else(|| {
         setting.search(&CounterObject::new(setting.history, operations).problem(operations))
     })
 }
 
 /// Returns `None` if the key needs the general search.
-pub(super) fn decide_directly(setting: &Setting<'_>, operations: &[u32]) -> Option<Decision> {
+pub(super) fn decide_directly(setting: &CheckContext<'_>, operations: &[u32]) -> Option<Decision> {
     let timeline = Timeline::new(setting.history, operations)?;
     if let Some(core) = bounds::find_violation(&timeline) {
         return Some(Decision::violation("bounds", core));
@@ -46,7 +46,7 @@ pub(super) fn decide_directly(setting: &Setting<'_>, operations: &[u32]) -> Opti
 
 /// Looks for operations around the completion of `stuck` that have no valid order.
 fn refute_near(
-    setting: &Setting<'_>,
+    setting: &CheckContext<'_>,
     operations: &[u32],
     timeline: &Timeline,
     stuck: u32,
@@ -66,7 +66,7 @@ fn refute_near(
     })
 }
 
-pub(super) fn confirm(asked: &Asked<'_>) -> Confirmed {
+pub(super) fn confirm(asked: &ConfirmRequest<'_>) -> Confirmed {
     let (history, all) = (asked.setting.history, asked.all);
     // A candidate for a witness's file comes without a decision, and may be too long to search.
     let is_undecided = asked.decision.linearizable.is_none();
@@ -76,7 +76,7 @@ pub(super) fn confirm(asked: &Asked<'_>) -> Confirmed {
         return Confirmed::Unconfirmed("the operations have a valid order");
     }
     let object = CounterObject::new(history, all);
-    let mut confirmed = witness::confirm(&object, &Asked { decision, ..*asked });
+    let mut confirmed = witness::confirm(&object, &ConfirmRequest { decision, ..*asked });
     if let Confirmed::Finding(finding) = &mut confirmed
         && let Some(witness) = &mut finding.witness
     {

@@ -6,7 +6,7 @@ use super::partial::{Additions, Change};
 use super::timeline::{Call, Reply, amount};
 use crate::history::{Function, NEVER, Outcome};
 use crate::linear::search::Budget;
-use crate::linear::witness::{Case, Told};
+use crate::linear::witness::{Case, Explanation};
 
 /// How many of the latest failed additions are tested as the cause of a violation.
 const FAILED_ADDITIONS_MAX: usize = 32;
@@ -23,7 +23,7 @@ pub(super) struct Explainer<'a> {
 
 impl Explainer<'_> {
     /// `has_order_with` says whether the witness would have a valid order with one more call.
-    pub(super) fn explain(&self, has_order_with: &dyn Fn(Call, &Budget) -> bool) -> Told {
+    pub(super) fn explain(&self, has_order_with: &dyn Fn(Call, &Budget) -> bool) -> Explanation {
         let case = self.case;
         let calls = case.operations.iter().filter_map(|&index| Call::new(case.history, index));
         let observations: Vec<Call> = calls.filter(Call::is_observation).collect();
@@ -31,7 +31,7 @@ impl Explainer<'_> {
             let text =
                 case.failed(failed, "returned a sum that is possible with it, and not without it");
             let headline = "A client read a sum that includes an addition reported as failed.";
-            return Told::new("failed-write-read", headline, text);
+            return Explanation::new("failed-write-read", headline, text);
         }
         let alone = || observations.iter().rev().find_map(|call| self.out_of_bounds(call));
         let pair = || {
@@ -94,7 +94,7 @@ impl Explainer<'_> {
             Some(latest) => format!(
                 "the additions acknowledged before {label} began bring the counter to {before}; the last of them \
                  is {}",
-                self.case.one(latest.index)
+                self.case.describe(latest.index)
             ),
             None => format!(
                 "the counter starts at {before}, and no addition was acknowledged before {label} began"
@@ -120,7 +120,8 @@ impl Explainer<'_> {
         if fits(earlier, later)? || !is_ordered && fits(later, earlier)? {
             return None;
         }
-        let (first, second) = (self.case.capital_one(earlier.index), self.case.one(later.index));
+        let (first, second) =
+            (self.case.describe_capitalized(earlier.index), self.case.describe(later.index));
         if !is_ordered {
             let cause = match earlier.reply == later.reply
                 && earlier.amount != 0

@@ -24,7 +24,7 @@ mod timeline;
 mod uniform;
 mod witness;
 
-use super::{Card, ModelKind};
+use super::{ModelKind, ModelSpec};
 use crate::history::{Function, History, Operation, Outcome, Value};
 pub use model::{Counter, CounterOperation};
 #[cfg(test)]
@@ -33,14 +33,14 @@ pub(crate) use witness::CounterObject;
 /// The model's name.
 pub const KIND: ModelKind = CARD.kind();
 
-pub(crate) const CARD: Card = Card {
-    word: "counter",
+pub(crate) const CARD: ModelSpec = ModelSpec {
+    name: "counter",
     plural: "counters",
     counted: None,
     functions: &[Function::Add, Function::Read],
-    tells: is_counter_history,
-    begins: |json| json.as_i64().map(|_| ()).ok_or("a whole number"),
-    trouble: Some(invalid_value),
+    matches: is_counter_history,
+    validate_initial: |json| json.as_i64().map(|_| ()).ok_or("a whole number"),
+    validate_value: Some(invalid_value),
     other: None,
     decide: decide::decide,
     confirm: decide::confirm,
@@ -51,7 +51,7 @@ fn is_counter_history(history: &History) -> bool {
     let has = |function: Function| history.census().has(function);
     let returns_number = |operation: &Operation| {
         operation.new_sum().is_some()
-            || operation.shown().is_some_and(|value| history.values.is_number(value))
+            || operation.read_result().is_some_and(|value| history.values.is_number(value))
     };
     has(Function::Add)
         && !has(Function::Remove)
@@ -68,7 +68,7 @@ fn invalid_value(history: &History, operation: &Operation) -> Option<String> {
         !is_integer(*value)
             && values.json(*value).as_str().is_some_and(|it| it.parse::<i64>().is_ok())
     };
-    if let Some(sum) = operation.shown().or(operation.new_sum()).filter(is_quoted_integer) {
+    if let Some(sum) = operation.read_result().or(operation.new_sum()).filter(is_quoted_integer) {
         return Some(format!(
             "the sum {} is a string, but a counter holds whole numbers. Record it without quotes",
             values.words(sum)

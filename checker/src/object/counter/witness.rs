@@ -8,7 +8,7 @@ use super::timeline::{Call, initial_sum, is_in_range};
 use crate::history::{History, NEVER};
 use crate::linear::machine::{Interned, Problem};
 use crate::linear::search::{Budget, search};
-use crate::linear::witness::{Case, Object, Told};
+use crate::linear::witness::{Case, Explanation, Object};
 
 /// If a violation depends on no more additions than this, its witness shows them all.
 const SHOWN_ADDITIONS_MAX: usize = 12;
@@ -151,7 +151,7 @@ impl Object for CounterObject<'_> {
         relevant.filter(|call| Some(call.completed) > last_folded).map(|call| call.index).collect()
     }
 
-    fn explain(&self, case: &Case<'_>) -> Told {
+    fn explain(&self, case: &Case<'_>) -> Explanation {
         let has_order_with = |extra: Call, budget: &Budget| {
             search(&self.problem_with(case.operations, Some(extra)), budget).linearizable
                 == Some(true)

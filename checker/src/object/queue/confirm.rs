@@ -9,20 +9,22 @@ use super::object::QueueObject;
 use super::{counting, decide, explain};
 use crate::analysis::{Finding, OperationId, Witness, WitnessFile, WitnessOperation};
 use crate::history::{NEVER_NS, Value};
-use crate::linear::setting::{Decision, Setting};
-use crate::linear::witness::{self, Asked, Case, Confirmed, Object, Told, tiny, words};
+use crate::linear::context::{CheckContext, Decision};
+use crate::linear::witness::{
+    self, Case, ConfirmRequest, Confirmed, Explanation, Object, tiny, words,
+};
 use crate::object::listed;
 
 /// The longest proof that is confirmed by trying every order. Concurrent enqueues make that cost factorial.
 const SHORT_PROOF_MAX: usize = 12;
 
-pub(super) fn confirm(asked: &Asked<'_>) -> Confirmed {
+pub(super) fn confirm(asked: &ConfirmRequest<'_>) -> Confirmed {
     let queue = QueueObject::new(asked.setting, asked.all);
     // A witness file is explained again without having been decided.
     let is_new = asked.decision.linearizable.is_none() && asked.setting.known.proof.is_empty();
     let decided = is_new.then(|| decide::directly(&queue)).flatten();
     let decision = decided.as_ref().unwrap_or(asked.decision);
-    let asked = &Asked { decision, ..*asked };
+    let asked = &ConfirmRequest { decision, ..*asked };
     if let Decision { core: Some(core), failed: Some(dequeue), .. } = decision {
         let proof = queue.complete(core);
         if proof.len() > SHORT_PROOF_MAX
@@ -39,8 +41,8 @@ pub(super) fn confirm(asked: &Asked<'_>) -> Confirmed {
 
 /// Whether the proof holds only for one arbitrary order of events with equal timestamps. The generic code would then
 /// search the whole key for another proof, although the direct check finds none.
-fn rests_on_ties(queue: &QueueObject<'_>, asked: &Asked<'_>, proof: &[u32]) -> bool {
-    let Setting { history, budget, .. } = *asked.setting;
+fn rests_on_ties(queue: &QueueObject<'_>, asked: &ConfirmRequest<'_>, proof: &[u32]) -> bool {
+    let CheckContext { history, budget, .. } = *asked.setting;
     if !history.has_open_ties || asked.all.len() <= tiny::STEPS_MAX {
         return false;
     }
@@ -51,11 +53,11 @@ fn rests_on_ties(queue: &QueueObject<'_>, asked: &Asked<'_>, proof: &[u32]) -> b
 
 fn by_counting(
     queue: &QueueObject<'_>,
-    asked: &Asked<'_>,
+    asked: &ConfirmRequest<'_>,
     proof: &[u32],
     dequeue: u32,
 ) -> Option<Finding> {
-    let Setting { history, known, budget, .. } = *asked.setting;
+    let CheckContext { history, known, budget, .. } = *asked.setting;
     let operations = &queue.close(proof)?;
     let refutation = counting::refute(queue, operations, dequeue)?;
     let (all, initial) = (asked.all, history.initial_of(asked.all));
@@ -72,7 +74,7 @@ fn by_counting(
     Some(finding(queue, &case, &explain::refuted(queue, &case, &refutation)))
 }
 
-fn finding(queue: &QueueObject<'_>, case: &Case<'_>, told: &Told) -> Finding {
+fn finding(queue: &QueueObject<'_>, case: &Case<'_>, told: &Explanation) -> Finding {
     let history = case.history;
     let shown: BTreeSet<u32> = witness::named(&told.explanation).into_iter().collect();
     let label = |index: u32| char::from(b'A' + shown.range(..index).count() as u8).to_string();

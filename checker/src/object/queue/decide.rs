@@ -6,11 +6,11 @@
 use super::object::QueueObject;
 use super::order::{self, Conflict};
 use super::pairing;
-use crate::linear::setting::{Decision, Setting};
+use crate::linear::context::{CheckContext, Decision};
 use crate::linear::witness::Object;
 use crate::object::by_invocation;
 
-pub(super) fn decide(setting: &Setting<'_>, operations: &[u32]) -> Decision {
+pub(super) fn decide(setting: &CheckContext<'_>, operations: &[u32]) -> Decision {
     let queue = QueueObject::new(setting, operations);
     directly(&queue).unwrap_or_else(|| setting.search(&queue.problem(operations)))
 }

@@ -3,7 +3,7 @@
 use super::counting::{Backlog, Refutation, refute};
 use super::object::{QueueObject, Role};
 use crate::history::{Function, Operation, Outcome, Value};
-use crate::linear::witness::{Case, Nouns, Told, tiny, words};
+use crate::linear::witness::{Case, Explanation, Wording, tiny, words};
 use crate::numbers::times;
 
 const FIFO_RULE: &str = "Elements must come out in the order in which they went in.";
@@ -12,7 +12,7 @@ const TOO_OFTEN: &str = "An element was dequeued more often than it had been enq
 
 const NOT_EMPTY: &str = "A client found a queue empty while an element was in it.";
 
-const NOUNS: Nouns = Nouns {
+const NOUNS: Wording = Wording {
     unmade: [
         "A dequeue returned an element that was never enqueued.",
         "returned #, which no client had enqueued",
@@ -28,7 +28,7 @@ const NOUNS: Nouns = Nouns {
 };
 
 /// Explains a minimal set of operations that has no valid order.
-pub(super) fn explain(queue: &QueueObject<'_>, case: &Case<'_>) -> Told {
+pub(super) fn explain(queue: &QueueObject<'_>, case: &Case<'_>) -> Explanation {
     let specific = match queue.role(case.blocked) {
         Role::Empty if case.is_blocked => one_element_was_queued(case),
         Role::Dequeue if case.is_blocked && !queue.initial.contains(&case.blocked().value) => {
@@ -46,7 +46,7 @@ pub(super) fn explain(queue: &QueueObject<'_>, case: &Case<'_>) -> Told {
 }
 
 /// Looks for a dequeue that overtook other elements or wrongly found the queue empty, starting with the blocked one.
-fn by_counting(queue: &QueueObject<'_>, case: &Case<'_>) -> Option<Told> {
+fn by_counting(queue: &QueueObject<'_>, case: &Case<'_>) -> Option<Explanation> {
     let others = case.operations.iter().copied().take(tiny::STEPS_MAX);
     std::iter::once(case.blocked).chain(others).find_map(|blocked| {
         let refutation = refute(queue, case.operations, blocked)?;
@@ -55,8 +55,12 @@ fn by_counting(queue: &QueueObject<'_>, case: &Case<'_>) -> Option<Told> {
 }
 
 /// Explains why counting refutes the blocked operation.
-pub(super) fn refuted(queue: &QueueObject<'_>, case: &Case<'_>, refutation: &Refutation) -> Told {
-    let (dequeue, value) = (case.capital_one(case.blocked), case.blocked().value);
+pub(super) fn refuted(
+    queue: &QueueObject<'_>,
+    case: &Case<'_>,
+    refutation: &Refutation,
+) -> Explanation {
+    let (dequeue, value) = (case.describe_capitalized(case.blocked), case.blocked().value);
     let element = words::value(case.history, value);
     match refutation {
         Refutation::Excess { enqueued: 0, .. } => {
@@ -70,11 +74,11 @@ pub(super) fn refuted(queue: &QueueObject<'_>, case: &Case<'_>, refutation: &Ref
             // The anomaly is part of the signature, and it has always been this one for initial elements.
             let is_initial = queue.initial.contains(&value);
             let anomaly = if is_initial { "not-linearizable" } else { "duplicate-apply" };
-            Told::new(anomaly, TOO_OFTEN, explanation)
+            Explanation::new(anomaly, TOO_OFTEN, explanation)
         }
         Refutation::Overtook { enqueue, ahead } => {
             let entered = match enqueue {
-                Some(index) => format!("before {} began", case.one(*index)),
+                Some(index) => format!("before {} began", case.describe(*index)),
                 None => format!("ahead of {element}, in its initial contents"),
             };
             let explanation = format!(
@@ -82,14 +86,14 @@ pub(super) fn refuted(queue: &QueueObject<'_>, case: &Case<'_>, refutation: &Ref
                 backlog(queue, case, ahead, &entered),
             );
             let headline = "A dequeue skipped an element that was ahead in the queue.";
-            Told::new("not-linearizable", headline, explanation)
+            Explanation::new("not-linearizable", headline, explanation)
         }
         Refutation::NotEmpty(queued) => {
             let explanation = format!(
                 "{dequeue} found the queue empty, but the queue held an element at every moment of that call. {}",
                 backlog(queue, case, queued, "before the call ended"),
             );
-            Told::new("not-linearizable", NOT_EMPTY, explanation)
+            Explanation::new("not-linearizable", NOT_EMPTY, explanation)
         }
     }
 }
@@ -111,7 +115,7 @@ fn backlog(queue: &QueueObject<'_>, case: &Case<'_>, backlog: &Backlog, entered:
     let enqueue = enqueue.max_by_key(|(_, operation)| operation.completed);
     let value = enqueue.map_or(elements[0], |(_, operation)| operation.value);
     let example = element_words(queue, case, value);
-    let source = enqueue.map(|(index, _)| format!(" It came from {}.", case.one(index)));
+    let source = enqueue.map(|(index, _)| format!(" It came from {}.", case.describe(index)));
     let source = source.unwrap_or_default();
     if *unanswered > 0 {
         let dequeues = if *unanswered == 1 { "dequeue" } else { "dequeues" };
@@ -127,7 +131,7 @@ fn backlog(queue: &QueueObject<'_>, case: &Case<'_>, backlog: &Backlog, entered:
         Some((index, _)) => {
             format!(
                 "It was not removed until {}, which began {}.",
-                case.one(index),
+                case.describe(index),
                 case.later(case.blocked, index)
             )
         }
@@ -148,7 +152,7 @@ fn element_words(queue: &QueueObject<'_>, case: &Case<'_>, element: Value) -> St
 }
 
 /// The blocked dequeue returned an element that had not been enqueued, or not often enough.
-fn not_enqueued(case: &Case<'_>) -> Option<Told> {
+fn not_enqueued(case: &Case<'_>) -> Option<Explanation> {
     let value = case.blocked().value;
     let shown = words::value(case.history, value);
     let own = |role: Role| -> Vec<u32> {
@@ -164,21 +168,21 @@ fn not_enqueued(case: &Case<'_>) -> Option<Told> {
             times(dequeued.len() as u64),
             case.several(&dequeued),
         );
-        return Some(Told::new("duplicate-apply", TOO_OFTEN, explanation));
+        return Some(Explanation::new("duplicate-apply", TOO_OFTEN, explanation));
     }
     dequeued.sort_by_key(|&index| case.operation(index).completed);
     never_enqueued(case).or_else(|| too_early(case, &enqueued, &dequeued))
 }
 
 /// No enqueue of the blocked dequeue's element that can have taken effect had begun when it returned.
-fn never_enqueued(case: &Case<'_>) -> Option<Told> {
+fn never_enqueued(case: &Case<'_>) -> Option<Explanation> {
     let value = case.blocked().value;
     let enqueues = |_: u32, it: &Operation| it.function == Function::Enqueue && it.value == value;
-    case.unmade(&NOUNS, &words::value(case.history, value), enqueues)
+    case.explain_unwritten(&NOUNS, &words::value(case.history, value), enqueues)
 }
 
 /// An element was dequeued again before it was enqueued again. `dequeued` is sorted by completion.
-fn too_early(case: &Case<'_>, enqueued: &[u32], dequeued: &[u32]) -> Option<Told> {
+fn too_early(case: &Case<'_>, enqueued: &[u32], dequeued: &[u32]) -> Option<Explanation> {
     dequeued.iter().enumerate().find_map(|(before, &dequeue)| {
         let end = case.operation(dequeue).completed;
         let (begun, later): (Vec<u32>, Vec<u32>) =
@@ -193,15 +197,15 @@ fn too_early(case: &Case<'_>, enqueued: &[u32], dequeued: &[u32]) -> Option<Told
             case.several(&dequeued[..=before]),
             times(begun.len() as u64),
             case.several(&begun),
-            case.one(*later.first()?),
+            case.describe(*later.first()?),
             case.later(dequeue, *later.first()?),
         );
-        Some(Told::new("duplicate-apply", TOO_OFTEN, explanation))
+        Some(Explanation::new("duplicate-apply", TOO_OFTEN, explanation))
     })
 }
 
 /// The blocked dequeue found the queue empty, although one particular element was in it for the whole call.
-fn one_element_was_queued(case: &Case<'_>) -> Option<Told> {
+fn one_element_was_queued(case: &Case<'_>) -> Option<Explanation> {
     if case.own().any(|(_, operation)| operation.outcome == Outcome::Info) {
         return None;
     }
@@ -220,11 +224,11 @@ fn one_element_was_queued(case: &Case<'_>) -> Option<Told> {
     let fate = match own(Role::Dequeue, operation.value).next() {
         Some((index, _)) => format!(
             "It came out later, by {}, which began {}.",
-            case.one(index),
+            case.describe(index),
             case.later(case.blocked, index),
         ),
         None => "No dequeue returned it.".to_owned(),
     };
     let explanation = format!("{} {fate}", case.acknowledged(enqueue, &found));
-    Some(Told::new("not-empty", NOT_EMPTY, explanation))
+    Some(Explanation::new("not-empty", NOT_EMPTY, explanation))
 }

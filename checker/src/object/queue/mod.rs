@@ -17,29 +17,29 @@ mod tests;
 
 use std::collections::VecDeque;
 
-use super::{Card, ModelKind, begins_as_list, unnamed};
+use super::{ModelKind, ModelSpec, begins_as_list, unnamed};
 use crate::history::Function;
 use crate::model::Model;
 #[cfg(test)]
 pub(crate) use object::QueueObject;
 
 /// The FIFO queue model.
-pub const KIND: ModelKind = CARD.kind();
+pub const KIND: ModelKind = SPEC.kind();
 
 /// The model of a queue that may return its elements in any order, like Knossos's
 /// `unordered-queue`.
-pub const UNORDERED: ModelKind = UNORDERED_CARD.kind();
+pub const UNORDERED: ModelKind = UNORDERED_SPEC.kind();
 
-pub(crate) const CARD: Card = Card {
-    word: "queue",
+pub(crate) const SPEC: ModelSpec = ModelSpec {
+    name: "queue",
     plural: "queues",
     counted: None,
     functions: &[Function::Enqueue, Function::Dequeue, Function::Drain],
-    tells: |history| {
+    matches: |history| {
         history.census().has(Function::Enqueue) || history.census().has(Function::Dequeue)
     },
-    begins: begins_as_list,
-    trouble: Some(|_, operation| match operation.function {
+    validate_initial: begins_as_list,
+    validate_value: Some(|_, operation| match operation.function {
         Function::Enqueue => unnamed(operation, "is the result of a dequeue on an empty queue"),
         _ => None,
     }),
@@ -48,13 +48,13 @@ pub(crate) const CARD: Card = Card {
     confirm: confirm::confirm,
 };
 
-pub(crate) const UNORDERED_CARD: Card = Card {
-    word: "unordered-queue",
+pub(crate) const UNORDERED_SPEC: ModelSpec = ModelSpec {
+    name: "unordered-queue",
     plural: "unordered queues",
     // Jepsen tests that drain a queue ask which elements came out, not in which order.
-    tells: |history| history.census().has(Function::Drain),
+    matches: |history| history.census().has(Function::Drain),
     other: None,
-    ..CARD
+    ..SPEC
 };
 
 /// A queue whose elements are identified by numbers.

@@ -2,9 +2,9 @@
 
 use super::{KIND, Queue, QueueOperation, explain};
 use crate::history::{Function, History, Operation, Outcome, Value};
+use crate::linear::context::CheckContext;
 use crate::linear::machine::{Interned, Problem};
-use crate::linear::setting::Setting;
-use crate::linear::witness::{Case, Object, Told};
+use crate::linear::witness::{Case, Explanation, Object};
 use crate::object::{by_invocation, find, interned, listed};
 
 /// The effect of a recorded operation on the queue.
@@ -73,7 +73,7 @@ pub(crate) struct QueueObject<'a> {
 }
 
 impl<'a> QueueObject<'a> {
-    pub(crate) fn new(setting: &Setting<'a>, operations: &[u32]) -> Self {
+    pub(crate) fn new(setting: &CheckContext<'a>, operations: &[u32]) -> Self {
         let history = setting.history;
         let members = history.values.list(history.initial_of(operations)).unwrap_or_default();
         let initial = members.iter().map(|json| find(history, json)).collect();
@@ -244,7 +244,7 @@ impl Object for QueueObject<'_> {
         }
     }
 
-    fn explain(&self, case: &Case<'_>) -> Told {
+    fn explain(&self, case: &Case<'_>) -> Explanation {
         explain::explain(self, case)
     }
 }

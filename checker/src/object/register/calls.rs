@@ -61,7 +61,7 @@ pub(crate) struct Codes {
 }
 
 impl Codes {
-    pub(crate) fn of(history: &History, operations: &[u32]) -> Codes {
+    pub(crate) fn new(history: &History, operations: &[u32]) -> Codes {
         Codes { initial: history.initial_of(operations).code() }
     }
 
@@ -88,7 +88,7 @@ impl Codes {
 /// result constrain nothing and are skipped.
 pub(crate) fn register_calls(history: &History, indices: &[u32]) -> Vec<Call> {
     let mut calls = Vec::with_capacity(indices.len());
-    let codes = Codes::of(history, indices);
+    let codes = Codes::new(history, indices);
     for &index in indices {
         let operation = &history[index];
         let (effect, a, b) = match (operation.function, operation.outcome) {

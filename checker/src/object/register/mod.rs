@@ -8,9 +8,9 @@ pub(crate) mod greedy;
 mod object;
 pub(crate) mod zones;
 
-use super::{Card, ModelKind};
+use super::{ModelKind, ModelSpec};
 use crate::history::{Function, History, Operation, Outcome, Value};
-use crate::linear::setting::{Decision, Setting};
+use crate::linear::context::{CheckContext, Decision};
 use crate::linear::witness::{confirm, words};
 use crate::model::Model;
 use calls::{Call, RegisterMachine, register_calls};
@@ -18,16 +18,16 @@ use greedy::Greedy;
 pub(crate) use object::RegisterObject;
 
 /// The register model.
-pub const KIND: ModelKind = CARD.kind();
+pub const KIND: ModelKind = SPEC.kind();
 
-pub(crate) const CARD: Card = Card {
-    word: "register",
+pub(crate) const SPEC: ModelSpec = ModelSpec {
+    name: "register",
     plural: "registers",
     counted: None,
     functions: &[Function::Read, Function::Write, Function::Cas, Function::Delete],
-    tells: |_| true,
-    begins: |_| Ok(()),
-    trouble: Some(trouble),
+    matches: |_| true,
+    validate_initial: |_| Ok(()),
+    validate_value: Some(validate_value),
     other: None,
     decide,
     confirm: |asked| confirm(&RegisterObject::new(asked.setting.history, asked.all), asked),
@@ -35,13 +35,13 @@ pub(crate) const CARD: Card = Card {
 
 /// Rejects multi-key reads. A read is taken for one if it returns a map that is larger than any
 /// value written to the key.
-fn trouble(history: &History, operation: &Operation) -> Option<String> {
+fn validate_value(history: &History, operation: &Operation) -> Option<String> {
     let shown = history.values.fields(operation.value)?;
     if (operation.function, operation.outcome) != (Function::Read, Outcome::Ok) {
         return None;
     }
     let own = history.by_key().operations(operation.key);
-    let given = own.iter().filter_map(|&index| history[index].gives());
+    let given = own.iter().filter_map(|&index| history[index].stored_value());
     let mut given = given.chain([history.initial(operation.key)]);
     let may_have = |value| match history.values.fields(value) {
         Some(fields) => fields >= shown,
@@ -102,13 +102,13 @@ impl Model for Register {
     }
 }
 
-fn decide(setting: &Setting<'_>, operations: &[u32]) -> Decision {
+fn decide(setting: &CheckContext<'_>, operations: &[u32]) -> Decision {
     decide_calls(setting, &register_calls(setting.history, operations), "zones")
 }
 
 /// Decides a list of register calls. `method` names the decision if the zones algorithm makes it.
 pub(crate) fn decide_calls(
-    setting: &Setting<'_>,
+    setting: &CheckContext<'_>,
     calls: &[Call],
     method: &'static str,
 ) -> Decision {

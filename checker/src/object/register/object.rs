@@ -11,7 +11,7 @@
 use super::calls::{Call, Codes, Effect, NIL, RegisterMachine, register_calls};
 use crate::history::{Function, History, NEVER, Operation, Outcome, Value};
 use crate::linear::machine::Problem;
-use crate::linear::witness::{Case, Nouns, Object, Told, words};
+use crate::linear::witness::{Case, Explanation, Object, Wording, words};
 use crate::object::{ByElement, by_invocation};
 
 pub(crate) struct RegisterObject<'a> {
@@ -27,7 +27,7 @@ impl<'a> RegisterObject<'a> {
         writers.retain(|call| call.leaves().is_some());
         let left = writers.iter().map(|call| (call.leaves().unwrap_or(NIL), call.index));
         let by_value = ByElement::new(left);
-        RegisterObject { history, codes: Codes::of(history, operations), writers, by_value }
+        RegisterObject { history, codes: Codes::new(history, operations), writers, by_value }
     }
 
     fn calls(&self, operations: &[u32]) -> Vec<Call> {
@@ -54,7 +54,7 @@ impl<'a> RegisterObject<'a> {
         let Some(value) = call.needs() else { return true };
         let newest = overwriting.newest_before(call.invoked);
         let stays = |index: &u32| calls.binary_search_by_key(index, |call| call.index).is_ok();
-        let writers = self.by_value.of(value);
+        let writers = self.by_value.get(value);
         // Keep at least one writer, or the reader would appear to see a value that was never
         // written.
         (writers.is_empty() || writers.iter().any(stays))
@@ -70,7 +70,7 @@ impl<'a> RegisterObject<'a> {
     /// was certainly present both before and after the rejection, because then the whole history is
     /// invalid anyway.
     fn negative_stays(&self, negative: &Call, kept: &[Call]) -> bool {
-        if self.by_value.of(negative.a).len() == 1 && negative.a != NIL {
+        if self.by_value.get(negative.a).len() == 1 && negative.a != NIL {
             let before = kept
                 .iter()
                 .filter(|call| call.leaves().or(call.needs()) == Some(negative.a))
@@ -133,7 +133,7 @@ impl Object for RegisterObject<'_> {
     fn complete(&self, operations: &[u32]) -> Vec<u32> {
         let calls = register_calls(self.history, operations);
         let seen = calls.iter().filter_map(Call::needs);
-        let writers = seen.flat_map(|value| self.by_value.of(value));
+        let writers = seen.flat_map(|value| self.by_value.get(value));
         by_invocation(operations.iter().chain(writers).copied().collect())
     }
 
@@ -149,13 +149,13 @@ impl Object for RegisterObject<'_> {
         })
     }
 
-    fn explain(&self, case: &Case<'_>) -> Told {
+    fn explain(&self, case: &Case<'_>) -> Explanation {
         let mut told = explain(case);
         let calls = register_calls(self.history, case.operations);
         for call in self.unexplained(&calls).into_iter().map(|place| &calls[place]) {
             told.explanation.push_str(&format!(
                 " When {} took effect the value was {}; how it had got there does not matter here.",
-                case.one(call.index),
+                case.describe(call.index),
                 self.history.values.words(self.codes.value(call.a)),
             ));
         }
@@ -163,8 +163,8 @@ impl Object for RegisterObject<'_> {
     }
 }
 
-fn explain(case: &Case<'_>) -> Told {
-    const NOUNS: Nouns = Nouns {
+fn explain(case: &Case<'_>) -> Explanation {
+    const NOUNS: Wording = Wording {
         unmade: [
             "A client saw a value that was never written.",
             "saw #, and no client ever wrote #",
@@ -192,7 +192,8 @@ fn explain(case: &Case<'_>) -> Told {
     };
     let is_initial = value == case.initial;
     if !is_initial
-        && let Some(told) = case.unmade(&NOUNS, &words::value(case.history, value), makes)
+        && let Some(told) =
+            case.explain_unwritten(&NOUNS, &words::value(case.history, value), makes)
     {
         return told;
     }
@@ -251,14 +252,14 @@ fn left(operation: &Operation) -> Option<Value> {
     }
 }
 
-fn wrong_rejection(case: &Case<'_>) -> Told {
+fn wrong_rejection(case: &Case<'_>) -> Explanation {
     let blocked = case.blocked();
     let expected = words::value(case.history, blocked.value);
     let headline = "A compare-and-set was rejected although the value was the expected one.";
-    let text = case.capital_one(case.blocked);
+    let text = case.describe_capitalized(case.blocked);
     if seen(blocked).is_some() {
         let explanation = format!("{text} was rejected, and saw {expected}, which it expected.");
-        return Told::new("wrong-rejection", headline, explanation);
+        return Explanation::new("wrong-rejection", headline, explanation);
     }
     if !case.is_blocked {
         return case.fallback("");
@@ -272,11 +273,11 @@ fn wrong_rejection(case: &Case<'_>) -> Told {
         "{text} was rejected without an error, which means that the value was different. But the \
          value was {expected} for the whole duration of the operation{others}.",
     );
-    Told::new("wrong-rejection", headline, explanation)
+    Explanation::new("wrong-rejection", headline, explanation)
 }
 
 /// Explains a lost update in which two cas operations succeeded on a value that was written once.
-fn two_updates(case: &Case<'_>, older: &Older<'_>) -> Option<Told> {
+fn two_updates(case: &Case<'_>, older: &Older<'_>) -> Option<Explanation> {
     let other = case.others().find(|(_, operation)| {
         operation.function == Function::Cas
             && operation.outcome == Outcome::Ok
@@ -287,17 +288,21 @@ fn two_updates(case: &Case<'_>, older: &Older<'_>) -> Option<Told> {
     let writers: Vec<u32> = older.early.iter().copied().filter(in_set).collect();
     let was_there = match (older.is_initial, writers.as_slice()) {
         (true, []) => "the key's initial value".to_owned(),
-        (false, &[writer]) => format!("which only {} had written", case.one(writer)),
+        (false, &[writer]) => format!("which only {} had written", case.describe(writer)),
         _ => return None,
     };
     let explanation = format!(
         "{} and {} both succeeded on {}, {was_there}: the first to take effect replaced it, so the other \
          overwrote an update that it had not seen.",
-        case.capital_one(other.0),
-        case.one(case.blocked),
+        case.describe_capitalized(other.0),
+        case.describe(case.blocked),
         words::value(case.history, older.value),
     );
-    Some(Told::new("lost-update", "Two compare-and-sets succeeded on the same value.", explanation))
+    Some(Explanation::new(
+        "lost-update",
+        "Two compare-and-sets succeeded on the same value.",
+        explanation,
+    ))
 }
 
 struct Older<'a> {
@@ -337,7 +342,7 @@ impl Older<'_> {
             return match last.max_by_key(|&&index| case.operation(index).completed) {
                 Some(&writer) => Some(format!(
                     ", which is older: {} had ended before {label} began",
-                    case.one(writer)
+                    case.describe(writer)
                 )),
                 None => self.is_initial.then(|| ", the key's initial value".to_owned()),
             };
@@ -352,7 +357,7 @@ impl Older<'_> {
         let (reader, _) = case
             .others()
             .find(|(_, other)| seen(other) == Some(self.value) && other.ended_before(operation))?;
-        let reader = case.one(reader);
+        let reader = case.describe(reader);
         Some(format!(", which is older: {reader} had shown it before {label} began"))
     }
 }
@@ -382,7 +387,7 @@ fn newer_values(case: &Case<'_>, value: Value) -> Vec<Newer> {
 
 /// Explains a value that had already been replaced, as a stale read, a lost write or a disagreement
 /// about order.
-fn replaced(case: &Case<'_>, older: &Older<'_>) -> Option<Told> {
+fn replaced(case: &Case<'_>, older: &Older<'_>) -> Option<Explanation> {
     let newer = newer_values(case, older.value);
     for &newer in &newer {
         if newer.is_writer {
@@ -407,12 +412,12 @@ fn replaced(case: &Case<'_>, older: &Older<'_>) -> Option<Told> {
 }
 
 /// Explains that the blocked operation saw the value from before an acknowledged write.
-fn acknowledged(case: &Case<'_>, older: &Older<'_>, newer: Newer, reason: &str) -> Told {
+fn acknowledged(case: &Case<'_>, older: &Older<'_>, newer: Newer, reason: &str) -> Explanation {
     let got = words::value(case.history, older.value);
     let told = case.acknowledged(newer.shown_by, &format!(" and got {got}{reason}"));
     if case.blocked().function == Function::Cas && case.blocked().outcome == Outcome::Ok {
         let headline = "A compare-and-set succeeded on a value older than an acknowledged one.";
-        return Told::new("lost-update", headline, told + UNSEEN_UPDATE);
+        return Explanation::new("lost-update", headline, told + UNSEEN_UPDATE);
     }
     let value = words::value(case.history, newer.value);
     let shows = |_: u32, operation: &Operation| seen(operation) == Some(newer.value);
@@ -424,31 +429,37 @@ fn acknowledged(case: &Case<'_>, older: &Older<'_>, newer: Newer, reason: &str) 
         "A write was acknowledged and then lost.",
         "A write was acknowledged, and no later read shows it.",
     ];
-    case.lacking(headlines, (newer.shown_by, &value, told), shows, replaces)
+    case.explain_missing(headlines, (newer.shown_by, &value, told), shows, replaces)
 }
 
 const UNSEEN_UPDATE: &str = " It overwrote an update that it had not seen.";
 
 /// Explains that another client had already read a newer value.
-fn shown(case: &Case<'_>, older: &Older<'_>, newer: Newer, writer: u32, reason: &str) -> Told {
+fn shown(
+    case: &Case<'_>,
+    older: &Older<'_>,
+    newer: Newer,
+    writer: u32,
+    reason: &str,
+) -> Explanation {
     let told = format!(
         "{} had shown {}, from {}. {} and got {}{reason}.",
-        case.capital_one(newer.shown_by),
+        case.describe_capitalized(newer.shown_by),
         words::value(case.history, newer.value),
-        case.one(writer),
+        case.describe(writer),
         case.began(newer.shown_by),
         words::value(case.history, older.value),
     );
     if case.blocked().function == Function::Cas && case.blocked().outcome == Outcome::Ok {
         let headline = "A compare-and-set succeeded on a value older than one already read.";
-        return Told::new("lost-update", headline, told + UNSEEN_UPDATE);
+        return Explanation::new("lost-update", headline, told + UNSEEN_UPDATE);
     }
     let headline = "A client read a value after another had read a newer one.";
-    Told::new("stale-read", headline, told)
+    Explanation::new("stale-read", headline, told)
 }
 
 /// Explains that reads observed two concurrent writes in both orders.
-fn split(case: &Case<'_>, older: &Older<'_>, newer: Newer) -> Option<Told> {
+fn split(case: &Case<'_>, older: &Older<'_>, newer: Newer) -> Option<Explanation> {
     let &[own] = older.possible().as_slice() else { return None };
     let mut writers = case.others().filter(|(_, operation)| left(operation) == Some(newer.value));
     let (other, None) = (writers.next()?.0, writers.next()) else { return None };
@@ -472,22 +483,26 @@ fn split(case: &Case<'_>, older: &Older<'_>, newer: Newer) -> Option<Told> {
         if index == writer {
             format!("after {} had ended", case.label(writer))
         } else {
-            format!("after {} had seen the other", case.one(index))
+            format!("after {} had seen the other", case.describe(index))
         }
     };
     let explanation = format!(
         "{} and {} overlapped, so either may be the newer. But {} got {}, and began {}; and {} got {}, and \
          began {}. So both orders were seen.",
-        case.capital_one(own),
-        case.one(other),
-        case.one(then),
+        case.describe_capitalized(own),
+        case.describe(other),
+        case.describe(then),
         value(newer.value),
         after(first, own),
-        case.one(case.blocked),
+        case.describe(case.blocked),
         value(older.value),
         after(newer.shown_by, other),
     );
-    Some(Told::new("split-read", "Reads disagree about which of two values is newer.", explanation))
+    Some(Explanation::new(
+        "split-read",
+        "Reads disagree about which of two values is newer.",
+        explanation,
+    ))
 }
 
 #[cfg(test)]

@@ -34,8 +34,11 @@ pub(super) fn check(contents: &Contents<'_>, operations: &[u32]) -> Result<(), C
         current_layer: Item::NONE,
     };
     chain.collect_elements()?;
-    let mut reads: Vec<u32> =
-        operations.iter().copied().filter(|&index| history[index].shown().is_some()).collect();
+    let mut reads: Vec<u32> = operations
+        .iter()
+        .copied()
+        .filter(|&index| history[index].read_result().is_some())
+        .collect();
     // A list with more elements has a longer text, unless it may repeat some. The length needs no parsing.
     let may_repeat = chain.elements.iter().any(|element| element.copies_max > 1);
     reads.sort_by_cached_key(|&read| match may_repeat {

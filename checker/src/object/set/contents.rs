@@ -26,7 +26,7 @@ impl<'a> Contents<'a> {
     /// If a set is stored as rows or as a list, a second copy shows that an addition was applied twice. A history
     /// that itself adds the element twice accounts for two copies.
     pub(super) fn copies_max(&self, element: u32) -> usize {
-        let updates = self.updates.of(element).iter();
+        let updates = self.updates.get(element).iter();
         let additions = updates.filter(|&&index| self.history[index].function == Function::Add);
         (additions.count() + usize::from(self.initial.binary_search(&element).is_ok())).max(1)
     }

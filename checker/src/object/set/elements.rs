@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use super::contents::{Contents, duplicate};
 use crate::history::{Function, History, NEVER, Operation, Outcome};
-use crate::linear::setting::{Decision, Setting};
+use crate::linear::context::{CheckContext, Decision};
 use crate::object::register::calls::{Call, Effect, NIL};
 use crate::object::register::decide_calls;
 use crate::object::{by_invocation, effective};
@@ -26,7 +26,7 @@ type Read = (u32, Vec<u32>);
 
 /// Returns `None` if the key needs the general search.
 pub(super) fn decide(
-    setting: &Setting<'_>,
+    setting: &CheckContext<'_>,
     contents: &Contents<'_>,
     operations: &[u32],
 ) -> Option<Decision> {
@@ -34,10 +34,10 @@ pub(super) fn decide(
     let mut calls = calls_by_element(history, operations);
     let mut reads: Vec<Read> = Vec::new();
     for &index in operations {
-        let Some(list) = history[index].shown() else { continue };
+        let Some(list) = history[index].read_result() else { continue };
         let returned = contents.returned(list);
         if let Some((element, _)) = duplicate(&returned) {
-            let core = [contents.updates.of(element), &[index]].concat();
+            let core = [contents.updates.get(element), &[index]].concat();
             return Some(Decision::violation(METHOD, by_invocation(core)));
         }
         for &element in returned.iter().chain(&contents.initial) {

@@ -2,10 +2,10 @@
 
 use super::contents::{Contents, duplicate, is_present, is_update};
 use crate::history::{Function, Operation, Outcome, Value};
-use crate::linear::witness::{Case, Nouns, Told, words};
+use crate::linear::witness::{Case, Explanation, Wording, words};
 use crate::object::{effective, find};
 
-const NOUNS: Nouns = Nouns {
+const NOUNS: Wording = Wording {
     unmade: ["A client found an element that nobody added.", "found #, which no client had added"],
     failed: ["A client found an element whose addition was reported as failed.", "found it"],
     early: [
@@ -14,7 +14,7 @@ const NOUNS: Nouns = Nouns {
     ],
 };
 
-pub(super) fn explain(contents: &Contents<'_>, case: &Case<'_>) -> Told {
+pub(super) fn explain(contents: &Contents<'_>, case: &Case<'_>) -> Explanation {
     let blocked = case.blocked();
     if !case.is_blocked || blocked.outcome != Outcome::Ok || is_update(blocked) {
         return case.fallback("");
@@ -65,7 +65,7 @@ impl Explainer<'_> {
     }
 
     /// The blocked operation found an element that cannot have been added by then.
-    fn never_added(&self) -> Option<Told> {
+    fn never_added(&self) -> Option<Explanation> {
         let (history, blocked) = (self.case.history, self.case.blocked());
         let found = match blocked.function {
             Function::Read => history.values.list(blocked.value)?,
@@ -81,16 +81,16 @@ impl Explainer<'_> {
             }
             let name = if json.is_null() { "absent".to_owned() } else { json.to_string() };
             let adds = |_: u32, it: &Operation| it.function == Function::Add && it.value == element;
-            self.case.unmade(&NOUNS, &words::shortened(&name), adds)
+            self.case.explain_unwritten(&NOUNS, &words::shortened(&name), adds)
         })
     }
 
-    fn duplicated(&self) -> Option<Told> {
+    fn duplicated(&self) -> Option<Explanation> {
         let case = self.case;
-        let mut returned = self.contents.returned(case.blocked().shown()?);
+        let mut returned = self.contents.returned(case.blocked().read_result()?);
         returned.retain(|&element| self.is_in_view(Value::of_code(element)));
         let (element, copies) = duplicate(&returned)?;
-        let updates = self.contents.updates.of(element).iter().copied();
+        let updates = self.contents.updates.get(element).iter().copied();
         let additions: Vec<u32> =
             updates.filter(|&it| case.operation(it).function == Function::Add).collect();
         let source = match additions.len() {
@@ -100,15 +100,15 @@ impl Explainer<'_> {
         };
         let explanation = format!(
             "{} has {copies} copies of {}, but {source}. A retried request may have been applied again.",
-            case.capital_one(case.blocked),
+            case.describe_capitalized(case.blocked),
             self.name(Value::of_code(element)),
         );
         let headline = "A read lists an element more often than it was added.";
-        Some(Told::new("duplicate-apply", headline, explanation))
+        Some(Explanation::new("duplicate-apply", headline, explanation))
     }
 
     /// The blocked operation lacks an element whose addition was acknowledged before it began.
-    fn missing_addition(&self) -> Option<Told> {
+    fn missing_addition(&self) -> Option<Explanation> {
         let (case, blocked) = (self.case, self.case.blocked());
         let (addition, &Operation { value: element, .. }) =
             self.lasting_additions().find(|(_, it)| {
@@ -125,7 +125,7 @@ impl Explainer<'_> {
         let removes = |_: u32, it: &Operation| {
             it.function == Function::Remove && it.value == element && it.outcome != Outcome::Fail
         };
-        Some(case.lacking(headlines, (addition, &name, text), shows, removes))
+        Some(case.explain_missing(headlines, (addition, &name, text), shows, removes))
     }
 
     /// An element that is never removed, which one operation found and another did not.
@@ -142,7 +142,7 @@ impl Explainer<'_> {
         let (case, blocked) = (self.case, self.case.blocked());
         let label = case.label(case.blocked);
         case.others().find_map(|(index, other)| {
-            let (first, lacking) = (case.capital_one(index), self.found_only_by(other, blocked)?);
+            let (first, lacking) = (case.describe_capitalized(index), self.found_only_by(other, blocked)?);
             if other.ended_before(blocked) {
                 return Some(format!(
                     "{first} found {lacking}. {label} began later and did not, although nobody removed it."
@@ -165,14 +165,14 @@ impl Explainer<'_> {
         };
         with(false).find_map(|(earlier, lacking)| {
             let is_later = |element: Value| {
-                let mut updates = self.contents.updates.of(element.code()).iter();
+                let mut updates = self.contents.updates.get(element.code()).iter();
                 updates.all(|&index| lacking.ended_before(case.operation(index)))
             };
             let (later, found) = with(true).find(|(_, it)| is_later(it.value))?;
             Some(format!(
                 "{} completed before {} began, so a read that has {} must also have {}.",
-                case.capital_one(earlier),
-                case.one(later),
+                case.describe_capitalized(earlier),
+                case.describe(later),
                 self.name(found.value),
                 self.name(lacking.value),
             ))

@@ -14,9 +14,9 @@ mod model;
 mod tests;
 mod witness;
 
-use super::{Card, ModelKind, begins_as_list, effective, unnamed};
+use super::{ModelKind, ModelSpec, begins_as_list, effective, unnamed};
 use crate::history::{Function, History, Operation, Outcome, Value};
-use crate::linear::setting::{Decision, Setting};
+use crate::linear::context::{CheckContext, Decision};
 use crate::linear::witness::{Object, confirm};
 pub use model::{Set, SetOperation};
 pub(crate) use witness::SetObject;
@@ -24,17 +24,17 @@ pub(crate) use witness::SetObject;
 /// The model's name.
 pub const KIND: ModelKind = CARD.kind();
 
-pub(crate) const CARD: Card = Card {
-    word: "set",
+pub(crate) const CARD: ModelSpec = ModelSpec {
+    name: "set",
     plural: "sets",
     counted: None,
     functions: &[Function::Add, Function::Remove, Function::Contains, Function::Read],
-    tells: |history| {
+    matches: |history| {
         let has = |function| history.census().has(function);
         has(Function::Add) || has(Function::Remove) || has(Function::Contains)
     },
-    begins: begins_as_list,
-    trouble: Some(invalid_value),
+    validate_initial: begins_as_list,
+    validate_value: Some(invalid_value),
     other: None,
     decide,
     confirm: |asked| confirm(&SetObject::new(asked.setting.history, asked.all), asked),
@@ -56,7 +56,7 @@ fn invalid_value(history: &History, operation: &Operation) -> Option<String> {
     }
 }
 
-fn decide(setting: &Setting<'_>, operations: &[u32]) -> Decision {
+fn decide(setting: &CheckContext<'_>, operations: &[u32]) -> Decision {
     let history = setting.history;
     let object = SetObject::new(history, operations);
     if effective(history, operations).all(|(_, it)| it.function != Function::Remove) {

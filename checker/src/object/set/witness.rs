@@ -8,7 +8,7 @@ use super::explain::explain;
 use super::model::{Set, SetOperation};
 use crate::history::{Function, History, Operation, Outcome};
 use crate::linear::machine::{Interned, Problem};
-use crate::linear::witness::{Case, Object, Told};
+use crate::linear::witness::{Case, Explanation, Object};
 use crate::object::{effective, interned, listed};
 
 pub(crate) struct SetObject<'a> {
@@ -64,14 +64,14 @@ impl Object for SetObject<'_> {
     /// Without their additions, the other elements of a read would look as if nobody had added them.
     fn read_with(&self, operations: &[u32]) -> Vec<u32> {
         let Contents { history, updates, .. } = &self.contents;
-        let lists = operations.iter().filter_map(|&index| history[index].shown());
+        let lists = operations.iter().filter_map(|&index| history[index].read_result());
         let mut elements: Vec<u32> = lists.flat_map(|list| distinct(history, list)).collect();
         elements.sort_unstable();
         elements.dedup();
-        elements.into_iter().flat_map(|element| updates.of(element)).copied().collect()
+        elements.into_iter().flat_map(|element| updates.get(element)).copied().collect()
     }
 
-    fn explain(&self, case: &Case<'_>) -> Told {
+    fn explain(&self, case: &Case<'_>) -> Explanation {
         explain(&self.contents, case)
     }
 }

@@ -17,7 +17,7 @@ mod stretches;
 use outage::Outage;
 pub(crate) use stretches::Stretches;
 
-use super::stuck::changes;
+use super::stuck::writes;
 use super::{Observed, began_ns};
 use crate::analysis::{CheckResult, CheckState, Finding, Heading, SHOWN_MAX};
 use crate::history::History;
@@ -30,7 +30,7 @@ const HEADING: Heading =
     Heading::new("liveness", "a healthy majority elects a leader and serves in time");
 /// An interval without a success only counts as an outage if at least this many operations were
 /// invoked in it.
-pub(crate) const ASKED_MIN: usize = 5;
+pub(crate) const OUTAGE_OPERATIONS_MIN: usize = 5;
 /// Clients time out after one second, so a longer time without any client event means that the host
 /// stalled.
 const STILL_NS: u64 = 1_500_000_000;
@@ -39,11 +39,11 @@ pub(crate) const SLOW_ADVICE: &str = "A busy machine can cause this, so it is no
     again on an idle machine; if it recurs, look at the outages in the report's timeline.";
 
 pub(crate) fn liveness(observed: &Observed) -> CheckResult {
-    if observed.promises.is_none() && observed.target.is_some() {
+    if observed.bounds.is_none() && observed.target.is_some() {
         let why = "no liveness bounds are known for this target";
         return HEADING.not_exercised(why, "a plan with leader_within_ms and service_within_ms");
     }
-    let Some(promises) = observed.promises else {
+    let Some(promises) = observed.bounds else {
         return HEADING.not_exercised(
             "no plan with liveness bounds",
             "whitewater run, whose plan states the bounds",
@@ -63,7 +63,7 @@ pub(crate) fn liveness(observed: &Observed) -> CheckResult {
             "whitewater run, which writes both",
         );
     };
-    let stretches = Stretches::of(processes, &observed.faults, &observed.nodes);
+    let stretches = Stretches::new(processes, &observed.faults, &observed.nodes);
     let Outages { longest_ns, broken: mut findings, late } =
         Outages::of(observed, history, &stretches);
     if findings.is_empty() {
@@ -90,7 +90,7 @@ pub(crate) fn liveness(observed: &Observed) -> CheckResult {
 /// Finds outages that affect only writes. A leader that cannot commit may still serve reads.
 fn without_changes(observed: &Observed, history: &History, stretches: &Stretches) -> Vec<Finding> {
     let mut alone = History::default();
-    alone.operations.extend(changes(history.operations.iter()).cloned());
+    alone.operations.extend(writes(history.operations.iter()).cloned());
     alone.nemesis.clone_from(&history.nemesis);
     let headline = "A healthy majority served reads, but completed no write within the time limit.";
     let of_writes = |finding: Finding| Finding {
@@ -115,11 +115,11 @@ impl Outages {
     fn of(observed: &Observed, history: &History, stretches: &Stretches) -> Outages {
         let mut outages = Outages { longest_ns: 0, broken: Vec::new(), late: Vec::new() };
         let gaps = gaps(history);
-        let starvation = Starvation::of_history(Some(history));
+        let starvation = Starvation::from_history(Some(history));
         for (index, gap) in gaps.iter().copied().enumerate() {
             let Some(stretch) = stretches.longest(gap) else { continue };
             let span = stretch.span;
-            if history.begun(span).len() < ASKED_MIN {
+            if history.invoked_during(span).len() < OUTAGE_OPERATIONS_MIN {
                 continue;
             }
             outages.longest_ns = outages.longest_ns.max(stretch.length_ns());
@@ -131,10 +131,10 @@ impl Outages {
                 stalled_ns: stalled_ns(history, span),
                 observed,
             };
-            match outage.judge(history) {
-                Some(broken) => match starvation.told(span) {
+            match outage.check(history) {
+                Some(broken) => match starvation.describe(span) {
                     None => outages.broken.push(broken),
-                    Some(stalls) => match outage.judge_parts(history, &starvation.free(span)) {
+                    Some(stalls) => match outage.check_parts(history, &starvation.free(span)) {
                         Some(broken) => outages.broken.push(broken),
                         None => outages.late.push(unproven(broken, &stalls)),
                     },

@@ -1,14 +1,14 @@
 //! Checks one outage against the liveness bounds and describes it.
 
 use super::stretches::Stretch;
-use super::{ASKED_MIN, SLOW_ADVICE, stalled_ns};
+use super::{OUTAGE_OPERATIONS_MIN, SLOW_ADVICE, stalled_ns};
 use crate::analysis::Finding;
 use crate::fault::FaultRecord;
 use crate::history::History;
 use crate::numbers::{MILLISECOND, seconds};
 use crate::observed::Observed;
-use crate::raft::Reign;
-use crate::spans::{Span, between, common};
+use crate::raft::Leadership;
+use crate::spans::{Span, between, intersection};
 
 /// A fault healed at most this long before an outage is mentioned as a possible cause.
 const REACH_NS: u64 = 5_000_000_000;
@@ -33,12 +33,12 @@ pub(super) struct Outage<'a> {
 
 impl Outage<'_> {
     /// The finding if this outage exceeds a bound.
-    pub(super) fn judge(&self, history: &History) -> Option<Finding> {
+    pub(super) fn check(&self, history: &History) -> Option<Finding> {
         let nodes: Vec<u64> = self.stretch.nodes().collect();
-        let (reigns, span) = (self.observed.nodes.reigns(), self.stretch.span);
-        let leads = |(id, reign): &(u64, &Reign)| {
+        let (reigns, span) = (self.observed.nodes.leaderships(), self.stretch.span);
+        let leads = |(id, reign): &(u64, &Leadership)| {
             let is_elected = (span.0..span.1).contains(&reign.span.0);
-            is_elected || nodes.contains(id) && common(reign.span, span).is_some()
+            is_elected || nodes.contains(id) && intersection(reign.span, span).is_some()
         };
         match !reigns.is_empty() && !reigns.iter().any(leads) {
             true => self.no_campaign().or_else(|| self.no_leader()),
@@ -49,7 +49,7 @@ impl Outage<'_> {
     /// The times at which nodes campaigned, each with `true` for a real election and `false` for a
     /// pre-vote.
     fn stood(&self) -> impl Iterator<Item = (u64, bool)> {
-        let stood = self.observed.nodes.nodes.values().flat_map(|node| &node.stood);
+        let stood = self.observed.nodes.nodes.values().flat_map(|node| &node.campaigns);
         stood.map(|(at_ns, term)| (*at_ns, term.is_some()))
     }
 
@@ -63,7 +63,7 @@ impl Outage<'_> {
         let rests = between(self.stood().map(|(at_ns, _)| at_ns), self.stretch.span).into_iter();
         let rest = rests.max_by_key(|(from_ns, to_ns)| to_ns - from_ns)?;
         // If the traces contain no campaign at all, they may simply not record campaigns.
-        let within_ms = self.observed.promises?.stands_within_ms;
+        let within_ms = self.observed.bounds?.stands_within_ms;
         let within_ms = within_ms.filter(|_| self.stood().next().is_some());
         let headline = "A healthy majority without a leader held no election.";
         self.broken(within_ms, rest, "no-election", headline, || {
@@ -74,7 +74,7 @@ impl Outage<'_> {
 
     fn no_leader(&self) -> Option<Finding> {
         let headline = "A healthy majority did not elect a leader within the time limit.";
-        let within_ms = self.observed.promises?.leader_within_ms;
+        let within_ms = self.observed.bounds?.leader_within_ms;
         self.broken(within_ms, self.stretch.span, "no-leader", headline, || {
             let begun = self.elections();
             format!("none of them was leader, and none of {begun} elections succeeded")
@@ -82,13 +82,14 @@ impl Outage<'_> {
     }
 
     fn idle_leader(&self, history: &History, nodes: &[u64]) -> Option<Finding> {
-        let reigns = self.observed.nodes.reigns().into_iter().filter(|(id, _)| nodes.contains(id));
+        let reigns =
+            self.observed.nodes.leaderships().into_iter().filter(|(id, _)| nodes.contains(id));
         let parts = reigns.filter_map(|(id, reign)| {
-            Some((id, reign.term, common(reign.span, self.stretch.span)?))
+            Some((id, reign.term, intersection(reign.span, self.stretch.span)?))
         });
         let (node, term, reign) = parts.max_by_key(|(.., part)| part.1 - part.0)?;
         let headline = "A leader connected to a majority served no request within the time limit.";
-        let within_ms = self.observed.promises?.in_office_within_ms;
+        let within_ms = self.observed.bounds?.in_office_within_ms;
         let broken = self.broken(within_ms, reign, "no-service", headline, || {
             let lasted = seconds(reign.1 - reign.0);
             format!(
@@ -96,12 +97,12 @@ impl Outage<'_> {
                  {lasted} of that time"
             )
         });
-        broken.filter(|_| history.begun(reign).len() >= ASKED_MIN)
+        broken.filter(|_| history.invoked_during(reign).len() >= OUTAGE_OPERATIONS_MIN)
     }
 
     fn no_service(&self) -> Option<Finding> {
         let headline = "A healthy majority served no request within the time limit.";
-        let within_ms = self.observed.promises?.service_within_ms;
+        let within_ms = self.observed.bounds?.service_within_ms;
         self.broken(within_ms, self.stretch.span, "no-service", headline, || {
             let begun = self.elections();
             format!("no operation succeeded ({begun} elections were started)")
@@ -109,11 +110,13 @@ impl Outage<'_> {
     }
 
     /// Checks each of the given parts of the stretch separately.
-    pub(super) fn judge_parts(&self, history: &History, parts: &[Span]) -> Option<Finding> {
-        let asked = parts.iter().filter(|part| history.begun(**part).len() >= ASKED_MIN);
+    pub(super) fn check_parts(&self, history: &History, parts: &[Span]) -> Option<Finding> {
+        let asked = parts
+            .iter()
+            .filter(|part| history.invoked_during(**part).len() >= OUTAGE_OPERATIONS_MIN);
         asked.copied().find_map(|part| {
             let (stretch, stalled_ns) = (self.stretch.within(part), stalled_ns(history, part));
-            Outage { stretch, stalled_ns, ..*self }.judge(history)
+            Outage { stretch, stalled_ns, ..*self }.check(history)
         })
     }
 
@@ -156,7 +159,7 @@ impl Outage<'_> {
 
     /// The undecided finding for an outage that is within the bound but longer than expected.
     pub(super) fn later(&self) -> Option<Finding> {
-        let expected_ns = self.observed.promises?.service_expected_ms? * MILLISECOND;
+        let expected_ns = self.observed.bounds?.service_expected_ms? * MILLISECOND;
         if self.stretch.length_ns() <= expected_ns {
             return None;
         }
@@ -206,9 +209,9 @@ impl Outage<'_> {
 
     /// Describes the leaders during the outage. Empty if there are no traces.
     fn leaders(&self) -> String {
-        let (reigns, (from_ns, to_ns)) = (self.observed.nodes.reigns(), self.gap);
-        let describe = |(node, reign): &(u64, &Reign)| {
-            let part = common(reign.span, self.gap)?;
+        let (reigns, (from_ns, to_ns)) = (self.observed.nodes.leaderships(), self.gap);
+        let describe = |(node, reign): &(u64, &Leadership)| {
+            let part = intersection(reign.span, self.gap)?;
             let [begin, end] = [part.0, part.1].map(|at_ns| at_ns - from_ns);
             let when = match (begin, part.1 == to_ns) {
                 (0, true) => "throughout".to_owned(),
@@ -245,7 +248,7 @@ fn in_force(faults: &[FaultRecord], at_ns: u64) -> String {
     };
     let (begun, later): (Vec<_>, Vec<_>) = faults
         .iter()
-        .filter_map(|fault| Some((fault, fault.struck_at_ns()?)))
+        .filter_map(|fault| Some((fault, fault.injected_at_ns()?)))
         .partition(|(_, began_ns)| *began_ns <= at_ns);
     // An outage is timed from the last success, which comes slightly before its cause.
     let next = later.into_iter().min_by_key(|(_, began_ns)| *began_ns);

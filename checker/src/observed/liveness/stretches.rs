@@ -14,7 +14,7 @@ use whitewater_raft::{Membership, NodeId};
 use crate::fault::FaultRecord;
 use crate::observation::{ProcessChange, ProcessEvent, times};
 use crate::raft::{Nodes, number};
-use crate::spans::{Span, common};
+use crate::spans::{Span, intersection};
 
 /// The highest node ID that fits in a [`Mask`].
 const NODES_MAX: NodeId = 127;
@@ -63,7 +63,7 @@ impl Stretch {
 
 impl Stretches {
     /// Builds the segments. Without traces, every started node is assumed to be a voter.
-    pub(crate) fn of(
+    pub(crate) fn new(
         processes: &[(u32, ProcessEvent)],
         faults: &[FaultRecord],
         traced: &Nodes,
@@ -123,7 +123,7 @@ impl Stretches {
     pub(crate) fn healthy(&self, span: Span) -> impl Iterator<Item = Span> {
         let ends = self.segments.iter().skip(1).map(|it| it.from_ns).chain([u64::MAX]);
         let parts = self.segments.iter().zip(ends).filter(|(it, _)| it.holds(it.good));
-        parts.filter_map(move |(segment, end_ns)| common((segment.from_ns, end_ns), span))
+        parts.filter_map(move |(segment, end_ns)| intersection((segment.from_ns, end_ns), span))
     }
 
     /// The times within an interval at which the cluster regained a healthy majority.
@@ -164,7 +164,7 @@ fn mask_of(name: &str) -> Option<Mask> {
 fn affected(fault: &FaultRecord, all: Mask) -> Option<(Mask, Span)> {
     let named = fault.nodes.iter().map(|name| mask_of(name).unwrap_or(all));
     let nodes = if fault.scope().frees_the_others() { all_of(named) } else { all };
-    Some((nodes, (fault.struck_at_ns()?, fault.healed_at_ns.unwrap_or(u64::MAX))))
+    Some((nodes, (fault.injected_at_ns()?, fault.healed_at_ns.unwrap_or(u64::MAX))))
 }
 
 /// Whether an event makes a node unhealthy (`true`) or healthy again (`false`).

@@ -5,15 +5,15 @@ use whitewater_raft::{Chain, Membership, Position};
 
 use super::*;
 use crate::event::Event;
-use crate::fact::{Fact, Sign};
+use crate::fact::{Fact, StallSymptom};
 use crate::fault::FaultRecord;
 use crate::history::written::Events;
 use crate::observation::{ProcessChange, ProcessEvent};
 use crate::observed::written::{S, clients, fault, five, process};
-use crate::promises::Promises;
-use crate::raft::{Line, Nodes, Place};
+use crate::promises::LivenessBounds;
+use crate::raft::{Line, LineLocation, Nodes};
 
-const PROMISES: Promises = Promises {
+const PROMISES: LivenessBounds = LivenessBounds {
     leader_within_ms: Some(4_000),
     service_within_ms: Some(6_000),
     in_office_within_ms: None,
@@ -32,7 +32,7 @@ fn exited() -> ProcessChange {
 fn add_trace(traced: &mut Nodes, node: u64, at_s: u64, event: TraceEvent) {
     let (time_ns, role) = (at_s * S, Role::Leader);
     let record = Record { node, boot: 1, seq: 1, time_ns, term: 1, role, event };
-    let by = Line::new(&record, Place::default(), traced).by;
+    let by = Line::new(&record, LineLocation::default(), traced).by;
     traced.take(&record, by);
 }
 
@@ -52,12 +52,12 @@ fn led(reigns: &[(u64, u64, u64)]) -> Nodes {
     traced
 }
 
-fn observed(silent: (u64, u64), traced: &Nodes, promises: Promises) -> Observed {
+fn observed(silent: (u64, u64), traced: &Nodes, promises: LivenessBounds) -> Observed {
     Observed {
         history: Some(clients(5, |at_ms| !(silent.0 * 1_000..silent.1 * 1_000).contains(&at_ms))),
         processes: Some(five()),
         nodes: traced.clone(),
-        promises: Some(promises),
+        bounds: Some(promises),
         ..Observed::default()
     }
 }
@@ -173,16 +173,16 @@ fn a_majority_is_one_of_every_membership_in_force() {
 
 #[test]
 fn without_bounds_the_check_is_not_exercised() {
-    let mut observed = observed((0, 30), &Nodes::default(), Promises::default());
+    let mut observed = observed((0, 30), &Nodes::default(), LivenessBounds::default());
     assert_eq!(liveness(&observed).summary, "the target states no liveness bound");
-    observed.promises = None;
+    observed.bounds = None;
     assert_eq!(liveness(&observed).summary, "no plan with liveness bounds");
 }
 
 #[test]
 fn an_outage_longer_than_expected_but_within_the_bound_is_undecided() {
     let state = |expected_ms| {
-        let promises = Promises { service_expected_ms: Some(expected_ms), ..PROMISES };
+        let promises = LivenessBounds { service_expected_ms: Some(expected_ms), ..PROMISES };
         let check = liveness(&observed((10, 15), &Nodes::default(), promises));
         (check.state, check.findings.first().map(|finding| finding.anomaly.clone()))
     };
@@ -203,13 +203,13 @@ fn an_externally_stopped_majority_need_not_serve() {
 
 #[test]
 fn a_stable_leader_has_a_shorter_bound() {
-    let promises = Promises {
+    let promises = LivenessBounds {
         leader_within_ms: Some(20_000),
         service_within_ms: Some(22_000),
         in_office_within_ms: Some(5_000),
         ..PROMISES
     };
-    let state = |silent, traced: &Nodes, promises: &Promises| {
+    let state = |silent, traced: &Nodes, promises: &LivenessBounds| {
         let faults = vec![fault("partition", &[5], 2, Some(12))];
         liveness(&Observed { faults, ..observed(silent, traced, *promises) })
     };
@@ -221,7 +221,7 @@ fn a_stable_leader_has_a_shorter_bound() {
     assert!(text.contains("The limit is 5.0 s"), "{text}");
     // The check holds if the outage is shorter, the bound is not set, or the leader changes.
     assert_eq!(state((10, 14), &led(&[(1, 0, 30)]), &promises).state, CheckState::Holds);
-    let unbounded = Promises { in_office_within_ms: None, ..promises };
+    let unbounded = LivenessBounds { in_office_within_ms: None, ..promises };
     assert_eq!(state((10, 16), &led(&[(1, 0, 30)]), &unbounded).state, CheckState::Holds);
     let changing = led(&[(1, 0, 13), (2, 13, 30)]);
     assert_eq!(state((10, 16), &changing, &promises).state, CheckState::Holds);
@@ -232,7 +232,7 @@ fn a_stable_leader_has_a_shorter_bound() {
 
 #[test]
 fn a_majority_without_a_candidate_has_the_shortest_bound() {
-    let promises = Promises {
+    let promises = LivenessBounds {
         leader_within_ms: Some(20_000),
         service_within_ms: Some(22_000),
         stands_within_ms: Some(2_000),
@@ -264,7 +264,7 @@ fn a_majority_without_a_candidate_has_the_shortest_bound() {
 
 #[test]
 fn time_in_which_the_clients_stalled_is_not_counted() {
-    let promises = Promises { in_office_within_ms: Some(5_000), ..PROMISES };
+    let promises = LivenessBounds { in_office_within_ms: Some(5_000), ..PROMISES };
     let state = |still: (u64, u64)| {
         let mut observed = observed((10, 17), &led(&[(1, 0, 30)]), promises);
         let at_work = |it: &crate::history::Operation| {
@@ -283,7 +283,7 @@ fn an_outage_during_a_host_stall_is_undecided() {
     let state = |held: &[(u64, u64)]| {
         let mut observed = observed((10, 18), &led(&[(1, 0, 30)]), PROMISES);
         let starved = held.iter().map(|(for_ms, until_ms)| {
-            let starved = Fact::Starved { for_ms: *for_ms, sign: Sign::LateWake };
+            let starved = Fact::Starved { for_ms: *for_ms, sign: StallSymptom::LateWake };
             (0, Event { time_ns: until_ms * MILLISECOND, ..starved.event() })
         });
         observed.history.as_mut().unwrap().history.nemesis.extend(starved);

@@ -21,8 +21,8 @@ use nix::errno::Errno;
 use rustix::fs::{FallocateFlags, fallocate};
 
 use crate::attributes::Attributes;
-use crate::journal::{Journal, Names};
-use crate::loss::{Left, Loss};
+use crate::journal::{Journal, MetadataRules};
+use crate::loss::{Loss, LossKind};
 use crate::pages::PAGE_BYTES;
 use crate::tree::{Entry, Inode, Tree};
 
@@ -75,8 +75,8 @@ struct WriteTail {
 #[derive(Debug, Default)]
 struct Outage {
     /// The kind of power loss that happens when the node's process ends.
-    scheduled: Option<Left>,
-    /// The sync that [`Left::FailedSync`] calls for has failed.
+    scheduled: Option<LossKind>,
+    /// The sync that [`LossKind::FailedSync`] calls for has failed.
     has_failed_sync: bool,
     /// The number of writes until the power goes off, and where to send the last one's file name.
     countdown: Option<(u32, Sender<String>)>,
@@ -87,7 +87,7 @@ struct Outage {
 
 impl Folder {
     /// Takes over an existing directory, whose contents count as durable.
-    pub(crate) fn new(root: &Path, names: Names) -> io::Result<Self> {
+    pub(crate) fn new(root: &Path, names: MetadataRules) -> io::Result<Self> {
         let journal = Journal::new(names, Duration::ZERO);
         Ok(Self { tree: Tree::new(root)?, journal, ..Self::default() })
     }
@@ -211,7 +211,7 @@ impl Folder {
         Ok(())
     }
 
-    /// Turns the power off if this was the write that [`Folder::cut_at`] is waiting for.
+    /// Turns the power off if this was the write that [`Folder::cut_after_writes`] is waiting for.
     fn count_write(&mut self, inode: Inode) {
         let Some((remaining, sender)) = &mut self.outage.countdown else { return };
         *remaining = remaining.saturating_sub(1);
@@ -291,7 +291,7 @@ impl Folder {
             return Err(Errno::EIO.into());
         }
         self.last_write = None;
-        if self.outage.scheduled == Some(Left::FailedSync) && !self.outage.has_failed_sync {
+        if self.outage.scheduled == Some(LossKind::FailedSync) && !self.outage.has_failed_sync {
             self.outage.has_failed_sync = true;
             let is_data_lost = self.journal.fail_sync(inode);
             // Linux reports a writeback error once to each open file description.

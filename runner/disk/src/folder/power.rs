@@ -1,6 +1,6 @@
 //! Schedules and executes a power loss.
 //!
-//! The runner calls [`Folder::order`], optionally [`Folder::cut_at`], then [`Folder::killed`] and
+//! The runner calls [`Folder::schedule_loss`], optionally [`Folder::cut_after_writes`], then [`Folder::killed`] and
 //! [`Folder::ended`] as it kills the node, and [`Folder::started`] when it restarts the node.
 
 use std::io;
@@ -9,23 +9,35 @@ use std::sync::mpsc::{self, Receiver};
 
 use super::{Folder, Outage};
 use crate::journal::Journal;
-use crate::loss::{Left, Loss};
+use crate::loss::{Loss, LossKind};
 
 impl Folder {
     /// Schedules a power loss of this kind for when the node's process ends.
-    pub fn order(&mut self, left: Left) {
+    pub fn schedule_loss(&mut self, left: LossKind) {
         (self.outage.scheduled, self.outage.has_failed_sync) = (Some(left), false);
+    }
+
+    /// The former name of [`Self::schedule_loss`].
+    #[deprecated(note = "renamed to `schedule_loss`")]
+    pub fn order(&mut self, left: LossKind) {
+        self.schedule_loss(left)
     }
 
     /// Turns the power off after this many more writes. From then on a sync blocks until the node
     /// is killed. The returned channel receives the name of the file that was written last.
     ///
     /// Returns `None` if no power loss is scheduled, or if it has to follow a failed sync.
-    pub fn cut_at(&mut self, writes: u32) -> Option<Receiver<String>> {
-        self.outage.scheduled.filter(|left| *left != Left::FailedSync)?;
+    pub fn cut_after_writes(&mut self, writes: u32) -> Option<Receiver<String>> {
+        self.outage.scheduled.filter(|left| *left != LossKind::FailedSync)?;
         let (sender, receiver) = mpsc::channel();
         self.outage.countdown = Some((writes, sender));
         Some(receiver)
+    }
+
+    /// The former name of [`Self::cut_after_writes`].
+    #[deprecated(note = "renamed to `cut_after_writes`")]
+    pub fn cut_at(&mut self, writes: u32) -> Option<Receiver<String>> {
+        self.cut_after_writes(writes)
     }
 
     /// Records that the node was sent SIGKILL. If a power loss is scheduled, all further syncs fail.
@@ -54,8 +66,14 @@ impl Folder {
 
     /// Describes the power loss that stopped the node. Returns `None` if there was none, or if the
     /// node has been started again.
-    pub fn lost(&self) -> Option<&Loss> {
+    pub fn last_loss(&self) -> Option<&Loss> {
         self.lost.as_ref()
+    }
+
+    /// The former name of [`Self::last_loss`].
+    #[deprecated(note = "renamed to `last_loss`")]
+    pub fn lost(&self) -> Option<&Loss> {
+        self.last_loss()
     }
 
     /// Whether syncs have to block, because the power is off and the node has not been killed yet.
@@ -68,10 +86,10 @@ impl Folder {
     ///
     /// # Errors
     /// Fails if the backing files cannot be rolled back.
-    pub fn lose_power(&mut self, left: Left) -> io::Result<Loss> {
-        let never_synced = left == Left::FailedSync && !self.outage.has_failed_sync;
+    pub fn lose_power(&mut self, left: LossKind) -> io::Result<Loss> {
+        let never_synced = left == LossKind::FailedSync && !self.outage.has_failed_sync;
         let mut loss =
-            Loss { left: if never_synced { Left::Nothing } else { left }, ..Loss::default() };
+            Loss { left: if never_synced { LossKind::Nothing } else { left }, ..Loss::default() };
         for (inode, file) in self.journal.unsynced_files() {
             loss.files.push((self.tree.display(self.tree.path(inode)), file.unsynced_bytes()));
         }
@@ -79,10 +97,10 @@ impl Folder {
         loss.names =
             entries.map(|(entry, ..)| self.tree.display(self.tree.entry_path(entry))).collect();
         match left {
-            Left::Nothing | Left::FailedSync => self.roll_back()?,
-            Left::TornWrite => loss.torn = self.tear_last_write()?,
+            LossKind::Nothing | LossKind::FailedSync => self.roll_back()?,
+            LossKind::TornWrite => loss.torn = self.tear_last_write()?,
         }
-        self.forget()?;
+        self.mark_durable()?;
         Ok(loss)
     }
 
@@ -120,11 +138,17 @@ impl Folder {
     ///
     /// # Errors
     /// Fails if the directory that holds removed files cannot be emptied.
-    pub fn forget(&mut self) -> io::Result<()> {
+    pub fn mark_durable(&mut self) -> io::Result<()> {
         self.journal = Journal::new(self.journal.names, self.journal.now);
         (self.outage, self.last_write) = (Outage::default(), None);
         self.handles.clear();
         self.emptied.clear();
         self.tree.reset()
+    }
+
+    /// The former name of [`Self::mark_durable`].
+    #[deprecated(note = "renamed to `mark_durable`")]
+    pub fn forget(&mut self) -> io::Result<()> {
+        self.mark_durable()
     }
 }

@@ -20,7 +20,7 @@ use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdout, Command, Stdio};
 
-use whitewater_disk::{Disks, Left};
+use whitewater_disk::{Disks, LossKind};
 
 use crate::mounted::{command, mount};
 use crate::sequences::generate;
@@ -98,19 +98,19 @@ struct Comparison {
 impl Comparison {
     /// Runs a sequence on the emulated disk and cuts the power. Returns the replies, the state that
     /// is left, and the number of bytes torn off the last write.
-    fn emulate(&mut self, commands: &[String], left: Left) -> (Vec<String>, State, u64) {
+    fn emulate(&mut self, commands: &[String], left: LossKind) -> (Vec<String>, State, u64) {
         let replies = self.emulated.run("clear", commands);
-        self.disks.of(1).order(left);
-        self.disks.of(1).killed();
+        self.disks.folder(1).schedule_loss(left);
+        self.disks.folder(1).killed();
         self.emulated.require("close_all");
-        self.disks.of(1).ended().unwrap();
-        let torn = self.disks.of(1).lost().unwrap().torn.unwrap_or(0);
-        self.disks.of(1).started();
+        self.disks.folder(1).ended().unwrap();
+        let torn = self.disks.folder(1).last_loss().unwrap().torn.unwrap_or(0);
+        self.disks.folder(1).started();
         (replies, self.emulated.state("dump"), torn)
     }
 
     fn lose_unsynced(&mut self, commands: &[String]) -> Result<Match, String> {
-        let (replies, ours, _) = self.emulate(commands, Left::Nothing);
+        let (replies, ours, _) = self.emulate(commands, LossKind::Nothing);
         let expected = self.ext4.run("format 0", commands);
         if let Some(at) = (0..commands.len()).find(|at| replies[*at] != expected[*at]) {
             let (command, ours, theirs) = (&commands[at], &replies[at], &expected[at]);
@@ -151,7 +151,7 @@ impl Comparison {
             ]
             .concat()
         };
-        let (_, ours, torn) = self.emulate(&with_write(length), Left::TornWrite);
+        let (_, ours, torn) = self.emulate(&with_write(length), LossKind::TornWrite);
         if torn == 0 {
             return Err("the last write was not torn".to_owned());
         }

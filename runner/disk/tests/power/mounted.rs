@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use whitewater_disk::{Disks, Names, mount_over};
+use whitewater_disk::{Disks, MetadataRules, mount_over};
 
 const AS_HELPER: &str = "WHITEWATER_TEST_PART";
 
@@ -34,7 +34,8 @@ pub(crate) fn mount(folder: &Path) -> Option<Disks> {
         "--nocapture",
         "--",
     ]);
-    match Disks::mount(mounter, &BTreeMap::from([(1, folder.to_owned())]), Names::Journaled) {
+    match Disks::mount(mounter, &BTreeMap::from([(1, folder.to_owned())]), MetadataRules::Journaled)
+    {
         Ok(disks) => Some(disks),
         Err(error) => {
             eprintln!("skipped: {error}");

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
-use whitewater_disk::{Disks, Left};
+use whitewater_disk::{Disks, LossKind};
 
 use crate::mounted::{command, mount};
 
@@ -93,26 +93,26 @@ fn only_synced_changes_survive_a_power_loss() {
     assert_eq!((log.len(), &log[99..106]), (6_000, &b"1hello1"[..]));
     python(&disks, &folder, UNSYNCED);
     assert_ne!(tree(&folder), synced);
-    let loss = disks.of(1).lose_power(Left::Nothing).unwrap();
+    let loss = disks.folder(1).lose_power(LossKind::Nothing).unwrap();
     assert_eq!(tree(&folder), synced, "{loss}");
     assert_eq!(fs::read(folder.join("a/log")).unwrap(), log);
     assert!(loss.to_string().starts_with("lost 9203 bytes not synced"), "{loss}");
     // A new process sees the same contents through the mount, and can continue.
     python(&disks, &folder, "assert open('a/log').read()[100:105] == 'hello'");
     python(&disks, &folder, UNSYNCED);
-    let torn = disks.of(1).lose_power(Left::TornWrite).unwrap();
+    let torn = disks.folder(1).lose_power(LossKind::TornWrite).unwrap();
     assert!(torn.torn.is_some() && folder.join("c/log").exists(), "{torn}");
     // If the power goes off at a write, the following sync blocks until the process is killed.
     let kept = tree(&folder);
-    disks.of(1).order(Left::Nothing);
-    let cut = disks.of(1).cut_at(2).unwrap();
+    disks.folder(1).schedule_loss(LossKind::Nothing);
+    let cut = disks.folder(1).cut_after_writes(2).unwrap();
     let mut writer = command(&disks, &folder, WRITES_TWICE);
     let mut writer = writer.stdout(Stdio::piped()).spawn().unwrap();
     assert_eq!(cut.recv_timeout(Duration::from_secs(60)).as_deref(), Ok("twice"));
     writer.kill().unwrap();
-    disks.of(1).killed();
+    disks.folder(1).killed();
     assert_eq!(writer.wait_with_output().unwrap().stdout, b"");
-    disks.of(1).ended().unwrap();
+    disks.folder(1).ended().unwrap();
     assert_eq!(tree(&folder), kept);
     drop(disks);
     assert_eq!(fs::read_dir(scratch.path()).unwrap().count(), 1, "the trash directory is removed");

@@ -27,7 +27,7 @@ use whitewater_redirect::{Answer, FileEffect, Syncs};
 use whitewater_server::clock::monotonic_ns;
 
 use super::excuses::Excuses;
-use super::write::folders;
+use super::file_watch::folders;
 use crate::nemesis::DiskFault;
 use files::TrackedFiles;
 
@@ -75,23 +75,24 @@ impl NodeDisk {
     }
 
     /// Injects a fault. `kill` is called if the fault needs to kill the node.
-    pub(super) fn fail(&self, fault: DiskFault, kill: impl FnOnce() + Send + 'static) {
+    pub(super) fn inject(&self, fault: DiskFault, kill: impl FnOnce() + Send + 'static) {
         let kill: Option<Box<dyn FnOnce() + Send>> = Some(Box::new(kill));
         let mut state = self.state();
         let mut files = std::mem::take(&mut state.files);
         files.clear();
         let injected_ns = monotonic_ns();
         *state = State { fault: Some(fault), injected_ns, kill, files, ..State::default() };
-        if let Some(kill) = state.kill.take_if(|_| fault.is_lie()) {
+        if let Some(kill) = state.kill.take_if(|_| fault.is_corruption()) {
             kill();
         }
     }
 
     /// Heals the fault. Returns false if data was lost or damaged; the fault then lasts until the node restarts.
-    pub(crate) fn mend(&self) -> bool {
+    pub(crate) fn heal(&self) -> bool {
         let mut state = self.state();
-        let needs_restart =
-            |fault: DiskFault| fault.is_lie() || fault.ends_node() && state.first_ns.is_some();
+        let needs_restart = |fault: DiskFault| {
+            fault.is_corruption() || fault.ends_node() && state.first_ns.is_some()
+        };
         if state.fault.is_some_and(needs_restart) {
             return false;
         }
@@ -120,7 +121,7 @@ impl NodeDisk {
         let has_failed = matches!(fault, Some(DiskFault::Fails(_))) && state.first_ns.is_some();
         if has_failed || state.corrupted.is_some() {
             state.effects.push(format!("the server ended with {how}"));
-        } else if let Some(fault) = fault.filter(|fault| fault.is_lie()) {
+        } else if let Some(fault) = fault.filter(|fault| fault.is_corruption()) {
             state.corrupt_newest_file(&self.folder, fault);
         }
     }
@@ -149,7 +150,7 @@ impl NodeDisk {
     }
 
     /// Returns when the fault first took effect and a description of its effects, or the reason why it has had none.
-    pub(crate) fn seen(&self) -> Result<(u64, String), String> {
+    pub(crate) fn effects(&self) -> Result<(u64, String), String> {
         let state = self.state();
         let Some(first_ns) = state.first_ns else {
             return Err(state
@@ -167,7 +168,9 @@ impl NodeDisk {
                 format!("{syncs} took {} ms longer", SLOW_DELAY.as_millis())
             }
             Some(DiskFault::Torn) => "killed during a sync".to_owned(),
-            Some(DiskFault::Flipped | DiskFault::Cut) | None => "a file was corrupted".to_owned(),
+            Some(DiskFault::Flipped | DiskFault::Truncated) | None => {
+                "a file was corrupted".to_owned()
+            }
         };
         let effects = state.effects.iter().map(|effect| format!("; {effect}"));
         Ok((first_ns, summary + &effects.collect::<String>()))
@@ -195,7 +198,7 @@ impl Syncs for NodeDisk {
             DiskFault::Slow if is_on_this_disk => Answer { after: SLOW_DELAY, error: None },
             DiskFault::Torn if state.kill.is_none() => BLOCKED,
             DiskFault::Torn | DiskFault::Fails(_) => state.answer(fault, file, name),
-            DiskFault::Slow | DiskFault::Flipped | DiskFault::Cut => Answer::default(),
+            DiskFault::Slow | DiskFault::Flipped | DiskFault::Truncated => Answer::default(),
         };
         if answer.error.is_some() {
             self.excuses.begin();
@@ -257,8 +260,9 @@ impl State {
         };
         let corrupted = fs::read(&path).and_then(|original| {
             let mut bytes = original.clone();
-            let how =
-                fault.harm(&mut bytes).ok_or_else(|| io::Error::other("it has too little data"))?;
+            let how = fault
+                .corrupt(&mut bytes)
+                .ok_or_else(|| io::Error::other("it has too little data"))?;
             fs::write(&path, bytes).map(|()| (original, how))
         });
         match corrupted {
@@ -276,7 +280,7 @@ impl State {
 }
 
 /// Whether a log line contains the system's description of an error, ignoring case.
-pub(crate) fn tells_of(line: &str, errno: Errno) -> bool {
+pub(crate) fn mentions_errno(line: &str, errno: Errno) -> bool {
     // Rust appends " (os error N)" to the description.
     let words = io::Error::from(errno).to_string().to_lowercase();
     words.split(" (").next().is_some_and(|words| line.to_lowercase().contains(words))

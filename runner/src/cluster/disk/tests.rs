@@ -41,7 +41,7 @@ impl Fixture {
     fn inject(mut self, fault: DiskFault) -> Self {
         let (kill, killed) = mpsc::channel();
         self.killed = killed;
-        self.disk.fail(fault, move || kill.send(()).unwrap());
+        self.disk.inject(fault, move || kill.send(()).unwrap());
         self.set_overdue(false);
         assert_eq!(self.write(0, &[1; 3 * SECTOR]), SUCCESS, "the first sync succeeds");
         self
@@ -86,7 +86,7 @@ impl Fixture {
     }
 
     fn record(&self) -> String {
-        self.disk.seen().unwrap().1
+        self.disk.effects().unwrap().1
     }
 
     fn is_excused(&self) -> bool {
@@ -97,13 +97,13 @@ impl Fixture {
 #[test]
 fn a_failed_sync_loses_its_data_although_a_retry_succeeds() {
     let node = Fixture::new(EIO);
-    assert_eq!(node.disk.seen().unwrap_err(), "no sync to fail was seen");
+    assert_eq!(node.disk.effects().unwrap_err(), "no sync to fail was seen");
     assert_eq!(node.sync(&node.file), SUCCESS, "there is nothing to write");
     assert!(!node.is_excused());
     assert_eq!(node.write(SECTOR, &[2; 10]), FAILURE);
     assert_eq!(node.sync(&node.file), SUCCESS, "the kernel has marked the page clean");
     assert_eq!(node.write(3 * SECTOR, &[3; 700]), FAILURE);
-    assert!(node.is_excused() && !node.disk.mend());
+    assert!(node.is_excused() && !node.disk.heal());
     assert_eq!(fs::read(&node.path).unwrap().len(), 3 * SECTOR + 700, "the page cache has it");
     node.disk.ended("exit code 1");
     assert_eq!(node.restart(), [1; 3 * SECTOR]);
@@ -202,25 +202,25 @@ fn a_truncation_that_failed_removes_nothing() {
 #[test]
 fn a_slow_disk_loses_nothing_and_stays_slow_across_a_restart() {
     let node = Fixture::new(DiskFault::Torn);
-    node.disk.fail(DiskFault::Slow, || {});
+    node.disk.inject(DiskFault::Slow, || {});
     let slow = Answer { after: SLOW_DELAY, error: None };
     assert_eq!(node.write(0, &[2; 10]), slow);
     assert_eq!(node.restart()[..10], [2; 10]);
     assert_eq!(node.sync(&node.file), slow);
-    assert!(node.disk.mend());
+    assert!(node.disk.heal());
     assert_eq!(node.sync(&node.file), SUCCESS);
 }
 
 #[test]
 fn a_server_that_rejects_a_corrupt_file_gets_the_original_back_once() {
-    for fault in [DiskFault::Flipped, DiskFault::Cut] {
+    for fault in [DiskFault::Flipped, DiskFault::Truncated] {
         let node = Fixture::new(fault);
         node.killed.try_recv().unwrap();
         node.file.write_all_at(&[7; 20_000], 0).unwrap();
         node.disk.ended("signal 9");
-        assert!(!node.is_excused() && !node.disk.mend());
+        assert!(!node.is_excused() && !node.disk.heal());
         let mut corrupt = vec![7; 20_000];
-        let how = fault.harm(&mut corrupt).unwrap();
+        let how = fault.corrupt(&mut corrupt).unwrap();
         assert_eq!(node.restart(), corrupt);
         assert!(!node.disk.is_accepted(false), "it may answer before it has read the file");
         node.disk.ended("exit code 4");
@@ -299,7 +299,7 @@ fn random_operations_leave_only_states_that_ext4_can_leave() {
         node.set_overdue(seed % 8 == 1);
         let oracle = run_random_operations(&node, &mut ChaCha8Rng::seed_from_u64(seed));
         let state = node.restart();
-        assert!(oracle.allows(&state), "seed {seed}: {:?}", node.disk.seen());
+        assert!(oracle.allows(&state), "seed {seed}: {:?}", node.disk.effects());
         losses[kind] += u64::from(state != *oracle.current());
     }
     assert!(losses.iter().all(|count| *count > SEEDS / 8), "too few lost data: {losses:?}");

@@ -23,22 +23,22 @@ use whitewater_checker::{
 use whitewater_processes::OWN_PROGRAM;
 use whitewater_reports::{write_checked, write_history};
 
-use crate::exit::{Exit, Refusal, expected, usage};
-use crate::long_work::LongWork;
-use crate::progress::{Loudness, print, print_error, print_json};
-use crate::sentence::{self, failed};
+use crate::error_message::{self, failed};
+use crate::exit::{Exit, SetupError, expected, usage};
+use crate::progress::{Verbosity, print, print_error, print_json};
 use crate::store::{archive, read_record};
+use crate::task_progress::TaskProgress;
 use crate::{conformance, environment};
 pub(crate) use arguments::CheckArguments;
 use output::Outcome;
 pub(super) use output::checks;
-use record::{Judgement, stays};
+use record::{StoredVerdict, must_keep};
 
 const STANDARD_INPUT: &str = "-";
 
 pub(crate) fn run(arguments: &CheckArguments) -> anyhow::Result<Exit> {
     if arguments.memory.is_some() {
-        give_back_at_once();
+        restart_with_eager_purge();
     }
     // Reading uses the global pool, so --threads must limit that too.
     let _ = rayon::ThreadPoolBuilder::new().num_threads(arguments.threads).build_global();
@@ -52,7 +52,7 @@ pub(crate) fn run(arguments: &CheckArguments) -> anyhow::Result<Exit> {
         ));
     }
     if let Some(settings) = arguments.generate {
-        return make_up(path, settings);
+        return write_generated(path, settings);
     }
     let is_archive = archive::is_archive(path);
     let is_history = is_standard_input || path.exists() && !path.is_dir() && !is_archive;
@@ -67,19 +67,19 @@ pub(crate) fn run(arguments: &CheckArguments) -> anyhow::Result<Exit> {
             "--absent and --assume apply only to a history file; to use them on a run, check its {HISTORY}"
         )));
     }
-    let work = Arc::new(LongWork::begin("reading", Loudness::of(arguments.json)));
+    let work = Arc::new(TaskProgress::start("reading", Verbosity::new(arguments.json)));
     let options = Options { progress: Some(sink(work.clone())), ..arguments.options() };
     let judged = match is_history {
-        true => of_history(arguments, path, &options)?,
-        false => of_run(arguments, &options, &work)?,
+        true => check_history_file(arguments, path, &options)?,
+        false => check_stored_run(arguments, &options, &work)?,
     };
     drop((options, work));
-    Ok(tell(arguments, &judged))
+    Ok(print_outcome(arguments, &judged))
 }
 
 /// Prints the verdict, and then any errors from writing output files. Those errors never hide a
 /// violation.
-fn tell(arguments: &CheckArguments, judged: &Outcome) -> Exit {
+fn print_outcome(arguments: &CheckArguments, judged: &Outcome) -> Exit {
     let Outcome { analysis, objectives, unwritten, .. } = judged;
     match arguments.json {
         true => print_json(&judged.json()),
@@ -88,14 +88,16 @@ fn tell(arguments: &CheckArguments, judged: &Outcome) -> Exit {
     let (exit, line) =
         expected(arguments.expect.as_ref(), analysis.verdict, &analysis.broken(), objectives);
     line.into_iter().for_each(|line| print_error(&line));
-    unwritten.iter().for_each(|error| print_error(&format!("error: {}", sentence::of(error))));
-    Exit::worst(unwritten.iter().map(Exit::of_error).chain([exit]))
+    unwritten
+        .iter()
+        .for_each(|error| print_error(&format!("error: {}", error_message::format_error(error))));
+    Exit::worst(unwritten.iter().map(Exit::from_error).chain([exit]))
 }
 
-fn of_run(
+fn check_stored_run(
     arguments: &CheckArguments,
     options: &Options,
-    work: &LongWork,
+    work: &TaskProgress,
 ) -> anyhow::Result<Outcome> {
     let store = arguments.store.open();
     let opened = store.open(&arguments.subject)?;
@@ -107,7 +109,7 @@ fn of_run(
             "{id} is still running; wait until it has ended before using --write"
         )));
     }
-    let _kept = arguments.write.then(|| folder.shield()).flatten();
+    let _kept = arguments.write.then(|| folder.lock_in_use()).flatten();
     let exported = arguments.export.as_deref().map(|target| {
         let source = history::read(&HISTORY.path(&folder.path), options).map_err(refused)?;
         export(&source.history, target)
@@ -116,23 +118,23 @@ fn of_run(
         .then(|| conformance::replay_all(&folder.path, work));
     let (analysis, report) =
         check_run_with_report(&folder.path, options, replayed.clone()).map_err(refused)?;
-    let mut judged = Outcome::of((analysis, report.unwrap_or_default()));
+    let mut judged = Outcome::new((analysis, report.unwrap_or_default()));
     if let Some(outputs) = arguments.outputs() {
         let written = write_checked(&folder.path, &judged.analysis, outputs);
         judged.unwritten.extend(written.context("write the requested reports").err());
     }
     judged.run = Some(opened.archive().unwrap_or(&folder.path).to_owned());
     judged.objectives = objectives_of_run(&folder.path).map_err(refused)?;
-    let now = Judgement {
+    let now = StoredVerdict {
         verdict: judged.analysis.verdict,
         broken: judged.analysis.broken(),
-        judged: Some(environment::judged(options)),
+        judged: Some(environment::checker_info(options)),
         objectives: judged.objectives.clone(),
     };
     // An unreadable record must not prevent the check.
-    let then = read_record(folder).ok().flatten().map(Judgement::of);
+    let then = read_record(folder).ok().flatten().map(StoredVerdict::from_record);
     if arguments.write {
-        let is_final = then.as_ref().is_some_and(|then| stays(then.verdict, &judged.analysis));
+        let is_final = then.as_ref().is_some_and(|then| must_keep(then.verdict, &judged.analysis));
         let written = match is_final {
             true => {
                 print_error(&format!("{RUN} was not changed; delete it to have it written again"));
@@ -148,7 +150,7 @@ fn of_run(
 }
 
 /// Checks a history file or standard input.
-fn of_history(
+fn check_history_file(
     arguments: &CheckArguments,
     path: &Path,
     options: &Options,
@@ -164,7 +166,7 @@ fn of_history(
     let mut source = source.map_err(refused)?;
     source.history.assume(&arguments.assumptions());
     let exported = arguments.export.as_deref().map(|target| export(&source.history, target));
-    let mut judged = Outcome::of(check_source(&name, &source, options).map_err(refused)?);
+    let mut judged = Outcome::new(check_source(&name, &source, options).map_err(refused)?);
     if let Some(outputs) = arguments.outputs() {
         let again = format!("whitewater check {}", arguments.subject);
         let written = write_history(&source.history, &judged.analysis, (&name, &again), outputs);
@@ -175,26 +177,28 @@ fn of_history(
 }
 
 /// Shows progress in bytes while the history is read, and then in keys.
-fn sink(work: Arc<LongWork>) -> ProgressSink {
+fn sink(work: Arc<TaskProgress>) -> ProgressSink {
     ProgressSink::new(move |progress| match progress {
         Progress::Reading { bytes, bytes_total } => {
-            work.at("reading", bytes, bytes_total, "bytes");
+            work.update("reading", bytes, bytes_total, "bytes");
         }
         Progress::Checking { keys, keys_total } if keys == keys_total => {
-            work.at("analyzing the result", 0, 0, "");
+            work.update("analyzing the result", 0, 0, "");
         }
-        Progress::Checking { keys, keys_total } => work.at("checking", keys, keys_total, "keys"),
+        Progress::Checking { keys, keys_total } => {
+            work.update("checking", keys, keys_total, "keys")
+        }
     })
 }
 
 fn export(history: &History, target: &Path) -> anyhow::Result<()> {
     let write = || history::export::edn(history, &mut File::create(target)?);
     write().map_err(|error| {
-        Refusal::Environment(failed(&format!("write {}", target.display()), &error)).into()
+        SetupError::Environment(failed(&format!("write {}", target.display()), &error)).into()
     })
 }
 
-fn make_up(path: &Path, settings: Generate) -> anyhow::Result<Exit> {
+fn write_generated(path: &Path, settings: Generate) -> anyhow::Result<Exit> {
     let write = || {
         let mut file = BufWriter::new(File::create_new(path)?);
         let planted = generate(settings, &mut file)?;
@@ -202,25 +206,25 @@ fn make_up(path: &Path, settings: Generate) -> anyhow::Result<Exit> {
         std::io::Result::Ok(planted)
     };
     let planted = write().map_err(|error| {
-        Refusal::Environment(failed(&format!("write {}", path.display()), &error))
+        SetupError::Environment(failed(&format!("write {}", path.display()), &error))
     })?;
     if !planted {
         print("note: the history is too short to contain the requested violation\n");
     }
     print(&format!("wrote {}\n", path.display()));
-    Ok(Exit::of_verdict(Verdict::Pass))
+    Ok(Exit::from_verdict(Verdict::Pass))
 }
 
 /// Invalid input is a usage error. An I/O failure is an environment error.
 fn refused(error: CheckError) -> anyhow::Error {
     match error {
         CheckError::Read { path, source } if source.kind() == io::ErrorKind::InvalidData => {
-            Refusal::Usage(format!("{}: {source}", path.display())).into()
+            SetupError::Usage(format!("{}: {source}", path.display())).into()
         }
         CheckError::Read { path, source } => {
-            Refusal::Environment(failed(&format!("read {}", path.display()), &source)).into()
+            SetupError::Environment(failed(&format!("read {}", path.display()), &source)).into()
         }
-        other => Refusal::Usage(other.to_string()).into(),
+        other => SetupError::Usage(other.to_string()).into(),
     }
 }
 
@@ -233,7 +237,7 @@ const PURGE_DELAY: &str = "MIMALLOC_PURGE_DELAY";
 /// needed because the allocator reads its settings before `main`.
 ///
 /// Does nothing if the user has set the delay, or if the restart fails.
-fn give_back_at_once() {
+fn restart_with_eager_purge() {
     if env::var_os(PURGE_DELAY).is_some() {
         return;
     }

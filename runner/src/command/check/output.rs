@@ -10,9 +10,9 @@ use whitewater_checker::analysis::{Analysis, CheckResult, CheckState, Finding, W
 use whitewater_checker::objectives::Outcomes;
 use whitewater_checker::ranking::{self, Found};
 use whitewater_checker::run_folder::RUN;
-use whitewater_reports::{counted, together};
+use whitewater_reports::{counted, group_by_key};
 
-use super::record::{Judgement, stays};
+use super::record::{StoredVerdict, must_keep};
 
 #[derive(Default)]
 pub(super) struct Outcome {
@@ -22,7 +22,7 @@ pub(super) struct Outcome {
     pub(super) run: Option<PathBuf>,
     pub(super) objectives: Outcomes,
     /// The stored verdict and the new one, if they differ.
-    pub(super) recorded: Option<[Judgement; 2]>,
+    pub(super) recorded: Option<[StoredVerdict; 2]>,
     /// Errors from writing the requested output files.
     pub(super) unwritten: Vec<anyhow::Error>,
 }
@@ -45,7 +45,7 @@ const KINDS_MAX: usize = 5;
 const KEYS_MAX: usize = 12;
 
 impl Outcome {
-    pub(super) fn of((analysis, report): (Analysis, HistoryReport)) -> Self {
+    pub(super) fn new((analysis, report): (Analysis, HistoryReport)) -> Self {
         Outcome { analysis, report, ..Outcome::default() }
     }
 
@@ -79,11 +79,12 @@ impl Outcome {
     /// evidence.
     pub(super) fn text(&self, is_verbose: bool) -> String {
         let Outcome { analysis, report, .. } = self;
-        let mut text = findings(analysis, is_verbose) + &silent(analysis, is_verbose);
+        let mut text =
+            findings(analysis, is_verbose) + &checks_without_findings(analysis, is_verbose);
         text.extend(report.notes.iter().map(|note| format!("note: {note}\n")));
         text.extend(self.objectives.lines().iter().map(|line| format!("{line}\n")));
         if let Some([then, now]) = &self.recorded {
-            let stays = match stays(then.verdict, analysis) {
+            let stays = match must_keep(then.verdict, analysis) {
                 true => ", and it is kept because parts of the run are missing",
                 false => " (--write replaces it)",
             };
@@ -98,8 +99,8 @@ impl Outcome {
 
 fn findings(analysis: &Analysis, is_verbose: bool) -> String {
     // Group the findings by check and anomaly. Groups are ordered by their most important finding.
-    let told = ranking::told(analysis).into_iter();
-    let kinds = together(told.map(|(check, it)| ((&check.name, &it.anomaly), (check, it))));
+    let told = ranking::in_display_order(analysis).into_iter();
+    let kinds = group_by_key(told.map(|(check, it)| ((&check.name, &it.anomaly), (check, it))));
     let (mut text, mut hidden) = (String::new(), 0);
     for (place, (_, kind)) in kinds.iter().enumerate() {
         if is_verbose {
@@ -108,7 +109,7 @@ fn findings(analysis: &Analysis, is_verbose: bool) -> String {
         }
         let is_told = place < KINDS_MAX;
         text += &if is_told { in_full(kind[0], false) } else { headline(kind[0]) };
-        text += &(alike(&kind[1..]) + "\n");
+        text += &(more_of_kind(&kind[1..]) + "\n");
         hidden += kind.len() - usize::from(is_told);
     }
     let listed = kinds.iter().flat_map(|(_, kind)| kind);
@@ -131,7 +132,7 @@ fn in_full((check, finding): Found<'_>, has_evidence: bool) -> String {
     let evidence = finding.evidence.iter().filter(|_| has_evidence).map(String::as_str);
     text.extend(finding.explanation.lines().chain(evidence).map(|line| format!("  {line}\n")));
     for operation in finding.witness.iter().flat_map(|witness| &witness.operations) {
-        let place = place(finding, operation);
+        let place = location(finding, operation);
         text += &format!("    {}  {}{place}\n", operation.label, operation.text);
     }
     text
@@ -139,7 +140,7 @@ fn in_full((check, finding): Found<'_>, has_evidence: bool) -> String {
 
 /// The checks that have no findings. They are only counted, unless there are few or `is_verbose` is
 /// set.
-fn silent(analysis: &Analysis, is_verbose: bool) -> String {
+fn checks_without_findings(analysis: &Analysis, is_verbose: bool) -> String {
     const FEW: usize = 2;
     let silent: Vec<&CheckResult> =
         analysis.checks.iter().filter(|check| check.findings.is_empty()).collect();
@@ -156,7 +157,7 @@ fn silent(analysis: &Analysis, is_verbose: bool) -> String {
 
 /// Counts the remaining findings of a kind and names their keys, so that no violating key is
 /// hidden.
-fn alike(more: &[Found<'_>]) -> String {
+fn more_of_kind(more: &[Found<'_>]) -> String {
     if more.is_empty() {
         return String::new();
     }
@@ -187,7 +188,7 @@ fn line(check: &CheckResult) -> String {
 }
 
 /// An operation's client and key, and its line and index in the file.
-fn place(finding: &Finding, operation: &WitnessOperation) -> String {
+fn location(finding: &Finding, operation: &WitnessOperation) -> String {
     let mut place = format!("  (client {}", operation.process);
     if let Some(key) = &finding.key {
         place += &format!(", key {key:?}");
@@ -224,7 +225,7 @@ mod tests {
 
     fn text(checks: Vec<CheckResult>, is_verbose: bool) -> String {
         let report = HistoryReport { operations: 7, keys: 2, ..HistoryReport::default() };
-        Outcome::of((Analysis::of(checks), report)).text(is_verbose)
+        Outcome::new((Analysis::from_checks(checks), report)).text(is_verbose)
     }
 
     #[test]

@@ -5,24 +5,24 @@ use serde::Serialize;
 use whitewater_checker::analysis::Analysis;
 use whitewater_checker::conformance::JournalReplay;
 use whitewater_checker::objectives::Outcomes;
-use whitewater_checker::run_folder::{INDEX, Judged, RUN, RunRecord};
+use whitewater_checker::run_folder::{CheckedBy, INDEX, RUN, RunRecord};
 use whitewater_checker::{Verdict, is_partial};
 
 use crate::conformance;
-use crate::store::{RunFolder, Store, keeping};
+use crate::store::{RunFolder, Store, retention};
 
 /// A run's verdict with its basis.
 #[derive(Serialize)]
-pub(super) struct Judgement {
+pub(super) struct StoredVerdict {
     pub(super) verdict: Verdict,
     pub(super) broken: Vec<String>,
     /// The build and the budget.
-    pub(super) judged: Option<Judged>,
+    pub(super) judged: Option<CheckedBy>,
     pub(super) objectives: Outcomes,
 }
 
-impl Judgement {
-    pub(super) fn of(record: RunRecord) -> Self {
+impl StoredVerdict {
+    pub(super) fn from_record(record: RunRecord) -> Self {
         let RunRecord { verdict, judged, objectives, analysis, .. } = record;
         Self { verdict, broken: analysis.broken(), judged, objectives }
     }
@@ -46,7 +46,7 @@ impl Judgement {
 pub(super) fn write(
     store: &Store,
     folder: &RunFolder,
-    (analysis, now): (&Analysis, &Judgement),
+    (analysis, now): (&Analysis, &StoredVerdict),
     replayed: Option<&[JournalReplay]>,
 ) -> anyhow::Result<()> {
     if let Some(replayed) = replayed {
@@ -55,13 +55,13 @@ pub(super) fn write(
     let record = RunRecord {
         judged: now.judged.clone(),
         objectives: now.objectives.clone(),
-        ..whitewater_reports::record_judged(&folder.path, analysis)?
+        ..whitewater_reports::record_with_analysis(&folder.path, analysis)?
     };
     folder.write_json(RUN, &record)?;
     whitewater_reports::write_all(&folder.path).context("write the reports")?;
-    keeping::settle(folder);
+    retention::compress_run(folder);
     let runs = folder.path.parent().unwrap_or(store.root());
-    Store::new(runs.to_owned()).rejudged(folder, &record)?;
+    Store::new(runs.to_owned()).update_last_failed(folder, &record)?;
     if runs.join(INDEX).exists() {
         whitewater_reports::write_index(runs).context("write the index")?;
     }
@@ -70,12 +70,12 @@ pub(super) fn write(
 
 /// Whether the stored verdict must be kept: it is a violation, and parts of the run have since gone
 /// missing.
-pub(super) fn stays(recorded: Verdict, now: &Analysis) -> bool {
+pub(super) fn must_keep(recorded: Verdict, now: &Analysis) -> bool {
     let is_lost = recorded == Verdict::Violation && now.verdict != Verdict::Violation;
     is_lost && is_partial(now)
 }
 
-fn described(judged: Option<&Judged>) -> String {
+fn described(judged: Option<&CheckedBy>) -> String {
     let Some(judged) = judged else { return "by an unknown build".to_owned() };
     let commit = match judged.tool_commit.is_empty() {
         true => String::new(),

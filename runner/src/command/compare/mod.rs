@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, Args, Command};
-use whitewater_checker::comparison::{broken, judge, may_end_at};
+use whitewater_checker::comparison::{broken, evaluate, may_end_at};
 use whitewater_checker::run_folder::comparison::{
     self, ComparedBuild, ComparedRun, ComparisonOutcome, ComparisonRecord, Measure, Measured,
     SCHEMA_VERSION, Side,
@@ -28,24 +28,24 @@ use whitewater_reports::{
     TerminalStyle, comparison_headline, comparison_line, comparison_text, write_comparison,
 };
 
+use crate::child_run::{self, FollowUp, RunRequest, RunResult, read_plan};
 use crate::ci::Github;
-use crate::exit::{Exit, Refusal, usage};
-use crate::flags::{self, DRAWN, Flag, Given, RunArguments, StoreArguments, duration};
+use crate::exit::{Exit, SetupError, usage};
+use crate::flags::{self, ExplicitFlags, Flag, PLAN_FLAGS, RunArguments, StoreArguments, duration};
 use crate::invocation::{command, program};
 use crate::plan::{Elections, Plan};
-use crate::progress::{Loudness, print, print_error, print_json};
-use crate::run::seen_from_here;
-use crate::series::{self, Ended, Looked, Wanted, read_plan};
+use crate::progress::{Verbosity, print, print_error, print_json};
+use crate::run::relative_to_cwd;
 use crate::terminal;
 
-use super::run::{in_words, target_and_plan};
+use super::run::{format_duration, target_and_plan};
 use super::shrink;
 
 #[derive(Debug, Args)]
 #[command(after_help = COMPARE_HELP, args = flags_of_run())]
 pub(crate) struct CompareArguments {
     #[command(flatten)]
-    given: Given,
+    given: ExplicitFlags,
     /// The baseline: a server executable, or a git revision, which is built once and cached
     #[arg(long, value_name = "PATH|REVISION", help_heading = "Builds")]
     a: String,
@@ -85,7 +85,7 @@ pub(crate) struct CompareArguments {
     #[arg(long, value_name = "N", help_heading = "Faults")]
     seed: Option<u64>,
     /// Execute this plan in every run instead of generating plans
-    #[arg(long, value_name = "FILE", conflicts_with_all = DRAWN, help_heading = "Faults")]
+    #[arg(long, value_name = "FILE", conflicts_with_all = PLAN_FLAGS, help_heading = "Faults")]
     plan: Option<PathBuf>,
     #[command(flatten, next_help_heading = "Output")]
     store: StoreArguments,
@@ -104,7 +104,7 @@ const SETUP: [&str; 7] =
 /// The flags of `run` that this command also accepts and forwards.
 fn flags_of_run() -> Vec<Arg> {
     let is_taken = |key: &str| {
-        SETUP.contains(&key) || DRAWN.contains(&key) && !["seed", "time"].contains(&key)
+        SETUP.contains(&key) || PLAN_FLAGS.contains(&key) && !["seed", "time"].contains(&key)
     };
     let run = RunArguments::augment_args(Command::new("run"));
     run.get_arguments().filter(|flag| is_taken(flag.get_id().as_str())).cloned().collect()
@@ -154,7 +154,7 @@ struct Comparison {
     swaps: u32,
     arguments: CompareArguments,
     /// The target files of A and B, for a side that was built from a revision.
-    descriptions: [Option<PathBuf>; 2],
+    target_files: [Option<PathBuf>; 2],
     time: Duration,
     start: Instant,
     longest: Duration,
@@ -163,41 +163,41 @@ struct Comparison {
 enum Plans {
     One(Box<Plan>),
     /// One plan per pair, with consecutive seeds starting at `seed`.
-    Drawn {
-        from: Given,
+    Generated {
+        from: ExplicitFlags,
         seed: u64,
         server: PathBuf,
     },
 }
 
 impl Plans {
-    fn of(&self, pair: u32, swaps: u32) -> anyhow::Result<Plan> {
+    fn for_pair(&self, pair: u32, swaps: u32) -> anyhow::Result<Plan> {
         let rolled = |plan: Plan| if swaps > 0 { plan.rolling(swaps) } else { plan };
         match self {
             Plans::One(plan) => Ok(rolled((**plan).clone())),
-            Plans::Drawn { from, seed, server } => {
+            Plans::Generated { from, seed, server } => {
                 let mut from = from.clone();
                 from.set("seed", seed.wrapping_add(u64::from(pair) - 1));
-                Ok(rolled(plan_of(from, server)?).after_calm(CALM_MS))
+                Ok(rolled(plan_of(from, server)?).with_quiet_start(CALM_MS))
             }
         }
     }
 }
 
 /// The plan that `run` would use for the same flags.
-fn plan_of(mut given: Given, server: &Path) -> anyhow::Result<Plan> {
+fn plan_of(mut given: ExplicitFlags, server: &Path) -> anyhow::Result<Plan> {
     given.set("server", server.display());
     let is_forwarded = |key: &str| {
-        SETUP.contains(&key) || DRAWN.contains(&key) || ["plan", "server"].contains(&key)
+        SETUP.contains(&key) || PLAN_FLAGS.contains(&key) || ["plan", "server"].contains(&key)
     };
-    let run = flags::arguments(&given.words(&flags::RUN, is_forwarded));
-    let run = run.map_err(|error| Refusal::Usage(error.to_string()))?;
+    let run = flags::arguments(&given.to_args(&flags::RUN, is_forwarded));
+    let run = run.map_err(|error| SetupError::Usage(error.to_string()))?;
     let mut plan = target_and_plan(&run)?.1;
     // An older build ignores the election settings, which would make it look faster.
     if let Some(drawn) = plan.server_settings.as_mut().filter(|_| run.plan.is_none()) {
         drawn.elections = Elections::default();
         let usual = whitewater_target::promises(&run.target, plan.nodes);
-        plan.bounds = usual.map(|usual| plan.bounding(usual));
+        plan.bounds = usual.map(|usual| plan.adjust_bounds(usual));
     }
     Ok(plan)
 }
@@ -205,7 +205,7 @@ fn plan_of(mut given: Given, server: &Path) -> anyhow::Result<Plan> {
 impl CompareArguments {
     /// The flags for generating plans. They include both sides' server arguments, so that no plan
     /// relies on a default that either side overrides.
-    fn drawn_from(&self) -> Given {
+    fn drawn_from(&self) -> ExplicitFlags {
         let mut given = self.given.clone();
         given.set("time", format!("{}ms", self.time.as_millis()));
         given.add("server_arg", self.a_server_arg.iter().chain(&self.b_server_arg));
@@ -218,7 +218,7 @@ pub(crate) fn run(arguments: CompareArguments) -> anyhow::Result<Exit> {
     comparison.say(&format!(
         "running up to {} pairs of runs; report: {}",
         comparison.record.pairs_wanted,
-        seen_from_here(&comparison.page()).display()
+        relative_to_cwd(&comparison.page()).display()
     ));
     if comparison.swaps == 1 {
         comparison.say(
@@ -226,11 +226,11 @@ pub(crate) fn run(arguments: CompareArguments) -> anyhow::Result<Exit> {
                  the upgrade",
         );
     }
-    let ended = series::wait_for(comparison.execute_all())?;
+    let ended = child_run::block_on(comparison.execute_all())?;
     comparison.end()?;
     if ended.is_none() {
         // The outcome of shrinking does not affect the result.
-        series::wait_for(comparison.shrink())?;
+        child_run::block_on(comparison.shrink())?;
     }
     if comparison.arguments.json {
         print_json(&serde_json::to_value(&comparison.record)?);
@@ -246,25 +246,26 @@ fn begin(arguments: CompareArguments) -> anyhow::Result<Comparison> {
     let CompareArguments { given, runs, margin, .. } = &arguments;
     let runs_dir = std::path::absolute(&arguments.store.runs_dir).context("resolve --runs-dir")?;
     let spawner = Spawner::new().context("start a thread")?;
-    let cache = side::Place::new(given.get("target").unwrap_or(BUNDLED), &runs_dir, spawner);
+    let cache = side::BuildCache::new(given.get("target").unwrap_or(BUNDLED), &runs_dir, spawner);
     // Resolve both names first, so that a typo in the second is reported before the first is built.
     let (a, b) = (cache.find("--a", &arguments.a)?, cache.find("--b", &arguments.b)?);
     let build = |found, name: &String, own: &Vec<String>| -> anyhow::Result<_> {
-        let side::Side { program, revision, description } = cache.side(found, arguments.quiet)?;
+        let side::ResolvedSide { program, revision, target_file: description } =
+            cache.side(found, arguments.quiet)?;
         let arguments = own.clone();
         Ok((ComparedBuild { name: name.clone(), program, revision, arguments }, description))
     };
     let (a, described_a) = build(a, &arguments.a, &arguments.a_server_arg)?;
     let (b, described_b) = build(b, &arguments.b, &arguments.b_server_arg)?;
-    let seed = arguments.seed.unwrap_or_else(super::run::drawn_seed);
+    let seed = arguments.seed.unwrap_or_else(super::run::random_seed);
     let server = a.program.clone();
     let plans = match &arguments.plan {
         Some(_) => Plans::One(Box::new(plan_of(given.clone(), &server)?)),
-        None => Plans::Drawn { from: arguments.drawn_from(), seed, server },
+        None => Plans::Generated { from: arguments.drawn_from(), seed, server },
     };
     let swaps = if arguments.rolling { cache.swaps(&a.program, &b.program)? } else { 0 };
     // Report invalid flags before anything runs.
-    let first = plans.of(1, swaps)?;
+    let first = plans.for_pair(1, swaps)?;
     let measures = measures(&arguments.measures, first.workload.rate)?;
     let started = jiff::Timestamp::now();
     let record = ComparisonRecord {
@@ -292,7 +293,7 @@ fn begin(arguments: CompareArguments) -> anyhow::Result<Comparison> {
         plans,
         swaps,
         arguments,
-        descriptions: [described_a, described_b],
+        target_files: [described_a, described_b],
         time,
         start: Instant::now(),
         longest: time,
@@ -301,13 +302,13 @@ fn begin(arguments: CompareArguments) -> anyhow::Result<Comparison> {
 
 /// The requested metrics, or all of them. Rejects throughput under a rate limit, where it is
 /// meaningless.
-fn measures(names: &[String], rate: u32) -> Result<Vec<Measure>, Refusal> {
+fn measures(names: &[String], rate: u32) -> Result<Vec<Measure>, SetupError> {
     if rate > 0 && names.iter().any(|name| name == Measure::Throughput.name()) {
         let text = format!(
             "--measures throughput: clients are limited to {rate} operations per second; add \
              --rate 0"
         );
-        return Err(Refusal::Usage(text));
+        return Err(SetupError::Usage(text));
     }
     let is_wanted = |it: &Measure| names.is_empty() || names.iter().any(|name| name == it.name());
     Ok(Measure::ALL.into_iter().filter(is_wanted).collect())
@@ -320,12 +321,12 @@ fn command_line(arguments: &CompareArguments, seed: u64, builds: [&ComparedBuild
     let [a, b] = builds.map(|build| build.revision.as_ref().unwrap_or(&build.name));
     given.set("a", a);
     given.set("b", b);
-    given.or_defaults(&flags, &["runs", "time_budget", "margin"]);
+    given.fill_defaults(&flags, &["runs", "time_budget", "margin"]);
     if arguments.plan.is_none() {
-        given.or_defaults(&flags, &["time"]);
+        given.fill_defaults(&flags, &["time"]);
         given.set("seed", seed);
     }
-    let line = given.line(&flags, |key| !["runs_dir", "quiet", "json"].contains(&key));
+    let line = given.to_shell_line(&flags, |key| !["runs_dir", "quiet", "json"].contains(&key));
     format!("{} compare {line}", program())
 }
 
@@ -346,7 +347,7 @@ impl Comparison {
                     return Ok(Some(Exit::Environment));
                 }
             };
-            let ended = series::make(&self.wanted(pair, side, again)?).await?;
+            let ended = child_run::execute(&self.run_request(pair, side, again)?).await?;
             if ended.interrupted.is_some() {
                 self.record.ended_early = Some("it was interrupted".into());
                 return Ok(ended.interrupted);
@@ -360,13 +361,13 @@ impl Comparison {
         }
     }
 
-    fn wanted(&self, pair: u32, side: Side, again: bool) -> anyhow::Result<Wanted> {
+    fn run_request(&self, pair: u32, side: Side, again: bool) -> anyhow::Result<RunRequest> {
         let (name, build) = (&self.record.name, self.record.build(side));
         let file = comparison::plan(&self.runs_dir, name, pair);
         if !file.exists() {
             let folder = file.parent().unwrap_or(Path::new("."));
             fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
-            write_json(&file, &self.plans.of(pair, self.swaps)?)
+            write_json(&file, &self.plans.for_pair(pair, self.swaps)?)
                 .with_context(|| format!("write {}", file.display()))?;
         }
         let mut arguments: Vec<OsString> = vec!["--plan".into(), file.into()];
@@ -379,10 +380,10 @@ impl Comparison {
         arguments.push(build.program.clone().into());
         // Every run of a rolling upgrade starts on A.
         let described = usize::from(side == Side::B && !self.record.is_rolling);
-        let described = self.descriptions[described].as_ref();
+        let described = self.target_files[described].as_ref();
         let mut given = self.arguments.given.clone();
         described.iter().for_each(|path| given.set("target", path.display()));
-        let setup = given.words(&flags::RUN, |key| SETUP.contains(&key));
+        let setup = given.to_args(&flags::RUN, |key| SETUP.contains(&key));
         arguments.extend(setup.into_iter().map(OsString::from));
         arguments.extend(build.arguments.iter().map(|it| format!("--server-arg={it}").into()));
         // A repeated run only checks for violations and contributes no metrics.
@@ -390,12 +391,12 @@ impl Comparison {
         let part =
             Part::Compare { comparison: name.clone(), side: side.to_string().to_lowercase() };
         let runs_dir = self.runs_dir.clone();
-        Ok(Wanted { arguments, time: self.time, part: Some(part), runs_dir })
+        Ok(RunRequest { arguments, time: self.time, part: Some(part), runs_dir })
     }
 
     fn take(&mut self, run: ComparedRun) -> anyhow::Result<()> {
         self.record.runs.push(run);
-        self.record.judgement = judge(&self.record);
+        self.record.judgement = evaluate(&self.record);
         self.write()?;
         if let Some(line) = comparison_line(&self.record) {
             self.say(&line);
@@ -405,7 +406,7 @@ impl Comparison {
 
     fn end(&mut self) -> anyhow::Result<()> {
         self.record.ended_at = Some(jiff::Timestamp::now().to_string());
-        self.record.judgement = judge(&self.record);
+        self.record.judgement = evaluate(&self.record);
         self.write()
     }
 
@@ -424,11 +425,11 @@ impl Comparison {
         let Some(folder) = self.failure().filter(|_| is_proven && has_time) else {
             return Ok(());
         };
-        let budget = in_words(Duration::from_secs(left.as_secs()));
+        let budget = format_duration(Duration::from_secs(left.as_secs()));
         self.say(&format!("B has a violation; searching for a smaller plan for up to {budget}"));
         // The result is still reported if shrinking is interrupted.
-        let looked = shrink::after_run(&folder, left, Loudness::SILENT).await;
-        Looked::or_why(looked, "shrink").missing.iter().for_each(|why| self.say(why));
+        let looked = shrink::after_run(&folder, left, Verbosity::SILENT).await;
+        FollowUp::from_result(looked, "shrink").missing.iter().for_each(|why| self.say(why));
         // If time ran out early, the smallest plan is still the original one.
         let size = |name| read_plan(&folder.join(name)).ok().map(|plan| plan.size());
         let [own, smallest] = [PLAN, SHRUNK_PLAN].map(size);
@@ -443,8 +444,8 @@ impl Comparison {
     }
 
     fn links(&self) -> String {
-        let page = seen_from_here(&self.page());
-        let failure = self.failure().map(|folder| seen_from_here(&folder.join(REPORT)));
+        let page = relative_to_cwd(&self.page());
+        let failure = self.failure().map(|folder| relative_to_cwd(&folder.join(REPORT)));
         let failure = failure.map(|path| format!("  failure {}\n", path.display()));
         let is_proven = self.record.judgement.outcome == ComparisonOutcome::BBroken;
         let smaller = match (&self.record.shrunk, self.failure().filter(|_| is_proven)) {
@@ -455,7 +456,7 @@ impl Comparison {
                 )
             }
             (None, Some(folder)) => {
-                let folder = seen_from_here(&folder).display().to_string();
+                let folder = relative_to_cwd(&folder).display().to_string();
                 format!("  smaller {}\n", command(["shrink", &folder]))
             }
             (None, None) => String::new(),
@@ -465,7 +466,7 @@ impl Comparison {
     }
 
     fn report_to_ci(&self) {
-        let github = Github::of_environment();
+        let github = Github::from_environment();
         let plain = TerminalStyle { color: false, unicode: true, width: 110 };
         let text = comparison_text(&self.record, plain);
         if let Err(error) = github.add(&format!("```\n{text}```\n")) {
@@ -497,7 +498,7 @@ impl Comparison {
     }
 }
 
-fn compared_run(ended: Ended, side: Side) -> ComparedRun {
+fn compared_run(ended: RunResult, side: Side) -> ComparedRun {
     let statistics = ended.folder.as_deref().and_then(|folder| Statistics::of_run(folder).ok());
     ComparedRun {
         pair: 0,
@@ -507,7 +508,7 @@ fn compared_run(ended: Ended, side: Side) -> ComparedRun {
         verdict: ended.verdict(),
         signature: ended.signature(),
         failed: ended.failed,
-        measured: statistics.map(|it| Measured::of(&it)).unwrap_or_default(),
+        measured: statistics.map(|it| Measured::from_statistics(&it)).unwrap_or_default(),
         environment: ended.record.map(|record| record.environment).unwrap_or_default(),
     }
 }

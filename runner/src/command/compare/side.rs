@@ -11,13 +11,13 @@ use std::time::Duration;
 
 use anyhow::Context;
 use whitewater_processes::Spawner;
-use whitewater_target::{BUNDLED, Build, built_by, built_in, by_name};
+use whitewater_target::{BUNDLED, ServerBuild, build_in_folder, by_name, run_build};
 
-use crate::command::run::{check_executable, from_anywhere};
+use crate::command::run::{absolute_path, check_executable};
 use crate::environment::git;
-use crate::exit::Refusal;
-use crate::long_work::LongWork;
-use crate::progress::Loudness;
+use crate::exit::SetupError;
+use crate::progress::Verbosity;
+use crate::task_progress::TaskProgress;
 
 /// Enough for a cold build of the bundled server on a small machine.
 const BUILD_WITHIN: Duration = Duration::from_secs(3600);
@@ -30,7 +30,7 @@ const LAYOUT: &[u8] = b"2";
 const BUILT: &str = "built";
 
 /// Resolves names to executables, and caches builds.
-pub(super) struct Place {
+pub(super) struct BuildCache {
     target: String,
     /// The folder in which revisions are resolved: that of the target file, or the current one.
     here: PathBuf,
@@ -39,22 +39,22 @@ pub(super) struct Place {
 }
 
 /// A side's executable and its origin.
-pub(super) struct Side {
+pub(super) struct ResolvedSide {
     pub(super) program: PathBuf,
     /// The commit, if the executable was built from one.
     pub(super) revision: Option<String>,
     /// The copy of the target file in the revision's worktree. Its relative paths refer to that
     /// revision's files.
-    pub(super) description: Option<PathBuf>,
+    pub(super) target_file: Option<PathBuf>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Found {
+pub(super) enum BuildSource {
     Program(PathBuf),
     Revision(String),
 }
 
-impl Place {
+impl BuildCache {
     pub(super) fn new(target: &str, runs_dir: &Path, spawner: Spawner) -> Self {
         let set =
             |name: &str| std::env::var_os(name).filter(|it| !it.is_empty()).map(PathBuf::from);
@@ -73,22 +73,22 @@ impl Place {
     }
 
     /// Resolves a name as a file, a git revision or a program on PATH, in that order.
-    pub(super) fn find(&self, flag: &str, name: &str) -> Result<Found, Refusal> {
+    pub(super) fn find(&self, flag: &str, name: &str) -> Result<BuildSource, SetupError> {
         let file = Path::new(name);
         if file.is_file() {
             check_executable(flag, file)?;
-            return Ok(Found::Program(from_anywhere(file)));
+            return Ok(BuildSource::Program(absolute_path(file)));
         }
         let commit = format!("{name}^{{commit}}");
         let words = ["rev-parse", "--verify", "--quiet", "--end-of-options", &commit];
         // The built-in third-party targets have no build instructions.
         let is_built = self.target == BUNDLED || Path::new(&self.target).is_file();
         if let Some(revision) = is_built.then(|| git(&self.here, &words).ok()).flatten() {
-            return Ok(Found::Revision(revision));
+            return Ok(BuildSource::Revision(revision));
         }
         match which::which(name) {
-            Ok(program) => Ok(Found::Program(program)),
-            Err(_) => Err(Refusal::Usage(format!(
+            Ok(program) => Ok(BuildSource::Program(program)),
+            Err(_) => Err(SetupError::Usage(format!(
                 "{flag} {name}: not an executable, and not a git revision in {}",
                 self.here.display()
             ))),
@@ -96,23 +96,24 @@ impl Place {
     }
 
     /// Returns the side's executable, and builds it first if it is not cached.
-    pub(super) fn side(&self, found: Found, quiet: bool) -> anyhow::Result<Side> {
+    pub(super) fn side(&self, found: BuildSource, quiet: bool) -> anyhow::Result<ResolvedSide> {
         let revision = match found {
-            Found::Program(program) => {
-                return Ok(Side { program, revision: None, description: None });
+            BuildSource::Program(program) => {
+                return Ok(ResolvedSide { program, revision: None, target_file: None });
             }
-            Found::Revision(revision) => revision,
+            BuildSource::Revision(revision) => revision,
         };
         fs::create_dir_all(&self.builds)
             .with_context(|| format!("create {}", self.builds.display()))?;
         let lock = File::create(self.builds.join("lock")).context("open the build lock")?;
         let short = revision.get(..12).unwrap_or(&revision);
-        let work = LongWork::begin(&format!("building {short}"), Loudness { json: false, quiet });
+        let work =
+            TaskProgress::start(&format!("building {short}"), Verbosity { json: false, quiet });
         // Another comparison may be building the same revision.
         lock.lock().context("wait for another build")?;
         let folder = self.builds.join(format!("{short}-{:08x}", self.recipe()));
         let below = git(&self.here, &["rev-parse", "--show-prefix"]).map_err(|why| {
-            Refusal::Usage(format!("could not find the server's git repository: {why}"))
+            SetupError::Usage(format!("could not find the server's git repository: {why}"))
         })?;
         let work_dir = folder.join(SOURCE).join(below);
         let name = Path::new(&self.target).file_name().filter(|_| self.target != BUNDLED);
@@ -122,7 +123,7 @@ impl Place {
             None => {
                 let built = self.build(&folder, &revision, &work_dir);
                 let program = built.map_err(|why| {
-                    Refusal::Usage(format!("could not build revision {short}: {why}"))
+                    SetupError::Usage(format!("could not build revision {short}: {why}"))
                 })?;
                 fs::write(folder.join(BUILT), program.as_os_str().as_encoded_bytes())
                     .with_context(|| format!("write into {}", folder.display()))?;
@@ -135,20 +136,20 @@ impl Place {
                 .with_context(|| format!("link into {}", work_dir.display()))?;
         }
         drop(work);
-        Ok(Side { program, revision: Some(revision), description })
+        Ok(ResolvedSide { program, revision: Some(revision), target_file: description })
     }
 
     /// How many times each node switches builds in a rolling comparison: twice, or once if it
     /// cannot be downgraded. etcd refuses to start with an older minor version once all members
     /// have been upgraded.
-    pub(super) fn swaps(&self, a: &Path, b: &Path) -> Result<u32, Refusal> {
+    pub(super) fn swaps(&self, a: &Path, b: &Path) -> Result<u32, SetupError> {
         let version = |program: &Path| {
-            let build = Build { program: Some(program.to_owned()), ..Build::default() };
+            let build = ServerBuild { program: Some(program.to_owned()), ..ServerBuild::default() };
             by_name(&self.target, &build).ok()?.minor_version(&self.spawner, program)
         };
         match (version(a), version(b)) {
             (Some(a), Some(b)) if a < b => Ok(1),
-            (Some(a), Some(b)) if a > b => Err(Refusal::Usage(format!(
+            (Some(a), Some(b)) if a > b => Err(SetupError::Usage(format!(
                 "--rolling: etcd {}.{} cannot join a cluster of version {}.{}; pass the older \
                  version as --a",
                 b.0, b.1, a.0, a.1
@@ -185,7 +186,7 @@ impl Place {
                 .and_then(|()| fs::copy(&self.target, work_dir.join(name)))
                 .map_err(|error| format!("copy the target file into the worktree: {error}"));
             // Keep the worktree, because the executable may need other files in it.
-            return described.and_then(|_| built_in(&self.spawner, &self.target, work_dir));
+            return described.and_then(|_| build_in_folder(&self.spawner, &self.target, work_dir));
         }
         // Builds share one Cargo target directory. Only the executables are cached.
         let shared = self.builds.join("target");
@@ -202,7 +203,7 @@ impl Place {
         let words = words.into_iter().map(str::to_owned).chain([shared.display().to_string()]);
         let made = shared.join(if profile() == "dev" { "debug" } else { profile() }).join(PROGRAM);
         let built =
-            built_by(&self.spawner, &words.collect::<Vec<_>>(), &made, BUILD_WITHIN, &source)
+            run_build(&self.spawner, &words.collect::<Vec<_>>(), &made, BUILD_WITHIN, &source)
                 .and_then(|made| {
                     let program = folder.join(PROGRAM);
                     fs::copy(made, &program)

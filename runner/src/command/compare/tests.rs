@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use clap::Parser;
 use whitewater_checker::Verdict;
 
-use super::side::{Found, Place};
+use super::side::{BuildCache, BuildSource};
 use super::*;
 
 #[derive(Debug, Parser)]
@@ -39,9 +39,9 @@ fn played(
             pair,
             again,
             verdict,
-            ..compared_run(Ended::default(), side)
+            ..compared_run(RunResult::default(), side)
         });
-        record.judgement = judge(&record);
+        record.judgement = evaluate(&record);
         assert!(made.len() < 100, "{made:?}");
     }
 }
@@ -82,10 +82,10 @@ fn a_budget_that_is_used_up_ends_between_runs() {
 
 #[test]
 fn a_build_that_cannot_be_run_ends_the_comparison() {
-    let failed = Ended { failed: Some("exit code 4: no room".into()), ..Ended::default() };
+    let failed = RunResult { failed: Some("exit code 4: no room".into()), ..RunResult::default() };
     let mut record = ComparisonRecord { pairs_wanted: 9, ..ComparisonRecord::default() };
     record.b.name = "new".into();
-    record.runs = vec![ComparedRun { pair: 1, ..compared_run(Ended::default(), Side::A) }];
+    record.runs = vec![ComparedRun { pair: 1, ..compared_run(RunResult::default(), Side::A) }];
     assert!(matches!(next(&record, |_| true), Next::Run { side: Side::B, .. }));
     record.runs.push(ComparedRun { pair: 1, ..compared_run(failed, Side::B) });
     let Next::GiveUp(why) = next(&record, |_| true) else { panic!("the comparison continued") };
@@ -102,7 +102,7 @@ fn plan_of_7(arguments: &CompareArguments) -> Plan {
 fn flags_of_run_are_taken_and_handed_on() {
     let line = "--rate 0 --faults kill,pause --nodes 3 --server-arg=--read-mode=log";
     let arguments = parse(line).unwrap();
-    let words = arguments.given.words(&flags::RUN, |_| true);
+    let words = arguments.given.to_args(&flags::RUN, |_| true);
     let expected = ["--nodes=3", "--faults=kill,pause", "--rate=0", "--server-arg=--read-mode=log"];
     assert_eq!(words, expected);
     let plan = plan_of_7(&arguments);
@@ -139,8 +139,8 @@ fn plans_do_not_rely_on_settings_that_a_side_overrides() {
 fn generated_plans_start_with_a_fault_free_period() {
     let arguments = parse("--rate 500").unwrap();
     let (drawn, server) = (plan_of_7(&arguments), PathBuf::from("/bin/true"));
-    let plans = Plans::Drawn { from: arguments.drawn_from(), seed: 7, server };
-    let plan = plans.of(1, 0).unwrap();
+    let plans = Plans::Generated { from: arguments.drawn_from(), seed: 7, server };
+    let plan = plans.for_pair(1, 0).unwrap();
     assert_eq!(plan.time_ms, drawn.time_ms + CALM_MS);
     let begin = |plan: &Plan| plan.faults.iter().map(|it| it.at_ms).collect::<Vec<_>>();
     let later: Vec<u64> = begin(&drawn).iter().map(|at_ms| at_ms + CALM_MS).collect();
@@ -205,13 +205,13 @@ fn a_revision_is_built_once_in_a_worktree_of_its_own() {
     // The target file, its folder and the shim are not in any revision.
     fs::write(&target, &text).unwrap();
     fs::write(top.join("deploy/shim"), "today's").unwrap();
-    let cache = Place::with_builds(target.to_str().unwrap(), builds, shell());
+    let cache = BuildCache::with_builds(target.to_str().unwrap(), builds, shell());
     let output_of = |name: &str| {
         let found = cache.find("--a", name).unwrap();
         let side = cache.side(found, true).unwrap();
         assert_eq!(side.revision.unwrap().len(), 40);
         // A script named in the target file also comes from the revision.
-        let description = side.description.unwrap();
+        let description = side.target_file.unwrap();
         assert_eq!(fs::read_to_string(&description).unwrap(), text);
         let script = description.parent().unwrap().join("../source.sh");
         assert_eq!(fs::read_to_string(description.with_file_name("shim")).unwrap(), "today's");
@@ -232,7 +232,7 @@ fn a_revision_is_built_once_in_a_worktree_of_its_own() {
 #[test]
 fn a_name_that_is_neither_a_program_nor_a_revision_is_refused_in_one_sentence() {
     let folder = tempfile::tempdir().unwrap();
-    let cache = Place::with_builds("bundled", folder.path().to_owned(), shell());
+    let cache = BuildCache::with_builds("bundled", folder.path().to_owned(), shell());
     let error = cache.find("--b", "no/such thing").unwrap_err().to_string();
     assert!(error.starts_with("--b no/such thing: not an executable, and not a git"), "{error}");
     let file = folder.path().join("plain");
@@ -240,8 +240,8 @@ fn a_name_that_is_neither_a_program_nor_a_revision_is_refused_in_one_sentence() 
     let error = cache.find("--a", file.to_str().unwrap()).unwrap_err().to_string();
     assert!(error.contains("--a") && error.contains("chmod +x"), "{error}");
     fs::set_permissions(&file, fs::Permissions::from_mode(0o755)).unwrap();
-    assert_eq!(cache.find("--a", file.to_str().unwrap()), Ok(Found::Program(file)));
-    assert!(matches!(cache.find("--a", "sh"), Ok(Found::Program(_))), "on the PATH");
+    assert_eq!(cache.find("--a", file.to_str().unwrap()), Ok(BuildSource::Program(file)));
+    assert!(matches!(cache.find("--a", "sh"), Ok(BuildSource::Program(_))), "on the PATH");
 }
 
 /// etcd does not start in a cluster whose members all had a newer minor version.
@@ -259,7 +259,7 @@ fn etcd_is_upgraded_but_not_downgraded() {
         path
     };
     let swaps = |target: &str, a: &str, b: &str| {
-        let cache = Place::with_builds(target, folder.path().to_owned(), shell());
+        let cache = BuildCache::with_builds(target, folder.path().to_owned(), shell());
         cache.swaps(&program(a), &program(b)).map_err(|refusal| refusal.to_string())
     };
     assert_eq!(swaps("etcd", "3.4.23", "3.5.9"), Ok(1));

@@ -13,18 +13,18 @@ use std::time::Duration;
 
 use nix::errno::Errno;
 use whitewater_checker::fault::Scope;
-use whitewater_disk::Left;
-use whitewater_processes::Warp;
+use whitewater_disk::LossKind;
+use whitewater_processes::ClockChange;
 use whitewater_target::Target;
 
-use super::act::{Act, DiskFault, Request, Way};
-use crate::dice::Dice;
+use super::act::{Act, AdminOperation, DirectedLink, DiskFault};
 use crate::proxy::Rule;
+use crate::rng::SeededRng;
 use crate::tier::Tier;
 use partition::Cut;
 pub(crate) use partition::PARTITION;
 use roster::both_ways;
-pub(super) use roster::{Roster, Strike};
+pub(super) use roster::{ResolvedFault, Roster};
 
 /// A family of faults. Its scope determines how reports draw its faults and how checks interpret
 /// them.
@@ -35,12 +35,12 @@ pub(crate) struct Family {
     /// Whether a run without `--faults` requires this family.
     pub(crate) is_default: bool,
     pub(crate) scope: Scope,
-    pub(crate) needs: Needs,
+    pub(crate) needs: Requirement,
     pub(crate) faults: &'static [Fault],
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Needs {
+pub(crate) enum Requirement {
     /// The machine must allow signalling and inspecting processes.
     Signals,
     /// The machine must allow proxying connections.
@@ -63,34 +63,34 @@ pub(crate) enum Needs {
 pub(crate) struct Fault {
     /// The name in plans, such as `kill-leader`.
     pub(crate) slug: &'static str,
-    pub(crate) victims: Victims,
+    pub(crate) victims: NodeSelector,
     effect: Effect,
 }
 
 #[derive(Debug)]
-pub(crate) struct Victims {
+pub(crate) struct NodeSelector {
     /// A description, such as `leader`.
-    pub(crate) words: &'static str,
+    pub(crate) label: &'static str,
     /// How the nodes are selected.
-    pub(crate) aim: Aim,
+    pub(crate) aim: Targeting,
     /// Whether the leader is among them, if that is known in advance.
     pub(crate) has_leader: Option<bool>,
     /// Whether a working majority remains.
     pub(crate) keeps_quorum: bool,
     /// The smallest cluster in which such nodes exist.
     nodes_min: u32,
-    choose: fn(&Roster, &mut Dice) -> Result<Vec<u32>, String>,
+    choose: fn(&Roster, &mut SeededRng) -> Result<Vec<u32>, String>,
 }
 
 /// How a fault selects its nodes, which determines the schedules that use it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Aim {
+pub(crate) enum Targeting {
     /// By role. Used if the target reports its leader.
     ByRole,
     /// At random. Used if the target does not report its leader.
-    AtAnybody,
+    Random,
     /// Used only in hand-written plans. Most such faults hit all nodes.
-    AtAll,
+    ManualOnly,
 }
 
 /// The effect of a fault on the selected nodes.
@@ -110,7 +110,7 @@ enum EffectKind {
     Links(Rule),
     Cut(Cut),
     /// An effect that also depends on the other nodes.
-    Whole(fn(&Roster, Vec<u32>, &mut Dice) -> Result<Strike, String>),
+    Whole(fn(&Roster, Vec<u32>, &mut SeededRng) -> Result<ResolvedFault, String>),
 }
 
 const fn each(nodes_min: u32, words: &'static str, act: fn(u32) -> Act) -> Effect {
@@ -128,22 +128,22 @@ const fn cuts(words: &'static str, cut: Cut) -> Effect {
 const fn whole(
     nodes_min: u32,
     words: &'static str,
-    resolve: fn(&Roster, Vec<u32>, &mut Dice) -> Result<Strike, String>,
+    resolve: fn(&Roster, Vec<u32>, &mut SeededRng) -> Result<ResolvedFault, String>,
 ) -> Effect {
     Effect { words, nodes_min, kind: EffectKind::Whole(resolve) }
 }
 
-const LEADER: Victims = Victims {
-    words: "leader",
-    aim: Aim::ByRole,
+const LEADER: NodeSelector = NodeSelector {
+    label: "leader",
+    aim: Targeting::ByRole,
     has_leader: Some(true),
     keeps_quorum: true,
     nodes_min: 1,
     choose: |roster, _| Ok(vec![roster.leader()?]),
 };
 
-const FOLLOWER: Victims = Victims {
-    words: "a follower",
+const FOLLOWER: NodeSelector = NodeSelector {
+    label: "a follower",
     has_leader: Some(false),
     nodes_min: 2,
     choose: |roster, rng| roster.followers(1, rng),
@@ -151,9 +151,9 @@ const FOLLOWER: Victims = Victims {
 };
 
 /// Any one node. If the fault has a trigger, the node that the trigger concerns.
-const ANYBODY: Victims = Victims {
-    words: "a node",
-    aim: Aim::AtAnybody,
+const ANYBODY: NodeSelector = NodeSelector {
+    label: "a node",
+    aim: Targeting::Random,
     has_leader: None,
     choose: |roster, rng| {
         let pick_one = roster.nodes.get(rng.index(roster.nodes.len().max(1))).copied();
@@ -164,17 +164,17 @@ const ANYBODY: Victims = Victims {
 };
 
 /// The largest minority, with or without the leader.
-const MINORITY: Victims = Victims {
-    words: "a minority",
+const MINORITY: NodeSelector = NodeSelector {
+    label: "a minority",
     has_leader: None,
     nodes_min: 3,
-    choose: |roster, rng| roster.leader().map(|_| roster.drawn(roster.minority(), rng)),
+    choose: |roster, rng| roster.leader().map(|_| roster.random_nodes(roster.minority(), rng)),
     ..LEADER
 };
 
 /// The fewest nodes whose loss stops the cluster, including the leader.
-const MAJORITY: Victims = Victims {
-    words: "a majority with the leader",
+const MAJORITY: NodeSelector = NodeSelector {
+    label: "a majority with the leader",
     keeps_quorum: false,
     nodes_min: 3,
     choose: |roster, rng| {
@@ -184,9 +184,9 @@ const MAJORITY: Victims = Victims {
     ..LEADER
 };
 
-const EVERYBODY: Victims = Victims {
-    words: "every node",
-    aim: Aim::AtAll,
+const EVERYBODY: NodeSelector = NodeSelector {
+    label: "every node",
+    aim: Targeting::ManualOnly,
     has_leader: None,
     keeps_quorum: false,
     choose: |roster, _| Ok(roster.nodes.clone()),
@@ -214,16 +214,24 @@ pub(crate) fn family_names() -> Vec<&'static str> {
 }
 
 /// Why a target cannot have the named family in this tier, or `None` if it can.
-pub(crate) fn lacking(name: &str, target: &dyn Target, tier: Tier) -> Option<&'static str> {
-    family(name)?.lacking(target, tier)
+pub(crate) fn unsupported_reason(
+    name: &str,
+    target: &dyn Target,
+    tier: Tier,
+) -> Option<&'static str> {
+    family(name)?.unsupported_reason(target, tier)
 }
 
 /// The families that a run of this target can inject without an explicit request.
-pub(crate) fn families_of(target: &dyn Target, has_other_build: bool, tier: Tier) -> Vec<String> {
+pub(crate) fn supported_families(
+    target: &dyn Target,
+    has_other_build: bool,
+    tier: Tier,
+) -> Vec<String> {
     let is_possible = |family: &&&Family| {
-        family.lacking(target, tier).is_none()
-            && !family.is_asked_for()
-            && (has_other_build || family.needs != Needs::OtherBuild)
+        family.unsupported_reason(target, tier).is_none()
+            && !family.is_opt_in()
+            && (has_other_build || family.needs != Requirement::OtherBuild)
     };
     FAMILIES.iter().filter(is_possible).map(|family| family.name.to_owned()).collect()
 }
@@ -242,11 +250,11 @@ pub(crate) fn default_argument() -> &'static str {
 
 /// The default families that work for a target whose network cannot be intercepted, as a `--faults`
 /// value.
-pub(crate) fn uncut_argument(target: &dyn Target) -> String {
+pub(crate) fn signal_only_argument(target: &dyn Target) -> String {
     let is_match = |family: &&&Family| {
         family.is_default
-            && family.needs == Needs::Signals
-            && family.lacking(target, Tier::Auto).is_none()
+            && family.needs == Requirement::Signals
+            && family.unsupported_reason(target, Tier::Auto).is_none()
     };
     FAMILIES.iter().filter(is_match).map(|family| family.name).collect::<Vec<_>>().join(",")
 }
@@ -265,21 +273,22 @@ pub(crate) fn find(slug: &str) -> Option<(&'static Family, &'static Fault)> {
 impl Family {
     /// Whether this family is injected only on request. Such families either slow nodes down
     /// throughout the run, or go beyond what every correct server must survive.
-    pub(crate) fn is_asked_for(&self) -> bool {
-        matches!(self.needs, Needs::Disks | Needs::Clocks) || self.name == CORRUPTION.name
+    pub(crate) fn is_opt_in(&self) -> bool {
+        matches!(self.needs, Requirement::Disks | Requirement::Clocks)
+            || self.name == CORRUPTION.name
     }
 
     /// Why a target cannot have these faults, as a phrase that follows the target's name. Returns
     /// `None` if it can.
-    fn lacking(&self, target: &dyn Target, tier: Tier) -> Option<&'static str> {
-        if self.needs == Needs::Requests && target.operator(BTreeMap::new()).is_none() {
+    fn unsupported_reason(&self, target: &dyn Target, tier: Tier) -> Option<&'static str> {
+        if self.needs == Requirement::Requests && target.operator(BTreeMap::new()).is_none() {
             return Some("does not support the admin requests that this fault needs");
         }
         let has_messages = target.profile().manner.is_wired || tier == Tier::Namespaces;
-        if self.needs == Needs::Messages && !has_messages {
+        if self.needs == Requirement::Messages && !has_messages {
             return Some("uses TCP, so this fault needs --tier namespaces or `sim`");
         }
-        if self.needs == Needs::Syncs && target.profile().manner.is_wired {
+        if self.needs == Requirement::Syncs && target.profile().manner.is_wired {
             return Some(
                 "communicates over stdin and stdout, and its fsync calls cannot be intercepted",
             );
@@ -296,7 +305,7 @@ impl Family {
 impl Fault {
     /// A description of the fault, such as `kill -9 leader`.
     pub(crate) fn name(&self) -> String {
-        self.effect.words.replace("{}", self.victims.words)
+        self.effect.words.replace("{}", self.victims.label)
     }
 
     pub(crate) fn nodes_min(&self) -> u32 {
@@ -305,13 +314,17 @@ impl Fault {
 
     /// Chooses the nodes and acts for the cluster's current state. Returns the reason if the fault
     /// does not apply.
-    pub(super) fn resolve(&self, roster: &Roster, rng: &mut Dice) -> Result<Strike, String> {
+    pub(super) fn resolve(
+        &self,
+        roster: &Roster,
+        rng: &mut SeededRng,
+    ) -> Result<ResolvedFault, String> {
         let mut nodes = (self.victims.choose)(roster, rng)?;
         nodes.sort_unstable();
         match &self.effect.kind {
-            EffectKind::Each(act) => Ok(roster.strike_each(nodes, act)),
+            EffectKind::Each(act) => Ok(roster.resolved_each(nodes, act)),
             EffectKind::Links(rule) => {
-                Ok(roster.strike_each(nodes, |node| Act::Rule(roster.links(node), *rule)))
+                Ok(roster.resolved_each(nodes, |node| Act::Rule(roster.links(node), *rule)))
             }
             EffectKind::Cut(cut) => partition::cut(roster, nodes, *cut),
             EffectKind::Whole(resolve) => resolve(roster, nodes, rng),
@@ -324,7 +337,7 @@ pub(crate) static KILL: Family = Family {
     name: "kill",
     is_default: true,
     scope: Scope::ProcessDown,
-    needs: Needs::Signals,
+    needs: Requirement::Signals,
     faults: &[
         Fault { slug: "kill-leader", victims: LEADER, effect: KILLED },
         Fault { slug: "kill-follower", victims: FOLLOWER, effect: KILLED },
@@ -344,7 +357,7 @@ static PAUSE: Family = Family {
     name: "pause",
     is_default: true,
     scope: Scope::ProcessPaused,
-    needs: Needs::Signals,
+    needs: Requirement::Signals,
     faults: &[
         Fault { slug: "pause-leader", victims: LEADER, effect: PAUSED },
         Fault { slug: "pause-follower", victims: FOLLOWER, effect: PAUSED },
@@ -359,8 +372,8 @@ static PAUSE: Family = Family {
 const PAUSED: Effect = each(1, "SIGSTOP {}", Act::Pause);
 
 /// The fewest followers whose loss stops the cluster. The leader remains, but cannot commit.
-const FOLLOWERS: Victims = Victims {
-    words: "a majority without the leader",
+const FOLLOWERS: NodeSelector = NodeSelector {
+    label: "a majority without the leader",
     has_leader: Some(false),
     choose: |roster, rng| roster.followers(roster.nodes.len() / 2 + 1, rng),
     ..MAJORITY
@@ -372,7 +385,7 @@ static LINK: Family = Family {
     name: "link",
     is_default: false,
     scope: Scope::LinksDegraded,
-    needs: Needs::Proxies,
+    needs: Requirement::Proxies,
     faults: &[
         Fault { slug: "link-delay-leader", victims: LEADER, effect: DELAYED },
         Fault { slug: "link-delay-follower", victims: FOLLOWER, effect: DELAYED },
@@ -388,11 +401,13 @@ static LINK: Family = Family {
 
 /// Gives a round trip of 40 to 120 ms. Elections (300 ms) still succeed, but heartbeats overlap
 /// with earlier responses, and messages from an old term arrive in the new one.
-const DELAYED: Effect =
-    ruled("delay messages of {}", Rule::late(Duration::from_millis(20), Duration::from_millis(40)));
+const DELAYED: Effect = ruled(
+    "delay messages of {}",
+    Rule::delayed(Duration::from_millis(20), Duration::from_millis(40)),
+);
 
 /// Limits bandwidth so that heartbeats get through but entries queue up.
-const NARROWED: Effect = ruled("limit the bandwidth of {}", Rule::narrow(20_000));
+const NARROWED: Effect = ruled("limit the bandwidth of {}", Rule::throttled(20_000));
 const RESET: Effect = ruled("reset connections of {}", Rule::Reset);
 
 /// Loses, duplicates and reorders messages between servers. This needs individual messages or
@@ -402,7 +417,7 @@ static LOSS: Family = Family {
     name: "loss",
     is_default: false,
     scope: Scope::LinksDegraded,
-    needs: Needs::Messages,
+    needs: Requirement::Messages,
     faults: &[
         Fault { slug: "loss-leader", victims: LEADER, effect: LOSSY },
         Fault { slug: "loss-follower", victims: FOLLOWER, effect: LOSSY },
@@ -422,7 +437,7 @@ pub(crate) static MEMBERSHIP: Family = Family {
     name: "membership",
     is_default: false,
     scope: Scope::Members,
-    needs: Needs::Requests,
+    needs: Requirement::Requests,
     faults: &[
         Fault { slug: "membership-remove-follower", victims: FOLLOWER, effect: REMOVED },
         Fault { slug: "membership-remove-leader", victims: LEADER, effect: REMOVED },
@@ -430,7 +445,7 @@ pub(crate) static MEMBERSHIP: Family = Family {
             slug: "membership-replace-follower",
             victims: FOLLOWER,
             effect: whole(3, "replace {} with an empty node", |roster, nodes, _| {
-                removal(roster, nodes, |node| Act::Ask(Request::Replace(node)))
+                removal(roster, nodes, |node| Act::Admin(AdminOperation::Replace(node)))
             }),
         },
         Fault {
@@ -441,10 +456,14 @@ pub(crate) static MEMBERSHIP: Family = Family {
                 "isolate {}, and ask it to remove a follower",
                 |roster, nodes, rng| {
                     let (leader, node) = (nodes[0], roster.followers(1, rng)?[0]);
-                    let ask = Act::Ask(Request::RemoveInVain { leader, node });
+                    let ask = Act::Admin(AdminOperation::RemoveUncommitted { leader, node });
                     let resolved = removal(roster, nodes, |_| ask.clone())?;
                     let detail = format!("{} to remove n{node}", resolved.detail);
-                    Ok(Strike { detail, acts: vec![roster.isolate(leader), ask], ..resolved })
+                    Ok(ResolvedFault {
+                        detail,
+                        acts: vec![roster.isolate(leader), ask],
+                        ..resolved
+                    })
                 },
             ),
         },
@@ -452,14 +471,18 @@ pub(crate) static MEMBERSHIP: Family = Family {
 };
 
 const REMOVED: Effect = whole(3, "remove {}, and add it again", |roster, nodes, _| {
-    removal(roster, nodes, |node| Act::Ask(Request::Remove(node)))
+    removal(roster, nodes, |node| Act::Admin(AdminOperation::Remove(node)))
 });
 
 /// A fault that removes nodes. It needs at least three voters.
-fn removal(roster: &Roster, nodes: Vec<u32>, act: impl Fn(u32) -> Act) -> Result<Strike, String> {
+fn removal(
+    roster: &Roster,
+    nodes: Vec<u32>,
+    act: impl Fn(u32) -> Act,
+) -> Result<ResolvedFault, String> {
     match roster.nodes.len() {
         few @ 0..3 => Err(format!("there are only {few} voters")),
-        _ => Ok(roster.strike_each(nodes, act)),
+        _ => Ok(roster.resolved_each(nodes, act)),
     }
 }
 
@@ -472,13 +495,13 @@ static TRANSFER: Family = Family {
     name: "transfer",
     is_default: false,
     scope: Scope::Leadership,
-    needs: Needs::Requests,
+    needs: Requirement::Requests,
     faults: &[
         Fault {
             slug: "transfer-any",
             victims: LEADER,
             effect: whole(2, "{} transfers leadership", |roster, nodes, _| {
-                let acts = vec![Act::Ask(Request::Transfer(None))];
+                let acts = vec![Act::Admin(AdminOperation::Transfer(None))];
                 Ok(transfer(roster, nodes, "any node", acts))
             }),
         },
@@ -490,7 +513,7 @@ static TRANSFER: Family = Family {
                 "{} transfers leadership to a chosen follower",
                 |roster, nodes, rng| {
                     let to = roster.followers(1, rng)?[0];
-                    let acts = vec![Act::Ask(Request::Transfer(Some(to)))];
+                    let acts = vec![Act::Admin(AdminOperation::Transfer(Some(to)))];
                     Ok(transfer(roster, nodes, &format!("n{to}"), acts))
                 },
             ),
@@ -516,14 +539,14 @@ static TRANSFER: Family = Family {
     ],
 };
 
-fn transfer(roster: &Roster, nodes: Vec<u32>, to: &str, acts: Vec<Act>) -> Strike {
+fn transfer(roster: &Roster, nodes: Vec<u32>, to: &str, acts: Vec<Act>) -> ResolvedFault {
     let leader = roster.leader.map_or_else(String::new, |(leader, _)| roster.describe(leader));
-    Strike { detail: format!("{leader} to {to}"), ..roster.strike(nodes, acts) }
+    ResolvedFault { detail: format!("{leader} to {to}"), ..roster.resolved(nodes, acts) }
 }
 
 /// A transfer that must fail. `keeps` runs first and prevents the follower from taking over.
-fn failing_transfer(roster: &Roster, to: u32, keeps: Act) -> Strike {
-    let acts = vec![keeps, Act::Ask(Request::FailTransfer(to))];
+fn failing_transfer(roster: &Roster, to: u32, keeps: Act) -> ResolvedFault {
+    let acts = vec![keeps, Act::Admin(AdminOperation::FailTransfer(to))];
     transfer(roster, vec![to], &format!("n{to}"), acts)
 }
 
@@ -533,20 +556,20 @@ pub(crate) static SWAP: Family = Family {
     name: "swap",
     is_default: false,
     scope: Scope::ProcessDown,
-    needs: Needs::OtherBuild,
+    needs: Requirement::OtherBuild,
     faults: &[
         Fault { slug: "swap-leader", victims: LEADER, effect: SWAPPED },
         Fault { slug: "swap-follower", victims: FOLLOWER, effect: SWAPPED },
         Fault { slug: "swap-random", victims: ANYBODY, effect: SWAPPED },
         Fault {
             slug: SWAP_NEXT,
-            victims: Victims {
-                words: "the next node",
+            victims: NodeSelector {
+                label: "the next node",
                 // In a written plan, one such fault per node upgrades the cluster, and a second
                 // round downgrades it.
-                aim: Aim::AtAll,
+                aim: Targeting::ManualOnly,
                 choose: |roster, _| {
-                    let next = roster.turn.or(roster.nodes.first().copied());
+                    let next = roster.next_swap.or(roster.nodes.first().copied());
                     Ok(vec![next.ok_or("the cluster has no voters")?])
                 },
                 ..ANYBODY
@@ -567,7 +590,7 @@ static POWER: Family = Family {
     name: "power",
     is_default: false,
     scope: Scope::ProcessDown,
-    needs: Needs::Disks,
+    needs: Requirement::Disks,
     faults: &[
         Fault { slug: "power-leader", victims: LEADER, effect: WITHOUT_POWER },
         Fault { slug: "power-follower", victims: FOLLOWER, effect: WITHOUT_POWER },
@@ -575,8 +598,8 @@ static POWER: Family = Family {
         Fault { slug: "power-majority", victims: MAJORITY, effect: WITHOUT_POWER },
         Fault {
             slug: "power-cluster",
-            victims: Victims {
-                aim: Aim::ByRole,
+            victims: NodeSelector {
+                aim: Targeting::ByRole,
                 has_leader: Some(true),
                 choose: |roster, _| roster.leader().map(|_| roster.nodes.clone()),
                 ..EVERYBODY
@@ -586,7 +609,7 @@ static POWER: Family = Family {
         Fault { slug: "power-random", victims: ANYBODY, effect: WITHOUT_POWER },
         Fault {
             slug: "power-all",
-            victims: Victims { aim: Aim::AtAnybody, ..EVERYBODY },
+            victims: NodeSelector { aim: Targeting::Random, ..EVERYBODY },
             effect: WITHOUT_POWER,
         },
         Fault {
@@ -605,8 +628,9 @@ static POWER: Family = Family {
 pub(crate) const POWER_STRICT: &str = "power-strict";
 
 const WITHOUT_POWER: Effect = whole(1, "power loss of {}", |roster, nodes, rng| {
-    let left = [Left::Nothing, Left::Nothing, Left::TornWrite, Left::FailedSync][rng.index(4)];
-    Ok(roster.strike_each(nodes, |node| Act::CutPower(node, left)))
+    let left = [LossKind::Nothing, LossKind::Nothing, LossKind::TornWrite, LossKind::FailedSync]
+        [rng.index(4)];
+    Ok(roster.resolved_each(nodes, |node| Act::CutPower(node, left)))
 });
 
 /// Disk faults that every correct server survives: either the lost data was never acknowledged, or
@@ -615,7 +639,7 @@ static DISK: Family = Family {
     name: "disk",
     is_default: false,
     scope: Scope::Disk,
-    needs: Needs::Syncs,
+    needs: Requirement::Syncs,
     faults: &[
         Fault { slug: "disk-torn-leader", victims: LEADER, effect: TORN },
         Fault { slug: "disk-torn-follower", victims: FOLLOWER, effect: TORN },
@@ -648,16 +672,16 @@ static CORRUPTION: Family = Family {
     name: "corruption",
     is_default: false,
     scope: Scope::Disk,
-    needs: Needs::Signals,
+    needs: Requirement::Signals,
     faults: &[
         Fault { slug: "corruption-flip-leader", victims: LEADER, effect: FLIPPED },
         Fault { slug: "corruption-flip-follower", victims: FOLLOWER, effect: FLIPPED },
         Fault { slug: "corruption-flip-random", victims: ANYBODY, effect: FLIPPED },
         Fault {
             slug: "corruption-cut-random",
-            victims: Victims { aim: Aim::AtAll, ..ANYBODY },
+            victims: NodeSelector { aim: Targeting::ManualOnly, ..ANYBODY },
             effect: each(1, "truncate the data on the disk of {}", |node| {
-                Act::Disk(node, DiskFault::Cut)
+                Act::Disk(node, DiskFault::Truncated)
             }),
         },
     ],
@@ -674,7 +698,7 @@ static CLOCK: Family = Family {
     name: "clock",
     is_default: false,
     scope: Scope::Clock,
-    needs: Needs::Clocks,
+    needs: Requirement::Clocks,
     faults: &[
         Fault { slug: "clock-jump-leader", victims: LEADER, effect: JUMPED },
         Fault { slug: "clock-jump-follower", victims: FOLLOWER, effect: JUMPED },
@@ -685,7 +709,7 @@ static CLOCK: Family = Family {
         Fault { slug: "clock-speed-random", victims: ANYBODY, effect: SPED },
         Fault {
             slug: "clock-leap-one",
-            victims: Victims { aim: Aim::AtAll, ..ANYBODY },
+            victims: NodeSelector { aim: Targeting::ManualOnly, ..ANYBODY },
             effect: LEAPT,
         },
         Fault { slug: "clock-leap-all", victims: EVERYBODY, effect: LEAPT },
@@ -699,26 +723,26 @@ const SPEEDS_PERCENT: [u32; 4] = [50, 90, 110, 200];
 const LEAPS_MS: [u32; 3] = [250, 3_000, 60_000];
 
 const JUMPED: Effect = whole(1, "the wall clock of {} jumps", |roster, nodes, rng| {
-    let way = if rng.once_in(2) { 1 } else { -1 };
-    warped(roster, nodes, Warp::Jump(way * pick_one(&JUMPS_MS, rng)))
+    let way = if rng.one_in(2) { 1 } else { -1 };
+    warped(roster, nodes, ClockChange::Jump(way * pick_one(&JUMPS_MS, rng)))
 });
 
 const SPED: Effect =
     whole(1, "the wall clock of {} runs at the wrong speed", |roster, nodes, rng| {
-        warped(roster, nodes, Warp::Speed(pick_one(&SPEEDS_PERCENT, rng)))
+        warped(roster, nodes, ClockChange::Speed(pick_one(&SPEEDS_PERCENT, rng)))
     });
 
 /// Models a VM that resumes. Servers may assume that the monotonic clock does not leap, so only
 /// hand-written plans use this.
 const LEAPT: Effect = whole(1, "the monotonic clock of {} leaps ahead", |roster, nodes, rng| {
-    warped(roster, nodes, Warp::Leap(pick_one(&LEAPS_MS, rng)))
+    warped(roster, nodes, ClockChange::Leap(pick_one(&LEAPS_MS, rng)))
 });
 
-fn warped(roster: &Roster, nodes: Vec<u32>, warp: Warp) -> Result<Strike, String> {
-    Ok(roster.strike_each(nodes, |node| Act::Clock(node, warp)))
+fn warped(roster: &Roster, nodes: Vec<u32>, warp: ClockChange) -> Result<ResolvedFault, String> {
+    Ok(roster.resolved_each(nodes, |node| Act::Clock(node, warp)))
 }
 
-fn pick_one<T: Copy>(choices: &[T], rng: &mut Dice) -> T {
+fn pick_one<T: Copy>(choices: &[T], rng: &mut SeededRng) -> T {
     choices[rng.index(choices.len())]
 }
 
@@ -726,19 +750,27 @@ fn pick_one<T: Copy>(choices: &[T], rng: &mut Dice) -> T {
 mod tests {
     use std::collections::BTreeSet;
 
-    use whitewater_target::{BUNDLED, Build, by_name};
+    use whitewater_target::{BUNDLED, ServerBuild, by_name};
 
     use super::*;
-    use crate::proxy::Party;
+    use crate::proxy::Endpoint;
 
     /// A cluster in which node 2 is the leader.
     fn roster(size: u32) -> Roster {
         let (nodes, leader) = ((1..=size).collect(), Some((2, 7)));
-        Roster { nodes, size, clients: 4, leader, subject: None, struck: Vec::new(), turn: None }
+        Roster {
+            nodes,
+            size,
+            clients: 4,
+            leader,
+            subject: None,
+            faulted: Vec::new(),
+            next_swap: None,
+        }
     }
 
-    fn resolve(slug: &str, roster: &Roster, seed: u64) -> Result<Strike, String> {
-        find(slug).unwrap().1.resolve(roster, &mut Dice::new(seed, 0))
+    fn resolve(slug: &str, roster: &Roster, seed: u64) -> Result<ResolvedFault, String> {
+        find(slug).unwrap().1.resolve(roster, &mut SeededRng::new(seed, 0))
     }
 
     fn faults() -> impl Iterator<Item = (&'static Family, &'static Fault)> {
@@ -758,15 +790,15 @@ mod tests {
 
     #[test]
     fn only_supported_families_are_offered() {
-        let target = |name: &str| by_name(name, &Build::default()).unwrap();
+        let target = |name: &str| by_name(name, &ServerBuild::default()).unwrap();
         let has = |target: &dyn Target, other, name: &str| {
-            families_of(target, other, Tier::Auto).iter().any(|family| family == name)
+            supported_families(target, other, Tier::Auto).iter().any(|family| family == name)
         };
         let (ours, etcd) = (target(BUNDLED), target("etcd"));
         assert!(has(&*ours, false, "membership") && !has(&*etcd, false, "membership"));
         assert!(has(&*ours, true, "swap") && !has(&*ours, false, "swap"));
         assert!(has(&*etcd, false, "kill") && !has(&*etcd, false, "loss"));
-        assert!(lacking("loss", &*etcd, Tier::Namespaces).is_none());
+        assert!(unsupported_reason("loss", &*etcd, Tier::Namespaces).is_none());
     }
 
     /// Membership changes can leave fewer voters than the plan expected.
@@ -812,10 +844,10 @@ mod tests {
                 let quorum = resolved.nodes.len() * 2 < nodes as usize || nodes == 2;
                 assert!(quorum || !fault.victims.keeps_quorum, "{} of {nodes}", fault.slug);
                 let is_majority = resolved.nodes.len() * 2 > nodes as usize;
-                assert!(is_majority || fault.victims.words != MAJORITY.words);
+                assert!(is_majority || fault.victims.label != MAJORITY.label);
                 let unled = Roster { leader: None, ..roster };
-                let unled = fault.resolve(&unled, &mut Dice::new(seed, 0));
-                assert_eq!(unled.is_ok(), fault.victims.aim != Aim::ByRole, "{}", fault.slug);
+                let unled = fault.resolve(&unled, &mut SeededRng::new(seed, 0));
+                assert_eq!(unled.is_ok(), fault.victims.aim != Targeting::ByRole, "{}", fault.slug);
             }
         }
     }
@@ -831,7 +863,7 @@ mod tests {
     #[test]
     fn overlapping_faults_hit_different_nodes_while_a_majority_is_healthy() {
         let is_hit_twice = |struck: &[u32]| {
-            let roster = Roster { struck: struck.to_vec(), ..roster(5) };
+            let roster = Roster { faulted: struck.to_vec(), ..roster(5) };
             (0..20).any(|pick| {
                 struck.contains(&resolve("pause-follower", &roster, pick).unwrap().nodes[0])
             })
@@ -843,13 +875,13 @@ mod tests {
     fn link_faults_affect_both_directions_of_one_node_only() {
         for fault in LINK.faults {
             let resolved = resolve(fault.slug, &roster(3), 1).unwrap();
-            let (ways, struck) = (resolved.acts[0].ways(), Party::Node(resolved.nodes[0]));
+            let (ways, struck) = (resolved.acts[0].links(), Endpoint::Node(resolved.nodes[0]));
             assert_eq!(ways.len(), 4);
             assert!(ways.iter().all(|(from, to)| *from == struck || *to == struck));
         }
     }
 
-    fn partition(slug: &str) -> (Strike, BTreeSet<Way>) {
+    fn partition(slug: &str) -> (ResolvedFault, BTreeSet<DirectedLink>) {
         let resolved = resolve(&format!("partition-{slug}"), &roster(5), 3).unwrap();
         let [Act::Rule(pairs, Rule::Block)] = resolved.acts.as_slice() else {
             panic!("{resolved:?}")
@@ -869,9 +901,9 @@ mod tests {
     #[test]
     fn one_way_cuts_are_one_way() {
         let (_, deaf) = partition("leader-deaf");
-        assert!(deaf.iter().all(|(_, to)| *to == Party::Node(2)), "{deaf:?}");
+        assert!(deaf.iter().all(|(_, to)| *to == Endpoint::Node(2)), "{deaf:?}");
         let (resolved, mute) = partition("leader-mute");
-        assert!(mute.iter().all(|(from, _)| *from == Party::Node(2)), "{mute:?}");
+        assert!(mute.iter().all(|(from, _)| *from == Endpoint::Node(2)), "{mute:?}");
         assert_eq!((deaf.len(), mute.len()), (4, 4));
         assert_eq!(resolved.detail, "n2 (leader, term 7) cannot send to n1 n3 n4 n5");
     }
@@ -888,7 +920,7 @@ mod tests {
     fn clients_cut_off_with_the_leader_reach_it_and_nobody_else() {
         let (_, pairs) = partition("leader-with-clients");
         for (client, node, is_cut) in [(0, 2, false), (0, 1, true), (1, 2, true), (1, 1, false)] {
-            let (client, node) = (Party::Client(client), Party::Node(node));
+            let (client, node) = (Endpoint::Client(client), Endpoint::Node(node));
             let ways = [(client, node), (node, client)];
             assert_eq!(ways.map(|way| pairs.contains(&way)), [is_cut; 2], "{client} {node}");
         }
@@ -906,15 +938,17 @@ mod tests {
     fn a_failing_transfer_disables_the_follower_first() {
         for (slug, to) in [("transfer-any", false), ("transfer-follower", true)] {
             let resolved = resolve(slug, &roster(3), 1).unwrap();
-            let [Act::Ask(Request::Transfer(target))] = resolved.acts[..] else { panic!() };
+            let [Act::Admin(AdminOperation::Transfer(target))] = resolved.acts[..] else {
+                panic!()
+            };
             assert!(target.is_some() == to && target != Some(2));
         }
         for slug in ["transfer-paused", "transfer-cut-off"] {
             let roster = roster(3);
-            let Strike { nodes, acts, .. } = resolve(slug, &roster, 1).unwrap();
+            let ResolvedFault { nodes, acts, .. } = resolve(slug, &roster, 1).unwrap();
             let keeps = [Act::Pause(nodes[0]), roster.isolate(nodes[0])];
             assert!(keeps.contains(&acts[0]), "{acts:?}");
-            assert_eq!(acts[1], Act::Ask(Request::FailTransfer(nodes[0])));
+            assert_eq!(acts[1], Act::Admin(AdminOperation::FailTransfer(nodes[0])));
         }
     }
 

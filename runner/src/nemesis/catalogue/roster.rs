@@ -1,8 +1,8 @@
 //! The cluster state from which a fault selects its nodes, and the resulting resolved fault.
 
-use super::super::act::{Act, Way};
-use crate::dice::Dice;
-use crate::proxy::Party;
+use super::super::act::{Act, DirectedLink};
+use crate::proxy::Endpoint;
+use crate::rng::SeededRng;
 
 /// The known state of the cluster when a fault is injected.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,14 +17,14 @@ pub(crate) struct Roster {
     /// The preferred node: the one that the trigger concerns, or the one that the previous fault
     /// hit.
     pub(crate) subject: Option<u32>,
-    pub(crate) struck: Vec<u32>,
+    pub(crate) faulted: Vec<u32>,
     /// If there are two server builds, the next node to switch.
-    pub(crate) turn: Option<u32>,
+    pub(crate) next_swap: Option<u32>,
 }
 
 /// A fault resolved to specific nodes and acts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Strike {
+pub(crate) struct ResolvedFault {
     pub(crate) nodes: Vec<u32>,
     /// A description of the affected nodes.
     pub(crate) detail: String,
@@ -39,9 +39,9 @@ impl Roster {
         self.leader.map(|(node, _)| node).ok_or_else(|| "there was no leader".to_owned())
     }
 
-    pub(super) fn followers(&self, count: usize, rng: &mut Dice) -> Result<Vec<u32>, String> {
+    pub(super) fn followers(&self, count: usize, rng: &mut SeededRng) -> Result<Vec<u32>, String> {
         let leader = self.leader()?;
-        let mut nodes = self.drawn(self.nodes.len(), rng);
+        let mut nodes = self.random_nodes(self.nodes.len(), rng);
         nodes.retain(|node| *node != leader);
         if nodes.is_empty() {
             return Err("there is no follower".into());
@@ -52,11 +52,11 @@ impl Roster {
 
     /// Picks `count` random nodes. The preferred node comes first. Nodes that already have a fault
     /// come last, as long as a majority can be kept fault-free.
-    pub(super) fn drawn(&self, count: usize, rng: &mut Dice) -> Vec<u32> {
+    pub(super) fn random_nodes(&self, count: usize, rng: &mut SeededRng) -> Vec<u32> {
         let mut nodes = self.nodes.clone();
         rng.shuffle(&mut nodes);
-        if self.struck.len() < self.minority() {
-            nodes.sort_by_key(|node| self.struck.contains(node));
+        if self.faulted.len() < self.minority() {
+            nodes.sort_by_key(|node| self.faulted.contains(node));
         }
         if let Some(index) = nodes.iter().position(|node| Some(*node) == self.subject) {
             nodes.swap(0, index);
@@ -79,15 +79,15 @@ impl Roster {
         }
     }
 
-    pub(super) fn strike(&self, nodes: Vec<u32>, acts: Vec<Act>) -> Strike {
+    pub(super) fn resolved(&self, nodes: Vec<u32>, acts: Vec<Act>) -> ResolvedFault {
         let names: Vec<String> = nodes.iter().map(|node| self.describe(*node)).collect();
         let leader_hit = self.leader.map(|(leader, _)| nodes.contains(&leader));
-        Strike { detail: names.join(", "), leader_hit, acts, nodes }
+        ResolvedFault { detail: names.join(", "), leader_hit, acts, nodes }
     }
 
-    pub(super) fn strike_each(&self, nodes: Vec<u32>, act: impl Fn(u32) -> Act) -> Strike {
+    pub(super) fn resolved_each(&self, nodes: Vec<u32>, act: impl Fn(u32) -> Act) -> ResolvedFault {
         let acts = nodes.iter().copied().map(act).collect();
-        self.strike(nodes, acts)
+        self.resolved(nodes, acts)
     }
 
     /// Cuts all links between a node and its peers.
@@ -95,13 +95,13 @@ impl Roster {
         Act::block(self.links(node))
     }
 
-    pub(super) fn links(&self, node: u32) -> Vec<Way> {
+    pub(super) fn links(&self, node: u32) -> Vec<DirectedLink> {
         both_ways(node, self.nodes.iter().copied().filter(|other| *other != node))
     }
 }
 
 /// The links in both directions between `node` and each of `others`.
-pub(crate) fn both_ways(node: u32, others: impl Iterator<Item = u32>) -> Vec<Way> {
-    let own = Party::Node(node);
-    others.map(Party::Node).flat_map(|other| [(own, other), (other, own)]).collect()
+pub(crate) fn both_ways(node: u32, others: impl Iterator<Item = u32>) -> Vec<DirectedLink> {
+    let own = Endpoint::Node(node);
+    others.map(Endpoint::Node).flat_map(|other| [(own, other), (other, own)]).collect()
 }

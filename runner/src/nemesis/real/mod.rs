@@ -12,24 +12,24 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::{Notify, mpsc, oneshot};
-use whitewater_disk::Left;
+use whitewater_disk::LossKind;
 use whitewater_raft::event::Record;
 use whitewater_server::clock::monotonic_ns;
 
-use super::act::{DiskFault, InForce, ProcessState, Wanted, Way};
-use super::action::{ANSWER_DEADLINE_NS, Mender};
-use super::ground::Ground;
-use super::injector::{Injector, Note};
-use super::moment::{Moment, Polls, Traffic, What};
-use super::trigger::On;
-use crate::cluster::{Changed, Cluster};
-use crate::observe::{Led, Observer, View};
-use crate::proxy::{Network, Rule, Touched};
+use super::act::{ActiveActs, DesiredState, DirectedLink, DiskFault, ProcessState};
+use super::action::{ANSWER_DEADLINE_NS, Healer};
+use super::backend::FaultBackend;
+use super::injector::{FaultUpdate, Injector};
+use super::trigger::TriggerKind;
+use super::trigger_event::{BurstDetector, PollDetector, TriggerEvent, TriggerEventKind};
+use crate::cluster::{Cluster, FileEvent};
+use crate::observe::{ClusterView, LeaderChange, Observer};
+use crate::proxy::{Network, Rule, TrafficCounters};
 use crate::record::Recorder;
 use crate::tail::Tail;
-use crate::tempo::Tempo;
-use whitewater_processes::{Told, Warp};
-use whitewater_target::{Operator, Wish};
+use crate::timing::Timing;
+use whitewater_processes::{ClockChange, ClockReading};
+use whitewater_target::{AdminClient, AdminRequest};
 
 const SLEEP_MIN: Duration = Duration::from_millis(1);
 /// How often to poll for events while a trigger is armed.
@@ -39,42 +39,42 @@ const IDLE_NS: u64 = 1_000_000_000;
 
 /// The real cluster and its active faults. Dropping it heals everything that can be healed without
 /// waiting.
-pub(crate) struct Field {
+pub(crate) struct RealBackend {
     cluster: Arc<Cluster>,
     network: Arc<Network>,
-    operator: Option<Arc<dyn Operator>>,
+    operator: Option<Arc<dyn AdminClient>>,
     observer: Arc<Observer>,
-    tempo: Tempo,
-    in_force: Mutex<InForce>,
+    timing: Timing,
+    in_force: Mutex<ActiveActs>,
     /// Signals the nemesis to heal its faults and stop.
     stop_requested: Notify,
 }
 
-impl Field {
+impl RealBackend {
     pub(crate) fn new(
         cluster: Arc<Cluster>,
         network: Arc<Network>,
-        operator: Option<Arc<dyn Operator>>,
+        operator: Option<Arc<dyn AdminClient>>,
         observer: Arc<Observer>,
-        tempo: Tempo,
+        timing: Timing,
     ) -> Self {
         let (in_force, stop_requested) = (Mutex::default(), Notify::new());
-        Self { cluster, network, operator, observer, tempo, in_force, stop_requested }
+        Self { cluster, network, operator, observer, timing: timing, in_force, stop_requested }
     }
 
     /// Runs the nemesis until the plan is finished. If this is cancelled, faults stay active until
-    /// [`Field::heal`] is called or the value is dropped.
-    pub(crate) async fn work(
+    /// [`RealBackend::heal`] is called or the value is dropped.
+    pub(crate) async fn run(
         &self,
         mut injector: Injector,
         recorder: &Recorder,
         traces: &Path,
-        news: &mpsc::UnboundedSender<Note>,
+        news: &mpsc::UnboundedSender<FaultUpdate>,
     ) {
         let mut backend = self;
         let mut sources: Option<EventSources<'_>> = None;
-        let mut files: Option<mpsc::UnboundedReceiver<Changed>> = None;
-        let mut file_event: Option<Moment> = None;
+        let mut files: Option<mpsc::UnboundedReceiver<FileEvent>> = None;
+        let mut file_event: Option<TriggerEvent> = None;
         while !injector.is_over() {
             // Handle a file event immediately, without polling the other sources first.
             let moments = match file_event.take() {
@@ -82,25 +82,25 @@ impl Field {
                 None => sources.as_mut().map_or_else(Vec::new, EventSources::news),
             };
             for moment in moments {
-                injector.notice(monotonic_ns(), &moment);
+                injector.on_event(monotonic_ns(), &moment);
             }
             let step_ns = injector.step(&mut backend, &mut self.in_force());
             let mut again_ns = IDLE_NS + monotonic_ns();
-            let awaited: Vec<On> = injector.awaited().collect();
+            let awaited: Vec<TriggerKind> = injector.awaited().collect();
             if awaited.is_empty() {
                 (sources, files) = (None, None);
             } else {
                 sources.get_or_insert_with(|| EventSources::from_now(self, recorder, traces));
-                if files.is_none() && awaited.iter().any(|on| on.is_of_files()) {
+                if files.is_none() && awaited.iter().any(|on| on.is_file_event()) {
                     files = self.cluster.watch_files().ok();
                 }
                 again_ns = monotonic_ns() + WATCH_NS;
             }
-            for note in injector.take_notes() {
+            for note in injector.take_updates() {
                 if let Some(event) = note.event() {
                     recorder.event(event);
                 }
-                if let Note::Over(record) = &note {
+                if let FaultUpdate::Over(record) = &note {
                     recorder.fault(record);
                 }
                 // The receiver may be gone.
@@ -115,8 +115,8 @@ impl Field {
         }
     }
 
-    /// Makes [`Field::work`] heal and record its active faults, and return.
-    pub(crate) fn relent(&self) {
+    /// Makes [`RealBackend::run`] heal and record its active faults, and return.
+    pub(crate) fn stop(&self) {
         self.stop_requested.notify_one();
     }
 
@@ -124,24 +124,24 @@ impl Field {
     /// membership changed a voter again. Returns descriptions of anything that could not be undone.
     pub(crate) async fn heal(&self) -> Vec<String> {
         let mut backend = self;
-        let mut healer = Mender::new(&mut backend, &mut self.in_force());
+        let mut healer = Healer::new(&mut backend, &mut self.in_force());
         // Unblock and resume everything, even if it is not tracked as an active fault.
         self.heal_now();
         loop {
             let again_ns = healer.step(&mut backend, &mut self.in_force());
-            let Some(again_ns) = again_ns else { return healer.trouble };
+            let Some(again_ns) = again_ns else { return healer.failures };
             sleep_until(again_ns).await;
         }
     }
 
     /// Whether so many servers have exited on their own that no majority is left. Nodes that a
     /// fault killed do not count, because they will be restarted.
-    pub(crate) fn is_lost(&self) -> bool {
+    pub(crate) fn has_lost_majority(&self) -> bool {
         let in_force = self.in_force();
         let has_ended = |node: &u32| {
             let child = self.cluster.child(*node);
-            let is_restart_pending = in_force.owed.contains(node);
-            in_force.wanted(*node) == Wanted::Up
+            let is_restart_pending = in_force.deferred_restarts.contains(node);
+            in_force.desired_state(*node) == DesiredState::Up
                 && !is_restart_pending
                 && child.is_some_and(|child| !child.is_alive())
         };
@@ -155,12 +155,12 @@ impl Field {
         self.cluster.resume_all_now();
     }
 
-    fn in_force(&self) -> MutexGuard<'_, InForce> {
+    fn in_force(&self) -> MutexGuard<'_, ActiveActs> {
         self.in_force.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Drop for Field {
+impl Drop for RealBackend {
     fn drop(&mut self) {
         self.heal_now();
     }
@@ -171,7 +171,7 @@ async fn sleep_until(time_ns: u64) {
     tokio::time::sleep(left.max(SLEEP_MIN)).await;
 }
 
-impl Ground for &Field {
+impl FaultBackend for &RealBackend {
     fn now_ns(&self) -> u64 {
         monotonic_ns()
     }
@@ -180,11 +180,11 @@ impl Ground for &Field {
         self.cluster.numbers().collect()
     }
 
-    fn view(&self) -> View {
+    fn view(&self) -> ClusterView {
         self.observer.view()
     }
 
-    fn leaders_since(&self, since_ns: u64) -> Vec<Led> {
+    fn leaders_since(&self, since_ns: u64) -> Vec<LeaderChange> {
         self.observer.leaders_since(since_ns)
     }
 
@@ -199,7 +199,7 @@ impl Ground for &Field {
         }
     }
 
-    fn cut_power(&mut self, node: u32, left: Left) -> Result<(), String> {
+    fn cut_power(&mut self, node: u32, left: LossKind) -> Result<(), String> {
         self.cluster.cut_power(node, left)
     }
 
@@ -207,8 +207,8 @@ impl Ground for &Field {
         self.cluster.start(node).map_err(|error| error.to_string())
     }
 
-    fn tempo(&self) -> Tempo {
-        self.tempo
+    fn timing(&self) -> Timing {
+        self.timing
     }
 
     fn pause(&mut self, node: u32) -> Result<(), String> {
@@ -219,8 +219,8 @@ impl Ground for &Field {
         self.cluster.resume(node)
     }
 
-    fn warp(&mut self, node: u32, warp: Warp) -> Result<Option<Told>, String> {
-        self.cluster.warp(node, warp)
+    fn warp(&mut self, node: u32, warp: ClockChange) -> Result<Option<ClockReading>, String> {
+        self.cluster.skew_clock(node, warp)
     }
 
     fn wipe(&mut self, node: u32) -> Result<(), String> {
@@ -231,8 +231,8 @@ impl Ground for &Field {
         self.cluster.swap(node)
     }
 
-    fn turn(&self) -> Option<u32> {
-        self.cluster.turn()
+    fn next_swap(&self) -> Option<u32> {
+        self.cluster.next_to_swap()
     }
 
     fn build(&self, node: u32) -> Option<String> {
@@ -243,8 +243,8 @@ impl Ground for &Field {
         self.cluster.fail_disk(node, fault)
     }
 
-    fn mend_disk(&mut self, node: u32) -> bool {
-        self.cluster.disk(node).mend()
+    fn heal_disk(&mut self, node: u32) -> bool {
+        self.cluster.disk(node).heal()
     }
 
     fn restore_disk(&mut self, node: u32) -> bool {
@@ -255,26 +255,30 @@ impl Ground for &Field {
         self.cluster.disk(node).is_accepted(has_read)
     }
 
-    fn disk_seen(&self, node: u32) -> Result<(u64, String), String> {
-        self.cluster.disk(node).seen()
+    fn disk_effect(&self, node: u32) -> Result<(u64, String), String> {
+        self.cluster.disk(node).effects()
     }
 
-    fn set_rule(&mut self, (from, to): Way, rule: Rule) {
+    fn set_rule(&mut self, (from, to): DirectedLink, rule: Rule) {
         if let Some(direction) = self.network.direction(from, to) {
             direction.set(rule);
         }
     }
 
-    fn touched(&self, (from, to): Way) -> Touched {
+    fn link_counters(&self, (from, to): DirectedLink) -> TrafficCounters {
         let direction = self.network.direction(from, to);
-        direction.map_or_else(Touched::default, |it| it.counters())
+        direction.map_or_else(TrafficCounters::default, |it| it.counters())
     }
 
     fn unit(&self) -> &'static str {
         self.network.unit()
     }
 
-    fn ask(&mut self, node: u32, request: Wish) -> oneshot::Receiver<Result<(), String>> {
+    fn send_admin_request(
+        &mut self,
+        node: u32,
+        request: AdminRequest,
+    ) -> oneshot::Receiver<Result<(), String>> {
         let (waiting, answer) = oneshot::channel();
         let operator = self.operator.clone();
         tokio::spawn(async move {
@@ -291,56 +295,58 @@ impl Ground for &Field {
 
 /// The sources of trigger events.
 struct EventSources<'a> {
-    field: &'a Field,
+    field: &'a RealBackend,
     recorder: &'a Recorder,
     traces: TraceTail,
-    polls: Polls,
-    traffic: Traffic,
+    polls: PollDetector,
+    traffic: BurstDetector,
     /// The bytes sent between each pair of nodes as of the last poll.
     sent: BTreeMap<(u32, u32), u64>,
 }
 
 impl<'a> EventSources<'a> {
     /// Starts collecting events from now on.
-    fn from_now(field: &'a Field, recorder: &'a Recorder, traces: &Path) -> Self {
+    fn from_now(field: &'a RealBackend, recorder: &'a Recorder, traces: &Path) -> Self {
         recorder.take_served();
         Self {
             field,
             recorder,
             traces: TraceTail::from_now(traces),
-            polls: Polls::since(monotonic_ns()),
-            traffic: Traffic::default(),
+            polls: PollDetector::since(monotonic_ns()),
+            traffic: BurstDetector::default(),
             sent: field.network.sent(),
         }
     }
 
     /// The events since the last call, except file events.
-    fn news(&mut self) -> Vec<Moment> {
+    fn news(&mut self) -> Vec<TriggerEvent> {
         let observer = &self.field.observer;
         // If nodes write traces, polls would only report the same events later.
         let mut moments = match self.traces.files.is_empty() {
             false => self.traces.read(),
-            true => self.polls.of(&observer.view(), &observer.leaders_since(self.polls.led_ns)),
+            true => {
+                self.polls.new_events(&observer.view(), &observer.leaders_since(self.polls.led_ns))
+            }
         };
-        moments.extend(self.recorder.take_served().as_ref().and_then(Moment::of_client));
+        moments.extend(self.recorder.take_served().as_ref().and_then(TriggerEvent::from_client));
         let now_ns = monotonic_ns();
         for (way, bytes) in self.field.network.sent() {
             let before = self.sent.insert(way, bytes).unwrap_or(bytes);
-            moments.extend(self.traffic.carried(now_ns, way, bytes - before));
+            moments.extend(self.traffic.record(now_ns, way, bytes - before));
         }
         moments
     }
 }
 
 /// Waits for a file event. Never returns if files are not being watched.
-async fn next_file_event(files: &mut Option<mpsc::UnboundedReceiver<Changed>>) -> Moment {
+async fn next_file_event(files: &mut Option<mpsc::UnboundedReceiver<FileEvent>>) -> TriggerEvent {
     let file_event = match files {
         Some(files) => files.recv().await,
         None => None,
     };
     match file_event {
-        Some(Changed { at_ns, node, change: Some(change), name }) => {
-            Moment::new(at_ns, node, What::Filed(change, name))
+        Some(FileEvent { at_ns, node, change: Some(change), name }) => {
+            TriggerEvent::new(at_ns, node, TriggerEventKind::FileChanged(change, name))
         }
         _ => pending().await,
     }
@@ -356,22 +362,23 @@ impl TraceTail {
     /// Starts at the current end of each file in the folder.
     fn from_now(folder: &Path) -> Self {
         let entries = fs::read_dir(folder).into_iter().flatten().flatten();
-        let files = entries
-            .map(|entry| Tail::from(entry.path(), entry.metadata().map_or(0, |it| it.len())));
+        let files = entries.map(|entry| {
+            Tail::from_offset(entry.path(), entry.metadata().map_or(0, |it| it.len()))
+        });
         Self { files: files.collect() }
     }
 
     /// The events written since the last call, in time order. A file that cannot be read is retried
     /// next time.
-    fn read(&mut self) -> Vec<Moment> {
+    fn read(&mut self) -> Vec<TriggerEvent> {
         let mut records: Vec<Record> = Vec::new();
         for file in &mut self.files {
-            let bytes = file.news().unwrap_or_default();
+            let bytes = file.read_new_lines().unwrap_or_default();
             let lines = bytes.split(|byte| *byte == b'\n');
             records.extend(lines.filter_map(|line| serde_json::from_slice(line).ok()));
         }
         records.sort_by_key(|record| record.time_ns);
-        records.iter().filter_map(Moment::of_trace).collect()
+        records.iter().filter_map(TriggerEvent::from_trace).collect()
     }
 }
 

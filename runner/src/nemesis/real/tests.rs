@@ -9,15 +9,15 @@ use serde_json::json;
 use tokio::task::JoinHandle;
 use whitewater_processes::{Launch, Spawner};
 use whitewater_target::{
-    BUNDLED, Build, Client, LeaderSeen, NodeSetup, NodeStatus, Pending, Probe, Profile, Target,
-    by_name,
+    BUNDLED, BoxFuture, Client, LeaderHint, NodeSetup, NodeStatus, Probe, Profile, ServerBuild,
+    Target, by_name,
 };
 
 use super::super::{PlannedFault, ProcessState};
 use super::*;
-use crate::dice::Dice;
-use crate::observe::{Pace, Watch};
-use crate::proxy::Party;
+use crate::observe::{ObserverConfig, PollInterval};
+use crate::proxy::Endpoint;
+use crate::rng::SeededRng;
 
 const DEADLINE: Duration = Duration::from_secs(10);
 /// A duration longer than any test.
@@ -45,7 +45,7 @@ impl Target for Sleepers {
         Launch { program: "sleep".into(), arguments, ..Launch::into_log(&node.log) }
     }
 
-    fn client(&self, nodes: BTreeMap<u32, SocketAddr>, leader: LeaderSeen) -> Box<dyn Client> {
+    fn client(&self, nodes: BTreeMap<u32, SocketAddr>, leader: LeaderHint) -> Box<dyn Client> {
         self.bundled.client(nodes, leader)
     }
 
@@ -57,7 +57,7 @@ impl Target for Sleepers {
 struct FirstLeads;
 
 impl Probe for FirstLeads {
-    fn status(&self, node: u32, _deadline: Duration) -> Pending<'_, Result<NodeStatus, String>> {
+    fn status(&self, node: u32, _deadline: Duration) -> BoxFuture<'_, Result<NodeStatus, String>> {
         let role = if node == 1 { "leader" } else { "follower" }.to_owned();
         Box::pin(async { Ok(NodeStatus { role, term: 1, ..NodeStatus::default() }) })
     }
@@ -80,10 +80,10 @@ impl Drop for Fixture {
 }
 
 impl Fixture {
-    async fn new() -> (Self, Arc<Field>) {
+    async fn new() -> (Self, Arc<RealBackend>) {
         let folder = tempfile::tempdir().unwrap();
         let recorder = Recorder::create(folder.path()).unwrap();
-        let bundled = by_name(BUNDLED, &Build::default()).unwrap();
+        let bundled = by_name(BUNDLED, &ServerBuild::default()).unwrap();
         let target = Arc::new(Sleepers { bundled, panics: AtomicBool::new(false) });
         let setup = |number: u32| {
             let (data_dir, log) =
@@ -100,18 +100,19 @@ impl Fixture {
         let nowhere: SocketAddr = "127.0.0.1:1".parse().unwrap();
         let nodes = (1..=3).map(|node| (node, vec![nowhere])).collect();
         let ip = IpAddr::V4(Ipv4Addr::LOCALHOST);
-        let network = Arc::new(Network::open(ip, &nodes, 1, Dice::new(1, 0)).await.unwrap());
+        let network = Arc::new(Network::open(ip, &nodes, 1, SeededRng::new(1, 0)).await.unwrap());
         let probe = target.probe(&BTreeMap::new());
-        let watch = Watch { probe, pace: Pace::default(), leader: LeaderSeen::default() };
+        let watch =
+            ObserverConfig { probe, pace: PollInterval::default(), leader: LeaderHint::default() };
         let observer = Arc::new(Observer::start(cluster.clone(), watch, recorder.clone()));
-        let tempo = Tempo::default();
-        let field = Field::new(cluster.clone(), network.clone(), None, observer, tempo);
+        let timing = Timing::default();
+        let field = RealBackend::new(cluster.clone(), network.clone(), None, observer, timing);
         let field = Arc::new(field);
         (Self { target, cluster, network, recorder, folder }, field)
     }
 
     /// Injects these faults all at once, each for the given duration.
-    fn inject(&self, field: &Arc<Field>, faults: &[(&str, u64)]) -> JoinHandle<()> {
+    fn inject(&self, field: &Arc<RealBackend>, faults: &[(&str, u64)]) -> JoinHandle<()> {
         let planned = faults.iter().zip(1..).map(|((fault, duration_ms), id)| PlannedFault {
             id,
             fault: (*fault).to_owned(),
@@ -122,16 +123,16 @@ impl Fixture {
         self.execute(field, &planned.collect::<Vec<_>>())
     }
 
-    fn execute(&self, field: &Arc<Field>, planned: &[PlannedFault]) -> JoinHandle<()> {
+    fn execute(&self, field: &Arc<RealBackend>, planned: &[PlannedFault]) -> JoinHandle<()> {
         let injector = Injector::new(planned, 1, monotonic_ns());
         let (field, recorder) = (field.clone(), self.recorder.clone());
         let traces = self.folder.path().to_owned();
         let (news, _) = mpsc::unbounded_channel();
-        tokio::spawn(async move { field.work(injector, &recorder, &traces, &news).await })
+        tokio::spawn(async move { field.run(injector, &recorder, &traces, &news).await })
     }
 
     fn rule(&self) -> Rule {
-        self.network.direction(Party::Node(1), Party::Node(2)).unwrap().current()
+        self.network.direction(Endpoint::Node(1), Endpoint::Node(2)).unwrap().current()
     }
 
     fn is_stopped(&self) -> bool {
@@ -149,7 +150,7 @@ impl Fixture {
     }
 
     /// Pauses and isolates the leader, then aborts the nemesis.
-    async fn inject_and_abort(&self, field: &Arc<Field>) {
+    async fn inject_and_abort(&self, field: &Arc<RealBackend>) {
         let faults = [("pause-leader", LONG_MS), ("partition-isolate-leader", LONG_MS)];
         let work = self.inject(field, &faults);
         self.until("both faults are active", |it| it.is_stopped() && it.rule() == Rule::Block)
@@ -237,7 +238,7 @@ fn only_new_and_complete_trace_lines_are_read() {
     write!(file, "{head}").unwrap();
     assert_eq!(tail.read(), []);
     writeln!(file, "{rest}").unwrap();
-    let events: Vec<String> = tail.read().iter().map(Moment::words).collect();
+    let events: Vec<String> = tail.read().iter().map(TriggerEvent::describe).collect();
     assert_eq!(events, ["n2 led term 4"]);
     assert_eq!(tail.read(), []);
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::super::Party;
+use super::super::Endpoint;
 
 /// The sender of `init`. Clients are numbered from c1.
 const RUNNER: &str = "c0";
@@ -13,7 +13,7 @@ const SHOWN_CHARS: usize = 120;
 
 /// A message from a node, classified by its destination.
 #[derive(Debug, PartialEq)]
-pub(super) enum Heard {
+pub(super) enum NodeMessage {
     /// A message to a node, possibly the sender itself, with its body. The line is forwarded
     /// unchanged.
     Node(u32, Value),
@@ -30,7 +30,7 @@ pub(super) enum Heard {
 
 /// Parses a line that a node printed in a cluster of `nodes` nodes. An error completes the phrase
 /// "a line, which ...".
-pub(super) fn heard(line: &[u8], nodes: u32) -> Result<Heard, String> {
+pub(super) fn parse(line: &[u8], nodes: u32) -> Result<NodeMessage, String> {
     let mut message: Value =
         serde_json::from_slice(line).map_err(|error| format!("is not JSON ({error})"))?;
     let to = message["dest"].as_str().ok_or("has no `dest`")?.to_owned();
@@ -39,7 +39,7 @@ pub(super) fn heard(line: &[u8], nodes: u32) -> Result<Heard, String> {
         return Err("has no `body`".into());
     }
     if let Some(node) = number(&to, 'n').filter(|node| (1..=nodes).contains(node)) {
-        return Ok(Heard::Node(node, body));
+        return Ok(NodeMessage::Node(node, body));
     }
     let Some(client) = number(&to, 'c') else {
         let reason = format!(
@@ -51,8 +51,8 @@ pub(super) fn heard(line: &[u8], nodes: u32) -> Result<Heard, String> {
     let request =
         body["in_reply_to"].as_u64().ok_or("is addressed to a client but has no `in_reply_to`")?;
     match client.checked_sub(1) {
-        Some(client) => Ok(Heard::Answer { client, request, body }),
-        None if body["type"] == "init_ok" => Ok(Heard::Ready),
+        Some(client) => Ok(NodeMessage::Answer { client, request, body }),
+        None if body["type"] == "init_ok" => Ok(NodeMessage::Ready),
         None => Err(format!("replies to `init` with {body} instead of `init_ok`")),
     }
 }
@@ -61,24 +61,24 @@ fn number(name: &str, letter: char) -> Option<u32> {
     name.strip_prefix(letter)?.parse().ok()
 }
 
-fn name(party: Party) -> String {
+fn name(party: Endpoint) -> String {
     match party {
-        Party::Node(number) => format!("n{number}"),
-        Party::Client(number) => format!("c{}", number + 1),
+        Endpoint::Node(number) => format!("n{number}"),
+        Endpoint::Client(number) => format!("c{}", number + 1),
     }
 }
 
 /// The `init` message, which gives a node its ID and the IDs of all nodes.
 pub(super) fn init(node: u32, nodes: u32) -> Vec<u8> {
-    let own = name(Party::Node(node));
-    let all: Vec<String> = (1..=nodes).map(|node| name(Party::Node(node))).collect();
+    let own = name(Endpoint::Node(node));
+    let all: Vec<String> = (1..=nodes).map(|node| name(Endpoint::Node(node))).collect();
     let body = json!({ "type": "init", "msg_id": INIT, "node_id": own, "node_ids": all });
     line(RUNNER, &own, INIT, &body)
 }
 
 pub(super) fn request(client: u32, node: u32, id: u64, mut body: Value) -> Vec<u8> {
     body["msg_id"] = id.into();
-    line(&name(Party::Client(client)), &name(Party::Node(node)), id, &body)
+    line(&name(Endpoint::Client(client)), &name(Endpoint::Node(node)), id, &body)
 }
 
 fn line(from: &str, to: &str, id: u64, body: &Value) -> Vec<u8> {
@@ -86,7 +86,7 @@ fn line(from: &str, to: &str, id: u64, body: &Value) -> Vec<u8> {
 }
 
 /// Quotes the beginning of a line.
-pub(super) fn shown(line: &[u8]) -> String {
+pub(super) fn quote(line: &[u8]) -> String {
     let text = String::from_utf8_lossy(&line[..line.len().min(4 * SHOWN_CHARS)]).into_owned();
     let start: String = text.trim_end().chars().take(SHOWN_CHARS).collect();
     format!("“{start}{}”", if start.len() < text.trim_end().len() { "…" } else { "" })
@@ -96,20 +96,20 @@ pub(super) fn shown(line: &[u8]) -> String {
 mod tests {
     use super::*;
 
-    fn read(line: &str) -> Result<Heard, String> {
-        heard(line.as_bytes(), 3)
+    fn read(line: &str) -> Result<NodeMessage, String> {
+        parse(line.as_bytes(), 3)
     }
 
     #[test]
     fn messages_are_classified_by_dest() {
         let to_node = r#"{"src":"n1","dest":"n3","body":{"type":"append_entries"}}"#;
-        assert_eq!(read(to_node), Ok(Heard::Node(3, json!({ "type": "append_entries" }))));
+        assert_eq!(read(to_node), Ok(NodeMessage::Node(3, json!({ "type": "append_entries" }))));
         let body = json!({ "type": "read_ok", "in_reply_to": 7, "value": 1 });
         let answer = json!({ "src": "n1", "dest": "c2", "body": body });
-        let heard = Heard::Answer { client: 1, request: 7, body };
+        let heard = NodeMessage::Answer { client: 1, request: 7, body };
         assert_eq!(read(&answer.to_string()), Ok(heard));
         let ready = r#"{"src":"n1","dest":"c0","body":{"type":"init_ok","in_reply_to":1}}"#;
-        assert_eq!(read(ready), Ok(Heard::Ready));
+        assert_eq!(read(ready), Ok(NodeMessage::Ready));
     }
 
     #[test]
@@ -126,8 +126,8 @@ mod tests {
             let why = read(line).unwrap_err();
             assert!(why.contains(lacks), "{line}: {why}");
         }
-        assert_eq!(shown(b"hello\n"), "“hello”");
-        assert!(shown(&[b'x'; 10_000]).len() < 200);
+        assert_eq!(quote(b"hello\n"), "“hello”");
+        assert!(quote(&[b'x'; 10_000]).len() < 200);
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! Messages follow the rule of their direction and are counted there, like bytes in a proxy. A
 //! block or reset rule drops them. A slow rule delays each message separately, so messages can
 //! overtake each other. An unreliable rule drops some and duplicates others. If the target has a
-//! [`Listener`], it sees all messages between nodes, because that is the only way to learn which
+//! [`MessageObserver`], it sees all messages between nodes, because that is the only way to learn which
 //! node is the leader.
 //!
 //! The router always reads a node's output, and never waits for a node. Messages that do not fit
@@ -25,12 +25,12 @@ use tokio::net::unix::pipe;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until, timeout};
 use whitewater_processes::Pipes;
-use whitewater_target::{Listener, Pending, Unanswered, Wire};
+use whitewater_target::{BoxFuture, MessageChannel, MessageObserver, NoResponse};
 
 use super::rule::{Fate, Schedule};
-use super::{Direction, Network, Party};
-use crate::dice::Dice;
-use message::{Heard, shown};
+use super::{Direction, Endpoint, Network};
+use crate::rng::SeededRng;
+use message::{NodeMessage, quote};
 
 /// The maximum number of lines that wait for one node to read them.
 const INBOX_MAX: usize = 4_096;
@@ -45,15 +45,15 @@ const INVALID_LOGGED_MAX: u32 = 20;
 pub(crate) struct Router {
     network: Arc<Network>,
     nodes: u32,
-    listener: Option<Arc<dyn Listener>>,
+    listener: Option<Arc<dyn MessageObserver>>,
     /// Never held while a rule is borrowed.
     state: Mutex<State>,
 }
 
 #[derive(Debug)]
 struct State {
-    dice: Dice,
-    schedules: BTreeMap<(Party, Party), Schedule>,
+    dice: SeededRng,
+    schedules: BTreeMap<(Endpoint, Endpoint), Schedule>,
     sessions: BTreeMap<u32, Session>,
     sessions_started: u64,
     waiting: BTreeMap<u64, Waiting>,
@@ -65,7 +65,7 @@ struct State {
 #[derive(Debug)]
 struct Session {
     number: u64,
-    inbox: mpsc::Sender<Parcel>,
+    inbox: mpsc::Sender<QueuedLine>,
     is_ready: bool,
 }
 
@@ -117,8 +117,8 @@ impl Router {
     pub(crate) fn new(
         network: Arc<Network>,
         nodes: u32,
-        dice: Dice,
-        listener: Option<Arc<dyn Listener>>,
+        dice: SeededRng,
+        listener: Option<Arc<dyn MessageObserver>>,
     ) -> Self {
         let state = State {
             dice,
@@ -134,7 +134,7 @@ impl Router {
     }
 
     /// The listener that infers the leader from the nodes' messages.
-    pub(crate) fn listener(&self) -> Option<&Arc<dyn Listener>> {
+    pub(crate) fn listener(&self) -> Option<&Arc<dyn MessageObserver>> {
         self.listener.as_ref()
     }
 
@@ -144,7 +144,7 @@ impl Router {
         let stdin = pipe::Sender::from_owned_fd(pipes.stdin.into())?;
         let stdout = pipe::Receiver::from_owned_fd(pipes.stdout.into())?;
         let (inbox, parcels) = mpsc::channel(INBOX_MAX);
-        let init = Parcel { line: message::init(node, self.nodes), direction: None };
+        let init = QueuedLine { line: message::init(node, self.nodes), direction: None };
         inbox.try_send(init).expect("a new inbox is empty");
         let name = {
             let mut state = self.state();
@@ -158,7 +158,7 @@ impl Router {
         Ok(())
     }
 
-    pub(crate) fn look(&self, node: u32) -> Result<(), String> {
+    pub(crate) fn check_ready(&self, node: u32) -> Result<(), String> {
         let state = self.state();
         if state.sessions.get(&node).is_some_and(|session| session.is_ready) {
             return Ok(());
@@ -169,7 +169,7 @@ impl Router {
         })
     }
 
-    pub(crate) fn caller(self: &Arc<Self>, client: u32) -> Box<dyn Wire> {
+    pub(crate) fn caller(self: &Arc<Self>, client: u32) -> Box<dyn MessageChannel> {
         Box::new(Caller { router: self.clone(), client })
     }
 
@@ -193,26 +193,26 @@ impl Router {
     }
 
     /// Routes a line that a node printed. If it is not a valid message, returns the reason.
-    fn heard(self: &Arc<Self>, name: SessionId, line: &[u8]) -> Result<(), String> {
-        let from = Party::Node(name.node);
-        match message::heard(line, self.nodes)? {
-            Heard::Node(to, body) => {
+    fn route_line(self: &Arc<Self>, name: SessionId, line: &[u8]) -> Result<(), String> {
+        let from = Endpoint::Node(name.node);
+        match message::parse(line, self.nodes)? {
+            NodeMessage::Node(to, body) => {
                 self.listener.iter().for_each(|listener| listener.heard(name.node, &body));
-                let sent = self.send(from, Party::Node(to), Payload::Line(line.to_owned()));
+                let sent = self.send(from, Endpoint::Node(to), Payload::Line(line.to_owned()));
                 if let Err(Undelivered::Full(_)) = sent {
                     self.state().problems.entry(to).or_default().overflowed += 1;
                 }
             }
-            Heard::Answer { client, request, body } => {
+            NodeMessage::Answer { client, request, body } => {
                 // No client is waiting for a late or duplicate reply.
                 let is_awaited =
                     self.state().waiting.get(&request).is_some_and(|it| it.client == client);
                 if is_awaited {
                     let payload = Payload::Answer(request, body, line.len());
-                    let _ = self.send(from, Party::Client(client), payload);
+                    let _ = self.send(from, Endpoint::Client(client), payload);
                 }
             }
-            Heard::Ready => {
+            NodeMessage::Ready => {
                 if let Some(session) = self.state().sessions.get_mut(&name.node)
                     && session.number == name.session
                 {
@@ -224,7 +224,12 @@ impl Router {
     }
 
     /// Sends a message under the rule of its direction, which may drop it.
-    fn send(self: &Arc<Self>, from: Party, to: Party, payload: Payload) -> Result<(), Undelivered> {
+    fn send(
+        self: &Arc<Self>,
+        from: Endpoint,
+        to: Endpoint,
+        payload: Payload,
+    ) -> Result<(), Undelivered> {
         let Some(direction) = self.network.direction(from, to) else {
             return self.deliver(to, None, payload);
         };
@@ -235,7 +240,7 @@ impl Router {
             let schedule = state
                 .schedules
                 .entry((from, to))
-                .or_insert_with(|| Schedule::new(now, Dice::new(state.dice.draw(), 0)));
+                .or_insert_with(|| Schedule::new(now, SeededRng::new(state.dice.next_u64(), 0)));
             match schedule.fate(rule, now, bytes) {
                 Fate::Late(_) if state.late >= LATE_MAX => Fate::Lost,
                 Fate::Twice(_) if state.late >= LATE_MAX => Fate::Now,
@@ -254,7 +259,7 @@ impl Router {
                 self.deliver_later(from, to, payload, due);
             }
             Fate::Twice(due) => {
-                direction.count(|it| it.doubled += 1);
+                direction.count(|it| it.duplicated += 1);
                 self.deliver_later(from, to, payload.clone(), due);
                 return self.deliver(to, Some(direction), payload);
             }
@@ -263,7 +268,13 @@ impl Router {
     }
 
     /// Delivers a message at `due`, unless the receiver is down by then.
-    fn deliver_later(self: &Arc<Self>, from: Party, to: Party, payload: Payload, due: Instant) {
+    fn deliver_later(
+        self: &Arc<Self>,
+        from: Endpoint,
+        to: Endpoint,
+        payload: Payload,
+        due: Instant,
+    ) {
         let router = self.clone();
         tokio::spawn(async move {
             sleep_until(due).await;
@@ -275,15 +286,15 @@ impl Router {
 
     fn deliver(
         &self,
-        to: Party,
+        to: Endpoint,
         direction: Option<&Arc<Direction>>,
         payload: Payload,
     ) -> Result<(), Undelivered> {
         match (to, payload) {
-            (Party::Node(node), Payload::Line(line)) => {
+            (Endpoint::Node(node), Payload::Line(line)) => {
                 let state = self.state();
                 let session = state.sessions.get(&node).ok_or_else(|| down(node))?;
-                let parcel = Parcel { line, direction: direction.cloned() };
+                let parcel = QueuedLine { line, direction: direction.cloned() };
                 session.inbox.try_send(parcel).map_err(|error| match error {
                     mpsc::error::TrySendError::Closed(_) => down(node),
                     mpsc::error::TrySendError::Full(_) => Undelivered::Full(format!(
@@ -311,7 +322,7 @@ impl Router {
                 }
                 Ok(())
             }
-            (Party::Client(_), Payload::Line(_)) => Ok(()),
+            (Endpoint::Client(_), Payload::Line(_)) => Ok(()),
         }
     }
 
@@ -374,13 +385,13 @@ impl Drop for Awaited<'_> {
 }
 
 impl Caller {
-    async fn asked(&self, node: u32, body: Value, time: Duration) -> Result<Value, Unanswered> {
-        let unsent = |reason: String| Unanswered { is_sent: false, reason };
-        let lost = |reason: String| Unanswered { is_sent: true, reason };
+    async fn request(&self, node: u32, body: Value, time: Duration) -> Result<Value, NoResponse> {
+        let unsent = |reason: String| NoResponse { is_sent: false, reason };
+        let lost = |reason: String| NoResponse { is_sent: true, reason };
         let (id, answered) = self.router.await_answer(self.client, node).map_err(unsent)?;
         let _awaited = Awaited(&self.router, id);
         let line = Payload::Line(message::request(self.client, node, id, body));
-        let sent = self.router.send(Party::Client(self.client), Party::Node(node), line);
+        let sent = self.router.send(Endpoint::Client(self.client), Endpoint::Node(node), line);
         sent.map_err(|(Undelivered::Down(reason) | Undelivered::Full(reason))| unsent(reason))?;
         match timeout(time, answered).await {
             Ok(Ok(answer)) => answer.map_err(lost),
@@ -390,19 +401,19 @@ impl Caller {
     }
 }
 
-impl Wire for Caller {
+impl MessageChannel for Caller {
     fn ask(
         &mut self,
         node: u32,
         body: Value,
         deadline: Duration,
-    ) -> Pending<'_, Result<Value, Unanswered>> {
-        Box::pin(self.asked(node, body, deadline))
+    ) -> BoxFuture<'_, Result<Value, NoResponse>> {
+        Box::pin(self.request(node, body, deadline))
     }
 }
 
 #[derive(Debug)]
-struct Parcel {
+struct QueuedLine {
     /// Includes the trailing newline.
     line: Vec<u8>,
     /// The direction whose rule applies. `None` for messages from the runner or from the node
@@ -411,7 +422,7 @@ struct Parcel {
 }
 
 /// Writes the inbox to the node's standard input, until the node closes it.
-async fn write_inbox(stdin: pipe::Sender, mut inbox: mpsc::Receiver<Parcel>) {
+async fn write_inbox(stdin: pipe::Sender, mut inbox: mpsc::Receiver<QueuedLine>) {
     while let Some(parcel) = inbox.recv().await {
         let mut written = 0;
         while written < parcel.line.len() {
@@ -433,7 +444,11 @@ async fn write_inbox(stdin: pipe::Sender, mut inbox: mpsc::Receiver<Parcel>) {
 /// Writes while holding a borrow of the rule, so that the rule cannot change. Returns `None` if the
 /// rule drops the line. A line that has been started is always finished, because a partial line
 /// would corrupt the next one.
-fn write_some(stdin: &pipe::Sender, parcel: &Parcel, written: usize) -> io::Result<Option<usize>> {
+fn write_some(
+    stdin: &pipe::Sender,
+    parcel: &QueuedLine,
+    written: usize,
+) -> io::Result<Option<usize>> {
     let rest = &parcel.line[written..];
     let Some(direction) = parcel.direction.as_ref().filter(|_| written == 0) else {
         return stdin.try_write(rest).map(Some);
@@ -463,7 +478,7 @@ async fn read_output(router: Arc<Router>, name: SessionId, stdout: pipe::Receive
         let is_too_long = !is_whole && line.len() as u64 == LINE_BYTES_MAX;
         let trouble = match (is_rest, is_whole) {
             (true, _) => continue,
-            (false, true) => router.heard(name, &line),
+            (false, true) => router.route_line(name, &line),
             (false, false) if is_too_long => {
                 Err(format!("is longer than {} MiB", LINE_BYTES_MAX >> 20))
             }
@@ -472,7 +487,7 @@ async fn read_output(router: Arc<Router>, name: SessionId, stdout: pipe::Receive
         };
         let Err(why) = trouble else { continue };
         invalid += 1;
-        let text = format!("{} on stdout, which {why}", shown(&line));
+        let text = format!("{} on stdout, which {why}", quote(&line));
         if invalid <= INVALID_LOGGED_MAX {
             // A write error is harmless, because the run's notes report this too.
             let _ = writeln!(log, "whitewater: invalid message: {text}");

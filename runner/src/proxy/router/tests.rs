@@ -39,8 +39,8 @@ struct Bench {
 
 impl Bench {
     fn new() -> Self {
-        let network = Arc::new(Network::of_messages(2, 2));
-        let router = Arc::new(Router::new(network, 2, Dice::new(1, 0), None));
+        let network = Arc::new(Network::for_messages(2, 2));
+        let router = Arc::new(Router::new(network, 2, SeededRng::new(1, 0), None));
         Self { router, folder: tempfile::tempdir().unwrap() }
     }
 
@@ -71,15 +71,15 @@ impl Bench {
             (&json!("init"), &json!(format!("n{node}")))
         );
         own.prints("c0", &json!({ "type": "init_ok", "in_reply_to": init["body"]["msg_id"] }));
-        self.until("init_ok", || self.router.look(node).is_ok()).await;
+        self.until("init_ok", || self.router.check_ready(node).is_ok()).await;
         own
     }
 
-    fn set(&self, from: Party, to: Party, rule: Rule) {
+    fn set(&self, from: Endpoint, to: Endpoint, rule: Rule) {
         self.router.network.direction(from, to).unwrap().set(rule);
     }
 
-    fn blocked(&self, from: Party, to: Party) -> u64 {
+    fn blocked(&self, from: Endpoint, to: Endpoint) -> u64 {
         self.router.network.direction(from, to).unwrap().counters().blocked
     }
 
@@ -95,8 +95,8 @@ impl Bench {
     }
 }
 
-const N1: Party = Party::Node(1);
-const N2: Party = Party::Node(2);
+const N1: Endpoint = Endpoint::Node(1);
+const N2: Endpoint = Endpoint::Node(2);
 
 fn read() -> Value {
     json!({ "type": "read", "key": 1 })
@@ -146,7 +146,7 @@ async fn a_block_drops_and_counts_messages_in_one_direction_only() {
     bench.set(N1, N2, Rule::Pass);
     one.prints("n2", &note(3));
     assert_eq!(two.reads().await["body"]["number"], 3, "a blocked message is not delivered later");
-    bench.set(Party::Client(0), N1, Rule::Block);
+    bench.set(Endpoint::Client(0), N1, Rule::Block);
     let lost = bench.router.caller(0).ask(1, read(), Duration::from_millis(20)).await.unwrap_err();
     assert!(lost.is_sent, "the client cannot know that its request was dropped");
     one.prints("n1", &note(4));
@@ -176,7 +176,7 @@ async fn a_block_drops_the_inbox_of_a_paused_node_but_not_its_pipe() {
 async fn slow_messages_arrive_late_and_those_that_are_reset_do_not() {
     let bench = Bench::new();
     let (mut one, mut two) = (bench.ready(1).await, bench.ready(2).await);
-    bench.set(N1, N2, Rule::late(Duration::from_millis(30), Duration::ZERO));
+    bench.set(N1, N2, Rule::delayed(Duration::from_millis(30), Duration::ZERO));
     let sent = Instant::now();
     one.prints("n2", &json!({ "type": "slow" }));
     assert_eq!(two.reads().await["body"]["type"], "slow");
@@ -214,7 +214,7 @@ async fn invalid_messages_are_reported_and_a_flood_blocks_no_node() {
     assert!(notes[1].contains("n2 read too slowly"), "{notes:?}");
     let log = std::fs::read_to_string(bench.log()).unwrap();
     assert!(log.contains("invalid message: “hello” on stdout, which is not JSON"), "{log}");
-    let error = bench.router.look(2).unwrap_err();
+    let error = bench.router.check_ready(2).unwrap_err();
     assert_eq!(error, "it has not replied to `init`");
 }
 
@@ -230,6 +230,6 @@ async fn requests_fail_at_once_when_a_node_exits_and_it_can_be_attached_again() 
     let (lost, ()) = tokio::join!(caller.ask(1, read(), 10 * DEADLINE), ends);
     let lost = lost.unwrap_err();
     assert!(lost.is_sent && lost.reason == "n1 exited before it replied", "{lost:?}");
-    assert!(bench.router.look(1).is_err());
+    assert!(bench.router.check_ready(1).is_err());
     let _again = bench.ready(1).await;
 }

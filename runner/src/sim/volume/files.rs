@@ -6,10 +6,10 @@ use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
-use whitewater_disk::{Renames, SECTOR_BYTES};
+use whitewater_disk::{EntryLog, SECTOR_BYTES};
 
 use super::Crash;
-use crate::sim::chance::Chance;
+use crate::sim::rng::SimRng;
 
 /// Identifies a file regardless of its name.
 pub(super) type Inode = u64;
@@ -22,7 +22,7 @@ pub(super) type Inode = u64;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Files {
     pub(super) names: BTreeMap<String, Inode>,
-    renames: Renames<String, Inode>,
+    renames: EntryLog<String, Inode>,
     /// The durable contents of each file.
     contents: BTreeMap<Inode, Arc<Vec<u8>>>,
     /// The writes that may not be durable, in order.
@@ -99,7 +99,7 @@ impl Files {
     /// Applies the synced writes to the durable contents, and resolves the others according to the
     /// crash. A power loss resolves both names and contents. A torn write resolves only contents. A
     /// process crash may resolve writes whose sync failed.
-    pub(super) fn settle(&mut self, crash: Option<Crash>, chance: &mut Chance) {
+    pub(super) fn settle(&mut self, crash: Option<Crash>, chance: &mut SimRng) {
         if crash == Some(Crash::Power) {
             let kept = |row: usize| chance.between((0, row as u64)) as usize;
             for (name, inode) in self.renames.lose(kept) {
@@ -128,8 +128,8 @@ impl Files {
     /// first unresolved one of its file, so that it can keep a file's writes in order.
     fn decide(
         &mut self,
-        chance: &mut Chance,
-        is_decided: impl Fn(&mut Chance, SyncState, bool) -> bool,
+        chance: &mut SimRng,
+        is_decided: impl Fn(&mut SimRng, SyncState, bool) -> bool,
     ) {
         let mut waiting = BTreeSet::new();
         for write in mem::take(&mut self.writes) {
@@ -172,7 +172,7 @@ impl Change {
 
     /// Applies the part of an unsynced change that survives a power loss: all, nothing, a prefix,
     /// or random sectors.
-    fn survive(&self, content: &mut Vec<u8>, chance: &mut Chance) {
+    fn survive(&self, content: &mut Vec<u8>, chance: &mut SimRng) {
         match (chance.below(4), self) {
             (0, _) => self.apply(content),
             (1, _) | (_, Change::Length(_)) => {}

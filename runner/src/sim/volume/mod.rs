@@ -22,7 +22,7 @@ use whitewater_server::storage::{Volume, VolumeFile};
 
 use files::{Change, Files, Inode};
 
-use super::chance::Chance;
+use super::rng::SimRng;
 use crate::cluster::FileChange;
 use crate::nemesis::DiskFault;
 
@@ -32,7 +32,7 @@ const CALL_NS: u64 = 10_000;
 const SLOW_NS: u64 = 100_000_000;
 
 #[derive(Clone, Copy, Debug, Default, Serialize)]
-pub(super) struct DiskHabits {
+pub(super) struct DiskProfile {
     /// The minimum and maximum duration of a normal sync.
     pub(super) sync_ns: (u64, u64),
     /// The number of syncs per million that are slow.
@@ -43,7 +43,7 @@ pub(super) struct DiskHabits {
     pub(super) failing_in_a_million: u32,
 }
 
-impl DiskHabits {
+impl DiskProfile {
     /// Multiplies the duration of normal syncs.
     pub(super) fn slower(mut self, times: u64) -> Self {
         self.sync_ns = (self.sync_ns.0 * times, self.sync_ns.1 * times);
@@ -71,8 +71,8 @@ pub(super) struct MemoryVolume {
 }
 
 impl MemoryVolume {
-    pub(super) fn new(node: u32, habits: DiskHabits, chance: Chance) -> Self {
-        let state = State { habits, chance, ..State::default() };
+    pub(super) fn new(node: u32, habits: DiskProfile, chance: SimRng) -> Self {
+        let state = State { profile: habits, chance, ..State::default() };
         Self { node, state: Arc::new(Mutex::new(state)) }
     }
 
@@ -89,32 +89,33 @@ impl MemoryVolume {
     }
 
     /// Stops the random slow and failing syncs.
-    pub(super) fn calm_down(&self) {
+    pub(super) fn stop_random_faults(&self) {
         let mut state = self.state();
-        state.habits.failing_in_a_million = 0;
-        state.habits.slow_in_a_million = 0;
+        state.profile.failing_in_a_million = 0;
+        state.profile.slow_in_a_million = 0;
     }
 
     /// Corrupts the durable contents of the newest file, if a corruption fault is active. The node
     /// must be down.
-    pub(super) fn harm(&self, now_ns: u64) {
+    pub(super) fn corrupt(&self, now_ns: u64) {
         let mut state = self.state();
         let newest = state.files.names.values().copied().max();
-        let (Some(fault), Some(inode)) = (state.fault.filter(|it| it.is_lie()), newest) else {
+        let (Some(fault), Some(inode)) = (state.fault.filter(|it| it.is_corruption()), newest)
+        else {
             return;
         };
         let whole = state.files.content(inode);
         let mut bytes = whole.clone();
-        if fault.harm(&mut bytes).is_some() {
+        if fault.corrupt(&mut bytes).is_some() {
             state.files.put(inode, bytes);
-            (state.harmed, state.failed) = (Some((inode, whole)), Some((now_ns, 1)));
+            (state.corrupted, state.failed) = (Some((inode, whole)), Some((now_ns, 1)));
         }
     }
 
     /// Restores the corrupted file. Returns false if there is none.
     pub(super) fn restore(&self) -> bool {
         let mut state = self.state();
-        let Some((inode, whole)) = state.harmed.take() else { return false };
+        let Some((inode, whole)) = state.corrupted.take() else { return false };
         state.files.put(inode, whole);
         true
     }
@@ -129,14 +130,14 @@ impl MemoryVolume {
     /// A disk on which every sync takes one millisecond and succeeds.
     #[cfg(test)]
     pub(super) fn calm(seed: u64) -> Self {
-        let habits = DiskHabits { sync_ns: (1_000_000, 1_000_000), ..DiskHabits::default() };
-        Self::new(1, habits, Chance::new(seed, 0))
+        let habits = DiskProfile { sync_ns: (1_000_000, 1_000_000), ..DiskProfile::default() };
+        Self::new(1, habits, SimRng::new(seed, 0))
     }
 
     /// Sets the number of syncs per million that fail.
     #[cfg(test)]
     pub(super) fn fail_syncs(&self, in_a_million: u32) {
-        self.state().habits.failing_in_a_million = in_a_million;
+        self.state().profile.failing_in_a_million = in_a_million;
     }
 
     /// The directory changes of the current batch, with their times.
@@ -188,7 +189,7 @@ impl Volume for MemoryVolume {
         } else {
             state.inodes += 1;
             let made = vec![(name.to_owned(), Some(state.inodes))];
-            state.rename(FileChange::Made, made);
+            state.rename(FileChange::Created, made);
         }
         drop(state);
         self.open(name)
@@ -268,14 +269,14 @@ pub(super) struct State {
     inodes: Inode,
     /// The virtual time that the current batch has reached.
     now_ns: u64,
-    habits: DiskHabits,
-    chance: Chance,
+    profile: DiskProfile,
+    chance: SimRng,
     /// The active planned fault. `failed` holds when it first had an effect, and how often.
     pub(super) fault: Option<DiskFault>,
     pub(super) failed: Option<(u64, u64)>,
     /// The file that a planned fault corrupted, with its original contents. Cleared when the server
     /// accepts the corrupted file.
-    pub(super) harmed: Option<(Inode, Vec<u8>)>,
+    pub(super) corrupted: Option<(Inode, Vec<u8>)>,
 }
 
 impl State {
@@ -299,7 +300,8 @@ impl State {
 
     /// Syncs a file, or the directory if `file` is `None`. This takes time and may fail.
     fn sync(&mut self, file: Option<Inode>) -> io::Result<()> {
-        let DiskHabits { sync_ns, slow_in_a_million, slow_ns, failing_in_a_million } = self.habits;
+        let DiskProfile { sync_ns, slow_in_a_million, slow_ns, failing_in_a_million } =
+            self.profile;
         let is_slow = self.chance.in_a_million(slow_in_a_million);
         self.now_ns += self.chance.between(if is_slow { slow_ns } else { sync_ns });
         let is_random_failure = self.chance.in_a_million(failing_in_a_million);

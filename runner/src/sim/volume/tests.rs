@@ -123,7 +123,7 @@ fn a_sync_can_fail() {
     let volume = MemoryVolume::calm(1);
     volume.fail_syncs(1_000_000);
     assert!(volume.create("a").unwrap().sync().is_err());
-    volume.calm_down();
+    volume.stop_random_faults();
     assert!(volume.create("b").unwrap().sync().is_ok());
 }
 

@@ -10,13 +10,13 @@ use whitewater_server::command::{Command, Operation};
 use whitewater_server::kv::Effect;
 use whitewater_server::machine::Reply;
 
-use super::{Arrival, Happening, OPERATOR, World};
+use super::{Arrival, OPERATOR, SimEvent, World};
 use crate::plan::Plan;
-use crate::proxy::Party;
+use crate::proxy::Endpoint;
+use crate::sim::conditions::Conditions;
 use crate::sim::host::{Call, Process, host_of};
-use crate::sim::weather::Weather;
-use crate::workload::{Client, ClientSetup, Doze, Habit, Input, Step};
-use whitewater_target::{ANSWER_GRACE, Answer, Answered, Change, Next, Request, Setback};
+use crate::workload::{Client, ClientSetup, IdlePeriod, Input, Routing, Step};
+use whitewater_target::{ANSWER_GRACE, Answer, Answered, Change, ClientError, Next, Request};
 
 /// The time until a client notices a broken connection.
 const BREAK_NS: u64 = 200_000;
@@ -35,12 +35,13 @@ pub(super) struct Worker {
 }
 
 /// Creates the idle clients of a plan.
-pub(super) fn workers(plan: &Plan, weather: &Weather) -> Vec<Worker> {
+pub(super) fn workers(plan: &Plan, weather: &Conditions) -> Vec<Worker> {
     let in_a_million = weather.doze_in_a_million;
     let for_ns = weather.session_expiry_ms * MILLISECOND * 5 / 4;
-    let doze = (in_a_million > 0).then_some(Doze { in_a_million, for_ns });
+    let doze = (in_a_million > 0).then_some(IdlePeriod { in_a_million, for_ns });
     let worker = |number| {
-        let client = Client::new(ClientSetup { doze, ..ClientSetup::of(plan, number) });
+        let client =
+            Client::new(ClientSetup { idle: doze, ..ClientSetup::from_plan(plan, number) });
         Worker { client, turn: 0, asked: None, is_idle: true, is_gone: false }
     };
     (0..plan.workload.clients + plan.workload.scrutiny.watchers).map(worker).collect()
@@ -62,7 +63,7 @@ impl World<'_> {
         self.clients.iter().all(|worker| worker.is_idle || worker.is_gone)
     }
 
-    pub(super) fn dismiss(&mut self) {
+    pub(super) fn stop_clients(&mut self) {
         for worker in self.clients.iter_mut().filter(|worker| !worker.is_idle && !worker.is_gone) {
             worker.is_gone = true;
             worker.turn += 1;
@@ -72,7 +73,7 @@ impl World<'_> {
     /// Schedules an input that ends the client's current wait.
     fn later(&mut self, client: usize, at_ns: u64, input: Input) {
         let turn = self.clients[client].turn;
-        self.queue.push(at_ns, Happening::Client { client, turn, input });
+        self.queue.push(at_ns, SimEvent::Client { client, turn, input });
     }
 
     pub(super) fn client(&mut self, client: usize, turn: u64, input: Input) {
@@ -85,12 +86,12 @@ impl World<'_> {
         let (now_ns, index) = (self.now_ns, self.recording.history.len());
         let mut history = self.recording.at(now_ns);
         let step = worker.client.step(now_ns, input, &mut self.shared, &mut history);
-        self.hear_client(index);
+        self.on_client_step(index);
         let worker = &mut self.clients[client];
         match step {
-            Step::Rest => worker.is_idle = true,
+            Step::Idle => worker.is_idle = true,
             Step::Wait { until_ns } => self.later(client, until_ns, Input::Woken),
-            Step::Ask { node, request, deadline_ns } => {
+            Step::Send { node, request, deadline_ns } => {
                 self.ask(client, node, request, deadline_ns);
             }
         }
@@ -100,21 +101,21 @@ impl World<'_> {
         self.clients[client].asked = Some(node);
         let timeout = Duration::from_nanos(deadline_ns.saturating_sub(self.now_ns));
         let is_write = matches!(request, Request::Write { .. });
-        let silence = Input::Settled(Err(Setback::silence(is_write, timeout)));
+        let silence = Input::Response(Err(ClientError::silence(is_write, timeout)));
         self.later(client, deadline_ns + grace_ns(), silence);
         let number = self.clients[client].turn;
         let call = Call { client, number, deadline_ns };
         if let Some(at_ns) =
-            self.network.client(self.now_ns, self.party(client, node), Party::Node(node))
+            self.network.client(self.now_ns, self.party(client, node), Endpoint::Node(node))
         {
             let (host, arrival) = (host_of(node), Arrival::Request { call, request });
-            self.queue.push(at_ns, Happening::At { host, boot: None, arrival });
+            self.queue.push(at_ns, SimEvent::At { host, boot: None, arrival });
         }
     }
 
     /// Refuses a connection to a node that is down. The client knows that its request was not sent.
     pub(super) fn refuse(&mut self, node: u32, call: Call) {
-        let refused = Setback::unreachable(false, "connection refused");
+        let refused = ClientError::unreachable(false, "connection refused");
         self.reply(node, call, Err(refused));
     }
 
@@ -126,28 +127,32 @@ impl World<'_> {
         self.reply(node, call, convert_reply(node, answer));
     }
 
-    fn reply(&mut self, node: u32, call: Call, result: Result<Answer, Setback>) {
+    fn reply(&mut self, node: u32, call: Call, result: Result<Answer, ClientError>) {
         let Call { client, number: turn, .. } = call;
         if let Some(at_ns) =
-            self.network.client(self.now_ns, Party::Node(node), self.party(client, node))
+            self.network.client(self.now_ns, Endpoint::Node(node), self.party(client, node))
         {
-            let input = Input::Settled(result);
-            self.queue.push(at_ns, Happening::Client { client, turn, input });
+            let input = Input::Response(result);
+            self.queue.push(at_ns, SimEvent::Client { client, turn, input });
         }
     }
 
     /// The network endpoint from which a client contacts a node.
-    fn party(&self, client: usize, node: u32) -> Party {
+    fn party(&self, client: usize, node: u32) -> Endpoint {
         let number = u32::try_from(client).expect("there are few clients");
         let clients = self.build.plan.workload.clients;
-        Party::Client(if number < clients { number } else { Habit::beside(node, clients) })
+        Endpoint::Client(if number < clients {
+            number
+        } else {
+            Routing::watcher_host(node, clients)
+        })
     }
 
     pub(super) fn break_connections(&mut self, node: u32) {
         for client in 0..self.clients.len() {
             if self.clients[client].asked == Some(node) {
-                let broken = Setback::unreachable(true, "connection reset");
-                self.later(client, self.now_ns + BREAK_NS, Input::Settled(Err(broken)));
+                let broken = ClientError::unreachable(true, "connection reset");
+                self.later(client, self.now_ns + BREAK_NS, Input::Response(Err(broken)));
             }
         }
     }
@@ -157,7 +162,7 @@ fn grace_ns() -> u64 {
     u64::try_from(ANSWER_GRACE.as_nanos()).expect("the grace period is short")
 }
 
-pub(super) fn hand_over(
+pub(super) fn submit(
     process: &mut Process,
     call: Call,
     request: Request,
@@ -181,7 +186,7 @@ pub(super) fn hand_over(
     process.node.write(command, call);
 }
 
-fn convert_reply(node: u32, answer: answer::Answer) -> Result<Answer, Setback> {
+fn convert_reply(node: u32, answer: answer::Answer) -> Result<Answer, ClientError> {
     let result = match answer.outcome {
         Outcome::Value(value) => Answered::Value(value),
         Outcome::Reply(Reply::Opened(id)) => Answered::Opened(id),
@@ -192,7 +197,7 @@ fn convert_reply(node: u32, answer: answer::Answer) -> Result<Answer, Setback> {
     Ok(Answer { result, node, term: (answer.term > 0).then_some(answer.term) })
 }
 
-fn client_error(failure: Failure) -> Setback {
+fn client_error(failure: Failure) -> ClientError {
     let leader = failure.leader.and_then(|leader| u32::try_from(leader).ok());
     let next = match (failure.kind, leader) {
         (FailureKind::NotLeader, Some(node)) => Next::Leader { node, address: String::new() },
@@ -201,5 +206,5 @@ fn client_error(failure: Failure) -> Setback {
         (FailureKind::Invalid, _) => Next::GiveUp,
         _ => Next::Later,
     };
-    Setback { is_indefinite: failure.is_indefinite, next, reason: failure.message }
+    ClientError { is_indefinite: failure.is_indefinite, next, reason: failure.message }
 }

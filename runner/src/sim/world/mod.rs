@@ -19,25 +19,25 @@ use whitewater_raft::{Body, Entry, Message, NodeId, Payload, Status};
 use whitewater_server::node::{Effects, Node};
 use whitewater_server::storage::Report;
 
-use super::chance::Chance;
+use super::conditions::TICK_NS;
 use super::host::{
-    Batch, Build, Call, Host, NotStarted, Outbox, Parcel, Process, Receipt, guarded, host_of,
-    node_of, number_of,
+    Call, ChunkAck, ChunkMessage, DiskBatch, Host, Outbox, Process, ServerSetup, StartError,
+    catch_panic, host_of, node_of, number_of,
 };
 use super::network::Network;
 use super::record::Recording;
+use super::rng::SimRng;
 use super::volume::{Crash, MemoryVolume};
-use super::weather::TICK_NS;
 use crate::cluster::node_name;
-use crate::nemesis::{Ground, Moment};
-use crate::observe::{View, poll_of};
-use crate::phases::{Ending, Log, Order, Phases, Sight, Step};
+use crate::nemesis::{FaultBackend, TriggerEvent};
+use crate::observe::{ClusterView, to_status_poll};
+use crate::phases::{Ending, PhaseCommand, PhaseInput, PhaseLog, Phases, Step};
 use crate::record::HistoryWriter;
-use crate::tempo::Tempo;
-use crate::workload::{Input, Shared};
-use clients::{Worker, hand_over, workers};
+use crate::timing::Timing;
+use crate::workload::{Input, SharedWorkload};
+use clients::{Worker, submit, workers};
 use nemesis::Nemesis;
-use whitewater_target::{Request, Tells, Wish};
+use whitewater_target::{AdminRequest, Request, StatusFields};
 
 /// The timeout for a snapshot chunk's acknowledgement. For the last chunk, it includes writing the
 /// snapshot to disk.
@@ -55,7 +55,7 @@ const TURN_NS: u64 = MILLISECOND / 2;
 const OPERATOR: usize = usize::MAX;
 
 #[derive(Debug)]
-enum Happening {
+enum SimEvent {
     /// An input reaches a machine. If `boot` is set, only that process may receive it.
     At { host: usize, boot: Option<u64>, arrival: Arrival },
     /// A client's wait ends.
@@ -65,11 +65,11 @@ enum Happening {
     /// The nemesis runs a step.
     Nemesis,
     /// An admin request reaches a node.
-    Ask { question: u64, node: u32, wish: Wish },
+    AdminRequest { question: u64, node: u32, wish: AdminRequest },
     /// A supervisor starts a machine's server, unless it is running.
     Restart(usize),
     /// A node has created, renamed or removed a file. Ignored if that process has ended.
-    Filed { host: usize, boot: u64, moment: Moment },
+    FileChanged { host: usize, boot: u64, moment: TriggerEvent },
     /// A write is torn. Ignored if that process has ended.
     Tear { host: usize, boot: Option<u64> },
 }
@@ -82,9 +82,9 @@ enum Arrival {
     /// A message from a peer.
     Message(Message),
     /// A snapshot chunk from a peer.
-    Chunk(Parcel),
+    Chunk(ChunkMessage),
     /// The acknowledgement of a chunk.
-    Receipt(Receipt),
+    Receipt(ChunkAck),
     /// A chunk was not acknowledged in time.
     ChunkOverdue {
         peer: NodeId,
@@ -102,28 +102,28 @@ enum Arrival {
 }
 
 pub(super) struct World<'a> {
-    build: Build<'a>,
+    build: ServerSetup<'a>,
     pub(super) now_ns: u64,
-    queue: Queue<Happening>,
+    queue: Queue<SimEvent>,
     hosts: Vec<Host>,
     network: Network,
     clients: Vec<Worker>,
-    shared: Shared,
+    shared: SharedWorkload,
     pub(super) recording: Recording,
     nemesis: Nemesis,
-    chance: Chance,
+    chance: SimRng,
     /// The inputs held for each machine's paused process.
     held: Vec<Vec<Arrival>>,
-    pub(super) happened: u64,
+    pub(super) events: u64,
 }
 
 impl<'a> World<'a> {
-    pub(super) fn new(build: Build<'a>) -> Self {
-        let Build { plan, weather, .. } = build;
-        let mut chance = Chance::new(plan.seed, 1);
+    pub(super) fn new(build: ServerSetup<'a>) -> Self {
+        let ServerSetup { plan, weather, .. } = build;
+        let mut chance = SimRng::new(plan.seed, 1);
         let hosts = (1..=plan.nodes).map(|node| {
             let habits = weather.disks.slower(1 + chance.below(weather.disk_spread));
-            let own = Chance::new(plan.seed, 0x100 + u64::from(node));
+            let own = SimRng::new(plan.seed, 0x100 + u64::from(node));
             let drift = chance.below(2 * weather.drift_in_a_thousand + 1);
             let tick_ns = TICK_NS * (1_000 + drift - weather.drift_in_a_thousand) / 1_000;
             Host::new(node, MemoryVolume::new(node, habits, own), tick_ns)
@@ -132,30 +132,30 @@ impl<'a> World<'a> {
         World {
             now_ns: 0,
             queue: Queue::new(),
-            network: Network::new(weather.links, Chance::new(plan.seed, 2)),
+            network: Network::new(weather.links, SimRng::new(plan.seed, 2)),
             clients: workers(plan, &weather),
-            shared: Shared::new(&plan.workload, plan.nodes),
+            shared: SharedWorkload::new(&plan.workload, plan.nodes),
             recording: Recording::default(),
             nemesis: Nemesis::new(plan),
             chance,
             held: hosts.iter().map(|_| Vec::new()).collect(),
-            happened: 0,
+            events: 0,
             hosts,
             build,
         }
     }
 
-    pub(super) fn live(&mut self) -> (Ending, Log) {
+    pub(super) fn run_to_end(&mut self) -> (Ending, PhaseLog) {
         let recording = Fact::Recording { schema_version: SCHEMA_VERSION, canary: false };
         self.recording.at(self.now_ns).fact(&recording);
         let mut phases =
-            Phases::new(self.build.plan, PathBuf::from(LOGS), Tells::ALL, Tempo::default());
+            Phases::new(self.build.plan, PathBuf::from(LOGS), StatusFields::ALL, Timing::default());
         let ending = loop {
-            let sight = self.sight(phases.awaits_nodes());
+            let sight = self.observe(phases.awaits_nodes());
             let mut history = self.recording.at(self.now_ns);
             match phases.step(sight, &mut self.shared, &mut history) {
-                Step::Do(order) => self.carry_out(order, &mut phases.log),
-                Step::Look { until_ns } => self.run(until_ns),
+                Step::Do(order) => self.execute(order, &mut phases.log),
+                Step::Wait { until_ns } => self.run(until_ns),
                 Step::Over(ending) => break ending,
             }
         };
@@ -165,35 +165,40 @@ impl<'a> World<'a> {
         (ending, log)
     }
 
-    fn sight(&mut self, awaits_nodes: bool) -> Sight {
-        Sight {
+    fn observe(&mut self, awaits_nodes: bool) -> PhaseInput {
+        PhaseInput {
             now_ns: self.now_ns,
-            nodes: Ground::nodes(self),
-            view: if awaits_nodes { Ground::view(self) } else { View::default() },
-            obituary: None,
+            nodes: FaultBackend::nodes(self),
+            view: if awaits_nodes { FaultBackend::view(self) } else { ClusterView::default() },
+            unexpected_exit: None,
             // A server that exits by itself is always restarted.
-            is_lost: false,
+            has_lost_majority: false,
             is_idle: self.is_idle(),
-            is_calm: self.nemesis.faults.injector.is_over(),
-            mended: mem::take(&mut self.nemesis.mended),
+            are_faults_over: self.nemesis.faults.injector.is_over(),
+            unhealed: mem::take(&mut self.nemesis.unhealed),
             // A simulated run is too fast for checking it while it runs to be useful.
             certain: None,
         }
     }
 
-    fn carry_out(&mut self, order: Order, log: &mut Log) {
+    fn execute(&mut self, order: PhaseCommand, log: &mut PhaseLog) {
         match order {
-            Order::Start => self.start(),
-            Order::Work(each_ns) => self.work(each_ns),
-            Order::Dismiss => self.dismiss(),
-            Order::Unleash => self.unleash(),
-            Order::Mend | Order::Relent => self.heal_everything(),
-            Order::Poll => {
-                let view = Ground::view(self);
-                for node in view.belonging(1..=self.build.plan.nodes, self.now_ns) {
+            PhaseCommand::Start => self.start(),
+            PhaseCommand::Work(each_ns) => self.work(each_ns),
+            PhaseCommand::AbortClients => self.stop_clients(),
+            PhaseCommand::StartFaults => self.start_faults(),
+            PhaseCommand::Heal | PhaseCommand::StopFaults => self.heal_everything(),
+            PhaseCommand::Poll => {
+                let view = FaultBackend::view(self);
+                for node in view.members(1..=self.build.plan.nodes, self.now_ns) {
                     let host = host_of(node);
                     if let Some(status) = self.node_status(host) {
-                        self.recording.status.push(poll_of(node, self.now_ns, &status, true));
+                        self.recording.status.push(to_status_poll(
+                            node,
+                            self.now_ns,
+                            &status,
+                            true,
+                        ));
                         log.final_status.insert(node, status);
                     }
                 }
@@ -210,25 +215,29 @@ impl<'a> World<'a> {
                 return;
             }
             self.now_ns = at_ns;
-            self.happened += 1;
-            let is_poll = matches!(happening, Happening::Poll);
-            self.happen(happening);
+            self.events += 1;
+            let is_poll = matches!(happening, SimEvent::Poll);
+            self.handle(happening);
             if is_poll {
                 return;
             }
         }
     }
 
-    fn happen(&mut self, happening: Happening) {
+    fn handle(&mut self, happening: SimEvent) {
         match happening {
-            Happening::At { host, boot, arrival } => self.arrive(host, boot, arrival),
-            Happening::Client { client, turn, input } => self.client(client, turn, input),
-            Happening::Poll => self.poll(),
-            Happening::Nemesis => self.look_again(),
-            Happening::Ask { question, node, wish } => self.hear(question, node, wish),
-            Happening::Restart(host) => self.restart(host),
-            Happening::Filed { host, boot, moment } => self.filed(host, boot, &moment),
-            Happening::Tear { host, boot } => self.tear(host, boot),
+            SimEvent::At { host, boot, arrival } => self.arrive(host, boot, arrival),
+            SimEvent::Client { client, turn, input } => self.client(client, turn, input),
+            SimEvent::Poll => self.poll(),
+            SimEvent::Nemesis => self.step_nemesis_if_due(),
+            SimEvent::AdminRequest { question, node, wish } => {
+                self.deliver_admin_request(question, node, wish)
+            }
+            SimEvent::Restart(host) => self.restart(host),
+            SimEvent::FileChanged { host, boot, moment } => {
+                self.on_file_change(host, boot, &moment)
+            }
+            SimEvent::Tear { host, boot } => self.tear(host, boot),
         }
     }
 
@@ -236,14 +245,14 @@ impl<'a> World<'a> {
         for host in 0..self.hosts.len() {
             self.start_host(host);
         }
-        self.queue.push(self.now_ns + POLL_NS, Happening::Poll);
+        self.queue.push(self.now_ns + POLL_NS, SimEvent::Poll);
     }
 
     /// Starts a machine's server, which first recovers from its disk.
     fn start_host(&mut self, host: usize) {
         let ready_ns = self.hosts[host].start(self.now_ns, &self.build);
         self.note(host, ProcessChange::Started);
-        self.arrives(ready_ns, host, Arrival::Recovered);
+        self.schedule_input(ready_ns, host, Arrival::Recovered);
     }
 
     /// Records a change in the state of a machine's process.
@@ -257,9 +266,9 @@ impl<'a> World<'a> {
 
     /// Schedules an input for a machine's current process. It is dropped if that process ends
     /// first.
-    fn arrives(&mut self, at_ns: u64, host: usize, arrival: Arrival) {
+    fn schedule_input(&mut self, at_ns: u64, host: usize, arrival: Arrival) {
         let boot = Some(self.hosts[host].boot);
-        self.queue.push(at_ns, Happening::At { host, boot, arrival });
+        self.queue.push(at_ns, SimEvent::At { host, boot, arrival });
     }
 
     /// Finishes starting a server after recovery, or records why it did not start.
@@ -273,20 +282,20 @@ impl<'a> World<'a> {
             true => (self.now_ns / TICK_NS + 1) * TICK_NS,
             false => self.now_ns + self.chance.below(self.hosts[host].tick_ns),
         };
-        self.arrives(first_ns, host, Arrival::Tick);
+        self.schedule_input(first_ns, host, Arrival::Tick);
         self.drain(host, None);
     }
 
     /// Restarts a server whose disk failed. A server that rejected its data stays down, because it
     /// would reject it again.
-    fn not_started(&mut self, host: usize, error: NotStarted) {
+    fn not_started(&mut self, host: usize, error: StartError) {
         // Rejecting a corrupted disk is correct. The nemesis restarts the server when it heals the
         // corruption.
-        let is_harmed = self.hosts[host].volume.state().harmed.is_some();
+        let is_harmed = self.hosts[host].volume.state().corrupted.is_some();
         let (expected, how, last_words) = match error {
-            NotStarted::DiskFailed(error) => (true, format!("exit code 4: {error}"), Vec::new()),
-            NotStarted::Refused(_) if is_harmed => (true, "exit code 4".to_owned(), Vec::new()),
-            NotStarted::Refused(error) => (false, "exit code 4".to_owned(), vec![error]),
+            StartError::DiskFailed(error) => (true, format!("exit code 4: {error}"), Vec::new()),
+            StartError::Refused(_) if is_harmed => (true, "exit code 4".to_owned(), Vec::new()),
+            StartError::Refused(error) => (false, "exit code 4".to_owned(), vec![error]),
         };
         self.note(host, ProcessChange::Exited { how: how.clone(), expected, last_words });
         self.hosts[host].ended.clone_from(&how);
@@ -337,7 +346,7 @@ impl<'a> World<'a> {
             let after_ns = self.chance.below(RESUME_NS);
             if matches!(arrival, Arrival::DiskFailed(_)) {
                 // A disk failure ends the process, so it is not grouped with other inputs.
-                self.arrives(self.now_ns + after_ns, host, arrival);
+                self.schedule_input(self.now_ns + after_ns, host, arrival);
             } else {
                 turns.entry(after_ns / TURN_NS).or_default().push((after_ns, arrival));
             }
@@ -346,7 +355,7 @@ impl<'a> World<'a> {
             arrivals.sort_by_key(|(after_ns, _)| *after_ns);
             let together = arrivals.into_iter().map(|(_, arrival)| arrival).collect();
             let at_ns = self.now_ns + (turn + 1) * TURN_NS;
-            self.arrives(at_ns, host, Arrival::Together(together));
+            self.schedule_input(at_ns, host, Arrival::Together(together));
         }
     }
 
@@ -366,7 +375,7 @@ impl<'a> World<'a> {
         };
         if let Arrival::Tick = arrival {
             let next_ns = self.now_ns + machine.tick_ns;
-            self.arrives(next_ns, host, Arrival::Tick);
+            self.schedule_input(next_ns, host, Arrival::Tick);
         }
         if is_paused {
             self.held[host].push(arrival);
@@ -384,7 +393,7 @@ impl<'a> World<'a> {
         let machine = &mut self.hosts[host];
         let Some(process) = &mut machine.process else { return };
         let volume = &machine.volume;
-        let result = guarded(|| {
+        let result = catch_panic(|| {
             process.node.effects().now_ns = now_ns;
             take_input(process, arrival, now_ns, expiry_ms);
             process.node.age_lease(std::time::Duration::from_nanos(TICK_NS));
@@ -398,7 +407,7 @@ impl<'a> World<'a> {
     }
 
     /// Calls a node directly, without an input event, and executes the resulting effects.
-    fn prompt(&mut self, host: usize, call: impl FnOnce(&mut Node<Outbox>)) {
+    fn call_node(&mut self, host: usize, call: impl FnOnce(&mut Node<Outbox>)) {
         let now_ns = self.now_ns;
         let machine = &mut self.hosts[host];
         let Some(process) = &mut machine.process else { return };
@@ -425,7 +434,7 @@ impl<'a> World<'a> {
         self.restart_later(host);
     }
 
-    fn drain(&mut self, host: usize, batch: Option<Batch>) {
+    fn drain(&mut self, host: usize, batch: Option<DiskBatch>) {
         let Some(process) = &mut self.hosts[host].process else { return };
         let outbox = process.node.effects();
         let records = mem::take(&mut outbox.records);
@@ -433,13 +442,13 @@ impl<'a> World<'a> {
         let snapshots = mem::take(&mut outbox.snapshots);
         let answers = mem::take(&mut outbox.answers);
         for record in &records {
-            self.hear_node(host, record);
+            self.on_trace(host, record);
         }
         self.recording.trace.extend(records);
         for message in messages {
             self.send(host, message);
         }
-        self.carry_snapshots(host, snapshots);
+        self.send_snapshots(host, snapshots);
         for (call, answer) in answers {
             self.answer_client(node_of(host), call, answer);
         }
@@ -448,16 +457,16 @@ impl<'a> World<'a> {
         }
     }
 
-    fn write(&mut self, host: usize, batch: Batch) {
+    fn write(&mut self, host: usize, batch: DiskBatch) {
         let arrival = match batch.failure {
             None => Arrival::Disk(batch.reports),
             Some(error) => Arrival::DiskFailed(error.to_string()),
         };
-        self.arrives(batch.done_ns, host, arrival);
-        self.hear_files(host);
+        self.schedule_input(batch.done_ns, host, arrival);
+        self.on_disk_batch(host);
         if let Some(at_ns) = self.hosts[host].volume.tears_at() {
             let boot = Some(self.hosts[host].boot);
-            self.queue.push(at_ns, Happening::Tear { host, boot });
+            self.queue.push(at_ns, SimEvent::Tear { host, boot });
         }
     }
 
@@ -465,35 +474,35 @@ impl<'a> World<'a> {
         if let Some(process) = &mut self.hosts[host].process
             && !message.body.is_reply()
         {
-            process.asked(message.request);
+            process.note_request(message.request);
         }
         let bytes = size_in_bytes(&message);
-        self.carry((message.from, message.to), None, (message, bytes), Arrival::Message);
+        self.transmit((message.from, message.to), None, (message, bytes), Arrival::Message);
     }
 
     /// Starts these snapshot transfers, and sends the process's pending chunks and
     /// acknowledgements.
-    fn carry_snapshots(&mut self, host: usize, snapshots: Vec<(Message, Bytes)>) {
+    fn send_snapshots(&mut self, host: usize, snapshots: Vec<(Message, Bytes)>) {
         let chunk_bytes = self.build.weather.chunk_bytes;
         let Some(process) = &mut self.hosts[host].process else { return };
-        let (parcels, receipts) = process.post(snapshots, chunk_bytes);
+        let (parcels, receipts) = process.send_snapshots(snapshots, chunk_bytes);
         for parcel in parcels {
             let (peer, attempt) = (parcel.message.to, parcel.attempt);
             let overdue = Arrival::ChunkOverdue { peer, attempt };
-            self.arrives(self.now_ns + CHUNK_DEADLINE_NS, host, overdue);
+            self.schedule_input(self.now_ns + CHUNK_DEADLINE_NS, host, overdue);
             let ends = (parcel.message.from, peer);
             let bytes = HEAD_BYTES + parcel.chunk.data.len() as u64;
-            self.carry(ends, None, (parcel, bytes), Arrival::Chunk);
+            self.transmit(ends, None, (parcel, bytes), Arrival::Chunk);
         }
         for receipt in receipts {
             let boot = Some(receipt.boot);
             let ends = (receipt.from, receipt.to);
-            self.carry(ends, boot, (receipt, HEAD_BYTES), Arrival::Receipt);
+            self.transmit(ends, boot, (receipt, HEAD_BYTES), Arrival::Receipt);
         }
     }
 
     /// Sends an item of the given size between two nodes. The network may drop or duplicate it.
-    fn carry<T: Clone>(
+    fn transmit<T: Clone>(
         &mut self,
         (from, to): (NodeId, NodeId),
         boot: Option<u64>,
@@ -507,11 +516,11 @@ impl<'a> World<'a> {
         // they were queued.
         if let Some(at_ns) = second {
             let arrival = arrival(item.clone());
-            self.queue.push(at_ns, Happening::At { host, boot, arrival });
+            self.queue.push(at_ns, SimEvent::At { host, boot, arrival });
         }
         if let Some(at_ns) = first {
-            self.queue.push(at_ns, Happening::At { host, boot, arrival: arrival(item) });
-            self.hear_traffic((from, to), bytes);
+            self.queue.push(at_ns, SimEvent::At { host, boot, arrival: arrival(item) });
+            self.on_traffic((from, to), bytes);
         }
     }
 
@@ -524,11 +533,11 @@ impl<'a> World<'a> {
     fn poll(&mut self) {
         for host in 0..self.hosts.len() {
             if let Some(status) = self.node_status(host) {
-                let poll = poll_of(node_of(host), self.now_ns, &status, false);
+                let poll = to_status_poll(node_of(host), self.now_ns, &status, false);
                 self.recording.status.push(poll);
             }
         }
-        self.queue.push(self.now_ns + POLL_NS, Happening::Poll);
+        self.queue.push(self.now_ns + POLL_NS, SimEvent::Poll);
     }
 }
 
@@ -549,13 +558,13 @@ fn take_input(process: &mut Process, arrival: Arrival, now_ns: u64, expiry_ms: u
         Arrival::Request { call, request } => {
             if now_ns < call.deadline_ns {
                 let time_ms = process.node.effects().wall_ms();
-                hand_over(process, call, request, time_ms, expiry_ms);
+                submit(process, call, request, time_ms, expiry_ms);
             }
         }
         Arrival::Disk(reports) => process.written(reports),
         Arrival::DiskFailed(_) | Arrival::Recovered => {}
-        Arrival::Chunk(parcel) => process.take_parcel(parcel),
-        Arrival::Receipt(receipt) => process.take_receipt(&receipt),
+        Arrival::Chunk(parcel) => process.receive_chunk(parcel),
+        Arrival::Receipt(receipt) => process.receive_ack(&receipt),
         Arrival::ChunkOverdue { peer, attempt } => process.chunk_overdue(peer, attempt),
         Arrival::Together(arrivals) => {
             for arrival in arrivals {
@@ -580,22 +589,22 @@ fn size_in_bytes(message: &Message) -> u64 {
 #[derive(Debug)]
 struct Queue<T> {
     /// Keyed by time and then by scheduling order.
-    happenings: BTreeMap<(u64, u64), T>,
+    events: BTreeMap<(u64, u64), T>,
     scheduled: u64,
 }
 
 impl<T> Queue<T> {
     fn new() -> Self {
-        Self { happenings: BTreeMap::new(), scheduled: 0 }
+        Self { events: BTreeMap::new(), scheduled: 0 }
     }
 
     fn push(&mut self, at_ns: u64, happening: T) {
         self.scheduled += 1;
-        self.happenings.insert((at_ns, self.scheduled), happening);
+        self.events.insert((at_ns, self.scheduled), happening);
     }
 
     fn pop(&mut self) -> Option<(u64, T)> {
-        let ((at_ns, _), happening) = self.happenings.pop_first()?;
+        let ((at_ns, _), happening) = self.events.pop_first()?;
         Some((at_ns, happening))
     }
 }

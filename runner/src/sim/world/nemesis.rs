@@ -6,26 +6,26 @@ use std::mem;
 
 use tokio::sync::oneshot;
 use whitewater_checker::MILLISECOND;
-use whitewater_disk::Left;
+use whitewater_disk::LossKind;
 use whitewater_raft::event::{Event, Record};
 use whitewater_raft::{MembershipChange, NodeId, Status};
 use whitewater_server::answer::{Answer, Outcome};
 use whitewater_server::node::Node;
 
-use super::{Arrival, Happening, OPERATOR, World};
+use super::{Arrival, OPERATOR, SimEvent, World};
 use crate::nemesis::{
-    DiskFault, Ground, InForce, Injector, Mender, Moment, Note, ProcessState, Traffic, Wanted, Way,
-    What,
+    ActiveActs, BurstDetector, DesiredState, DirectedLink, DiskFault, FaultBackend, FaultUpdate,
+    Healer, Injector, ProcessState, TriggerEvent, TriggerEventKind,
 };
-use crate::observe::{Led, View};
+use crate::observe::{ClusterView, LeaderChange};
 use crate::plan::Plan;
-use crate::proxy::{Rule, Touched};
+use crate::proxy::{Rule, TrafficCounters};
 use crate::record::HistoryWriter;
-use crate::sim::chance::Chance;
 use crate::sim::host::{Call, Outbox, host_of, node_of};
+use crate::sim::rng::SimRng;
 use crate::sim::volume::Crash;
-use whitewater_processes::{Told, Warp};
-use whitewater_target::{Members, NodeStatus, Wish};
+use whitewater_processes::{ClockChange, ClockReading};
+use whitewater_target::{AdminRequest, Members, NodeStatus};
 
 /// The delay before a supervisor restarts a server that has failed.
 const RESTART_NS: (u64, u64) = (50 * MILLISECOND, 500 * MILLISECOND);
@@ -36,16 +36,16 @@ const ANSWER_DEADLINE_NS: u64 = 500 * MILLISECOND;
 pub(super) struct Nemesis {
     pub(super) faults: Faults,
     /// Set when healing has finished. Describes the faults that could not be healed.
-    pub(super) mended: Option<Vec<String>>,
+    pub(super) unhealed: Option<Vec<String>>,
     /// The time of the next scheduled step.
     again_ns: Option<u64>,
-    leaders: Vec<Led>,
+    leaders: Vec<LeaderChange>,
     asked: u64,
     /// The reply channels of the open admin requests, by request number.
     waiting: BTreeMap<u64, oneshot::Sender<Result<(), String>>>,
-    traffic: Traffic,
+    traffic: BurstDetector,
     has_triggers: bool,
-    chance: Chance,
+    chance: SimRng,
     is_active: bool,
 }
 
@@ -54,14 +54,14 @@ pub(super) struct Nemesis {
 #[derive(Default)]
 pub(super) struct Faults {
     pub(super) injector: Injector,
-    in_force: InForce,
-    mender: Option<Mender>,
+    in_force: ActiveActs,
+    healer: Option<Healer>,
 }
 
 impl Nemesis {
     pub(super) fn new(plan: &Plan) -> Self {
         let has_triggers = plan.faults.iter().any(|planned| planned.trigger.is_some());
-        Self { has_triggers, chance: Chance::new(plan.seed, 3), ..Self::default() }
+        Self { has_triggers, chance: SimRng::new(plan.seed, 3), ..Self::default() }
     }
 
     pub(super) fn answered(&mut self, question: u64, answer: &Answer) {
@@ -77,47 +77,47 @@ impl Nemesis {
 }
 
 impl World<'_> {
-    pub(super) fn unleash(&mut self) {
+    pub(super) fn start_faults(&mut self) {
         let (plan, now_ns) = (self.build.plan, self.now_ns);
         self.nemesis.faults.injector = Injector::new(&plan.faults, plan.workload.clients, now_ns);
         self.nemesis.is_active = true;
-        self.look();
+        self.step_nemesis();
     }
 
     /// Ends the fault phase: heals all faults and stops the background faults.
     pub(super) fn heal_everything(&mut self) {
         self.nemesis.is_active = false;
         self.nemesis.faults.injector.stop();
-        self.network.calm_down();
+        self.network.stop_random_faults();
         for machine in &self.hosts {
-            machine.volume.calm_down();
+            machine.volume.stop_random_faults();
         }
-        self.look();
+        self.step_nemesis();
         let mut faults = mem::take(&mut self.nemesis.faults);
-        faults.mender = Some(Mender::new(self, &mut faults.in_force));
+        faults.healer = Some(Healer::new(self, &mut faults.in_force));
         self.nemesis.faults = faults;
-        self.look();
+        self.step_nemesis();
     }
 
     /// Runs one step of the nemesis, and schedules the next one.
-    pub(super) fn look(&mut self) {
+    pub(super) fn step_nemesis(&mut self) {
         let mut faults = mem::take(&mut self.nemesis.faults);
         let mut again_ns = faults.injector.step(self, &mut faults.in_force);
-        if let Some(mut mender) = faults.mender.take() {
+        if let Some(mut mender) = faults.healer.take() {
             let then_ns = mender.step(self, &mut faults.in_force);
             again_ns = again_ns.into_iter().chain(then_ns).min();
             match then_ns {
-                Some(_) => faults.mender = Some(mender),
-                None => self.nemesis.mended = Some(mender.trouble),
+                Some(_) => faults.healer = Some(mender),
+                None => self.nemesis.unhealed = Some(mender.failures),
             }
         }
-        let notes = faults.injector.take_notes();
+        let notes = faults.injector.take_updates();
         self.nemesis.faults = faults;
         for note in notes {
             if let Some(event) = note.event() {
                 self.recording.at(self.now_ns).event(event);
             }
-            if let Note::Over(record) = note {
+            if let FaultUpdate::Over(record) = note {
                 self.recording.faults.push(record);
             }
         }
@@ -126,73 +126,79 @@ impl World<'_> {
             && known_ns.is_none_or(|known_ns| again_ns < known_ns)
         {
             self.nemesis.again_ns = Some(again_ns);
-            self.queue.push(again_ns, Happening::Nemesis);
+            self.queue.push(again_ns, SimEvent::Nemesis);
         }
     }
 
     /// Runs a scheduled step, unless it has been rescheduled since.
-    pub(super) fn look_again(&mut self) {
+    pub(super) fn step_nemesis_if_due(&mut self) {
         if self.nemesis.again_ns == Some(self.now_ns) {
-            self.look();
+            self.step_nemesis();
         }
     }
 
     /// Handles a trace record from a node.
-    pub(super) fn hear_node(&mut self, host: usize, record: &Record) {
+    pub(super) fn on_trace(&mut self, host: usize, record: &Record) {
         if let Event::Leader { .. } = record.event {
-            let led = Led { at_ns: self.now_ns, node: node_of(host), term: record.term };
+            let led = LeaderChange { at_ns: self.now_ns, node: node_of(host), term: record.term };
             if self.nemesis.leaders.last().is_none_or(|last| led.term > last.term) {
                 self.nemesis.leaders.push(led);
             }
         }
         if self.nemesis.is_active && self.nemesis.has_triggers {
-            Moment::of_trace(record).into_iter().for_each(|moment| self.notice(&moment));
+            TriggerEvent::from_trace(record)
+                .into_iter()
+                .for_each(|moment| self.on_trigger(&moment));
         }
     }
 
     /// Passes an event to the injector, because a planned fault may be waiting for it as its
     /// trigger.
-    pub(super) fn notice(&mut self, moment: &Moment) {
-        if self.nemesis.has_triggers && self.nemesis.faults.injector.notice(self.now_ns, moment) {
-            self.look();
+    pub(super) fn on_trigger(&mut self, moment: &TriggerEvent) {
+        if self.nemesis.has_triggers && self.nemesis.faults.injector.on_event(self.now_ns, moment) {
+            self.step_nemesis();
         }
     }
 
     /// Looks for a successful client operation in the history from this index on, as a possible
     /// trigger.
-    pub(super) fn hear_client(&mut self, index: usize) {
-        let served = self.recording.history[index..].iter().find_map(Moment::of_client);
+    pub(super) fn on_client_step(&mut self, index: usize) {
+        let served = self.recording.history[index..].iter().find_map(TriggerEvent::from_client);
         if let Some(moment) = served {
-            self.notice(&moment);
+            self.on_trigger(&moment);
         }
     }
 
     /// Records traffic between two nodes, as a possible trigger.
-    pub(super) fn hear_traffic(&mut self, way: (u32, u32), bytes: u64) {
+    pub(super) fn on_traffic(&mut self, way: (u32, u32), bytes: u64) {
         if self.nemesis.has_triggers
-            && let Some(moment) = self.nemesis.traffic.carried(self.now_ns, way, bytes)
+            && let Some(moment) = self.nemesis.traffic.record(self.now_ns, way, bytes)
         {
-            self.notice(&moment);
+            self.on_trigger(&moment);
         }
     }
 
     /// Schedules a trigger event for each directory change in the disk batch that a node has just
     /// started.
-    pub(super) fn hear_files(&mut self, host: usize) {
+    pub(super) fn on_disk_batch(&mut self, host: usize) {
         if !self.nemesis.has_triggers || !self.nemesis.is_active {
             return;
         }
         let boot = self.hosts[host].boot;
         for (at_ns, change, name) in self.hosts[host].volume.changes() {
-            let moment = Moment::new(at_ns, node_of(host), What::Filed(change, name));
-            self.queue.push(at_ns, Happening::Filed { host, boot, moment });
+            let moment = TriggerEvent::new(
+                at_ns,
+                node_of(host),
+                TriggerEventKind::FileChanged(change, name),
+            );
+            self.queue.push(at_ns, SimEvent::FileChanged { host, boot, moment });
         }
     }
 
     /// Fires the trigger event of a directory change, unless the process ended before making it.
-    pub(super) fn filed(&mut self, host: usize, boot: u64, moment: &Moment) {
+    pub(super) fn on_file_change(&mut self, host: usize, boot: u64, moment: &TriggerEvent) {
         if self.hosts[host].boot == boot && self.hosts[host].process.is_some() {
-            self.notice(moment);
+            self.on_trigger(moment);
         }
     }
 
@@ -211,20 +217,20 @@ impl World<'_> {
 
     pub(super) fn restart_later(&mut self, host: usize) {
         let at_ns = self.now_ns + self.nemesis.chance.between(RESTART_NS);
-        self.queue.push(at_ns, Happening::Restart(host));
+        self.queue.push(at_ns, SimEvent::Restart(host));
     }
 
     /// Restarts a server as a supervisor would, unless a fault is keeping it down.
     pub(super) fn restart(&mut self, host: usize) {
         let node = node_of(host);
-        if self.nemesis.faults.in_force.wanted(node) != Wanted::Down {
+        if self.nemesis.faults.in_force.desired_state(node) != DesiredState::Down {
             // A simulated start never fails immediately.
-            let _ = Ground::start(self, node);
+            let _ = FaultBackend::start(self, node);
         }
     }
 
     /// Delivers an admin request to a node, bypassing the network.
-    pub(super) fn hear(&mut self, question: u64, node: u32, wish: Wish) {
+    pub(super) fn deliver_admin_request(&mut self, question: u64, node: u32, wish: AdminRequest) {
         let host = host_of(node);
         if self.status(host).is_none() {
             return;
@@ -232,17 +238,17 @@ impl World<'_> {
         let deadline_ns = self.now_ns + ANSWER_DEADLINE_NS;
         let call = Call { client: OPERATOR, number: question, deadline_ns };
         let change = match wish {
-            Wish::Transfer(target) => {
+            AdminRequest::Transfer(target) => {
                 let hand_over = |node: &mut Node<Outbox>| {
                     node.transfer_leadership(target.map(NodeId::from), call);
                 };
-                return self.prompt(host, hand_over);
+                return self.call_node(host, hand_over);
             }
-            Wish::AddLearner(node) => MembershipChange::AddLearner(node.into()),
-            Wish::Promote(node) => MembershipChange::Promote(node.into()),
-            Wish::Remove(node) => MembershipChange::Remove(node.into()),
+            AdminRequest::AddLearner(node) => MembershipChange::AddLearner(node.into()),
+            AdminRequest::Promote(node) => MembershipChange::Promote(node.into()),
+            AdminRequest::Remove(node) => MembershipChange::Remove(node.into()),
         };
-        self.prompt(host, |node: &mut Node<Outbox>| node.change_membership(change, None, call));
+        self.call_node(host, |node: &mut Node<Outbox>| node.change_membership(change, None, call));
     }
 
     pub(super) fn node_status(&self, host: usize) -> Option<NodeStatus> {
@@ -256,7 +262,7 @@ impl World<'_> {
     }
 }
 
-impl Ground for World<'_> {
+impl FaultBackend for World<'_> {
     fn now_ns(&self) -> u64 {
         self.now_ns
     }
@@ -265,15 +271,18 @@ impl Ground for World<'_> {
         (1..=self.build.plan.nodes).collect()
     }
 
-    fn view(&self) -> View {
+    fn view(&self) -> ClusterView {
         let answer = |node: u32| {
             let status = self.status(host_of(node))?;
             Some((node, (self.now_ns, node_status(&status))))
         };
-        View { answers: self.nodes().into_iter().filter_map(answer).collect(), ..View::default() }
+        ClusterView {
+            answers: self.nodes().into_iter().filter_map(answer).collect(),
+            ..ClusterView::default()
+        }
     }
 
-    fn leaders_since(&self, since_ns: u64) -> Vec<Led> {
+    fn leaders_since(&self, since_ns: u64) -> Vec<LeaderChange> {
         self.nemesis.leaders.iter().copied().filter(|led| led.at_ns >= since_ns).collect()
     }
 
@@ -294,7 +303,7 @@ impl Ground for World<'_> {
 
     /// Ignores the kind of power loss, because the simulated disk decides at random whether a write
     /// is torn.
-    fn cut_power(&mut self, node: u32, _: Left) -> Result<(), String> {
+    fn cut_power(&mut self, node: u32, _: LossKind) -> Result<(), String> {
         self.crash_host(host_of(node), "signal 9", Crash::Power);
         Ok(())
     }
@@ -319,22 +328,22 @@ impl Ground for World<'_> {
         Ok(())
     }
 
-    fn warp(&mut self, node: u32, warp: Warp) -> Result<Option<Told>, String> {
+    fn warp(&mut self, node: u32, warp: ClockChange) -> Result<Option<ClockReading>, String> {
         let host = host_of(node);
         let host_ns = i64::try_from(self.now_ns).expect("a run lasts less than 292 years");
         let Some(process) = &mut self.hosts[host].process else {
-            let is_right = warp == Warp::Right;
+            let is_right = warp == ClockChange::Right;
             return is_right.then_some(None).ok_or_else(|| "the node is still starting".into());
         };
         let clocks = &mut process.node.effects().clocks;
         *clocks = clocks.after(warp, host_ns);
-        let ahead_ns = clocks.of(warp).at(host_ns) - host_ns;
-        if let (Warp::Leap(_), false) = (warp, process.is_paused) {
+        let ahead_ns = clocks.affected_by(warp).at(host_ns) - host_ns;
+        if let (ClockChange::Leap(_), false) = (warp, process.is_paused) {
             // The jump makes the node's timer expire at once. It catches up on only one of the
             // missed ticks.
             self.take(host, Arrival::Tick);
         }
-        Ok(Some(Told { ahead_ns, after_ns: 0 }))
+        Ok(Some(ClockReading { ahead_ns, after_ns: 0 }))
     }
 
     fn wipe(&mut self, node: u32) -> Result<(), String> {
@@ -349,9 +358,9 @@ impl Ground for World<'_> {
         let mut disk = self.hosts[host].volume.state();
         (disk.fault, disk.failed) = (Some(fault), None);
         drop(disk);
-        if fault.is_lie() {
+        if fault.is_corruption() {
             self.crash_host(host, "signal 9", Crash::Process);
-            self.hosts[host].volume.harm(self.now_ns);
+            self.hosts[host].volume.corrupt(self.now_ns);
         }
         Ok(())
     }
@@ -362,42 +371,46 @@ impl Ground for World<'_> {
 
     fn accepts_disk(&mut self, node: u32, _has_read: bool) -> bool {
         // The server reads its whole disk before it answers any request.
-        self.hosts[host_of(node)].volume.state().harmed = None;
+        self.hosts[host_of(node)].volume.state().corrupted = None;
         true
     }
 
-    fn mend_disk(&mut self, node: u32) -> bool {
+    fn heal_disk(&mut self, node: u32) -> bool {
         let mut disk = self.hosts[host_of(node)].volume.state();
         let has_failed = disk.failed.is_some();
-        !disk.fault.take().is_some_and(|it| it.is_lie() || it.ends_node() && has_failed)
+        !disk.fault.take().is_some_and(|it| it.is_corruption() || it.ends_node() && has_failed)
     }
 
-    fn disk_seen(&self, node: u32) -> Result<(u64, String), String> {
+    fn disk_effect(&self, node: u32) -> Result<(u64, String), String> {
         let failed = self.hosts[host_of(node)].volume.state().failed;
         let (first_ns, count) =
             failed.ok_or("the node made no sync that the fault could affect")?;
         Ok((first_ns, format!("{count} syncs failed or were delayed")))
     }
 
-    fn set_rule(&mut self, way: Way, rule: Rule) {
+    fn set_rule(&mut self, way: DirectedLink, rule: Rule) {
         self.network.set_rule(way, rule);
     }
 
-    fn touched(&self, way: Way) -> Touched {
-        self.network.touched(way)
+    fn link_counters(&self, way: DirectedLink) -> TrafficCounters {
+        self.network.counters(way)
     }
 
     fn unit(&self) -> &'static str {
         "messages"
     }
 
-    fn ask(&mut self, node: u32, wish: Wish) -> oneshot::Receiver<Result<(), String>> {
+    fn send_admin_request(
+        &mut self,
+        node: u32,
+        wish: AdminRequest,
+    ) -> oneshot::Receiver<Result<(), String>> {
         let (waiting, answer) = oneshot::channel();
         self.nemesis.asked += 1;
         let question = self.nemesis.asked;
         self.nemesis.waiting.insert(question, waiting);
         // The request is delivered after the current event has been handled.
-        self.queue.push(self.now_ns, Happening::Ask { question, node, wish });
+        self.queue.push(self.now_ns, SimEvent::AdminRequest { question, node, wish });
         answer
     }
 }

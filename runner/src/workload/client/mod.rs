@@ -13,14 +13,14 @@ use std::mem;
 
 use bytes::Bytes;
 use whitewater_checker::MILLISECOND;
-use whitewater_checker::event::{Event, EventType, Process, Seen};
+use whitewater_checker::event::{Event, EventType, ObservedValue, Process};
 
-use super::{Action, Habit, Operation, Outcome, Scrutiny, Shared, Task, Way, Work};
+use super::{Action, Method, Operation, Outcome, Probing, Routing, SharedWorkload, Task, Work};
 use crate::cluster::node_name;
-use crate::dice::Dice;
 use crate::plan::Plan;
 use crate::record::HistoryWriter;
-use whitewater_target::{Answer, Answered, Change, Next, Request, Setback};
+use crate::rng::SeededRng;
+use whitewater_target::{Answer, Answered, Change, ClientError, Next, Request};
 
 /// How long an unpinned client waits for a node before it tries another. It is shorter than an
 /// election, so that clients reach the new leader while the old one still considers itself leader.
@@ -66,20 +66,20 @@ pub(crate) struct ClientSetup {
     /// The interval between the starts of two operations, or 0 for no rate limit.
     pub(crate) pause_ns: u64,
     /// Extra client behaviours. Watchers are numbered after the ordinary clients.
-    pub(crate) scrutiny: Scrutiny,
+    pub(crate) probing: Probing,
     /// Idle periods that let the session expire, if any.
-    pub(crate) doze: Option<Doze>,
+    pub(crate) idle: Option<IdlePeriod>,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Doze {
+pub(crate) struct IdlePeriod {
     /// The probability of an idle period after an operation, per million.
     pub(crate) in_a_million: u32,
     pub(crate) for_ns: u64,
 }
 
 impl ClientSetup {
-    pub(crate) fn of(plan: &Plan, number: u32) -> Self {
+    pub(crate) fn from_plan(plan: &Plan, number: u32) -> Self {
         let workload = &plan.workload;
         let pause_ns = match workload.rate {
             0 => 0,
@@ -96,8 +96,8 @@ impl ClientSetup {
             seed: plan.seed,
             deadline_ns: workload.operation_deadline_ms * MILLISECOND,
             pause_ns,
-            scrutiny: workload.scrutiny,
-            doze: None,
+            probing: workload.scrutiny,
+            idle: None,
         }
     }
 }
@@ -107,18 +107,18 @@ impl ClientSetup {
 pub(crate) enum Input {
     /// A [`Step::Wait`] has elapsed.
     Woken,
-    /// The result of a [`Step::Ask`].
-    Settled(Result<Answer, Setback>),
+    /// The result of a [`Step::Send`].
+    Response(Result<Answer, ClientError>),
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     /// Send a request to a node, with this deadline.
-    Ask { node: u32, request: Request, deadline_ns: u64 },
+    Send { node: u32, request: Request, deadline_ns: u64 },
     /// Wait until this time.
     Wait { until_ns: u64 },
     /// There is no work. The client looks for new work when it is woken.
-    Rest,
+    Idle,
 }
 
 /// The event that a client is waiting for.
@@ -148,7 +148,7 @@ struct Opening {
 #[derive(Debug)]
 struct Attempt {
     operation: Operation,
-    course: Course,
+    course: OperationProgress,
     /// The write to send, or `None` for a read.
     change: Option<Change>,
     leader_only: bool,
@@ -180,9 +180,9 @@ pub(crate) struct Client {
     pub(crate) setup: ClientSetup,
     process: u64,
     process_step: u64,
-    habit: Habit,
+    habit: Routing,
     node: u32,
-    rng: Dice,
+    rng: SeededRng,
     /// A watcher reads recently written keys from the node that acknowledges writes. It keeps
     /// reading from that node after another takes over, because a deposed leader may not know it
     /// yet.
@@ -193,7 +193,7 @@ pub(crate) struct Client {
     /// This client behaves as if the server had no sessions.
     is_sessionless: bool,
     /// The RNG for idle periods.
-    idle_rng: Dice,
+    idle_rng: SeededRng,
     /// When the next operation is due. Initially this is an offset from the start.
     due_ns: u64,
     /// The session id and its last sequence number.
@@ -208,37 +208,37 @@ pub(crate) struct Client {
     state: State,
 }
 
-struct Turn<'a> {
+struct StepContext<'a> {
     now_ns: u64,
-    shared: &'a mut Shared,
+    shared: &'a mut SharedWorkload,
     history: &'a mut dyn HistoryWriter,
 }
 
 impl Client {
     pub(crate) fn new(setup: ClientSetup) -> Self {
         let number = u64::from(setup.number);
-        let habit = Habit::of(setup.number, setup.nodes);
+        let habit = Routing::for_client(setup.number, setup.nodes);
         // The step between process numbers, chosen so that no two clients or watchers ever share
         // one.
-        let processes = setup.clients + setup.scrutiny.watchers;
+        let processes = setup.clients + setup.probing.watchers;
         let node = match habit {
-            Habit::Pinned(node) => node,
-            Habit::Roaming => setup.number % setup.nodes + 1,
+            Routing::Pinned(node) => node,
+            Routing::Roaming => setup.number % setup.nodes + 1,
         };
         Self {
             process: number,
             process_step: u64::from(processes),
             habit,
             node,
-            rng: Dice::new(setup.seed, CLIENT_PURPOSE + number),
+            rng: SeededRng::new(setup.seed, CLIENT_PURPOSE + number),
             is_watcher: setup.number >= setup.clients,
-            is_trusting: habit == Habit::Roaming
-                && (1..=setup.scrutiny.trusting).contains(&(setup.number / 2)),
+            is_trusting: habit == Routing::Roaming
+                && (1..=setup.probing.trusting).contains(&(setup.number / 2)),
             // These are the roaming clients that follow the trusting ones.
-            is_sessionless: habit == Habit::Roaming
-                && (1..=setup.scrutiny.sessionless)
-                    .contains(&(setup.number / 2).saturating_sub(setup.scrutiny.trusting)),
-            idle_rng: Dice::new(setup.seed, IDLE_PURPOSE + number),
+            is_sessionless: habit == Routing::Roaming
+                && (1..=setup.probing.sessionless)
+                    .contains(&(setup.number / 2).saturating_sub(setup.probing.trusting)),
+            idle_rng: SeededRng::new(setup.seed, IDLE_PURPOSE + number),
             // Stagger the clients over one interval, so that they do not send in lockstep.
             due_ns: setup.pause_ns * number / u64::from(processes),
             session: None,
@@ -256,61 +256,63 @@ impl Client {
         &mut self,
         now_ns: u64,
         input: Input,
-        shared: &mut Shared,
+        shared: &mut SharedWorkload,
         history: &mut dyn HistoryWriter,
     ) -> Step {
-        let mut turn = Turn { now_ns, shared, history };
+        let mut turn = StepContext { now_ns, shared, history };
         match (mem::take(&mut self.state), input) {
             (State::New, Input::Woken) => {
                 self.due_ns += now_ns;
                 Step::Wait { until_ns: self.due_ns }
             }
             (State::Resting, Input::Woken) => self.begin(&mut turn),
-            (State::Opening(opening), Input::Settled(result)) => {
+            (State::Opening(opening), Input::Response(result)) => {
                 self.opened(&mut turn, opening, result)
             }
             (State::Pausing(attempt), Input::Woken) => self.attempt(now_ns, attempt),
-            (State::Trying(attempt), Input::Settled(result)) => {
+            (State::Trying(attempt), Input::Response(result)) => {
                 self.settle(&mut turn, attempt, result)
             }
-            (State::Repeating, Input::Settled(_)) => self.rest(&turn),
+            (State::Repeating, Input::Response(_)) => self.rest(&turn),
             (state, input) => unreachable!("unexpected {input:?} in state {state:?}"),
         }
     }
 
-    fn begin(&mut self, turn: &mut Turn<'_>) -> Step {
+    fn begin(&mut self, turn: &mut StepContext<'_>) -> Step {
         match &mut turn.shared.work {
-            Work::Load if self.is_watcher => match turn.shared.generator.watched(&mut self.rng) {
-                Some(operation) => self.invoke(turn, operation, None),
-                None => self.rest(turn),
-            },
-            Work::List(_) if self.is_watcher => Step::Rest,
+            Work::Load if self.is_watcher => {
+                match turn.shared.generator.next_watcher_read(&mut self.rng) {
+                    Some(operation) => self.invoke(turn, operation, None),
+                    None => self.rest(turn),
+                }
+            }
+            Work::List(_) if self.is_watcher => Step::Idle,
             Work::Load if self.habit.only_reads() && turn.shared.generator.has_reads() => {
                 self.draw(turn, false)
             }
-            Work::Load => match self.past.take_if(|_| self.rng.once_in(REPEATED_AFTER)) {
+            Work::Load => match self.past.take_if(|_| self.rng.one_in(REPEATED_AFTER)) {
                 Some(request) => {
                     // The duplicate is not recorded in the history, because it must have no further
                     // effect.
                     self.state = State::Repeating;
                     let deadline_ns = turn.now_ns + PATIENCE_NS;
-                    Step::Ask { node: self.node, request, deadline_ns }
+                    Step::Send { node: self.node, request, deadline_ns }
                 }
                 None => self.with_session(turn, None),
             },
-            Work::Nothing => Step::Rest,
+            Work::Nothing => Step::Idle,
             Work::List(list) => match list.pop_front() {
                 Some(task) if task.operation.action == Action::Read => {
                     self.invoke(turn, task.operation, Some(task.tried))
                 }
                 Some(task) => self.with_session(turn, Some(task)),
-                None => Step::Rest,
+                None => Step::Idle,
             },
         }
     }
 
     /// Opens a session first, unless there is one or an attempt has just failed.
-    fn with_session(&mut self, turn: &mut Turn<'_>, task: Option<Task>) -> Step {
+    fn with_session(&mut self, turn: &mut StepContext<'_>, task: Option<Task>) -> Step {
         if self.is_sessionless {
             self.session = Some((NO_SESSION, 0));
         }
@@ -326,21 +328,21 @@ impl Client {
     fn open(&mut self, opening: Opening) -> Step {
         let (node, deadline_ns) = (opening.node, opening.end_ns);
         self.state = State::Opening(Opening { attempts: opening.attempts + 1, ..opening });
-        Step::Ask { node, request: Request::OpenSession, deadline_ns }
+        Step::Send { node, request: Request::OpenSession, deadline_ns }
     }
 
     fn opened(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut StepContext<'_>,
         opening: Opening,
-        result: Result<Answer, Setback>,
+        result: Result<Answer, ClientError>,
     ) -> Step {
         let node = match result {
             Ok(Answer { result: Answered::Opened(id), .. }) => {
                 self.session = Some((id, 0));
                 return self.choose(turn, opening.task);
             }
-            Err(Setback { next: Next::Leader { node, .. }, .. }) if self.knows(node) => node,
+            Err(ClientError { next: Next::Leader { node, .. }, .. }) if self.knows(node) => node,
             _ => self.after(opening.node),
         };
         let is_worth_it = turn.now_ns + ATTEMPT_LEAST_NS < opening.end_ns;
@@ -352,7 +354,7 @@ impl Client {
     }
 
     /// Starts the operation, once a session has been opened or could not be.
-    fn choose(&mut self, turn: &mut Turn<'_>, task: Option<Task>) -> Step {
+    fn choose(&mut self, turn: &mut StepContext<'_>, task: Option<Task>) -> Step {
         match (task, self.session) {
             (None, session) => self.draw(turn, session.is_some()),
             (Some(task), Some(_)) => self.invoke(turn, task.operation, Some(task.tried)),
@@ -361,7 +363,7 @@ impl Client {
         }
     }
 
-    fn draw(&mut self, turn: &mut Turn<'_>, may_change: bool) -> Step {
+    fn draw(&mut self, turn: &mut StepContext<'_>, may_change: bool) -> Step {
         if !may_change && !turn.shared.generator.has_reads() {
             return self.rest(turn);
         }
@@ -372,16 +374,21 @@ impl Client {
         self.invoke(turn, operation, None)
     }
 
-    fn invoke(&mut self, turn: &mut Turn<'_>, operation: Operation, tried: Option<u32>) -> Step {
+    fn invoke(
+        &mut self,
+        turn: &mut StepContext<'_>,
+        operation: Operation,
+        tried: Option<u32>,
+    ) -> Step {
         let is_read = operation.action == Action::Read;
-        let leader_only = is_read && self.rng.once_in(LEADER_ONLY_ONCE_IN);
+        let leader_only = is_read && self.rng.one_in(LEADER_ONLY_ONCE_IN);
         let is_aimed = operation.node.is_some() && tried.is_none();
         let leader_only = leader_only && operation.node.is_none();
         // Ordinary clients do not wait long for a node that may be paused. Half of the watchers'
         // reads do, so that some are pending when the node resumes and others are recent.
-        let is_impatient = is_aimed && (!self.is_watcher || self.rng.once_in(2));
+        let is_impatient = is_aimed && (!self.is_watcher || self.rng.one_in(2));
         let patience_ns = if is_impatient { PATIENCE_NS } else { u64::MAX };
-        let course = Course::of(&operation.action, operation.way);
+        let course = OperationProgress::new(&operation.action, operation.method);
         let change = course.change(&operation.action).unwrap_or_default();
         let command = change.as_ref().and_then(|_| self.next_command());
         let attempt = Attempt {
@@ -410,8 +417,13 @@ impl Client {
 
     /// Sends the next request of a multi-request operation. The previous request has a definite
     /// outcome.
-    fn go_on(&mut self, turn: &mut Turn<'_>, attempt: Attempt, course: Course) -> Step {
-        let over = |reason: &str| Setback {
+    fn go_on(
+        &mut self,
+        turn: &mut StepContext<'_>,
+        attempt: Attempt,
+        course: OperationProgress,
+    ) -> Step {
+        let over = |reason: &str| ClientError {
             is_indefinite: false,
             next: Next::GiveUp,
             reason: reason.into(),
@@ -435,7 +447,7 @@ impl Client {
         attempt.attempts += 1;
         let node = attempt.node;
         // Wait for the full timeout if the request cannot be sent elsewhere or again.
-        let is_bound = self.habit == Habit::Pinned(node) || attempt.operation.node == Some(node);
+        let is_bound = self.habit == Routing::Pinned(node) || attempt.operation.node == Some(node);
         let is_patient = is_bound || attempt.has_one_try() || attempt.believes;
         let patience_ns = if is_patient { u64::MAX } else { PATIENCE_NS };
         let deadline_ns = attempt.end_ns.min(now_ns.saturating_add(patience_ns));
@@ -445,15 +457,15 @@ impl Client {
             _ => Request::Get { key, leader_only: attempt.leader_only },
         };
         self.state = State::Trying(attempt);
-        Step::Ask { node, request, deadline_ns }
+        Step::Send { node, request, deadline_ns }
     }
 
     /// Handles the result of an attempt: completes the operation or retries it.
     fn settle(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut StepContext<'_>,
         mut attempt: Attempt,
-        result: Result<Answer, Setback>,
+        result: Result<Answer, ClientError>,
     ) -> Step {
         let client_error = match result {
             Ok(answer) => {
@@ -463,8 +475,8 @@ impl Client {
                     None => self.answered(turn, attempt, answer),
                 };
             }
-            Err(Setback { next: Next::Reread, .. }) if attempt.course.is_loop() => {
-                return self.go_on(turn, attempt, Course::Reading);
+            Err(ClientError { next: Next::Reread, .. }) if attempt.course.is_loop() => {
+                return self.go_on(turn, attempt, OperationProgress::Reading);
             }
             Err(client_error) => client_error,
         };
@@ -488,7 +500,7 @@ impl Client {
             return self.unanswered(turn, attempt, client_error);
         }
         attempt.node = next;
-        if attempt.leader_only && matches!(self.habit, Habit::Pinned(_)) {
+        if attempt.leader_only && matches!(self.habit, Routing::Pinned(_)) {
             // The pinned node is not the leader, but it can still answer an ordinary read.
             attempt.leader_only = false;
             attempt.node = self.node;
@@ -503,8 +515,8 @@ impl Client {
             // Final reads test the cluster, not this client's pinned node.
             (Next::NotLeading, _) if attempt.tried.is_some() => self.after(node),
             (Next::Leader { node: leader, .. }, _) if self.knows(*leader) => *leader,
-            (Next::Elsewhere | Next::NotLeading, Habit::Roaming) => self.after(node),
-            (_, Habit::Pinned(home)) => home,
+            (Next::Elsewhere | Next::NotLeading, Routing::Roaming) => self.after(node),
+            (_, Routing::Pinned(home)) => home,
             _ => node,
         }
     }
@@ -519,18 +531,18 @@ impl Client {
 
     /// A roaming client stays with the node that responded.
     fn stay_at(&mut self, attempt: &Attempt, node: u32) {
-        if self.habit == Habit::Roaming && !attempt.is_aimed {
+        if self.habit == Routing::Roaming && !attempt.is_aimed {
             self.node = node;
         }
     }
 
-    fn answered(&mut self, turn: &mut Turn<'_>, attempt: Attempt, answer: Answer) -> Step {
+    fn answered(&mut self, turn: &mut StepContext<'_>, attempt: Attempt, answer: Answer) -> Step {
         let event = Event {
             node: Some(node_name(answer.node)),
             term: answer.term,
             ..self.event(&attempt, EventType::Ok)
         };
-        let shown = turn.shared.generator.card(&attempt.operation.key).shown;
+        let shown = turn.shared.generator.spec(&attempt.operation.key).to_history;
         let (outcome, event) = match answer.result {
             Answered::Value(stored) => {
                 let value = shown(stored.as_ref());
@@ -539,7 +551,7 @@ impl Client {
             Answered::Written | Answered::Opened(_) => (Outcome::Ok(None), event),
             Answered::Mismatch(stored) => {
                 let is = shown(stored.as_ref());
-                let saw = Some(Seen { is: is.clone() });
+                let saw = Some(ObservedValue { is: is.clone() });
                 (Outcome::Mismatch(is), Event { kind: EventType::Fail, saw, ..event })
             }
         };
@@ -547,7 +559,12 @@ impl Client {
         self.conclude(turn, attempt, &outcome)
     }
 
-    fn unanswered(&mut self, turn: &mut Turn<'_>, attempt: Attempt, client_error: Setback) -> Step {
+    fn unanswered(
+        &mut self,
+        turn: &mut StepContext<'_>,
+        attempt: Attempt,
+        client_error: ClientError,
+    ) -> Step {
         // A read without a response had no effect and observed nothing, so it counts as failed.
         let is_info = attempt.is_unknown && attempt.operation.action != Action::Read;
         let (kind, outcome) = match is_info {
@@ -565,7 +582,12 @@ impl Client {
         self.conclude(turn, attempt, &outcome)
     }
 
-    fn conclude(&mut self, turn: &mut Turn<'_>, attempt: Attempt, outcome: &Outcome) -> Step {
+    fn conclude(
+        &mut self,
+        turn: &mut StepContext<'_>,
+        attempt: Attempt,
+        outcome: &Outcome,
+    ) -> Step {
         let Attempt { operation, tried, node, change, command, .. } = attempt;
         turn.shared.tally.count(operation.action.f(), outcome);
         let Some(tried) = tried else {
@@ -574,8 +596,8 @@ impl Client {
                 turn.shared.generator.acknowledged(&operation, node);
                 self.keep(&operation, change, command);
                 if let Some(node) = self.read_back_at(turn, node) {
-                    let (action, way) = (Action::Read, Way::Asked);
-                    let read = Operation { action, way, node: Some(node), ..operation };
+                    let (action, way) = (Action::Read, Method::Native);
+                    let read = Operation { action, method: way, node: Some(node), ..operation };
                     self.due_ns += self.setup.pause_ns;
                     return self.invoke(turn, read, None);
                 }
@@ -604,11 +626,11 @@ impl Client {
     /// Occasionally saves an acknowledged write, to resend it later.
     fn keep(&mut self, operation: &Operation, change: Option<Change>, command: Option<(u64, u64)>) {
         let command = command.filter(|(session, _)| *session != NO_SESSION);
-        let once_in = u64::from(self.setup.scrutiny.repeats_once_in);
+        let once_in = u64::from(self.setup.probing.repeats_once_in);
         if let Some((change, command)) = change.zip(command)
             && self.past.is_none()
             && once_in > 0
-            && self.rng.once_in(once_in)
+            && self.rng.one_in(once_in)
         {
             let key = operation.key.clone();
             self.past = Some(Request::Write { key, change, command });
@@ -617,14 +639,14 @@ impl Client {
 
     /// Chooses another node from which to read back a write immediately, if any. Prefers the node
     /// that acknowledged the previous write, which may not know that it was deposed.
-    fn read_back_at(&mut self, turn: &Turn<'_>, node: u32) -> Option<u32> {
+    fn read_back_at(&mut self, turn: &StepContext<'_>, node: u32) -> Option<u32> {
         let before = self.served_by.replace(node).filter(|before| *before != node);
-        let once_in = u64::from(self.setup.scrutiny.reads_back_once_in);
+        let once_in = u64::from(self.setup.probing.reads_back_once_in);
         let has_reads = turn.shared.generator.has_reads();
         if once_in == 0 || self.setup.nodes == 1 || !has_reads || turn.shared.work != Work::Load {
             return None;
         }
-        if before.is_none() && !self.rng.once_in(once_in) {
+        if before.is_none() && !self.rng.one_in(once_in) {
             return None;
         }
         let others: Vec<u32> = (1..=self.setup.nodes).filter(|other| *other != node).collect();
@@ -632,7 +654,7 @@ impl Client {
     }
 
     /// Requeues a failed final operation for the next free client.
-    fn put_back(&mut self, turn: &mut Turn<'_>, task: Task, pause_ns: u64) -> Step {
+    fn put_back(&mut self, turn: &mut StepContext<'_>, task: Task, pause_ns: u64) -> Step {
         let tried = task.tried + 1;
         match &mut turn.shared.work {
             Work::List(list) if tried < FINAL_ATTEMPTS => list.push_back(Task { tried, ..task }),
@@ -642,14 +664,14 @@ impl Client {
     }
 
     /// Waits until the next operation is due.
-    fn rest(&mut self, turn: &Turn<'_>) -> Step {
+    fn rest(&mut self, turn: &StepContext<'_>) -> Step {
         let now_ns = turn.now_ns;
         let is_load = turn.shared.work == Work::Load;
         self.due_ns += self.setup.pause_ns;
         if self.due_ns + LAG_MAX_NS < now_ns || !is_load {
             self.due_ns = now_ns;
         }
-        if let Some(doze) = self.setup.doze
+        if let Some(doze) = self.setup.idle
             && is_load
             && self.idle_rng.below(1_000_000) < doze.in_a_million.into()
         {
@@ -688,7 +710,7 @@ fn pending_release(operation: Operation, outcome: &Outcome) -> Option<Operation>
 /// A loop is recorded as one operation, so it must take effect at most once. A CAS with an unknown
 /// outcome therefore ends the loop, and only a CAS that definitely failed is followed by another.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Course {
+enum OperationProgress {
     /// A single request: this write, or a read if `None`.
     Single(Option<Change>),
     /// The read that starts a round of the loop.
@@ -698,15 +720,17 @@ enum Course {
     Swapping(Option<Bytes>),
 }
 
-impl Course {
-    fn of(action: &Action, way: Way) -> Self {
+impl OperationProgress {
+    fn new(action: &Action, way: Method) -> Self {
         match way {
-            Way::Asked => Course::Single(match action {
+            Method::Native => OperationProgress::Single(match action {
                 Action::Read => None,
                 Action::Change(change) => Some(change.clone()),
             }),
-            Way::First => Course::Single(action.grown(None).map(Change::Put)),
-            Way::ByCas => Course::Reading,
+            Method::FirstWrite => {
+                OperationProgress::Single(action.applied_to(None).map(Change::Put))
+            }
+            Method::ByCas => OperationProgress::Reading,
         }
     }
 
@@ -716,9 +740,9 @@ impl Course {
     /// Fails if the operation cannot be applied to the key's value.
     fn change(&self, action: &Action) -> Result<Option<Change>, &'static str> {
         match self {
-            Course::Single(change) => Ok(change.clone()),
-            Course::Reading => Ok(None),
-            Course::Swapping(held) => match action.grown(held.as_ref()) {
+            OperationProgress::Single(change) => Ok(change.clone()),
+            OperationProgress::Reading => Ok(None),
+            OperationProgress::Swapping(held) => match action.applied_to(held.as_ref()) {
                 Some(new) => Ok(Some(Change::Cas { expected: held.clone(), new })),
                 None => Err("the operation cannot be applied to the key's current value"),
             },
@@ -726,15 +750,19 @@ impl Course {
     }
 
     fn is_loop(&self) -> bool {
-        !matches!(self, Course::Single(_))
+        !matches!(self, OperationProgress::Single(_))
     }
 
     /// The next state after a response, or `None` if the response completes the operation.
     fn after(&self, answered: &Answered) -> Option<Self> {
         match (self, answered) {
-            (Course::Reading, Answered::Value(held)) => Some(Course::Swapping(held.clone())),
+            (OperationProgress::Reading, Answered::Value(held)) => {
+                Some(OperationProgress::Swapping(held.clone()))
+            }
             // The value in the mismatch response replaces another read.
-            (Course::Swapping(_), Answered::Mismatch(held)) => Some(Course::Swapping(held.clone())),
+            (OperationProgress::Swapping(_), Answered::Mismatch(held)) => {
+                Some(OperationProgress::Swapping(held.clone()))
+            }
             _ => None,
         }
     }

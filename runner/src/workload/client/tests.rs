@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::plan::WorkloadPlan;
-use crate::workload::Scrutiny;
+use crate::workload::Probing;
 use crate::workload::catalogue::bytes;
 
 /// The script commands. Times are in milliseconds.
@@ -83,7 +83,7 @@ enum Line {
 /// Runs one script.
 struct Script {
     client: Client,
-    shared: Shared,
+    shared: SharedWorkload,
     now_ns: u64,
     /// The client's current step.
     step: Step,
@@ -123,14 +123,14 @@ impl goldenscript::Runner for Script {
             Line::Refused => no(Next::Elsewhere, "connection refused"),
             Line::Lost => no(Next::NewSession, "unknown session"),
             Line::Wrong => no(Next::GiveUp, "invalid"),
-            Line::Reset => Input::Settled(Err(Setback::unreachable(true, "connection reset"))),
+            Line::Reset => Input::Response(Err(ClientError::unreachable(true, "connection reset"))),
             Line::Silent => {
-                let Step::Ask { deadline_ns, .. } = self.step else {
+                let Step::Send { deadline_ns, .. } = self.step else {
                     return Err("no request is pending")?;
                 };
                 let patience = Duration::from_nanos(deadline_ns - self.now_ns);
                 self.now_ns = deadline_ns;
-                Input::Settled(Err(Setback::silence(true, patience)))
+                Input::Response(Err(ClientError::silence(true, patience)))
             }
             other => return Ok(self.arrange(other)),
         };
@@ -139,15 +139,15 @@ impl goldenscript::Runner for Script {
 }
 
 fn no(next: Next, reason: &str) -> Input {
-    Input::Settled(Err(Setback { is_indefinite: false, next, reason: reason.into() }))
+    Input::Response(Err(ClientError { is_indefinite: false, next, reason: reason.into() }))
 }
 
 impl Script {
     fn new() -> Self {
-        let scrutiny = Scrutiny { reads_back_once_in: 1, ..Scrutiny::default() };
-        let plan = WorkloadPlan { keys: 2, rate: 0, scrutiny, ..WorkloadPlan::of_tests() };
-        let shared = Shared::new(&plan, 3);
-        Self { client: client(0, 3), shared, now_ns: 0, step: Step::Rest }
+        let scrutiny = Probing { reads_back_once_in: 1, ..Probing::default() };
+        let plan = WorkloadPlan { keys: 2, rate: 0, scrutiny, ..WorkloadPlan::for_tests() };
+        let shared = SharedWorkload::new(&plan, 3);
+        Self { client: client(0, 3), shared, now_ns: 0, step: Step::Idle }
     }
 
     /// Handles the commands that are not inputs to the client.
@@ -167,21 +167,21 @@ impl Script {
                 let for_ns = doze.unwrap_or_default() * MILLISECOND;
                 self.client = Client::new(ClientSetup {
                     pause_ns: pause.unwrap_or_default() * MILLISECOND,
-                    doze: doze.map(|_| Doze { in_a_million: 1_000_000, for_ns }),
-                    scrutiny: Scrutiny {
+                    idle: doze.map(|_| IdlePeriod { in_a_million: 1_000_000, for_ns }),
+                    probing: Probing {
                         reads_back_once_in: reads_back.unwrap_or_default(),
                         trusting: trusting.unwrap_or_default(),
                         repeats_once_in: repeats.unwrap_or_default(),
                         sessionless: sessionless.unwrap_or_default(),
-                        ..Scrutiny::default()
+                        ..Probing::default()
                     },
                     ..setup(*number, nodes)
                 });
                 return self.step(Input::Woken);
             }
             Line::Acknowledged(node) => {
-                let (key, action, way) = ("k2".into(), Action::Read, Way::Asked);
-                let operation = Operation { key, slot: 1, action, way, node: None };
+                let (key, action, way) = ("k2".into(), Action::Read, Method::Native);
+                let operation = Operation { key, slot: 1, action, method: way, node: None };
                 self.shared.generator.acknowledged(&operation, *node);
             }
             Line::Load => self.shared.work = Work::Load,
@@ -205,9 +205,9 @@ impl Script {
 
     fn list(&mut self, key: &str, action: Action) {
         let is_loop = matches!(action, Action::Change(Change::Add(_)));
-        let way = if is_loop { Way::ByCas } else { Way::Asked };
+        let way = if is_loop { Method::ByCas } else { Method::Native };
         let task = Task {
-            operation: Operation { key: key.into(), slot: 0, action, way, node: None },
+            operation: Operation { key: key.into(), slot: 0, action, method: way, node: None },
             tried: 0,
         };
         match &mut self.shared.work {
@@ -218,8 +218,8 @@ impl Script {
 
     /// A response from the requested node, in term 7.
     fn answer(&self, result: Answered) -> Input {
-        let Step::Ask { node, .. } = self.step else { panic!("no request is pending") };
-        Input::Settled(Ok(Answer { result, node, term: Some(7) }))
+        let Step::Send { node, .. } = self.step else { panic!("no request is pending") };
+        Input::Response(Ok(Answer { result, node, term: Some(7) }))
     }
 
     fn step(&mut self, input: Input) -> String {
@@ -232,9 +232,9 @@ impl Script {
     fn next(&self) -> String {
         let now = self.now_ns / MILLISECOND;
         match &self.step {
-            Step::Rest => format!("{now}: rest"),
+            Step::Idle => format!("{now}: rest"),
             Step::Wait { until_ns } => format!("{now}: wait until {}", until_ns / MILLISECOND),
-            Step::Ask { node, request, deadline_ns } => {
+            Step::Send { node, request, deadline_ns } => {
                 let request = match request {
                     Request::OpenSession => "a session".into(),
                     Request::Get { key, leader_only: true } => format!("{key}, as a leader"),
@@ -273,8 +273,8 @@ fn setup(number: u32, nodes: u32) -> ClientSetup {
         seed: 1,
         deadline_ns: 1_000 * MILLISECOND,
         pause_ns: 0,
-        scrutiny: Scrutiny::default(),
-        doze: None,
+        probing: Probing::default(),
+        idle: None,
     }
 }
 
@@ -285,9 +285,9 @@ fn client(number: u32, nodes: u32) -> Client {
 #[test]
 fn pinned_clients_cover_every_node() {
     let homes: BTreeSet<u32> = (0..10)
-        .filter_map(|client| match Habit::of(client, 5) {
-            Habit::Pinned(home) => Some(home),
-            Habit::Roaming => None,
+        .filter_map(|client| match Routing::for_client(client, 5) {
+            Routing::Pinned(home) => Some(home),
+            Routing::Roaming => None,
         })
         .collect();
     assert_eq!(homes, (1..=5).collect());
@@ -348,7 +348,7 @@ fn a_cas_loop_retries_until_there_is_no_conflict() {
         let expected = expected.map(|it| Bytes::from(it.to_owned()));
         Ok(Some(Change::Cas { expected, new: new.to_owned().into() }))
     };
-    let course = Course::of(&add, Way::ByCas);
+    let course = OperationProgress::new(&add, Method::ByCas);
     assert_eq!(course.change(&add), Ok(None));
     let course = course.after(&Answered::Value(Some("3;".into()))).unwrap();
     assert_eq!(course.change(&add), cas(Some("3;"), "3;7;"));
@@ -363,7 +363,7 @@ fn a_cas_loop_retries_until_there_is_no_conflict() {
 fn the_first_update_of_a_key_is_a_plain_write() {
     let first = |change| {
         let action = Action::Change(change);
-        Course::of(&action, Way::First).change(&action)
+        OperationProgress::new(&action, Method::FirstWrite).change(&action)
     };
     assert_eq!(first(Change::Append("4;".into())), Ok(Some(Change::Put("4;".into()))));
     assert_eq!(first(Change::Increment("1".into())), Ok(Some(Change::Put("1".into()))));
@@ -372,5 +372,5 @@ fn the_first_update_of_a_key_is_a_plain_write() {
 #[test]
 fn a_non_numeric_value_is_not_incremented() {
     let count = Action::Change(Change::Increment("1".into()));
-    assert!(Course::Swapping(Some("x".into())).change(&count).is_err());
+    assert!(OperationProgress::Swapping(Some("x".into())).change(&count).is_err());
 }

@@ -50,7 +50,7 @@ use hashbrown::HashMap;
 
 use super::calls::{Call, Effect, NIL};
 use crate::history::NEVER;
-use crate::linear::setting::Settled;
+use crate::linear::context::DirectResult;
 
 /// Stands for the virtual write of the initial value.
 const NO_CALL: u32 = u32::MAX;
@@ -66,7 +66,7 @@ fn conflict(calls: impl IntoIterator<Item = u32>) -> Conflict {
 }
 
 /// Decides a key. `calls` must be in invocation order.
-pub(crate) fn decide(calls: &[Call]) -> Settled {
+pub(crate) fn decide(calls: &[Call]) -> DirectResult {
     let mut clusters = Clusters::new(calls)?;
     if clusters.is_ambiguous {
         return Ok(false);

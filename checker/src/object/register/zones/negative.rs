@@ -34,7 +34,7 @@
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
 
-use super::{Clusters, Conflict, INITIAL, NO_CALL, NO_CLUSTER, Settled, Zone, conflict};
+use super::{Clusters, Conflict, DirectResult, INITIAL, NO_CALL, NO_CLUSTER, Zone, conflict};
 use crate::history::NEVER;
 use crate::object::register::calls::{Call, Effect, NIL};
 
@@ -42,10 +42,10 @@ use crate::object::register::calls::{Call, Effect, NIL};
 const ROUNDS_MAX: usize = 24;
 
 /// Moving blocks is abandoned if the unplaced reads exceed both this number and the ratio below.
-const HOMELESS_MAX: usize = 256;
-const CALLS_PER_HOMELESS_MIN: usize = 1_000;
+const UNPLACED_MAX: usize = 256;
+const CALLS_PER_UNPLACED_MIN: usize = 1_000;
 
-pub(super) fn settle(calls: &[Call], clusters: &Clusters, zones: &[Zone]) -> Settled {
+pub(super) fn settle(calls: &[Call], clusters: &Clusters, zones: &[Zone]) -> DirectResult {
     match clusters.negatives.iter().find_map(|&number| forced(calls, clusters, number)) {
         Some(conflict) => Err(conflict),
         None => Ok(rounds(calls, clusters, zones).is_some()),
@@ -67,7 +67,7 @@ pub(super) fn rounds(calls: &[Call], clusters: &Clusters, zones: &[Zone]) -> Opt
         if unplaced.is_empty() {
             return Some(round);
         }
-        let unplaced_max = HOMELESS_MAX.max(calls.len() / CALLS_PER_HOMELESS_MIN);
+        let unplaced_max = UNPLACED_MAX.max(calls.len() / CALLS_PER_UNPLACED_MIN);
         if unplaced.len() > unplaced_max || !moves.make_room(&unplaced, &blocks) {
             break;
         }
@@ -231,7 +231,7 @@ const LEFT_OUT: u32 = NEVER;
 
 /// The sort key of a block: a position, its side relative to a forward zone at that position, and
 /// its point.
-type Place = (u32, Side, u32);
+type SortKey = (u32, Side, u32);
 
 /// Whether a block is before a forward zone, is that zone, or is behind it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -292,7 +292,7 @@ impl<'a> Moves<'a> {
         let mut forward: Vec<&Zone> = self.zones.iter().filter(|zone| zone.is_forward()).collect();
         forward.sort_unstable_by_key(|zone| zone.first_return);
         let zones = self.zones.iter().zip(&self.points).enumerate();
-        let mut order: Vec<(Place, u32)> = zones
+        let mut order: Vec<(SortKey, u32)> = zones
             .filter(|(_, (_, point))| **point != LEFT_OUT)
             .map(|(number, (zone, &point))| (place(&forward, zone, point), number as u32))
             .collect();
@@ -313,7 +313,7 @@ impl<'a> Moves<'a> {
 
     /// Applies the next moves for each unplaced read. Returns false if a read has none left.
     fn make_room(&mut self, unplaced: &[u32], order: &[u32]) -> bool {
-        let places = Places::new(self, order);
+        let places = BlockPositions::new(self, order);
         unplaced.iter().all(|&read| {
             for Move { zone, point } in self.undo.remove(&read).into_iter().flatten() {
                 self.points[zone as usize] = point;
@@ -336,9 +336,9 @@ impl<'a> Moves<'a> {
     }
 
     /// Lists the moves that might make room for a read. The most promising is last.
-    fn moves_for(&self, read: u32, order: &[u32], places: &Places) -> Vec<Vec<Move>> {
+    fn moves_for(&self, read: u32, order: &[u32], places: &BlockPositions) -> Vec<Vec<Move>> {
         let read = &self.calls[read as usize];
-        let own = self.clusters.of_value(read.a).and_then(|cluster| places.of(self.head(cluster)));
+        let own = self.clusters.of_value(read.a).and_then(|cluster| places.get(self.head(cluster)));
         let mut moves = Vec::new();
         let began = |zone: &Zone| zone.last_invocation < read.returned;
         let offers = self.certain + self.zones[self.certain..].partition_point(began);
@@ -397,7 +397,7 @@ impl<'a> Moves<'a> {
     }
 }
 
-struct Places {
+struct BlockPositions {
     /// For each cluster that starts a block, its zone.
     zone: Vec<u32>,
     /// For each zone, its position in the order.
@@ -407,8 +407,8 @@ struct Places {
 /// Marks a cluster that starts no block, or a zone that is not in the order.
 const NOWHERE: u32 = u32::MAX;
 
-impl Places {
-    fn new(moves: &Moves<'_>, order: &[u32]) -> Places {
+impl BlockPositions {
+    fn new(moves: &Moves<'_>, order: &[u32]) -> BlockPositions {
         let mut zone = vec![NOWHERE; moves.clusters.all.len()];
         for (number, of) in moves.zones.iter().enumerate() {
             zone[of.head as usize] = number as u32;
@@ -417,10 +417,10 @@ impl Places {
         for (at, &number) in order.iter().enumerate() {
             place[number as usize] = at as u32;
         }
-        Places { zone, place }
+        BlockPositions { zone, place }
     }
 
-    fn of(&self, head: u32) -> Option<(usize, usize)> {
+    fn get(&self, head: u32) -> Option<(usize, usize)> {
         let zone = self.zone[head as usize] as usize;
         let place = *self.place.get(zone)?;
         (place != NOWHERE).then_some((zone, place as usize))
@@ -432,7 +432,7 @@ fn alone(moves: Vec<[Move; 2]>) -> Vec<Vec<Move>> {
 }
 
 /// Computes a block's sort key, given the sorted forward zones.
-fn place(forward: &[&Zone], zone: &Zone, point: u32) -> Place {
+fn place(forward: &[&Zone], zone: &Zone, point: u32) -> SortKey {
     if zone.head == INITIAL {
         // The initial value comes first even if it is never read.
         return (0, Side::Before, 0);

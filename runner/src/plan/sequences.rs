@@ -1,0 +1,374 @@
+//! Fault sequences that are known to expose bugs. Most real bugs need several faults, each timed
+//! relative to the previous one.
+
+use crate::nemesis::{Trigger, TriggerKind};
+use crate::rng::SeededRng;
+
+/// A sequence of related faults, in injection order.
+pub(super) type FaultSequence = &'static [SequenceStep];
+
+/// One fault in a sequence.
+#[derive(Debug)]
+pub(super) struct SequenceStep {
+    /// The slug in the catalogue.
+    pub(super) fault: &'static str,
+    /// The range for the start time, as a percentage of the previous fault's duration after its
+    /// start.
+    pub(super) after_percent: (u64, u64),
+    /// The range for the duration, in tenths of an election. `None` means very short.
+    pub(super) elections: Option<(u64, u64)>,
+    /// The trigger to wait for after the start time. If it does not fire within one or a few
+    /// elections, the fault is injected anyway.
+    pub(super) on: Option<TriggerKind>,
+    /// Hit the same node as the previous fault, if the role allows it.
+    pub(super) same_node: bool,
+}
+
+/// The maximum delay between a trigger and its fault.
+const LATE_MS: u64 = 40;
+/// The duration of a very short fault, which is less than an election.
+const AT_ONCE_MS: (u64, u64) = (50, 200);
+
+impl SequenceStep {
+    const fn on(self, on: TriggerKind) -> SequenceStep {
+        SequenceStep { on: Some(on), ..self }
+    }
+
+    const fn again(self) -> SequenceStep {
+        SequenceStep { same_node: true, ..self }
+    }
+
+    /// The trigger, with timeouts scaled to the server's election time.
+    pub(super) fn trigger(&self, election_ms: u64, rng: &mut SeededRng) -> Option<Trigger> {
+        let on = self.on?;
+        // File events are rare, because snapshots and log segments are only created occasionally.
+        let is_seldom = matches!(
+            on,
+            TriggerKind::NewFile | TriggerKind::RenamedFile | TriggerKind::RemovedFile
+        );
+        let within_ms = if is_seldom { 3 * election_ms } else { election_ms };
+        let after_ms = rng.below(LATE_MS);
+        Some(Trigger { on, entries: None, after_ms, within_ms, strikes_anyway: true })
+    }
+
+    /// A random duration, scaled to the server's election time.
+    pub(super) fn lasts_ms(&self, election_ms: u64, rng: &mut SeededRng) -> u64 {
+        let (from_ms, to_ms) = match self.elections {
+            None => (AT_ONCE_MS.0, AT_ONCE_MS.1.min(election_ms / 2)),
+            Some((from, to)) => (from * election_ms / 10, to * election_ms / 10),
+        };
+        rng.between(from_ms, to_ms)
+    }
+}
+
+const fn first(fault: &'static str, elections: Option<(u64, u64)>) -> SequenceStep {
+    then((0, 0), fault, elections)
+}
+
+const fn then(
+    after_percent: (u64, u64),
+    fault: &'static str,
+    elections: Option<(u64, u64)>,
+) -> SequenceStep {
+    SequenceStep { fault, after_percent, elections, on: None, same_node: false }
+}
+
+/// Start at about the time the previous fault ends, slightly before or after.
+const AS_IT_ENDS: (u64, u64) = (95, 102);
+/// Long enough for a new leader to be elected and to commit.
+const REPLACED: Option<(u64, u64)> = Some((14, 20));
+/// Long enough for the log to move far ahead of the node.
+const LONG_AWAY: Option<(u64, u64)> = Some((35, 50));
+const AT_ONCE: Option<(u64, u64)> = None;
+
+/// Follows a sequence in which nodes were down or isolated.
+pub(super) static KILL_DURING_CATCH_UP: SequenceStep =
+    first("kill-follower", AT_ONCE).on(TriggerKind::CatchUp);
+
+/// In some runs, removes a member for half of the run, alongside the other sequences.
+pub(super) static LONG_REMOVAL: SequenceStep = first("membership-remove-follower", LONG_AWAY);
+
+/// The sequences that every run includes if there is time. Each exposes bugs that almost nothing
+/// else does.
+pub(super) static ESSENTIAL: &[FaultSequence] = &[
+    SUCCESSOR_DIES,
+    PAUSED_AND_ISOLATED,
+    LEADER_CANNOT_RECEIVE,
+    KILLED_AS_IT_WRITES,
+    SENDER_DIES,
+    SENT_TWICE,
+    HALF_OF_THE_MEMBERS,
+    CHANGED_TWICE,
+    FAILED_TRANSFER,
+    FAILED_DISKS,
+    DIES_CUT_OFF,
+    DIES_AS_IT_IS_BACK,
+    SUCCESSOR_WITH_WRITES_DIES,
+    TRANSFER_THEN_ISOLATED,
+    LEADER_LEAVES,
+    LEFT_AND_RESTARTED,
+    AWAY_OVER_A_CHANGE,
+    SLOW_AND_CUT_OFF,
+];
+
+/// All sequences, grouped by theme. A run takes one from each group in turn.
+pub(super) static SEQUENCES: [&[FaultSequence]; 6] =
+    [SUCCESSION, DEPOSED, RECOVERY, LINKS, REQUESTS, DISKS];
+
+/// An isolated leader that accepted writes has the longest log, but not the most up-to-date one.
+/// Its successor dies while writing its first entries.
+const SUCCESSOR_DIES: FaultSequence = &[
+    first("kill-follower", Some((32, 38))),
+    then((5, 10), "partition-isolate-leader", REPLACED),
+    then((5, 10), "kill-leader", Some((20, 25))).on(TriggerKind::NewLeader),
+];
+
+/// An isolated leader dies with uncommitted entries. After the restart, it must not assume that
+/// other nodes have them.
+const DIES_CUT_OFF: FaultSequence = &[
+    first("partition-isolate-leader", Some((24, 30))),
+    then((55, 70), "kill-follower", AT_ONCE).again(),
+];
+
+/// An isolated leader dies just as it is told to truncate its uncommitted entries.
+const DIES_AS_IT_IS_BACK: FaultSequence = &[
+    first("partition-isolate-leader", REPLACED),
+    then((101, 110), "kill-follower", AT_ONCE).again(),
+];
+
+/// An isolated leader rejoins after two leader changes.
+const SUCCESSOR_WITH_WRITES_DIES: FaultSequence =
+    &[first("partition-isolate-leader", Some((26, 34))), then((55, 65), "kill-leader", REPLACED)];
+
+/// Rapid leader changes that leave diverging logs.
+const SUCCESSION: &[FaultSequence] = &[
+    // Figure 8 of the Raft paper: successive leaders are isolated with uncommitted entries, and
+    // each rejoins as the next one leaves. Another node is down, so no election can succeed without
+    // the nodes that rejoin.
+    &[
+        first("kill-follower", Some((42, 50))),
+        then((5, 10), "partition-isolate-leader", REPLACED),
+        then((5, 10), "partition-isolate-leader", REPLACED).on(TriggerKind::NewLeader),
+        then((100, 110), "kill-leader", AT_ONCE),
+    ],
+    SUCCESSOR_DIES,
+    DIES_CUT_OFF,
+    DIES_AS_IT_IS_BACK,
+    SUCCESSOR_WITH_WRITES_DIES,
+    // A new leader dies just before or after its first entry, while the old leader is still down.
+    &[
+        first("kill-leader", REPLACED),
+        then((5, 10), "kill-leader", REPLACED).on(TriggerKind::NewLeader),
+    ],
+    // The leader restarts before another one is elected, and the leader is then killed again.
+    &[first("kill-leader", AT_ONCE), then((100, 400), "kill-leader", Some((7, 9)))],
+    // A follower misses a leader change, and with it the old leader's last messages.
+    &[first("pause-follower", LONG_AWAY), then((15, 30), "kill-leader", REPLACED)],
+];
+
+/// A paused leader resumes with reads pending, and cannot learn of its successor.
+const PAUSED_AND_ISOLATED: FaultSequence = &[
+    first("partition-leader-with-clients", Some((30, 40))),
+    then((0, 2), "pause-leader", REPLACED),
+];
+
+/// A leader can send but not receive. When it steps down, the others already have the writes it
+/// accepted.
+const LEADER_CANNOT_RECEIVE: FaultSequence = &[first("partition-leader-deaf", REPLACED)];
+
+/// Leaders that do not know they were deposed, or have only just found out.
+const DEPOSED: &[FaultSequence] = &[
+    // A leader's clock jumps, which can extend its lease, while it serves clients that cannot reach
+    // any other node.
+    &[
+        first("clock-jump-leader", Some((40, 50))),
+        then((5, 15), "partition-leader-with-clients", Some((25, 30))),
+    ],
+    // A rejoining node starts an election at once, while the newly isolated leader still trusts its
+    // lease.
+    &[
+        first("partition-isolate-follower", REPLACED),
+        then(AS_IT_ENDS, "partition-leader-with-clients", REPLACED),
+    ],
+    // Leaders are paused beyond their lease. They resume while another leader serves and their
+    // clients are still waiting.
+    &[first("pause-leader", Some((9, 13))), then(AS_IT_ENDS, "pause-leader", REPLACED)],
+    PAUSED_AND_ISOLATED,
+    LEADER_CANNOT_RECEIVE,
+    // A leader is isolated during a leadership transfer, together with clients that keep reading
+    // from it.
+    &[
+        first("transfer-follower", Some((5, 8))),
+        then((0, 5), "partition-leader-with-clients", REPLACED),
+    ],
+];
+
+/// Kills nodes between the steps of writing a snapshot and compacting the log.
+const KILLED_AS_IT_WRITES: FaultSequence = &[
+    first("kill-follower", AT_ONCE).on(TriggerKind::NewFile),
+    then((400, 500), "kill-follower", AT_ONCE).on(TriggerKind::RenamedFile),
+    then((400, 500), "kill-leader", AT_ONCE).on(TriggerKind::RemovedFile),
+];
+
+/// A node is down until it needs a snapshot, and the sender then dies.
+const SENDER_DIES: FaultSequence = &[
+    first("kill-follower", LONG_AWAY),
+    then((95, 99), "kill-leader", AT_ONCE).on(TriggerKind::CatchUp),
+];
+
+/// A slow catch-up is interrupted twice, after some data has arrived but before its acknowledgement
+/// has.
+const SENT_TWICE: FaultSequence = &[
+    first("kill-follower", Some((20, 30))),
+    then((85, 95), "link-delay-follower", Some((25, 30))).again(),
+    then((25, 35), "link-reset-follower", AT_ONCE).again(),
+    then((300, 500), "partition-isolate-follower", AT_ONCE).again(),
+];
+
+/// Restarts and catch-up.
+const RECOVERY: &[FaultSequence] = &[
+    // A node is killed again before it has recovered.
+    &[
+        first("kill-follower", AT_ONCE),
+        then((100, 110), "kill-follower", AT_ONCE).again(),
+        then((100, 130), "kill-follower", AT_ONCE).again(),
+    ],
+    // A rolling restart while one node is isolated.
+    &[
+        first("partition-isolate-follower", Some((40, 50))),
+        then((5, 15), "kill-follower", AT_ONCE),
+        then((500, 700), "kill-follower", AT_ONCE),
+        then((500, 700), "kill-leader", AT_ONCE),
+    ],
+    KILLED_AS_IT_WRITES,
+    SENDER_DIES,
+    SENT_TWICE,
+];
+
+/// A run ends with the first of these that it supports. No later fault can then hide a leader that
+/// has failed to reconnect to its peers.
+pub(super) static LAST: [FaultSequence; 2] = [
+    &[
+        first("membership-replace-follower", REPLACED),
+        then((0, 10), "kill-follower", Some((20, 25))),
+        then((101, 110), "partition-isolate-leader", AT_ONCE),
+        then((150, 300), "partition-isolate-leader", AT_ONCE),
+    ],
+    FLAPPING_LEADER,
+];
+
+/// The leader's links go down and up faster than an election.
+const FLAPPING_LEADER: FaultSequence = &[
+    first("partition-isolate-leader", AT_ONCE),
+    then((150, 300), "partition-isolate-leader", AT_ONCE),
+    then((150, 300), "partition-isolate-leader", AT_ONCE),
+];
+
+/// Slow, flapping and partial connectivity.
+const LINKS: &[FaultSequence] = &[
+    // Requests stall, clients retry elsewhere, and both copies are committed. This is caused by
+    // pausing followers for less than an election, or by limiting bandwidth.
+    &[
+        first("pause-followers", Some((4, 6))),
+        then((250, 300), "pause-followers", Some((4, 6))),
+        then((250, 300), "pause-followers", Some((4, 6))),
+    ],
+    &[first("link-slow-leader", Some((20, 30)))],
+    FLAPPING_LEADER,
+    &[
+        first("partition-isolate-follower", AT_ONCE),
+        then((150, 300), "partition-isolate-follower", AT_ONCE).again(),
+        then((150, 300), "partition-isolate-follower", AT_ONCE).again(),
+        then((150, 300), "partition-isolate-follower", AT_ONCE).again(),
+    ],
+    // Elections in a partially connected cluster.
+    &[first("partition-ring", Some((20, 30))), then((20, 40), "kill-leader", AT_ONCE)],
+    &[first("partition-bridge", Some((20, 30))), then((20, 40), "pause-leader", REPLACED)],
+    // A new leader's first messages are delayed.
+    &[
+        first("link-delay-follower", Some((25, 35))),
+        then((0, 5), "link-delay-follower", Some((25, 35))),
+        then((20, 40), "kill-leader", AT_ONCE),
+    ],
+];
+
+/// While some nodes are slow, the others form a majority of the old configuration but not of the
+/// new one.
+const HALF_OF_THE_MEMBERS: FaultSequence = &[
+    first("link-delay-follower", Some((30, 40))),
+    then((0, 5), "link-delay-follower", Some((30, 40))),
+    then((5, 10), "membership-remove-follower", Some((8, 12))),
+];
+
+/// Two membership changes in two terms, the first on an isolated leader.
+const CHANGED_TWICE: FaultSequence = &[
+    first("membership-cut-off-leader", Some((28, 35))),
+    then((50, 65), "membership-remove-follower", REPLACED),
+];
+
+/// A leader must resume its work after a transfer to an unresponsive node.
+const FAILED_TRANSFER: FaultSequence = &[first("transfer-cut-off", REPLACED)];
+
+/// The new leader after a transfer is isolated, steps down and rejoins.
+const TRANSFER_THEN_ISOLATED: FaultSequence = &[
+    first("transfer-follower", Some((3, 6))),
+    then((120, 200), "partition-isolate-leader", REPLACED),
+];
+
+/// The leader is removed, and the others continue.
+const LEADER_LEAVES: FaultSequence = &[first("membership-remove-leader", REPLACED)];
+
+/// Nodes that restart after a member's removal must remember the removal.
+const LEFT_AND_RESTARTED: FaultSequence = &[
+    first("membership-remove-follower", LONG_AWAY),
+    then((20, 30), "kill-follower", AT_ONCE),
+    then((200, 300), "kill-leader", AT_ONCE),
+];
+
+/// A node that was down must learn of a membership change while it catches up.
+const AWAY_OVER_A_CHANGE: FaultSequence = &[
+    first("kill-follower", Some((22, 28))),
+    then((10, 20), "membership-remove-follower", LONG_AWAY),
+];
+
+/// Membership changes and leadership transfers.
+const REQUESTS: &[FaultSequence] = &[
+    TRANSFER_THEN_ISOLATED,
+    LEADER_LEAVES,
+    LEFT_AND_RESTARTED,
+    AWAY_OVER_A_CHANGE,
+    HALF_OF_THE_MEMBERS,
+    CHANGED_TWICE,
+    FAILED_TRANSFER,
+    // Elections while a member is removed, and while one starts with an empty disk.
+    &[first("membership-remove-follower", Some((30, 40))), then((10, 25), "kill-leader", REPLACED)],
+    &[first("membership-replace-follower", Some((30, 40))), then((40, 90), "kill-leader", AT_ONCE)],
+];
+
+/// One node dies with a torn write, and another gets an fsync error.
+const FAILED_DISKS: FaultSequence = &[
+    first("disk-torn-follower", Some((8, 12))),
+    then((110, 130), "disk-fails-follower", Some((8, 12))),
+];
+
+/// A leader is isolated while its writes are still pending, and must truncate entries that are not
+/// on disk yet.
+const SLOW_AND_CUT_OFF: FaultSequence = &[
+    first("disk-slow-leader", Some((30, 35))),
+    then((15, 25), "partition-isolate-leader", Some((12, 16))),
+];
+
+/// Disk faults.
+const DISKS: &[FaultSequence] = &[
+    SLOW_AND_CUT_OFF,
+    // A restarted node receives entries that its leader is still writing.
+    &[first("kill-follower", LONG_AWAY), then((60, 75), "disk-slow-leader", Some((20, 25)))],
+    FAILED_DISKS,
+    // The new leader has the entries that the old leader's disk lost.
+    &[first("disk-fails-leader", REPLACED)],
+    &[first("disk-torn-leader", AT_ONCE), then((100, 400), "kill-leader", AT_ONCE)],
+    // Slow disks delay votes until the candidate has timed out and started another election.
+    &[first("disk-slow-followers", Some((35, 45))), then((5, 10), "kill-leader", Some((30, 35)))],
+    // A leader keeps sending messages while it waits for its disk.
+    &[first("disk-slow-leader", REPLACED), then((30, 60), "disk-slow-follower", REPLACED)],
+];

@@ -1,0 +1,89 @@
+//! The runner's only source of randomness: a ChaCha stream derived from the plan's seed.
+//!
+//! A seed must produce the same plan in every release. `rand` guarantees that for its ChaCha
+//! streams, but not for its ranges and shuffles, so those are implemented here.
+
+use rand_chacha::ChaCha8Rng;
+use rand_chacha::rand_core::{Rng, SeedableRng};
+
+/// A deterministic random number generator.
+#[derive(Clone, Debug)]
+pub(crate) struct SeededRng(ChaCha8Rng);
+
+impl SeededRng {
+    /// Creates the stream for `seed` and `purpose`. Streams are independent, so drawing more
+    /// numbers for one purpose does not affect another.
+    pub(crate) fn new(seed: u64, purpose: u64) -> Self {
+        let mut stream = ChaCha8Rng::seed_from_u64(seed);
+        stream.set_stream(purpose);
+        Self(stream)
+    }
+
+    pub(crate) fn next_u64(&mut self) -> u64 {
+        self.0.next_u64()
+    }
+
+    /// A number in `0..end`. Panics if `end` is 0.
+    pub(crate) fn below(&mut self, end: u64) -> u64 {
+        assert!(end > 0, "the range must not be empty");
+        // Taking the high half of the product avoids a modulo. The bias is far below 1 in 2^32 for
+        // the ranges used here.
+        let product = u128::from(self.next_u64()) * u128::from(end);
+        u64::try_from(product >> 64).expect("the high half fits")
+    }
+
+    /// A number in `from..=to`.
+    pub(crate) fn between(&mut self, from: u64, to: u64) -> u64 {
+        assert!(from <= to, "an empty range: {from} to {to}");
+        from + self.below(to - from + 1)
+    }
+
+    /// True with probability `1 / times`.
+    pub(crate) fn one_in(&mut self, times: u64) -> bool {
+        self.below(times) == 0
+    }
+
+    pub(crate) fn shuffle<T>(&mut self, items: &mut [T]) {
+        for last in (1..items.len()).rev() {
+            items.swap(last, self.index(last + 1));
+        }
+    }
+
+    /// An index into a collection of `length` items. Panics if `length` is 0.
+    pub(crate) fn index(&mut self, length: usize) -> usize {
+        usize::try_from(self.below(length as u64)).expect("an index fits")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_seed_always_gives_the_same_numbers() {
+        let mut rng = SeededRng::new(1, 0);
+        let draws: Vec<u64> = (0..8).map(|_| rng.below(100)).collect();
+        assert_eq!(
+            draws,
+            [40, 8, 59, 21, 28, 71, 46, 15],
+            "stored plans and printed seeds depend on this stream"
+        );
+    }
+
+    #[test]
+    fn streams_are_independent() {
+        assert_ne!(SeededRng::new(1, 0).next_u64(), SeededRng::new(1, 1).next_u64());
+    }
+
+    #[test]
+    fn a_shuffle_keeps_every_item_and_both_ends_of_a_range_are_drawn() {
+        let mut rng = SeededRng::new(7, 0);
+        let mut items: Vec<u32> = (0..50).collect();
+        rng.shuffle(&mut items);
+        assert_ne!(items, (0..50).collect::<Vec<_>>());
+        items.sort_unstable();
+        assert_eq!(items, (0..50).collect::<Vec<_>>());
+        let seen: std::collections::BTreeSet<u64> = (0..100).map(|_| rng.between(3, 5)).collect();
+        assert_eq!(seen.into_iter().collect::<Vec<_>>(), [3, 4, 5]);
+    }
+}

@@ -1,0 +1,217 @@
+//! The background conditions of a seed: how links, disks and clocks behave apart from the planned
+//! faults.
+//!
+//! Each seed chooses its own conditions, from benign to hostile, so that different seeds explore
+//! different behavior.
+
+use serde::Serialize;
+use whitewater_checker::LivenessBounds;
+use whitewater_checker::MILLISECOND;
+use whitewater_checker::promises::ElectionSettings;
+
+use super::network::LinkProfile;
+use super::rng::SimRng;
+use super::volume::DiskProfile;
+use crate::plan::{Plan, ServerSettings};
+
+const MICROSECOND: u64 = 1_000;
+/// The length of a server tick.
+pub(super) const TICK_NS: u64 = 10 * MILLISECOND;
+/// The default idle timeout of a session. It is longer than any run.
+const SESSION_EXPIRY_MS: u64 = 3_600_000;
+/// The time a client needs: one operation deadline to find the leader, and another to get a reply.
+const CLIENT_MS: u64 = 2_000;
+
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(super) struct Conditions {
+    pub(super) links: LinkProfile,
+    pub(super) disks: DiskProfile,
+    /// The number of crashes per million that are power losses. The others only kill the process.
+    pub(super) power_in_a_million: u32,
+    pub(super) snapshot_entries: u64,
+    /// The size of a snapshot chunk. It ranges from a few values to more than a whole snapshot.
+    pub(super) chunk_bytes: usize,
+    pub(super) segment_bytes: usize,
+    /// The minimum and maximum election timeout, in ticks.
+    pub(super) election_ticks: (u32, u32),
+    pub(super) heartbeat_ticks: u32,
+    /// Whether pre-vote is enabled.
+    pub(super) pre_vote: bool,
+    /// Whether CheckQuorum is enabled: leaders hold leases, and step down if they lose their
+    /// quorum.
+    pub(super) check_quorum: bool,
+    /// How many times slower the slowest disk may be than the fastest.
+    pub(super) disk_spread: u64,
+    /// The maximum drift of a node's clock, in parts per thousand.
+    pub(super) drift_in_a_thousand: u64,
+    /// The idle timeout of a session, measured by the timestamps in the log.
+    pub(super) session_expiry_ms: u64,
+    /// The number of client pauses per million that last longer than the session timeout.
+    pub(super) doze_in_a_million: u32,
+    /// All clocks tick at the same instants and at the same rate.
+    pub(super) is_in_step: bool,
+}
+
+impl Conditions {
+    /// The conditions under which a plan is executed.
+    pub(super) fn for_plan(plan: &Plan) -> Self {
+        let weather = Self::for_seed(plan.seed);
+        let weather =
+            plan.server_settings.map_or(weather, |settings| weather.with_settings(settings));
+        if plan.is_calm { weather.without_faults() } else { weather }
+    }
+
+    /// Applies the plan's server settings, because its faults are timed for those election
+    /// timeouts.
+    fn with_settings(self, settings: ServerSettings) -> Self {
+        let ticks = |ms: u64| u32::try_from(ms.div_ceil(TICK_NS / MILLISECOND)).unwrap_or(u32::MAX);
+        Self {
+            snapshot_entries: settings.snapshot_entries(1),
+            chunk_bytes: settings.snapshot_chunk_bytes as usize,
+            segment_bytes: settings.segment_bytes.map_or(self.segment_bytes, |it| it as usize),
+            election_ticks: (
+                ticks(settings.election_timeout_min_ms),
+                ticks(settings.election_timeout_max_ms),
+            ),
+            heartbeat_ticks: ticks(ServerSettings::HEARTBEAT_MS),
+            pre_vote: settings.elections.has_pre_vote(),
+            check_quorum: settings.elections.checks_quorum(),
+            ..self
+        }
+    }
+
+    /// Keeps the server settings but removes all background faults: links and disks are healthy,
+    /// and clocks agree.
+    fn without_faults(self) -> Self {
+        let links = LinkProfile {
+            late_in_a_million: 0,
+            lost_in_a_million: 0,
+            doubled_in_a_million: 0,
+            client_lost_in_a_million: 0,
+            ..self.links
+        };
+        let disks = DiskProfile { slow_in_a_million: 0, failing_in_a_million: 0, ..self.disks };
+        Self {
+            links,
+            disks,
+            disk_spread: 1,
+            drift_in_a_thousand: 0,
+            session_expiry_ms: SESSION_EXPIRY_MS,
+            doze_in_a_million: 0,
+            ..self
+        }
+    }
+
+    pub(super) fn for_seed(seed: u64) -> Self {
+        let mut weather = Self::new(&mut SimRng::new(seed, 0));
+        // Use a separate random stream, so that existing seeds keep the values from the first one.
+        weather.add_sessions(&mut SimRng::new(seed, 4));
+        // Some seeds take a snapshot every few entries, or after every entry. Snapshots are then
+        // taken, sent and installed while the log is changing.
+        let chance = &mut SimRng::new(seed, 6);
+        if chance.below(8) == 0 {
+            weather.snapshot_entries = chance.between((1, 12));
+        }
+        // Chunk sizes range from a few values to a whole snapshot.
+        weather.chunk_bytes = 64 << SimRng::new(seed, 7).below(8);
+        // In some seeds, disks occasionally fail a sync.
+        let chance = &mut SimRng::new(seed, 10);
+        if chance.below(4) == 0 {
+            weather.disks.failing_in_a_million = in_a_million(chance, (200, 2_000));
+        }
+        weather
+    }
+
+    /// Chooses session expiry, message loss on client links, and whether clocks tick in lockstep.
+    fn add_sessions(&mut self, chance: &mut SimRng) {
+        if chance.below(4) == 0 {
+            self.session_expiry_ms = chance.between((300, 2_000));
+            self.doze_in_a_million = 10_000;
+        }
+        if chance.below(3) == 0 {
+            self.links.client_lost_in_a_million = in_a_million(chance, (500, 5_000));
+        }
+        self.is_in_step = chance.below(6) == 0;
+        if self.is_in_step {
+            self.drift_in_a_thousand = 0;
+        }
+    }
+
+    /// The cluster size of a seed if the user does not set one. Most seeds have five nodes.
+    pub(super) fn nodes(seed: u64) -> u32 {
+        match SimRng::new(seed, 9).below(8) {
+            0 => 3,
+            1 => 4,
+            2 => 6,
+            _ => 5,
+        }
+    }
+
+    /// The liveness bounds that a correct server meets under these conditions.
+    pub(super) fn bounds(&self, nodes: u32) -> LivenessBounds {
+        let tick_ms = TICK_NS / MILLISECOND;
+        let (shortest, longest) = self.election_ticks;
+        // Allow for a slow clock, and round up to whole milliseconds.
+        let slowest = |ticks: u32| {
+            (u64::from(ticks) * tick_ms * (1_000 + self.drift_in_a_thousand)).div_ceil(1_000)
+        };
+        let votes_ns = 2 * self.links.delay_ns.1 + self.disks.sync_ns.1 * self.disk_spread;
+        let stall_ns = self.disks.slow_ns.1 * self.disk_spread;
+        let settings = ElectionSettings {
+            nodes,
+            timeout_ms: (u64::from(shortest) * tick_ms, slowest(longest)),
+            tick_ms,
+            window_ms: votes_ns.div_ceil(MILLISECOND),
+            load: 1,
+            client_ms: CLIENT_MS + stall_ns / MILLISECOND,
+            pre_vote: self.pre_vote,
+        };
+        LivenessBounds::from_settings(&settings).with_recovery_allowance(&settings)
+    }
+
+    fn new(chance: &mut SimRng) -> Self {
+        let severity = chance.below(4);
+        let rarely = |chance: &mut SimRng, most: u64| in_a_million(chance, (0, most * severity));
+        let shortest = chance.between((50 * MICROSECOND, 500 * MICROSECOND));
+        let longest = shortest + chance.between((100 * MICROSECOND, 2 * MILLISECOND));
+        let (shortest_ticks, heartbeat_ticks) = match chance.below(3) {
+            0 => (10, 3),
+            1 => (16, 4),
+            _ => (30, 5),
+        };
+        let spread_ticks = if chance.below(3) == 0 { 2 } else { shortest_ticks };
+        Self {
+            links: LinkProfile {
+                delay_ns: (shortest, longest),
+                late_in_a_million: rarely(chance, 4_000),
+                late_ns: (10 * MILLISECOND, 200 * MILLISECOND * (severity + 1)),
+                lost_in_a_million: rarely(chance, 4_000),
+                doubled_in_a_million: rarely(chance, 8_000),
+                client_lost_in_a_million: 0,
+            },
+            disks: DiskProfile {
+                sync_ns: (80 * MICROSECOND, chance.between((200 * MICROSECOND, 3 * MILLISECOND))),
+                slow_in_a_million: rarely(chance, 2_000),
+                slow_ns: (5 * MILLISECOND, 400 * MILLISECOND),
+                failing_in_a_million: rarely(chance, 20),
+            },
+            power_in_a_million: 500_000,
+            snapshot_entries: chance.between((20, 400)),
+            chunk_bytes: 1 << 20,
+            segment_bytes: 4_096 << chance.below(4),
+            election_ticks: (shortest_ticks, shortest_ticks + spread_ticks),
+            heartbeat_ticks,
+            pre_vote: chance.below(4) > 0,
+            check_quorum: true,
+            disk_spread: 1 + chance.below(3) * chance.below(8),
+            drift_in_a_thousand: chance.below(4) * 10,
+            session_expiry_ms: SESSION_EXPIRY_MS,
+            doze_in_a_million: 0,
+            is_in_step: false,
+        }
+    }
+}
+
+fn in_a_million(chance: &mut SimRng, range: (u64, u64)) -> u32 {
+    u32::try_from(chance.between(range)).expect("the range is below a million")
+}

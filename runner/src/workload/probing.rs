@@ -1,0 +1,53 @@
+//! Extra client behaviours that expose wrong responses. A stale read is only found by reading the
+//! right key from the right node at the right time.
+
+use serde::{Deserialize, Serialize};
+
+use crate::rng::SeededRng;
+
+/// The RNG stream for these settings.
+const PURPOSE: u64 = 3;
+
+/// Client behaviours in addition to the plain load. The default disables all of them, as in older
+/// plans.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Probing {
+    /// The number of hot keys, which get half of all operations. 0 means a uniform distribution.
+    pub(crate) hot_keys: u32,
+    /// The number of extra readers that query the node that last acknowledged a write, and its
+    /// predecessor.
+    pub(crate) watchers: u32,
+    /// One acknowledged write in this many is immediately read back from another node, and
+    /// read-only clients prefer the most recently written key. 0 disables both.
+    pub(crate) reads_back_once_in: u32,
+    /// The number of clients that wait for a response and do not retry after a definite error. The
+    /// history then states that the write never took effect.
+    pub(crate) trusting: u32,
+    /// One acknowledged write in this many is resent later with the same session and sequence
+    /// number. 0 disables this.
+    pub(crate) repeats_once_in: u32,
+    /// The number of clients without a session. The server's deduplication cannot hide it if their
+    /// writes are applied twice.
+    pub(crate) sessionless: u32,
+}
+
+impl Probing {
+    /// Generates the settings from a seed. A run with few clients also gets few watchers.
+    pub(crate) fn from_seed(seed: u64, clients: u32) -> Self {
+        let mut rng = SeededRng::new(seed, PURPOSE);
+        let mut between = |from, to| u32::try_from(rng.between(from, to)).unwrap_or(u32::MAX);
+        Self {
+            hot_keys: between(1, 4),
+            watchers: between(3, 5).min(clients / 2),
+            reads_back_once_in: between(4, 12),
+            trusting: between(1, 2),
+            repeats_once_in: between(10, 50),
+            sessionless: between(0, 1),
+        }
+    }
+
+    pub(crate) fn is_none(&self) -> bool {
+        *self == Self::default()
+    }
+}

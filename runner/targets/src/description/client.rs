@@ -1,0 +1,180 @@
+//! Parses `[client.*]`, which says how to read and write keys.
+
+use std::collections::BTreeMap;
+
+use toml::de::DeValue;
+
+use super::error::FileError;
+use super::exchange::{Exchange, RequestTemplate};
+use super::notation::Arguments;
+use super::reader::{Reader, Value, optional};
+use crate::profile::OperationKind;
+
+#[derive(Clone, Debug)]
+pub(crate) enum ClientSection {
+    /// Requests defined in the target file.
+    Requests(BTreeMap<OperationKind, Exchange>),
+    /// The command of a shim, and the operations that it supports.
+    Shim(Arguments, Vec<OperationKind>),
+    /// The etcd v3 gRPC API.
+    Etcd(EtcdReads),
+}
+
+/// The consistency of etcd reads.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum EtcdReads {
+    /// Reads are confirmed by the leader.
+    #[default]
+    Linearizable,
+    /// Reads come from the member's local state, which may be stale.
+    Serializable,
+}
+
+impl EtcdReads {
+    /// The names used in target files and on the command line.
+    pub const NAMES: [&str; 2] = [Self::ALL[0].0, Self::ALL[1].0];
+    const ALL: [(&str, Self); 2] =
+        [("linearizable", Self::Linearizable), ("serializable", Self::Serializable)];
+
+    /// Looks up a variant by name.
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.iter().find(|(known, _)| *known == name).map(|(_, reads)| *reads)
+    }
+}
+
+const KINDS: [&str; 5] = ["http", "resp", "shim", "command", "etcd"];
+const HTTP_KEYS: &str = "get put post delete patch body headers value absent ok swapped";
+const COMMAND_KEYS: &str = "run value absent ok swapped";
+
+/// The placeholders that are available in a request.
+fn placeholders_for(offer: OperationKind) -> &'static [&'static str] {
+    match offer {
+        OperationKind::Read | OperationKind::Dequeue => &["key", "here"],
+        OperationKind::Cas => &["key", "old", "new", "here"],
+        _ => &["key", "value", "here"],
+    }
+}
+
+impl Reader<'_> {
+    /// Returns the client, and whether it sends requests only to the leader. `leads` says whether
+    /// the status reports the leader. `tells_misses` says whether an `[[errors]]` rule identifies a
+    /// cas mismatch.
+    pub(super) fn client(
+        &self,
+        value: &Value<'_>,
+        leads: bool,
+        tells_misses: bool,
+    ) -> Result<(ClientSection, bool), FileError> {
+        let (name, place, own) = match value.get_ref() {
+            DeValue::Table(table) => match table.iter().collect::<Vec<_>>()[..] {
+                [(name, own)] => (&**name.get_ref(), name.span(), own),
+                ref several => {
+                    let says = match several.is_empty() {
+                        true => "`[client]` is empty",
+                        false => "more than one client is defined; keep only one",
+                    };
+                    let help = format!("the client kinds are {}", KINDS.join(", "));
+                    return Err(self.error(value.span(), says).with_help(help));
+                }
+            },
+            _ => (self.string(value, "a table")?, value.span(), value),
+        };
+        let to = [("any", false), ("leader", true)];
+        let to_leader = optional(own.get_ref().as_table(), "to", |whom| self.choice(whom, &to))?;
+        let (client, place) = match name {
+            "http" => self.requests(own, None, tells_misses)?,
+            "resp" => self.requests(own, Some(RequestTemplate::Redis), tells_misses)?,
+            "command" => self.requests(own, Some(RequestTemplate::Program), tells_misses)?,
+            "shim" => {
+                let table = self.table(own, "to command operations")?;
+                let offers =
+                    |list| self.list(list, |offer| self.choice(offer, &OperationKind::ALL));
+                // The default is read, write and cas, as in etcd and Maelstrom's lin-kv.
+                let offers =
+                    optional(table, "operations", offers)?.unwrap_or(vec![OperationKind::Cas]);
+                let command = self.required(table, "command", own.span())?;
+                let words = self.arguments(command, &self.request_names(&["here"]))?;
+                (ClientSection::Shim(words, offers), command.span())
+            }
+            "etcd" => {
+                let reads = optional(self.table(own, "reads")?, "reads", |reads| {
+                    self.choice(reads, &EtcdReads::ALL)
+                })?;
+                (ClientSection::Etcd(reads.unwrap_or_default()), place)
+            }
+            other => return Err(self.unknown_value(other, place, &KINDS)),
+        };
+        if to_leader == Some(true) && !leads {
+            let flaw =
+                self.error(place, "`to = \"leader\"` needs a status that reports the leader");
+            let help = "add [status.http] or another status source, with `leads`";
+            return Err(flaw.with_help(help));
+        }
+        Ok((client, to_leader == Some(true)))
+    }
+
+    /// Parses the requests. Also returns the span of the `read` request.
+    fn requests(
+        &self,
+        value: &Value<'_>,
+        run: Option<fn(Arguments) -> RequestTemplate>,
+        tells_misses: bool,
+    ) -> Result<(ClientSection, std::ops::Range<usize>), FileError> {
+        let names = OperationKind::ALL.map(|(name, _)| name).join(" ");
+        let (others, keys) =
+            if run.is_none() { ("to headers", HTTP_KEYS) } else { ("to", COMMAND_KEYS) };
+        let table = self.table(value, &format!("{others} {names}"))?;
+        let shared = self.headers(table, &self.request_names(&["here"]))?;
+        let mut requests = BTreeMap::new();
+        for (name, offer) in OperationKind::ALL {
+            let Some((key, request)) = table.get_key_value(name) else { continue };
+            let known = self.request_names(placeholders_for(offer));
+            let mut exchange = self.exchange((name, key.span()), request, run, keys, &known)?;
+            self.check_complete(offer, &exchange, tells_misses)?;
+            if let RequestTemplate::Http { headers, .. } = &mut exchange.request {
+                // A request's own header overrides a shared one.
+                for (name, text) in &shared {
+                    headers.entry(name.clone()).or_insert_with(|| text.clone());
+                }
+            }
+            requests.insert(offer, exchange);
+        }
+        self.required(table, "read", value.span())?;
+        self.required(table, "write", value.span())?;
+        let place = requests[&OperationKind::Read].span.clone();
+        Ok((ClientSection::Requests(requests), place))
+    }
+
+    /// Checks that a request uses all of its arguments, and that a cas can detect a mismatch.
+    fn check_complete(
+        &self,
+        offer: OperationKind,
+        exchange: &Exchange,
+        tells_misses: bool,
+    ) -> Result<(), FileError> {
+        // Some locks do not record their holder.
+        let is_free = |word: &str| {
+            word == "here"
+                || word == "value"
+                    && matches!(offer, OperationKind::Acquire | OperationKind::Release)
+        };
+        let mut words = placeholders_for(offer).iter().filter(|word| !is_free(word));
+        if let Some(word) = words.find(|word| !exchange.request.names(word)) {
+            let says = format!("`{}` does not use the placeholder {{{word}}}", offer.name());
+            return Err(self.error(exchange.span.clone(), says).with_help(match *word {
+                "key" => "add {key} to the path, the body or the command",
+                _ => "add it to the path, the body or the command",
+            }));
+        }
+        let is_http = matches!(exchange.request, RequestTemplate::Http { .. });
+        let is_told = exchange.extractors.contains_key("swapped") || tells_misses;
+        if is_http && offer == OperationKind::Cas && !is_told {
+            let says = "`cas` has no way to distinguish a successful swap from a mismatch";
+            return Err(self.error(exchange.span.clone(), says).with_help(
+                "add swapped = \"/pointer/to/a/boolean\", or an [[errors]] rule with means = \
+                 \"mismatch\"",
+            ));
+        }
+        Ok(())
+    }
+}

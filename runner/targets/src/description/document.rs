@@ -1,0 +1,472 @@
+//! Parses the top level of a target file.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use toml::de::{DeTable, DeValue};
+use whitewater_checker::target::{Guarantees, Reads};
+
+use super::client::ClientSection;
+use super::error::FileError;
+use super::exchange::{ErrorClass, ErrorRule, Exchange};
+use super::notation::{Arguments, READINESS, SIGNAL, TIME, readiness, signal, time};
+use super::reader::{Reader, Value, optional};
+use super::status::StatusSource;
+use crate::node::SetupStep;
+use crate::profile::{Lifecycle, OperationKind, Profile, Readiness, StatusFields};
+use crate::template::{
+    AllowedNames, List, Scope, Template, canonical, is_identifier, split_offset,
+};
+
+/// The JSON schema of target files, for editors. `tests/descriptions.rs` keeps it in sync with the
+/// parser.
+pub const SCHEMA: &str = include_str!("schema.json");
+
+/// Target files are short, so a larger file is probably the wrong one.
+const FILE_BYTES_MAX: usize = 256 << 10;
+/// The maximum number of lists, files, variables or rules.
+const ENTRIES_MAX: usize = 64;
+/// The maximum number of ports per node, including derived ports.
+const PORTS_MAX: usize = 8;
+/// Built-in placeholder names, which cannot be used for ports or lists.
+const RESERVED: [&str; 13] = [
+    "id", "name", "host", "dir", "here", "key", "value", "old", "new", "first", "all", "others",
+    "env",
+];
+/// The default build timeout.
+const BUILT_WITHIN: Duration = Duration::from_secs(600);
+/// The default interval between status polls if each poll starts a program.
+const PROGRAM_EVERY: Duration = Duration::from_secs(1);
+/// Log lines that indicate a bug in any server. Exception tracebacks are not included, because a
+/// correct server may log one when a client disconnects.
+const PANICS: [&str; 4] =
+    ["^panic: ", "^fatal error: ", "Assertion .*failed", "^thread '.*' .*panicked at "];
+
+const KEYS: &str = "kind ports command join order prepare prepare_first setup join_after setup_last after_start files \
+                    lists env stop stop_within ready panics client errors status state promises times build";
+
+/// A parsed target file: how to start a third-party server, how to talk to it, and which guarantees
+/// to check.
+#[derive(Clone, Debug)]
+pub struct TargetFile {
+    /// The file name. `lines` has the line number of each top-level key and each key of the client
+    /// table.
+    pub(crate) file: String,
+    pub(crate) lines: BTreeMap<String, usize>,
+    pub(crate) profile: Profile,
+    pub(crate) command: Arguments,
+    /// Extra arguments for the first start of every node except the first.
+    pub(crate) join: Option<Arguments>,
+    /// Commands to run before a node's first start: for the first node, and for the others.
+    pub(crate) prepare: [Vec<Arguments>; 2],
+    pub(crate) steps: BTreeMap<SetupStep, Vec<Arguments>>,
+    /// The path and contents of each file to write.
+    pub(crate) files: Vec<(Template, Template)>,
+    pub(crate) lists: BTreeMap<String, List>,
+    pub(crate) env: Vec<(String, Template)>,
+    pub(crate) client: Option<ClientSection>,
+    /// Send requests only to the leader, because a follower's response would look like a lost
+    /// write.
+    pub(crate) to_leader: bool,
+    /// The first matching rule applies.
+    pub(crate) errors: Vec<ErrorRule>,
+    pub(crate) status: Option<StatusSource>,
+    pub(crate) state: Option<Exchange>,
+    pub(crate) build: Option<BuildSection>,
+}
+
+/// The `[build]` section.
+#[derive(Clone, Debug)]
+pub(crate) struct BuildSection {
+    /// Runs in the target file's folder.
+    pub(crate) command: Arguments,
+    /// Relative to that folder.
+    pub(crate) program: PathBuf,
+    pub(crate) within: Duration,
+}
+
+/// Deserializes another TOML file, such as whitewater.toml, with the same style of error messages.
+///
+/// # Errors
+/// Returns the first problem in the file.
+pub fn from_toml<T: DeserializeOwned>(file: &str, text: &str) -> Result<T, FileError> {
+    check_size(file, text)?;
+    toml::from_str(text).map_err(|error| FileError::from_toml(file, text, &error))
+}
+
+fn check_size(file: &str, text: &str) -> Result<(), FileError> {
+    let bytes = text.len();
+    if bytes <= FILE_BYTES_MAX {
+        return Ok(());
+    }
+    let says = format!(
+        "the file has {bytes} bytes, but the limit is {FILE_BYTES_MAX}; is this the right \
+         file?"
+    );
+    Err(FileError::whole(file, says, None))
+}
+
+/// Parses a target file. `file` is the name to use in messages, and `environment` resolves
+/// `{env.VAR}`.
+///
+/// # Errors
+/// Returns the first problem in the file.
+pub fn read(
+    file: &str,
+    text: &str,
+    environment: &dyn Fn(&str) -> Option<String>,
+) -> Result<TargetFile, FileError> {
+    check_size(file, text)?;
+    let whole = DeTable::parse(text).map_err(|error| FileError::from_toml(file, text, &error))?;
+    let table = whole.get_ref();
+    let (ports, lists) = (Vec::new(), Vec::new());
+    let mut reader = Reader { file, text, environment, ports, lists };
+    reader.has_only(table, KEYS)?;
+    let kinds = [("server", false), ("maelstrom", true)];
+    let is_wired = optional(table, "kind", |kind| reader.choice(kind, &kinds))?.unwrap_or(false);
+    if !table.contains_key("command") {
+        return Err(FileError::missing((file, text), None, "command"));
+    }
+    [reader.ports, reader.lists] = reader.names(table)?;
+    match is_wired {
+        true => reader.reject_non_maelstrom_keys(table)?,
+        false if reader.ports.is_empty() => {
+            let help = "list the ports that a node listens on, client port first: ports = [\"http\", \
+                 \"raft\"]";
+            return Err(FileError::missing((file, text), None, "ports").with_help(help));
+        }
+        false => {}
+    }
+    reader.description(table, is_wired)
+}
+
+/// Collects the placeholders with an offset, such as `http+10000`, from all strings in a value.
+fn collect_offset_names(value: &Value<'_>, names: &mut BTreeSet<String>) {
+    match value.get_ref() {
+        DeValue::String(text) => {
+            names.extend(Template::parse(text).offset_names().map(str::to_owned))
+        }
+        DeValue::Array(list) => list.iter().for_each(|value| collect_offset_names(value, names)),
+        DeValue::Table(table) => {
+            table.values().for_each(|value| collect_offset_names(value, names))
+        }
+        _ => {}
+    }
+}
+
+impl Reader<'_> {
+    /// Collects the names that placeholders can refer to: the ports, followed by any derived ports,
+    /// and the lists.
+    fn names(&self, table: &DeTable<'_>) -> Result<[Vec<String>; 2], FileError> {
+        let port = |port| Ok((self.string(port, "a string")?, port.span()));
+        let ports = optional(table, "ports", |ports| self.list(ports, port))?.unwrap_or_default();
+        let is_derived = |name: &str, ports: &[(&str, _)]| {
+            split_offset(name).is_some_and(|(base, _)| ports.iter().any(|(port, _)| *port == base))
+        };
+        // The first port is the clients', and is never derived.
+        let is_own = |(name, _): &(&str, _)| *name == ports[0].0 || !is_derived(name, &ports);
+        let (ports, declared): (Vec<_>, Vec<_>) = ports.iter().cloned().partition(is_own);
+        let mut derived: BTreeSet<String> =
+            declared.iter().map(|(name, _)| canonical(name)).collect();
+        table.values().for_each(|value| collect_offset_names(value, &mut derived));
+        derived.retain(|name| is_derived(name, &ports));
+        let lists = optional(table, "lists", |lists| self.entries(lists))?.into_iter().flatten();
+        let lists: Vec<_> = lists.map(|(name, _)| (&**name.get_ref(), name.span())).collect();
+        let mut seen = BTreeSet::new();
+        let all = ports.iter().map(|port| (port, "port"));
+        for ((word, span), what) in all.chain(lists.iter().map(|list| (list, "list"))) {
+            let says = match *word {
+                word if !is_identifier(word) => format!(
+                    "invalid {what} name: use letters, digits and _, and start with a letter"
+                ),
+                word if RESERVED.contains(&word) => {
+                    format!(
+                        "`{word}` cannot be a {what} name, because {{{word}}} is a built-in \
+                         placeholder"
+                    )
+                }
+                word if !seen.insert(word) => {
+                    format!("the name `{word}` is used twice; each port and list needs its own")
+                }
+                _ => continue,
+            };
+            return Err(self.error(span.clone(), says));
+        }
+        let count = |key: &str| match table.get(key).map(|it| it.get_ref()) {
+            Some(DeValue::Array(list)) => list.len(),
+            Some(DeValue::Table(table)) => table.len(),
+            _ => 0,
+        };
+        let counted = ["lists", "files", "errors", "panics", "env"];
+        if ports.len() + derived.len() > PORTS_MAX
+            || counted.iter().any(|key| count(key) > ENTRIES_MAX)
+        {
+            let says = format!(
+                "too many entries: the limits are {PORTS_MAX} ports, and {ENTRIES_MAX} each of \
+                 lists, files, variables, errors and panics"
+            );
+            return Err(FileError::whole(self.file, says, None));
+        }
+        let [ports, lists] =
+            [ports, lists].map(|all| all.into_iter().map(|(name, _)| name.to_owned()));
+        Ok([ports.chain(derived).collect(), lists.collect()])
+    }
+
+    /// Rejects keys that do not apply to Maelstrom nodes.
+    fn reject_non_maelstrom_keys(&self, table: &DeTable<'_>) -> Result<(), FileError> {
+        for (key, help) in [
+            ("ports", "remove `ports`"),
+            ("client", "remove it: clients use Maelstrom's lin-kv workload"),
+            ("status", "use [status.wire], which reads the status from the messages between nodes"),
+            ("state", "remove it: Maelstrom nodes cannot be queried for their state"),
+            ("ready", "remove it: a node is ready when it has replied to `init`"),
+        ] {
+            let Some((name, value)) = table.get_key_value(key) else { continue };
+            let place = match value.get_ref() {
+                DeValue::Array(list) => list.first().map(|first| first.span()),
+                DeValue::Table(own) if key == "status" => {
+                    let is_asked =
+                        own.keys().any(|key| !["wire", "every"].contains(&&**key.get_ref()));
+                    is_asked.then(|| self.header(value))
+                }
+                DeValue::Table(_) => Some(self.header(value)),
+                _ => Some(name.span()),
+            };
+            if let Some(place) = place {
+                let says = format!(
+                    "`{key}` cannot be used with `kind = \"maelstrom\"`, whose nodes communicate \
+                     over stdin and stdout"
+                );
+                return Err(self.error(place, says).with_help(help));
+            }
+        }
+        Ok(())
+    }
+
+    fn description(&self, table: &DeTable<'_>, is_wired: bool) -> Result<TargetFile, FileError> {
+        let known = self.node_names();
+        let commands = |key: &str| optional(table, key, |it| self.commands(it, &known));
+        let errors = |rules| self.list(rules, |rule| self.error_rule(rule));
+        let errors: Vec<ErrorRule> = optional(table, "errors", errors)?.unwrap_or_default();
+        let status = optional(table, "status", |status| self.status(status, is_wired))?.flatten();
+        let (status, tells) =
+            status.map(|(status, tells)| (Some(status), tells)).unwrap_or_default();
+        let tells_misses = errors.iter().any(|rule| rule.means == ErrorClass::Mismatch);
+        let client = |client| self.client(client, tells.leads, tells_misses);
+        let (client, to_leader) = optional(table, "client", client)?.unzip();
+        let profile = self.profile(table, is_wired, client.as_ref(), tells)?;
+        let is_stale = profile.promised.reads == Reads::Stale;
+        let state = |state| self.state(state, status.is_some(), is_stale);
+        let state = optional(table, "state", state)?.flatten();
+        let others = commands("prepare")?.unwrap_or_default();
+        let first = commands("prepare_first")?.unwrap_or_else(|| others.clone());
+        let mut steps = BTreeMap::new();
+        for step in SetupStep::ALL {
+            steps.extend(commands(step.key())?.map(|commands| (step, commands)));
+        }
+        let env = optional(table, "env", |env| self.entries(env))?.into_iter().flatten();
+        let env = env.map(|(name, it)| Ok((name.get_ref().to_string(), self.text(it, &known)?)));
+        let description = TargetFile {
+            file: self.file.to_owned(),
+            lines: self.lines(table),
+            profile,
+            command: self.arguments(&table["command"], &known)?,
+            join: optional(table, "join", |join| self.arguments(join, &known))?,
+            prepare: [first, others],
+            steps,
+            files: self.files(table)?,
+            lists: optional(table, "lists", |lists| self.parse_lists(lists))?.unwrap_or_default(),
+            env: env.collect::<Result<_, _>>()?,
+            client,
+            to_leader: to_leader.unwrap_or(false),
+            errors,
+            status,
+            state,
+            build: optional(table, "build", |build| self.build(build))?,
+        };
+        match (&description.client, &description.errors[..], table.get("errors")) {
+            (None, ..) if !is_wired => {
+                let help = "add one of [client.http], [client.resp], [client.shim], [client.command] or \
+                     [client.etcd]";
+                Err(FileError::whole(
+                    self.file,
+                    "a `[client.*]` section is missing",
+                    Some(help.into()),
+                ))
+            }
+            (Some(ClientSection::Etcd(_)), [_, ..], Some(rules)) => {
+                let first = rules.get_ref().get(0).unwrap_or(rules);
+                let says = "[[errors]] cannot be used with [client.etcd], which classifies etcd's \
+                     errors itself";
+                Err(self.error(first.span(), says).with_help("remove [[errors]]"))
+            }
+            _ => Ok(description),
+        }
+    }
+
+    /// Builds the target's static properties.
+    fn profile(
+        &self,
+        table: &DeTable<'_>,
+        is_wired: bool,
+        client: Option<&ClientSection>,
+        tells: StatusFields,
+    ) -> Result<Profile, FileError> {
+        let part = |key, keys| optional(table, key, |part| self.table(part, keys));
+        let (promises, times) =
+            (part("promises", "reads persistent")?, part("times", "election restart")?);
+        let lasts = |table: Option<&DeTable<'_>>, key: &str, usual: Duration| {
+            let time = optional(table, key, |value| self.parsed(value, TIME, time));
+            time.map(|time| time.unwrap_or(usual))
+        };
+        let usual = Lifecycle::default();
+        let every = if tells.source == "command" { PROGRAM_EVERY } else { usual.poll_every };
+        let orders = [("together", false), ("one-by-one", true)];
+        let ready = |ready| self.parsed(ready, READINESS, readiness);
+        let status = table.get("status").and_then(|status| status.get_ref().as_table());
+        let manner = Lifecycle {
+            is_wired,
+            one_by_one: optional(table, "order", |order| self.choice(order, &orders))?
+                .unwrap_or(false),
+            ready: optional(table, "ready", ready)?.unwrap_or(Readiness::Listens),
+            ready_within: lasts(times, "restart", Duration::from_secs(30))?,
+            stop: optional(table, "stop", |stop| self.parsed(stop, SIGNAL, signal))?
+                .unwrap_or(usual.stop),
+            stop_within: lasts(Some(table), "stop_within", usual.stop_within)?,
+            election: lasts(times, "election", Duration::from_secs(1))?,
+            poll_every: lasts(status, "every", every)?,
+        };
+        let reads = [("linearizable", Reads::Linearizable), ("stale", Reads::Stale)];
+        let reads = optional(promises, "reads", |it| self.choice(it, &reads))?;
+        let persistent = optional(promises, "persistent", |truth| self.boolean(truth))?;
+        let panic = |pattern| self.pattern(pattern, &self.global_names());
+        let panics =
+            optional(table, "panics", |panics| self.list(panics, panic))?.unwrap_or_default();
+        let panics = panics.iter().filter_map(|it| it.compile(&Scope::EMPTY).ok());
+        let panics = panics.map(|pattern| pattern.as_str().to_owned());
+        Ok(Profile {
+            ports: self.ports.clone(),
+            ports_apart: !is_wired,
+            offers: match client {
+                Some(ClientSection::Requests(requests)) => requests.keys().copied().collect(),
+                Some(ClientSection::Shim(_, offers)) => offers.iter().copied().collect(),
+                // Both etcd and lin-kv have a cas.
+                Some(ClientSection::Etcd(_)) | None => [OperationKind::Cas].into_iter().collect(),
+            },
+            tells,
+            // Maelstrom nodes are assumed to keep their state in memory only.
+            promised: Guarantees {
+                reads: reads.unwrap_or(Reads::Linearizable),
+                persistent: persistent.unwrap_or(!is_wired),
+            },
+            manner,
+            traces: false,
+            panics: PANICS.iter().map(|it| (*it).to_owned()).chain(panics).collect(),
+        })
+    }
+
+    /// The placeholders that are available outside the context of a node.
+    fn global_names(&self) -> AllowedNames<'static> {
+        AllowedNames { ports: &[], lists: &[], words: &["here"], others: false, node: false }
+    }
+
+    /// Parses `[lists]`.
+    fn parse_lists(&self, value: &Value<'_>) -> Result<BTreeMap<String, List>, FileError> {
+        let known =
+            AllowedNames { lists: &[], words: &["here"], others: false, ..self.node_names() };
+        let list = |value: &Value<'_>| {
+            let (each, between) = match value.get_ref().is_table() {
+                true => {
+                    let table = self.table(value, "each between")?;
+                    let between = optional(table, "between", |it| self.string(it, "a string"))?;
+                    (self.required(table, "each", value.span())?, between)
+                }
+                false => (value, None),
+            };
+            let expected = "a string, or a table with `each` and `between`";
+            // Entries that end with a newline need no separator.
+            let usual = if self.string(each, expected)?.ends_with('\n') { "" } else { "," };
+            let between = between.unwrap_or(usual).to_owned();
+            Ok(List { each: self.text(each, &known)?, between })
+        };
+        let lists = self.entries(value)?.iter();
+        lists.map(|(name, value)| Ok((name.get_ref().to_string(), list(value)?))).collect()
+    }
+
+    /// Parses `[files]`.
+    fn files(&self, table: &DeTable<'_>) -> Result<Vec<(Template, Template)>, FileError> {
+        let known = self.node_names();
+        let files = optional(table, "files", |files| self.entries(files))?.into_iter().flatten();
+        let file = |(path, text): (&toml::Spanned<toml::de::DeString<'_>>, &Value<'_>)| {
+            let (name, span) = (path.get_ref(), path.span());
+            if !name.starts_with("{dir}/") || name.split('/').any(|part| part == "..") {
+                let flaw =
+                    self.error(span, "files can be written only inside the node's data folder");
+                return Err(flaw.with_help("start the path with {dir}/ and do not use `..`"));
+            }
+            Ok((self.validated(Template::parse(name), span, &known)?, self.text(text, &known)?))
+        };
+        files.map(file).collect()
+    }
+
+    fn build(&self, value: &Value<'_>) -> Result<BuildSection, FileError> {
+        let table = self.table(value, "command program timeout")?;
+        let command = self.required(table, "command", value.span())?;
+        let program = self.required(table, "program", value.span())?;
+        let within = optional(table, "timeout", |within| self.parsed(within, TIME, time))?;
+        Ok(BuildSection {
+            command: self.arguments(command, &self.global_names())?,
+            program: self.string(program, "a string")?.into(),
+            within: within.unwrap_or(BUILT_WITHIN),
+        })
+    }
+
+    fn lines(&self, table: &DeTable<'_>) -> BTreeMap<String, usize> {
+        let clients = table.get("client").and_then(|clients| clients.get_ref().as_table());
+        let clients = clients.into_iter().flat_map(|clients| clients.values());
+        let of_clients = clients.filter_map(|client| client.get_ref().as_table()).flatten();
+        let line = |at: usize| self.text[..at].matches('\n').count() + 1;
+        // Top-level keys come last, so that they take precedence.
+        let keys = of_clients.chain(table);
+        keys.map(|(key, _)| (key.get_ref().to_string(), line(key.span().start))).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_port_with_an_offset_becomes_a_port_of_its_own() {
+        let text = |request: &str| {
+            format!(
+                "ports = ['http', 'http+1', 'raft']\ncommand = 'x {{http + 10000}} {{all.raft-1}} {{id-1}}'\n\
+                 [client.http]\nread = {{ get = '/{{key}}{request}' }}\nwrite = {{ get = '/{{key}}/{{value}}' }}\n"
+            )
+        };
+        let description =
+            read("x.toml", &text(""), &|_| None).unwrap_or_else(|flaw| panic!("{flaw}"));
+        let profile = &description.profile;
+        assert_eq!(profile.ports, ["http", "raft", "http+1", "http+10000", "raft-1"]);
+        let reservation = whitewater_processes::Reservation::alone(profile.ports_from(7_100));
+        let places = BTreeMap::from([(1, profile.node_address(&reservation, 1))]);
+        let words =
+            description.command.fill(&Scope { addresses: &places, node: 1, ..Scope::EMPTY });
+        let below_raft = format!("10.0.0.1:{}", places[&1].port("raft").unwrap() - 1);
+        assert_eq!(words, ["x", "17100", &below_raft, "0"]);
+        let flaw = read("x.toml", &text("{http+1}"), &|_| None).unwrap_err();
+        assert!(flaw.says.contains("cannot have an offset here"), "{flaw}");
+    }
+
+    #[test]
+    fn line_numbers_are_recorded_for_top_level_and_client_keys() {
+        let text = "ports = [\"http\"]\ncommand = \"x\"\n\n[client.http]\nread = { get = \"/{key}\" }\n\
+                    write = { get = \"/{key}/{value}\" }\n\n[[errors]]\nstatus = 500\nmeans = 'refused'\n";
+        let lines = read("x.toml", text, &|_| None).unwrap_or_else(|flaw| panic!("{flaw}")).lines;
+        let keys = ["ports", "command", "client", "read", "errors", "cas", "status"];
+        let lines = keys.map(|key| lines.get(key).copied());
+        assert_eq!(lines, [Some(1), Some(2), Some(4), Some(5), Some(8), None, None]);
+    }
+}

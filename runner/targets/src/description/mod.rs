@@ -1,0 +1,40 @@
+//! Parses and validates target files, the TOML files that describe a third-party server.
+//!
+//! Nothing here starts a process or sends a request. The keys are documented in `schema.json` for
+//! editors and in the manual for people. Every value is validated while it is parsed: in a file
+//! that was accepted, every placeholder can be expanded, every regular expression compiles, and the
+//! client and status sections are complete. Only running the server shows whether the file is also
+//! correct.
+
+mod client;
+mod document;
+mod error;
+mod exchange;
+mod notation;
+mod reader;
+mod status;
+
+pub(crate) use client::ClientSection;
+pub use client::EtcdReads;
+pub(crate) use document::BuildSection;
+pub use document::{SCHEMA, TargetFile, from_toml, read};
+pub use error::{FileError, suggest_names};
+pub(crate) use exchange::{ErrorClass, ErrorRule, Exchange, Extractor, RequestTemplate, Rule};
+pub(crate) use notation::{Arguments, Pattern};
+pub(crate) use status::{StatusSource, WireStatus};
+
+/// The former name of [`TargetFile`].
+#[deprecated(note = "renamed to `TargetFile`")]
+pub type Description = TargetFile;
+
+/// The former name of [`from_toml`].
+#[deprecated(note = "renamed to `from_toml`")]
+pub use self::from_toml as tables;
+
+/// The former name of [`FileError`].
+#[deprecated(note = "renamed to `FileError`")]
+pub type Flaw = FileError;
+
+/// The former name of [`suggest_names`].
+#[deprecated(note = "renamed to `suggest_names`")]
+pub use self::suggest_names as those_there_are;

@@ -1,0 +1,186 @@
+//! Parses `[status.*]` and `[state.*]`, which say how to get a node's role, term and state hash.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use toml::de::DeTable;
+
+use super::error::FileError;
+use super::exchange::{Exchange, Extractor, RequestTemplate};
+use super::notation::{Arguments, Pattern};
+use super::reader::{Reader, Value, optional};
+use crate::profile::StatusFields;
+use crate::template::Template;
+
+/// The source of a node's role and term.
+#[derive(Clone, Debug)]
+pub(crate) enum StatusSource {
+    /// The response to a request.
+    Request(Box<Exchange>),
+    /// The node's log. The patterns `leads`, `follows` and `term` are matched against each line,
+    /// and the last match counts. A capture group named `term` holds the term.
+    Log(BTreeMap<&'static str, Pattern>),
+    /// The messages between Maelstrom nodes.
+    Wire(WireStatus),
+}
+
+/// JSON pointers into message bodies.
+#[derive(Clone, Debug)]
+pub(crate) struct WireStatus {
+    /// The sender's term.
+    pub(crate) term: Template,
+    /// Matches messages that only a leader sends.
+    pub(crate) leads: Option<Extractor>,
+}
+
+type Source = (&'static str, Option<fn(Arguments) -> RequestTemplate>, &'static str);
+const COMMAND_KEYS: &str = "run port term leads leader commit";
+/// The kinds of status and state source, each with its allowed keys.
+const STATUSES: [Source; 5] = [
+    ("http", None, "port get post body headers groups term leads leader commit"),
+    ("command", Some(RequestTemplate::Program), COMMAND_KEYS),
+    ("log", None, "leads follows term"),
+    ("resp", Some(RequestTemplate::Redis), COMMAND_KEYS),
+    ("wire", None, "term leads"),
+];
+const STATES: [Source; 2] = [
+    ("http", None, "port get post body hash at"),
+    ("command", Some(RequestTemplate::Program), "run hash at"),
+];
+
+impl Reader<'_> {
+    /// Returns the single source in a table, with its name and value, or `None` if the table has
+    /// none.
+    fn source<'v, 't>(
+        &self,
+        (of, asked): (&str, &str),
+        table: &'v DeTable<'t>,
+        sources: &[Source],
+    ) -> Result<Option<(Source, String, &'v Value<'t>)>, FileError> {
+        let mut written = sources.iter().filter_map(|source| Some((source, table.get(source.0)?)));
+        let Some((first, value)) = written.next() else { return Ok(None) };
+        let name = |source: &Source| format!("[{of}.{}]", source.0);
+        if let Some((second, other)) = written.next() {
+            let (one, two) = (name(first), name(second));
+            let says = format!("two sources {asked}are defined, {one} and {two}; keep only one");
+            return Err(self.error(other.span(), says));
+        }
+        Ok(Some((*first, name(first), value)))
+    }
+
+    /// Parses `[status]`. Also returns which fields the status contains.
+    pub(super) fn status(
+        &self,
+        value: &Value<'_>,
+        is_wired: bool,
+    ) -> Result<Option<(StatusSource, StatusFields)>, FileError> {
+        let table = self.table(value, "every http command log resp wire")?;
+        let Some(((source, run, keys), name, own)) =
+            self.source(("status", ""), table, &STATUSES)?
+        else {
+            if table.is_empty() {
+                return Ok(None);
+            }
+            let flaw = self.error(value.span(), "`[status]` sets `every` but has no source");
+            let help = "add [status.http], [status.command], [status.log] or [status.resp]";
+            return Err(flaw.with_help(help));
+        };
+        let known = self.node_names();
+        let tells = StatusFields { source, ..StatusFields::default() };
+        let (status, tells) = match source {
+            "log" => {
+                let table = self.table(own, keys)?;
+                let mut patterns = BTreeMap::new();
+                for key in keys.split(' ') {
+                    let pattern = optional(table, key, |it| self.pattern(it, &known))?;
+                    patterns.extend(pattern.map(|pattern| (key, pattern)));
+                }
+                let leads_in = table.get("leads").and_then(|it| it.get_ref().as_str());
+                let term = patterns.contains_key("term")
+                    || leads_in.is_some_and(|it| it.contains("<term>"));
+                let leads = patterns.contains_key("leads");
+                (StatusSource::Log(patterns), StatusFields { leads, term, in_log: true, ..tells })
+            }
+            "wire" => {
+                let table = self.table(own, keys)?;
+                let leads =
+                    optional(table, "leads", |it| self.extractor("leads", it, true, &known))?;
+                let says = "expected a JSON pointer into the message body, such as \"/term\"";
+                let term = self.pointer(self.required(table, "term", own.span())?, &known, says)?;
+                if !is_wired {
+                    let flaw = self
+                        .error(own.span(), "[status.wire] works only with `kind = \"maelstrom\"`");
+                    let help = "use [status.http], [status.command], [status.log] or [status.resp] \
+                         instead";
+                    return Err(flaw.with_help(help));
+                }
+                let tells = StatusFields { leads: leads.is_some(), term: true, ..tells };
+                (StatusSource::Wire(WireStatus { term, leads }), tells)
+            }
+            _ => {
+                let asked = self.exchange((&name, own.span()), own, run, keys, &known)?;
+                let has = |key| asked.extractors.contains_key(key);
+                let (leader, term, groups) = (has("leader"), has("term"), has("groups"));
+                let tells = StatusFields {
+                    leads: has("leads") || leader,
+                    leader,
+                    term: term && !groups,
+                    groups: term && groups,
+                    ..tells
+                };
+                (StatusSource::Request(Box::new(asked)), tells)
+            }
+        };
+        let tells_commit =
+            matches!(&status, StatusSource::Request(it) if it.extractors.contains_key("commit"));
+        if !(tells.leads || tells.term || tells.groups || tells_commit) {
+            let help = match source {
+                "http" => {
+                    "add leads = \"/pointer/to/a/boolean\", or one of term, leader and commit"
+                }
+                _ => "add leads = 'a regular expression', or term",
+            };
+            return Err(self
+                .error(own.span(), format!("{name} does not extract any field"))
+                .with_help(help));
+        }
+        Ok(Some((status, tells)))
+    }
+
+    /// Parses `[state]`, the request for a state hash that must be equal on all nodes at the end of
+    /// a run.
+    pub(super) fn state(
+        &self,
+        value: &Value<'_>,
+        has_status: bool,
+        is_stale: bool,
+    ) -> Result<Option<Exchange>, FileError> {
+        let table = self.table(value, "http command")?;
+        let Some(((_, run, keys), name, own)) =
+            self.source(("state", "for the state "), table, &STATES)?
+        else {
+            return Ok(None);
+        };
+        let asked = self.exchange((&name, own.span()), own, run, keys, &self.node_names())?;
+        self.required(self.entries(own)?, "hash", own.span())?;
+        if !has_status {
+            let says =
+                "[state] needs [status], because only nodes that report a status are compared";
+            let help = "add [status.http] or another status source";
+            return Err(self.error(self.header(value), says).with_help(help));
+        }
+        if is_stale && !asked.extractors.contains_key("at") {
+            let says = "with stale reads, [state] needs `at` to distinguish a lagging node from a \
+                 diverged one";
+            let help = "add `at`, which extracts the node's applied index";
+            return Err(self.error(self.header(value), says).with_help(help));
+        }
+        Ok(Some(asked))
+    }
+
+    /// The span of a table header. For an implicit table, that is `[client` in `[client.http]`.
+    pub(super) fn header(&self, table: &Value<'_>) -> Range<usize> {
+        let Range { start, end } = table.span();
+        start - usize::from(self.text[..start].ends_with('['))..end
+    }
+}

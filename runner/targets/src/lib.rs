@@ -1,0 +1,331 @@
+//! Servers under test: how to start their nodes and how to talk to them.
+//!
+//! Code outside this crate does not need to know which target it is testing. A target classifies
+//! each response: did the operation take effect, and can it still do so? Retries, redirects and
+//! recording are left to the workload's client. The request and response types come from the
+//! bundled server's client library.
+
+mod build;
+mod bundled;
+mod catalogue;
+pub mod description;
+mod node;
+mod profile;
+mod readiness;
+mod template;
+mod third_party;
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use whitewater_checker::LivenessBounds;
+/// The name of the bundled server, the only target that writes journals.
+pub use whitewater_checker::target::BUNDLED;
+pub use whitewater_checker::target::{Guarantees, Reads};
+pub use whitewater_client::{
+    ANSWER_GRACE, AdminRequest, Answer, Answered, Change, ClientError, GroupStatus, Members, Next,
+    NodeStatus, Request,
+};
+
+pub use build::run_build;
+use bundled::Bundled;
+pub use catalogue::{build_in_folder, kinds, template_for};
+pub use description::EtcdReads;
+pub use node::{NodeAddress, NodeSetup, Preparation, SetupStep};
+pub use profile::{
+    Lifecycle, OperationKind, Profile, Readiness, StatusFields, SupportedOperations,
+};
+use whitewater_processes::{Launch, Spawner};
+
+/// The names of the built-in targets.
+pub fn names() -> impl Iterator<Item = &'static str> {
+    std::iter::once(BUNDLED).chain(catalogue::names())
+}
+
+/// Selects the build of a server to test, and extra settings for its nodes.
+#[derive(Clone, Debug, Default)]
+pub struct ServerBuild {
+    /// The executable, or `None` for the target's default.
+    pub program: Option<PathBuf>,
+    /// A second executable, which nodes run after a `swap` fault.
+    pub other: Option<PathBuf>,
+    /// The mutant to enable.
+    pub mutant: Option<String>,
+    /// Extra arguments for every node.
+    pub arguments: Vec<OsString>,
+    /// Extra arguments per node, assigned round-robin.
+    pub arguments_each: Vec<Vec<OsString>>,
+    /// Extra environment variables for every node.
+    pub environment: Vec<(OsString, OsString)>,
+    /// Overrides the `reads` setting of `[client.etcd]`.
+    pub etcd_reads: Option<EtcdReads>,
+}
+
+/// Loads a built-in target by name, or a target file by path.
+///
+/// # Errors
+/// Returns a message if there is no such target, or its file is invalid.
+pub fn by_name(name: &str, build: &ServerBuild) -> Result<Arc<dyn Target>, String> {
+    match name {
+        BUNDLED => Ok(Arc::new(Bundled::new(build.clone()))),
+        other => Ok(Arc::new(catalogue::find(other, build)?)),
+    }
+}
+
+/// The liveness guarantees of a target, if they are known.
+pub fn promises(name: &str, nodes: u32) -> Option<LivenessBounds> {
+    (name == BUNDLED).then(|| bundled::promises(nodes))
+}
+
+/// A boxed future, as returned by trait objects.
+pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// A kind of server under test.
+pub trait Target: Send + Sync {
+    /// The name shown in reports.
+    fn name(&self) -> &str;
+
+    /// Its capabilities and guarantees.
+    fn profile(&self) -> Profile;
+
+    /// The location of a key in the target file, such as `store.toml, line 3`. Returns `None` if
+    /// the key is not set or the target has no file.
+    fn place_of(&self, _key: &str) -> Option<String> {
+        None
+    }
+
+    /// The major and minor version of `program`, for servers that cannot be downgraded once all
+    /// members were upgraded.
+    fn minor_version(&self, _spawner: &Spawner, _program: &Path) -> Option<(u32, u32)> {
+        None
+    }
+
+    /// The command that starts a node.
+    fn launch(&self, node: &NodeSetup) -> Launch;
+
+    /// The files to write and commands to run before a node's first start.
+    fn prepare(&self, _node: &NodeSetup) -> Preparation {
+        Preparation::default()
+    }
+
+    /// The commands to run for a node at `step`, in order.
+    fn step(&self, _step: SetupStep, _node: &NodeSetup) -> Vec<Launch> {
+        Vec::new()
+    }
+
+    /// Creates a client with its own connections and session. `addresses` says where it reaches
+    /// each node's client port.
+    fn client(&self, addresses: BTreeMap<u32, SocketAddr>, leader: LeaderHint) -> Box<dyn Client>;
+
+    /// Creates a client for nodes that communicate over stdin and stdout. Returns `None` for other
+    /// targets.
+    fn wired_client(
+        &self,
+        _wire: Box<dyn MessageChannel>,
+        _leader: LeaderHint,
+    ) -> Option<Box<dyn Client>> {
+        None
+    }
+
+    /// Derives node status from the messages between stdin/stdout nodes. Returns `None` unless the
+    /// target file has `[status.wire]`.
+    fn listener(&self) -> Option<Arc<dyn MessageObserver>> {
+        None
+    }
+
+    /// Makes the target's client, shim, status and state programs enter these namespaces, so that
+    /// they see the same data folders as the nodes.
+    fn use_namespaces(&self, _namespaces: Vec<PathBuf>) {}
+
+    /// Assumptions that its clients made and responses that they ignored, to be shown with the verdict.
+    fn warnings(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Creates the status probe. Returns `None` if the nodes do not report their status.
+    fn probe(&self, nodes: &BTreeMap<u32, NodeSetup>) -> Option<Arc<dyn Probe>>;
+
+    /// The arguments that make a node take a snapshot every `entries` entries, if the server has
+    /// such a setting.
+    fn snapshot_arguments(&self, _entries: u64) -> Option<Vec<OsString>> {
+        None
+    }
+
+    /// Creates the admin client for leadership transfers and membership changes. Returns `None` if
+    /// the target does not support them, which rules out the faults that need them.
+    fn operator(&self, _addresses: BTreeMap<u32, SocketAddr>) -> Option<Arc<dyn AdminClient>> {
+        None
+    }
+}
+
+/// The last known leader, shared with clients of servers that do not redirect.
+#[derive(Clone, Debug, Default)]
+pub struct LeaderHint(Arc<AtomicU32>);
+
+impl LeaderHint {
+    /// The node last seen as leader, if any.
+    pub fn node(&self) -> Option<u32> {
+        Some(self.0.load(Ordering::Relaxed)).filter(|node| *node != 0)
+    }
+
+    /// Records the current leader.
+    pub fn set(&self, node: u32) {
+        self.0.store(node, Ordering::Relaxed);
+    }
+
+    /// The former name of [`Self::set`].
+    #[deprecated(note = "renamed to `set`")]
+    pub fn note(&self, node: u32) {
+        self.set(node)
+    }
+}
+
+/// A client's connections to the cluster.
+pub trait Client: Send {
+    /// Sends a request to a node and waits up to `deadline` for the response.
+    fn ask(
+        &mut self,
+        node: u32,
+        request: Request,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Result<Answer, ClientError>>;
+}
+
+/// Carries Maelstrom message bodies between a client and nodes that communicate over stdin and
+/// stdout.
+pub trait MessageChannel: Send {
+    /// Sends a message body to a node and waits for the reply. The implementation handles `msg_id`
+    /// and `in_reply_to`.
+    fn ask(
+        &mut self,
+        node: u32,
+        body: serde_json::Value,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Result<serde_json::Value, NoResponse>>;
+}
+
+/// A request that got no response.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NoResponse {
+    /// Whether the node may have received the request.
+    pub is_sent: bool,
+    /// The reason, for people.
+    pub reason: String,
+}
+
+/// Queries nodes directly, bypassing the proxies.
+pub trait Probe: Send + Sync {
+    /// Returns a node's status, or a message that says why it is unavailable.
+    fn status(&self, node: u32, deadline: Duration) -> BoxFuture<'_, Result<NodeStatus, String>>;
+
+    /// Returns a node's state hash if that needs a separate request, and `None` otherwise.
+    fn state(&self, _: u32, _: Duration) -> BoxFuture<'_, Result<Option<StateHash>, String>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
+
+    /// Whether the status is derived from observed messages. If so, a node that has just exited may
+    /// still appear to respond.
+    fn is_overheard(&self) -> bool {
+        false
+    }
+}
+
+/// A summary of a node's state machine.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StateHash {
+    /// A hash of the state.
+    pub hash: String,
+    /// The applied index, or 0 if the node does not report it.
+    pub at: u64,
+}
+
+/// Derives node status from the messages between nodes.
+pub trait MessageObserver: Probe + std::fmt::Debug {
+    /// Called for each message that node `from` sends to another node.
+    fn heard(&self, from: u32, body: &serde_json::Value);
+}
+
+/// Sends admin requests directly to the nodes, bypassing the proxies.
+pub trait AdminClient: Send + Sync {
+    /// Sends an admin request to a node. After an error, the request may still take effect.
+    fn ask(
+        &self,
+        node: u32,
+        wish: AdminRequest,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Result<(), String>>;
+}
+
+/// The former name of [`run_build`].
+#[deprecated(note = "renamed to `run_build`")]
+pub use self::run_build as built_by;
+
+/// The former name of [`template_for`].
+#[deprecated(note = "renamed to `template_for`")]
+pub use self::template_for as beginning;
+
+/// The former name of [`build_in_folder`].
+#[deprecated(note = "renamed to `build_in_folder`")]
+pub use self::build_in_folder as built_in;
+
+/// The former name of [`BoxFuture`].
+#[deprecated(note = "renamed to `BoxFuture`")]
+pub type Pending<'a, T> = BoxFuture<'a, T>;
+
+/// The former name of [`LeaderHint`].
+#[deprecated(note = "renamed to `LeaderHint`")]
+pub use self::LeaderHint as LeaderSeen;
+
+/// The former name of [`StateHash`].
+#[deprecated(note = "renamed to `StateHash`")]
+pub type StateSeen = StateHash;
+
+/// The former name of [`NoResponse`].
+#[deprecated(note = "renamed to `NoResponse`")]
+pub type Unanswered = NoResponse;
+
+/// The former name of [`AdminClient`].
+#[deprecated(note = "renamed to `AdminClient`")]
+pub use self::AdminClient as Operator;
+
+/// The former name of [`MessageObserver`].
+#[deprecated(note = "renamed to `MessageObserver`")]
+pub use self::MessageObserver as Listener;
+
+/// The former name of [`MessageChannel`].
+#[deprecated(note = "renamed to `MessageChannel`")]
+pub use self::MessageChannel as Wire;
+
+/// The former name of [`ServerBuild`].
+#[deprecated(note = "renamed to `ServerBuild`")]
+pub type Build = ServerBuild;
+
+/// The former name of [`NodeAddress`].
+#[deprecated(note = "renamed to `NodeAddress`")]
+pub type Place = NodeAddress;
+
+/// The former name of [`SetupStep`].
+#[deprecated(note = "renamed to `SetupStep`")]
+pub use self::SetupStep as Step;
+
+/// The former name of [`OperationKind`].
+#[deprecated(note = "renamed to `OperationKind`")]
+pub use self::OperationKind as Offer;
+
+/// The former name of [`SupportedOperations`].
+#[deprecated(note = "renamed to `SupportedOperations`")]
+pub use self::SupportedOperations as Offers;
+
+/// The former name of [`StatusFields`].
+#[deprecated(note = "renamed to `StatusFields`")]
+pub type Tells = StatusFields;
+
+/// The former name of [`Lifecycle`].
+#[deprecated(note = "renamed to `Lifecycle`")]
+pub type Manner = Lifecycle;

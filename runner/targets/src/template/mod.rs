@@ -1,0 +1,521 @@
+//! Strings with placeholders, such as `{host}:{http}`, `{others.raft}` and `{key|base64}`.
+//!
+//! Only a name in braces is a placeholder. Other braces, as in JSON or in `\d{3}`, are plain text.
+//! Parsing never fails. [`Template::check`] validates the placeholders against the names that are
+//! allowed in that context, so that expansion cannot fail later.
+//!
+//! | placeholder | expands to |
+//! |---|---|
+//! | `{id}`, `{name}`, `{host}`, `{PORT}` | this node's `2`, `n2`, `127.7.7.2`, `7100` |
+//! | `{id-1}`, `{PORT+10000}` | the same with a number added or subtracted |
+//! | `{first.X}` | X of the first node |
+//! | `{all.X}`, `{others.X}` | X of all nodes, or of all other nodes; `host:port` if X is a port |
+//! | `{NAME}` from `[lists]` | this node's entry of the list; also allowed as X |
+//! | `{dir}`, `{here}` | the node's data folder; the target file's folder |
+//! | `{env.VAR}` | an environment variable |
+//! | `{key}`, `{value}`, `{old}`, `{new}` | the arguments of a request |
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+
+use crate::node::NodeAddress;
+
+/// The placeholders that every node has.
+const NODE_PLACEHOLDERS: [&str; 3] = ["id", "name", "host"];
+const OFFSET_HELP: &str =
+    "only a port or `id` can have a number added or subtracted, as in `{http+10000}` or `{id-1}`";
+
+/// A string with placeholders.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Template {
+    parts: Vec<Part>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Part {
+    Text(String),
+    Placeholder(Placeholder),
+}
+
+/// A placeholder.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Placeholder {
+    prefix: Prefix,
+    name: String,
+    filters: Vec<Result<Filter, String>>,
+    /// The source text, including the braces.
+    source: String,
+    /// The value of an environment variable, once it was looked up.
+    fixed: Option<String>,
+}
+
+/// The prefix of a placeholder, which says whose value it is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Prefix {
+    Own,
+    First,
+    All,
+    Others,
+    Environment,
+    Unknown(String),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Filter {
+    Base64,
+    Json,
+}
+
+/// How to escape expanded values for the surrounding text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Escape {
+    /// No escaping.
+    Plain,
+    /// Percent-encoding, for a URL's path or query.
+    Url,
+    /// Quoting, for a literal match in a regular expression.
+    Pattern,
+    /// Escaping for one segment of a JSON pointer.
+    Pointer,
+}
+
+/// The placeholder names that are allowed in a context.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct AllowedNames<'a> {
+    pub(crate) ports: &'a [String],
+    pub(crate) lists: &'a [String],
+    /// Further names, such as `dir` and `key`.
+    pub(crate) words: &'a [&'a str],
+    /// Whether `first.`, `all.` and `others.` are allowed.
+    pub(crate) others: bool,
+    /// Whether the context has a node, so that `id`, `name` and `host` are allowed.
+    pub(crate) node: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct PlaceholderError {
+    /// The invalid placeholder, including the braces.
+    pub(crate) source: String,
+    /// How many identical placeholders precede it in the string.
+    pub(crate) before: usize,
+    pub(crate) message: String,
+    pub(crate) help: String,
+}
+
+/// An entry of `[lists]`: a template that is expanded for each node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct List {
+    pub(crate) each: Template,
+    /// The separator.
+    pub(crate) between: String,
+}
+
+/// The values for expanding placeholders.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Scope<'a> {
+    /// The addresses of all nodes.
+    pub(crate) addresses: &'a BTreeMap<u32, NodeAddress>,
+    pub(crate) node: u32,
+    pub(crate) lists: &'a BTreeMap<String, List>,
+    /// Further names and their values, such as `dir` and `key`.
+    pub(crate) words: &'a [(&'a str, String)],
+}
+
+impl Scope<'static> {
+    /// A scope without nodes.
+    pub(crate) const EMPTY: Self =
+        Self { addresses: &BTreeMap::new(), node: 0, lists: &BTreeMap::new(), words: &[] };
+}
+
+impl Template {
+    pub(crate) fn parse(text: &str) -> Self {
+        Self::read(text, false)
+    }
+
+    /// Parses a regular expression, in which braces after `\p` and similar escapes are not
+    /// placeholders.
+    pub(crate) fn parse_pattern(text: &str) -> Self {
+        Self::read(text, true)
+    }
+
+    fn read(text: &str, is_pattern: bool) -> Self {
+        let (mut parts, mut plain) = (Vec::new(), String::new());
+        let mut at = 0;
+        while let Some(c) = text[at..].chars().next() {
+            let is_its_own = is_pattern && ends_with_class(&text[..at]);
+            match Placeholder::read(&text[at..]).filter(|_| !is_its_own) {
+                Some(hole) => {
+                    at += hole.source.len();
+                    if !plain.is_empty() {
+                        parts.push(Part::Text(std::mem::take(&mut plain)));
+                    }
+                    parts.push(Part::Placeholder(hole));
+                }
+                None => {
+                    plain.push(c);
+                    at += c.len_utf8();
+                }
+            }
+        }
+        if !plain.is_empty() {
+            parts.push(Part::Text(plain));
+        }
+        Self { parts }
+    }
+
+    /// Validates the placeholders and looks up environment variables. Returns the first problem.
+    pub(crate) fn check(
+        &mut self,
+        known: &AllowedNames<'_>,
+        environment: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<(), PlaceholderError> {
+        let quoted: Vec<bool> = (0..self.parts.len()).map(|at| self.is_in_quotes(at)).collect();
+        let mut seen: Vec<String> = Vec::new();
+        for (at, part) in self.parts.iter_mut().enumerate() {
+            let hole = match part {
+                Part::Placeholder(hole) => hole,
+                Part::Text(text) => {
+                    reject_arithmetic(text, known)?;
+                    continue;
+                }
+            };
+            let wrong = match hole.prefix {
+                Prefix::Environment => match environment(&hole.name) {
+                    Some(value) => {
+                        hole.fixed = Some(value);
+                        None
+                    }
+                    None => Some((
+                        format!("the environment variable `{}` is not set", hole.name),
+                        format!("set it when you run whitewater: {}=... whitewater ...", hole.name),
+                    )),
+                },
+                _ => hole.unknown(known),
+            };
+            let wrong = wrong.or_else(|| hole.wrong_filter(quoted[at]));
+            if let Some((says, help)) = wrong {
+                let source = hole.source.clone();
+                let before = seen.iter().filter(|other| **other == source).count();
+                return Err(PlaceholderError { source, before, message: says, help });
+            }
+            seen.push(hole.source.clone());
+        }
+        Ok(())
+    }
+
+    /// Whether a part is directly enclosed in double quotes.
+    fn is_in_quotes(&self, at: usize) -> bool {
+        let before = at.checked_sub(1).and_then(|at| self.parts.get(at));
+        let text = |part: Option<&Part>, is_end: bool| match part {
+            Some(Part::Text(text)) if is_end => text.ends_with('"'),
+            Some(Part::Text(text)) => text.starts_with('"'),
+            _ => false,
+        };
+        text(before, true) && text(self.parts.get(at + 1), false)
+    }
+
+    /// Expands the placeholders. Lists are joined with their separator.
+    pub(crate) fn expand(&self, scope: &Scope<'_>, escape: Escape) -> String {
+        let mut text = String::new();
+        for part in &self.parts {
+            match part {
+                Part::Text(plain) => text.push_str(plain),
+                Part::Placeholder(hole) => {
+                    let (values, between) = hole.values(scope);
+                    let value = hole.filtered(values.join(&between));
+                    text.push_str(&escape.apply(value));
+                }
+            }
+        }
+        text
+    }
+
+    /// Expands to command arguments. A list placeholder on its own becomes one argument per node.
+    pub(crate) fn arguments(&self, scope: &Scope<'_>) -> Vec<String> {
+        match self.parts.as_slice() {
+            [Part::Placeholder(hole)] if matches!(hole.prefix, Prefix::All | Prefix::Others) => {
+                let (values, _) = hole.values(scope);
+                values.into_iter().map(|value| hole.filtered(value)).collect()
+            }
+            _ => vec![self.expand(scope, Escape::Plain)],
+        }
+    }
+
+    /// The names with an offset that it uses, such as `http+10000`.
+    pub(crate) fn offset_names(&self) -> impl Iterator<Item = &str> {
+        self.parts.iter().filter_map(|part| match part {
+            Part::Placeholder(hole) if hole.prefix != Prefix::Environment => {
+                split_offset(&hole.name).map(|_| hole.name.as_str())
+            }
+            _ => None,
+        })
+    }
+
+    /// Whether it contains the placeholder `{word}`.
+    pub(crate) fn uses(&self, word: &str) -> bool {
+        let is_it = |part: &Part| matches!(part, Part::Placeholder(hole) if hole.prefix == Prefix::Own && hole.name == word);
+        self.parts.iter().any(is_it)
+    }
+}
+
+/// Whether `before` ends with a regex escape that takes braces, such as `\p`, `\x` or `\u`.
+fn ends_with_class(before: &str) -> bool {
+    let Some(head) = before.strip_suffix(['p', 'P', 'x', 'u', 'U', 'b']) else { return false };
+    let slashes = head.bytes().rev().take_while(|byte| *byte == b'\\').count();
+    slashes % 2 == 1
+}
+
+pub(crate) fn is_identifier(text: &str) -> bool {
+    let is_begin = |c: char| c.is_ascii_alphabetic() || c == '_';
+    text.starts_with(is_begin) && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+}
+
+/// Splits `http+10000` or `id - 1` into the name and the offset.
+pub(crate) fn split_offset(text: &str) -> Option<(&str, i32)> {
+    let (name, rest) = text.split_at(text.rfind(['+', '-'])?);
+    let distance = i32::from(rest[1..].trim_start().parse::<u16>().ok()?);
+    let name = name.trim_end();
+    is_identifier(name).then_some((name, if rest.starts_with('-') { -distance } else { distance }))
+}
+
+/// The one spelling by which a name with an offset is known: `http + 01` is `http+1`.
+pub(crate) fn canonical(name: &str) -> String {
+    match split_offset(name) {
+        Some((name, 0)) => name.to_owned(),
+        Some((name, offset)) => format!("{name}{offset:+}"),
+        None => name.to_owned(),
+    }
+}
+
+/// Rejects unsupported arithmetic on a placeholder, such as `{id*2}`, instead of passing it on as text.
+fn reject_arithmetic(text: &str, known: &AllowedNames<'_>) -> Result<(), PlaceholderError> {
+    let is_placeholder = |operand: &str| {
+        let name = operand.rsplit('.').next().unwrap_or_default();
+        let mut declared = known.ports.iter().chain(known.lists);
+        NODE_PLACEHOLDERS.contains(&name)
+            || known.words.contains(&name)
+            || declared.any(|it| it == name)
+    };
+    for (at, _) in text.match_indices('{').filter(|(at, _)| !text[..*at].ends_with('$')) {
+        let Some((inner, _)) = text[at + 1..].split_once('}') else { break };
+        let expression = inner.split('|').next().unwrap_or_default();
+        let operands = expression.split(['+', '-', '*', '/', '%']);
+        let operands: Vec<&str> = operands.map(|it| it.trim_matches([' ', '(', ')'])).collect();
+        let is_operand =
+            |it: &&str| it.chars().all(|c| c.is_ascii_alphanumeric() || "_.".contains(c));
+        if operands.len() > 1
+            && operands.iter().all(is_operand)
+            && operands.into_iter().any(is_placeholder)
+        {
+            let source = format!("{{{inner}}}");
+            let says = format!("unsupported arithmetic in `{source}`");
+            return Err(PlaceholderError {
+                source,
+                before: 0,
+                message: says,
+                help: OFFSET_HELP.into(),
+            });
+        }
+    }
+    Ok(())
+}
+
+impl Placeholder {
+    /// Parses a placeholder at the start of `rest`: `{prefix.name+offset|filter}`, where only the
+    /// name is required.
+    fn read(rest: &str) -> Option<Self> {
+        let end = rest.strip_prefix('{')?.find('}')? + 1;
+        let inner = &rest[1..end];
+        let is_like = |c: char| c.is_ascii_alphanumeric() || "_.|-".contains(c);
+        let mut words = inner.split('|');
+        let path = words.next().unwrap_or_default();
+        let has_offset =
+            split_offset(path.split_once('.').map_or(path, |(_, name)| name)).is_some();
+        if !inner.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
+            || !inner.chars().all(|c| is_like(c) || has_offset && "+ ".contains(c))
+        {
+            return None;
+        }
+        let filter = |word: &str| match word {
+            "base64" => Ok(Filter::Base64),
+            "json" => Ok(Filter::Json),
+            other => Err(other.to_owned()),
+        };
+        let (of, name) = match path.split_once('.') {
+            None => (Prefix::Own, path),
+            Some(("first", name)) => (Prefix::First, name),
+            Some(("all", name)) => (Prefix::All, name),
+            Some(("others", name)) => (Prefix::Others, name),
+            Some(("env", name)) => (Prefix::Environment, name),
+            Some((other, name)) => (Prefix::Unknown(other.to_owned()), name),
+        };
+        Some(Self {
+            name: if of == Prefix::Environment { name.to_owned() } else { canonical(name) },
+            prefix: of,
+            filters: words.map(filter).collect(),
+            source: rest[..=end].to_owned(),
+            fixed: None,
+        })
+    }
+
+    /// Returns an error message and a hint if the name is not allowed.
+    fn unknown(&self, known: &AllowedNames<'_>) -> Option<(String, String)> {
+        let mut names: Vec<String> = Vec::new();
+        let nodes = if known.node { &NODE_PLACEHOLDERS[..] } else { &[] };
+        let shared = nodes.iter().map(|name| (*name).to_owned());
+        let shared: Vec<String> =
+            shared.chain(known.ports.iter().cloned()).chain(known.lists.iter().cloned()).collect();
+        let own = known.words.iter().map(|word| (*word).to_owned());
+        let says = format!("unknown placeholder `{}`", self.source);
+        match (&self.prefix, known.others) {
+            (Prefix::Own, _) => names.extend(shared.into_iter().chain(own)),
+            (Prefix::First | Prefix::All | Prefix::Others, true) => names.extend(shared),
+            (Prefix::Unknown(_), true) => {
+                let subjects = ["first", "all", "others"];
+                names.extend(subjects.map(|subject| format!("{subject}.{}", self.name)));
+                return Some((says, suggestion(&self.inner(), &names)));
+            }
+            (_, false) => {
+                return Some((
+                    says,
+                    "other nodes cannot be referred to here, only the current node".into(),
+                ));
+            }
+            (Prefix::Environment, true) => return None,
+        }
+        let base = split_offset(&self.name).map(|(base, _)| base.to_owned());
+        if names.contains(&self.name) || known.node && base.as_deref() == Some("id") {
+            return None;
+        }
+        if let Some(base) = base.filter(|base| names.contains(base)) {
+            let help = match known.ports.contains(&base) {
+                true => {
+                    "clients reach only the first port, through a proxy; put the port that clients use first in `ports`"
+                }
+                false => OFFSET_HELP,
+            };
+            return Some((format!("`{}` cannot have an offset here", self.source), help.into()));
+        }
+        let before = self.inner().strip_suffix(self.name.as_str()).unwrap_or_default().to_owned();
+        let named: Vec<String> = names.iter().map(|name| format!("{before}{name}")).collect();
+        Some((says, suggestion(&self.inner(), &named)))
+    }
+
+    /// The source text without braces and filters.
+    fn inner(&self) -> String {
+        let inner = self.source.trim_start_matches('{').trim_end_matches('}');
+        inner.split('|').next().unwrap_or_default().to_owned()
+    }
+
+    fn wrong_filter(&self, is_quoted: bool) -> Option<(String, String)> {
+        for filter in &self.filters {
+            match filter {
+                Err(name) => {
+                    let known = "the filters are `|base64` and `|json`".to_owned();
+                    return Some((format!("unknown filter `{name}`"), known));
+                }
+                Ok(Filter::Json) if is_quoted => {
+                    let says = "`|json` already adds quotes".to_owned();
+                    return Some((says, format!("remove the quotes around `{}`", self.source)));
+                }
+                Ok(_) => {}
+            }
+        }
+        None
+    }
+
+    /// The values, one for each node that the placeholder refers to, and their separator.
+    fn values(&self, scope: &Scope<'_>) -> (Vec<String>, String) {
+        if let Some(value) = &self.fixed {
+            return (vec![value.clone()], String::new());
+        }
+        let first = scope.addresses.keys().next().copied().unwrap_or(scope.node);
+        let between =
+            scope.lists.get(&self.name).map_or(",", |list| list.between.as_str()).to_owned();
+        let nodes: Vec<u32> = match self.prefix {
+            Prefix::First => vec![first],
+            Prefix::All => scope.addresses.keys().copied().collect(),
+            Prefix::Others => {
+                scope.addresses.keys().copied().filter(|node| *node != scope.node).collect()
+            }
+            _ => vec![scope.node],
+        };
+        let is_many = matches!(self.prefix, Prefix::All | Prefix::Others);
+        let value = |node: u32| self.value(&Scope { node, ..*scope }, is_many);
+        (nodes.into_iter().map(value).collect(), between)
+    }
+
+    fn value(&self, scope: &Scope<'_>, is_many: bool) -> String {
+        if let Some((_, value)) = scope.words.iter().find(|(word, _)| *word == self.name) {
+            return value.clone();
+        }
+        let Some(place) = scope.addresses.get(&scope.node) else { return String::new() };
+        if let Some(("id", offset)) = split_offset(&self.name) {
+            return (i64::from(scope.node) + i64::from(offset)).to_string();
+        }
+        match self.name.as_str() {
+            "id" => scope.node.to_string(),
+            "name" => format!("n{}", scope.node),
+            "host" => place.host.to_string(),
+            name => match (scope.lists.get(name), place.port(name)) {
+                (Some(list), _) => list.each.expand(scope, Escape::Plain),
+                (None, Some(port)) if is_many => format!("{}:{port}", place.host),
+                (None, Some(port)) => port.to_string(),
+                (None, None) => {
+                    unreachable!("`{}` was checked when the file was read", self.source)
+                }
+            },
+        }
+    }
+
+    fn filtered(&self, value: String) -> String {
+        self.filters.iter().flatten().fold(value, |value, filter| match filter {
+            Filter::Base64 => STANDARD.encode(value),
+            Filter::Json => serde_json::Value::String(value).to_string(),
+        })
+    }
+}
+
+impl Escape {
+    fn apply(self, value: String) -> String {
+        match self {
+            Escape::Plain => value,
+            Escape::Pattern => regex::escape(&value),
+            Escape::Pointer => value.replace('~', "~0").replace('/', "~1"),
+            Escape::Url => {
+                let mut text = String::with_capacity(value.len());
+                for byte in value.bytes() {
+                    if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
+                        text.push(char::from(byte));
+                    } else {
+                        write!(text, "%{byte:02X}").expect("writing to a string");
+                    }
+                }
+                text
+            }
+        }
+    }
+}
+
+/// A hint with the closest valid placeholder and a list of all of them.
+fn suggestion(given: &str, names: &[String]) -> String {
+    let list: Vec<String> = names.iter().map(|name| format!("{{{name}}}")).collect();
+    match nearest(given, names.iter().map(String::as_str)) {
+        Some(name) => format!("did you mean `{{{name}}}`? Available here: {}", list.join(" ")),
+        None if list.is_empty() => "no placeholders are available here".into(),
+        None => format!("available here: {}", list.join(" ")),
+    }
+}
+
+/// The most similar name, if it is close enough to be a likely typo.
+pub(crate) fn nearest<'a>(given: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    let near = names.map(|name| (strsim::jaro_winkler(given, name), name));
+    let best = near.max_by(|a, b| a.0.total_cmp(&b.0))?;
+    (best.0 > 0.8).then_some(best.1)
+}
+
+#[cfg(test)]
+mod tests;

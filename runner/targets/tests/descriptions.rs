@@ -1,0 +1,121 @@
+//! Parses valid and invalid target files. Each invalid file has its expected error message in a
+//! `.txt` file next to it.
+//!
+//! To regenerate the messages, run `UPDATE_GOLDENFILES=1 cargo test -p whitewater-target --test
+//! descriptions`.
+
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
+
+use std::collections::BTreeSet;
+use std::env;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use serde_json::Value;
+use whitewater_target::description::{FileError, SCHEMA, TargetFile, read};
+
+fn files(folder: &str) -> Vec<(String, PathBuf)> {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/descriptions").join(folder);
+    let mut found: Vec<_> = fs::read_dir(folder)
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .filter(|path| path.extension().is_some_and(|extension| extension == "toml"))
+        .map(|path| (path.file_name().unwrap().to_str().unwrap().to_owned(), path))
+        .collect();
+    found.sort();
+    found
+}
+
+fn described(name: &str, path: &Path) -> Result<TargetFile, FileError> {
+    let text = fs::read_to_string(path).unwrap();
+    read(name, &text, &|variable| (variable == "ZK_CP").then(|| "/usr/share/java/*".into()))
+}
+
+#[test]
+fn every_valid_file_is_accepted() {
+    let files = [files("good"), files("../../builtin")].concat();
+    assert!(files.len() >= 18, "{} files", files.len());
+    for (name, path) in files {
+        if let Err(flaw) = described(&name, &path) {
+            panic!("{flaw}");
+        }
+    }
+}
+
+#[test]
+fn every_invalid_file_gets_its_expected_error() {
+    let files = files("bad");
+    assert!(files.len() >= 30, "{} files", files.len());
+    let is_update = env::var_os("UPDATE_GOLDENFILES").is_some();
+    let mut differing = Vec::new();
+    for (name, path) in files {
+        let Err(flaw) = described(&name, &path) else { panic!("{name} was accepted") };
+        let message = format!("{flaw}\n");
+        let golden = path.with_extension("txt");
+        if is_update {
+            fs::write(&golden, &message).unwrap();
+        }
+        let expected = fs::read_to_string(&golden).unwrap_or_default();
+        if message != expected {
+            differing.push(format!("--- {name}: expected\n{expected}--- actual\n{message}"));
+        }
+    }
+    assert!(differing.is_empty(), "{}", differing.join("\n"));
+}
+
+/// The valid keys or values that the parser lists in its error for `document`.
+fn known(document: &str) -> BTreeSet<String> {
+    let flaw = read("it.toml", document, &|_| None).unwrap_err();
+    let help = flaw.help.unwrap_or_else(|| panic!("{document}: {}", flaw.says));
+    help.split('`').skip(1).step_by(2).map(str::to_owned).collect()
+}
+
+/// Compares one node of the schema with the parser. `document` builds a file that has a given value
+/// at that node.
+fn compare(schema: &Value, place: &Value, document: &dyn Fn(&str) -> String) {
+    if let Some(name) = place["$ref"].as_str() {
+        let name = name.strip_prefix("#/$defs/").unwrap();
+        return compare(schema, &schema["$defs"][name], document);
+    }
+    let list = |key: &str| place[key].as_array().into_iter().flatten();
+    list("anyOf").for_each(|form| compare(schema, form, document));
+    let choices = list("oneOf").map(|one| one.get("const").unwrap_or(&one["required"][0]));
+    let choices: BTreeSet<String> =
+        choices.chain(list("enum")).map(|name| name.as_str().unwrap().to_owned()).collect();
+    if !choices.is_empty() {
+        assert_eq!(choices, known(&document("\"!\"")));
+    }
+    list("oneOf").for_each(|one| compare_keys(schema, one, document));
+    if place["additionalProperties"] == false {
+        let keys: BTreeSet<String> =
+            place["properties"].as_object().unwrap().keys().cloned().collect();
+        assert_eq!(keys, known(&document("{ \"!\" = 0 }")));
+    }
+    compare_keys(schema, place, document);
+    if place["additionalProperties"].is_object() {
+        let entry = |value: &str| document(&format!("{{ x = {value} }}"));
+        compare(schema, &place["additionalProperties"], &entry);
+    }
+    if place["items"].is_object() {
+        compare(schema, &place["items"], &|value| document(&format!("[{value}]")));
+    }
+}
+
+fn compare_keys(schema: &Value, place: &Value, document: &dyn Fn(&str) -> String) {
+    for (key, value_schema) in place["properties"].as_object().into_iter().flatten() {
+        compare(schema, value_schema, &|value| document(&format!("{{ {key} = {value} }}")));
+    }
+}
+
+#[test]
+fn the_schema_matches_the_parser_and_documents_every_key() {
+    let schema: Value = serde_json::from_str(SCHEMA).unwrap();
+    // Strip the braces of the inline table, and add the required keys.
+    let file =
+        |table: &str| format!("ports = ['port']\ncommand = 'x'\n{}", &table[1..table.len() - 1]);
+    compare(&schema, &schema, &file);
+    for (key, value) in schema["properties"].as_object().unwrap() {
+        let description = value["description"].as_str().unwrap_or_default();
+        assert!(description.len() > 10, "`{key}` is described as “{description}”");
+    }
+}
