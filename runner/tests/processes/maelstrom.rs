@@ -79,8 +79,8 @@ fn try_reports_the_traffic_and_stray_output() {
     for line in [
         "a read through n3: the value that was written",
         "traffic between nodes: messages on 4 of 6 ordered pairs; never connected: n2-n3",
-        "n1 printed 2 lines that are no messages, at last",
-        "which is for `lin-kv`, and here are only nodes n1 to n3 and clients",
+        "n1 printed 2 invalid messages; the last one was",
+        "which is addressed to `lin-kv`, but the only valid destinations are nodes n1 to n3 and clients",
         "kill -9: skipped",
         "leftover processes: none",
     ] {
@@ -99,6 +99,6 @@ fn unsupported_options_are_rejected_and_a_silent_node_is_reported() {
     let text = "kind = \"maelstrom\"\ncommand = [\"sh\", \"-c\", \"echo ready; cat > all\"]\n[times]\nrestart = \"1s\"\n";
     fs::write(&file, text).unwrap();
     let output = bench.call(&format!("try {file}")).expect(4).stdout;
-    let line = "n1 was not ready within 1 s: it has not answered init, and said “ready” on stdout, which is no JSON";
+    let line = "n1 was not ready within 1 s: it has not replied to `init`, but printed “ready” on stdout, which is not JSON";
     assert!(output.contains(line), "{output}");
 }
