@@ -226,7 +226,8 @@ fn linearizability(
 }
 
 /// Refuses an update with an unknown outcome whose value was not recorded, because it could explain
-/// any read. Null is a legal value for a write, unless other writes get their value on completion.
+/// any read. A write of null is legal, but in a history that records written values only on
+/// completion, null means that the value is missing.
 fn refuse_unknown_values(name: &str, history: &History) -> Result<(), CheckError> {
     let has_late_values = history.ambiguities.requested.iter().any(|&(index, (value, _))| {
         history[index].function == Function::Write && value == Value::NIL

@@ -30,7 +30,7 @@ pub struct StatusPoll {
     /// The hash of the state machine at `applied` as 16 hex digits, if the target reports it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state_hash: Option<String>,
-    /// The chain hash of the log at `applied` as 16 hex digits, if the target reports it.
+    /// The hash of the whole log up to `applied` as 16 hex digits, if the target reports it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub chain: Option<String>,
     /// The node's status in each Raft group, if it belongs to several. `role` and `term` then

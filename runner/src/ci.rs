@@ -132,7 +132,7 @@ mod tests {
         let output = github.annotation(&missed, Path::new("x")).unwrap();
         assert!(output.starts_with("::error title=whitewater%3A objective missed::"), "{output}");
         assert!(
-            output.contains("objective missed: served>=99%25, seen 97.1%25. Seed 7"),
+            output.contains("objective missed: served>=99%25, measured 97.1%25. Seed 7"),
             "{output}"
         );
         let outside = Github::new(None, None);

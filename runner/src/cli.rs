@@ -426,6 +426,7 @@ mod tests {
                             "possible values",
                             "is not in",
                             "known are",
+                            "known models are",
                             "for example",
                             "of the form",
                             "such as",

@@ -223,7 +223,8 @@ impl Assembler {
         let (by, notes) =
             sort(&mut events).map_err(|(event, message)| self.error_at(&event, message))?;
         self.watch.by = by;
-        // Timestamps that cannot order events cannot give durations either.
+        // A note means that the timestamps were unusable for sorting. They cannot give durations
+        // either.
         self.has_missing_time = by == OrderField::Line && !notes.is_empty();
         self.history.notes.extend(notes);
         self.history.lines =

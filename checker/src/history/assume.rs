@@ -277,7 +277,8 @@ impl History {
         self.renumber(&moved);
     }
 
-    /// Frees a position after every event. The free position has the event's line and index.
+    /// Renumbers the events so that there is room to insert one after each. An inserted event is
+    /// reported with the line and `:index` of the event before it.
     fn double_positions(&mut self) {
         let positions = 0..2 * (self.events as u32 + 1);
         let lines = positions.clone().map(|at| self.line(at / 2) as u32).collect();

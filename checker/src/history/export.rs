@@ -2,7 +2,8 @@
 //!
 //! Keys become `[key value]` tuples as in `jepsen.independent`, unless there is only one unnamed
 //! object. A rejected cas keeps the value that it saw in `:saw`. The nemesis's events are omitted.
-//! If events with equal timestamps overlap, no `:index` is written, because it would order them.
+//! If equal timestamps make operations concurrent, no `:index` is written, because it would order
+//! them.
 
 use std::io::{self, Write};
 

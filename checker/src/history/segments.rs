@@ -38,7 +38,7 @@ pub(super) fn split(mut text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Chooses one comma in 32, by a hash of the eight bytes before it.
+/// Whether to split at this comma. One in 32 is chosen, by a hash of the eight bytes before it.
 #[inline]
 fn is_chosen(bytes: &[u8], comma: usize) -> bool {
     let before = bytes[..comma].last_chunk().map_or(0, |eight| u64::from_le_bytes(*eight));

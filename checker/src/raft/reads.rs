@@ -209,7 +209,7 @@ fn check_own_term(line: &Line<'_>, round: u64, index: Index, found: &mut Finding
         "read at index {index}, which is from an earlier term: its log ended at index \
          {elected_at} when it was elected"
     );
-    let headline = "A new leader served a read before it had committed in its term.";
+    let headline = "A new leader served a read before it had committed an entry of its term.";
     found.add(draft(line, "read-before-commit", headline, &detail, &[reign.by]));
 }
 

@@ -86,7 +86,7 @@ impl Versions {
         self.make_dirty(now, pages_of(&bytes), read)?;
         self.dirty_bytes += bytes.end - bytes.start;
         if bytes.start > self.live_length {
-            self.order(self.live_length);
+            self.order_partial_page(self.live_length);
         }
         // An append to a block that already holds data is journaled at once, without the data. This
         // is why logs on ext4 can end in zeros after a crash.
@@ -120,7 +120,7 @@ impl Versions {
         if length <= self.live_length {
             self.zero(length..u64::MAX / PAGE_BYTES * PAGE_BYTES, read)?;
         } else {
-            self.order(self.live_length);
+            self.order_partial_page(self.live_length);
         }
         (self.live_length, self.staged_length) = (length, length);
         Ok(())
@@ -133,7 +133,7 @@ impl Versions {
             return;
         }
         if bytes.end > self.live_length {
-            self.order(self.live_length);
+            self.order_partial_page(self.live_length);
             self.live_length = bytes.end;
         }
         self.staged_length = self.staged_length.max(bytes.end);
@@ -164,7 +164,7 @@ impl Versions {
         self.allocated.remove(whole.clone());
         self.initialized.remove(whole);
         for edge in [bytes.start, bytes.end].into_iter().filter(|it| it % PAGE_BYTES != 0) {
-            self.order(edge);
+            self.order_partial_page(edge);
             if let Some(dirty) = self.dirty.get_mut(&(edge / PAGE_BYTES)) {
                 dirty.is_failed = false;
             }
@@ -173,8 +173,9 @@ impl Versions {
         Ok(())
     }
 
-    /// Notes that ext4 zeroed a part of the block around `offset`, unless that is a block boundary.
-    fn order(&mut self, offset: u64) {
+    /// If `offset` lies inside a page, marks that page to be written before the next journal commit.
+    /// ext4 does so when a change of length or a hole makes it zero a part of the page.
+    fn order_partial_page(&mut self, offset: u64) {
         let page = offset / PAGE_BYTES;
         if !offset.is_multiple_of(PAGE_BYTES) && self.initialized.contains(page) {
             self.order_pages(page..page + 1);

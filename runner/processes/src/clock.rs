@@ -41,7 +41,8 @@ impl fmt::Display for ClockReading {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Skew {
     pub(crate) ahead_ns: i64,
-    /// In units of 1/65,536. At double speed, the computation overflows after 39 hours.
+    /// How much faster than the host's clock this one runs: 0 is the same speed, and 65,536 is
+    /// double. At double speed, the product above overflows after 39 hours.
     pub(crate) faster: i64,
     pub(crate) since_ns: i64,
 }

@@ -159,6 +159,6 @@ mod tests {
         assert_eq!(missed[0]["seen"], "97.1%");
         let output = line(&folder, Ok(Some(record)));
         assert!(output.contains("  pass "), "{output}");
-        assert!(output.ends_with("  objective missed: served>=99%, seen 97.1%\n"), "{output}");
+        assert!(output.ends_with("  objective missed: served>=99%, measured 97.1%\n"), "{output}");
     }
 }

@@ -76,7 +76,7 @@ const fn then(
 /// Start at about the time the previous fault ends, slightly before or after.
 const AS_IT_ENDS: (u64, u64) = (95, 102);
 /// Long enough for a new leader to be elected and to commit.
-const REPLACED: Option<(u64, u64)> = Some((14, 20));
+const UNTIL_REELECTION: Option<(u64, u64)> = Some((14, 20));
 /// Long enough for the log to move far ahead of the node.
 const LONG_AWAY: Option<(u64, u64)> = Some((35, 50));
 const AT_ONCE: Option<(u64, u64)> = None;
@@ -119,7 +119,7 @@ pub(super) static SEQUENCES: [&[FaultSequence]; 6] =
 /// Its successor dies while writing its first entries.
 const SUCCESSOR_DIES: FaultSequence = &[
     first("kill-follower", Some((32, 38))),
-    then((5, 10), "partition-isolate-leader", REPLACED),
+    then((5, 10), "partition-isolate-leader", UNTIL_REELECTION),
     then((5, 10), "kill-leader", Some((20, 25))).on(TriggerKind::NewLeader),
 ];
 
@@ -132,13 +132,15 @@ const DIES_CUT_OFF: FaultSequence = &[
 
 /// An isolated leader dies just as it is told to truncate its uncommitted entries.
 const DIES_AS_IT_IS_BACK: FaultSequence = &[
-    first("partition-isolate-leader", REPLACED),
+    first("partition-isolate-leader", UNTIL_REELECTION),
     then((101, 110), "kill-follower", AT_ONCE).again(),
 ];
 
 /// An isolated leader rejoins after two leader changes.
-const SUCCESSOR_WITH_WRITES_DIES: FaultSequence =
-    &[first("partition-isolate-leader", Some((26, 34))), then((55, 65), "kill-leader", REPLACED)];
+const SUCCESSOR_WITH_WRITES_DIES: FaultSequence = &[
+    first("partition-isolate-leader", Some((26, 34))),
+    then((55, 65), "kill-leader", UNTIL_REELECTION),
+];
 
 /// Rapid leader changes that leave diverging logs.
 const SUCCESSION: &[FaultSequence] = &[
@@ -147,8 +149,8 @@ const SUCCESSION: &[FaultSequence] = &[
     // the nodes that rejoin.
     &[
         first("kill-follower", Some((42, 50))),
-        then((5, 10), "partition-isolate-leader", REPLACED),
-        then((5, 10), "partition-isolate-leader", REPLACED).on(TriggerKind::NewLeader),
+        then((5, 10), "partition-isolate-leader", UNTIL_REELECTION),
+        then((5, 10), "partition-isolate-leader", UNTIL_REELECTION).on(TriggerKind::NewLeader),
         then((100, 110), "kill-leader", AT_ONCE),
     ],
     SUCCESSOR_DIES,
@@ -157,24 +159,24 @@ const SUCCESSION: &[FaultSequence] = &[
     SUCCESSOR_WITH_WRITES_DIES,
     // A new leader dies just before or after its first entry, while the old leader is still down.
     &[
-        first("kill-leader", REPLACED),
-        then((5, 10), "kill-leader", REPLACED).on(TriggerKind::NewLeader),
+        first("kill-leader", UNTIL_REELECTION),
+        then((5, 10), "kill-leader", UNTIL_REELECTION).on(TriggerKind::NewLeader),
     ],
     // The leader restarts before another one is elected, and the leader is then killed again.
     &[first("kill-leader", AT_ONCE), then((100, 400), "kill-leader", Some((7, 9)))],
     // A follower misses a leader change, and with it the old leader's last messages.
-    &[first("pause-follower", LONG_AWAY), then((15, 30), "kill-leader", REPLACED)],
+    &[first("pause-follower", LONG_AWAY), then((15, 30), "kill-leader", UNTIL_REELECTION)],
 ];
 
 /// A paused leader resumes with reads pending, and cannot learn of its successor.
 const PAUSED_AND_ISOLATED: FaultSequence = &[
     first("partition-leader-with-clients", Some((30, 40))),
-    then((0, 2), "pause-leader", REPLACED),
+    then((0, 2), "pause-leader", UNTIL_REELECTION),
 ];
 
 /// A leader can send but not receive. When it steps down, the others already have the writes it
 /// accepted.
-const LEADER_CANNOT_RECEIVE: FaultSequence = &[first("partition-leader-deaf", REPLACED)];
+const LEADER_CANNOT_RECEIVE: FaultSequence = &[first("partition-leader-deaf", UNTIL_REELECTION)];
 
 /// Leaders that do not know they were deposed, or have only just found out.
 const DEPOSED: &[FaultSequence] = &[
@@ -187,19 +189,19 @@ const DEPOSED: &[FaultSequence] = &[
     // A rejoining node starts an election at once, while the newly isolated leader still trusts its
     // lease.
     &[
-        first("partition-isolate-follower", REPLACED),
-        then(AS_IT_ENDS, "partition-leader-with-clients", REPLACED),
+        first("partition-isolate-follower", UNTIL_REELECTION),
+        then(AS_IT_ENDS, "partition-leader-with-clients", UNTIL_REELECTION),
     ],
     // Leaders are paused beyond their lease. They resume while another leader serves and their
     // clients are still waiting.
-    &[first("pause-leader", Some((9, 13))), then(AS_IT_ENDS, "pause-leader", REPLACED)],
+    &[first("pause-leader", Some((9, 13))), then(AS_IT_ENDS, "pause-leader", UNTIL_REELECTION)],
     PAUSED_AND_ISOLATED,
     LEADER_CANNOT_RECEIVE,
     // A leader is isolated during a leadership transfer, together with clients that keep reading
     // from it.
     &[
         first("transfer-follower", Some((5, 8))),
-        then((0, 5), "partition-leader-with-clients", REPLACED),
+        then((0, 5), "partition-leader-with-clients", UNTIL_REELECTION),
     ],
 ];
 
@@ -249,7 +251,7 @@ const RECOVERY: &[FaultSequence] = &[
 /// has failed to reconnect to its peers.
 pub(super) static LAST: [FaultSequence; 2] = [
     &[
-        first("membership-replace-follower", REPLACED),
+        first("membership-replace-follower", UNTIL_REELECTION),
         then((0, 10), "kill-follower", Some((20, 25))),
         then((101, 110), "partition-isolate-leader", AT_ONCE),
         then((150, 300), "partition-isolate-leader", AT_ONCE),
@@ -283,7 +285,7 @@ const LINKS: &[FaultSequence] = &[
     ],
     // Elections in a partially connected cluster.
     &[first("partition-ring", Some((20, 30))), then((20, 40), "kill-leader", AT_ONCE)],
-    &[first("partition-bridge", Some((20, 30))), then((20, 40), "pause-leader", REPLACED)],
+    &[first("partition-bridge", Some((20, 30))), then((20, 40), "pause-leader", UNTIL_REELECTION)],
     // A new leader's first messages are delayed.
     &[
         first("link-delay-follower", Some((25, 35))),
@@ -303,20 +305,20 @@ const HALF_OF_THE_MEMBERS: FaultSequence = &[
 /// Two membership changes in two terms, the first on an isolated leader.
 const CHANGED_TWICE: FaultSequence = &[
     first("membership-cut-off-leader", Some((28, 35))),
-    then((50, 65), "membership-remove-follower", REPLACED),
+    then((50, 65), "membership-remove-follower", UNTIL_REELECTION),
 ];
 
 /// A leader must resume its work after a transfer to an unresponsive node.
-const FAILED_TRANSFER: FaultSequence = &[first("transfer-cut-off", REPLACED)];
+const FAILED_TRANSFER: FaultSequence = &[first("transfer-cut-off", UNTIL_REELECTION)];
 
 /// The new leader after a transfer is isolated, steps down and rejoins.
 const TRANSFER_THEN_ISOLATED: FaultSequence = &[
     first("transfer-follower", Some((3, 6))),
-    then((120, 200), "partition-isolate-leader", REPLACED),
+    then((120, 200), "partition-isolate-leader", UNTIL_REELECTION),
 ];
 
 /// The leader is removed, and the others continue.
-const LEADER_LEAVES: FaultSequence = &[first("membership-remove-leader", REPLACED)];
+const LEADER_LEAVES: FaultSequence = &[first("membership-remove-leader", UNTIL_REELECTION)];
 
 /// Nodes that restart after a member's removal must remember the removal.
 const LEFT_AND_RESTARTED: FaultSequence = &[
@@ -341,7 +343,10 @@ const REQUESTS: &[FaultSequence] = &[
     CHANGED_TWICE,
     FAILED_TRANSFER,
     // Elections while a member is removed, and while one starts with an empty disk.
-    &[first("membership-remove-follower", Some((30, 40))), then((10, 25), "kill-leader", REPLACED)],
+    &[
+        first("membership-remove-follower", Some((30, 40))),
+        then((10, 25), "kill-leader", UNTIL_REELECTION),
+    ],
     &[first("membership-replace-follower", Some((30, 40))), then((40, 90), "kill-leader", AT_ONCE)],
 ];
 
@@ -365,10 +370,13 @@ const DISKS: &[FaultSequence] = &[
     &[first("kill-follower", LONG_AWAY), then((60, 75), "disk-slow-leader", Some((20, 25)))],
     FAILED_DISKS,
     // The new leader has the entries that the old leader's disk lost.
-    &[first("disk-fails-leader", REPLACED)],
+    &[first("disk-fails-leader", UNTIL_REELECTION)],
     &[first("disk-torn-leader", AT_ONCE), then((100, 400), "kill-leader", AT_ONCE)],
     // Slow disks delay votes until the candidate has timed out and started another election.
     &[first("disk-slow-followers", Some((35, 45))), then((5, 10), "kill-leader", Some((30, 35)))],
     // A leader keeps sending messages while it waits for its disk.
-    &[first("disk-slow-leader", REPLACED), then((30, 60), "disk-slow-follower", REPLACED)],
+    &[
+        first("disk-slow-leader", UNTIL_REELECTION),
+        then((30, 60), "disk-slow-follower", UNTIL_REELECTION),
+    ],
 ];

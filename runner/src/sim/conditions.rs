@@ -29,7 +29,7 @@ pub(super) struct Conditions {
     /// The number of crashes per million that are power losses. The others only kill the process.
     pub(super) power_in_a_million: u32,
     pub(super) snapshot_entries: u64,
-    /// The size of a snapshot chunk. It ranges from a few values to more than a whole snapshot.
+    /// The size of a snapshot chunk. Seeds vary it, so that a snapshot takes many chunks or only one.
     pub(super) chunk_bytes: usize,
     pub(super) segment_bytes: usize,
     /// The minimum and maximum election timeout, in ticks.

@@ -40,7 +40,7 @@ pub(crate) struct WorkloadSpec {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct WeightedOperation {
     /// The operation's name in the history.
-    pub(crate) name: &'static str,
+    pub(crate) function: &'static str,
     /// Its share of a writing client's operations.
     pub(crate) percent: u32,
     /// The support that it needs from the target.
@@ -73,9 +73,13 @@ impl WorkloadSpec {
 static REGISTER: WorkloadSpec = WorkloadSpec {
     name: "register",
     kinds: &[
-        WeightedOperation { name: "read", percent: 50, needs: Need::Nothing },
-        WeightedOperation { name: "write", percent: 30, needs: Need::Nothing },
-        WeightedOperation { name: "cas", percent: 20, needs: Need::Optional(OperationKind::Cas) },
+        WeightedOperation { function: "read", percent: 50, needs: Need::Nothing },
+        WeightedOperation { function: "write", percent: 30, needs: Need::Nothing },
+        WeightedOperation {
+            function: "cas",
+            percent: 20,
+            needs: Need::Optional(OperationKind::Cas),
+        },
     ],
     next,
     final_write: Some(|fresh| change(Change::Put, fresh)),
@@ -109,9 +113,9 @@ fn change(kind: fn(Bytes) -> Change, number: u64) -> Action {
 static APPEND: WorkloadSpec = WorkloadSpec {
     name: "append",
     kinds: &[
-        WeightedOperation { name: "read", percent: 50, needs: Need::Nothing },
+        WeightedOperation { function: "read", percent: 50, needs: Need::Nothing },
         WeightedOperation {
-            name: "append",
+            function: "append",
             percent: 50,
             needs: Need::OrCas(OperationKind::Append),
         },
@@ -135,8 +139,8 @@ static APPEND: WorkloadSpec = WorkloadSpec {
 static SET: WorkloadSpec = WorkloadSpec {
     name: "set",
     kinds: &[
-        WeightedOperation { name: "read", percent: 50, needs: Need::Nothing },
-        WeightedOperation { name: "add", percent: 50, needs: Need::OrCas(OperationKind::Add) },
+        WeightedOperation { function: "read", percent: 50, needs: Need::Nothing },
+        WeightedOperation { function: "add", percent: 50, needs: Need::OrCas(OperationKind::Add) },
     ],
     next: |_, fresh, _, rng| match rng.one_in(2) {
         true => Action::Read,
@@ -156,9 +160,9 @@ static SET: WorkloadSpec = WorkloadSpec {
 static COUNTER: WorkloadSpec = WorkloadSpec {
     name: "counter",
     kinds: &[
-        WeightedOperation { name: "read", percent: 50, needs: Need::Nothing },
+        WeightedOperation { function: "read", percent: 50, needs: Need::Nothing },
         WeightedOperation {
-            name: "add",
+            function: "add",
             percent: 50,
             needs: Need::OrCas(OperationKind::Increment),
         },
@@ -183,12 +187,12 @@ static QUEUE: WorkloadSpec = WorkloadSpec {
     name: "queue",
     kinds: &[
         WeightedOperation {
-            name: "enqueue",
+            function: "enqueue",
             percent: 50,
             needs: Need::Required(OperationKind::Enqueue),
         },
         WeightedOperation {
-            name: "dequeue",
+            function: "dequeue",
             percent: 50,
             needs: Need::Required(OperationKind::Dequeue),
         },
@@ -213,12 +217,12 @@ static LOCK: WorkloadSpec = WorkloadSpec {
     name: "lock",
     kinds: &[
         WeightedOperation {
-            name: "acquire",
+            function: "acquire",
             percent: 50,
             needs: Need::Required(OperationKind::Acquire),
         },
         WeightedOperation {
-            name: "release",
+            function: "release",
             percent: 50,
             needs: Need::Required(OperationKind::Release),
         },

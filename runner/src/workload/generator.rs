@@ -112,7 +112,7 @@ impl Generator {
     }
 
     fn is_by_cas(&self, spec: &WorkloadSpec) -> bool {
-        spec.kinds.iter().any(|kind| self.by_cas.iter().any(|word| word == kind.name))
+        spec.kinds.iter().any(|kind| self.by_cas.iter().any(|word| word == kind.function))
     }
 
     /// Generates the next operation. `may_change` is false for pinned clients, and for clients
@@ -219,8 +219,8 @@ impl Generator {
         }
     }
 
-    /// The final writes and reads. Each key in use, and each key that may be stuck, is written once
-    /// more. Then every key ever used is read, or drained if it is a queue, so that a lost write
+    /// The final writes and reads. Each key in use is written once more, and so is each key whose
+    /// writes kept failing. Then every key ever used is read, or drained if it is a queue, so that a lost write
     /// has a witness.
     pub(crate) fn final_operations(&mut self) -> (Vec<Operation>, Vec<Operation>) {
         let (mut changes, mut looks) = (Vec::new(), Vec::new());

@@ -117,9 +117,10 @@ fn is_false(flag: &bool) -> bool {
 pub(crate) fn kinds(workload: &WorkloadPlan) -> Vec<(&'static str, u32)> {
     let specs = catalogue::specs(&workload.name);
     let all = specs.iter().flat_map(|spec| spec.kinds);
-    let is_there =
-        |kind: &&WeightedOperation| !workload.without.iter().any(|missing| missing == kind.name);
-    let shares = group_by_key(all.filter(is_there).map(|kind| (kind.name, kind.percent)));
+    let is_there = |kind: &&WeightedOperation| {
+        !workload.without.iter().any(|missing| missing == kind.function)
+    };
+    let shares = group_by_key(all.filter(is_there).map(|kind| (kind.function, kind.percent)));
     let mean = |percents: Vec<u32>| percents.iter().sum::<u32>() / specs.len() as u32;
     shares.into_iter().map(|(word, percents)| (word, mean(percents))).collect()
 }
@@ -138,8 +139,10 @@ pub(crate) fn adapt_to_target(
             Need::Nothing => {}
             Need::Optional(offer) | Need::OrCas(offer) | Need::Required(offer)
                 if offers.has(offer) => {}
-            Need::Optional(_) => without.push(kind.name.to_owned()),
-            Need::OrCas(_) if offers.has(OperationKind::Cas) => by_cas.push(kind.name.to_owned()),
+            Need::Optional(_) => without.push(kind.function.to_owned()),
+            Need::OrCas(_) if offers.has(OperationKind::Cas) => {
+                by_cas.push(kind.function.to_owned())
+            }
             Need::OrCas(offer) | Need::Required(offer) => {
                 let or = if kind.needs == Need::Required(offer) { "" } else { ", or cas" };
                 return Err(format!(

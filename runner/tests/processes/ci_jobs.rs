@@ -52,7 +52,7 @@ fn run_job(bench: &Bench, script: &str, variables: &[(&str, &str)]) -> Vec<PathB
     }
     command.envs(variables.iter().copied());
     let outcome = finish(command.spawn().unwrap(), &script).expect(3);
-    assert!(outcome.stdout.contains("no run was made"), "{outcome:?}");
+    assert!(outcome.stdout.contains("no runs were executed"), "{outcome:?}");
     let (mut folders, mut found) = (vec![bench.path("")], Vec::new());
     while let Some(folder) = folders.pop() {
         for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {

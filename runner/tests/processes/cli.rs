@@ -113,7 +113,7 @@ fn a_half_written_run_can_be_checked() {
     fs::create_dir_all(&run).unwrap();
     refused(&bench, "check abcd", 2, &["is this a run folder"]);
     let shown = bench.call("show abcd").expect(0).stdout;
-    assert!(shown.contains("UNDECIDED") && shown.contains("did not live"), "{shown}");
+    assert!(shown.contains("UNDECIDED") && shown.contains("stopped before it wrote"), "{shown}");
     assert!(!shown.contains("seed"), "the seed is unknown without a plan: {shown}");
     let history = concat!(
         r#"{"process":1,"type":"invoke","f":"write","key":"k","value":1,"time_ns":1}"#,

@@ -96,8 +96,8 @@ impl Raft {
             _ => return,
         };
         let has_lease = self.config.read_mode == ReadMode::Lease && self.has_lease();
-        // Skip the event if it would be deferred. The round could start before it is written, which
-        // would make it false.
+        // The trace event says that the read is waiting for a round of heartbeats. Skip it while
+        // events are queued behind a disk write: the round may have begun by the time it is traced.
         if let Confirmation::Round(round) = by
             && !has_lease
             && self.outbox.is_settled()

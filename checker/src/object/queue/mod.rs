@@ -14,6 +14,7 @@ mod order;
 mod pairing;
 #[cfg(test)]
 mod tests;
+mod view;
 
 use std::collections::VecDeque;
 

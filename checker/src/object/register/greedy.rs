@@ -54,7 +54,8 @@ impl Greedy {
         self.close_until(u32::MAX, &[])
     }
 
-    /// Linearizes every call that returned before `position`.
+    /// Linearizes every call that returned before `position`. Like the methods below, it returns
+    /// false if it cannot.
     fn close_until(&mut self, position: u32, ahead: &[Call]) -> bool {
         while let Some(place) = self.earliest() {
             let returning = self.open[place];
