@@ -133,7 +133,7 @@ pub(crate) fn run(typed_now: &NightlyArguments) -> anyhow::Result<Exit> {
         None => None,
     };
     let agenda = CampaignPlan {
-        name: name,
+        name,
         shard: this,
         scenarios,
         seeds: arguments.seeds.or(profile.seeds),

@@ -209,7 +209,7 @@ impl<'a> Phases<'a> {
             plan,
             logs,
             reported: tells,
-            timing: timing,
+            timing,
             rest_ns: 0,
             served: (0, 0),
             is_cut_short: false,
@@ -250,11 +250,8 @@ impl<'a> Phases<'a> {
         if self.certain.is_none() && sight.certain.is_some() {
             self.certain = sight.certain;
             shared.work = Work::Nothing;
-            return self.order(
-                PhaseCommand::StopFaults,
-                Awaited::Calm,
-                now_ns + EARLY_HEAL_DEADLINE_NS,
-            );
+            let until_ns = now_ns + EARLY_HEAL_DEADLINE_NS;
+            return self.order(PhaseCommand::StopFaults, Awaited::Calm, until_ns);
         }
         let is_late = now_ns >= self.until_ns;
         let next = match self.awaited {
@@ -285,10 +282,8 @@ impl<'a> Phases<'a> {
             }
             Awaited::CatchingUp => self.final_writes(&sight, is_late, shared),
             Awaited::Changes | Awaited::Reads(_) if is_late => {
-                let slow = format!(
-                    "the final writes and reads took longer than {} s",
-                    self.plan.final_ms() / 1_000
-                );
+                let seconds = self.plan.final_ms() / 1_000;
+                let slow = format!("the final writes and reads took longer than {seconds} s");
                 self.log.incomplete.push(slow);
                 Some(self.quiesce(now_ns, shared, history))
             }

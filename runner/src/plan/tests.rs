@@ -307,7 +307,7 @@ fn on_slow_servers_nodes_that_were_away_die_again_as_they_catch_up() {
     let kills = |election_ms, seed| {
         let timing = Timing { election_ms, isolation_ms: 9_000, restart_ms: 30_000 };
         let settings = settings(3, 120_000, default_families());
-        let plan = Plan::new(PlanSettings { seed, timing: timing, ..settings }).unwrap();
+        let plan = Plan::new(PlanSettings { seed, timing, ..settings }).unwrap();
         let on = |it: &PlannedFault| it.trigger.map(|trigger| trigger.on);
         let is_it = |it: &&PlannedFault| {
             it.fault == "kill-follower" && on(it) == Some(TriggerKind::CatchUp)
@@ -325,7 +325,7 @@ fn slow_servers_begin_with_a_volley_of_kills_where_there_is_time() {
     let volley = |election_ms, nodes, time_ms, families: &str, seed| {
         let timing = Timing { election_ms, isolation_ms: 9_000, restart_ms: 30_000 };
         let settings = settings(nodes, time_ms, families.split(',').map(str::to_owned).collect());
-        let plan = Plan::new(PlanSettings { seed, timing: timing, ..settings }).unwrap();
+        let plan = Plan::new(PlanSettings { seed, timing, ..settings }).unwrap();
         assert_eq!(missing(&plan), [""; 0]);
         let is_quick = |it: &&PlannedFault| it.fault == "kill-follower" && it.duration_ms <= 200;
         plan.faults.iter().take_while(is_quick).count()
@@ -370,7 +370,7 @@ fn every_run_keeps_a_leader_away_for_an_election_and_has_one_back_at_once() {
             Timing { election_ms, isolation_ms: 9_000.max(3 * election_ms), restart_ms: 30_000 };
         let with = |seed, time_ms| {
             let settings = settings(3, time_ms, default_families());
-            Plan::new(PlanSettings { seed, timing: timing, ..settings })
+            Plan::new(PlanSettings { seed, timing, ..settings })
         };
         let refused = with(1, least_ms - 1).unwrap_err();
         let expected_end = format!("use at least --time {}s", least_ms as f64 / 1_000.0);

@@ -227,9 +227,8 @@ fn journals(order: &RunConfig, folder: &RunFolder) -> anyhow::Result<Option<Path
 impl RunContext {
     pub(super) async fn create(order: &mut RunConfig) -> anyhow::Result<Self> {
         let (no_disks, tier) = check_machine(order).await?;
-        let order = &*order;
+        let (order, plan) = (&*order, &order.plan);
         raise_file_limit();
-        let plan = &order.plan;
         let (started, origin_ns) = (jiff::Timestamp::now(), monotonic_ns());
         let target = order.target.clone();
         let profile = target.profile();
@@ -268,11 +267,8 @@ impl RunContext {
         let operator = target.operator(addresses.clone());
         let probe = probe(&*target, &cluster, router.as_deref());
         let leader = LeaderHint::default();
-        let watch = ObserverConfig {
-            probe,
-            pace: PollInterval::every(profile.manner.poll_every),
-            leader: leader.clone(),
-        };
+        let pace = PollInterval::every(profile.manner.poll_every);
+        let watch = ObserverConfig { probe, pace, leader: leader.clone() };
         let observer = Arc::new(Observer::start(cluster.clone(), watch, recorder.clone()));
         let timing = Timing::for_target(&*target);
         let field =

@@ -38,7 +38,7 @@ dequeue = { post = "/queues/{key}", value = "/value" }
 acquire = { put = "/locks/{key}", body = "{value}" }
 release = { delete = "/locks/{key}" }
 "#;
-const BY_CAS: &str = "add is made of a read and a cas";
+const BY_CAS: &str = "add is emulated with a read and a cas";
 
 struct Case {
     name: &'static str,
@@ -100,7 +100,7 @@ fn starts() -> Vec<Case> {
                 4,
                 &[
                     "n1 was not ready within {restart} s",
-                    "nothing listens there",
+                    "connection refused",
                     "t.toml, line 2, `command`",
                 ],
             )
@@ -298,7 +298,7 @@ fn workloads() -> Vec<Case> {
             "swaps-nothing",
             "append",
             1,
-            &["VIOLATION", "append is made of a read and a cas"],
+            &["VIOLATION", "append is emulated with a read and a cas"],
         ),
         of("queue-right", "none", "queue --keys 2", 0, &["PASS"]),
         of("queue-of-the-last", "last-first", "queue --keys 2", 1, &["VIOLATION"]),

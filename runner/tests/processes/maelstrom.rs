@@ -54,7 +54,7 @@ fn a_node_that_answers_reads_from_its_own_copy_is_caught() {
     run(&bench, &file, "15s --fail-fast").expect(1);
     let summary = bench.read("summary.md");
     // If no later read saw the value, a stale read is reported as a lost write.
-    assert!(summary.contains("broken: linearizability"), "{summary}");
+    assert!(summary.contains("violated: linearizability"), "{summary}");
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn unsupported_options_are_rejected_and_a_silent_node_is_reported() {
     let refused = bench.call(&format!("run --target {file} --faults kill --time 8s")).expect(2);
     assert!(refused.stderr.contains("a kill loses data by design"), "{}", refused.stderr);
     let refused = bench.call(&format!("run --target {file} --tier proxy --time 8s")).expect(2);
-    assert!(refused.stderr.contains("speak on stdin and stdout"), "{}", refused.stderr);
+    assert!(refused.stderr.contains("use stdin and stdout"), "{}", refused.stderr);
     let text = "kind = \"maelstrom\"\ncommand = [\"sh\", \"-c\", \"echo ready; cat > all\"]\n[times]\nrestart = \"1s\"\n";
     fs::write(&file, text).unwrap();
     let output = bench.call(&format!("try {file}")).expect(4).stdout;

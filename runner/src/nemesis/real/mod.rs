@@ -59,7 +59,7 @@ impl RealBackend {
         timing: Timing,
     ) -> Self {
         let (in_force, stop_requested) = (Mutex::default(), Notify::new());
-        Self { cluster, network, operator, observer, timing: timing, in_force, stop_requested }
+        Self { cluster, network, operator, observer, timing, in_force, stop_requested }
     }
 
     /// Runs the nemesis until the plan is finished. If this is cancelled, faults stay active until

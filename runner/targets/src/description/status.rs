@@ -135,9 +135,7 @@ impl Reader<'_> {
             matches!(&status, StatusSource::Request(it) if it.extractors.contains_key("commit"));
         if !(tells.leads || tells.term || tells.groups || tells_commit) {
             let help = match source {
-                "http" => {
-                    "add leads = \"/pointer/to/a/boolean\", or one of term, leader and commit"
-                }
+                "http" => "add leads = \"/pointer/to/a/boolean\", or term, leader or commit",
                 _ => "add leads = 'a regular expression', or term",
             };
             return Err(self
