@@ -4,7 +4,7 @@
 //! 1. For slow servers, a burst of quick kills.
 //! 2. The required faults, one at a time in random order: for each family, one that hits the leader
 //!    and one that spares it.
-//! 3. [Fault sequences](super::scenes) alternating with single faults. They are ordered so that a
+//! 3. [Fault sequences](super::sequences) alternating with single faults. They are ordered so that a
 //!    short run gets some of each kind and a long run gets all of them. One to three faults are
 //!    active at a time.
 //!

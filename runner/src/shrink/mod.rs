@@ -88,7 +88,7 @@ impl Shrink {
         &self.smallest
     }
 
-    /// Returns the next step. It stays the same until a result is [reported](Self::told).
+    /// Returns the next step. It stays the same until a result is [reported](Self::record_run).
     pub(crate) fn next(&self) -> Next {
         let plan = self.candidate.as_ref().filter(|_| self.stage == Stage::Search);
         let plan = Box::new(plan.unwrap_or(&self.smallest).clone());
