@@ -426,7 +426,8 @@ mod tests {
                             "possible values",
                             "is not in",
                             "known are",
-                            "known models are",
+                            // A list of the choices, as in "the mutants are …".
+                            "s are ",
                             "for example",
                             "of the form",
                             "such as",

@@ -57,7 +57,7 @@ for _ in iter(sys.stdin.readline, ""):
     signal.alarm(60)
     wrong = list(wrong_waits())
     # New threads, forked children and new programs inherit the filter, so they need the tracer too.
-    thread = threading.Thread(target=lambda: wrong.extend(wrong_waits()))
+    thread = threading.Thread(target=wrong.extend, args=[wrong_waits()])
     thread.start()
     thread.join()
     if (child := os.fork()) == 0:
