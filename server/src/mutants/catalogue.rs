@@ -603,7 +603,7 @@ catalogue! {
         expose: "set the leader's clock back and partition it off with some clients",
         leads: &["linearizability"],
         bug: bug!(Rules {
-            fn counts_tick(&self, latest_ms: u64, wall_ms: u64) -> bool { wall_ms > latest_ms }
+            fn counts_tick(&self, latest_ms: u64, wall_ms: u64) -> bool { wall_ms >= latest_ms }
         }),
         real: RunSettings::registers("clock,partition"),
         trusts_leases: true,
