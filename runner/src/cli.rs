@@ -382,10 +382,10 @@ mod tests {
     /// Flags that take a path or free text. The parser accepts any value, which is validated when
     /// it is used.
     const FREE_TEXT: &str = "\
-        --a --a-server-arg --b --b-server-arg --client-address --cluster-id --config --data-dir \
-        --endpoints --enter --expect --export --initial --journal --junit --merge --night \
-        --other-server --peer --plan --profile --report --runs-dir --server --server-arg \
-        --target --tls-ca --tls-cert --tls-key --token --trace";
+        --a --a-server-arg --absent --b --b-server-arg --client-address --cluster-id --config \
+        --data-dir --endpoints --enter --expect --export --initial --journal --junit --merge \
+        --night --other-server --peer --plan --profile --report --runs-dir --server \
+        --server-arg --target --tls-ca --tls-cert --tls-key --token --trace";
 
     #[test]
     fn every_flag_with_a_bad_value_is_named_with_the_value_and_what_was_expected() {
