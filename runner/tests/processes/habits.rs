@@ -405,7 +405,8 @@ fn failed_for_nothing(folder: &Path) -> Vec<String> {
     let history = text(&folder.join("runs/latest/history.jsonl")).unwrap_or_default();
     let is_sent = |line: &&str| {
         let is_change = line.contains(r#""f":"write""#) || line.contains(r#""f":"cas""#);
-        let is_known = ["connect to", "the key holds", "another value", "cas on an absent key"];
+        let is_known =
+            ["connect to", "not sent", "the key holds", "another value", "cas on an absent key"];
         line.contains(r#""type":"fail""#)
             && is_change
             && line.contains(r#""error""#)
