@@ -95,9 +95,9 @@ fn good_histories_of_knossos_stay_good_without_errors() {
         assert_ne!(verdict, Verdict::Violation, "{file}: {notes:?}");
         assert_eq!(judge(Some(FailedCas::Nothing)).0, verdict, "{file}");
         let (other, _) = judge(Some(FailedCas::Mismatch));
-        let is_told = notes.iter().any(|note| note.ends_with("say --failed-cas mismatch"));
-        assert_eq!(other == Verdict::Violation, is_told, "{file}: {other}, {notes:?}");
-        differing += u64::from(is_told);
+        let has_note = notes.iter().any(|note| note.ends_with("use --failed-cas mismatch"));
+        assert_eq!(other == Verdict::Violation, has_note, "{file}: {other}, {notes:?}");
+        differing += u64::from(has_note);
     }
     assert!(good > 100 && differing > 0, "{good} good, {differing} with two readings");
     say(&format!(
