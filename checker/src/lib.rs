@@ -44,6 +44,7 @@
 //! # Modules
 //!
 //! - [`history`] reads histories, and [`run_folder`] defines the files of a run.
+//! - [`raft_event`] defines the Raft events that nodes provide, and parses them.
 //! - [`linear`] decides linearizability and explains violations. [`object`] has the data types.
 //! - [`analysis`] has the results, and [`verdict`] defines how verdicts combine.
 //! - [`generate`] creates histories for tests and benchmarks.
@@ -71,6 +72,7 @@ mod observed;
 pub mod options;
 pub mod promises;
 mod raft;
+pub mod raft_event;
 pub mod ranking;
 pub mod rate;
 mod run_check;

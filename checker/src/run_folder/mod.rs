@@ -37,6 +37,7 @@ use crate::event::Event;
 use crate::fault::FaultRecord;
 use crate::file;
 use crate::observation::{ProcessEvent, StatusPoll};
+use crate::raft_event::{EventRecord, Source};
 use crate::version::Newer;
 
 pub use crate::file::text as file_text;
@@ -63,6 +64,8 @@ pub const FAULTS: Stream<FaultRecord> = Stream::named("faults.jsonl");
 pub const STATUS: Stream<StatusPoll> = Stream::large(Cow::Borrowed("status.jsonl"));
 /// Starts and exits of the servers.
 pub const PROCESSES: Stream<ProcessEvent> = Stream::named("processes.jsonl");
+/// The Raft events and assertions of a third-party server, in the order in which they were read.
+pub const EVENTS: Stream<EventRecord> = Stream::large(Cow::Borrowed("events.jsonl"));
 /// The result of replaying each journal.
 pub const CONFORMANCE: Stream<JournalReplay> = Stream::named("conformance.jsonl");
 /// The smallest failing set of operations.
@@ -70,6 +73,8 @@ pub const WITNESS: Stream<Event> = Stream::named("witness/history.jsonl");
 
 /// The plan of the run. [`PlanOutline`] reads the parts that the checker and reports need.
 pub const PLAN: &str = "plan.json";
+/// The [`crate::raft_event::EventSources`] that the target declared.
+pub const EVENT_SOURCES: &str = "event-sources.json";
 /// The background faults that a simulated run derived from its seed. For information only.
 pub const BACKGROUND_FAULTS: &str = "weather.json";
 /// The [`RunRecord`]. It is written last, so a run without it did not finish.
@@ -105,6 +110,8 @@ pub const RUNNER_LOG: &str = "logs/whitewater.log";
 
 /// The folder of the nodes' traces.
 pub const TRACES: &str = "trace";
+/// The folder of the traces and assertion files that third-party servers write.
+pub const SERVER_OUTPUT: &str = "events";
 /// The folder of the nodes' logs.
 pub const LOGS: &str = "logs";
 /// The folder of the nodes' data directories.
@@ -140,6 +147,17 @@ pub fn trace(node: &str) -> Stream<Record> {
 /// The path of the log of a node such as `n1`.
 pub fn log(node: &str) -> String {
     format!("{LOGS}/{node}.log")
+}
+
+/// The path of the file that a source's lines are in, for one boot of a node such as `n1`.
+pub fn source_file(source: Source, node: &str, boot: u64) -> Option<String> {
+    match source {
+        Source::Log => Some(log(node)),
+        Source::Trace => Some(format!("{SERVER_OUTPUT}/{node}-boot{boot}.trace.jsonl")),
+        Source::Assertions => Some(format!("{SERVER_OUTPUT}/{node}-boot{boot}.assertions.jsonl")),
+        Source::Bundled => Some(trace(node).to_string()),
+        Source::Status | Source::Runner => None,
+    }
 }
 
 /// The path of the data directory of a node such as `n1`.
