@@ -9,6 +9,7 @@ mod build;
 mod bundled;
 mod catalogue;
 pub mod description;
+mod faults;
 mod node;
 mod profile;
 mod readiness;
@@ -37,6 +38,7 @@ pub use build::run_build;
 use bundled::Bundled;
 pub use catalogue::{build_in_folder, kinds, template_for};
 pub use description::EtcdReads;
+pub use faults::{CustomFault, CustomFaultNodes, FaultPolicy, Rejoin};
 pub use node::{NodeAddress, NodeSetup, Preparation, SetupStep};
 pub use profile::{
     Lifecycle, OperationKind, Profile, Readiness, StatusFields, SupportedOperations,
@@ -157,10 +159,54 @@ pub trait Target: Send + Sync {
         None
     }
 
-    /// Creates the admin client for leadership transfers and membership changes. Returns `None` if
-    /// the target does not support them, which rules out the faults that need them.
+    /// Sets the value of `{snapshot_entries}` for all later starts. Returns false if the target
+    /// file does not use that placeholder.
+    fn set_snapshot_entries(&self, _entries: u64) -> bool {
+        false
+    }
+
+    /// Creates the client for admin requests and custom faults. Returns `None` if the target has
+    /// neither. [`AdminClient::supports`] says which requests it has.
     fn operator(&self, _addresses: BTreeMap<u32, SocketAddr>) -> Option<Arc<dyn AdminClient>> {
         None
+    }
+
+    /// Creates a probe for [`Probe::read_local`], which also works if the nodes report no status.
+    /// Returns `None` if the target has no local reads.
+    fn local_reader(&self, _nodes: &BTreeMap<u32, NodeSetup>) -> Option<Arc<dyn Probe>> {
+        None
+    }
+
+    /// The numeric status fields that the target file gives, out of `term`, `commit`, `vote`,
+    /// `last_index`, `last_term`, `applied` and `snapshot_index`.
+    fn status_fields(&self) -> Vec<&'static str> {
+        Vec::new()
+    }
+
+    /// The fault families that it claims to survive, and those that it opts out of.
+    fn fault_policy(&self) -> FaultPolicy {
+        FaultPolicy::default()
+    }
+
+    /// The faults that its target file defines.
+    fn custom_faults(&self) -> Vec<CustomFault> {
+        Vec::new()
+    }
+
+    /// How soon a healthy majority must serve requests again, if the target file states it.
+    fn liveness_limit(&self) -> Option<Duration> {
+        None
+    }
+
+    /// The findings that a run should look past, each as its signature and a reason.
+    fn known_findings(&self) -> Vec<(String, String)> {
+        Vec::new()
+    }
+
+    /// Whether everything that a node writes during its first boot counts as synced, so that a
+    /// power loss cannot take it.
+    fn syncs_first_boot(&self) -> bool {
+        false
     }
 }
 
@@ -229,6 +275,22 @@ pub trait Probe: Send + Sync {
         Box::pin(std::future::ready(Ok(None)))
     }
 
+    /// Whether [`Self::read_local`] is supported.
+    fn has_local_reads(&self) -> bool {
+        false
+    }
+
+    /// Reads a key from one node's own state, which may be stale. Returns `None` if the key is
+    /// absent there.
+    fn read_local(
+        &self,
+        _node: u32,
+        _key: &str,
+        _deadline: Duration,
+    ) -> BoxFuture<'_, Result<Option<Vec<u8>>, String>> {
+        Box::pin(std::future::ready(Err("the target has no local reads".into())))
+    }
+
     /// Whether the status is derived from observed messages. If so, a node that has just exited may
     /// still appear to respond.
     fn is_overheard(&self) -> bool {
@@ -260,6 +322,37 @@ pub trait AdminClient: Send + Sync {
         wish: AdminRequest,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<(), String>>;
+
+    /// Whether the target has this kind of request. The node in `request` does not matter.
+    fn supports(&self, _request: AdminRequest) -> bool {
+        true
+    }
+
+    /// How a removed node becomes a member again.
+    fn rejoin(&self) -> Rejoin {
+        Rejoin::WithData
+    }
+
+    /// Injects a [`CustomFault`] into a node. Returns the response, as evidence for the report.
+    /// After an error, the fault may still take effect.
+    fn start_fault(
+        &self,
+        name: &str,
+        _node: u32,
+        _deadline: Duration,
+    ) -> BoxFuture<'_, Result<String, String>> {
+        Box::pin(std::future::ready(Err(format!("the target has no fault `{name}`"))))
+    }
+
+    /// Ends a [`CustomFault`] that has a stop request. Returns the response.
+    fn stop_fault(
+        &self,
+        name: &str,
+        _node: u32,
+        _deadline: Duration,
+    ) -> BoxFuture<'_, Result<String, String>> {
+        Box::pin(std::future::ready(Err(format!("the target has no fault `{name}`"))))
+    }
 }
 
 /// The former name of [`run_build`].

@@ -1,0 +1,77 @@
+//! What a target says about faults: which ones it claims to survive, which ones to skip, and the
+//! faults that its target file defines.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A target's claims and opt-outs, by fault family.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FaultPolicy {
+    pub(crate) claimed: BTreeSet<String>,
+    /// The reason for each skipped family.
+    pub(crate) skipped: BTreeMap<String, String>,
+}
+
+impl FaultPolicy {
+    /// A policy that claims to survive these families and skips none.
+    pub fn claiming(families: &[&str]) -> Self {
+        let claimed = families.iter().map(|family| (*family).to_owned()).collect();
+        Self { claimed, skipped: BTreeMap::new() }
+    }
+
+    /// Whether the target claims to survive a family that is not injected by default.
+    pub fn claims(&self, family: &str) -> bool {
+        self.claimed.contains(family)
+    }
+
+    /// The families that the target opts out of, each with its reason.
+    pub fn opt_outs(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.skipped.iter().map(|(family, reason)| (family.as_str(), reason.as_str()))
+    }
+}
+
+/// A fault that a target file defines. [`crate::AdminClient::start_fault`] injects it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CustomFault {
+    /// Its name in the target file.
+    pub name: String,
+    /// The nodes that it may be injected into.
+    pub nodes: CustomFaultNodes,
+    /// Whether it lasts until [`crate::AdminClient::stop_fault`] is called.
+    pub has_stop: bool,
+    /// Whether the node is expected to crash, as with a failpoint that panics.
+    pub may_exit: bool,
+    /// Whether the node may stop serving while the fault lasts.
+    pub disrupts: bool,
+}
+
+impl CustomFault {
+    /// A fault for any node that ends by itself and does not disturb the node.
+    pub fn new(name: &str) -> Self {
+        let (name, nodes) = (name.to_owned(), CustomFaultNodes::Any);
+        Self { name, nodes, has_stop: false, may_exit: false, disrupts: false }
+    }
+}
+
+/// The nodes that a [`CustomFault`] may be injected into.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CustomFaultNodes {
+    /// The current leader.
+    Leader,
+    /// A node other than the leader.
+    Follower,
+    /// Any node.
+    Any,
+}
+
+/// How a node that was removed from the cluster becomes a member again.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Rejoin {
+    /// It keeps running, and can be added again with its data.
+    #[default]
+    WithData,
+    /// It must be wiped and started, and is then added.
+    StartEmptyThenAdd,
+    /// It must be wiped and added, and can only then be started.
+    AddThenStartEmpty,
+}
