@@ -18,8 +18,14 @@ struct BuiltIn {
     programs: &'static [(&'static str, &'static str)],
 }
 
-const BUILT_IN: [BuiltIn; 6] = [
+const BUILT_IN: [BuiltIn; 8] = [
     BuiltIn { name: "etcd", text: include_str!("../builtin/etcd.toml"), programs: &[] },
+    BuiltIn { name: "consul", text: include_str!("../builtin/consul.toml"), programs: &[] },
+    BuiltIn {
+        name: "zookeeper",
+        text: include_str!("../builtin/zookeeper.toml"),
+        programs: &[("zookeeper_shim.py", include_str!("../builtin/zookeeper_shim.py"))],
+    },
     BuiltIn {
         name: "pysyncobj",
         text: include_str!("../builtin/pysyncobj.toml"),

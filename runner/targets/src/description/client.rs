@@ -5,19 +5,38 @@ use std::collections::BTreeMap;
 use toml::de::DeValue;
 
 use super::error::FileError;
-use super::exchange::{Exchange, RequestTemplate};
 use super::notation::Arguments;
 use super::reader::{Reader, Value, optional};
+use super::request::{Exchange, RequestTemplate};
 use crate::profile::OperationKind;
 
 #[derive(Clone, Debug)]
 pub(crate) enum ClientSection {
-    /// Requests defined in the target file.
-    Requests(BTreeMap<OperationKind, Exchange>),
-    /// The command of a shim, and the operations that it supports.
-    Shim(Arguments, Vec<OperationKind>),
+    /// Requests defined in the target file, by the name of their operation.
+    Requests(BTreeMap<&'static str, Exchange>),
+    /// The command of a shim, and the names of the operations that it supports.
+    Shim(Arguments, Vec<&'static str>),
     /// The etcd v3 gRPC API.
     Etcd(EtcdReads),
+}
+
+/// The name of the read that a node answers from its own state.
+pub(crate) const READ_LOCAL: &str = "read_local";
+
+impl ClientSection {
+    /// Whether it has the operation with this name. Read and write need not be listed.
+    pub(crate) fn has(&self, operation: &str) -> bool {
+        match self {
+            ClientSection::Requests(requests) => requests.contains_key(operation),
+            ClientSection::Shim(_, operations) => operations.contains(&operation),
+            ClientSection::Etcd(_) => ["cas", READ_LOCAL].contains(&operation),
+        }
+    }
+}
+
+/// The operations that a client section can define, each with the kind that it is read as.
+fn operations() -> impl Iterator<Item = (&'static str, OperationKind)> {
+    OperationKind::ALL.into_iter().chain([(READ_LOCAL, OperationKind::Read)])
 }
 
 /// The consistency of etcd reads.
@@ -43,8 +62,8 @@ impl EtcdReads {
 }
 
 const KINDS: [&str; 5] = ["http", "resp", "shim", "command", "etcd"];
-const HTTP_KEYS: &str = "get put post delete patch body headers value absent ok swapped";
-const COMMAND_KEYS: &str = "run value absent ok swapped";
+const HTTP_KEYS: &str = "get put post delete patch body headers value absent ok swapped before";
+const COMMAND_KEYS: &str = "run value absent ok swapped before";
 
 /// The placeholders that are available in a request.
 fn placeholders_for(offer: OperationKind) -> &'static [&'static str] {
@@ -87,11 +106,10 @@ impl Reader<'_> {
             "command" => self.requests(own, Some(RequestTemplate::Program), tells_misses)?,
             "shim" => {
                 let table = self.table(own, "to command operations")?;
-                let offers =
-                    |list| self.list(list, |offer| self.choice(offer, &OperationKind::ALL));
+                let names: Vec<_> = operations().map(|(name, _)| (name, name)).collect();
+                let offers = |list| self.list(list, |offer| self.choice(offer, &names));
                 // The default is read, write and cas, as in etcd and Maelstrom's lin-kv.
-                let offers =
-                    optional(table, "operations", offers)?.unwrap_or(vec![OperationKind::Cas]);
+                let offers = optional(table, "operations", offers)?.unwrap_or(vec!["cas"]);
                 let command = self.required(table, "command", own.span())?;
                 let words = self.arguments(command, &self.request_names(&["here"]))?;
                 (ClientSection::Shim(words, offers), command.span())
@@ -120,28 +138,30 @@ impl Reader<'_> {
         run: Option<fn(Arguments) -> RequestTemplate>,
         tells_misses: bool,
     ) -> Result<(ClientSection, std::ops::Range<usize>), FileError> {
-        let names = OperationKind::ALL.map(|(name, _)| name).join(" ");
+        let names = operations().map(|(name, _)| name).collect::<Vec<_>>().join(" ");
         let (others, keys) =
             if run.is_none() { ("to headers", HTTP_KEYS) } else { ("to", COMMAND_KEYS) };
         let table = self.table(value, &format!("{others} {names}"))?;
         let shared = self.headers(table, &self.request_names(&["here"]))?;
         let mut requests = BTreeMap::new();
-        for (name, offer) in OperationKind::ALL {
+        for (name, offer) in operations() {
             let Some((key, request)) = table.get_key_value(name) else { continue };
             let known = self.request_names(placeholders_for(offer));
             let mut exchange = self.exchange((name, key.span()), request, run, keys, &known)?;
             self.check_complete(offer, &exchange, tells_misses)?;
-            if let RequestTemplate::Http { headers, .. } = &mut exchange.request {
+            let before = exchange.before.as_mut().map(|before| &mut before.exchange.request);
+            for request in before.into_iter().chain([&mut exchange.request]) {
+                let RequestTemplate::Http { headers, .. } = request else { continue };
                 // A request's own header overrides a shared one.
                 for (name, text) in &shared {
                     headers.entry(name.clone()).or_insert_with(|| text.clone());
                 }
             }
-            requests.insert(offer, exchange);
+            requests.insert(name, exchange);
         }
         self.required(table, "read", value.span())?;
         self.required(table, "write", value.span())?;
-        let place = requests[&OperationKind::Read].span.clone();
+        let place = requests["read"].span.clone();
         Ok((ClientSection::Requests(requests), place))
     }
 
@@ -152,17 +172,24 @@ impl Reader<'_> {
         exchange: &Exchange,
         tells_misses: bool,
     ) -> Result<(), FileError> {
-        // Some locks do not record their holder.
+        let captures = exchange.before.iter().flat_map(|before| &before.captures);
+        let is_conditional = captures.into_iter().any(|(word, _)| exchange.request.names(word));
+        // A cas by version compares {old} with the value that it read. Some locks do not record
+        // their holder.
         let is_free = |word: &str| {
             word == "here"
+                || word == "old" && is_conditional
                 || word == "value"
                     && matches!(offer, OperationKind::Acquire | OperationKind::Release)
         };
         let mut words = placeholders_for(offer).iter().filter(|word| !is_free(word));
         if let Some(word) = words.find(|word| !exchange.request.names(word)) {
-            let says = format!("`{}` does not use the placeholder {{{word}}}", offer.name());
+            let says = format!("`{}` does not use the placeholder {{{word}}}", exchange.name);
             return Err(self.error(exchange.span.clone(), says).with_help(match *word {
                 "key" => "add {key} to the path, the body or the command",
+                "old" if exchange.before.is_some() => {
+                    "use a value that `before` captures, so that the write depends on it"
+                }
                 _ => "add it to the path, the body or the command",
             }));
         }

@@ -8,12 +8,14 @@ use serde::de::DeserializeOwned;
 use toml::de::{DeTable, DeValue};
 use whitewater_checker::target::{Guarantees, Reads};
 
+use super::admin::AdminSection;
 use super::client::ClientSection;
 use super::error::FileError;
-use super::exchange::{ErrorClass, ErrorRule, Exchange};
 use super::notation::{Arguments, READINESS, SIGNAL, TIME, readiness, signal, time};
 use super::reader::{Reader, Value, optional};
+use super::request::{ErrorClass, ErrorRule, Exchange};
 use super::status::StatusSource;
+use crate::faults::FaultPolicy;
 use crate::node::SetupStep;
 use crate::profile::{Lifecycle, OperationKind, Profile, Readiness, StatusFields};
 use crate::template::{
@@ -45,14 +47,15 @@ const PANICS: [&str; 4] =
     ["^panic: ", "^fatal error: ", "Assertion .*failed", "^thread '.*' .*panicked at "];
 
 const KEYS: &str = "kind ports command join order prepare prepare_first setup join_after setup_last after_start files \
-                    lists env stop stop_within ready panics client errors status state promises times build";
+                    lists env stop stop_within ready panics client errors status state promises times build \
+                    admin faults skip known sync_first_boot";
 
 /// A parsed target file: how to start a third-party server, how to talk to it, and which guarantees
 /// to check.
 #[derive(Clone, Debug)]
 pub struct TargetFile {
     /// The file name. `lines` has the line number of each top-level key and each key of the client
-    /// table.
+    /// and admin tables.
     pub(crate) file: String,
     pub(crate) lines: BTreeMap<String, usize>,
     pub(crate) profile: Profile,
@@ -75,6 +78,26 @@ pub struct TargetFile {
     pub(crate) status: Option<StatusSource>,
     pub(crate) state: Option<Exchange>,
     pub(crate) build: Option<BuildSection>,
+    pub(crate) admin: AdminSection,
+    pub(crate) policy: FaultPolicy,
+    /// The signature and reason of each known finding.
+    pub(crate) known: Vec<(String, String)>,
+    pub(crate) liveness: Option<Duration>,
+    pub(crate) syncs_first_boot: bool,
+}
+
+impl TargetFile {
+    /// Whether a node's commands, environment or files use the built-in placeholder `{word}`.
+    pub(crate) fn uses(&self, word: &str) -> bool {
+        let is_declared =
+            self.lists.contains_key(word) || self.profile.ports.iter().any(|port| port == word);
+        let steps = self.prepare.iter().chain(self.steps.values()).flatten();
+        let commands = steps.chain([&self.command]).chain(&self.join);
+        let words = commands.chain(&self.admin.rejoin_arguments).flat_map(|it| &it.words);
+        let texts = self.files.iter().map(|(_, text)| text);
+        let mut texts = texts.chain(self.env.iter().map(|(_, text)| text)).chain(words);
+        !is_declared && texts.any(|text| text.uses(word))
+    }
 }
 
 /// The `[build]` section.
@@ -122,7 +145,7 @@ pub fn read(
     let whole = DeTable::parse(text).map_err(|error| FileError::from_toml(file, text, &error))?;
     let table = whole.get_ref();
     let (ports, lists) = (Vec::new(), Vec::new());
-    let mut reader = Reader { file, text, environment, ports, lists };
+    let mut reader = Reader { file, text, environment, ports, lists, shim: None };
     reader.has_only(table, KEYS)?;
     let kinds = [("server", false), ("maelstrom", true)];
     let is_wired = optional(table, "kind", |kind| reader.choice(kind, &kinds))?.unwrap_or(false);
@@ -199,13 +222,13 @@ impl Reader<'_> {
             Some(DeValue::Table(table)) => table.len(),
             _ => 0,
         };
-        let counted = ["lists", "files", "errors", "panics", "env"];
+        let counted = ["lists", "files", "errors", "panics", "env", "faults", "known"];
         if ports.len() + derived.len() > PORTS_MAX
             || counted.iter().any(|key| count(key) > ENTRIES_MAX)
         {
             let says = format!(
                 "too many entries: the limits are {PORTS_MAX} ports, and {ENTRIES_MAX} each of \
-                 lists, files, variables, errors and panics"
+                 lists, files, variables, errors, panics, faults and known findings"
             );
             return Err(FileError::whole(self.file, says, None));
         }
@@ -221,6 +244,8 @@ impl Reader<'_> {
             ("client", "remove it: clients use Maelstrom's lin-kv workload"),
             ("status", "use [status.wire], which reads the status from the messages between nodes"),
             ("state", "remove it: Maelstrom nodes cannot be queried for their state"),
+            ("admin", "remove it: Maelstrom has no admin requests"),
+            ("faults", "remove it: Maelstrom nodes have no address to send a request to"),
             ("ready", "remove it: a node is ready when it has replied to `init`"),
         ] {
             let Some((name, value)) = table.get_key_value(key) else { continue };
@@ -245,9 +270,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    fn description(&self, table: &DeTable<'_>, is_wired: bool) -> Result<TargetFile, FileError> {
-        let known = self.node_names();
-        let commands = |key: &str| optional(table, key, |it| self.commands(it, &known));
+    fn description(mut self, table: &DeTable<'_>, is_wired: bool) -> Result<TargetFile, FileError> {
         let errors = |rules| self.list(rules, |rule| self.error_rule(rule));
         let errors: Vec<ErrorRule> = optional(table, "errors", errors)?.unwrap_or_default();
         let status = optional(table, "status", |status| self.status(status, is_wired))?.flatten();
@@ -256,6 +279,11 @@ impl Reader<'_> {
         let tells_misses = errors.iter().any(|rule| rule.means == ErrorClass::Mismatch);
         let client = |client| self.client(client, tells.leads, tells_misses);
         let (client, to_leader) = optional(table, "client", client)?.unzip();
+        if let Some(ClientSection::Shim(command, _)) = &client {
+            self.shim = Some(command.clone());
+        }
+        let known = self.node_names();
+        let commands = |key: &str| optional(table, key, |it| self.commands(it, &known));
         let profile = self.profile(table, is_wired, client.as_ref(), tells)?;
         let is_stale = profile.promised.reads == Reads::Stale;
         let state = |state| self.state(state, status.is_some(), is_stale);
@@ -268,7 +296,15 @@ impl Reader<'_> {
         }
         let env = optional(table, "env", |env| self.entries(env))?.into_iter().flatten();
         let env = env.map(|(name, it)| Ok((name.get_ref().to_string(), self.text(it, &known)?)));
+        let times = table.get("times").and_then(|times| times.get_ref().as_table());
+        let findings = |all| self.list(all, |finding| self.known_finding(finding));
         let description = TargetFile {
+            admin: self.admin(table, status.as_ref(), tells)?,
+            policy: self.fault_policy(table, profile.promised.persistent)?,
+            known: optional(table, "known", findings)?.unwrap_or_default(),
+            liveness: optional(times, "liveness", |limit| self.parsed(limit, TIME, time))?,
+            syncs_first_boot: optional(table, "sync_first_boot", |it| self.boolean(it))?
+                .unwrap_or(false),
             file: self.file.to_owned(),
             lines: self.lines(table),
             profile,
@@ -286,8 +322,12 @@ impl Reader<'_> {
             state,
             build: optional(table, "build", |build| self.build(build))?,
         };
+        self.check_client(table, &description).map(|()| description)
+    }
+
+    fn check_client(&self, table: &DeTable<'_>, description: &TargetFile) -> Result<(), FileError> {
         match (&description.client, &description.errors[..], table.get("errors")) {
-            (None, ..) if !is_wired => {
+            (None, ..) if !description.profile.manner.is_wired => {
                 let help = "add one of [client.http], [client.resp], [client.shim], [client.command] or \
                      [client.etcd]";
                 Err(FileError::whole(
@@ -302,7 +342,7 @@ impl Reader<'_> {
                      errors itself";
                 Err(self.error(first.span(), says).with_help("remove [[errors]]"))
             }
-            _ => Ok(description),
+            _ => Ok(()),
         }
     }
 
@@ -315,8 +355,10 @@ impl Reader<'_> {
         tells: StatusFields,
     ) -> Result<Profile, FileError> {
         let part = |key, keys| optional(table, key, |part| self.table(part, keys));
-        let (promises, times) =
-            (part("promises", "reads persistent")?, part("times", "election restart")?);
+        let (promises, times) = (
+            part("promises", "reads persistent survives")?,
+            part("times", "election restart liveness")?,
+        );
         let lasts = |table: Option<&DeTable<'_>>, key: &str, usual: Duration| {
             let time = optional(table, key, |value| self.parsed(value, TIME, time));
             time.map(|time| time.unwrap_or(usual))
@@ -349,12 +391,12 @@ impl Reader<'_> {
         Ok(Profile {
             ports: self.ports.clone(),
             ports_apart: !is_wired,
-            offers: match client {
-                Some(ClientSection::Requests(requests)) => requests.keys().copied().collect(),
-                Some(ClientSection::Shim(_, offers)) => offers.iter().copied().collect(),
-                // Both etcd and lin-kv have a cas.
-                Some(ClientSection::Etcd(_)) | None => [OperationKind::Cas].into_iter().collect(),
-            },
+            // Maelstrom's lin-kv has a cas.
+            offers: OperationKind::ALL
+                .into_iter()
+                .filter(|(name, _)| client.map_or(*name == "cas", |client| client.has(name)))
+                .map(|(_, operation)| operation)
+                .collect(),
             tells,
             // Maelstrom nodes are assumed to keep their state in memory only.
             promised: Guarantees {
@@ -369,7 +411,7 @@ impl Reader<'_> {
 
     /// The placeholders that are available outside the context of a node.
     fn global_names(&self) -> AllowedNames<'static> {
-        AllowedNames { ports: &[], lists: &[], words: &["here"], others: false, node: false }
+        AllowedNames { words: &["here"], ..AllowedNames::NONE }
     }
 
     /// Parses `[lists]`.
@@ -429,7 +471,8 @@ impl Reader<'_> {
         let of_clients = clients.filter_map(|client| client.get_ref().as_table()).flatten();
         let line = |at: usize| self.text[..at].matches('\n').count() + 1;
         // Top-level keys come last, so that they take precedence.
-        let keys = of_clients.chain(table);
+        let admin = table.get("admin").and_then(|admin| admin.get_ref().as_table());
+        let keys = admin.into_iter().flatten().chain(of_clients).chain(table);
         keys.map(|(key, _)| (key.get_ref().to_string(), line(key.span().start))).collect()
     }
 }

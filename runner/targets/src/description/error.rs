@@ -158,6 +158,9 @@ fn missing(name: &str) -> Option<&'static str> {
         "signature" => {
             "add the signature of the failure: signature = \"linearizability/stale-read\""
         }
+        "reason" => "add why it is tolerated: reason = \"fixed in the next release\"",
+        "start" => "add the request that starts the fault: start = { post = \"/compact\" }",
+        "voters" => "add where the response lists the voters: voters = \"/voters\"",
         "owner" => "add who is responsible for it: owner = \"storage team\"",
         "link" => "add a link to the bug report: link = \"https://…\"",
         "expires" => "add the date until which it is tolerated: expires = \"2027-01-31\"",

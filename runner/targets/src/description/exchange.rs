@@ -1,100 +1,35 @@
-//! Parses a request together with the rules for reading its response. Used for client, status and
-//! state requests.
+//! Parses a request together with the rules for reading its response. Used for client, status,
+//! state and admin requests.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use regex::Regex;
 use toml::de::{DeTable, DeValue};
 
 use super::error::FileError;
-use super::notation::{Arguments, Pattern};
+use super::notation::Arguments;
 use super::reader::{Reader, Value, optional};
-use crate::template::{AllowedNames, Scope, Template};
+use super::request::{
+    Before, Capture, ErrorClass, ErrorRule, Exchange, Extractor, RequestTemplate, Rule,
+};
+use crate::template::{AllowedNames, Scope, Template, is_identifier};
 
 const METHODS: [(&str, &str); 5] =
     [("get", "GET"), ("put", "PUT"), ("post", "POST"), ("delete", "DELETE"), ("patch", "PATCH")];
-/// The keys that describe the request. All other keys describe the response.
-const REQUEST_KEYS: [&str; 9] =
-    ["get", "put", "post", "delete", "patch", "body", "headers", "run", "port"];
-
-#[derive(Clone, Debug)]
-pub(crate) struct Exchange {
-    /// The name for messages, such as `write` or `[status.http]`.
-    pub(crate) name: String,
-    pub(crate) request: RequestTemplate,
-    /// The location of its path or command in the file.
-    pub(super) span: Range<usize>,
-    /// The port name, or `None` for the first port.
-    pub(crate) port: Option<String>,
-    /// The extractors for the response, by key, such as `value` or `term`.
-    pub(crate) extractors: BTreeMap<&'static str, Extractor>,
-}
-
-#[derive(Clone, Debug)]
-pub(crate) enum RequestTemplate {
-    Http {
-        method: &'static str,
-        path: Template,
-        body: Option<Template>,
-        headers: BTreeMap<String, Template>,
-    },
-    /// A Redis protocol command.
-    Redis(Arguments),
-    Program(Arguments),
-}
-
-/// Extracts a value or a boolean from a response.
-#[derive(Clone, Debug)]
-pub(crate) enum Extractor {
-    /// The value at a JSON pointer, or the whole text if the pointer is `None`.
-    Json {
-        pointer: Option<Template>,
-        is_base64: bool,
-    },
-    /// The capture group named after the key, else the first group, else the whole match.
-    Pattern(Pattern),
-    /// An exact text to compare with.
-    Text(Template),
-    Rule(Box<Rule>),
-}
-
-/// A condition on a response. All fields that are set must match.
-#[derive(Clone, Debug)]
-pub(crate) struct Rule {
-    /// HTTP statuses or exit codes. Empty matches any.
-    pub(crate) status: Vec<i64>,
-    pub(crate) body: Option<Pattern>,
-    pub(crate) path: Option<Template>,
-    /// The expected value at `path`. If unset, that value must be true.
-    pub(crate) equals: Option<Template>,
-    /// Two pointers whose values must be equal.
-    pub(crate) equal: Option<[Template; 2]>,
-    /// The result if `path` matches nothing. If unset, the response cannot be interpreted.
-    pub(crate) missing: Option<bool>,
-}
-
-/// An `[[errors]]` rule, which classifies an error response.
-#[derive(Clone, Debug)]
-pub(crate) struct ErrorRule {
-    /// HTTP statuses, exit codes or shim error codes. Empty matches any.
-    pub(crate) status: Vec<i64>,
-    pub(crate) body: Option<Regex>,
-    pub(crate) means: ErrorClass,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ErrorClass {
-    /// The node is not the leader and did nothing.
-    NotLeader,
-    /// The operation had no effect and never will.
-    Refused,
-    /// The operation may have taken effect, or may still do so.
-    Unknown,
-    Absent,
-    /// A cas found another value and changed nothing.
-    Mismatch,
-}
+/// The keys that choose the protocol of a request that may use any.
+pub(super) const PROTOCOL_KEYS: [&str; 8] =
+    ["get", "put", "post", "delete", "patch", "run", "resp", "shim"];
+/// The other keys that are not extractors.
+const OTHER_KEYS: [&str; 7] = ["body", "headers", "port", "before", "capture", "committed", "hex"];
+/// The fields of a status or state response that hold numbers.
+pub(crate) const NUMBER_FIELDS: [&str; 7] =
+    ["term", "commit", "last_index", "last_term", "applied", "snapshot_index", "at"];
+/// The keys of `before`: for an HTTP client, for a command or Redis client, and for admin requests.
+const BEFORE_KEYS: [&str; 3] = [
+    "get put post delete patch body headers value absent ok capture",
+    "run value absent ok capture",
+    "get put post delete patch body headers port run resp shim ok capture",
+];
 
 const MEANINGS: [(&str, ErrorClass); 5] = [
     ("not-leader", ErrorClass::NotLeader),
@@ -104,24 +39,9 @@ const MEANINGS: [(&str, ErrorClass); 5] = [
     ("mismatch", ErrorClass::Mismatch),
 ];
 
-impl RequestTemplate {
-    /// Whether the request uses the placeholder `{word}`.
-    pub(super) fn names(&self, word: &str) -> bool {
-        let is_in = |text: &Template| text.uses(word);
-        match self {
-            RequestTemplate::Http { path, body, headers, .. } => {
-                is_in(path) || body.iter().chain(headers.values()).any(is_in)
-            }
-            RequestTemplate::Redis(run) | RequestTemplate::Program(run) => {
-                run.words.iter().any(is_in)
-            }
-        }
-    }
-}
-
 impl Reader<'_> {
     /// Parses the request `name`, which may have the given `keys`. `run` builds it from a command;
-    /// `None` means an HTTP request.
+    /// `None` means an HTTP request or a request to the shim.
     pub(super) fn exchange(
         &self,
         (name, place): (&str, Range<usize>),
@@ -130,44 +50,151 @@ impl Reader<'_> {
         keys: &'static str,
         known: &AllowedNames<'_>,
     ) -> Result<Exchange, FileError> {
-        let (name, mut signs, mut port) = (name.to_owned(), BTreeMap::new(), None);
         if let (Some(run), false) = (run, value.get_ref().is_table()) {
             if !value.get_ref().is_array() {
                 self.string(value, "a command: a string, an array, or a table with `run`")?;
             }
-            let ask = run(self.arguments(value, known)?);
-            return Ok(Exchange {
-                name,
-                request: ask,
-                span: value.span(),
-                port,
-                extractors: signs,
-            });
+            return Ok(Exchange::new(name, run(self.arguments(value, known)?), value.span()));
         }
         let table = self.table(value, keys)?;
-        for key in keys.split(' ').filter(|key| !REQUEST_KEYS.contains(key)) {
-            let sign =
-                optional(table, key, |sign| self.extractor(key, sign, run.is_none(), known))?;
-            signs.extend(sign.map(|sign| (key, sign)));
-        }
-        if let Some(named) = table.get("port") {
-            let name = self.string(named, "a string")?;
-            if !self.ports.iter().any(|port| port == name) {
-                let flaw = self.error(named.span(), format!("unknown port `{name}`"));
-                return Err(
-                    flaw.with_help(format!("the declared ports are {}", self.ports.join(", ")))
-                );
-            }
-            port = Some(name.to_owned());
-        }
-        let (ask, span) = match run {
-            Some(run) => {
-                let command = self.required(table, "run", value.span())?;
+        let before = optional(table, "before", |it| self.before(name, it, run, keys, known))?;
+        let captured = before.iter().flat_map(|before| &before.captures);
+        let words = known.words.iter().copied().chain(captured.map(|(name, _)| name.as_str()));
+        let words: Vec<&str> = words.collect();
+        let known = &AllowedNames { words: &words, ..*known };
+        let extractors = self.extractors(table, keys, run.is_none(), known)?;
+        let fields = NUMBER_FIELDS.into_iter().filter(|it| keys.split(' ').any(|key| key == *it));
+        let hex = self.hex_fields(table, &fields.collect::<Vec<_>>())?;
+        let port = optional(table, "port", |port| self.port(port))?;
+        let (request, span) = match (run, table.get("shim")) {
+            (Some(run), _) => {
+                let key = if table.contains_key("resp") { "resp" } else { "run" };
+                let command = self.required(table, key, value.span())?;
                 (run(self.arguments(command, known)?), command.span())
             }
-            None => self.request(&name, place, table, known)?,
+            (None, Some(operation)) => {
+                (self.shim_request(operation, table, known)?, operation.span())
+            }
+            (None, None) => self.request(name, place, table, known)?,
         };
-        Ok(Exchange { name, request: ask, span, port, extractors: signs })
+        let before = before.map(Box::new);
+        Ok(Exchange { port, extractors, hex, before, ..Exchange::new(name, request, span) })
+    }
+
+    /// Parses a request whose own keys choose the protocol. A string or an array is a command.
+    pub(super) fn any_exchange(
+        &self,
+        name: &str,
+        value: &Value<'_>,
+        keys: &'static str,
+        known: &AllowedNames<'_>,
+    ) -> Result<Exchange, FileError> {
+        let table = value.get_ref().as_table();
+        let mut given = PROTOCOL_KEYS.iter().filter_map(|key| Some((*key, table?.get(*key)?)));
+        let run: Option<fn(Arguments) -> RequestTemplate> = match (given.next(), given.next()) {
+            (Some((first, _)), Some((second, other))) => {
+                let says = format!("`{first}` and `{second}` cannot be combined; keep only one");
+                return Err(self.error(other.span(), says));
+            }
+            (Some(("run", _)), _) => Some(RequestTemplate::Program),
+            (Some(("resp", _)), _) => Some(RequestTemplate::Redis),
+            _ if table.is_none() => Some(RequestTemplate::Program),
+            _ => None,
+        };
+        let unused = ["body", "headers"].iter().find_map(|key| table?.get(*key));
+        if let Some(unused) = unused.filter(|_| run.is_some()) {
+            return Err(self.error(unused.span(), "a command has no body and no headers"));
+        }
+        self.exchange((name, value.span()), value, run, keys, known)
+    }
+
+    /// Parses the keys of a table that describe the response.
+    pub(super) fn extractors(
+        &self,
+        table: &DeTable<'_>,
+        keys: &'static str,
+        is_json: bool,
+        known: &AllowedNames<'_>,
+    ) -> Result<BTreeMap<&'static str, Extractor>, FileError> {
+        let keys = keys.split(' ');
+        let keys = keys.filter(|key| !PROTOCOL_KEYS.contains(key) && !OTHER_KEYS.contains(key));
+        let given = keys.filter_map(|key| Some((key, table.get(key)?)));
+        given.map(|(key, value)| Ok((key, self.extractor(key, value, is_json, known)?))).collect()
+    }
+
+    fn port(&self, value: &Value<'_>) -> Result<String, FileError> {
+        let name = self.string(value, "a string")?;
+        if !self.ports.iter().any(|port| port == name) {
+            let error = self.error(value.span(), format!("unknown port `{name}`"));
+            return Err(
+                error.with_help(format!("the declared ports are {}", self.ports.join(", ")))
+            );
+        }
+        Ok(name.to_owned())
+    }
+
+    /// Parses `before`. `run` and `keys` are those of the main request.
+    fn before(
+        &self,
+        name: &str,
+        value: &Value<'_>,
+        run: Option<fn(Arguments) -> RequestTemplate>,
+        keys: &str,
+        known: &AllowedNames<'_>,
+    ) -> Result<Before, FileError> {
+        let [http_keys, run_keys, any_keys] = BEFORE_KEYS;
+        let is_any = keys.contains("shim");
+        let keys = if is_any { any_keys } else { run.map_or(http_keys, |_| run_keys) };
+        let table = self.table(value, keys)?;
+        let is_json = match is_any {
+            true => !table.contains_key("run") && !table.contains_key("resp"),
+            false => run.is_none(),
+        };
+        let given = optional(table, "capture", |captures| self.entries(captures))?;
+        let mut captures = Vec::new();
+        for (word, source) in given.into_iter().flatten() {
+            let (span, word) = (word.span(), word.get_ref().to_string());
+            let is_taken = ["id", "name", "host"].iter().chain(known.words).any(|it| *it == word)
+                || self.ports.iter().chain(&self.lists).any(|it| *it == word);
+            if is_taken || !is_identifier(&word) {
+                let error = self.error(span, format!("`{word}` cannot name a captured value"));
+                return Err(error.with_help("use a word that is not a placeholder yet"));
+            }
+            captures.push((word, self.capture(source, is_json, known)?));
+        }
+        let exchange = match is_any {
+            true => self.any_exchange(name, value, keys, known)?,
+            false => self.exchange((name, value.span()), value, run, keys, known)?,
+        };
+        Ok(Before { exchange, captures })
+    }
+
+    fn capture(
+        &self,
+        value: &Value<'_>,
+        is_json: bool,
+        known: &AllowedNames<'_>,
+    ) -> Result<Capture, FileError> {
+        if !(is_json && value.get_ref().is_table()) {
+            return self.extractor("capture", value, is_json, known).map(Capture::Body);
+        }
+        let header = self.required(self.table(value, "header")?, "header", value.span())?;
+        Ok(Capture::Header(self.string(header, "a string")?.to_lowercase()))
+    }
+
+    fn shim_request(
+        &self,
+        operation: &Value<'_>,
+        table: &DeTable<'_>,
+        known: &AllowedNames<'_>,
+    ) -> Result<RequestTemplate, FileError> {
+        let Some(command) = self.shim.clone() else {
+            let error = self.error(operation.span(), "`shim` needs [client.shim]");
+            return Err(error.with_help("use `run` to start a program for this request"));
+        };
+        let body = optional(table, "body", |body| self.text(body, known))?;
+        let operation = self.string(operation, "a string")?.to_owned();
+        Ok(RequestTemplate::Shim { command, operation, body })
     }
 
     fn request(
@@ -233,7 +260,8 @@ impl Reader<'_> {
         is_json: bool,
         known: &AllowedNames<'_>,
     ) -> Result<Extractor, FileError> {
-        let may_be_rule = matches!(key, "absent" | "ok" | "swapped") || key == "leads" && is_json;
+        let may_be_rule = matches!(key, "absent" | "ok" | "swapped")
+            || matches!(key, "leads" | "learner") && is_json;
         if may_be_rule && value.get_ref().is_table() {
             return Ok(Extractor::Rule(Box::new(self.rule(value, known)?)));
         }
@@ -253,6 +281,8 @@ impl Reader<'_> {
             }
             "swapped" => "`swapped` must be a JSON pointer such as \"/swapped\", or a rule",
             "hash" | "at" => "expected a JSON pointer, such as \"/hash\"",
+            "capture" => "expected a JSON pointer such as \"/version\", or { header = \"ETag\" }",
+            "voters" | "learners" | "outgoing" => "expected a JSON pointer, such as \"/members\"",
             _ => "expected a JSON pointer, such as \"/term\"",
         };
         match key {
@@ -327,8 +357,7 @@ impl Reader<'_> {
         let table = self.table(value, "status body means")?;
         let means = self.required(table, "means", value.span())?;
         let (place, means) = (means.span(), self.choice(means, &MEANINGS)?);
-        let known = AllowedNames { ports: &[], lists: &[], words: &[], others: false, node: false };
-        let body = optional(table, "body", |body| self.pattern(body, &known))?;
+        let body = optional(table, "body", |body| self.pattern(body, &AllowedNames::NONE))?;
         let body = body.and_then(|body| body.compile(&Scope::EMPTY).ok());
         let status = self.codes(table)?;
         if status.is_empty() && body.is_none() {

@@ -6,21 +6,28 @@
 //! client and status sections are complete. Only running the server shows whether the file is also
 //! correct.
 
+mod admin;
 mod client;
 mod document;
 mod error;
 mod exchange;
 mod notation;
+mod policy;
 mod reader;
+mod request;
 mod status;
 
-pub(crate) use client::ClientSection;
+pub(crate) use admin::FaultRequests;
 pub use client::EtcdReads;
+pub(crate) use client::{ClientSection, READ_LOCAL};
 pub(crate) use document::BuildSection;
 pub use document::{SCHEMA, TargetFile, from_toml, read};
 pub use error::{FileError, suggest_names};
-pub(crate) use exchange::{ErrorClass, ErrorRule, Exchange, Extractor, RequestTemplate, Rule};
+pub(crate) use exchange::NUMBER_FIELDS;
 pub(crate) use notation::{Arguments, Pattern};
+pub(crate) use request::{
+    Before, Capture, ErrorClass, ErrorRule, Exchange, Extractor, RequestTemplate, Rule,
+};
 pub(crate) use status::{StatusSource, WireStatus};
 
 /// The former name of [`TargetFile`].

@@ -9,7 +9,7 @@ use toml::de::{DeTable, DeValue};
 use super::error::{FileError, quoted, suggest_names};
 use super::notation::{Arguments, Pattern, split};
 use crate::node::NodeAddress;
-use crate::template::{AllowedNames, List, Scope, Template};
+use crate::template::{AllowedNames, FIRST_DIR, List, NODE_WORDS, Scope, Template};
 
 /// A TOML value with its location.
 pub(super) type Value<'t> = Spanned<DeValue<'t>>;
@@ -21,6 +21,8 @@ pub(super) struct Reader<'t> {
     pub(super) environment: &'t dyn Fn(&str) -> Option<String>,
     pub(super) ports: Vec<String>,
     pub(super) lists: Vec<String>,
+    /// The command of `[client.shim]`, which other requests can use too.
+    pub(super) shim: Option<Arguments>,
 }
 
 /// Applies `read` to the value of `key`, if the table and the key exist.
@@ -102,6 +104,17 @@ impl Reader<'_> {
         flaw.with_help(suggest_names(name, known))
     }
 
+    /// Parses `hex`, which lists the `fields` that the server reports in hexadecimal.
+    pub(super) fn hex_fields(
+        &self,
+        table: &DeTable<'_>,
+        fields: &[&'static str],
+    ) -> Result<Vec<&'static str>, FileError> {
+        let fields: Vec<_> = fields.iter().map(|field| (*field, *field)).collect();
+        let hex = optional(table, "hex", |hex| self.list(hex, |it| self.choice(it, &fields)))?;
+        Ok(hex.unwrap_or_default())
+    }
+
     pub(super) fn boolean(&self, value: &Value<'_>) -> Result<bool, FileError> {
         value.get_ref().as_bool().ok_or_else(|| self.type_error(value, "true or false"))
     }
@@ -152,13 +165,13 @@ impl Reader<'_> {
     /// The placeholders that are available in a node's commands and files.
     pub(super) fn node_names(&self) -> AllowedNames<'_> {
         let (ports, lists) = (&self.ports[..], &self.lists[..]);
-        AllowedNames { ports, lists, words: &["dir", "here"], others: true, node: true }
+        AllowedNames { ports, lists, words: &NODE_WORDS, others: true, node: true, member: false }
     }
 
     /// The placeholders that are available in client requests. Clients go through a proxy, which
     /// covers only the first port.
     pub(super) fn request_names<'a>(&'a self, words: &'a [&'a str]) -> AllowedNames<'a> {
-        AllowedNames { ports: &self.ports[..1], lists: &[], words, others: false, node: true }
+        AllowedNames { ports: &self.ports[..1], words, node: true, ..AllowedNames::NONE }
     }
 
     pub(super) fn text(
@@ -196,9 +209,10 @@ impl Reader<'_> {
         // with any values.
         let ports = self.ports.iter().map(|port| (port.clone(), 1)).collect();
         let places = BTreeMap::from([(1, NodeAddress { host: [127, 0, 0, 1].into(), ports })]);
-        let words: Vec<_> = known.words.iter().map(|word| (*word, "1".to_owned())).collect();
+        let words: Vec<_> =
+            known.words.iter().chain(&[FIRST_DIR]).map(|word| (*word, "1".to_owned())).collect();
         let lists = self.lists.iter().map(|list| (list.clone(), List::default())).collect();
-        let scope = Scope { addresses: &places, node: 1, lists: &lists, words: &words };
+        let scope = Scope { addresses: &places, node: 1, lists: &lists, words: &words, sets: &[] };
         pattern.compile(&scope).map_err(|says| self.error(value.span(), says))?;
         Ok(pattern)
     }

@@ -6,9 +6,9 @@ use std::ops::Range;
 use toml::de::DeTable;
 
 use super::error::FileError;
-use super::exchange::{Exchange, Extractor, RequestTemplate};
 use super::notation::{Arguments, Pattern};
 use super::reader::{Reader, Value, optional};
+use super::request::{Exchange, Extractor, RequestTemplate};
 use crate::profile::StatusFields;
 use crate::template::Template;
 
@@ -19,9 +19,23 @@ pub(crate) enum StatusSource {
     Request(Box<Exchange>),
     /// The node's log. The patterns `leads`, `follows` and `term` are matched against each line,
     /// and the last match counts. A capture group named `term` holds the term.
-    Log(BTreeMap<&'static str, Pattern>),
+    Log {
+        patterns: BTreeMap<&'static str, Pattern>,
+        /// Whether the term is hexadecimal.
+        is_hex: bool,
+    },
     /// The messages between Maelstrom nodes.
     Wire(WireStatus),
+}
+
+impl StatusSource {
+    /// The status request, if the status comes from one.
+    pub(crate) fn request(&self) -> Option<&Exchange> {
+        match self {
+            StatusSource::Request(exchange) => Some(exchange),
+            StatusSource::Log { .. } | StatusSource::Wire(_) => None,
+        }
+    }
 }
 
 /// JSON pointers into message bodies.
@@ -34,18 +48,21 @@ pub(crate) struct WireStatus {
 }
 
 type Source = (&'static str, Option<fn(Arguments) -> RequestTemplate>, &'static str);
-const COMMAND_KEYS: &str = "run port term leads leader commit";
+const COMMAND_KEYS: &str =
+    "run port term leads leader commit vote last_index last_term applied snapshot_index hex";
+const HTTP_KEYS: &str = "port get post body headers groups term leads leader commit vote last_index \
+                         last_term applied snapshot_index hex";
 /// The kinds of status and state source, each with its allowed keys.
 const STATUSES: [Source; 5] = [
-    ("http", None, "port get post body headers groups term leads leader commit"),
+    ("http", None, HTTP_KEYS),
     ("command", Some(RequestTemplate::Program), COMMAND_KEYS),
-    ("log", None, "leads follows term"),
+    ("log", None, "leads follows term hex"),
     ("resp", Some(RequestTemplate::Redis), COMMAND_KEYS),
     ("wire", None, "term leads"),
 ];
 const STATES: [Source; 2] = [
-    ("http", None, "port get post body hash at"),
-    ("command", Some(RequestTemplate::Program), "run hash at"),
+    ("http", None, "port get post body hash at hex"),
+    ("command", Some(RequestTemplate::Program), "run hash at hex"),
 ];
 
 impl Reader<'_> {
@@ -88,19 +105,7 @@ impl Reader<'_> {
         let known = self.node_names();
         let tells = StatusFields { source, ..StatusFields::default() };
         let (status, tells) = match source {
-            "log" => {
-                let table = self.table(own, keys)?;
-                let mut patterns = BTreeMap::new();
-                for key in keys.split(' ') {
-                    let pattern = optional(table, key, |it| self.pattern(it, &known))?;
-                    patterns.extend(pattern.map(|pattern| (key, pattern)));
-                }
-                let leads_in = table.get("leads").and_then(|it| it.get_ref().as_str());
-                let term = patterns.contains_key("term")
-                    || leads_in.is_some_and(|it| it.contains("<term>"));
-                let leads = patterns.contains_key("leads");
-                (StatusSource::Log(patterns), StatusFields { leads, term, in_log: true, ..tells })
-            }
+            "log" => self.log_status(self.table(own, keys)?, tells)?,
             "wire" => {
                 let table = self.table(own, keys)?;
                 let leads =
@@ -131,8 +136,7 @@ impl Reader<'_> {
                 (StatusSource::Request(Box::new(asked)), tells)
             }
         };
-        let tells_commit =
-            matches!(&status, StatusSource::Request(it) if it.extractors.contains_key("commit"));
+        let tells_commit = status.request().is_some_and(|it| it.extractors.contains_key("commit"));
         if !(tells.leads || tells.term || tells.groups || tells_commit) {
             let help = match source {
                 "http" => "add leads = \"/pointer/to/a/boolean\", or term, leader or commit",
@@ -143,6 +147,28 @@ impl Reader<'_> {
                 .with_help(help));
         }
         Ok(Some((status, tells)))
+    }
+
+    fn log_status(
+        &self,
+        table: &DeTable<'_>,
+        tells: StatusFields,
+    ) -> Result<(StatusSource, StatusFields), FileError> {
+        let known = self.node_names();
+        let mut patterns = BTreeMap::new();
+        for key in ["leads", "follows", "term"] {
+            let pattern = optional(table, key, |it| self.pattern(it, &known))?;
+            patterns.extend(pattern.map(|pattern| (key, pattern)));
+        }
+        let leads_in = table.get("leads").and_then(|it| it.get_ref().as_str());
+        let term =
+            patterns.contains_key("term") || leads_in.is_some_and(|it| it.contains("<term>"));
+        let leads = patterns.contains_key("leads");
+        let is_hex = !self.hex_fields(table, &["term"])?.is_empty();
+        Ok((
+            StatusSource::Log { patterns, is_hex },
+            StatusFields { leads, term, in_log: true, ..tells },
+        ))
     }
 
     /// Parses `[state]`, the request for a state hash that must be equal on all nodes at the end of

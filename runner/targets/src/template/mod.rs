@@ -12,7 +12,9 @@
 //! | `{all.X}`, `{others.X}` | X of all nodes, or of all other nodes; `host:port` if X is a port |
 //! | `{NAME}` from `[lists]` | this node's entry of the list; also allowed as X |
 //! | `{dir}`, `{here}` | the node's data folder; the target file's folder |
-//! | `{env.VAR}` | an environment variable |
+//! | `{members.X}` | X of the current members, as a list |
+//! | `{member.X}`, `{voters.X}` | in an admin request, X of its subject and of the resulting voters |
+//! | `{env.VAR}`, `{env.VAR:-text}` | an environment variable, with an optional default |
 //! | `{key}`, `{value}`, `{old}`, `{new}` | the arguments of a request |
 
 use std::collections::BTreeMap;
@@ -25,6 +27,11 @@ use crate::node::NodeAddress;
 
 /// The placeholders that every node has.
 const NODE_PLACEHOLDERS: [&str; 3] = ["id", "name", "host"];
+/// The further placeholders in a node's commands and files. A port or a list may have the same name
+/// as one of the last three, and then takes precedence.
+pub(crate) const NODE_WORDS: [&str; 5] = ["dir", "here", "node_count", "snapshot_entries", "trace"];
+/// The word that holds the value of `{first.dir}`.
+pub(crate) const FIRST_DIR: &str = "first.dir";
 const OFFSET_HELP: &str =
     "only a port or `id` can have a number added or subtracted, as in `{http+10000}` or `{id-1}`";
 
@@ -48,19 +55,28 @@ struct Placeholder {
     filters: Vec<Result<Filter, String>>,
     /// The source text, including the braces.
     source: String,
-    /// The value of an environment variable, once it was looked up.
+    /// The default of an environment variable, and its value once it was looked up.
     fixed: Option<String>,
 }
 
 /// The prefix of a placeholder, which says whose value it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Prefix {
+pub(crate) enum Prefix {
     Own,
     First,
     All,
     Others,
+    Members,
+    Member,
+    Voters,
     Environment,
     Unknown(String),
+}
+
+impl Prefix {
+    fn is_list(&self) -> bool {
+        matches!(self, Prefix::All | Prefix::Others | Prefix::Members | Prefix::Voters)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,6 +109,14 @@ pub(crate) struct AllowedNames<'a> {
     pub(crate) others: bool,
     /// Whether the context has a node, so that `id`, `name` and `host` are allowed.
     pub(crate) node: bool,
+    /// Whether `member.` and `voters.` are allowed.
+    pub(crate) member: bool,
+}
+
+impl AllowedNames<'static> {
+    /// No placeholders except environment variables.
+    pub(crate) const NONE: Self =
+        Self { ports: &[], lists: &[], words: &[], others: false, node: false, member: false };
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -122,12 +146,19 @@ pub(crate) struct Scope<'a> {
     pub(crate) lists: &'a BTreeMap<String, List>,
     /// Further names and their values, such as `dir` and `key`.
     pub(crate) words: &'a [(&'a str, String)],
+    /// The nodes that a prefix refers to, if that does not follow from `addresses` and `node`.
+    pub(crate) sets: &'a [(Prefix, Vec<u32>)],
 }
 
 impl Scope<'static> {
     /// A scope without nodes.
-    pub(crate) const EMPTY: Self =
-        Self { addresses: &BTreeMap::new(), node: 0, lists: &BTreeMap::new(), words: &[] };
+    pub(crate) const EMPTY: Self = Self {
+        addresses: &BTreeMap::new(),
+        node: 0,
+        lists: &BTreeMap::new(),
+        words: &[],
+        sets: &[],
+    };
 }
 
 impl Template {
@@ -183,7 +214,7 @@ impl Template {
                 }
             };
             let wrong = match hole.prefix {
-                Prefix::Environment => match environment(&hole.name) {
+                Prefix::Environment => match environment(&hole.name).or(hole.fixed.take()) {
                     Some(value) => {
                         hole.fixed = Some(value);
                         None
@@ -236,7 +267,7 @@ impl Template {
     /// Expands to command arguments. A list placeholder on its own becomes one argument per node.
     pub(crate) fn arguments(&self, scope: &Scope<'_>) -> Vec<String> {
         match self.parts.as_slice() {
-            [Part::Placeholder(hole)] if matches!(hole.prefix, Prefix::All | Prefix::Others) => {
+            [Part::Placeholder(hole)] if hole.prefix.is_list() => {
                 let (values, _) = hole.values(scope);
                 values.into_iter().map(|value| hole.filtered(value)).collect()
             }
@@ -258,6 +289,11 @@ impl Template {
     pub(crate) fn uses(&self, word: &str) -> bool {
         let is_it = |part: &Part| matches!(part, Part::Placeholder(hole) if hole.prefix == Prefix::Own && hole.name == word);
         self.parts.iter().any(is_it)
+    }
+
+    /// Whether it contains a placeholder with this prefix.
+    pub(crate) fn uses_prefix(&self, prefix: &Prefix) -> bool {
+        self.parts.iter().any(|it| matches!(it, Part::Placeholder(hole) if hole.prefix == *prefix))
     }
 }
 
@@ -332,10 +368,15 @@ impl Placeholder {
         let is_like = |c: char| c.is_ascii_alphanumeric() || "_.|-".contains(c);
         let mut words = inner.split('|');
         let path = words.next().unwrap_or_default();
+        let (path, default) = match path.split_once(":-") {
+            Some((path, default)) if path.starts_with("env.") => (path, Some(default.to_owned())),
+            _ => (path, None),
+        };
+        let checked = if default.is_some() { path } else { inner };
         let has_offset =
             split_offset(path.split_once('.').map_or(path, |(_, name)| name)).is_some();
         if !inner.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
-            || !inner.chars().all(|c| is_like(c) || has_offset && "+ ".contains(c))
+            || !checked.chars().all(|c| is_like(c) || has_offset && "+ ".contains(c))
         {
             return None;
         }
@@ -349,6 +390,9 @@ impl Placeholder {
             Some(("first", name)) => (Prefix::First, name),
             Some(("all", name)) => (Prefix::All, name),
             Some(("others", name)) => (Prefix::Others, name),
+            Some(("members", name)) => (Prefix::Members, name),
+            Some(("member", name)) => (Prefix::Member, name),
+            Some(("voters", name)) => (Prefix::Voters, name),
             Some(("env", name)) => (Prefix::Environment, name),
             Some((other, name)) => (Prefix::Unknown(other.to_owned()), name),
         };
@@ -357,7 +401,7 @@ impl Placeholder {
             prefix: of,
             filters: words.map(filter).collect(),
             source: rest[..=end].to_owned(),
-            fixed: None,
+            fixed: default,
         })
     }
 
@@ -372,7 +416,20 @@ impl Placeholder {
         let says = format!("unknown placeholder `{}`", self.source);
         match (&self.prefix, known.others) {
             (Prefix::Own, _) => names.extend(shared.into_iter().chain(own)),
-            (Prefix::First | Prefix::All | Prefix::Others, true) => names.extend(shared),
+            (Prefix::Member | Prefix::Voters, _) if !known.member => {
+                let help =
+                    "it is available only in add, promote, remove and transfer under [admin]";
+                return Some((says, help.into()));
+            }
+            (Prefix::First, true) => {
+                names.extend(shared.into_iter().chain(own.filter(|word| word == "dir")));
+            }
+            (
+                Prefix::All | Prefix::Others | Prefix::Members | Prefix::Member | Prefix::Voters,
+                true,
+            ) => {
+                names.extend(shared);
+            }
             (Prefix::Unknown(_), true) => {
                 let subjects = ["first", "all", "others"];
                 names.extend(subjects.map(|subject| format!("{subject}.{}", self.name)));
@@ -435,24 +492,32 @@ impl Placeholder {
         let first = scope.addresses.keys().next().copied().unwrap_or(scope.node);
         let between =
             scope.lists.get(&self.name).map_or(",", |list| list.between.as_str()).to_owned();
-        let nodes: Vec<u32> = match self.prefix {
-            Prefix::First => vec![first],
-            Prefix::All => scope.addresses.keys().copied().collect(),
-            Prefix::Others => {
-                scope.addresses.keys().copied().filter(|node| *node != scope.node).collect()
-            }
-            _ => vec![scope.node],
-        };
-        let is_many = matches!(self.prefix, Prefix::All | Prefix::Others);
+        let given = scope.sets.iter().find(|(prefix, _)| *prefix == self.prefix);
+        let nodes: Vec<u32> =
+            given.map(|(_, nodes)| nodes.clone()).unwrap_or_else(|| match self.prefix {
+                Prefix::First => vec![first],
+                Prefix::All | Prefix::Members => scope.addresses.keys().copied().collect(),
+                Prefix::Others => {
+                    scope.addresses.keys().copied().filter(|node| *node != scope.node).collect()
+                }
+                _ => vec![scope.node],
+            });
+        let is_many = self.prefix.is_list();
         let value = |node: u32| self.value(&Scope { node, ..*scope }, is_many);
         (nodes.into_iter().map(value).collect(), between)
     }
 
     fn value(&self, scope: &Scope<'_>, is_many: bool) -> String {
-        if let Some((_, value)) = scope.words.iter().find(|(word, _)| *word == self.name) {
+        let place = scope.addresses.get(&scope.node);
+        let is_declared = scope.lists.contains_key(&self.name)
+            || place.is_some_and(|place| place.port(&self.name).is_some());
+        let is_first_dir = self.prefix == Prefix::First && self.name == "dir";
+        let name = if is_first_dir { FIRST_DIR } else { &self.name };
+        let word = scope.words.iter().find(|(word, _)| *word == name && !is_declared);
+        if let Some((_, value)) = word {
             return value.clone();
         }
-        let Some(place) = scope.addresses.get(&scope.node) else { return String::new() };
+        let Some(place) = place else { return String::new() };
         if let Some(("id", offset)) = split_offset(&self.name) {
             return (i64::from(scope.node) + i64::from(offset)).to_string();
         }

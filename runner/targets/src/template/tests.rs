@@ -19,8 +19,10 @@ fn lists() -> BTreeMap<String, List> {
 fn filled(text: &str, node: u32, nodes: u32, escape: Escape) -> String {
     let words = [("key", "k 1".into()), ("value", "\"7\"/~".into()), ("dir", "/d".into())];
     let (places, lists) = (places(nodes), lists());
-    Template::parse(text)
-        .expand(&Scope { addresses: &places, node, lists: &lists, words: &words }, escape)
+    Template::parse(text).expand(
+        &Scope { addresses: &places, node, lists: &lists, words: &words, sets: &[] },
+        escape,
+    )
 }
 
 fn arguments(text: &str, nodes: u32) -> Vec<String> {
@@ -29,7 +31,7 @@ fn arguments(text: &str, nodes: u32) -> Vec<String> {
         addresses: &places,
         node: 2,
         lists: &lists,
-        words: &[],
+        ..Scope::EMPTY
     })
 }
 
@@ -37,8 +39,14 @@ fn trouble(text: &str, is_lonely: bool) -> Option<PlaceholderError> {
     let ports = ["http".to_owned(), "raft".to_owned()];
     let lists = ["member".to_owned()];
     let words: &[&str] = &["key", "dir"];
-    let known =
-        AllowedNames { ports: &ports, lists: &lists, words, others: !is_lonely, node: true };
+    let known = AllowedNames {
+        ports: &ports,
+        lists: &lists,
+        words,
+        others: !is_lonely,
+        node: true,
+        member: false,
+    };
     Template::parse(text).check(&known, &|name| (name == "HOME").then(|| "/root".into())).err()
 }
 
@@ -173,7 +181,7 @@ fn arithmetic_on_a_placeholder_is_never_passed_on_as_text() {
 #[test]
 fn a_cluster_of_one_has_no_others() {
     let (places, lists) = (places(1), lists());
-    let scope = Scope { addresses: &places, node: 1, lists: &lists, words: &[] };
+    let scope = Scope { addresses: &places, node: 1, lists: &lists, ..Scope::EMPTY };
     let list = Template::parse("{others.raft}");
     assert!(list.arguments(&scope).is_empty());
     assert_eq!(list.expand(&scope, Escape::Plain), "");
@@ -190,7 +198,7 @@ fn expanded_values_are_escaped_for_their_context() {
 fn expanded_values_are_not_expanded_again() {
     let words = [("key", "{host}".into())];
     let (places, lists) = (places(1), lists());
-    let scope = Scope { addresses: &places, node: 1, lists: &lists, words: &words };
+    let scope = Scope { addresses: &places, node: 1, lists: &lists, words: &words, sets: &[] };
     assert_eq!(Template::parse("{key}").expand(&scope, Escape::Plain), "{host}");
 }
 
@@ -201,7 +209,7 @@ fn an_unknown_placeholder_gets_a_suggestion() {
         ("{others.rat}", "{others.rat}", "did you mean `{others.raft}`?"),
         ("{other.raft}", "{other.raft}", "did you mean `{others.raft}`?"),
         ("{client-port}", "{client-port}", "here: {id}"),
-        ("{first.dir}", "{first.dir}", "here: {first.id}"),
+        ("{first.key}", "{first.key}", "here: {first.id}"),
         ("{all.key}", "{all.key}", "here: {all.id}"),
         ("{a.b.c}", "{a.b.c}", "vailable here"),
         ("{host.}", "{host.}", "vailable here"),
@@ -244,10 +252,24 @@ fn other_nodes_are_rejected_in_a_single_node_context() {
 fn an_environment_variable_is_expanded_or_reported_as_unset() {
     assert!(trouble("{env.NOPE}", false).unwrap().message.contains("`NOPE` is not set"));
     let mut template = Template::parse("{env.HOME}/x");
-    let known = AllowedNames { ports: &[], lists: &[], words: &[], others: false, node: false };
+    let known = AllowedNames::NONE;
     template.check(&known, &|_| Some("/ho.me".into())).unwrap();
     let (places, lists) = (places(1), lists());
-    let scope = Scope { addresses: &places, node: 1, lists: &lists, words: &[] };
+    let scope = Scope { addresses: &places, node: 1, lists: &lists, ..Scope::EMPTY };
     assert_eq!(template.expand(&scope, Escape::Plain), "/ho.me/x");
     assert_eq!(template.expand(&scope, Escape::Pattern), r"/ho\.me/x");
+}
+
+#[test]
+fn an_environment_variable_may_have_a_default() {
+    let mut template = Template::parse("{env.SET:-a}/{env.UNSET:-b c/d}/{env.UNSET:-}");
+    template.check(&AllowedNames::NONE, &|name| (name == "SET").then(|| "x".into())).unwrap();
+    assert_eq!(template.expand(&Scope::EMPTY, Escape::Plain), "x/b c/d/");
+}
+
+#[test]
+fn a_port_takes_precedence_over_a_word_of_the_same_name() {
+    let (places, words) = (places(1), [("raft", "word".to_owned())]);
+    let scope = Scope { addresses: &places, node: 1, words: &words, ..Scope::EMPTY };
+    assert_eq!(Template::parse("{raft}").expand(&scope, Escape::Plain), "7000");
 }

@@ -1,0 +1,199 @@
+//! Parses `[admin]` and `[faults]`: the requests that change a running cluster.
+
+use std::collections::BTreeMap;
+
+use toml::de::DeTable;
+
+use super::error::FileError;
+use super::exchange::PROTOCOL_KEYS;
+use super::notation::Arguments;
+use super::reader::{Reader, Value, optional};
+use super::request::{Exchange, Extractor};
+use super::status::StatusSource;
+use crate::faults::{CustomFault, CustomFaultNodes, Rejoin};
+use crate::profile::StatusFields;
+use crate::template::{AllowedNames, NODE_WORDS};
+
+const REQUEST_KEYS: &str = "get put post delete patch body headers port run resp shim ok before";
+const MEMBERS_KEYS: &str = "get post body headers port run resp shim voters learners outgoing node \
+                            id learner index committed";
+/// The name under which the `snapshot` request is listed as a custom fault.
+const SNAPSHOT: &str = "snapshot";
+
+/// The admin requests and custom faults of a target file.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct AdminSection {
+    /// The requests `add`, `promote`, `remove` and `transfer`, if given.
+    pub(crate) requests: BTreeMap<&'static str, Exchange>,
+    pub(crate) members: Option<MembersSource>,
+    pub(crate) rejoin: Rejoin,
+    /// Extra arguments for every start of a node after it was wiped.
+    pub(crate) rejoin_arguments: Option<Arguments>,
+    pub(crate) faults: Vec<FaultRequests>,
+}
+
+/// How to get the cluster's members from a node.
+#[derive(Clone, Debug)]
+pub(crate) struct MembersSource {
+    /// The request, which may be a copy of the status request, and the extractors.
+    pub(crate) exchange: Exchange,
+    /// Whether the status response has the members, so that a poll needs no second request.
+    pub(crate) is_in_status: bool,
+}
+
+/// A custom fault and its requests.
+#[derive(Clone, Debug)]
+pub(crate) struct FaultRequests {
+    pub(crate) fault: CustomFault,
+    pub(crate) start: Exchange,
+    pub(crate) stop: Option<Exchange>,
+}
+
+impl Reader<'_> {
+    /// Parses `[admin]` and `[faults]` in the top-level table.
+    pub(super) fn admin(
+        &self,
+        top: &DeTable<'_>,
+        status: Option<&StatusSource>,
+        fields: StatusFields,
+    ) -> Result<AdminSection, FileError> {
+        let faults = optional(top, "faults", |faults| self.entries(faults))?.into_iter().flatten();
+        let faults = faults.map(|(name, fault)| self.fault(name, fault));
+        let mut faults: Vec<FaultRequests> = faults.collect::<Result<_, _>>()?;
+        let Some(value) = top.get("admin") else {
+            return Ok(AdminSection { faults, ..AdminSection::default() });
+        };
+        let keys = "add promote remove transfer snapshot members rejoin rejoin_arguments";
+        let table = self.table(value, keys)?;
+        let members = optional(table, "members", |members| self.members(members, status))?;
+        if let Some(request) = table.get(SNAPSHOT) {
+            if faults.iter().any(|other| other.fault.name == SNAPSHOT) {
+                let error = self.error(request.span(), "[faults.snapshot] has the same name");
+                return Err(error.with_help("remove or rename one of them"));
+            }
+            let start = self.any_exchange(SNAPSHOT, request, REQUEST_KEYS, &self.node_names())?;
+            let fault = CustomFault { disrupts: true, ..CustomFault::new(SNAPSHOT) };
+            faults.push(FaultRequests { fault, start, stop: None });
+        }
+        let mut requests = BTreeMap::new();
+        for name in ["add", "promote", "remove", "transfer"] {
+            let Some(request) = table.get(name) else { continue };
+            let exchange = self.admin_request(name, request, members.is_some(), fields)?;
+            requests.insert(name, exchange);
+        }
+        let rejoins = [
+            ("with-data", Rejoin::WithData),
+            ("start-empty-then-add", Rejoin::StartEmptyThenAdd),
+            ("add-then-start-empty", Rejoin::AddThenStartEmpty),
+        ];
+        let arguments = |arguments| self.arguments(arguments, &self.node_names());
+        Ok(AdminSection {
+            requests,
+            members,
+            rejoin: optional(table, "rejoin", |it| self.choice(it, &rejoins))?.unwrap_or_default(),
+            rejoin_arguments: optional(table, "rejoin_arguments", arguments)?,
+            faults,
+        })
+    }
+
+    /// Parses a request about a member, and checks that a run can observe its effect.
+    fn admin_request(
+        &self,
+        name: &str,
+        value: &Value<'_>,
+        has_members: bool,
+        fields: StatusFields,
+    ) -> Result<Exchange, FileError> {
+        let words = [&NODE_WORDS[..], &["member_id"]].concat();
+        let known = AllowedNames { words: &words, member: true, ..self.node_names() };
+        let exchange = self.any_exchange(name, value, REQUEST_KEYS, &known)?;
+        let (says, help) = if !fields.leads {
+            (
+                "needs a status that reports the leader",
+                "add [status.http] or another status source, with `leads`",
+            )
+        } else if !has_members && (name != "transfer" || exchange.needs_members()) {
+            ("needs the cluster's members", "add [admin.members], which says how to list them")
+        } else {
+            return Ok(exchange);
+        };
+        Err(self.error(exchange.span, format!("`{name}` {says}")).with_help(help))
+    }
+
+    fn members(
+        &self,
+        value: &Value<'_>,
+        status: Option<&StatusSource>,
+    ) -> Result<MembersSource, FileError> {
+        let (table, known) = (self.table(value, MEMBERS_KEYS)?, self.node_names());
+        let is_in_status = !PROTOCOL_KEYS.iter().any(|key| table.contains_key(*key));
+        let status = status.and_then(StatusSource::request);
+        let exchange = if is_in_status {
+            let is_json = status.is_none_or(|status| status.request.answers_json());
+            let extractors = self.extractors(table, MEMBERS_KEYS, is_json, &known)?;
+            let Some(status) = status else {
+                let says =
+                    "[admin.members] has no request, and there is no status response to read";
+                let error = self.error(value.span(), says);
+                return Err(error.with_help("add get = \"/members\", or post, run, resp or shim"));
+            };
+            Exchange { extractors, ..status.clone() }
+        } else {
+            self.any_exchange("[admin.members]", value, MEMBERS_KEYS, &known)?
+        };
+        self.required(table, "voters", value.span())?;
+        let is_text = matches!(exchange.extractors["voters"], Extractor::Pattern(_));
+        if let Some(key) = ["node", "id", "learner"].iter().find_map(|key| table.get(*key))
+            && is_text
+        {
+            let error = self.error(key.span(), "this key works only with a JSON response");
+            return Err(error.with_help("use the groups (?<node>…) and (?<id>…) in `voters`"));
+        }
+        let is_committed = optional(table, "committed", |it| self.boolean(it))?.unwrap_or(false);
+        let has_commit = status.is_some_and(|status| status.extractors.contains_key("commit"));
+        if !(is_committed || table.contains_key("index") && has_commit) {
+            let says = "[admin.members] does not say when a membership is committed";
+            return Err(self.error(value.span(), says).with_help(
+                "add `index`, the log index of the membership, and `commit` to the status; or add \
+                 committed = true if the server lists only committed members",
+            ));
+        }
+        let mut exchange = exchange;
+        if is_committed {
+            exchange.extractors.remove("index");
+        }
+        Ok(MembersSource { exchange, is_in_status })
+    }
+
+    fn fault(
+        &self,
+        name: &toml::Spanned<toml::de::DeString<'_>>,
+        value: &Value<'_>,
+    ) -> Result<FaultRequests, FileError> {
+        let (span, name) = (name.span(), &**name.get_ref());
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
+        if name.is_empty() || name.len() > 40 || !name.chars().all(is_allowed) {
+            let says = "invalid fault name: use up to 40 letters, digits, - and _";
+            return Err(self.error(span, says));
+        }
+        let table = self.table(value, "start stop nodes may_exit disrupts")?;
+        let request = |request| self.any_exchange(name, request, REQUEST_KEYS, &self.node_names());
+        let stop = optional(table, "stop", request)?;
+        let nodes = [
+            ("any", CustomFaultNodes::Any),
+            ("leader", CustomFaultNodes::Leader),
+            ("follower", CustomFaultNodes::Follower),
+        ];
+        let nodes = optional(table, "nodes", |it| self.choice(it, &nodes))?;
+        let flag = |key| optional(table, key, |it| self.boolean(it));
+        let may_exit = flag("may_exit")?.unwrap_or(false);
+        let fault = CustomFault {
+            nodes: nodes.unwrap_or(CustomFaultNodes::Any),
+            has_stop: stop.is_some(),
+            may_exit,
+            disrupts: flag("disrupts")?.unwrap_or(true) || may_exit,
+            ..CustomFault::new(name)
+        };
+        Ok(FaultRequests { fault, start: request(self.required(table, "start", span)?)?, stop })
+    }
+}

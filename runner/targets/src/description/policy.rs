@@ -1,0 +1,59 @@
+//! Parses the keys that say which faults to inject and which findings to look past.
+
+use toml::de::DeTable;
+
+use super::error::FileError;
+use super::reader::{Reader, Value, optional};
+use crate::faults::FaultPolicy;
+
+/// The fault families, which are the keys of `[skip]`.
+const FAMILIES: &str =
+    "kill pause partition link loss membership transfer swap power disk corruption clock custom";
+/// The families that are injected by default only if the file claims to survive them.
+const CLAIMS: [(&str, &str); 2] = [("power", "power"), ("clock", "clock")];
+
+impl Reader<'_> {
+    /// Parses `[skip]` and `survives` under `[promises]`.
+    pub(super) fn fault_policy(
+        &self,
+        top: &DeTable<'_>,
+        is_persistent: bool,
+    ) -> Result<FaultPolicy, FileError> {
+        let mut policy = FaultPolicy::default();
+        let skip = optional(top, "skip", |skip| self.table(skip, FAMILIES))?;
+        for (family, reason) in skip.into_iter().flatten() {
+            policy.skipped.insert(family.get_ref().to_string(), self.reason(reason)?);
+        }
+        let claim = |value| match self.choice(value, &CLAIMS)? {
+            "power" if !is_persistent => {
+                let says = "a server that is not persistent cannot survive a power loss";
+                let help = "remove \"power\", or set persistent = true";
+                Err(self.error(value.span(), says).with_help(help))
+            }
+            family => Ok(family.to_owned()),
+        };
+        let promises = top.get("promises").and_then(|promises| promises.get_ref().as_table());
+        let claims = optional(promises, "survives", |claims| self.list(claims, claim))?;
+        policy.claimed.extend(claims.into_iter().flatten());
+        Ok(policy)
+    }
+
+    /// Parses an entry of `[[known]]` into its signature and reason.
+    pub(super) fn known_finding(&self, value: &Value<'_>) -> Result<(String, String), FileError> {
+        let table = self.table(value, "signature reason")?;
+        let signature = self.required(table, "signature", value.span())?;
+        let text = self.string(signature, "a string")?;
+        if text.is_empty() || text.contains(char::is_whitespace) {
+            let error = self.error(signature.span(), "this is not the signature of a finding");
+            return Err(error.with_help("copy it from the report: \"linearizability/stale-read\""));
+        }
+        Ok((text.to_owned(), self.reason(self.required(table, "reason", value.span())?)?))
+    }
+
+    fn reason(&self, value: &Value<'_>) -> Result<String, FileError> {
+        match self.string(value, "a reason, which the report shows")?.trim() {
+            "" => Err(self.error(value.span(), "the reason is empty; the report shows it")),
+            reason => Ok(reason.to_owned()),
+        }
+    }
+}

@@ -1,0 +1,157 @@
+//! A parsed request of a target file, and the rules for reading its response.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use regex::Regex;
+
+use super::notation::{Arguments, Pattern};
+use crate::template::{Prefix, Template};
+
+#[derive(Clone, Debug)]
+pub(crate) struct Exchange {
+    /// The name for messages, such as `write` or `[status.http]`.
+    pub(crate) name: String,
+    pub(crate) request: RequestTemplate,
+    /// The location of its path or command in the file.
+    pub(super) span: Range<usize>,
+    /// The port name, or `None` for the first port.
+    pub(crate) port: Option<String>,
+    /// The extractors for the response, by key, such as `value` or `term`.
+    pub(crate) extractors: BTreeMap<&'static str, Extractor>,
+    /// The extractors whose numbers are hexadecimal.
+    pub(crate) hex: Vec<&'static str>,
+    pub(crate) before: Option<Box<Before>>,
+}
+
+/// A request that is sent first, and whose response provides placeholders for the main request.
+#[derive(Clone, Debug)]
+pub(crate) struct Before {
+    pub(crate) exchange: Exchange,
+    pub(crate) captures: Vec<(String, Capture)>,
+}
+
+/// Where a response has the value of a placeholder.
+#[derive(Clone, Debug)]
+pub(crate) enum Capture {
+    Body(Extractor),
+    /// The name of an HTTP header, in lower case.
+    Header(String),
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum RequestTemplate {
+    Http {
+        method: &'static str,
+        path: Template,
+        body: Option<Template>,
+        headers: BTreeMap<String, Template>,
+    },
+    /// A Redis protocol command.
+    Redis(Arguments),
+    Program(Arguments),
+    /// A request to the client's shim, other than a client operation.
+    Shim {
+        command: Arguments,
+        operation: String,
+        body: Option<Template>,
+    },
+}
+
+/// Extracts a value or a boolean from a response.
+#[derive(Clone, Debug)]
+pub(crate) enum Extractor {
+    /// The value at a JSON pointer, or the whole text if the pointer is `None`.
+    Json {
+        pointer: Option<Template>,
+        is_base64: bool,
+    },
+    /// The capture group named after the key, else the first group, else the whole match.
+    Pattern(Pattern),
+    /// An exact text to compare with.
+    Text(Template),
+    Rule(Box<Rule>),
+}
+
+/// A condition on a response. All fields that are set must match.
+#[derive(Clone, Debug)]
+pub(crate) struct Rule {
+    /// HTTP statuses or exit codes. Empty matches any.
+    pub(crate) status: Vec<i64>,
+    pub(crate) body: Option<Pattern>,
+    pub(crate) path: Option<Template>,
+    /// The expected value at `path`. If unset, that value must be true.
+    pub(crate) equals: Option<Template>,
+    /// Two pointers whose values must be equal.
+    pub(crate) equal: Option<[Template; 2]>,
+    /// The result if `path` matches nothing. If unset, the response cannot be interpreted.
+    pub(crate) missing: Option<bool>,
+}
+
+/// An `[[errors]]` rule, which classifies an error response.
+#[derive(Clone, Debug)]
+pub(crate) struct ErrorRule {
+    /// HTTP statuses, exit codes or shim error codes. Empty matches any.
+    pub(crate) status: Vec<i64>,
+    pub(crate) body: Option<Regex>,
+    pub(crate) means: ErrorClass,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ErrorClass {
+    /// The node is not the leader and did nothing.
+    NotLeader,
+    /// The operation had no effect and never will.
+    Refused,
+    /// The operation may have taken effect, or may still do so.
+    Unknown,
+    Absent,
+    /// A cas found another value and changed nothing.
+    Mismatch,
+}
+
+impl RequestTemplate {
+    fn has(&self, is_in: impl Fn(&Template) -> bool) -> bool {
+        match self {
+            RequestTemplate::Http { path, body, headers, .. } => {
+                is_in(path) || body.iter().chain(headers.values()).any(is_in)
+            }
+            RequestTemplate::Redis(run) | RequestTemplate::Program(run) => {
+                run.words.iter().any(is_in)
+            }
+            RequestTemplate::Shim { body, .. } => body.iter().any(is_in),
+        }
+    }
+
+    /// Whether the request uses the placeholder `{word}`.
+    pub(crate) fn names(&self, word: &str) -> bool {
+        self.has(|text| text.uses(word))
+    }
+
+    /// Whether its response is read with JSON pointers, and not with regular expressions.
+    pub(super) fn answers_json(&self) -> bool {
+        matches!(self, RequestTemplate::Http { .. } | RequestTemplate::Shim { .. })
+    }
+}
+
+impl Exchange {
+    pub(super) fn new(name: &str, request: RequestTemplate, span: Range<usize>) -> Self {
+        let (name, extractors, hex) = (name.to_owned(), BTreeMap::new(), Vec::new());
+        Self { name, request, span, port: None, extractors, hex, before: None }
+    }
+
+    fn requests(&self) -> impl Iterator<Item = &RequestTemplate> {
+        self.before.iter().map(|before| &before.exchange.request).chain([&self.request])
+    }
+
+    /// Whether the request, or the one before it, uses the placeholder `{word}`.
+    pub(crate) fn uses(&self, word: &str) -> bool {
+        self.requests().any(|request| request.names(word))
+    }
+
+    /// Whether it has placeholders that come from the list of members.
+    pub(super) fn needs_members(&self) -> bool {
+        let has_voters = |it: &RequestTemplate| it.has(|text| text.uses_prefix(&Prefix::Voters));
+        self.uses("member_id") || self.requests().any(has_voters)
+    }
+}
