@@ -26,6 +26,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use whitewater_checker::LivenessBounds;
+use whitewater_checker::raft_event::{EventSources, RaftEvent};
 /// The name of the bundled server, the only target that writes journals.
 pub use whitewater_checker::target::BUNDLED;
 pub use whitewater_checker::target::{Guarantees, Reads};
@@ -183,6 +184,24 @@ pub trait Target: Send + Sync {
         Vec::new()
     }
 
+    /// The Raft events that its status, its log and its trace provide.
+    fn event_sources(&self) -> EventSources {
+        EventSources::default()
+    }
+
+    /// Whether its nodes write Raft events to [`NodeSetup::trace`], as JSON lines. This is not the
+    /// bundled server's format, which [`Profile::traces`] stands for.
+    fn writes_event_trace(&self) -> bool {
+        false
+    }
+
+    /// The receiver of the nodes' log lines, which is always the same instance. Returns `None` if
+    /// the target takes nothing from its logs. Otherwise the caller must pass it every line, because
+    /// the status may depend on them.
+    fn log_observer(&self) -> Option<Arc<dyn LogObserver>> {
+        None
+    }
+
     /// The fault families that it claims to survive, and those that it opts out of.
     fn fault_policy(&self) -> FaultPolicy {
         FaultPolicy::default()
@@ -311,6 +330,25 @@ pub struct StateHash {
 pub trait MessageObserver: Probe + std::fmt::Debug {
     /// Called for each message that node `from` sends to another node.
     fn heard(&self, from: u32, body: &serde_json::Value);
+}
+
+/// Derives Raft events and node status from the nodes' logs.
+pub trait LogObserver: Send + Sync {
+    /// Called at each start of a node, after the last line of its previous boot. `is_wiped` says
+    /// that its data was deleted since then.
+    fn node_started(&self, node: u32, is_wiped: bool);
+
+    /// Called for each complete line of a node's log, in order. Returns the line's events.
+    ///
+    /// # Errors
+    /// Returns a message if a pattern matches, but one of its groups cannot be used.
+    fn line(&self, node: u32, line: &str) -> Result<Vec<RaftEvent>, String>;
+
+    /// Each pattern's name and location, with the number of lines that it has matched.
+    fn pattern_matches(&self) -> Vec<(String, u64)>;
+
+    /// The line that set a node's current role, if the status comes from the log.
+    fn role_line(&self, node: u32) -> Option<String>;
 }
 
 /// Sends admin requests directly to the nodes, bypassing the proxies.

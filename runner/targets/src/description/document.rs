@@ -11,6 +11,7 @@ use whitewater_checker::target::{Guarantees, Reads};
 use super::admin::AdminSection;
 use super::client::ClientSection;
 use super::error::FileError;
+use super::events::EventsSection;
 use super::notation::{Arguments, READINESS, SIGNAL, TIME, readiness, signal, time};
 use super::reader::{Reader, Value, optional};
 use super::request::{ErrorClass, ErrorRule, Exchange};
@@ -48,7 +49,7 @@ const PANICS: [&str; 4] =
 
 const KEYS: &str = "kind ports command join order prepare prepare_first setup join_after setup_last after_start files \
                     lists env stop stop_within ready panics client errors status state promises times build \
-                    admin faults skip known sync_first_boot";
+                    events admin faults skip known sync_first_boot";
 
 /// A parsed target file: how to start a third-party server, how to talk to it, and which guarantees
 /// to check.
@@ -78,6 +79,7 @@ pub struct TargetFile {
     pub(crate) status: Option<StatusSource>,
     pub(crate) state: Option<Exchange>,
     pub(crate) build: Option<BuildSection>,
+    pub(crate) events: EventsSection,
     pub(crate) admin: AdminSection,
     pub(crate) policy: FaultPolicy,
     /// The signature and reason of each known finding.
@@ -299,6 +301,7 @@ impl Reader<'_> {
         let times = table.get("times").and_then(|times| times.get_ref().as_table());
         let findings = |all| self.list(all, |finding| self.known_finding(finding));
         let description = TargetFile {
+            events: optional(table, "events", |events| self.events(events))?.unwrap_or_default(),
             admin: self.admin(table, status.as_ref(), tells)?,
             policy: self.fault_policy(table, profile.promised.persistent)?,
             known: optional(table, "known", findings)?.unwrap_or_default(),
@@ -322,6 +325,11 @@ impl Reader<'_> {
             state,
             build: optional(table, "build", |build| self.build(build))?,
         };
+        let trace = table.get("events").and_then(|events| events.get_ref().get("trace"));
+        if let Some(trace) = trace.filter(|_| !description.uses("trace")) {
+            let error = self.error(trace.span(), "the nodes are not told where to write the trace");
+            return Err(error.with_help("use {trace} in `command`, `env` or [files]"));
+        }
         self.check_client(table, &description).map(|()| description)
     }
 

@@ -10,6 +10,7 @@ mod admin;
 mod client;
 mod document;
 mod error;
+mod events;
 mod exchange;
 mod notation;
 mod policy;
@@ -23,6 +24,7 @@ pub(crate) use client::{ClientSection, READ_LOCAL};
 pub(crate) use document::BuildSection;
 pub use document::{SCHEMA, TargetFile, from_toml, read};
 pub use error::{FileError, suggest_names};
+pub(crate) use events::LinePattern;
 pub(crate) use exchange::NUMBER_FIELDS;
 pub(crate) use notation::{Arguments, Pattern};
 pub(crate) use request::{

@@ -19,8 +19,12 @@ const PATTERN_BYTES_MAX: usize = 2 << 20;
 pub(crate) struct Pattern(pub(super) Template);
 
 impl Pattern {
+    pub(crate) fn expand(&self, scope: &Scope<'_>) -> String {
+        self.0.expand(scope, Escape::Pattern)
+    }
+
     pub(crate) fn compile(&self, scope: &Scope<'_>) -> Result<Regex, String> {
-        let pattern = self.0.expand(scope, Escape::Pattern);
+        let pattern = self.expand(scope);
         let mut builder = RegexBuilder::new(&pattern);
         let compiled = builder.multi_line(true).size_limit(PATTERN_BYTES_MAX).build();
         compiled.map_err(|error| {

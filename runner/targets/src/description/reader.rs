@@ -203,6 +203,15 @@ impl Reader<'_> {
         value: &Value<'_>,
         known: &AllowedNames<'_>,
     ) -> Result<Pattern, FileError> {
+        self.pattern_and_sample(value, known).map(|(pattern, _)| pattern)
+    }
+
+    /// Parses a regular expression, and compiles it with sample values for its placeholders.
+    pub(super) fn pattern_and_sample(
+        &self,
+        value: &Value<'_>,
+        known: &AllowedNames<'_>,
+    ) -> Result<(Pattern, regex::Regex), FileError> {
         let template = Template::parse_pattern(self.string(value, "a string")?);
         let pattern = Pattern(self.validated(template, value.span(), known)?);
         // Expanded values are quoted, so if the pattern compiles with these samples, it compiles
@@ -213,8 +222,8 @@ impl Reader<'_> {
             known.words.iter().chain(&[FIRST_DIR]).map(|word| (*word, "1".to_owned())).collect();
         let lists = self.lists.iter().map(|list| (list.clone(), List::default())).collect();
         let scope = Scope { addresses: &places, node: 1, lists: &lists, words: &words, sets: &[] };
-        pattern.compile(&scope).map_err(|says| self.error(value.span(), says))?;
-        Ok(pattern)
+        let sample = pattern.compile(&scope).map_err(|says| self.error(value.span(), says))?;
+        Ok((pattern, sample))
     }
 
     /// Parses a JSON pointer. `says` is the error message for any other string.

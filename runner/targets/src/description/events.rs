@@ -1,0 +1,135 @@
+//! Parses `[events]`, which maps log lines to Raft events, and the presets that it can name.
+
+use toml::de::{DeTable, DeValue};
+use whitewater_checker::raft_event::{EventKind, Guarantee};
+
+use super::error::FileError;
+use super::notation::Pattern;
+use super::reader::{Reader, Value, optional};
+use crate::template::Template;
+
+/// Each preset has the same form as the contents of `[events]`.
+const PRESETS: [(&str, &str); 3] = [
+    ("etcd-raft", include_str!("../../presets/etcd-raft.toml")),
+    ("raft-rs", include_str!("../../presets/raft-rs.toml")),
+    ("hashicorp-raft", include_str!("../../presets/hashicorp-raft.toml")),
+];
+/// The maximum number of patterns in `[events]`, including those of its preset.
+const PATTERNS_MAX: usize = 64;
+
+/// The events in a node's log and trace.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct EventsSection {
+    /// In the order in which they apply to a line: first ids, then events by kind.
+    pub(crate) patterns: Vec<LinePattern>,
+    pub(crate) guarantees: Vec<Guarantee>,
+    /// A node's id in the log, if it is known in advance.
+    pub(crate) node_id: Option<Template>,
+    pub(crate) trace_guarantees: Vec<Guarantee>,
+    pub(crate) trace_events: Vec<EventKind>,
+}
+
+/// A regular expression for log lines.
+#[derive(Clone, Debug)]
+pub(crate) struct LinePattern {
+    /// Its key and location, for messages.
+    pub(crate) name: String,
+    /// The event that a line stands for, or `None` if the line gives a node's id.
+    pub(crate) event: Option<EventKind>,
+    pub(crate) pattern: Pattern,
+    /// The pattern applies only once this one has matched in the same boot.
+    pub(crate) after: Option<Pattern>,
+    /// The names of its groups.
+    pub(crate) groups: Vec<String>,
+    /// The groups that are hexadecimal.
+    pub(crate) hex: Vec<&'static str>,
+}
+
+impl Reader<'_> {
+    pub(super) fn events(&self, value: &Value<'_>) -> Result<EventsSection, FileError> {
+        let kinds: Vec<&str> = EventKind::of_servers().map(EventKind::name).collect();
+        let keys = format!("preset guarantees hex node_id ids trace {}", kinds.join(" "));
+        let section = self.events_table(self.table(value, &keys)?)?;
+        if section.patterns.len() > PATTERNS_MAX {
+            let says = format!("too many patterns: the limit is {PATTERNS_MAX}");
+            return Err(self.error(self.header(value), says));
+        }
+        Ok(section)
+    }
+
+    fn events_table(&self, table: &DeTable<'_>) -> Result<EventsSection, FileError> {
+        let preset = optional(table, "preset", |name| self.preset(name))?;
+        let mut section = preset.unwrap_or_default();
+        let mut fields = vec!["id"];
+        fields.extend(EventKind::of_servers().flat_map(EventKind::fields));
+        fields.retain(|field| !["role", "cause", "hash", "state_hash"].contains(field));
+        fields.sort_unstable();
+        fields.dedup();
+        let hex = self.hex_fields(table, &fields)?;
+        let kinds = EventKind::of_servers().map(|kind| (kind.name(), Some(kind)));
+        for (key, event) in [("ids", None)].into_iter().chain(kinds) {
+            let Some(value) = table.get(key) else { continue };
+            let values = match value.get_ref() {
+                DeValue::Array(values) => &values[..],
+                _ => std::slice::from_ref(value),
+            };
+            for value in values {
+                section.patterns.push(self.line_pattern((key, event), value, &hex)?);
+            }
+        }
+        section.patterns.sort_by_key(|pattern| pattern.event);
+        section.guarantees = self.guarantees(table)?.unwrap_or(section.guarantees);
+        section.node_id = optional(table, "node_id", |id| self.text(id, &self.node_names()))?;
+        if let Some(trace) = optional(table, "trace", |it| self.table(it, "guarantees events"))? {
+            let kinds: Vec<_> = EventKind::of_servers().map(|kind| (kind.name(), kind)).collect();
+            let events = |events| self.list(events, |event| self.choice(event, &kinds));
+            section.trace_guarantees = self.guarantees(trace)?.unwrap_or_default();
+            section.trace_events = optional(trace, "events", events)?.unwrap_or_default();
+        }
+        Ok(section)
+    }
+
+    fn preset(&self, value: &Value<'_>) -> Result<EventsSection, FileError> {
+        let text = self.choice(value, &PRESETS)?;
+        let file = &format!("preset {}", self.string(value, "a string")?);
+        let table = DeTable::parse(text).map_err(|it| FileError::from_toml(file, text, &it))?;
+        let (environment, ports, lists) = (self.environment, Vec::new(), Vec::new());
+        Reader { file, text, environment, ports, lists, shim: None }.events_table(table.get_ref())
+    }
+
+    fn guarantees(&self, table: &DeTable<'_>) -> Result<Option<Vec<Guarantee>>, FileError> {
+        let names = [Guarantee::Complete, Guarantee::Durable].map(|it| (it.name(), it));
+        optional(table, "guarantees", |all| self.list(all, |it| self.choice(it, &names)))
+    }
+
+    /// Parses a regular expression, or a table with `match` and `after`.
+    fn line_pattern(
+        &self,
+        (key, event): (&str, Option<EventKind>),
+        value: &Value<'_>,
+        hex: &[&'static str],
+    ) -> Result<LinePattern, FileError> {
+        let known = self.node_names();
+        let (value, after) = match value.get_ref().is_table() {
+            true => {
+                let table = self.table(value, "match after")?;
+                let after = optional(table, "after", |after| self.pattern(after, &known))?;
+                (self.required(table, "match", value.span())?, after)
+            }
+            false => (value, None),
+        };
+        let (pattern, sample) = self.pattern_and_sample(value, &known)?;
+        let groups: Vec<&str> = sample.capture_names().flatten().collect();
+        let checked = match (event, &groups[..]) {
+            (Some(event), _) => event.check_fields(&groups).map_err(|error| error.to_string()),
+            (None, ["id"] | ["id", "node"] | ["node", "id"]) => Ok(()),
+            (None, _) => Err("a pattern in `ids` needs the group `id`, and may have `node`".into()),
+        };
+        let help = "each named group is a field, as in 'became leader at term (?<term>\\d+)'";
+        checked.map_err(|says| self.error(value.span(), says).with_help(help))?;
+        let line = self.text[..value.span().start].matches('\n').count() + 1;
+        let name = format!("{key} ({}, line {line})", self.file);
+        let groups = groups.into_iter().map(str::to_owned).collect();
+        Ok(LinePattern { name, event, pattern, after, groups, hex: hex.to_vec() })
+    }
+}
