@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 use crate::event::Event;
 use crate::spans::Span;
 
+/// The reason for skipping an optional fault when the schedule runs late. It does not prevent a pass.
+pub const OUT_OF_TIME: &str = "the fault phase ran out of time";
+
 /// Whether a planned fault was injected.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "status", rename_all = "snake_case")]

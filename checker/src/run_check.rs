@@ -99,6 +99,7 @@ fn read(folder: &Path, options: &Options) -> Result<Observed, CheckError> {
         processes: PROCESSES.read(folder)?,
         faults,
         requirements: if is_planned { asked } else { RunRequirements::Unknown },
+        required_faults: crate::observed::RequiredFaults::read(folder)?,
         bounds: plan.bounds,
         target: plan.target,
         // The record supplies facts but no verdict. Ignore it if it was written afterwards for a

@@ -7,6 +7,7 @@
 //! everything ([`record`], [`store`]). `whitewater-checker` then checks the run folder, and
 //! `whitewater-reports` renders the results.
 
+mod acknowledged;
 mod campaign;
 mod child_run;
 mod ci;

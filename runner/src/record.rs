@@ -7,6 +7,7 @@
 //! Lines reach the file within [`FLUSH_EVERY`]. If the runner is killed, the file is a valid prefix
 //! of the history.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -22,6 +23,8 @@ use whitewater_checker::fault::FaultRecord;
 use whitewater_checker::observation::{ProcessChange, ProcessEvent, StatusPoll};
 use whitewater_checker::run_folder::{FAULTS, HISTORY, Lines, PROCESSES, STATUS};
 use whitewater_server::clock::monotonic_ns;
+
+use crate::acknowledged::AcknowledgedWrites;
 
 /// At most this much is lost if the runner is killed with SIGKILL.
 const FLUSH_EVERY: Duration = Duration::from_millis(50);
@@ -69,6 +72,7 @@ struct Files {
     faults: Mutex<Lines<FaultRecord>>,
     /// The first successful client operation since the last call to `take_served`.
     served: Mutex<Option<Event>>,
+    writes: Mutex<AcknowledgedWrites>,
     failure: watch::Sender<Option<String>>,
 }
 
@@ -80,6 +84,7 @@ impl Recorder {
             processes: Mutex::new(PROCESSES.create(folder)?),
             faults: Mutex::new(FAULTS.create(folder)?),
             served: Mutex::default(),
+            writes: Mutex::default(),
             failure: watch::Sender::new(None),
         });
         let weak = Arc::downgrade(&files);
@@ -95,6 +100,7 @@ impl Recorder {
         let result = lines.write(&event);
         drop(lines);
         self.note(result);
+        self.files.writes.lock().unwrap_or_else(PoisonError::into_inner).observe(&event);
         if event.kind == EventType::Ok {
             self.served().get_or_insert(event);
         }
@@ -104,6 +110,11 @@ impl Recorder {
     /// Returns the first successful client operation since the last call.
     pub(crate) fn take_served(&self) -> Option<Event> {
         self.served().take()
+    }
+
+    /// For each node, when the latest write that it acknowledged was invoked.
+    pub(crate) fn acknowledged_writes(&self) -> BTreeMap<u32, u64> {
+        self.files.writes.lock().unwrap_or_else(PoisonError::into_inner).latest.clone()
     }
 
     fn served(&self) -> MutexGuard<'_, Option<Event>> {

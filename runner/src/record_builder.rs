@@ -142,7 +142,8 @@ mod tests {
                 extras: Vec::new(),
                 snapshot_entries: None,
                 reports_leader: true,
-                timing: Timing::default(),
+                features: Default::default(),
+timing: Timing::default(),
             };
             let hindrance =
                 |family: &Family| (family.name == SWAP.name).then(|| "no other build".to_owned());

@@ -91,7 +91,8 @@ mod tests {
             extras: Vec::new(),
             snapshot_entries: None,
             reports_leader: true,
-            timing: Timing::default(),
+            features: Default::default(),
+timing: Timing::default(),
         };
         Plan::new(settings).unwrap()
     }

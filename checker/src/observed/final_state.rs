@@ -13,6 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use crate::analysis::{CheckResult, CheckState, Finding, Heading};
+use crate::history::History;
 use crate::observation::StatusPoll;
 use crate::run_folder::STATUS;
 
@@ -79,7 +80,7 @@ pub(crate) fn final_state(
     if last.values().all(|(_, poll)| poll.state_hash.is_none() && poll.chain.is_none()) {
         return HEADING.not_exercised(
             "the target reports no state hash",
-            "a [state.*] section in the target file",
+            "a [state.*] section or a `read_local` request in the target file",
         );
     }
     let unread = last.values().filter(|(_, poll)| !is_compared(poll));
@@ -92,6 +93,21 @@ pub(crate) fn final_state(
         "served no final read and may lag behind the others",
     ));
     HEADING.result(CheckState::Undecided, summary, findings)
+}
+
+/// Adds the keys whose values differ to a finding, if the states were compared with local reads.
+pub(crate) fn with_differing_keys(mut check: CheckResult, history: Option<&History>) -> CheckResult {
+    let events = history.into_iter().flat_map(|history| &history.nemesis);
+    let differing = events.map(|(_, event)| event).filter(|event| event.f == "replicas-differ");
+    let describe = |event: &crate::event::Event| {
+        let values = event.value["values"].as_object()?.iter();
+        let values: Vec<String> = values.map(|(node, value)| format!("{value} on {node}")).collect();
+        Some(format!(" The key {} is {}.", event.value["key"].as_str()?, values.join(", ")))
+    };
+    let keys: String = differing.filter_map(describe).collect();
+    let diverged = check.findings.iter_mut().find(|it| it.anomaly == "states-diverge");
+    diverged.into_iter().for_each(|finding| finding.explanation.push_str(&keys));
+    check
 }
 
 /// Compares nodes at the same applied index with the first one that reports a hash.
@@ -159,6 +175,8 @@ fn evidence((line, poll): &(u32, StatusPoll)) -> String {
 /// The finding for a follower that made no progress. `end` is its final poll.
 fn stuck(polls: &[(u32, StatusPoll)], end: &StatusPoll, bound: &CatchingUp) -> Option<Finding> {
     let leader = end.leader.as_ref().filter(|leader| **leader != end.node)?;
+    // The target may not report an applied index at all.
+    polls.iter().find(|(_, poll)| poll.applied > 0 && !poll.is_final)?;
     let stayed = tail(polls, &end.node, bound.since_ns, |poll| {
         let same = (poll.term, &poll.leader, poll.applied) == (end.term, &end.leader, end.applied);
         same && poll.role == "follower"

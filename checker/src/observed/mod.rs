@@ -13,6 +13,7 @@ mod liveness;
 mod outside;
 mod processes;
 mod recovery;
+mod required_faults;
 pub mod strength;
 mod stuck;
 mod terms;
@@ -33,6 +34,7 @@ use crate::run_folder::Numbered;
 use crate::starvation::Starvation;
 use crate::target::TargetOutline;
 pub(crate) use ending::{CUT_OFF, Ending, facts_of_record, has_found};
+pub(crate) use required_faults::RequiredFaults;
 pub(crate) use strength::RunRequirements;
 
 /// The recorded data of a run. A field is `None` if its file is missing.
@@ -45,6 +47,7 @@ pub(crate) struct Observed {
     pub(crate) processes: Option<Numbered<ProcessEvent>>,
     pub(crate) faults: Vec<FaultRecord>,
     pub(crate) requirements: RunRequirements,
+    pub(crate) required_faults: RequiredFaults,
     /// The target's liveness guarantees.
     pub(crate) bounds: Option<LivenessBounds>,
     /// The target's declared properties. `None` for the bundled server.
@@ -96,7 +99,10 @@ impl Observed {
             outside::excuse(exits, &outside),
             outside::excuse(recovery::recovery(history, &self.faults), &outside),
             liveness::liveness(self),
-            final_state::final_state(self.status.as_deref(), &nodes, &readers, catching_up),
+            final_state::with_differing_keys(
+                final_state::final_state(self.status.as_deref(), &nodes, &readers, catching_up),
+                history,
+            ),
             final_reads::agreement(history, &nodes),
             terms::terms(self.reliable_polls().as_deref(), &self.faults, self.target.as_ref()),
             outside,

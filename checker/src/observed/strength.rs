@@ -8,10 +8,12 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::availability::Availability;
+pub use super::required_faults::RequiredFault;
+use super::required_faults::shortfalls;
 use super::{Observed, began_ns, facts, phases};
 use crate::analysis::{CheckResult, CheckState, Finding, Heading};
 use crate::fact::Fact;
-use crate::fault::{FaultRecord, FaultStatus, Scope};
+use crate::fault::{FaultRecord, FaultStatus, OUT_OF_TIME, Scope};
 use crate::history::{History, Outcome};
 use crate::numbers::{grouped, times};
 use crate::observation::StatusPoll;
@@ -108,6 +110,7 @@ pub(crate) fn strength(observed: &Observed) -> CheckResult {
     let mut reasons = too_few(required, &counts);
     reasons.extend(without_effect(required, observed));
     reasons.extend(leader_spared_or_hit(required, &observed.faults));
+    reasons.extend(shortfalls(&observed.required_faults, &observed.faults, observed.history()));
     reasons.extend(skipped(required, &observed.faults));
     let served = Availability::measure(observed);
     reasons.extend(served.and_then(|served| served.shortfall()));
@@ -340,6 +343,9 @@ fn skipped(required: &Requirements, faults: &[FaultRecord]) -> Option<String> {
     let mut texts: Vec<(String, u64)> = Vec::new();
     for fault in faults.iter().filter(is_asked_for) {
         let FaultStatus::Skipped { reason } = &fault.status else { continue };
+        if reason == OUT_OF_TIME {
+            continue;
+        }
         let text = format!("{} ({reason})", fault.name);
         match texts.iter_mut().find(|(known, _)| *known == text) {
             Some((_, count)) => *count += 1,

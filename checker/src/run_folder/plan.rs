@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{PLAN, if_exists, read_versioned};
@@ -56,15 +57,18 @@ pub struct WorkloadOutline {
     pub rate: u32,
 }
 
+/// Reads the fields of a run's plan that `T` has. Returns `None` if there is no plan.
+pub(crate) fn read_part<T: DeserializeOwned>(folder: &Path) -> Result<Option<T>, CheckError> {
+    if_exists(read_versioned(&folder.join(PLAN), SCHEMA_VERSION, Some("a plan was expected")))
+}
+
 impl PlanOutline {
     /// Reads the plan of a run folder. Returns `None` if there is none.
     ///
     /// # Errors
     /// Fails if the file is unreadable, malformed, or from a newer version.
     pub fn read(folder: &Path) -> Result<Option<PlanOutline>, CheckError> {
-        let expected = Some("a plan was expected");
-        let plan = read_versioned(&folder.join(PLAN), SCHEMA_VERSION, expected);
-        Ok(if_exists(plan)?.map(PlanOutline::with_all_that_is_required))
+        Ok(read_part(folder)?.map(PlanOutline::with_all_that_is_required))
     }
 
     /// Makes every requested fault family a requirement. Older plans required only the families

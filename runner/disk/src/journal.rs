@@ -120,6 +120,12 @@ impl Journal {
         }
     }
 
+    /// Writes back all files and commits the journal, like `syncfs`.
+    pub(crate) fn sync_all(&mut self) {
+        self.files.values_mut().for_each(Versions::write_back);
+        self.commit();
+    }
+
     /// Records a failed sync. Returns whether it failed to write any data.
     pub(crate) fn fail_sync(&mut self, inode: Inode) -> bool {
         self.files.get_mut(&inode).is_some_and(Versions::fail_writeback)

@@ -91,6 +91,10 @@ struct Node {
     is_resuming: AtomicBool,
     /// The file that the node was writing when it was last killed, if known.
     wrote: Arc<Mutex<Option<String>>>,
+    /// How the latest process failed, if it exited unexpectedly or logged a panic.
+    failure: Arc<Mutex<Option<String>>>,
+    /// The custom fault that allows the latest process to crash, if any.
+    exit_allowed_by: Arc<Mutex<Option<String>>>,
     swaps: AtomicU32,
     disk: Arc<NodeDisk>,
     excuses: Arc<Excuses>,
@@ -109,6 +113,8 @@ impl Node {
             pauses: AtomicU64::default(),
             is_resuming: AtomicBool::default(),
             wrote: Arc::default(),
+            failure: Arc::default(),
+            exit_allowed_by: Arc::default(),
             swaps: AtomicU32::default(),
             log: Mutex::default(),
             settled: tokio::sync::Mutex::default(),
@@ -158,6 +164,42 @@ impl Cluster {
             recorder,
             is_formed: AtomicBool::default(),
         }
+    }
+
+    pub(crate) fn target(&self) -> &dyn Target {
+        &*self.target
+    }
+
+    pub(crate) fn recorder(&self) -> &Recorder {
+        &self.recorder
+    }
+
+    /// Describes how the node's latest process has failed, if it needs a restart. A server that does
+    /// not persist its data is never restarted for a failure, because it would return with amnesia.
+    pub(crate) fn failure(&self, number: u32) -> Option<String> {
+        let failure = locked(&self.node(number).failure).clone();
+        failure.filter(|_| self.target.profile().promised.persistent)
+    }
+
+    /// Excuses crashes and panics of a node because of this custom fault, until its next start or
+    /// [`Self::forbid_exit`].
+    pub(crate) fn allow_exit(&self, number: u32, fault: &str) {
+        let node = self.node(number);
+        *locked(&node.exit_allowed_by) = Some(fault.to_owned());
+        node.excuses.begin();
+    }
+
+    pub(crate) fn forbid_exit(&self, number: u32) {
+        let node = self.node(number);
+        if self.running(number).is_ok() && locked(&node.exit_allowed_by).take().is_some() {
+            node.excuses.end();
+        }
+    }
+
+    /// Makes everything that the nodes have written so far survive a power loss.
+    pub(crate) fn sync_disks(&self) {
+        let Some(power) = &self.power else { return };
+        self.numbers().for_each(|number| power.folder(number).sync_all());
     }
 
     pub(crate) fn disk(&self, number: u32) -> &NodeDisk {
@@ -257,7 +299,9 @@ impl Cluster {
         if child.as_ref().is_some_and(Child::is_alive) {
             return Ok(());
         }
-        *locked(&node.wrote) = None;
+        for of_last_process in [&node.wrote, &node.failure, &node.exit_allowed_by] {
+            *locked(of_last_process) = None;
+        }
         let setup = node.setup();
         let spawner = self.isolated.get(&number).unwrap_or(&self.spawner);
         if setup.is_first_start {
@@ -309,6 +353,8 @@ impl Cluster {
         let (recorder, power, name) =
             (self.recorder.clone(), self.power.clone(), node_name(number));
         let (disk, excuses) = (self.node(number).disk.clone(), self.node(number).excuses.clone());
+        let (failure, allowed_by) =
+            (self.node(number).failure.clone(), self.node(number).exit_allowed_by.clone());
         move |how, is_expected| {
             if let Some(mut folder) = power.as_ref().map(|power| power.folder(number)) {
                 if let Err(error) = folder.ended() {
@@ -325,10 +371,15 @@ impl Cluster {
             let last_words = node_log::last_words(&log, unexcused, expected);
             disk.ended(how);
             // The checker takes a bare "signal 6" for a crash, even if the exit is expected.
-            let how = match excused_from.is_some() && how != "signal 9" {
-                true => format!("an injected disk error ({how})"),
-                false => how.to_owned(),
+            let how = match (excused_from.is_some() && how != "signal 9", &*locked(&allowed_by)) {
+                (true, Some(fault)) => format!("the fault `{fault}` ({how})"),
+                (true, None) => format!("an injected disk error ({how})"),
+                (false, _) => how.to_owned(),
             };
+            // A failpoint can fire after its fault has ended, when no fault would restart the node.
+            if !expected || !is_expected && locked(&allowed_by).is_some() {
+                locked(&failure).get_or_insert_with(|| format!("exited with {how}"));
+            }
             let exited = ProcessChange::Exited { how, expected, last_words };
             recorder.process(&name, pid.recv().unwrap_or_default(), exited);
         }
@@ -393,6 +444,10 @@ impl Cluster {
 
     /// Sends SIGKILL to a node at its next [crash point](crash_point), or after a short timeout.
     pub(crate) fn kill(&self, number: u32) -> Result<(), String> {
+        self.kill_at_crash_point(number, false)
+    }
+
+    fn kill_at_crash_point(&self, number: u32, loses_power: bool) -> Result<(), String> {
         let child = self.running(number)?;
         child.expect_exit();
         let node = self.node(number);
@@ -403,8 +458,8 @@ impl Cluster {
             let writes = POWER_LOSS_WRITES[turn % POWER_LOSS_WRITES.len()];
             let power_cut =
                 power.as_ref().and_then(|power| power.folder(number).cut_after_writes(writes));
-            // An emulated disk chooses the crash point itself.
-            let file = power.is_none().then(|| crash_point::file(&folder, turn, WRITES_WITHIN));
+            // In a power loss, the emulated disk chooses the crash point.
+            let file = (!loses_power).then(|| crash_point::file(&folder, turn, WRITES_WITHIN));
             let trap = file.flatten().and_then(|file| Trap::set(&file, &child));
             match (power_cut, &trap) {
                 (Some(cut), _) => {
@@ -443,7 +498,7 @@ impl Cluster {
             self.node(number).excuses.begin_provisionally();
         }
         power.folder(number).schedule_loss(left);
-        self.kill(number)
+        self.kill_at_crash_point(number, true)
     }
 
     /// Reports when nodes create, rename or remove files, until the receiver is dropped. Writes are

@@ -8,6 +8,7 @@ use whitewater_disk::LossKind;
 
 use crate::proxy::{Endpoint, Rule};
 use whitewater_processes::ClockChange;
+use whitewater_target::CustomFault;
 
 /// A directed link, from the first party to the second.
 pub(crate) type DirectedLink = (Endpoint, Endpoint);
@@ -30,6 +31,8 @@ pub(crate) enum Act {
     /// Changes the process's clock; undone by restoring it, except after a monotonic leap.
     Clock(u32, ClockChange),
     Admin(AdminOperation),
+    /// A fault from the target file; undone by its stop request, or by a restart if the node exited.
+    Custom(u32, CustomFault),
 }
 
 impl Act {
@@ -168,6 +171,10 @@ pub(crate) struct ActiveActs {
     /// Every node whose membership was ever changed. A change can take effect long after its fault
     /// has ended.
     pub(super) members: BTreeSet<u32>,
+    /// Removed nodes that are kept down until they may rejoin with an empty disk.
+    pub(super) removed: BTreeSet<u32>,
+    /// Nodes that fail again after every restart, so that the supervisor has stopped trying.
+    pub(super) given_up: BTreeSet<u32>,
 }
 
 impl ActiveActs {
@@ -181,6 +188,21 @@ impl ActiveActs {
         if let Some(index) = index {
             self.acts.remove(index);
         }
+    }
+
+    /// Keeps a removed node from being restarted until [`Self::release_removed`].
+    pub(super) fn hold_down(&mut self, fault: u32, node: u32) {
+        self.removed.insert(node);
+        if !self.acts.contains(&(fault, Act::Kill(node))) {
+            self.add(fault, &Act::Kill(node));
+        }
+    }
+
+    /// Ends the hold on a removed node. Returns false if there was none.
+    pub(super) fn release_removed(&mut self, fault: u32, node: u32) -> bool {
+        self.remove(fault, &Act::Kill(node));
+        self.deferred_restarts.remove(&node);
+        self.removed.remove(&node)
     }
 
     pub(crate) fn desired_state(&self, node: u32) -> DesiredState {

@@ -3,6 +3,8 @@
 //! Every method returns immediately. Commands take effect later, so the caller must poll for the
 //! effect: sending a signal proves nothing.
 
+use std::collections::BTreeMap;
+
 use tokio::sync::oneshot;
 use whitewater_disk::LossKind;
 
@@ -11,7 +13,7 @@ use crate::observe::{ClusterView, LeaderChange};
 use crate::proxy::{Endpoint, Rule, TrafficCounters};
 use crate::timing::Timing;
 use whitewater_processes::{ClockChange, ClockReading};
-use whitewater_target::AdminRequest;
+use whitewater_target::{AdminRequest, CustomFault, Rejoin};
 
 pub(crate) trait FaultBackend {
     fn now_ns(&self) -> u64;
@@ -22,7 +24,19 @@ pub(crate) trait FaultBackend {
 
     fn leaders_since(&self, since_ns: u64) -> Vec<LeaderChange>;
 
+    /// For each node, when the latest write that it acknowledged was invoked.
+    fn acknowledged_writes(&self) -> BTreeMap<u32, u64>;
+
     fn process(&self, node: u32) -> ProcessState;
+
+    /// Describes how the node's latest process has failed, if it exited unexpectedly or logged a
+    /// panic. Always `None` if such nodes must not be restarted.
+    fn failure(&self, _: u32) -> Option<String> {
+        None
+    }
+
+    /// Notes that the node's current process may exit by itself, because it is leaving the cluster.
+    fn expect_exit(&mut self, _: u32) {}
 
     /// Kills a process, either immediately or at its next disk write if that comes soon.
     fn kill(&mut self, node: u32, at_once: bool) -> Result<(), String>;
@@ -109,6 +123,26 @@ pub(crate) trait FaultBackend {
         node: u32,
         request: AdminRequest,
     ) -> oneshot::Receiver<Result<(), String>>;
+
+    /// How a removed node becomes a member again.
+    fn rejoin(&self) -> Rejoin {
+        Rejoin::WithData
+    }
+
+    /// The fault of this name in the target file.
+    fn custom_fault(&self, _name: &str) -> Option<CustomFault> {
+        None
+    }
+
+    /// Starts or stops a fault from the target file. The result is the response, as evidence.
+    fn switch_custom_fault(
+        &mut self,
+        _node: u32,
+        _: &CustomFault,
+        _is_start: bool,
+    ) -> oneshot::Receiver<Result<String, String>> {
+        oneshot::channel().1
+    }
 }
 
 /// Watches the counters of the links that a fault affects.

@@ -3,26 +3,23 @@
 
 use std::mem;
 
-use serde_json::json;
 use whitewater_checker::MILLISECOND;
-use whitewater_checker::event::{Event, EventType, Process};
-use whitewater_checker::fault::{FaultRecord, FaultStatus};
+use whitewater_checker::fault::{FaultRecord, FaultStatus, OUT_OF_TIME};
 
-use super::act::{Act, ActiveActs, DesiredState, ProcessState};
-use super::action::{Action, Context};
-use super::backend::{FaultBackend, LinkWatch};
+use super::act::{ActiveActs, ProcessState};
+use super::active_fault::{ActiveFault, FaultUpdate, sooner};
+use super::backend::FaultBackend;
 use super::catalogue::{Fault, ResolvedFault, Roster, Targeting, find};
 use super::trigger::{PlannedFault, TriggerKind};
 use super::trigger_event::{TriggerEvent, TriggerEventKind};
 use crate::cluster::node_name;
 use crate::rng::SeededRng;
+use crate::timing::Samples;
 
 const LEADER_POLL_NS: u64 = 10 * MILLISECOND;
-/// How often link counters are polled until they show an effect.
-const EFFECT_POLL_NS: u64 = 5 * MILLISECOND;
-/// A link fault is announced after this long even if it has had no effect yet. Heartbeats are 50 ms
-/// apart, so it normally has one much sooner.
-const EFFECT_DEADLINE_NS: u64 = 800 * MILLISECOND;
+/// Optional faults may end this much later than planned, plus 1/n of the planned time.
+const OVERTIME_MS: u64 = 2_000;
+const OVERTIME_SHARE: u64 = 30;
 
 #[derive(Debug, Default)]
 pub(crate) struct Injector {
@@ -40,6 +37,13 @@ pub(crate) struct Injector {
     /// Nodes that did not recover from a fault, each with the time when the wait ended.
     given_up: Vec<(u32, u64)>,
     notes: Vec<FaultUpdate>,
+    /// The planned end of the last optional fault, until the optional faults have been cancelled.
+    optional_end_ms: Option<u64>,
+    is_stopped: bool,
+    /// The election and restart times seen so far.
+    pub(crate) samples: Samples,
+    /// The finished faults, with the start times and durations that they really had.
+    pub(crate) executed: Vec<PlannedFault>,
 }
 
 /// A planned fault that has not been injected yet.
@@ -56,18 +60,26 @@ struct PendingFault {
 impl Injector {
     /// Creates an injector for faults whose times are relative to `origin_ns`.
     pub(crate) fn new(faults: &[PlannedFault], clients: u32, origin_ns: u64) -> Self {
+        let mut injector = Self { origin_ns, clients, ..Self::default() };
+        injector.add(faults);
+        injector
+    }
+
+    /// Adds faults that follow the finished ones. Does nothing after [`Self::stop`].
+    pub(crate) fn add(&mut self, faults: &[PlannedFault]) {
         let waiting = |planned: &PlannedFault| PendingFault {
             planned: planned.clone(),
             armed_ns: None,
             fired: None,
             leaderless_since_ns: None,
         };
-        Self {
-            origin_ns,
-            clients,
-            waiting: faults.iter().map(waiting).collect(),
-            ..Self::default()
-        }
+        self.waiting.extend(faults.iter().filter(|_| !self.is_stopped).map(waiting));
+        self.over_by_plan_ms = None;
+        self.optional_end_ms = faults.iter().filter(|it| it.optional).map(|it| it.end_ms()).max();
+    }
+
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.is_stopped
     }
 
     pub(crate) fn is_over(&self) -> bool {
@@ -102,8 +114,29 @@ impl Injector {
 
     /// Cancels the remaining faults. Active ones are healed in the next step.
     pub(crate) fn stop(&mut self) {
+        self.is_stopped = true;
         self.waiting.clear();
         self.live.iter_mut().for_each(ActiveFault::cut_short);
+    }
+
+    /// Cancels the optional faults once their time is up, so that slow elections and restarts do not
+    /// prolong the run.
+    fn keep_to_time(&mut self, now_ns: u64) {
+        let is_up = |end_ms: &mut u64| {
+            let limit_ms = *end_ms + OVERTIME_MS + *end_ms / OVERTIME_SHARE;
+            now_ns >= self.origin_ns + limit_ms * MILLISECOND
+        };
+        let Some(end_ms) = self.optional_end_ms.take_if(is_up) else { return };
+        let cancelled: Vec<_> = self.waiting.extract_if(.., |it| it.planned.optional).collect();
+        for waiting in cancelled {
+            self.notes.push(FaultUpdate::Over(self.skipped(&waiting, OUT_OF_TIME.into())));
+        }
+        // The remaining faults follow as if the optional ones had ended now.
+        (self.over_ns, self.over_by_plan_ms) = (now_ns, Some(end_ms));
+        for live in self.live.iter_mut().filter(|live| live.planned.optional) {
+            live.plan_end_ms = end_ms;
+            live.end_soon();
+        }
     }
 
     /// Does the work that is due. Returns the time of the next step, or `None` if nothing is
@@ -113,6 +146,7 @@ impl Injector {
         backend: &mut dyn FaultBackend,
         in_force: &mut ActiveActs,
     ) -> Option<u64> {
+        self.keep_to_time(backend.now_ns());
         let mut again_ns = self.advance(backend, in_force);
         // A fault that just ended may have been blocking the next one.
         let mut index = 0;
@@ -159,7 +193,14 @@ impl Injector {
         for live in &mut self.live {
             again_ns = sooner(again_ns, live.step(backend, in_force, &mut self.notes));
         }
-        for over in self.live.extract_if(.., |live| live.stage == Stage::Over) {
+        for over in self.live.extract_if(.., |live| live.is_over()) {
+            over.add_samples(&mut self.samples, backend);
+            let started_ns = over.record.started_at_ns.unwrap_or(self.origin_ns);
+            self.executed.push(PlannedFault {
+                at_ms: (started_ns - self.origin_ns) / MILLISECOND,
+                duration_ms: over.until_ns.saturating_sub(started_ns) / MILLISECOND,
+                ..over.planned
+            });
             (self.over_ns, self.over_by_plan_ms) = (backend.now_ns(), Some(over.plan_end_ms));
             if over.record.healed_at_ns.is_none() {
                 let restart_ns = backend.timing().restart_ms * MILLISECOND;
@@ -247,6 +288,7 @@ impl Injector {
         if planned.strikes_again {
             roster.subject = self.last_hit.or(roster.subject);
         }
+        roster.custom = planned.name.as_ref().and_then(|name| backend.custom_fault(name));
         let resolved = fault.resolve(&roster, &mut SeededRng::new(planned.pick, 0));
         let resolved = match resolved.and_then(|resolved| self.if_recoverable(resolved, backend)) {
             Ok(resolved) => resolved,
@@ -259,7 +301,7 @@ impl Injector {
         let now_ns = backend.now_ns();
         let record = FaultRecord {
             nodes: resolved.nodes.iter().copied().map(node_name).collect(),
-            detail: resolved.detail,
+            detail: resolved.detail.clone(),
             leader_hit: resolved.leader_hit,
             started_at_ns: Some(now_ns),
             effects: waiting.trigger_description(now_ns).into_iter().collect(),
@@ -267,21 +309,11 @@ impl Injector {
         };
         self.notes.push(FaultUpdate::Begins(record.clone()));
         self.injected += 1;
-        self.live.push(ActiveFault {
-            number: self.injected,
-            nodes: resolved.nodes,
-            record,
-            watch: LinkWatch::start(&resolved.acts, backend),
-            acts: resolved.acts,
-            actions: Vec::new(),
-            stage: Stage::Installing,
-            until_ns: now_ns + planned.duration_ms * MILLISECOND,
-            plan_end_ms: planned.end_ms(),
-            // The node is already writing its files.
-            at_once: moment
-                .is_some_and(|moment| matches!(moment.kind, TriggerEventKind::FileChanged(..))),
-            is_noted: false,
-        });
+        let mut active = ActiveFault::new(self.injected, planned, resolved, record, backend);
+        // The node is already writing its files.
+        active.at_once =
+            moment.is_some_and(|moment| matches!(moment.kind, TriggerEventKind::FileChanged(..)));
+        self.live.push(active);
     }
 
     /// Skips a fault if all its nodes have twice failed to recover, because it would only wait for
@@ -330,6 +362,7 @@ impl Injector {
             subject,
             faulted: struck,
             next_swap: backend.next_swap(),
+            custom: None,
         }
     }
 
@@ -339,7 +372,8 @@ impl Injector {
             id: waiting.planned.id,
             kind: family.map_or("unknown", |family| family.name).into(),
             scope: family.map(|family| family.scope),
-            name: fault.map_or(waiting.planned.fault.clone(), Fault::name),
+            name: (waiting.planned.name.clone().or(fault.map(Fault::name)))
+                .unwrap_or_else(|| waiting.planned.fault.clone()),
             target: fault.map_or("", |fault| fault.victims.label).into(),
             planned_at_ns: waiting.at_ns(self.origin_ns),
             ..FaultRecord::default()
@@ -389,227 +423,3 @@ impl PendingFault {
     }
 }
 
-/// A fault that has been injected and is not over yet.
-#[derive(Debug)]
-struct ActiveFault {
-    number: u32,
-    nodes: Vec<u32>,
-    record: FaultRecord,
-    acts: Vec<Act>,
-    actions: Vec<Action>,
-    watch: LinkWatch,
-    stage: Stage,
-    /// When to undo the fault, provided that injection has finished.
-    until_ns: u64,
-    /// The latest end according to the plan.
-    plan_end_ms: u64,
-    /// Kill immediately, instead of at the node's next disk write.
-    at_once: bool,
-    is_noted: bool,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
-    Installing,
-    Active,
-    Healing,
-    Over,
-}
-
-impl ActiveFault {
-    /// Ends the fault at the next step, even if it is still being injected.
-    fn cut_short(&mut self) {
-        if self.stage == Stage::Installing {
-            self.actions.iter_mut().for_each(Action::give_up);
-        }
-        self.until_ns = 0;
-    }
-
-    /// Takes the next step. Returns the time of the following one, or `None` if the fault is over.
-    fn step(
-        &mut self,
-        backend: &mut dyn FaultBackend,
-        in_force: &mut ActiveActs,
-        notes: &mut Vec<FaultUpdate>,
-    ) -> Option<u64> {
-        let mut context =
-            Context { backend, active: in_force, fault: self.number, at_once: self.at_once };
-        loop {
-            let stage = self.stage;
-            self.watch.poll(context.backend);
-            let again_ns = match stage {
-                Stage::Installing => self.install(&mut context),
-                Stage::Active => self.hold(&mut context, notes),
-                Stage::Healing => {
-                    let again_ns = step_all(&mut self.actions, &mut context);
-                    if again_ns.is_none() {
-                        self.close(context.backend, notes);
-                    }
-                    again_ns
-                }
-                Stage::Over => return None,
-            };
-            if stage == self.stage {
-                return again_ns;
-            }
-        }
-    }
-
-    /// Executes all acts together, so that a majority dies at the same instant. Admin requests
-    /// follow once the other acts are in effect.
-    fn install(&mut self, context: &mut Context<'_>) -> Option<u64> {
-        // Admin requests are always last in the list.
-        let others = self.acts.iter().filter(|act| !act.is_request()).count();
-        for end in [others, self.acts.len()] {
-            for act in self.acts[..end].iter().skip(self.actions.len()) {
-                self.actions.push(Action::execute(act, context));
-            }
-            let again_ns = step_all(&mut self.actions, context);
-            if again_ns.is_some() {
-                return again_ns;
-            }
-        }
-        self.note_effects();
-        self.stage = Stage::Active;
-        None
-    }
-
-    fn note_effects(&mut self) {
-        let has_request = self.acts.iter().any(Act::is_request);
-        let mut missing = 0;
-        for (act, action) in self.acts.iter().zip(&self.actions) {
-            let Some(seen) = action.observation() else { continue };
-            self.record.effects.extend(seen.effects.iter().cloned());
-            match seen.at_ns {
-                // The effect of a link rule is read from its counters.
-                Some(_) if !act.links().is_empty() => {}
-                Some(_) if has_request && !act.is_request() => {}
-                Some(at_ns) => {
-                    let effective_at_ns = &mut self.record.effective_at_ns;
-                    *effective_at_ns = (*effective_at_ns).max(Some(at_ns));
-                }
-                None => missing += 1,
-            }
-        }
-        self.record.effective = self.record.effective_at_ns.is_some();
-        if missing > 0 {
-            let reason = format!("{missing} of {} actions had no effect", self.acts.len());
-            self.record.status = FaultStatus::Indeterminate { reason };
-        }
-    }
-
-    fn hold(&mut self, context: &mut Context<'_>, notes: &mut Vec<FaultUpdate>) -> Option<u64> {
-        let now_ns = context.backend.now_ns();
-        self.note_link_effect();
-        let is_seen = self.record.effective || self.watch.is_idle();
-        let announce_ns = self.record.started_at_ns.unwrap_or(now_ns) + EFFECT_DEADLINE_NS;
-        if !self.is_noted && (is_seen || now_ns >= announce_ns) {
-            self.is_noted = true;
-            notes.push(FaultUpdate::Injected(self.record.clone()));
-        }
-        if now_ns >= self.until_ns {
-            self.verify_pauses(context);
-            self.actions = self.acts.iter().map(|act| Action::undo(act, context)).collect();
-            self.stage = Stage::Healing;
-            return None;
-        }
-        let look_ns = (!is_seen).then_some(now_ns + EFFECT_POLL_NS);
-        sooner(Some(self.until_ns), look_ns)
-    }
-
-    /// For a link fault, updates the record's effect from the counters.
-    fn note_link_effect(&mut self) {
-        if !self.watch.is_idle() && !self.acts.iter().any(Act::is_request) {
-            self.record.effective_at_ns = self.watch.first_ns;
-            self.record.effective = self.watch.first_ns.is_some();
-        }
-    }
-
-    /// Detects pauses that did not last, for example because something else resumed the process.
-    fn verify_pauses(&mut self, context: &Context<'_>) {
-        let in_force = &context.active;
-        for act in &self.acts {
-            let Act::Pause(node) = act else { continue };
-            let is_killed = in_force.deferred_restarts.contains(node)
-                || in_force.desired_state(*node) == DesiredState::Down;
-            let state = match context.backend.process(*node) {
-                ProcessState::Stopped => continue,
-                // Another fault killed the process while it was stopped.
-                ProcessState::Down(_) if is_killed => continue,
-                ProcessState::Down(how) => format!("down ({how})"),
-                ProcessState::Runs(state) => {
-                    (self.record.effective, self.record.effective_at_ns) = (false, None);
-                    format!("in state {state}")
-                }
-            };
-            let reason = format!("n{node} was {state} instead of stopped when the pause ended");
-            self.record.status = FaultStatus::Indeterminate { reason };
-        }
-    }
-
-    fn close(&mut self, backend: &dyn FaultBackend, notes: &mut Vec<FaultUpdate>) {
-        self.watch.poll(backend);
-        self.note_link_effect();
-        self.record.effects.extend(self.watch.report(backend));
-        for act in &self.acts {
-            if let Act::Disk(node, _) = act
-                && let Ok((_, seen)) = backend.disk_effect(*node)
-            {
-                self.record.effects.push(format!("n{node}: {seen}"));
-            }
-        }
-        let mut is_healed = true;
-        for seen in self.actions.iter().filter_map(Action::observation) {
-            self.record.effects.extend(seen.effects.iter().cloned());
-            is_healed &= seen.at_ns.is_some();
-        }
-        self.record.healed_at_ns = is_healed.then(|| backend.now_ns());
-        self.note_leaders(backend);
-        self.stage = Stage::Over;
-        notes.push(FaultUpdate::Over(self.record.clone()));
-    }
-
-    /// Records the leader changes between the start and the end of the fault.
-    fn note_leaders(&mut self, backend: &dyn FaultBackend) {
-        let Some(started_ns) = self.record.started_at_ns else { return };
-        for led in backend.leaders_since(started_ns) {
-            let after_s = (led.at_ns - started_ns) as f64 / 1e9;
-            let fact = format!("n{} led term {} after {after_s:.2} s", led.node, led.term);
-            self.record.effects.push(fact);
-        }
-    }
-}
-
-/// Steps every action. Returns the time of the next step, or `None` if all are done.
-fn step_all(actions: &mut [Action], context: &mut Context<'_>) -> Option<u64> {
-    actions.iter_mut().filter_map(|action| action.step(context)).min()
-}
-
-fn sooner(one: Option<u64>, other: Option<u64>) -> Option<u64> {
-    one.into_iter().chain(other).min()
-}
-
-/// A change in a fault's state.
-#[derive(Clone, Debug)]
-pub(crate) enum FaultUpdate {
-    /// The fault is about to be injected.
-    Begins(FaultRecord),
-    Injected(FaultRecord),
-    /// The fault has ended or was skipped.
-    Over(FaultRecord),
-}
-
-impl FaultUpdate {
-    pub(crate) fn event(&self) -> Option<Event> {
-        let (f, record) = match self {
-            FaultUpdate::Begins(record) => ("start", record),
-            FaultUpdate::Over(record) if record.started_at_ns.is_some() => ("heal", record),
-            FaultUpdate::Over(_) | FaultUpdate::Injected(_) => return None,
-        };
-        let value = json!({
-            "fault": record.id, "kind": record.kind, "scope": record.scope(), "name": record.name,
-            "nodes": record.nodes,
-        });
-        Some(Event::new(Process::Nemesis, EventType::Info, f, value))
-    }
-}

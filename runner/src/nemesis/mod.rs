@@ -11,10 +11,14 @@
 
 mod act;
 mod action;
+mod active_fault;
+mod admin;
 mod backend;
 mod catalogue;
+mod context;
 mod injector;
 mod real;
+mod supervisor;
 #[cfg(test)]
 mod tests;
 mod trigger;
@@ -23,14 +27,15 @@ mod trigger_event;
 pub(crate) use act::{ActiveActs, DesiredState, DirectedLink, DiskFault, ProcessState};
 pub(crate) use action::Healer;
 pub(crate) use backend::FaultBackend;
+pub(crate) use active_fault::FaultUpdate;
 pub(crate) use catalogue::{
-    FAMILIES, Family, Fault, PARTITION, POWER_STRICT, Requirement, SWAP, SWAP_NEXT, Targeting,
-    default_argument, default_families, family, family_names, find, signal_only_argument,
-    supported_families, unsupported_reason,
+    AdminSupport, CUSTOM, FAMILIES, Family, Fault, PARTITION, POWER_STRICT, Requirement, SWAP,
+    SWAP_NEXT, TRANSFER, Targeting, default_argument, default_families, families_by_default, family,
+    family_names, find, signal_only_argument, unsupported_reason,
 };
 #[cfg(test)]
 pub(crate) use catalogue::{KILL, MEMBERSHIP};
-pub(crate) use injector::{FaultUpdate, Injector};
+pub(crate) use injector::Injector;
 pub(crate) use real::RealBackend;
-pub(crate) use trigger::{PlannedFault, Trigger, TriggerKind};
+pub(crate) use trigger::{PlannedFault, Trigger, TriggerKind, UntilFailover};
 pub(crate) use trigger_event::{BurstDetector, TriggerEvent, TriggerEventKind};

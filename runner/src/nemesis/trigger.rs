@@ -24,6 +24,26 @@ pub(crate) struct PlannedFault {
     /// Hit the same node as the previous fault, if the role allows it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) strikes_again: bool,
+    /// Makes the fault last beyond `duration_ms` until the cluster has failed over.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) until_failover: Option<UntilFailover>,
+    /// The fault is left out if the schedule is running late and its time is up.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) optional: bool,
+    /// For the `custom` family: the fault's name in the target file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) name: Option<String>,
+}
+
+/// Ends a fault once a node that it does not affect has acknowledged a new write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct UntilFailover {
+    /// How long the fault continues after that write, so that clients can read from both sides.
+    #[serde(default)]
+    pub(crate) after_ms: u64,
+    /// How long to wait for the write, from the start of the fault.
+    pub(crate) within_ms: u64,
 }
 
 impl PlannedFault {

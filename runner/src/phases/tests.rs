@@ -149,7 +149,8 @@ fn plan(workload: &str) -> Plan {
         extras: Vec::new(),
         snapshot_entries: None,
         reports_leader: true,
-        timing: Timing::default(),
+        features: Default::default(),
+timing: Timing::default(),
     })
     .unwrap()
 }

@@ -1,12 +1,15 @@
 //! The plan: every random choice of a run, derived from its seed before the run starts and saved as
 //! `plan.json`.
 //!
-//! With the same build, the same seed and settings give the same plan on any machine. Later builds
-//! can still execute a saved plan. Real processes are not deterministic, so two runs of one plan
+//! With the same build, the same seed and settings give the same plan on any machine, except that a
+//! server of unknown speed gets the durations that the [`opening`] measures. Later builds can still
+//! execute a saved plan. Real processes are not deterministic, so two runs of one plan
 //! get the same faults at the same times but interleave differently.
 //!
 //! This module is pure: it uses no clock, file or process.
 
+mod opening;
+mod pools;
 pub(crate) mod requirements;
 mod schedule;
 mod sequences;
@@ -22,13 +25,15 @@ use whitewater_checker::LivenessBounds;
 use whitewater_checker::fault::Scope;
 use whitewater_checker::objectives::Objective;
 use whitewater_checker::run_folder::plan::SCHEMA_VERSION;
-use whitewater_checker::strength::Requirements;
 use whitewater_checker::target::TargetOutline;
 use whitewater_checker::version::Newer;
 
-use crate::nemesis::{PlannedFault, SWAP, SWAP_NEXT, find};
+use crate::nemesis::{AdminSupport, CUSTOM, PlannedFault, Requirement, SWAP, SWAP_NEXT, family, find};
 use crate::timing::Timing;
 pub(crate) use crate::workload::WorkloadPlan;
+use pools::ClusterTraits;
+use requirements::PassCriteria;
+use schedule::Schedule;
 pub(crate) use server_settings::{ELECTIONS, Elections, SEGMENT_BYTES, ServerSettings};
 
 /// How long a node is down during a rolling upgrade. Like a real restart, it is shorter than an
@@ -58,7 +63,7 @@ pub(crate) struct Plan {
     /// The faults, in time order.
     pub(crate) faults: Vec<PlannedFault>,
     /// The criteria that the run must meet to pass.
-    pub(crate) requirements: Requirements,
+    pub(crate) requirements: PassCriteria,
     /// The number of entries between snapshots, or `None` for the server's default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) snapshot_entries: Option<u64>,
@@ -78,6 +83,28 @@ pub(crate) struct Plan {
     /// Disables the simulator's background faults. This has no effect on real runs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_calm: bool,
+    /// Set while the faults after the opening are only an estimate, because the server's speed has
+    /// not been measured yet. A plan from a file is always final.
+    #[serde(skip)]
+    pub(crate) provisional: Option<Provisional>,
+}
+
+/// The data with which a plan is completed once the opening has measured the server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Provisional {
+    /// The number of opening faults.
+    opening: usize,
+    features: TargetFeatures,
+}
+
+/// The optional features of a target that planning depends on. The default is the bundled server.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct TargetFeatures {
+    pub(crate) admin: AdminSupport,
+    /// The names of the faults that its target file defines.
+    pub(crate) custom_faults: Vec<String>,
+    /// Whether its timing is only an estimate, which the run must measure.
+    pub(crate) is_timing_estimated: bool,
 }
 
 /// The inputs from which a plan is generated.
@@ -99,6 +126,7 @@ pub(crate) struct PlanSettings {
     pub(crate) reports_leader: bool,
     /// The speed of the server.
     pub(crate) timing: Timing,
+    pub(crate) features: TargetFeatures,
 }
 
 impl Plan {
@@ -109,7 +137,10 @@ impl Plan {
             |scope: Scope| matches!(scope, Scope::ProcessDown | Scope::Members | Scope::Disk);
         let scope = |fault: &PlannedFault| find(&fault.fault).map(|(family, _)| family.scope);
         let restarts = self.faults.iter().filter_map(scope).filter(|scope| is_down(*scope)).count();
-        20_000 + timing.election_ms * self.faults.len() as u64 + timing.restart_ms * restarts as u64
+        let failovers = self.faults.iter().filter_map(|it| it.until_failover);
+        let failovers_ms: u64 = failovers.map(|it| it.within_ms + it.after_ms).sum();
+        let elections_ms = timing.election_ms * self.faults.len() as u64;
+        20_000 + failovers_ms + elections_ms + timing.restart_ms * restarts as u64
     }
 
     /// The time allowed for the final reads. A longer run has more keys to read.
@@ -127,58 +158,126 @@ impl Plan {
     /// Generates a plan. Fails if the run could never pass: the time is too short for the requested
     /// families, or the workload is too small for the required operations.
     pub(crate) fn new(settings: PlanSettings) -> Result<Self, String> {
-        let PlanSettings { seed, nodes, time_ms, workload, families, snapshot_entries, .. } =
-            settings;
+        let PlanSettings { seed, nodes, time_ms, workload, families, timing, features, .. } = settings;
         workload.validate()?;
-        let cluster = ClusterTraits {
-            nodes,
-            reports_leader: settings.reports_leader,
-            timing: settings.timing,
-        };
-        let least_ms = schedule::least_ms(cluster, &families)?;
+        let (clients, reports_leader) = (workload.clients, settings.reports_leader);
+        let cluster = ClusterTraits { nodes, clients, reports_leader, admin: features.admin, timing };
+        let pools = cluster.pools(&families)?;
+        let least_ms = opening::least_ms(cluster, &pools);
         if time_ms < least_ms {
             return Err(too_short(time_ms, least_ms, cluster, &families));
         }
-        let faults = schedule::faults(seed, cluster, time_ms, (&families, &settings.extras))?;
-        let is_injected = |name: &String| {
-            faults.iter().any(|it| find(&it.fault).is_some_and(|(family, _)| family.name == name))
-        };
-        let extras = settings.extras.into_iter().filter(is_injected).collect();
         let requirements = requirements::for_families(&families, cluster, &workload, time_ms)?;
-        requirements::reachable(&requirements, &workload, time_ms, settings.timing)?;
-        let schema_version = SCHEMA_VERSION;
-        let plan = Self {
-            schema_version,
+        requirements::reachable(&requirements, &workload, time_ms, timing)?;
+        // A fault waits for the previous one, so on a slow server the opening takes longer by itself.
+        let expected = if features.is_timing_estimated { timing.fastest() } else { timing };
+        let within_ms = timing.fails_over_within_ms();
+        let (faults, from_ms) = opening::faults(seed, ClusterTraits { timing: expected, ..cluster }, &pools, within_ms);
+        let provisional = Provisional { opening: faults.len(), features };
+        let mut plan = Self {
+            schema_version: SCHEMA_VERSION,
             seed,
             nodes,
             time_ms,
             workload,
             families,
-            extras,
+            extras: settings.extras,
             faults,
             requirements,
-            snapshot_entries,
+            snapshot_entries: settings.snapshot_entries,
             server_settings: None,
             target: None,
             bounds: None,
             objectives: Vec::new(),
             is_calm: false,
+            provisional: None,
         };
+        plan.extras.retain(|name| !pools.is_empty() && cluster.usable(name).is_ok());
+        plan.schedule_from(from_ms, cluster, &provisional.features.custom_faults);
+        match provisional.features.is_timing_estimated && provisional.opening > 0 {
+            true => plan.provisional = Some(provisional),
+            false => plan.drop_unused_extras(),
+        }
         plan.validate()?;
         Ok(plan)
     }
 
+    /// Adds the faults that follow the opening, from `from_ms` on, and numbers all faults.
+    fn schedule_from(&mut self, from_ms: u64, cluster: ClusterTraits, custom_faults: &[String]) {
+        let names = self.families.iter().chain(&self.extras);
+        let pools: Vec<_> = names.filter_map(|name| cluster.usable(name).ok()).collect();
+        let mut new_families = Vec::new();
+        for pool in &pools {
+            let name = pool[0].0.name;
+            let wanted = if name == CUSTOM.name { custom_faults.len() } else { 1 };
+            let in_opening = usize::from(self.families.iter().any(|it| it == name));
+            new_families.extend(std::iter::repeat_n(&pool[..], wanted.saturating_sub(in_opening)));
+        }
+        let schedule = Schedule::new(self.seed, cluster, &pools);
+        self.faults.extend(schedule.fill((from_ms, self.time_ms), new_families));
+        self.faults.iter_mut().zip(1..).for_each(|(fault, id)| fault.id = id);
+        schedule::name_custom_faults(&mut self.faults, custom_faults, self.seed);
+    }
+
+    fn drop_unused_extras(&mut self) {
+        let used: Vec<_> = self.faults.iter().filter_map(|it| find(&it.fault)).collect();
+        self.extras.retain(|name| used.iter().any(|(family, _)| family.name == name));
+    }
+
+    /// The faults that do not depend on a measurement: all of them, unless the plan is provisional.
+    pub(crate) fn settled_faults(&self) -> &[PlannedFault] {
+        &self.faults[..self.provisional.as_ref().map_or(self.faults.len(), |it| it.opening)]
+    }
+
+    /// Completes a provisional plan. `executed` are the opening faults with their real times, and
+    /// `now_ms` is the time into the fault phase.
+    pub(crate) fn completed(mut self, executed: &[PlannedFault], now_ms: u64, timing: Timing) -> Self {
+        let Some(Provisional { opening, features }) = self.provisional.take() else { return self };
+        self.faults.truncate(opening);
+        let mut earliest_ms = 0;
+        for fault in &mut self.faults {
+            match executed.iter().find(|it| it.id == fault.id) {
+                Some(real) => fault.clone_from(real),
+                // The fault was skipped.
+                None => fault.at_ms = earliest_ms,
+            }
+            earliest_ms = fault.end_ms();
+        }
+        let cluster = ClusterTraits { admin: features.admin, timing, ..self.cluster() };
+        // The opening usually ends with the restart of a majority, which then needs an election.
+        self.schedule_from(now_ms + timing.election_ms + cluster.gap_ms(), cluster, &features.custom_faults);
+        self.drop_unused_extras();
+        self
+    }
+
+    /// Whether the plan has, or may still get, a fault with this requirement.
+    pub(crate) fn needs(&self, needs: Requirement) -> bool {
+        let planned = self.faults.iter().filter_map(|it| Some(find(&it.fault)?.0));
+        let possible = self.extras.iter().filter(|_| self.provisional.is_some());
+        planned.chain(possible.filter_map(|name| family(name))).any(|family| family.needs == needs)
+    }
+
+    fn cluster(&self) -> ClusterTraits {
+        ClusterTraits {
+            nodes: self.nodes,
+            clients: self.workload.clients,
+            reports_leader: self.reports_leader(),
+            admin: AdminSupport::default(),
+            timing: Timing::default(),
+        }
+    }
+
     /// Adds the requirements of the plan's families, unless the plan file already specifies them.
     pub(crate) fn with_family_requirements(mut self) -> Result<Self, String> {
-        let (nodes, is_led) = (self.nodes, self.reports_leader());
-        let cluster = ClusterTraits { nodes, reports_leader: is_led, timing: Timing::default() };
+        let cluster = self.cluster();
         requirements::complete(&mut self.requirements, &self.families, cluster)?;
         Ok(self)
     }
 
     /// Lowers the requirements to those that this plan's faults and clients can meet, so that a
     /// shrunk plan passes on a correct server.
-    pub(crate) fn with_attainable_requirements(self) -> Self {
+    pub(crate) fn with_attainable_requirements(mut self) -> Self {
+        self.faults.iter_mut().for_each(|fault| fault.optional = false);
         let requirements = requirements::attainable(&self);
         Self { requirements, ..self }
     }
@@ -213,27 +312,20 @@ impl Plan {
     pub(crate) fn rolling(mut self, times: u32) -> Self {
         let own = std::mem::take(&mut self.faults);
         let swaps = u64::from(self.nodes * times);
-        let swap = |_| (SWAP_NEXT.to_owned(), SWAP_DOWN_MS, 0);
-        let mut swaps = (0..swaps).map(swap);
-        let mut own = own.into_iter().map(|fault| (fault.fault, fault.duration_ms, fault.pick));
+        let swap = PlannedFault { fault: SWAP_NEXT.to_owned(), duration_ms: SWAP_DOWN_MS, ..Default::default() };
+        let mut swaps = (0..swaps).map(|_| swap.clone());
+        let mut own = own.into_iter();
         let mut at_ms = SWAPS_APART_MS / 2;
         loop {
             let next: Vec<_> = swaps.next().into_iter().chain(own.next()).collect();
             if next.is_empty() {
                 break;
             }
-            for (fault, duration_ms, pick) in next {
+            for fault in next {
                 let id = u32::try_from(self.faults.len() + 1).unwrap_or(u32::MAX);
-                self.faults.push(PlannedFault {
-                    id,
-                    fault,
-                    at_ms,
-                    duration_ms,
-                    pick,
-                    trigger: None,
-                    strikes_again: false,
-                });
-                at_ms += duration_ms + SWAPS_APART_MS;
+                let lasts_ms = fault.duration_ms;
+                self.faults.push(PlannedFault { id, at_ms, trigger: None, strikes_again: false, ..fault });
+                at_ms += lasts_ms + SWAPS_APART_MS;
             }
         }
         self.time_ms = at_ms;
@@ -329,6 +421,12 @@ impl Plan {
             if let Some(trigger) = &planned.trigger {
                 trigger.validate().map_err(|wrong| format!("faults[{at}].trigger: {wrong}"))?;
             }
+            if family.name == CUSTOM.name && planned.name.is_none() {
+                return Err(format!(
+                    "faults[{at}] `{}` needs `name`, the name of a fault in the target file",
+                    planned.fault
+                ));
+            }
             let mut named = self.families.iter().chain(&self.extras);
             if !named.any(|name| name == family.name) {
                 return Err(format!(
@@ -365,29 +463,6 @@ impl fmt::Display for Size {
             write!(f, "{count} {label}{plural}, ")?;
         }
         write!(f, "{} s", self.time_ms.div_ceil(100) as f64 / 10.0)
-    }
-}
-
-/// The properties of a cluster that planning depends on.
-#[derive(Clone, Copy, Debug)]
-struct ClusterTraits {
-    nodes: u32,
-    /// Whether the target reports its leader.
-    reports_leader: bool,
-    timing: Timing,
-}
-
-impl ClusterTraits {
-    /// Whether elections take longer than the bundled server's.
-    fn is_slow(self) -> bool {
-        self.timing.election_ms > Timing::default().election_ms
-    }
-
-    /// Scales down a duration chosen for the bundled server's defaults, if this cluster's elections
-    /// are faster.
-    fn scaled_ms(self, usual_ms: u64) -> u64 {
-        let usual = Timing::default().election_ms;
-        usual_ms * self.timing.election_ms.min(usual) / usual
     }
 }
 

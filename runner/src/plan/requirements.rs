@@ -2,10 +2,13 @@
 //! that happened to be generated.
 
 use std::collections::BTreeMap;
+use std::ops::{Deref, DerefMut};
 
-use whitewater_checker::strength::{FamilyMinimum, PhaseMinimum, Requirements};
+use serde::{Deserialize, Serialize};
+use whitewater_checker::strength::{FamilyMinimum, PhaseMinimum, RequiredFault, Requirements};
 
-use super::{CLIENTS_MAX, ClusterTraits, KEYS_MAX, Plan, WorkloadPlan, schedule};
+use super::pools::{ClusterTraits, with_role};
+use super::{CLIENTS_MAX, KEYS_MAX, Plan, WorkloadPlan, opening};
 use crate::nemesis::find;
 use crate::timing::Timing;
 use crate::workload::{self, Routing};
@@ -25,13 +28,37 @@ const RATE_ASSUMED: u64 = 500;
 /// the time, and some CAS operations lose a race.
 const EXPECTED_OK_PERCENT: u64 = 50;
 
+/// The `requirements` of a plan file.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PassCriteria {
+    #[serde(flatten)]
+    general: Requirements,
+    /// The specific faults that must have had an effect. Older plans have none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) faults: Vec<RequiredFault>,
+}
+
+impl Deref for PassCriteria {
+    type Target = Requirements;
+
+    fn deref(&self) -> &Requirements {
+        &self.general
+    }
+}
+
+impl DerefMut for PassCriteria {
+    fn deref_mut(&mut self) -> &mut Requirements {
+        &mut self.general
+    }
+}
+
 /// The requirements for a plan with these families.
 pub(super) fn for_families(
     families: &[String],
     cluster: ClusterTraits,
     workload: &WorkloadPlan,
     time_ms: u64,
-) -> Result<Requirements, String> {
+) -> Result<PassCriteria, String> {
     let rate = if workload.rate == 0 { RATE_ASSUMED } else { u64::from(workload.rate) };
     let load = rate * time_ms / 1000;
     let mut operations_ok_min = BTreeMap::new();
@@ -44,16 +71,16 @@ pub(super) fn for_families(
         };
         operations_ok_min.insert(kind.to_owned(), minimum);
     }
-    let leader_replaced = cluster.reports_leader && schedule::replaces_leader(families, cluster)?;
-    let mut requirements =
-        Requirements { operations_ok_min, leader_replaced, ..Requirements::default() };
-    complete(&mut requirements, families, cluster)?;
-    Ok(requirements)
+    let pools = cluster.pools(families)?;
+    let leader_replaced = cluster.reports_leader && pools.iter().flatten().any(|it| cluster.may_depose(*it));
+    let mut general = Requirements { operations_ok_min, leader_replaced, ..Requirements::default() };
+    complete(&mut general, families, cluster)?;
+    Ok(PassCriteria { general, faults: opening::required(cluster, &pools) })
 }
 
 /// The requirements that a shrunk plan can meet: its own faults, and a share of its clients'
 /// operations.
-pub(super) fn attainable(plan: &Plan) -> Requirements {
+pub(super) fn attainable(plan: &Plan) -> PassCriteria {
     let workload = &plan.workload;
     let rate = if workload.rate == 0 { RATE_ASSUMED } else { u64::from(workload.rate) };
     let rate = rate.min(RATE_PER_CLIENT * u64::from(workload.clients));
@@ -74,14 +101,15 @@ pub(super) fn attainable(plan: &Plan) -> Requirements {
         own.leader_hit |= fault.victims.has_leader == Some(true);
         own.leader_spared |= fault.victims.has_leader == Some(false);
     }
-    Requirements {
+    let general = Requirements {
         operations_ok_min: kinds
             .map(|(kind, percent)| (kind.to_owned(), minimum(percent)))
             .collect(),
         fault_kinds: families.keys().cloned().collect(),
         families,
         ..Requirements::default()
-    }
+    };
+    PassCriteria { general, faults: Vec::new() }
 }
 
 /// Adds any missing requirements of these families.
@@ -91,7 +119,8 @@ pub(super) fn complete(
     cluster: ClusterTraits,
 ) -> Result<(), String> {
     for family in families {
-        let (leader_hit, leader_spared) = schedule::roles(family, cluster)?;
+        let pool = cluster.usable(family)?;
+        let [leader_hit, leader_spared] = [true, false].map(|it| !with_role(&pool, it).is_empty());
         let minimum = FamilyMinimum { leader_hit, leader_spared };
         requirements.families.entry(family.clone()).or_insert(minimum);
     }

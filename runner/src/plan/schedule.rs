@@ -1,344 +1,327 @@
-//! Generates the fault schedule: which faults are injected, when, and for how long.
+//! Plans the faults that follow the [opening](super::opening), in order of priority.
 //!
-//! A schedule has three parts:
-//! 1. For slow servers, a burst of quick kills.
-//! 2. The required faults, one at a time in random order: for each family, one that hits the leader
-//!    and one that spares it.
-//! 3. [Fault sequences](super::sequences) alternating with single faults. They are ordered so that a
-//!    short run gets some of each kind and a long run gets all of them. One to three faults are
-//!    active at a time.
+//! 1. The [core sequences](CORE), which expose the most bugs, alternating with one short fault of
+//!    each family that has not appeared yet.
+//! 2. The [essential sequences](ESSENTIAL), in random order.
+//! 3. All sequences, alternating with single faults, until the time is up.
 //!
-//! Durations follow from the server's [`Timing`]. Some faults end before any election, and others
-//! outlast one, because a leader that returns in its own term exposes different bugs than one that
-//! was replaced.
+//! Durations are multiples of the server's election time, so a slow server gets the beginning of the
+//! same schedule that a fast one gets. Some faults end before any election, and others outlast one,
+//! because a leader that returns in its own term exposes different bugs than one that was replaced.
 
 use whitewater_checker::fault::Scope;
+use whitewater_target::Rejoin;
 
-use super::ClusterTraits;
+use super::pools::{CatalogueEntry, ClusterTraits, takes_nodes_away};
 use super::sequences::{
-    ESSENTIAL, FaultSequence, KILL_DURING_CATCH_UP, LAST, LONG_REMOVAL, SEQUENCES, SequenceStep,
+    CORE, ESSENTIAL, FaultSequence, KILL_DURING_CATCH_UP, LAST, LONG_REMOVAL, SEQUENCES,
+    SequenceStep, failover,
 };
-use crate::nemesis::{Family, Fault, PlannedFault, Targeting, Trigger, family, find};
+use crate::nemesis::{CUSTOM, PlannedFault, find};
 use crate::rng::SeededRng;
 use crate::timing::Timing;
 
 /// The RNG stream for the schedule.
 const PURPOSE: u64 = 1;
-/// The range for the start of the first fault.
-const FIRST_MS: (u64, u64) = (100, 400);
-// These durations suit the bundled server's default election time. They are scaled down for faster
-// servers.
-/// The minimum duration of a required fault, so that its effect can be observed.
-const LEAST_MS: u64 = 700;
-/// The minimum duration of other faults.
+/// The minimum duration of a single fault that is not an immediate restart.
 const SHORT_MS: u64 = 200;
-/// The minimum fault-free time between faults. Up to one election time is added.
-const WORK_MS: u64 = 500;
-/// An immediate restart, as by a process supervisor.
-const AT_ONCE: DurationRange = DurationRange { least_ms: 100, from_ms: 100, to_ms: 200 };
-/// The number of quick kills that accompany each single fault.
-const QUICK_KILLS: usize = 2;
-/// The maximum length of the initial burst of quick kills.
-const VOLLEY_MAX_MS: u64 = 10_000;
-/// The gap between kills in that burst. The restarted node catches up, and the next one is killed
-/// while it is busy.
-const VOLLEY_APART_MS: (u64, u64) = (200, 400);
-
+/// The downtime of an immediate restart, as by a process supervisor.
+const AT_ONCE_MS: (u64, u64) = (100, 200);
+/// The gap after such a restart. The node catches up, and the next one is killed while it is busy.
+const AFTER_RESTART_MS: (u64, u64) = (150, 300);
+/// Crash-recovery bugs need many kills. If the sequences have fewer than one in this time, quick
+/// kills of followers are added.
+const KILL_EVERY_MS: u64 = 1_500;
+/// Those kills take at most 1/n of the time.
+const QUICK_KILLS_SHARE: u64 = 5;
+/// The number of new families that follow each core sequence.
+const FAMILIES_EACH: usize = 2;
 /// The number of sequences before each single fault.
 const SEQUENCES_EACH: usize = 4;
-
 /// One run in this many removes a member for a long time.
 const AWAY_ONCE_IN: u64 = 4;
 
-/// A fault and its family.
-pub(super) type CatalogueEntry = (&'static Family, &'static Fault);
-
-/// A range of durations. It can shrink to `least_ms` if the run is short.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct DurationRange {
-    least_ms: u64,
-    from_ms: u64,
-    to_ms: u64,
-}
-
-/// Generates the schedule for a fault phase of `time_ms`. The requested families always appear;
-/// extras appear if there is time.
-pub(super) fn faults(
-    seed: u64,
-    cluster: ClusterTraits,
-    time_ms: u64,
-    (families, extras): (&[String], &[String]),
-) -> Result<Vec<PlannedFault>, String> {
-    let rng = SeededRng::new(seed, PURPOSE);
-    let mut pools = pools(families, cluster)?;
-    if pools.is_empty() {
-        return Ok(Vec::new());
-    }
-    let mut draft = Draft {
-        cluster,
-        time_ms,
-        pools: &pools,
-        rng,
-        planned: Vec::new(),
-        at_ms: 0,
-        pauses: Vec::new(),
-    };
-    draft.add_volley(time_ms.saturating_sub(2 * least_ms(cluster, families)?) / 4);
-    draft.add_required();
-    let Draft { rng, planned, at_ms, pauses, .. } = draft;
-    pools.extend(extras.iter().filter_map(|name| usable(name, cluster).ok()));
-    let mut draft = Draft { cluster, time_ms, pools: &pools, rng, planned, at_ms, pauses };
-    draft.add_the_rest();
-    Ok(draft.planned)
-}
+/// Faults that belong together. Their times are relative to the start of the group.
+type Group = Vec<PlannedFault>;
 
 /// A schedule under construction.
-struct Draft<'a> {
+pub(super) struct Schedule<'a> {
     cluster: ClusterTraits,
-    time_ms: u64,
     pools: &'a [Vec<CatalogueEntry>],
     rng: SeededRng,
     planned: Vec<PlannedFault>,
-    /// The earliest start of the next fault: after all planned faults and the gap that follows
-    /// them.
+    /// The earliest start of the next group.
     at_ms: u64,
-    /// The midpoints of the gaps after optional faults.
-    pauses: Vec<u64>,
+    /// The latest end of any group.
+    end_ms: u64,
+    /// The midpoints of the gaps between groups.
+    gaps_ms: Vec<u64>,
+    kills: u64,
+    /// The time spent on quick kills.
+    quick_kills_ms: u64,
 }
 
-/// A fault with a start time relative to the start of its group.
-struct Placed {
-    fault: &'static str,
-    from_ms: u64,
-    lasts_ms: u64,
-    pick: u64,
-    trigger: Option<Trigger>,
-    same_node: bool,
-}
-
-impl Placed {
-    fn new(fault: &Fault, from_ms: u64, lasts_ms: u64, pick: u64) -> Self {
-        let (trigger, strikes_again) = (None, false);
-        Self { fault: fault.slug, from_ms, lasts_ms, pick, trigger, same_node: strikes_again }
+impl<'a> Schedule<'a> {
+    pub(super) fn new(seed: u64, cluster: ClusterTraits, pools: &'a [Vec<CatalogueEntry>]) -> Self {
+        let (rng, planned, gaps_ms) = (SeededRng::new(seed, PURPOSE), Vec::new(), Vec::new());
+        Self { cluster, pools, rng, planned, at_ms: 0, end_ms: 0, gaps_ms, kills: 0, quick_kills_ms: 0 }
     }
 
-    fn end_ms(&self) -> u64 {
-        let waits_ms = self.trigger.map_or(0, |it| it.within_ms + it.after_ms);
-        self.from_ms + waits_ms + self.lasts_ms
-    }
-}
-
-impl Draft<'_> {
-    /// Adds a burst of kills that cause no election. With slow elections, the rest of the run has
-    /// room for few kills, but crash-recovery bugs need many. The burst comes first, because a node
-    /// that diverges may show it only after it becomes leader.
-    fn add_volley(&mut self, spare_ms: u64) {
-        let quick = quick_kills(self.pools);
-        let Some((_, fault)) = quick.first().filter(|_| self.cluster.is_slow()) else { return };
-        while self.cluster.nodes >= 3 && self.at_ms < spare_ms.min(VOLLEY_MAX_MS) {
-            let lasts_ms = self.rng.between(AT_ONCE.from_ms, AT_ONCE.to_ms);
-            let pause_ms = self.rng.between(VOLLEY_APART_MS.0, VOLLEY_APART_MS.1);
-            let pick = self.rng.next_u64();
-            self.place(&[Placed::new(fault, 0, lasts_ms, pick)], pause_ms);
+    /// Fills the time from `from_ms` to `time_ms`. `new_families` has an entry for each fault that
+    /// must come early, because it introduces a family or a fault from the target file.
+    pub(super) fn fill(
+        mut self,
+        (from_ms, time_ms): (u64, u64),
+        mut new_families: Vec<&[CatalogueEntry]>,
+    ) -> Vec<PlannedFault> {
+        if self.pools.is_empty() {
+            return Vec::new();
         }
+        let last = LAST.into_iter().find(|sequence| self.is_usable(sequence));
+        let last = last.map_or_else(Vec::new, |sequence| self.steps(sequence));
+        self.at_ms = from_ms;
+        self.end_ms = time_ms.saturating_sub(length_ms(&last) + self.cluster.gap_ms());
+        self.rng.shuffle(&mut new_families);
+        self.add_core(new_families);
+        self.add_the_rest();
+        self.add_absence(time_ms / 2);
+        self.planned.iter_mut().for_each(|fault| fault.optional = true);
+        (self.at_ms, self.end_ms) = (self.at_ms.max(self.end_ms), time_ms);
+        self.place(last);
+        self.planned
     }
 
-    /// Adds the required faults one after another, in about a third of the run if that is enough.
-    fn add_required(&mut self) {
-        let (time_ms, pause) = (self.time_ms - self.at_ms, pause(self.cluster));
-        let mut pool = required(self.pools, self.cluster, &mut self.rng);
-        // The fault that must cause an election gets its time first. The others share the rest.
-        let spare_ms = time_ms.saturating_sub(total_ms(&pool, pause, |it| it.least_ms));
-        for (_, lasts) in pool.iter_mut().filter(|(_, it)| it.from_ms - it.least_ms <= spare_ms) {
-            lasts.least_ms = lasts.from_ms;
-        }
-        // Add a quick kill of the leader last, when there is a log to recover.
-        let killed = pool.iter().find(|((family, fault), _)| {
-            family.scope == Scope::ProcessDown && fault.victims.has_leader != Some(false)
-        });
-        let killed = killed.map(|(entry, _)| (*entry, AT_ONCE));
-        let with_it_ms =
-            total_ms(&pool, pause, |it| it.least_ms) + pause.least_ms + AT_ONCE.least_ms;
-        pool.extend(killed.filter(|_| with_it_ms <= time_ms));
-        let least_ms = total_ms(&pool, pause, |it| it.least_ms);
-        let wanted_ms = total_ms(&pool, pause, |it| it.to_ms) - least_ms;
-        let spare_ms = (time_ms / 3).saturating_sub(least_ms).min(wanted_ms);
-        // Scale the ranges so that all required faults fit, whichever values are drawn.
-        let drawn = |lasts: DurationRange, rng: &mut SeededRng| {
-            let fitted = |ms| lasts.least_ms + (ms - lasts.least_ms) * spare_ms / wanted_ms;
-            rng.between(fitted(lasts.from_ms), fitted(lasts.to_ms))
-        };
-        self.at_ms += self.rng.between(FIRST_MS.0, FIRST_MS.1);
-        for ((_, fault), lasts) in pool {
-            let (lasts_ms, pause_ms) = (drawn(lasts, &mut self.rng), drawn(pause, &mut self.rng));
-            if self.at_ms + lasts_ms > self.time_ms {
-                return;
+    fn add_core(&mut self, mut new_families: Vec<&[CatalogueEntry]>) {
+        let first_usable = |choices: &&[FaultSequence]| choices.iter().copied().find(|it| self.is_usable(it));
+        let themes = CORE.map(|theme| theme.iter().filter_map(first_usable).collect::<Vec<_>>());
+        let mut core = interleave(themes.to_vec(), &mut self.rng);
+        while !core.is_empty() || !new_families.is_empty() {
+            core.pop().into_iter().for_each(|sequence| self.add_sequence(sequence));
+            for pool in new_families.split_off(new_families.len().saturating_sub(FAMILIES_EACH)) {
+                let group = self.brief(pool);
+                self.add(group);
             }
-            let pick = self.rng.next_u64();
-            self.place(&[Placed::new(fault, 0, lasts_ms, pick)], pause_ms);
-        }
-    }
-
-    /// Fills the remaining time and adds the final sequence.
-    fn add_the_rest(&mut self) {
-        let last = LAST.into_iter().find(|sequence| is_usable(sequence, self.pools, self.cluster));
-        let last = last.map_or_else(Vec::new, |sequence| self.place_sequence(sequence));
-        let lasts_ms = last.iter().map(Placed::end_ms).max().unwrap_or(0);
-        let whole_ms = self.time_ms;
-        self.time_ms = whole_ms.saturating_sub(lasts_ms + self.gap_ms());
-        self.fill();
-        self.add_absence(whole_ms / 2);
-        self.at_ms = self.at_ms.max(self.time_ms);
-        self.time_ms = whole_ms;
-        self.place_where_it_fits(&last);
-    }
-
-    /// Sometimes removes a member for a long time, while later faults hit the others. Five nodes
-    /// become four, which can be partitioned evenly and can split votes. The member returns to
-    /// snapshots and configurations that it has never seen.
-    fn add_absence(&mut self, lasts_ms: u64) {
-        let Some((_, fault)) = choices(&LONG_REMOVAL, self.pools, self.cluster).pop() else {
-            return;
-        };
-        // Start as late as possible, because the essential sequences come first and need two spare
-        // nodes.
-        let pause = self.pauses.iter().rfind(|at_ms| *at_ms + lasts_ms <= self.time_ms);
-        let Some(&at_ms) = pause.filter(|_| self.cluster.nodes >= 5) else { return };
-        if self.rng.one_in(AWAY_ONCE_IN) {
-            let (fault, pick) = (fault.slug.to_owned(), self.rng.next_u64());
-            let away =
-                PlannedFault { fault, at_ms, duration_ms: lasts_ms, pick, ..Default::default() };
-            self.planned.insert(self.planned.partition_point(|it| it.at_ms < at_ms), away);
-            self.planned.iter_mut().zip(1..).for_each(|(planned, id)| planned.id = id);
         }
     }
 
     /// Alternates sequences and single faults until time runs out. It uses all of them in random
     /// order before repeating any.
-    fn fill(&mut self) {
-        let usable = sequences(self.pools, self.cluster);
-        let (mut scenes, mut entries) = (interleave(usable.clone(), &mut self.rng), Vec::new());
-        let sharpest = ESSENTIAL.iter().copied();
-        let sharpest = sharpest.filter(|it| is_usable(it, self.pools, self.cluster));
-        scenes.extend(interleave(vec![sharpest.collect()], &mut self.rng));
+    fn add_the_rest(&mut self) {
+        let essential = ESSENTIAL.iter().copied().filter(|it| self.is_usable(it)).collect();
+        for sequence in interleave(vec![essential], &mut self.rng) {
+            self.add_sequence(sequence);
+        }
+        let (usable, mut sequences, mut entries) = (self.sequences(), Vec::new(), Vec::new());
         loop {
-            if scenes.len() < SEQUENCES_EACH {
-                scenes.splice(..0, interleave(usable.clone(), &mut self.rng));
+            if sequences.len() < SEQUENCES_EACH {
+                sequences.splice(..0, interleave(usable.clone(), &mut self.rng));
             }
             if entries.is_empty() {
                 entries = interleave(self.pools.to_vec(), &mut self.rng);
             }
-            for sequence in scenes.split_off(scenes.len().saturating_sub(SEQUENCES_EACH)) {
-                let mut placed_steps = self.place_sequence(sequence);
-                placed_steps.extend(self.kill_in_catch_up(&placed_steps));
-                self.place_where_it_fits(&placed_steps);
-            }
             let Some(entry) = entries.pop() else { return };
             let single = self.single(entry);
-            if !self.place_where_it_fits(&single) {
+            if !self.add(single) && self.at_ms + AT_ONCE_MS.1 + self.cluster.observable_ms() > self.end_ms {
                 return;
+            }
+            for sequence in sequences.split_off(sequences.len().saturating_sub(SEQUENCES_EACH)) {
+                self.add_sequence(sequence);
             }
         }
     }
 
-    fn place_where_it_fits(&mut self, faults: &[Placed]) -> bool {
-        let lasts_ms = faults.iter().map(Placed::end_ms).max().unwrap_or(0);
-        let fits = self.at_ms + lasts_ms <= self.time_ms;
-        if fits {
-            let pause_ms = self.gap_ms();
-            self.place(faults, pause_ms);
-            self.pauses.push(self.at_ms - pause_ms / 2);
+    /// Sometimes removes a member for a long time, while later faults hit the others. Five nodes
+    /// become four, which can be partitioned evenly and can split votes. The member returns to
+    /// snapshots and configurations that it has never seen.
+    fn add_absence(&mut self, duration_ms: u64) {
+        let Some((_, fault)) = self.choices(&LONG_REMOVAL).pop() else { return };
+        // Start as late as possible, because the core sequences come first and need two spare nodes.
+        let gap = self.gaps_ms.iter().rfind(|at_ms| *at_ms + duration_ms <= self.end_ms);
+        let Some(&at_ms) = gap.filter(|_| self.cluster.nodes >= 5) else { return };
+        if self.rng.one_in(AWAY_ONCE_IN) {
+            let away = self.planned_fault(fault.slug, at_ms, duration_ms);
+            self.planned.insert(self.planned.partition_point(|it| it.at_ms < at_ms), away);
         }
-        fits
     }
 
-    /// The fault-free gap after an optional fault.
-    fn gap_ms(&mut self) -> u64 {
-        let pause = pause(self.cluster);
-        self.rng.between(pause.least_ms, pause.from_ms.max(self.cluster.timing.election_ms))
+    fn add_sequence(&mut self, sequence: FaultSequence) {
+        let mut group = self.steps(sequence);
+        group.extend(self.kill_in_catch_up(&group));
+        self.add(group);
     }
 
-    fn place(&mut self, faults: &[Placed], pause_ms: u64) {
-        for placed in faults {
-            self.planned.push(PlannedFault {
-                id: self.planned.len() as u32 + 1,
-                fault: placed.fault.to_owned(),
-                at_ms: self.at_ms + placed.from_ms,
-                duration_ms: placed.lasts_ms,
-                pick: placed.pick,
-                trigger: placed.trigger,
-                strikes_again: placed.same_node,
+    /// Adds a group if it fits, followed by the quick kills that are due.
+    fn add(&mut self, group: Group) -> bool {
+        if !self.place(group) {
+            return false;
+        }
+        let Some((_, fault)) = self.quick_kill() else { return true };
+        while self.kills * KILL_EVERY_MS < self.at_ms && self.quick_kills_ms * QUICK_KILLS_SHARE < self.at_ms {
+            let down_ms = self.rng.between(AT_ONCE_MS.0, AT_ONCE_MS.1);
+            if self.at_ms + down_ms > self.end_ms {
+                break;
+            }
+            let kill = self.planned_fault(fault.slug, self.at_ms, down_ms);
+            self.planned.push(kill);
+            let gap_ms = self.rng.between(AFTER_RESTART_MS.0, AFTER_RESTART_MS.1);
+            let takes_ms = down_ms + self.cluster.timing.boot_ms + gap_ms;
+            self.at_ms += takes_ms;
+            self.quick_kills_ms += takes_ms;
+            self.kills += 1;
+        }
+        true
+    }
+
+    /// Appends a group and the gap after it. Returns false if the group does not fit.
+    fn place(&mut self, group: Group) -> bool {
+        let lasts_ms = length_ms(&group);
+        if self.at_ms + lasts_ms > self.end_ms {
+            return false;
+        }
+        let gap_ms = self.recovery_ms(&group) + self.rng.between(self.cluster.gap_ms(), self.cluster.observable_ms());
+        self.kills += group.iter().filter(|it| is_kill(it)).count() as u64;
+        let start_ms = self.at_ms;
+        self.planned.extend(group.into_iter().map(|it| PlannedFault { at_ms: start_ms + it.at_ms, ..it }));
+        self.at_ms += lasts_ms + gap_ms;
+        self.gaps_ms.push(self.at_ms - gap_ms / 2);
+        true
+    }
+
+    /// How long after the end of a group its nodes will have restarted and elected a leader.
+    fn recovery_ms(&self, group: &Group) -> u64 {
+        let Timing { election_ms, boot_ms, .. } = self.cluster.timing;
+        let recovered_ms = |planned: &PlannedFault| {
+            let victims = find(&planned.fault).map(|(_, fault)| &fault.victims);
+            let start_ms = planned.end_ms() - planned.duration_ms.max(1);
+            let elected_ms = match victims.map(|it| (it.has_leader, it.keeps_quorum)) {
+                Some((Some(true), true)) => start_ms + election_ms,
+                Some((Some(true), false)) => planned.end_ms() + election_ms,
+                _ => 0,
+            };
+            if is_kill(planned) { elected_ms.max(planned.end_ms() + boot_ms) } else { 0 }
+        };
+        group.iter().map(recovered_ms).max().unwrap_or(0).saturating_sub(length_ms(group))
+    }
+
+    fn planned_fault(&mut self, slug: &str, at_ms: u64, duration_ms: u64) -> PlannedFault {
+        let (fault, pick) = (slug.to_owned(), self.rng.next_u64());
+        PlannedFault { fault, at_ms, duration_ms, pick, ..PlannedFault::default() }
+    }
+
+    fn steps(&mut self, sequence: FaultSequence) -> Group {
+        let election_ms = self.cluster.timing.election_ms;
+        let mut group = Group::new();
+        for step in sequence {
+            let choices = self.choices(step);
+            let (_, fault) = choices[self.rng.index(choices.len())];
+            let percent = self.rng.between(step.after_percent.0, step.after_percent.1);
+            let at_ms = group.last().map_or(0, |it| it.at_ms + it.duration_ms * percent / 100);
+            let duration_ms = step.lasts_ms(election_ms, &mut self.rng);
+            group.push(PlannedFault {
+                trigger: step.trigger(election_ms, &mut self.rng),
+                strikes_again: step.same_node,
+                until_failover: step.until_failover.then(|| failover(election_ms)),
+                ..self.planned_fault(fault.slug, at_ms, duration_ms)
             });
         }
-        self.at_ms += faults.iter().map(Placed::end_ms).max().unwrap_or(0) + pause_ms;
-    }
-
-    fn place_sequence(&mut self, sequence: FaultSequence) -> Vec<Placed> {
-        let (cluster, rng) = (self.cluster, &mut self.rng);
-        let mut placed_steps: Vec<Placed> = Vec::new();
-        for step in sequence {
-            let choices = choices(step, self.pools, cluster);
-            let (_, fault) = choices[rng.index(choices.len())];
-            let percent = rng.between(step.after_percent.0, step.after_percent.1);
-            let after_ms = |last: &Placed| last.from_ms + last.lasts_ms * percent / 100;
-            let from_ms = placed_steps.last().map_or(0, after_ms);
-            let lasts_ms = step.lasts_ms(cluster.timing.election_ms, rng);
-            let placed = Placed::new(fault, from_ms, lasts_ms, rng.next_u64());
-            let trigger = step.trigger(cluster.timing.election_ms, rng);
-            placed_steps.push(Placed { trigger, same_node: step.same_node, ..placed });
-        }
-        placed_steps
+        group
     }
 
     /// Kills a node again while it catches up after a long absence, when it applies many entries of
-    /// which only some are on disk. This is only for slow servers; fast ones get so many faults
-    /// that it happens by chance.
-    fn kill_in_catch_up(&mut self, behind: &[Placed]) -> Option<Placed> {
-        let (cluster, rng) = (self.cluster, &mut self.rng);
-        let election_ms = cluster.timing.election_ms;
-        let choices = choices(&KILL_DURING_CATCH_UP, self.pools, cluster);
-        let (_, fault) = choices.first().filter(|_| cluster.is_slow() && cluster.nodes >= 3)?;
-        let is_away = |it: &&Placed| it.lasts_ms >= election_ms && takes_nodes_away(it.fault);
-        let back_ms = behind.iter().filter(is_away).map(|it| it.from_ms + it.lasts_ms).max()?;
-        let lasts_ms = KILL_DURING_CATCH_UP.lasts_ms(election_ms, rng);
-        let trigger = KILL_DURING_CATCH_UP.trigger(election_ms / 2, rng);
-        let from_ms = (back_ms - election_ms / 10).max(behind.last()?.from_ms);
-        Some(Placed { trigger, ..Placed::new(fault, from_ms, lasts_ms, rng.next_u64()) })
+    /// which only some are on disk. It is added only while the run is short of kills.
+    fn kill_in_catch_up(&mut self, group: &Group) -> Option<PlannedFault> {
+        let election_ms = self.cluster.timing.election_ms;
+        let is_due = self.kills * KILL_EVERY_MS < self.at_ms + length_ms(group);
+        let choices = self.choices(&KILL_DURING_CATCH_UP);
+        let (_, fault) = choices.first().filter(|_| is_due && self.cluster.nodes >= 3)?;
+        let is_away = |it: &&PlannedFault| {
+            it.duration_ms >= election_ms && find(&it.fault).is_some_and(takes_nodes_away)
+        };
+        let back_ms = group.iter().filter(is_away).map(|it| it.at_ms + it.duration_ms).max()?;
+        let duration_ms = KILL_DURING_CATCH_UP.lasts_ms(election_ms, &mut self.rng);
+        let trigger = KILL_DURING_CATCH_UP.trigger(election_ms / 2, &mut self.rng);
+        let at_ms = (back_ms - election_ms / 10).max(group.last()?.at_ms);
+        Some(PlannedFault { trigger, ..self.planned_fault(fault.slug, at_ms, duration_ms) })
     }
 
-    /// One fault plus a few quick kills. Crash-recovery bugs need many kills, and these take little
-    /// time. If the cluster can spare the nodes, they overlap the main fault.
-    fn single(&mut self, entry: CatalogueEntry) -> Vec<Placed> {
-        let lasts = any_length(entry, self.cluster, &mut self.rng);
-        let lasts_ms = self.rng.between(lasts.from_ms, lasts.to_ms);
-        let mut placed = vec![Placed::new(entry.1, 0, lasts_ms, self.rng.next_u64())];
-        let caught = self.kill_in_catch_up(&placed);
-        let (cluster, rng) = (self.cluster, &mut self.rng);
-        let quick = quick_kills(self.pools);
-        let gap = pause(cluster);
-        let mut from_ms = match &caught {
-            Some(kill) => kill.end_ms() + gap.least_ms,
-            None if entry.1.victims.keeps_quorum && cluster.nodes >= 5 => rng.below(lasts_ms),
-            None => lasts_ms + gap.least_ms,
+    /// A short fault that introduces a family, if possible without an election.
+    fn brief(&mut self, pool: &[CatalogueEntry]) -> Group {
+        let mut mild = pool.to_vec();
+        mild.retain(|entry| entry.1.victims.keeps_quorum && !self.cluster.may_depose(*entry));
+        let pool = if mild.is_empty() { pool } else { &mild };
+        let (_, fault) = pool[self.rng.index(pool.len())];
+        vec![self.planned_fault(fault.slug, 0, self.cluster.observable_ms())]
+    }
+
+    /// One fault that is very short, shorter than an election, or longer than one.
+    fn single(&mut self, entry @ (family, fault): CatalogueEntry) -> Group {
+        let (cluster, own) = (self.cluster, self.cluster.timing);
+        // A fault that cannot cause an election need not last longer on a slower server.
+        let is_long = cluster.may_depose(entry) || own.election_ms < Timing::default().election_ms;
+        let Timing { election_ms, isolation_ms, .. } = if is_long { own } else { Timing::default() };
+        let short_ms = cluster.scaled_ms(SHORT_MS);
+        let (from_ms, to_ms) = match (self.rng.below(3), family.scope == Scope::ProcessDown) {
+            (0, true) => AT_ONCE_MS,
+            (0, false) | (1, true) => (short_ms, election_ms.max(short_ms)),
+            _ => (election_ms, isolation_ms),
         };
-        placed.extend(caught);
-        for _ in 0..if quick.is_empty() { 0 } else { QUICK_KILLS } {
-            let (_, fault) = quick[rng.index(quick.len())];
-            let lasts_ms = rng.between(AT_ONCE.from_ms, AT_ONCE.to_ms);
-            placed.push(Placed::new(fault, from_ms, lasts_ms, rng.next_u64()));
-            from_ms += lasts_ms + rng.between(gap.least_ms, gap.from_ms);
+        let duration_ms = self.rng.between(from_ms, to_ms);
+        let is_awaited = duration_ms >= election_ms && cluster.may_depose(entry);
+        let until_failover = is_awaited.then(|| failover(election_ms));
+        let mut group = vec![PlannedFault { until_failover, ..self.planned_fault(fault.slug, 0, duration_ms) }];
+        group.extend(self.kill_in_catch_up(&group));
+        group
+    }
+
+    /// The kill of a single node that is not known to be the leader.
+    fn quick_kill(&self) -> Option<CatalogueEntry> {
+        self.choices(&KILL_DURING_CATCH_UP).first().copied().filter(|_| self.cluster.nodes >= 3)
+    }
+
+    /// The sequences whose faults are all available, grouped by theme.
+    pub(super) fn sequences(&self) -> Vec<Vec<FaultSequence>> {
+        let usable = |theme: &&[FaultSequence]| theme.iter().copied().filter(|it| self.is_usable(it)).collect();
+        SEQUENCES.iter().map(usable).collect()
+    }
+
+    fn is_usable(&self, sequence: FaultSequence) -> bool {
+        // A two-node cluster cannot spare a node.
+        self.cluster.nodes >= 3 && sequence.iter().all(|step| !self.choices(step).is_empty())
+    }
+
+    /// The faults that can fill a step of a sequence: the named one, or those of its family that
+    /// affect as many nodes if the target does not report its leader.
+    fn choices(&self, step: &SequenceStep) -> Vec<CatalogueEntry> {
+        let Some((own_family, own)) = find(step.fault) else { return Vec::new() };
+        // A node that joins with an empty disk may give up if its peers are unreachable, so no other
+        // fault may overlap such a change.
+        if own_family.scope == Scope::Members && self.cluster.admin.rejoin != Rejoin::WithData {
+            return Vec::new();
         }
-        placed
+        let is_it = |(family, fault): &CatalogueEntry| match self.cluster.reports_leader {
+            true => own.slug == fault.slug,
+            false => {
+                own_family.name == family.name && (fault.victims.keeps_quorum || !own.victims.keeps_quorum)
+            }
+        };
+        self.pools.iter().flatten().copied().filter(is_it).collect()
     }
 }
 
-/// The kills that keep a majority and do not target the leader. The single-node kill is first.
-fn quick_kills(pools: &[Vec<CatalogueEntry>]) -> Vec<CatalogueEntry> {
-    let is_quick = |(family, fault): &CatalogueEntry| {
-        let is_kill = family.is_default && family.scope == Scope::ProcessDown;
-        is_kill && fault.victims.keeps_quorum && fault.victims.has_leader != Some(true)
-    };
-    pools.iter().flatten().copied().filter(is_quick).collect()
+/// Gives the faults of the `custom` family the names from the target file, in turn.
+pub(super) fn name_custom_faults(faults: &mut [PlannedFault], names: &[String], seed: u64) {
+    let is_custom = |it: &&mut PlannedFault| find(&it.fault).is_some_and(|(family, _)| family.name == CUSTOM.name);
+    let first = SeededRng::new(seed, PURPOSE).index(names.len().max(1));
+    let names = names.iter().cycle().skip(first);
+    faults.iter_mut().filter(is_custom).zip(names).for_each(|(fault, name)| fault.name = Some(name.clone()));
+}
+
+fn length_ms(group: &Group) -> u64 {
+    group.iter().map(PlannedFault::end_ms).max().unwrap_or(0)
+}
+
+fn is_kill(planned: &PlannedFault) -> bool {
+    find(&planned.fault).is_some_and(|(family, _)| family.scope == Scope::ProcessDown)
 }
 
 /// Shuffles the pools and interleaves them, so that a short run gets some of each. The result is
@@ -349,210 +332,4 @@ fn interleave<T: Copy>(mut pools: Vec<Vec<T>>, rng: &mut SeededRng) -> Vec<T> {
     let turns = pools.iter().map(Vec::len).max().unwrap_or(0);
     let turn = |at: usize| pools.iter().filter_map(move |pool| pool.get(at).copied());
     (0..turns).rev().flat_map(turn).collect()
-}
-
-/// The sequences whose faults are all available, grouped by theme.
-pub(super) fn sequences(
-    pools: &[Vec<CatalogueEntry>],
-    cluster: ClusterTraits,
-) -> Vec<Vec<FaultSequence>> {
-    let usable = |scenes: &&[FaultSequence]| {
-        scenes.iter().copied().filter(|sequence| is_usable(sequence, pools, cluster)).collect()
-    };
-    SEQUENCES.iter().map(usable).collect()
-}
-
-fn is_usable(
-    sequence: FaultSequence,
-    pools: &[Vec<CatalogueEntry>],
-    cluster: ClusterTraits,
-) -> bool {
-    // A two-node cluster cannot spare a node.
-    cluster.nodes >= 3 && sequence.iter().all(|it| !choices(it, pools, cluster).is_empty())
-}
-
-/// The faults that can fill a step of a sequence: the named one, or any of its family if the target
-/// does not report its leader.
-fn choices(
-    step: &SequenceStep,
-    pools: &[Vec<CatalogueEntry>],
-    cluster: ClusterTraits,
-) -> Vec<CatalogueEntry> {
-    let own = find(step.fault);
-    let is_it = |(family, fault): &&CatalogueEntry| {
-        own.is_some_and(|own| match cluster.reports_leader {
-            true => own.1.slug == fault.slug,
-            false => own.0.name == family.name,
-        })
-    };
-    pools.iter().flatten().filter(is_it).copied().collect()
-}
-
-/// The shortest fault phase that fits the required faults of these families, for every seed.
-///
-/// # Errors
-/// Fails if a family cannot be used in this cluster.
-pub(super) fn least_ms(cluster: ClusterTraits, families: &[String]) -> Result<u64, String> {
-    // The result is the same for every seed.
-    let required = required(&pools(families, cluster)?, cluster, &mut SeededRng::new(0, PURPOSE));
-    Ok(total_ms(&required, pause(cluster), |it| it.least_ms))
-}
-
-/// The total time for these faults in sequence, or 0 if there are none.
-fn total_ms(
-    faults: &[(CatalogueEntry, DurationRange)],
-    pause: DurationRange,
-    of: fn(&DurationRange) -> u64,
-) -> u64 {
-    let Some(pauses) = (faults.len() as u64).checked_sub(1) else { return 0 };
-    FIRST_MS.1 + faults.iter().map(|(_, lasts)| of(lasts)).sum::<u64>() + pauses * of(&pause)
-}
-
-/// Whether a family can hit the leader, and whether it can spare it, in this cluster.
-pub(super) fn roles(family: &str, cluster: ClusterTraits) -> Result<(bool, bool), String> {
-    let pool = usable(family, cluster)?;
-    Ok((has_role(&pool, true), has_role(&pool, false)))
-}
-
-/// Whether these families can force a leader change.
-pub(super) fn replaces_leader(families: &[String], cluster: ClusterTraits) -> Result<bool, String> {
-    Ok(pools(families, cluster)?.iter().flatten().any(|entry| may_depose(*entry, cluster)))
-}
-
-/// The roles that a run must cover: hitting the leader and sparing it. If neither can be
-/// guaranteed, any one fault will do.
-fn wanted(pool: &[CatalogueEntry]) -> Vec<Option<bool>> {
-    let roles: Vec<_> =
-        [true, false].into_iter().filter(|hits| has_role(pool, *hits)).map(Some).collect();
-    if roles.is_empty() { vec![None] } else { roles }
-}
-
-/// Whether one of these faults is certain to hit (or to spare) the leader while keeping a majority.
-fn has_role(pool: &[CatalogueEntry], hits: bool) -> bool {
-    pool.iter().any(|entry| is_of_role(entry, hits))
-}
-
-fn is_of_role((_, fault): &CatalogueEntry, hits: bool) -> bool {
-    fault.victims.has_leader == Some(hits) && fault.victims.keeps_quorum
-}
-
-/// Whether the fault makes its nodes unavailable to the others.
-fn takes_nodes_away(fault: &str) -> bool {
-    let is_away =
-        |scope| matches!(scope, Scope::ProcessDown | Scope::ProcessPaused | Scope::LinksCut);
-    find(fault).is_some_and(|(family, _)| is_away(family.scope))
-}
-
-/// Whether the fault can take the leader away while the others are still able to elect a new one.
-fn may_depose((_, fault): CatalogueEntry, cluster: ClusterTraits) -> bool {
-    let may_hit_leader = fault.victims.has_leader != Some(false);
-    takes_nodes_away(fault.slug)
-        && may_hit_leader
-        && fault.victims.keeps_quorum
-        && cluster.nodes >= 3
-}
-
-/// The timing from which a fault's duration is drawn. If the fault cannot cause an election, the
-/// bundled server's timing is long enough for any server.
-fn timing(entry: CatalogueEntry, cluster: ClusterTraits) -> Timing {
-    let ours = Timing::default();
-    let is_its_own = may_depose(entry, cluster) || cluster.timing.election_ms < ours.election_ms;
-    if is_its_own { cluster.timing } else { ours }
-}
-
-/// Picks a range of durations: very short, shorter than an election, or longer than one.
-fn any_length(entry: CatalogueEntry, cluster: ClusterTraits, rng: &mut SeededRng) -> DurationRange {
-    let Timing { election_ms, isolation_ms: away_ms, .. } = timing(entry, cluster);
-    let between = |from_ms, to_ms| DurationRange { least_ms: from_ms, from_ms, to_ms };
-    match (rng.below(3), entry.0.scope == Scope::ProcessDown) {
-        (0, true) => AT_ONCE,
-        (0, false) | (1, true) => {
-            let short_ms = cluster.scaled_ms(SHORT_MS);
-            between(short_ms, election_ms.max(short_ms))
-        }
-        _ => between(election_ms, away_ms),
-    }
-}
-
-/// The time between the end of one fault and the next.
-fn pause(cluster: ClusterTraits) -> DurationRange {
-    let [least_ms, from_ms] = [WORK_MS, LEAST_MS].map(|ms| cluster.scaled_ms(ms));
-    let to_ms = least_ms + cluster.timing.election_ms;
-    DurationRange { least_ms, from_ms: from_ms.min(to_ms), to_ms }
-}
-
-/// The usable faults of each family.
-pub(super) fn pools(
-    families: &[String],
-    cluster: ClusterTraits,
-) -> Result<Vec<Vec<CatalogueEntry>>, String> {
-    families.iter().map(|family| usable(family, cluster)).collect()
-}
-
-/// The faults of a family that can be used in this cluster.
-fn usable(name: &str, cluster: ClusterTraits) -> Result<Vec<CatalogueEntry>, String> {
-    let aim = if cluster.reports_leader { Targeting::ByRole } else { Targeting::Random };
-    let nodes = cluster.nodes;
-    let entries = |family: &'static Family| family.faults.iter().map(move |fault| (family, fault));
-    let of_family = family(name).into_iter().flat_map(entries);
-    let aimed: Vec<CatalogueEntry> =
-        of_family.filter(|(_, fault)| fault.victims.aim == aim).collect();
-    if aimed.is_empty() && !cluster.reports_leader {
-        return Err(format!(
-            "the fault family `{name}` needs to know the leader, but the target does not report \
-             it; remove `{name}` from --faults, or add a status section to the target file"
-        ));
-    }
-    let is_usable = |(_, fault): &CatalogueEntry| fault.nodes_min() <= nodes;
-    let usable: Vec<CatalogueEntry> = aimed.into_iter().filter(is_usable).collect();
-    if usable.is_empty() {
-        return Err(format!(
-            "the fault family `{name}` needs more nodes than {nodes}; remove it from --faults, \
-             or increase --nodes"
-        ));
-    }
-    Ok(usable)
-}
-
-/// Picks the required faults, alternating between families. Each keeps a majority if that can be
-/// guaranteed, and one lasts long enough to force an election.
-fn required(
-    pools: &[Vec<CatalogueEntry>],
-    cluster: ClusterTraits,
-    rng: &mut SeededRng,
-) -> Vec<(CatalogueEntry, DurationRange)> {
-    let mut rounds: [Vec<CatalogueEntry>; 2] = [Vec::new(), Vec::new()];
-    for pool in pools {
-        if wanted(pool) == [None] {
-            rounds[0].push(pool[rng.index(pool.len())]);
-            continue;
-        }
-        let hits_first = rng.one_in(2);
-        for (round, hits_leader) in [hits_first, !hits_first].into_iter().enumerate() {
-            let choice: Vec<_> = pool.iter().filter(|it| is_of_role(it, hits_leader)).collect();
-            if !choice.is_empty() {
-                rounds[round].push(*choice[rng.index(choice.len())]);
-            }
-        }
-    }
-    for round in &mut rounds {
-        rng.shuffle(round);
-    }
-    let least_ms = cluster.scaled_ms(LEAST_MS);
-    let lasts = |entry| DurationRange {
-        least_ms,
-        from_ms: least_ms,
-        to_ms: timing(entry, cluster).isolation_ms,
-    };
-    let mut required: Vec<_> =
-        rounds.concat().into_iter().map(|entry| (entry, lasts(entry))).collect();
-    let mut long: Vec<_> =
-        required.iter_mut().filter(|(entry, _)| may_depose(*entry, cluster)).collect();
-    if !long.is_empty() {
-        let chosen = rng.index(long.len());
-        let (_, lasts) = &mut long[chosen];
-        lasts.least_ms = least_ms.max(cluster.timing.election_ms);
-        lasts.from_ms = lasts.to_ms * 2 / 3;
-    }
-    required
 }

@@ -1,7 +1,7 @@
 //! Fault sequences that are known to expose bugs. Most real bugs need several faults, each timed
 //! relative to the previous one.
 
-use crate::nemesis::{Trigger, TriggerKind};
+use crate::nemesis::{Trigger, TriggerKind, UntilFailover};
 use crate::rng::SeededRng;
 
 /// A sequence of related faults, in injection order.
@@ -22,6 +22,13 @@ pub(super) struct SequenceStep {
     pub(super) on: Option<TriggerKind>,
     /// Hit the same node as the previous fault, if the role allows it.
     pub(super) same_node: bool,
+    /// Go on beyond the planned duration until another leader has acknowledged a write.
+    pub(super) until_failover: bool,
+}
+
+/// How long a fault outside the opening waits for a failover, and how long it then continues.
+pub(super) fn failover(election_ms: u64) -> UntilFailover {
+    UntilFailover { after_ms: election_ms / 3, within_ms: 4 * election_ms }
 }
 
 /// The maximum delay between a trigger and its fault.
@@ -36,6 +43,10 @@ impl SequenceStep {
 
     const fn again(self) -> SequenceStep {
         SequenceStep { same_node: true, ..self }
+    }
+
+    const fn until_failover(self) -> SequenceStep {
+        SequenceStep { until_failover: true, ..self }
     }
 
     /// The trigger, with timeouts scaled to the server's election time.
@@ -70,7 +81,7 @@ const fn then(
     fault: &'static str,
     elections: Option<(u64, u64)>,
 ) -> SequenceStep {
-    SequenceStep { fault, after_percent, elections, on: None, same_node: false }
+    SequenceStep { fault, after_percent, elections, on: None, same_node: false, until_failover: false }
 }
 
 /// Start at about the time the previous fault ends, slightly before or after.
@@ -88,11 +99,75 @@ pub(super) static KILL_DURING_CATCH_UP: SequenceStep =
 /// In some runs, removes a member for half of the run, alongside the other sequences.
 pub(super) static LONG_REMOVAL: SequenceStep = first("membership-remove-follower", LONG_AWAY);
 
-/// The sequences that every run includes if there is time. Each exposes bugs that almost nothing
+/// The opening's faults on the leader. A pass requires a failover during each.
+pub(super) const LEADER_FAULTS: [&str; 3] = ["kill-leader", "pause-leader", "partition-leader-with-clients"];
+pub(super) const LEADER_FAULTS_FOR_FEW_CLIENTS: [&str; 3] = ["kill-leader", "pause-leader", "partition-isolate-leader"];
+/// A pass requires the first of these that the target supports.
+pub(super) const MAJORITY_KILLS: [&str; 2] = ["kill-majority", "kill-random-majority"];
+
+/// The sequences that come first, because they turn the most bugs into something that clients or
+/// status polls can see. There are two themes, which alternate: leaders that are cut off, and
+/// crashes. Each entry lists variants, of which the first usable one is taken.
+pub(super) static CORE: [&[&[FaultSequence]]; 2] = [
+    &[&[SPLIT_BRAIN, SPLIT_BRAIN_OF_THREE], &[PAUSED_AND_ISOLATED], &[DIES_CUT_OFF]],
+    &[&[LEADER_RESTARTS], &[BARE_MAJORITY_LOSES_POWER, BARE_MAJORITY_DIES], &[BLACKOUT]],
+];
+
+/// Both sides of a partition have several nodes and clients that write.
+const SPLIT_BRAIN: FaultSequence = &[first("partition-minority-with-clients", UNTIL_REELECTION).until_failover()];
+const SPLIT_BRAIN_OF_THREE: FaultSequence = &[first("partition-leader-with-clients", UNTIL_REELECTION).until_failover()];
+
+/// The leader is back before another one is elected, and may serve while it replays its log.
+const LEADER_RESTARTS: FaultSequence = &[first("kill-leader", AT_ONCE)];
+
+/// Writes are acknowledged by a bare majority, which then crashes. Only one of its nodes returns, to
+/// form a majority with those that were cut off. The writes survive only if that node has persisted
+/// them and refuses to vote for a shorter log.
+const BARE_MAJORITY_DIES: FaultSequence = &[
+    first("partition-halves", Some((12, 16))),
+    then((35, 45), "kill-healthy-follower", AT_ONCE),
+    then((0, 0), "kill-healthy", UNTIL_REELECTION).until_failover(),
+];
+const BARE_MAJORITY_LOSES_POWER: FaultSequence = &[
+    first("partition-halves", Some((12, 16))),
+    then((35, 45), "power-healthy-follower", AT_ONCE),
+    then((0, 0), "kill-healthy", UNTIL_REELECTION).until_failover(),
+];
+
+/// Like [`BARE_MAJORITY_DIES`], but the node that returns is the leader, whose disk was behind its
+/// followers'.
+const SLOW_LEADER_RETURNS_ALONE: FaultSequence = &[
+    first("partition-halves", Some((20, 24))),
+    then((5, 10), "disk-slow-leader", Some((14, 16))),
+    then((55, 65), "kill-healthy-followers", Some((20, 25))).until_failover(),
+    then((0, 0), "kill-leader", AT_ONCE),
+];
+
+/// All nodes lose power at once.
+const BLACKOUT: FaultSequence = &[first("power-cluster", AT_ONCE)];
+
+/// A voter is cut off after an election and restarts, so that its status shows only what it had
+/// persisted. No leader can repair its term or its log first.
+const VOTER_RESTARTS_ISOLATED: FaultSequence = &[
+    first("pause-leader", UNTIL_REELECTION),
+    then((5, 10), "partition-isolate-follower", Some((16, 20))).on(TriggerKind::NewLeader),
+    then((95, 100), "kill-follower", AT_ONCE).again(),
+];
+
+/// A new leader is slow to commit its first entry, while clients read from it.
+const SLOW_SUCCESSION: FaultSequence = &[
+    first("link-delay-follower", Some((25, 35))),
+    then((0, 5), "link-delay-follower", Some((25, 35))),
+    then((20, 40), "kill-leader", AT_ONCE),
+];
+
+/// The sequences that follow the core ones, if there is time. Each exposes bugs that almost nothing
 /// else does.
 pub(super) static ESSENTIAL: &[FaultSequence] = &[
     SUCCESSOR_DIES,
-    PAUSED_AND_ISOLATED,
+    SLOW_LEADER_RETURNS_ALONE,
+    VOTER_RESTARTS_ISOLATED,
+    SLOW_SUCCESSION,
     LEADER_CANNOT_RECEIVE,
     KILLED_AS_IT_WRITES,
     SENDER_DIES,
@@ -101,7 +176,7 @@ pub(super) static ESSENTIAL: &[FaultSequence] = &[
     CHANGED_TWICE,
     FAILED_TRANSFER,
     FAILED_DISKS,
-    DIES_CUT_OFF,
+    CLOCK_JUMPS_THEN_ISOLATED,
     DIES_AS_IT_IS_BACK,
     SUCCESSOR_WITH_WRITES_DIES,
     TRANSFER_THEN_ISOLATED,
@@ -170,22 +245,25 @@ const SUCCESSION: &[FaultSequence] = &[
 
 /// A paused leader resumes with reads pending, and cannot learn of its successor.
 const PAUSED_AND_ISOLATED: FaultSequence = &[
-    first("partition-leader-with-clients", Some((30, 40))),
-    then((0, 2), "pause-leader", UNTIL_REELECTION),
+    first("partition-leader-with-clients", Some((26, 32))),
+    then((0, 2), "pause-leader", UNTIL_REELECTION).until_failover(),
 ];
 
 /// A leader can send but not receive. When it steps down, the others already have the writes it
 /// accepted.
 const LEADER_CANNOT_RECEIVE: FaultSequence = &[first("partition-leader-deaf", UNTIL_REELECTION)];
 
+/// A leader's clock jumps, which can extend its lease, while it serves clients that cannot reach any
+/// other node.
+const CLOCK_JUMPS_THEN_ISOLATED: FaultSequence = &[
+    first("clock-jump-leader", Some((30, 35))),
+    then((5, 15), "partition-leader-with-clients", Some((20, 25))).until_failover(),
+];
+
 /// Leaders that do not know they were deposed, or have only just found out.
 const DEPOSED: &[FaultSequence] = &[
-    // A leader's clock jumps, which can extend its lease, while it serves clients that cannot reach
-    // any other node.
-    &[
-        first("clock-jump-leader", Some((40, 50))),
-        then((5, 15), "partition-leader-with-clients", Some((25, 30))),
-    ],
+    CLOCK_JUMPS_THEN_ISOLATED,
+    SPLIT_BRAIN,
     // A rejoining node starts an election at once, while the newly isolated leader still trusts its
     // lease.
     &[
@@ -245,6 +323,9 @@ const RECOVERY: &[FaultSequence] = &[
     KILLED_AS_IT_WRITES,
     SENDER_DIES,
     SENT_TWICE,
+    LEADER_RESTARTS,
+    BARE_MAJORITY_DIES,
+    VOTER_RESTARTS_ISOLATED,
 ];
 
 /// A run ends with the first of these that it supports. No later fault can then hide a leader that
@@ -286,12 +367,7 @@ const LINKS: &[FaultSequence] = &[
     // Elections in a partially connected cluster.
     &[first("partition-ring", Some((20, 30))), then((20, 40), "kill-leader", AT_ONCE)],
     &[first("partition-bridge", Some((20, 30))), then((20, 40), "pause-leader", UNTIL_REELECTION)],
-    // A new leader's first messages are delayed.
-    &[
-        first("link-delay-follower", Some((25, 35))),
-        then((0, 5), "link-delay-follower", Some((25, 35))),
-        then((20, 40), "kill-leader", AT_ONCE),
-    ],
+    SLOW_SUCCESSION,
 ];
 
 /// While some nodes are slow, the others form a majority of the old configuration but not of the
@@ -365,6 +441,9 @@ const SLOW_AND_CUT_OFF: FaultSequence = &[
 
 /// Disk faults.
 const DISKS: &[FaultSequence] = &[
+    BARE_MAJORITY_LOSES_POWER,
+    SLOW_LEADER_RETURNS_ALONE,
+    BLACKOUT,
     SLOW_AND_CUT_OFF,
     // A restarted node receives entries that its leader is still writing.
     &[first("kill-follower", LONG_AWAY), then((60, 75), "disk-slow-leader", Some((20, 25)))],

@@ -72,7 +72,8 @@ fn settings(nodes: u32, time_ms: u64, families: Vec<String>) -> PlanSettings {
         extras: Vec::new(),
         snapshot_entries: None,
         reports_leader: true,
-        timing: Timing::default(),
+        features: Default::default(),
+timing: Timing::default(),
     }
 }
 

@@ -16,7 +16,8 @@ fn generated(seed: u64) -> Plan {
         extras: Vec::new(),
         snapshot_entries: None,
         reports_leader: true,
-        timing: Timing::default(),
+        features: Default::default(),
+timing: Timing::default(),
     };
     Plan::new(settings).unwrap()
 }

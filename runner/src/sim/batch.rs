@@ -16,7 +16,7 @@ use whitewater_server::Mutant;
 
 use super::conditions::Conditions;
 use super::{check, simulate, triggered};
-use crate::nemesis::{FAMILIES, Family, Requirement};
+use crate::nemesis::{CUSTOM, FAMILIES, Family, Requirement};
 use crate::plan::{Plan, PlanSettings, WorkloadPlan};
 use crate::timing::Timing;
 
@@ -103,13 +103,17 @@ impl Batch {
                 families: self.families.clone(),
                 extras: if self.is_calm { Vec::new() } else { extra_families(&self.families) },
                 reports_leader: true,
-                timing: Timing::default(),
+                features: Default::default(),
+timing: Timing::default(),
                 snapshot_entries: None,
             })?,
         };
         if self.fixed_plan.is_none() && !self.is_calm {
             triggered::add_to_plan(&mut plan);
         }
+        // Simulated time is free, so no fault is left out when the schedule runs late.
+        plan.faults.iter_mut().for_each(|fault| fault.optional = false);
+        plan.requirements.faults.clear();
         // A triggered fault may take down the node that another fault was aimed at. To keep such a
         // seed from being undecided, require a hit on the leader and a spared leader from the run
         // as a whole, not from each fault family.
@@ -178,7 +182,9 @@ impl Batch {
 /// without `--faults`.
 fn extra_families(families: &[String]) -> Vec<String> {
     let is_extra = |family: &&&Family| {
-        let is_usual = !family.is_opt_in() && family.needs != Requirement::OtherBuild;
+        let is_usual = !family.is_opt_in()
+            && family.needs != Requirement::OtherBuild
+            && family.name != CUSTOM.name;
         is_usual && !families.iter().any(|name| name == family.name)
     };
     FAMILIES.iter().filter(is_extra).map(|family| family.name.to_owned()).collect()

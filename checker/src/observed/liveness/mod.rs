@@ -41,7 +41,7 @@ pub(crate) const SLOW_ADVICE: &str = "A busy machine can cause this, so it is no
 pub(crate) fn liveness(observed: &Observed) -> CheckResult {
     if observed.bounds.is_none() && observed.target.is_some() {
         let why = "no liveness bounds are known for this target";
-        return HEADING.not_exercised(why, "a plan with leader_within_ms and service_within_ms");
+        return HEADING.not_exercised(why, "a new run, whose plan states the bounds");
     }
     let Some(promises) = observed.bounds else {
         return HEADING.not_exercised(

@@ -308,6 +308,13 @@ impl Folder {
         }
     }
 
+    /// Makes everything that was written so far durable, like `syncfs`. The node may be running.
+    pub fn sync_all(&mut self) {
+        self.last_write = None;
+        self.journal.sync_all();
+        self.purge();
+    }
+
     /// Deletes the removed files that are not open and that no power loss can bring back.
     fn purge(&mut self) {
         let restorable = self.journal.renames.iter().flat_map(|it| &it.names).filter_map(|it| it.1);

@@ -1,5 +1,7 @@
 //! The cluster state from which a fault selects its nodes, and the resulting resolved fault.
 
+use whitewater_target::CustomFault;
+
 use super::super::act::{Act, DirectedLink};
 use crate::proxy::Endpoint;
 use crate::rng::SeededRng;
@@ -20,6 +22,8 @@ pub(crate) struct Roster {
     pub(crate) faulted: Vec<u32>,
     /// If there are two server builds, the next node to switch.
     pub(crate) next_swap: Option<u32>,
+    /// The definition of the fault, if it comes from the target file.
+    pub(crate) custom: Option<CustomFault>,
 }
 
 /// A fault resolved to specific nodes and acts.
@@ -48,6 +52,16 @@ impl Roster {
         }
         nodes.truncate(count);
         Ok(nodes)
+    }
+
+    /// The followers that no active fault affects, in random order. If there are none, any one
+    /// follower.
+    pub(super) fn healthy_followers(&self, rng: &mut SeededRng) -> Result<Vec<u32>, String> {
+        let mut followers = self.followers(self.nodes.len(), rng)?;
+        followers.sort_by_key(|node| self.faulted.contains(node));
+        let healthy = followers.iter().filter(|node| !self.faulted.contains(node)).count();
+        followers.truncate(healthy.max(1));
+        Ok(followers)
     }
 
     /// Picks `count` random nodes. The preferred node comes first. Nodes that already have a fault

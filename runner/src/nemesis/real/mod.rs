@@ -11,31 +11,37 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use serde_json::json;
 use tokio::sync::{Notify, mpsc, oneshot};
+use whitewater_checker::MILLISECOND;
 use whitewater_disk::LossKind;
 use whitewater_raft::event::Record;
 use whitewater_server::clock::monotonic_ns;
 
 use super::act::{ActiveActs, DesiredState, DirectedLink, DiskFault, ProcessState};
-use super::action::{ANSWER_DEADLINE_NS, Healer};
+use super::action::Healer;
+use super::active_fault::FaultUpdate;
 use super::backend::FaultBackend;
-use super::injector::{FaultUpdate, Injector};
+use super::injector::Injector;
+use super::supervisor::Supervisor;
 use super::trigger::TriggerKind;
 use super::trigger_event::{BurstDetector, PollDetector, TriggerEvent, TriggerEventKind};
-use crate::cluster::{Cluster, FileEvent};
+use crate::cluster::{Cluster, FileEvent, node_name};
 use crate::observe::{ClusterView, LeaderChange, Observer};
 use crate::proxy::{Network, Rule, TrafficCounters};
-use crate::record::Recorder;
+use crate::record::{HistoryWriter, Recorder};
 use crate::tail::Tail;
 use crate::timing::Timing;
-use whitewater_processes::{ClockChange, ClockReading};
-use whitewater_target::{AdminClient, AdminRequest};
+use whitewater_processes::{Child, ClockChange, ClockReading};
+use whitewater_target::{AdminClient, AdminRequest, CustomFault, Rejoin};
 
 const SLEEP_MIN: Duration = Duration::from_millis(1);
 /// How often to poll for events while a trigger is armed.
 const WATCH_NS: u64 = 2_000_000;
 /// How often to poll if nothing is scheduled.
 const IDLE_NS: u64 = 1_000_000_000;
+/// How often to look for nodes that have failed.
+const SUPERVISE_EVERY: Duration = Duration::from_millis(50);
 
 /// The real cluster and its active faults. Dropping it heals everything that can be healed without
 /// waiting.
@@ -44,7 +50,7 @@ pub(crate) struct RealBackend {
     network: Arc<Network>,
     operator: Option<Arc<dyn AdminClient>>,
     observer: Arc<Observer>,
-    timing: Timing,
+    timing: Mutex<Timing>,
     in_force: Mutex<ActiveActs>,
     /// Signals the nemesis to heal its faults and stop.
     stop_requested: Notify,
@@ -59,14 +65,52 @@ impl RealBackend {
         timing: Timing,
     ) -> Self {
         let (in_force, stop_requested) = (Mutex::default(), Notify::new());
+        let timing = Mutex::new(timing);
         Self { cluster, network, operator, observer, timing, in_force, stop_requested }
+    }
+
+    /// Replaces the timing from which time limits are derived.
+    pub(crate) fn set_timing(&self, timing: Timing) {
+        *self.timing.lock().unwrap_or_else(PoisonError::into_inner) = timing;
+    }
+
+    /// Restarts nodes that crash or panic, until it is cancelled.
+    pub(crate) async fn supervise(&self, mut recorder: Recorder) {
+        let (mut supervisor, mut backend) = (Supervisor::default(), self);
+        loop {
+            let restarted = supervisor.step(&mut backend, &mut self.in_force());
+            for (node, reason) in restarted {
+                recorder.nemesis("restart", json!({ "node": node_name(node), "reason": reason }));
+            }
+            tokio::time::sleep(SUPERVISE_EVERY).await;
+        }
+    }
+
+    /// Makes a node the leader, and returns whether that worked.
+    pub(crate) async fn transfer_to(&self, node: u32) -> bool {
+        let mut backend = self;
+        let timing = backend.timing();
+        let end_ns = monotonic_ns() + 2 * timing.admin_answers_within_ms() * MILLISECOND;
+        let mut asked = None;
+        while monotonic_ns() < end_ns {
+            match backend.view().leader(monotonic_ns()) {
+                Some((leader, _)) if leader == node => return true,
+                Some((leader, _)) if asked.replace(leader) != Some(leader) => {
+                    // The status shows the result.
+                    drop(backend.send_admin_request(leader, AdminRequest::Transfer(Some(node))));
+                }
+                _ => {}
+            }
+            sleep_until(monotonic_ns() + WATCH_NS).await;
+        }
+        false
     }
 
     /// Runs the nemesis until the plan is finished. If this is cancelled, faults stay active until
     /// [`RealBackend::heal`] is called or the value is dropped.
     pub(crate) async fn run(
         &self,
-        mut injector: Injector,
+        injector: &mut Injector,
         recorder: &Recorder,
         traces: &Path,
         news: &mpsc::UnboundedSender<FaultUpdate>,
@@ -134,16 +178,18 @@ impl RealBackend {
         }
     }
 
-    /// Whether so many servers have exited on their own that no majority is left. Nodes that a
-    /// fault killed do not count, because they will be restarted.
+    /// Whether so many servers have failed for good that no majority is left. Nodes that a fault or
+    /// the supervisor will restart do not count.
     pub(crate) fn has_lost_majority(&self) -> bool {
         let in_force = self.in_force();
         let has_ended = |node: &u32| {
             let child = self.cluster.child(*node);
-            let is_restart_pending = in_force.deferred_restarts.contains(node);
-            in_force.desired_state(*node) == DesiredState::Up
+            let is_restart_pending = in_force.deferred_restarts.contains(node)
+                || self.cluster.failure(*node).is_some();
+            let is_abandoned = in_force.desired_state(*node) == DesiredState::Up
                 && !is_restart_pending
-                && child.is_some_and(|child| !child.is_alive())
+                && child.is_some_and(|child| !child.is_alive());
+            is_abandoned || in_force.given_up.contains(node)
         };
         let ended = self.cluster.numbers().filter(has_ended).count();
         ended * 2 >= self.cluster.numbers().count()
@@ -188,8 +234,20 @@ impl FaultBackend for &RealBackend {
         self.observer.leaders_since(since_ns)
     }
 
+    fn acknowledged_writes(&self) -> BTreeMap<u32, u64> {
+        self.cluster.recorder().acknowledged_writes()
+    }
+
     fn process(&self, node: u32) -> ProcessState {
         self.cluster.process(node)
+    }
+
+    fn failure(&self, node: u32) -> Option<String> {
+        self.cluster.failure(node)
+    }
+
+    fn expect_exit(&mut self, node: u32) {
+        self.cluster.child(node).iter().for_each(Child::expect_exit);
     }
 
     fn kill(&mut self, node: u32, at_once: bool) -> Result<(), String> {
@@ -208,7 +266,7 @@ impl FaultBackend for &RealBackend {
     }
 
     fn timing(&self) -> Timing {
-        self.timing
+        *self.timing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn pause(&mut self, node: u32) -> Result<(), String> {
@@ -281,13 +339,50 @@ impl FaultBackend for &RealBackend {
     ) -> oneshot::Receiver<Result<(), String>> {
         let (waiting, answer) = oneshot::channel();
         let operator = self.operator.clone();
+        let deadline = Duration::from_millis(self.timing().admin_answers_within_ms());
         tokio::spawn(async move {
-            let deadline = Duration::from_nanos(ANSWER_DEADLINE_NS);
             // The caller may have stopped waiting.
             let _ = waiting.send(match operator {
                 Some(operator) => operator.ask(node, request, deadline).await,
                 None => Err("this target does not support admin requests".into()),
             });
+        });
+        answer
+    }
+
+    fn rejoin(&self) -> Rejoin {
+        self.operator.as_ref().map_or(Rejoin::WithData, |operator| operator.rejoin())
+    }
+
+    fn custom_fault(&self, name: &str) -> Option<CustomFault> {
+        self.cluster.target().custom_faults().into_iter().find(|fault| fault.name == name)
+    }
+
+    fn switch_custom_fault(
+        &mut self,
+        node: u32,
+        fault: &CustomFault,
+        is_start: bool,
+    ) -> oneshot::Receiver<Result<String, String>> {
+        let (waiting, answer) = oneshot::channel();
+        let Some(operator) = self.operator.clone() else { return answer };
+        let (cluster, fault) = (self.cluster.clone(), fault.clone());
+        let deadline = Duration::from_millis(self.timing().settles_within_ms());
+        if is_start && fault.may_exit {
+            cluster.allow_exit(node, &fault.name);
+        }
+        tokio::spawn(async move {
+            let response = match (is_start, fault.has_stop) {
+                (true, _) => operator.start_fault(&fault.name, node, deadline).await,
+                (false, true) => operator.stop_fault(&fault.name, node, deadline).await,
+                (false, false) => Ok(String::new()),
+            };
+            // A failpoint that could not be switched off stays armed until the next restart.
+            if !is_start && fault.may_exit && fault.has_stop && response.is_ok() {
+                cluster.forbid_exit(node);
+            }
+            // The caller may have stopped waiting.
+            let _ = waiting.send(response);
         });
         answer
     }

@@ -124,11 +124,11 @@ impl Fixture {
     }
 
     fn execute(&self, field: &Arc<RealBackend>, planned: &[PlannedFault]) -> JoinHandle<()> {
-        let injector = Injector::new(planned, 1, monotonic_ns());
+        let mut injector = Injector::new(planned, 1, monotonic_ns());
         let (field, recorder) = (field.clone(), self.recorder.clone());
         let traces = self.folder.path().to_owned();
         let (news, _) = mpsc::unbounded_channel();
-        tokio::spawn(async move { field.run(injector, &recorder, &traces, &news).await })
+        tokio::spawn(async move { field.run(&mut injector, &recorder, &traces, &news).await })
     }
 
     fn rule(&self) -> Rule {

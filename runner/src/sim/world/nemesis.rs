@@ -13,6 +13,7 @@ use whitewater_server::answer::{Answer, Outcome};
 use whitewater_server::node::Node;
 
 use super::{Arrival, OPERATOR, SimEvent, World};
+use crate::acknowledged::AcknowledgedWrites;
 use crate::nemesis::{
     ActiveActs, BurstDetector, DesiredState, DirectedLink, DiskFault, FaultBackend, FaultUpdate,
     Healer, Injector, ProcessState, TriggerEvent, TriggerEventKind,
@@ -44,6 +45,7 @@ pub(super) struct Nemesis {
     /// The reply channels of the open admin requests, by request number.
     waiting: BTreeMap<u64, oneshot::Sender<Result<(), String>>>,
     traffic: BurstDetector,
+    writes: AcknowledgedWrites,
     has_triggers: bool,
     chance: SimRng,
     is_active: bool,
@@ -163,6 +165,7 @@ impl World<'_> {
     /// Looks for a successful client operation in the history from this index on, as a possible
     /// trigger.
     pub(super) fn on_client_step(&mut self, index: usize) {
+        self.recording.history[index..].iter().for_each(|event| self.nemesis.writes.observe(event));
         let served = self.recording.history[index..].iter().find_map(TriggerEvent::from_client);
         if let Some(moment) = served {
             self.on_trigger(&moment);
@@ -284,6 +287,10 @@ impl FaultBackend for World<'_> {
 
     fn leaders_since(&self, since_ns: u64) -> Vec<LeaderChange> {
         self.nemesis.leaders.iter().copied().filter(|led| led.at_ns >= since_ns).collect()
+    }
+
+    fn acknowledged_writes(&self) -> BTreeMap<u32, u64> {
+        self.nemesis.writes.latest.clone()
     }
 
     fn process(&self, node: u32) -> ProcessState {

@@ -1,0 +1,54 @@
+//! Follows a history to learn which nodes are acknowledging writes.
+
+use std::collections::{BTreeMap, HashMap};
+
+use whitewater_checker::event::{Event, EventType, Process};
+
+#[derive(Debug, Default)]
+pub(crate) struct AcknowledgedWrites {
+    /// When each process invoked its open write.
+    open: HashMap<u64, u64>,
+    /// For each node, the latest invocation time of a write that it acknowledged.
+    pub(crate) latest: BTreeMap<u32, u64>,
+}
+
+impl AcknowledgedWrites {
+    pub(crate) fn observe(&mut self, event: &Event) {
+        let Process::Client(process) = event.process else { return };
+        if event.f == "read" {
+            return;
+        }
+        if event.kind == EventType::Invoke {
+            self.open.insert(process, event.time_ns);
+            return;
+        }
+        let invoked_ns = self.open.remove(&process).filter(|_| event.kind == EventType::Ok);
+        let node = event.node.as_deref().and_then(|name| name.strip_prefix('n')?.parse().ok());
+        if let Some((invoked_ns, node)) = invoked_ns.zip(node) {
+            let latest = self.latest.entry(node).or_default();
+            *latest = invoked_ns.max(*latest);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_successful_writes_count_and_from_their_invocation() {
+        let mut writes = AcknowledgedWrites::default();
+        for (process, f, outcome, node) in [
+            (1, "write", EventType::Ok, "n1"),
+            (2, "read", EventType::Ok, "n2"),
+            (3, "cas", EventType::Fail, "n3"),
+            (4, "write", EventType::Info, "n1"),
+        ] {
+            for (kind, time_ns) in [(EventType::Invoke, process), (outcome, 100)] {
+                let event = Event::new(Process::Client(process), kind, f, 1.into());
+                writes.observe(&Event { time_ns, node: Some(node.into()), ..event });
+            }
+        }
+        assert_eq!(writes.latest, BTreeMap::from([(1, 1)]));
+    }
+}
