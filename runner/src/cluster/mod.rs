@@ -7,6 +7,7 @@ mod crash_point;
 mod disk;
 mod excuses;
 mod file_watch;
+mod last_words;
 mod node_log;
 mod power;
 mod preparation;
