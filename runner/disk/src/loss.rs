@@ -3,7 +3,7 @@
 use std::fmt::{self, Display, Formatter};
 
 /// The maximum number of files or directory entries that a report lists by name.
-const LISTED_MAX: usize = 4;
+const LISTED_MAX: usize = 12;
 
 /// The kind of a power loss: how much unsynced data survives it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

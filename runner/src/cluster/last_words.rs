@@ -1,44 +1,167 @@
 //! Finds the lines of a node's log that explain why it exited.
+//!
+//! The last line of a log rarely does: servers log the error, and then a stack trace, their
+//! shutdown and their exit code. So the end of the log is grouped into messages, and the last ones
+//! that report an error are kept, without stack frames. The most specific line comes last.
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
 use std::ops::Range;
 use std::path::Path;
+use std::sync::LazyLock;
+
+use regex::Regex;
 
 /// How much of the end of a log is searched for last words. This is enough for a panic with its
 /// backtrace.
 const SCAN_BYTES: u64 = 64 * 1024;
 /// The most lines of last words. The latest are kept, because they are closest to the exit.
 const LINES_MAX: usize = 20;
-/// Text that dying Rust and Go processes print, matched in any case.
-const MARKS: [&str; 5] = ["panicked at", "panic:", "fatal", "stack overflow", "segmentation fault"];
+/// How many of the last messages are searched for errors, and how many errors are kept.
+const MESSAGES_SEARCHED: usize = 40;
+const ERRORS_MAX: usize = 3;
+/// Text that the Rust and Go runtimes print in a crash, matched in any case.
+const CRASHES: [&str; 5] =
+    ["panicked at", "panic:", "fatal error:", "stack overflow", "segmentation fault"];
 /// Text in the first line of a Rust panic.
 const RUST_PANIC: &str = "panicked at";
 /// The prefix of a line in which a process explains why it exits.
 pub(super) const ERROR: &str = "error:";
 
-/// Returns the lines in a byte range of the log that look like a panic or a fatal error. If there
-/// are none and the exit was unexpected, returns the last line.
+/// Returns the lines in a byte range of the log that show a panic or a fatal error. If the exit was
+/// unexpected and no panic explains it, returns the last errors, or else the last line.
 pub(super) fn last_words(log: &Path, range: Range<u64>, is_expected: bool) -> Vec<String> {
     let text = read_end(log, range);
-    let is_marked = |line: &&str| {
-        let line = line.to_lowercase();
-        MARKS.iter().any(|mark| line.contains(mark)) || !is_expected && line.starts_with(ERROR)
-    };
+    let found = explaining_lines(&text, is_expected);
+    let dropped = found.len().saturating_sub(LINES_MAX);
+    found[dropped..].iter().map(|line| (*line).to_owned()).collect()
+}
+
+fn explaining_lines(text: &str, is_expected: bool) -> Vec<&str> {
     let lines: Vec<&str> = text.lines().collect();
+    let is_crash = |line: &str| CRASHES.iter().any(|mark| line.to_lowercase().contains(mark));
+    if !is_expected && !lines.iter().any(|line| is_crash(line)) {
+        return last_errors(&lines);
+    }
     let (mut found, mut at) = (Vec::new(), 0);
     while let Some(line) = lines.get(at) {
         let end = (at + lines_of_panic(&lines[at..])).min(lines.len());
-        if is_marked(line) {
+        let lower = line.to_lowercase();
+        if is_crash(line) || lower.contains("fatal") || !is_expected && lower.starts_with(ERROR) {
             found.extend(&lines[at..end]);
         }
         at = end;
     }
-    if !is_expected && found.is_empty() {
-        found.extend(text.lines().rfind(|line| !line.trim().is_empty()));
+    found
+}
+
+/// The lines of the last error messages, up to the last fatal one if there is one.
+fn last_errors<'a>(lines: &[&'a str]) -> Vec<&'a str> {
+    let mut messages = messages(lines);
+    messages.retain(|it| it.lines.len() > 1 || !ANNOUNCES_EXIT.is_match(it.lines[0]));
+    let recent = &messages[messages.len().saturating_sub(MESSAGES_SEARCHED)..];
+    // Errors after a fatal one come from the shutdown.
+    let end =
+        recent.iter().rposition(|it| it.level == Level::Fatal).map_or(recent.len(), |at| at + 1);
+    let errors: Vec<_> = recent[..end].iter().filter(|it| it.level >= Level::Error).collect();
+    let errors = &errors[errors.len().saturating_sub(ERRORS_MAX)..];
+    match (errors, recent.last()) {
+        ([], Some(last)) => last.lines.clone(),
+        ([], None) => lines.iter().copied().rfind(|it| !it.trim().is_empty()).into_iter().collect(),
+        (errors, _) => errors.iter().flat_map(|it| it.lines.iter().copied()).collect(),
     }
-    let dropped = found.len().saturating_sub(LINES_MAX);
-    found[dropped..].iter().map(|line| (*line).to_owned()).collect()
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Level {
+    Info,
+    Warning,
+    Error,
+    Fatal,
+}
+
+/// A log line and its continuation lines, such as an exception and its causes.
+struct Message<'a> {
+    level: Level,
+    lines: Vec<&'a str>,
+}
+
+fn pattern(text: &str) -> Regex {
+    Regex::new(text).expect("the patterns in this file are valid")
+}
+
+/// A log level as a field of JSON or logfmt, as an upper-case word, or as the letter of glog,
+/// capnslog or MongoDB.
+static LEVEL: LazyLock<Regex> = LazyLock::new(|| {
+    pattern(concat!(
+        r#"(?i:\b(?:level|lvl|severity)"?\s*[:=]\s*"?([a-z]+))|"s":"([DIWEF])"|^([IWEF])\d{4} |"#,
+        r" ([DINWEC]) \| |",
+        r"\b(TRACE|DEBUG|DBG|INFO|INF|NOTICE|WARNING|WARN|WRN|ERROR|ERRO|ERR|SEVERE|",
+        r"FATAL|FATA|FTL|CRITICAL|CRIT|PANIC)\b",
+    ))
+});
+/// A line without a level that a runtime prints as it ends the process.
+static ABORTS: LazyLock<Regex> = LazyLock::new(|| {
+    pattern(r#"^Exception in thread "main"|Assertion .*failed|^terminate called|(?i:\bfatal\b)"#)
+});
+/// A line without a level that reports an error.
+static COMPLAINS: LazyLock<Regex> = LazyLock::new(|| {
+    pattern(r"(?i)error\b|exception\b|\b(failed|cannot|can't|unable|could not|corrupt\w*)\b")
+});
+/// The first line of a Java exception, or a cause of one.
+static EXCEPTION: LazyLock<Regex> =
+    LazyLock::new(|| pattern(r"^Caused by:|^([\w$]+\.)+[\w$]*(Exception|Error)\b"));
+/// A line that only says that the process is exiting.
+static ANNOUNCES_EXIT: LazyLock<Regex> = LazyLock::new(|| {
+    pattern(r"(?i)\bexit(ing|ed)?( \w+)?( with)?( error)? (code|status)\W+(code\W+)?\d+\W*$")
+});
+
+/// The level that a line states, if any.
+fn stated_level(line: &str) -> Option<Level> {
+    let word = LEVEL.captures(line)?.iter().skip(1).flatten().next()?.as_str().to_lowercase();
+    Some(match word.chars().next()? {
+        'f' | 'c' | 'p' => Level::Fatal,
+        'e' | 's' => Level::Error,
+        'w' => Level::Warning,
+        _ => Level::Info,
+    })
+}
+
+/// Groups lines into messages, and drops stack frames.
+fn messages<'a>(lines: &[&'a str]) -> Vec<Message<'a>> {
+    let mut messages: Vec<Message<'a>> = Vec::new();
+    let mut is_in_traceback = false;
+    for line in lines.iter().copied().filter(|line| !line.trim().is_empty()) {
+        let (text, stated) = (line.trim_start(), stated_level(line));
+        let is_indented = text.len() < line.len();
+        let is_frame = is_indented && (text.starts_with("at ") || text.starts_with("... "));
+        let continues = EXCEPTION.is_match(line) || is_indented && stated.is_none();
+        match messages.last_mut() {
+            // Of a Python traceback, keep the innermost location and the exception after it.
+            Some(last) if is_in_traceback => {
+                if text.starts_with("File \"") {
+                    last.lines = vec![line];
+                } else if !is_indented {
+                    last.lines.push(line);
+                    is_in_traceback = false;
+                }
+            }
+            _ if is_frame => {}
+            Some(last) if continues && last.level > Level::Info => last.lines.push(line),
+            _ => {
+                is_in_traceback = line.starts_with("Traceback (");
+                let level = stated.unwrap_or_else(|| match line {
+                    // Python also prints the tracebacks of exceptions that it survives.
+                    _ if is_in_traceback => Level::Error,
+                    _ if ABORTS.is_match(line) => Level::Fatal,
+                    _ if !is_indented && COMPLAINS.is_match(line) => Level::Error,
+                    _ => Level::Info,
+                });
+                messages.push(Message { level, lines: vec![line] });
+            }
+        }
+    }
+    messages
 }
 
 /// The last line of a log that is not blank.
@@ -77,6 +200,59 @@ fn read_end(log: &Path, range: Range<u64>) -> String {
 mod tests {
     use super::*;
 
+    /// Each log marks the lines to be quoted with a leading `>`.
+    const LOGS: [&str; 11] = [
+        // Consul
+        r#"==> Starting Consul agent...
+>    2026-12-26T07:40:50.184Z [ERROR] agent: Error starting agent: error="Failed to setup node ID: uuid string is wrong length"
+    2026-12-26T07:40:50.184Z [INFO]  agent: Exit code: code=1"#,
+        // ZooKeeper
+        "[main] WARN QuorumPeer - Cannot open channel to 2
+java.net.ConnectException: Connection refused
+\tat java.base/sun.nio.ch.Net.pollConnect(Native Method)
+>[main] ERROR QuorumPeerMain - Unexpected exception, exiting abnormally
+>java.lang.RuntimeException: Unable to run quorum server
+\tat org.apache.zookeeper.server.quorum.QuorumPeer.start(QuorumPeer.java:1131)
+>Caused by: java.io.IOException: No snapshot found, but there are log entries.
+\t... 4 more
+[main] INFO ZKAuditProvider - ZooKeeper audit is disabled.
+[main] ERROR ServiceUtils - Exiting JVM with code 1",
+        r#"Traceback (most recent call last):
+  File "store.py", line 90, in <module>
+    main()
+>  File "store.py", line 12, in load
+    raise ValueError("ERROR in the log")
+>ValueError: entry 7 is torn
+bye"#,
+        "listening\n>store: wal.c:88: replay: Assertion `crc == expected' failed.\nAborted",
+        "starting\n>terminate called after throwing an instance of 'std::out_of_range'\n>  what():  at",
+        ">Error: open the log\n\n>Caused by:\n>    0: read entry 7\n>    1: bad checksum\n\nStack backtrace:\n   0: anyhow::error",
+        r#"{"level":"info","msg":"no error so far"}
+>{"level":"fatal","msg":"failed to open WAL","error":"crc mismatch"}
+{"level":"error","msg":"failed to close the listener"}"#,
+        ">ts=1 level=error msg=\"bad segment\"\nts=2 level=info msg=\"stopped after an error\"",
+        ">F0102 15:04:05.000000 7 raft.go:12] bad term\ngoroutine 1 [running]:\nmain.main()\nexit status 255",
+        ">2026/01/02 15:04:05 cannot read the manifest\n2026/01/02 15:04:05 bye\nexit status 1",
+        "INFO started\n>INFO lost the lease\nINFO exiting with code 3",
+    ];
+
+    #[test]
+    fn the_error_is_quoted_instead_of_the_last_line() {
+        for log in LOGS {
+            let quoted: Vec<&str> = log.lines().filter_map(|it| it.strip_prefix('>')).collect();
+            let lines: Vec<&str> = log.lines().map(|it| it.trim_start_matches('>')).collect();
+            assert_eq!(explaining_lines(&lines.join("\n"), false), quoted);
+        }
+    }
+
+    #[test]
+    fn an_old_error_does_not_explain_an_exit() {
+        let log =
+            format!("ERROR no leader\n{}INFO the end", "INFO tick\n".repeat(MESSAGES_SEARCHED));
+        assert_eq!(explaining_lines(&log, false), ["INFO the end"]);
+        assert_eq!(explaining_lines("exit status 1", false), ["exit status 1"]);
+    }
+
     #[test]
     fn a_panic_of_this_boot_is_found_and_one_of_an_earlier_boot_is_not() {
         let folder = tempfile::tempdir().unwrap();
@@ -90,9 +266,9 @@ mod tests {
         let panic = ["thread 'x' panicked at src/a.rs:7:", "no leader"];
         assert_eq!(last_words(&log, first.len() as u64..u64::MAX, true), panic);
         assert_eq!(last_words(&log, first.len() as u64..u64::MAX, false), panic);
-        std::fs::write(&log, "fatal: again\n".repeat(30) + "fatal: the last\n").unwrap();
+        std::fs::write(&log, "panic: again\n".repeat(30) + "panic: the last\n").unwrap();
         let many = last_words(&log, 0..u64::MAX, false);
-        assert_eq!((many.len(), many[LINES_MAX - 1].as_str()), (LINES_MAX, "fatal: the last"));
+        assert_eq!((many.len(), many[LINES_MAX - 1].as_str()), (LINES_MAX, "panic: the last"));
         assert!(last_words(&folder.path().join("absent"), 0..u64::MAX, false).is_empty());
     }
 
