@@ -3,11 +3,14 @@
 //! Exits with 0 if the target is ready for a run, 2 if the target file is wrong, and 4 if the
 //! cluster does not start.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use clap::Args;
 use serde_json::json;
 use whitewater_processes::{Block, PORT_DEFAULT};
+use whitewater_target::Target;
 
 use crate::exit::Exit;
 use crate::flags::{self, ExplicitFlags, Flag, NO_FAULTS};
@@ -58,11 +61,11 @@ pub(crate) fn run(arguments: &TryArguments) -> anyhow::Result<Exit> {
     let mut order = order(arguments, folder.path())?;
     order.arguments.tier.leave_host_network()?;
     let runtime = tokio::runtime::Runtime::new()?;
-    let trial = runtime.block_on(smoke_test(&mut order));
+    let results = printed_results(order.target.clone(), arguments.json);
+    let trial = runtime.block_on(smoke_test(&mut order, results));
     runtime.shutdown_background();
     let (facts, trouble) = trial?;
-    let place_of = |key: &str| order.target.place_of(key);
-    print_results(arguments, &facts, &place_of, trouble.as_deref());
+    print_conclusion(arguments, &facts, &*order.target, trouble.as_deref());
     let exit = match (&trouble, facts.passed()) {
         (Some(_), _) => Exit::Environment,
         (None, false) => Exit::Usage,
@@ -87,19 +90,37 @@ fn order(arguments: &TryArguments, folder: &Path) -> anyhow::Result<RunConfig> {
     super::run::order_unchecked(run)
 }
 
-fn print_results(
-    arguments: &TryArguments,
-    facts: &TestResults,
-    place_of: &dyn Fn(&str) -> Option<String>,
-    trouble: Option<&str>,
-) {
-    if arguments.json {
-        for tried in &facts.tried {
-            let place = tried.advice.as_deref().and_then(|advice| place_of(key_of(advice)));
-            print_json(&json!({
+/// Results that are printed as they arrive, so that an interrupt loses nothing.
+fn printed_results(target: Arc<dyn Target>, is_json: bool) -> TestResults {
+    let mut suggested = BTreeSet::new();
+    TestResults::with_listener(move |tried| {
+        if is_json {
+            let place = tried.advice.as_deref().and_then(|advice| target.place_of(key_of(advice)));
+            return print_json(&json!({
                 "tried": tried.what, "result": tried.standing.word(), "text": tried.seen, "advice": tried.advice, "place": place,
             }));
         }
+        print(&format!("{}\n", tried.line()));
+        if let Some(advice) = tried.advice.as_ref().filter(|it| suggested.insert((*it).clone())) {
+            print(&format!("         help: {}\n", located(advice, &*target)));
+        }
+    })
+}
+
+/// A suggestion, preceded by the line of the target file that it concerns.
+fn located(advice: &str, target: &dyn Target) -> String {
+    let place = target.place_of(key_of(advice)).map(|place| format!("{place}, "));
+    place.unwrap_or_default() + advice
+}
+
+/// Prints what must be fixed, or the command to run next.
+fn print_conclusion(
+    arguments: &TryArguments,
+    facts: &TestResults,
+    target: &dyn Target,
+    trouble: Option<&str>,
+) {
+    if arguments.json {
         if let Some(trouble) = trouble {
             print_json(
                 &json!({ "tried": "the cluster starts", "result": "wrong", "text": trouble }),
@@ -107,19 +128,13 @@ fn print_results(
         }
         return;
     }
-    for tried in &facts.tried {
-        print(&format!("{}\n", tried.line()));
-    }
     if let Some(trouble) = trouble {
         print(&format!("WRONG    the cluster starts: {trouble}\n"));
     }
-    let advice = facts.advice();
-    if !advice.is_empty() {
-        print(&format!("\nSuggestions for {}:\n", arguments.target));
-        for advice in advice {
-            let place = place_of(key_of(advice)).map(|place| format!("{place}, "));
-            print(&format!("  - {}{advice}\n", place.unwrap_or_default()));
-        }
+    let fixes = facts.fixes();
+    if !fixes.is_empty() {
+        print(&format!("\nTo fix in {}:\n", arguments.target));
+        fixes.iter().for_each(|fix| print(&format!("  - {}\n", located(fix, target))));
     }
     if trouble.is_none() && facts.passed() {
         let words = ["run", "--target", &arguments.target, "--time", "20s"];

@@ -1,4 +1,4 @@
-//! Smoke-tests the status source: the leader, the terms and the election time.
+//! Smoke-tests the status source: the leader, the terms, the election time and the state hashes.
 
 use std::time::Duration;
 
@@ -67,7 +67,7 @@ impl SmokeTest<'_> {
     /// election`.
     pub(super) async fn report_election(&mut self, killed: u32, start: Instant) {
         let other = |it: &Self| it.leader().filter(|leader| *leader != killed);
-        self.wait(self.patience(), |it| other(it).is_some()).await;
+        self.wait("a new leader", self.patience(), |it| other(it).is_some()).await;
         let Some(leader) = other(self) else { return };
         let (took, configured) = (start.elapsed(), self.stage.profile.manner.election);
         let what = format!("a new leader after kill -9 of n{killed}");
@@ -85,13 +85,54 @@ impl SmokeTest<'_> {
         }
     }
 
+    /// Tests that all nodes report the same state hash, if the target file has `[state.*]`.
+    pub(super) async fn report_states(&mut self) {
+        let Some(_) = self.stage.target.place_of("state") else { return };
+        let states = self.stage.observer.states(&self.nodes).await;
+        let said =
+            states.iter().map(|(node, state)| format!("n{node} {} at {}", state.hash, state.at));
+        let said = said.collect::<Vec<_>>().join(", ");
+        let mut places = states.values().map(|state| state.at);
+        let first = places.next();
+        let is_one_place = places.all(|at| Some(at) == first);
+        let is_same = states.values().zip(states.values().skip(1)).all(|(one, other)| one == other);
+        let what = "state hashes";
+        match (states.len() == self.nodes.len(), is_one_place, is_same) {
+            (true, _, true) => self.facts.good(what, said),
+            (false, _, _) => self.facts.wrong(
+                what,
+                if said.is_empty() {
+                    "no node reported one".to_owned()
+                } else {
+                    format!("only {said}")
+                },
+                "[state.…]: check the request, and that `hash` and `at` match the response",
+            ),
+            (_, true, false) => self.facts.wrong(
+                what,
+                format!("{said}; they differ although no writes are in progress"),
+                "[state.…] hash: it must be equal on nodes that have applied the same entries",
+            ),
+            (_, false, false) => self.facts.limited(
+                what,
+                format!(
+                    "{said}; the nodes were never at the same index, so the hashes cannot be \
+                     compared"
+                ),
+                "[state.…] at: it must extract the applied index, which does not change while \
+                 the cluster is idle",
+            ),
+        }
+    }
+
     /// Tests that all nodes agree on the leader and the term, which a run waits for before it
     /// starts.
     async fn report_followers(&mut self) {
         let tells = self.stage.profile.tells;
         let is_healthy =
             |view: &ClusterView| view.is_healthy(self.nodes.len(), tells, monotonic_ns());
-        self.wait(self.elections(), |it| is_healthy(&it.stage.observer.view())).await;
+        let what = "all nodes to report the same leader and term";
+        self.wait(what, self.elections(), |it| is_healthy(&it.stage.observer.view())).await;
         let view = self.stage.observer.view();
         let now_ns = monotonic_ns();
         if is_healthy(&view) {

@@ -1,0 +1,138 @@
+//! Smoke-tests the client's operations on a healthy cluster: writes, reads and cas.
+
+use tokio::time::Instant;
+use whitewater_target::{Change, ClientError, Next, OperationKind};
+
+use super::SmokeTest;
+use super::requests::{change, get, put};
+use super::responses::{AFTER_START, check_absent, check_cas, check_read, describe, is_redirect};
+use super::waiting::seconds_waited;
+
+impl SmokeTest<'_> {
+    /// Waits for a first acknowledged write.
+    pub(super) async fn first_write(&mut self, start: Instant) {
+        let within = self.stage.profile.manner.ready_within;
+        let what = "first acknowledged write";
+        let answers = match self.served(start, within.saturating_sub(start.elapsed())).await {
+            Ok((node, ms)) => {
+                self.facts.good(what, format!("through n{node}, {ms} ms after the start"));
+                self.has_written = true;
+                return;
+            }
+            Err(answers) => answers,
+        };
+        let summary = self.last_answers(&answers, self.nodes[0]);
+        let seen =
+            format!("none within {} s; last responses: {summary}", seconds_waited(start, within));
+        let rest = "add an [[errors]] rule if a response is misclassified, or set `ready` if the nodes \
+             need more time";
+        let wants_a_key = |failure: &ClientError| {
+            ["returned 401", "returned 403"].iter().any(|code| failure.reason.contains(code))
+        };
+        let advice = match self.stage.target.place_of("write") {
+            _ if answers.values().any(wants_a_key) => AFTER_START.to_owned(),
+            Some(_) => format!("write: check the request and the port; {rest}"),
+            None => format!(
+                "[client.…]: check the program, and that it writes its responses to stdout; \
+                 {rest}"
+            ),
+        };
+        self.facts.wrong(what, seen, advice);
+    }
+
+    pub(super) async fn through_each_node(&mut self) {
+        let mut first = None;
+        for node in self.nodes.clone() {
+            let key = self.fresh_key();
+            let value = format!("{}", 1000 + node);
+            let result = self.through(node, put(&key, &value)).await;
+            let what = format!("a write through n{node}");
+            let wrote = match &result {
+                Ok(_) => {
+                    self.facts.good(what, "acknowledged");
+                    true
+                }
+                Err(ClientError { next: Next::Leader { node: leader, .. }, .. }) => {
+                    self.facts.good(what, describe(&result));
+                    self.ask(*leader, put(&key, &value)).await.is_ok()
+                }
+                Err(failure) if is_redirect(failure) => {
+                    self.facts.good(what, describe(&result));
+                    self.write_anywhere(&key, &value).await
+                }
+                Err(failure) => {
+                    self.facts.limited(
+                        what,
+                        describe(&result),
+                        if failure.is_indefinite {
+                            "[[errors]]: add a rule with means = \"not-leader\" for this \
+                             response, or set to = \"leader\" under [client.…]; otherwise every \
+                             write through a follower has an unknown outcome"
+                        } else {
+                            "[[errors]]: if this is a follower's response, add a rule with means \
+                             = \"not-leader\" for it"
+                        },
+                    );
+                    self.write_anywhere(&key, &value).await
+                }
+            };
+            if wrote {
+                first.get_or_insert_with(|| (key.clone(), value.clone()));
+                let what = format!("a read through n{node}");
+                self.read(node, &key, &value, what).await;
+            }
+            if !self.facts.passed() {
+                return;
+            }
+        }
+        // Writing a second key detects a read that ignores the key and returns the last value
+        // written.
+        let other = self.fresh_key();
+        if let Some((key, value)) = first
+            && self.write_anywhere(&other, "2000").await
+        {
+            let node = self.in_turn()[0];
+            let what = format!("a read through n{node} after a write to another key");
+            self.read(node, &key, &value, what).await;
+        }
+    }
+
+    async fn read(&mut self, node: u32, key: &str, value: &str, what: String) {
+        let result = match self.is_stale() {
+            true => self.read_until(node, key, value, None).await,
+            false => self.through(node, get(key)).await,
+        };
+        match &result {
+            Err(failure) if is_redirect(failure) => self.facts.good(what, describe(&result)),
+            _ => check_read(&mut self.facts, &what, value, &result),
+        }
+    }
+
+    pub(super) async fn cas(&mut self) {
+        if !self.stage.profile.offers.has(OperationKind::Cas) {
+            self.facts.limited(
+                "cas",
+                "not defined, so the workload only reads and writes",
+                "[client.…]: add a `cas` request if the server has compare-and-set; it finds \
+                 more bugs",
+            );
+            return;
+        }
+        let key = self.fresh_key();
+        if !self.write_anywhere(&key, "7").await {
+            return;
+        }
+        let swap = |expected: &'static str, new: &'static str| {
+            change(&key, Change::Cas { expected: Some(expected.into()), new: new.into() })
+        };
+        let hit = self.anywhere(swap("7", "8")).await;
+        let miss = self.anywhere(swap("7", "9")).await;
+        let after = self.read_anywhere(&key, "8", Some("7")).await;
+        check_cas(&mut self.facts, &hit, &miss, &after, "8");
+    }
+
+    pub(super) async fn absent_key(&mut self) {
+        let result = self.anywhere(get("never-written")).await;
+        check_absent(&mut self.facts, &result);
+    }
+}

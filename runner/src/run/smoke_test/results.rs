@@ -1,0 +1,122 @@
+//! The results of the smoke test: one line per test, with a suggestion if something should change.
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TestStatus {
+    /// The test passed.
+    Good,
+    /// A run is possible, but checks less than it could.
+    Limited,
+    /// A run would give a wrong or meaningless result.
+    Wrong,
+}
+
+impl TestStatus {
+    /// The value for `--json`.
+    pub(crate) fn word(self) -> &'static str {
+        match self {
+            TestStatus::Good => "ok",
+            TestStatus::Limited => "limited",
+            TestStatus::Wrong => "wrong",
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct TestResult {
+    /// The name of the test, such as `a write through n2`.
+    pub(crate) what: String,
+    pub(crate) standing: TestStatus,
+    pub(crate) seen: String,
+    /// The suggested change. It starts with the target file key that it concerns, if any.
+    pub(crate) advice: Option<String>,
+}
+
+type Listener = Box<dyn FnMut(&TestResult)>;
+
+#[derive(Default)]
+pub(crate) struct TestResults {
+    pub(crate) tried: Vec<TestResult>,
+    /// The `--faults` value that a run needs, or `None` if the defaults work.
+    pub(crate) faults: Option<String>,
+    listener: Option<Listener>,
+}
+
+impl TestResults {
+    /// Empty results. `listener` is called with each result as soon as it is added.
+    pub(crate) fn with_listener(listener: impl FnMut(&TestResult) + 'static) -> Self {
+        Self { listener: Some(Box::new(listener)), ..Self::default() }
+    }
+
+    pub(crate) fn good(&mut self, what: impl Into<String>, seen: impl Into<String>) {
+        self.add(what.into(), TestStatus::Good, seen.into(), None);
+    }
+
+    pub(crate) fn limited(
+        &mut self,
+        what: impl Into<String>,
+        seen: impl Into<String>,
+        advice: impl Into<String>,
+    ) {
+        self.add(what.into(), TestStatus::Limited, seen.into(), Some(advice.into()));
+    }
+
+    pub(crate) fn wrong(
+        &mut self,
+        what: impl Into<String>,
+        seen: impl Into<String>,
+        advice: impl Into<String>,
+    ) {
+        self.add(what.into(), TestStatus::Wrong, seen.into(), Some(advice.into()));
+    }
+
+    fn add(&mut self, what: String, standing: TestStatus, seen: String, advice: Option<String>) {
+        let result = TestResult { what, standing, seen, advice };
+        self.listener.iter_mut().for_each(|listener| listener(&result));
+        self.tried.push(result);
+    }
+
+    pub(crate) fn passed(&self) -> bool {
+        !self.tried.iter().any(|it| it.standing == TestStatus::Wrong)
+    }
+
+    /// The distinct suggestions for the failed tests.
+    pub(crate) fn fixes(&self) -> Vec<&str> {
+        let mut all: Vec<&str> = Vec::new();
+        let wrong = self.tried.iter().filter(|it| it.standing == TestStatus::Wrong);
+        for advice in wrong.filter_map(|it| it.advice.as_deref()) {
+            if !all.contains(&advice) {
+                all.push(advice);
+            }
+        }
+        all
+    }
+}
+
+impl TestResult {
+    pub(crate) fn line(&self) -> String {
+        let word = match self.standing {
+            // Upper case makes failures stand out.
+            TestStatus::Wrong => "WRONG",
+            other => other.word(),
+        };
+        format!("{word:8} {}: {}", self.what, self.seen)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_failure_fails_the_smoke_test_and_suggestions_are_deduplicated() {
+        let mut facts = TestResults::default();
+        facts.good("a write", "acknowledged after 3 ms");
+        facts.limited("status", "none", "[status.http] …");
+        assert!(facts.passed() && facts.fixes().is_empty());
+        facts.wrong("another read", "absent", "read = …");
+        facts.wrong("a read", "another value", "read = …");
+        assert!(!facts.passed());
+        assert_eq!(facts.fixes(), ["read = …"]);
+        assert_eq!(facts.tried[3].line(), "WRONG    a read: another value");
+    }
+}
