@@ -8,6 +8,12 @@ use crate::verdict::Verdict;
 /// The `f` of the nemesis event in a witness file that lists the operations that form the proof.
 pub(crate) const NOTE: &str = "witness";
 
+/// The name of the check that holds the known findings. It checks nothing itself.
+pub(crate) const KNOWN: &str = "known";
+
+/// The beginning of the `run` check's note about an overloaded machine.
+pub(crate) const BUSY: &str = "the machine was busy";
+
 /// The result of checking a run or a history.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Analysis {
@@ -46,7 +52,14 @@ impl Analysis {
 
     /// The number of checks in the given state.
     pub fn count(&self, state: CheckState) -> u64 {
-        self.checks.iter().filter(|check| check.state == state).count() as u64
+        self.checks.iter().filter(|check| check.state == state && check.name != KNOWN).count()
+            as u64
+    }
+
+    /// The warning that much of the run was not checked for liveness, because the machine was busy.
+    pub fn busy_machine(&self) -> Option<&str> {
+        let run = self.checks.iter().find(|check| check.name == "run")?;
+        run.summary.split("; ").find(|note| note.starts_with(BUSY))
     }
 }
 

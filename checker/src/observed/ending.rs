@@ -6,12 +6,14 @@
 //! supplies the other facts.
 
 use super::{began_ns, facts, phases};
-use crate::analysis::{Analysis, CheckResult, CheckState, Finding, Heading};
+use crate::analysis::{Analysis, BUSY, CheckResult, CheckState, Finding, Heading};
 use crate::fact::Fact;
 use crate::fault::FaultRecord;
 use crate::history::History;
-use crate::numbers::grouped;
+use crate::numbers::{grouped, seconds};
 use crate::ranking::{CheckLevel, check_level};
+use crate::spans::length_ns;
+use crate::starvation::Starvation;
 
 /// The anomaly class of a run whose runner did not live to record its end.
 pub(crate) const CUT_OFF: &str = "cut-off";
@@ -68,6 +70,7 @@ impl Ending {
             ..Ending::default()
         };
         facts.into_iter().for_each(|fact| ending.take(fact));
+        ending.notes.extend(busy_machine(history));
         ending
     }
 
@@ -206,6 +209,21 @@ impl Ending {
     }
 }
 
+/// A note if host stalls suspended the time bounds for at least a quarter of the run.
+fn busy_machine(history: &History) -> Option<String> {
+    let times = || history.nemesis.iter().map(|(_, event)| event.time_ns);
+    let span = (times().min()?, times().max()?);
+    let whole_ns = span.1 - span.0;
+    let unchecked_ns = whole_ns - length_ns(&Starvation::from_history(Some(history)).free(span));
+    (unchecked_ns > 0 && unchecked_ns >= whole_ns / 4).then(|| {
+        format!(
+            "{BUSY}, so liveness and other time bounds were not checked for {} of the run's {}",
+            seconds(unchecked_ns),
+            seconds(whole_ns)
+        )
+    })
+}
+
 /// Replaces a check's result with "not exercised".
 fn withdraw(check: &mut CheckResult, why: &str, exercise: &str) {
     let why = match check.summary.is_empty() {
@@ -287,6 +305,24 @@ pub(crate) fn facts_of_record(analysis: &Analysis) -> Vec<Fact> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn many_short_stalls_are_reported_if_they_leave_much_unchecked() {
+        let note = |stalls: u64| {
+            let starved = Fact::Starved { for_ms: 200, sign: crate::fact::StallSymptom::LateWake };
+            let first = (0, Fact::Recording { schema_version: 2, canary: false });
+            let facts = (1..=stalls).map(|at| (2 * at, starved.clone()));
+            let mut history = History::default();
+            for (at_s, fact) in std::iter::once(first).chain(facts).chain([(20, Fact::End {})]) {
+                let event = crate::event::Event { time_ns: at_s * 1_000_000_000, ..fact.event() };
+                history.nemesis.push((0, event));
+            }
+            let run = Ending::from_history(Some(&history), None).run(false);
+            Analysis::from_checks(vec![run]).busy_machine().map(str::to_owned)
+        };
+        assert_eq!(note(4), None);
+        assert!(note(5).unwrap().ends_with("not checked for 6.0 s of the run's 20.0 s"));
+    }
 
     /// An old history has no facts, so a second check must recover them from the first one's text.
     #[test]

@@ -13,13 +13,21 @@
 //!    noticed, so those are ordered by a fixed table.
 //!
 //! All outputs use this module, so the terminal, the HTML report, the summary, JUnit, `sim` and
-//! `mutants` lead with the same finding. The order does not prove that one finding caused another.
+//! `mutants` lead with the same finding. The order does not prove that one finding caused another;
+//! [`cause`] gives the links that the recording does show.
+
+mod crash;
+mod known;
 
 use std::collections::BTreeSet;
 
-use crate::analysis::{Analysis, CheckResult, CheckState, Finding, OperationId, WitnessOperation};
+use crate::analysis::{
+    Analysis, CheckResult, CheckState, Finding, KNOWN, OperationId, WitnessOperation,
+};
 use crate::linear::UNEXPLAINED;
 use crate::verdict::Verdict;
+pub(crate) use crash::{crash_detail, readable};
+pub use known::{KnownFinding, known_findings};
 
 /// The level at which a check observes the system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,7 +44,7 @@ pub enum CheckLevel {
 
 /// The checks whose findings are timed by when the problem was noticed, with their level. Within a
 /// level, this order breaks ties. All other checks are server-side.
-const LATE: [(&str, CheckLevel); 12] = [
+const LATE: [(&str, CheckLevel); 13] = [
     ("linearizability", CheckLevel::Clients),
     ("agreement", CheckLevel::Clients),
     ("durability", CheckLevel::Clients),
@@ -50,6 +58,7 @@ const LATE: [(&str, CheckLevel); 12] = [
     // The cause of a weak run comes before the weakness itself.
     ("strength", CheckLevel::Run),
     ("canary", CheckLevel::Run),
+    (KNOWN, CheckLevel::Run),
 ];
 
 /// The order of simultaneous server-side findings. Rules for a single node come first, in the order
@@ -185,8 +194,37 @@ fn class((check, finding): Found<'_>) -> String {
     format!("{}/{}", check.name, finding.anomaly)
 }
 
+/// The most specific signature of a finding. For a crash it extends the check and anomaly class
+/// with the location and the message, as in `processes/panic/log.rs:214/index-out-of-bounds`.
+pub fn full_signature(found: Found<'_>) -> String {
+    match found.0.name.as_str() {
+        KNOWN => found.1.anomaly.clone(),
+        CRASHES => class(found) + &crash_detail(found.1),
+        _ => class(found),
+    }
+}
+
+/// The name of the check that reports panics and unexpected exits.
+pub(crate) const CRASHES: &str = "processes";
+
+/// The crash that a finding follows from, if the recording shows one. The evidence of a consequence
+/// ends with the first evidence line of its cause.
+pub fn cause<'a>(analysis: &'a Analysis, finding: &Finding) -> Option<Found<'a>> {
+    let cited = finding.evidence.last()?;
+    let checks = analysis.checks.iter().filter(|it| [CRASHES, KNOWN].contains(&it.name.as_str()));
+    let mut crashes = checks.flat_map(|check| check.findings.iter().map(move |it| (check, it)));
+    crashes.find(|found| {
+        found.1.evidence.first() == Some(cited)
+            && found.1 != finding
+            && full_signature(*found).starts_with(CRASHES)
+    })
+}
+
+/// The anomaly class of a violation that follows from a known finding.
+const AFTER_KNOWN: &str = "after-known-finding";
+
 /// Anomaly classes that are undecided. A violated check may list them, but they are not violations.
-const OPEN: [&str; 4] = ["budget", "held-up", "too-little-service", UNEXPLAINED];
+const OPEN: [&str; 5] = ["budget", "held-up", "too-little-service", UNEXPLAINED, AFTER_KNOWN];
 
 /// The distinct signatures of all violations, starting with the leading one.
 pub fn signatures(analysis: &Analysis) -> Vec<String> {
@@ -220,7 +258,8 @@ fn key((check, finding): Found<'_>) -> (std::cmp::Reverse<CheckState>, CheckLeve
         }
         _ => (0, place(&LATE, |(late, _)| *late == name)),
     };
-    (std::cmp::Reverse(check.state), standing, moment_ns, place)
+    let state = if finding.anomaly == AFTER_KNOWN { CheckState::Undecided } else { check.state };
+    (std::cmp::Reverse(state), standing, moment_ns, place)
 }
 
 fn place<T>(table: &[T], is: impl Fn(&T) -> bool) -> usize {

@@ -1,0 +1,108 @@
+//! Links findings to the crash that they follow from, so that reports can show them under it.
+//!
+//! A node is *out* from its crash until it next responds after a restart. A finding follows from a
+//! crash if it concerns a node that was out at the time, or if a majority was out. Only findings
+//! about availability and about the completeness of the run qualify. A crash never explains a wrong
+//! response or a lost write.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::life::{Life, identity, lives};
+use crate::analysis::{CheckResult, CheckState, Finding};
+use crate::history::History;
+use crate::observation::{ProcessChange, ProcessEvent};
+use crate::observed::began_ns;
+use crate::ranking::CRASHES;
+use crate::spans::{Span, overlap_ns, union};
+
+/// The checks that become undecided if nodes are missing at the end of a run.
+const NEED_NODES: [&str; 7] =
+    ["durability", "agreement", "final-state", "strength", "failover", "healing", "run"];
+
+/// A time in which a node was out.
+struct Outage<'a> {
+    node: &'a str,
+    span: Span,
+    /// The first evidence line of the crash's finding.
+    citation: String,
+}
+
+/// Appends the first evidence line of a crash to the evidence of each finding that follows from it.
+/// [`crate::ranking::cause`] reads these links.
+pub(crate) fn link_consequences(
+    checks: &mut [CheckResult],
+    events: Option<&[(u32, ProcessEvent)]>,
+    history: Option<&History>,
+) {
+    let events = events.unwrap_or_default();
+    let crashes = checks.iter().filter(|check| check.name == CRASHES).flat_map(|it| &it.findings);
+    let outages = outages(&crashes.collect::<Vec<_>>(), events, history);
+    let nodes: BTreeSet<&str> = events.iter().map(|(_, event)| event.node.as_str()).collect();
+    let end_ns = history.and_then(|it| began_ns(it, "end")).unwrap_or(u64::MAX - 1);
+    for check in checks {
+        for finding in &mut check.findings {
+            let Some(span) = span_of((&check.name, check.state), finding, end_ns) else { continue };
+            let out = out_during(&outages, span);
+            let has_majority = 2 * (nodes.len() - out.len()) > nodes.len();
+            let causes = out.into_iter().filter(|it| !has_majority || concerns(finding, it.node));
+            let cause = causes.min_by_key(|outage| outage.span.0);
+            finding.evidence.extend(cause.map(|outage| outage.citation.clone()));
+        }
+    }
+}
+
+fn outages<'a>(
+    crashes: &[&Finding],
+    events: &'a [(u32, ProcessEvent)],
+    history: Option<&History>,
+) -> Vec<Outage<'a>> {
+    let outage = |life: Life<'a>| {
+        let first = life.failures(history).into_iter().next()?;
+        let from_ns = life.out_since_ns(first.at_ns?, history)?;
+        let is_back = |event: &&ProcessEvent| {
+            event.node == life.node
+                && event.time_ns > from_ns
+                && event.change == ProcessChange::Ready
+        };
+        let back = events.iter().map(|(_, event)| event).find(is_back);
+        let span = (from_ns, back.map_or(u64::MAX, |event| event.time_ns));
+        let own = identity(&first);
+        let crash = crashes.iter().find(|crash| identity(crash) == own)?;
+        Some(Outage { node: life.node, span, citation: crash.evidence.first()?.clone() })
+    };
+    lives(events).into_iter().filter_map(outage).collect()
+}
+
+/// The time that a finding is about. `None` if no crash can explain it.
+fn span_of((check, state): (&str, CheckState), finding: &Finding, end_ns: u64) -> Option<Span> {
+    if ["liveness", "recovery"].contains(&check) || finding.anomaly == "never-caught-up" {
+        let at_ns = finding.at_ns?;
+        return Some((at_ns, finding.until_ns.unwrap_or(0).max(at_ns + 1)));
+    }
+    let has_other_cause = ["interrupted", "cut-off", "ended-early"].contains(&&*finding.anomaly)
+        || finding.explanation.contains("before the faults");
+    let is_incomplete = state == CheckState::Undecided && NEED_NODES.contains(&check);
+    (is_incomplete && !has_other_cause).then_some((end_ns, end_ns + 1))
+}
+
+/// The nodes that were out for more than half of `span`, each with its first outage in it.
+fn out_during<'a>(outages: &'a [Outage<'a>], span: Span) -> Vec<&'a Outage<'a>> {
+    let mut by_node: BTreeMap<&str, Vec<&Outage<'_>>> = BTreeMap::new();
+    for outage in outages.iter().filter(|it| overlap_ns(it.span, span) > 0) {
+        by_node.entry(outage.node).or_default().push(outage);
+    }
+    let is_mostly_out = |own: &Vec<&Outage<'_>>| {
+        let spans = union(own.iter().map(|it| it.span).collect());
+        spans.into_iter().map(|it| overlap_ns(it, span)).sum::<u64>() > (span.1 - span.0) / 2
+    };
+    by_node.into_values().filter(is_mostly_out).map(|own| own[0]).collect()
+}
+
+/// Whether a finding is about a node. Findings about the run name their nodes only in their text.
+fn concerns(finding: &Finding, node: &str) -> bool {
+    let mut words = finding.explanation.split(|c: char| !c.is_alphanumeric());
+    match finding.nodes.is_empty() && finding.at_ns.is_none() {
+        true => words.any(|word| word == node),
+        false => finding.nodes.iter().any(|own| own == node),
+    }
+}
