@@ -14,7 +14,8 @@
 use std::fmt::Write as _;
 
 use whitewater_checker::Verdict;
-use whitewater_checker::analysis::{CheckResult, CheckState, Finding};
+use whitewater_checker::analysis::{Analysis, CheckResult, CheckState, Finding};
+use whitewater_checker::ranking;
 use whitewater_checker::run_folder::REPORT;
 
 use crate::html::escape;
@@ -65,7 +66,7 @@ pub(crate) fn render(run: &Run, story: &Story<'_>) -> String {
     let case = |name: String, ending: Option<Ending>| Case { name, took_ms: 0, ending };
     let checks = sorted(&record.analysis).into_iter();
     let mut cases: Vec<Case> =
-        checks.map(|check| case(check.title.clone(), of_check(check))).collect();
+        checks.map(|check| case(check.title.clone(), of_check(check, &record.analysis))).collect();
     if !record.analysis.checks.iter().any(|check| check.state.verdict() == record.verdict) {
         let ended = element(record.verdict)
             .and_then(|element| ending(element, element, &story.headline, &story.explanation));
@@ -206,7 +207,11 @@ fn element(verdict: Verdict) -> Option<&'static str> {
     }
 }
 
-fn of_check(check: &CheckResult) -> Option<Ending> {
+fn of_check(check: &CheckResult, analysis: &Analysis) -> Option<Ending> {
+    if ranking::known_findings(analysis) == Some(check) {
+        let texts = check.findings.iter().map(|it| format!("{} {}", it.headline, it.explanation));
+        return ending("skipped", "", &check.summary, &texts.collect::<Vec<_>>().join("\n\n"));
+    }
     if check.state == CheckState::NotExercised {
         let message = format!("not exercised: {}", check.summary);
         let how = check.exercise.as_ref().map(|how| format!("would be exercised by {how}"));
@@ -219,5 +224,11 @@ fn of_check(check: &CheckResult) -> Option<Ending> {
     let described =
         |it: &Finding| [&[it.explanation.clone()][..], &it.evidence].concat().join("\n");
     let texts: Vec<String> = check.findings.iter().map(described).collect();
-    ending(element, &first.anomaly, &first.headline, &texts.join("\n\n"))
+    let message = match ranking::cause(analysis, first) {
+        Some(cause) => {
+            format!("{} It follows from {}.", first.headline, ranking::full_signature(cause))
+        }
+        None => first.headline.clone(),
+    };
+    ending(element, &first.anomaly, &message, &texts.join("\n\n"))
 }

@@ -22,6 +22,7 @@ use whitewater_checker::run_folder::{
 use whitewater_checker::statistics::Statistics;
 use whitewater_checker::{CheckError, objectives_of_run};
 
+mod causes;
 mod comparison;
 mod correlation;
 mod history_page;
@@ -45,7 +46,7 @@ use html::Html;
 pub use html::live_page;
 pub use index::{Headlines, run_lines, write_index};
 use load::Run;
-pub use load::{record, record_with_analysis, verdict_without_record};
+pub use load::{record, record_with_analysis, skipped_families, verdict_without_record};
 pub use night::Night;
 pub use palette::fault_look;
 pub use power::{Power, PowerRow, write_power};

@@ -239,7 +239,7 @@ impl<'a> Night<'a> {
     fn name(&self) -> String {
         let ShardRecord { night, shard, profile, .. } = self.record;
         let part = if shard.of > 1 { format!(", shard {shard}") } else { String::new() };
-        format!("night {night}{part} · {profile}")
+        format!("campaign {night}{part} · {profile}")
     }
 
     /// Renders the campaign's result for a terminal.

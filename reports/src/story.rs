@@ -9,6 +9,7 @@ use whitewater_checker::ranking;
 use whitewater_checker::run_folder::{Figures, PLAN, RunRecord, Settings, Shrunk, WITNESS};
 use whitewater_checker::statistics::Statistics;
 
+use crate::causes::{Causes, known_in_words};
 use crate::correlation::{self, Correlation};
 use crate::load::Run;
 use crate::words::{Clock, clean, counted, dotted, duration, group_by_key, thousands};
@@ -22,11 +23,14 @@ pub(crate) struct Story<'a> {
     pub(crate) finding: Option<&'a Finding>,
     /// The client-visible violation, if the leading finding is server-side.
     pub(crate) client_impact: Option<ClientImpact<'a>>,
+    pub(crate) causes: Causes<'a>,
     /// The remaining findings with their checks, in the order of [`whitewater_checker::ranking`].
     pub(crate) others: Vec<(&'a CheckResult, &'a Finding)>,
     pub(crate) correlation: Correlation,
     /// Groups failures with the same cause. It contains no values, times or node numbers.
     pub(crate) signature: Option<String>,
+    /// The longer signature that identifies the leading crash among other crashes.
+    pub(crate) crash_signature: Option<String>,
     pub(crate) commands: Vec<Command>,
     /// Caveats that weaken the run, such as faults without an effect or host stalls.
     pub(crate) weaknesses: Vec<String>,
@@ -89,15 +93,20 @@ impl<'a> Story<'a> {
         let is_shown =
             |finding: &Finding| shown.iter().flatten().any(|shown| std::ptr::eq(*shown, finding));
         let mut others = ranking::ranked(&record.analysis);
-        others.retain(|(_, finding)| !is_shown(finding));
+        let causes = Causes::from_record(record, statistics);
+        others.retain(|(_, finding)| !is_shown(finding) && !causes.has(finding));
         Story {
             tagline: tagline(record),
             headline: headline(record, statistics),
             explanation: explanation(record, statistics),
             finding: main.map(|(_, finding)| finding),
             client_impact: seen,
+            causes,
             others,
             correlation,
+            crash_signature: main.map(ranking::full_signature).filter(|full| {
+                signature.as_ref().is_some_and(|short| full.starts_with(&format!("{short}/")))
+            }),
             signature,
             commands: Vec::new(),
             weaknesses: Vec::new(),
@@ -111,11 +120,10 @@ impl<'a> Story<'a> {
         [self.finding, seen].into_iter().flatten().find(|finding| finding.witness.is_some())
     }
 
-    /// The number of findings other than the leading and client-visible ones, including unlisted
-    /// findings.
+    /// The number of [other](Self::others) findings, including unlisted ones.
     pub(crate) fn others_total(&self, analysis: &Analysis) -> u64 {
         let shown = u64::from(self.finding.is_some()) + u64::from(self.client_impact.is_some());
-        analysis.findings_total().saturating_sub(shown)
+        analysis.findings_total().saturating_sub(shown + self.causes.count())
     }
 
     /// The command to try first.
@@ -147,14 +155,20 @@ pub(crate) fn short_title(check: &CheckResult) -> String {
 pub(crate) fn tagline(record: &RunRecord) -> String {
     let cut = record.interrupted.as_ref().map(|reason| format!("ended early: {reason}"));
     let Some((check, finding)) = ranking::leading(&record.analysis) else {
-        return dotted([Some(checks_in_words(&record.analysis)), cut]);
+        return dotted([
+            known_in_words(&record.analysis),
+            Some(checks_in_words(&record.analysis)),
+            cut,
+        ]);
     };
-    let lead = match record.verdict {
-        Verdict::Violation => "violated: ",
-        Verdict::Undecided => "undecided: ",
-        Verdict::Error | Verdict::Pass => "",
+    // A title states what should be true, so on its own it would read as the opposite.
+    let subject = match (record.verdict, check.name.as_str()) {
+        (Verdict::Violation, _) => format!("violated: {}", short_title(check)),
+        (Verdict::Undecided, "run") => "undecided: the run is incomplete".to_owned(),
+        (Verdict::Undecided, _) => format!("undecided: {}", short_title(check)),
+        (_, "run") => "the run could not be executed".to_owned(),
+        _ => format!("not checked: {}", short_title(check)),
     };
-    let subject = format!("{lead}{}", short_title(check));
     let key = finding.key.as_ref().map(|key| format!("key {key}"));
     dotted([Some(subject), Some(words(&finding.anomaly)), key, cut])
 }
@@ -181,9 +195,11 @@ pub(crate) fn headline(record: &RunRecord, statistics: &Statistics) -> String {
         Some((check, finding)) => finding_headline(check, finding),
         None if record.verdict == Verdict::Pass => {
             let (ok, faults) = (statistics.operations.ok, statistics.effective_faults() as u64);
-            let is_mutant = record.settings.mutant.is_some();
-            let subject =
-                if is_mutant { "The mutant was not detected" } else { "No violation found" };
+            let subject = match (known_in_words(&record.analysis), &record.settings.mutant) {
+                (Some(_), _) => "No new violation found",
+                (None, Some(_)) => "The mutant was not detected",
+                (None, None) => "No violation found",
+            };
             pass_headline(subject, ok, faults)
         }
         None => match &record.interrupted {
@@ -227,9 +243,17 @@ fn weaknesses(run: &Run) -> Vec<String> {
         (idle > 0).then(|| format!("{idle} of {} had no effect", faults(recording.faults.len()))),
         (skipped > 0).then(|| format!("{} skipped", faults(skipped))),
         run.record.settings.mutant.is_some().then(|| "the server was a mutant".to_owned()),
-        recording.starvation.weakness((recording.first_ns, recording.last_ns)),
+        busy_machine(run),
     ];
     found.into_iter().flatten().collect()
+}
+
+/// The warning that time bounds went unchecked for much of a run. Records of older builds do not
+/// have it, so it is then derived from the recording.
+pub(crate) fn busy_machine(run: &Run) -> Option<String> {
+    let recording = &run.recording;
+    let recorded = run.record.analysis.busy_machine().map(str::to_owned);
+    recorded.or_else(|| recording.starvation.weakness((recording.first_ns, recording.last_ns)))
 }
 
 fn commands(record: &RunRecord, path: &str, shrunk: Option<&Shrunk>) -> Vec<Command> {
@@ -328,7 +352,8 @@ pub(crate) fn sorted(analysis: &Analysis) -> Vec<&CheckResult> {
 pub(crate) fn untested(run: &Run, story: &Story<'_>) -> Vec<((String, String), Vec<String>)> {
     let of = |why: &str, how: String, subject: String| ((why.to_owned(), how), subject);
     let checks = run.record.analysis.checks.iter();
-    let idle = checks.filter(|check| check.state == CheckState::NotExercised);
+    let known = ranking::known_findings(&run.record.analysis);
+    let idle = checks.filter(|it| it.state == CheckState::NotExercised && Some(*it) != known);
     let idle = idle.map(|check| {
         of(&check.summary, check.exercise.clone().unwrap_or_default(), check.title.clone())
     });
@@ -368,8 +393,10 @@ pub(crate) fn families_untested(
             Some(why) => Some(why.clone()),
             // The `strength` check already reports a requested family that is missing.
             None if settings.faults.iter().any(|own| own == name) => None,
-            // Records of older builds give no reasons.
-            None if left_out.is_empty() => Some("not requested".to_owned()),
+            // Reconstructed records and those of older builds do not give every reason.
+            None if left_out.is_empty() || settings.families.is_empty() => {
+                Some("not requested".to_owned())
+            }
             None => Some("the run ended before one was scheduled".to_owned()),
         }
     };

@@ -1,10 +1,12 @@
 //! Renders summary.md, a self-contained CI step summary of at most 64 KiB without images.
 
+use crate::causes::known_in_words;
 use crate::load::Run;
 use crate::palette::{state_style, verdict_style};
 use crate::picture::characters;
-use crate::story::{Story, as_executed, families_untested_in_words, lasted, sorted};
+use crate::story::{Story, as_executed, busy_machine, families_untested_in_words, lasted, sorted};
 use crate::words::{Clock, dotted, duration, thousands};
+use whitewater_checker::analysis::Finding;
 use whitewater_checker::run_folder::REPORT;
 
 /// GitHub allows 1 MiB per step, but a summary should stay short.
@@ -15,7 +17,8 @@ const EVIDENCE_MAX: usize = 12;
 const FAULTS_MAX: usize = 60;
 
 pub(crate) fn render(run: &Run, story: &Story<'_>) -> String {
-    let parts = [head(run, story), proof(run, story), checks(run), figures(run), faults(run)];
+    let parts =
+        [head(run, story), proof(run, story), known(story), checks(run), figures(run), faults(run)];
     let mut text = parts.concat() + "\n**Next**\n";
     for (title, line) in &story.commands {
         text.push_str(&format!("\n{title}:\n\n{}", fenced(line, "sh")));
@@ -27,14 +30,23 @@ pub(crate) fn render(run: &Run, story: &Story<'_>) -> String {
 
 fn head(run: &Run, story: &Story<'_>) -> String {
     let look = verdict_style(run.record.verdict);
+    let known = known_in_words(&run.record.analysis).map(|known| format!(" ({known})"));
     let mut text = format!(
-        "## {} {} · {}\n\n",
+        "## {} {}{} · {}\n\n",
         look.sign,
         look.word,
+        known.unwrap_or_default(),
         plain(&as_executed(&run.record, &run.statistics))
     );
     text.push_str(&format!("{}\n\n", plain(&story.tagline)));
     text.push_str(&format!("**{}**\n\n{}\n", plain(&story.headline), plain(&story.explanation)));
+    if let Some(lost) = &story.causes.data_lost {
+        text.push_str(&format!("\n**Power loss:** {}\n", plain(lost)));
+    }
+    text.extend(story.finding.map(|finding| consequences(finding, story)));
+    if let Some(warning) = busy_machine(run) {
+        text.push_str(&format!("\n**Warning:** {}.\n", plain(&warning)));
+    }
     if let Some(seen) = &story.client_impact {
         let parts = [seen.lead(), &seen.headline, &seen.finding.explanation, &seen.relation];
         let [lead, headline, explanation, relation] = parts.map(plain);
@@ -54,8 +66,26 @@ fn head(run: &Run, story: &Story<'_>) -> String {
         Some(format!("run `{}`", code(&run.record.id))),
         (run.record.duration_ms > 0).then(|| plain(&lasted(&run.record))),
         story.signature.as_ref().map(|signature| format!("signature `{}`", code(signature))),
+        story.crash_signature.as_ref().map(|signature| format!("this crash `{}`", code(signature))),
     ]);
     text + &format!("\n{facts}\n")
+}
+
+/// The list of findings that follow from a crash. Empty if there are none.
+fn consequences(cause: &Finding, story: &Story<'_>) -> String {
+    let items = story.causes.consequences(cause).into_iter();
+    let items: String = items.map(|item| format!("- {}\n", plain(&item))).collect();
+    if items.is_empty() { items } else { format!("\nConsequences:\n\n{items}") }
+}
+
+fn known(story: &Story<'_>) -> String {
+    let occurred = story.causes.known.iter().map(|it| {
+        let (signature, follow) = (code(&it.anomaly), consequences(it, story));
+        let (headline, explanation) = (plain(&it.headline), plain(&it.explanation));
+        format!("\n**Known:** `{signature}` {headline} {explanation}\n{follow}")
+    });
+    let absent = story.causes.absent.iter().map(|note| format!("\nNote: {}.\n", plain(note)));
+    occurred.chain(absent).collect()
 }
 
 fn proof(run: &Run, story: &Story<'_>) -> String {

@@ -7,11 +7,12 @@ use std::fmt::Write as _;
 
 use anstyle::{AnsiColor, Style};
 use whitewater_checker::Verdict;
-use whitewater_checker::analysis::Witness;
+use whitewater_checker::analysis::{Finding, Witness};
 use whitewater_checker::run_folder::RunRecord;
 use whitewater_checker::statistics::Statistics;
 
 use crate::TerminalStyle;
+use crate::causes::known_in_words;
 use crate::load::Run;
 use crate::palette::verdict_style;
 use crate::picture::characters;
@@ -35,11 +36,14 @@ pub fn terminal(record: &RunRecord, statistics: &Statistics, style: TerminalStyl
         notes.push(checks_in_words(&record.analysis));
         notes.extend(families_untested_in_words(record, statistics));
     }
+    notes.extend(record.analysis.busy_machine().map(|note| format!("warning: {note}")));
+    notes.extend(story.causes.absent.iter().map(|note| format!("note: {note}")));
     let notes = notes.iter().flat_map(|text| wrapped(&plain(text, style.unicode), style.width - 2));
     lines.extend(notes.map(|line| format!("  {line}")));
     if record.verdict != Verdict::Pass {
         lines.extend(details(record, statistics, &story, style));
     }
+    lines.extend(indented(story.causes.known.iter().map(|it| known(it, &story, style))));
     lines.into_iter().map(|line| line + "\n").collect()
 }
 
@@ -52,6 +56,8 @@ fn head(
     style: TerminalStyle,
 ) -> Vec<String> {
     let word = verdict_style(record.verdict).word;
+    let known = known_in_words(&record.analysis).filter(|_| record.verdict == Verdict::Pass);
+    let word = &*known.map_or(word.to_owned(), |known| format!("{word} ({known})"));
     let scenario = plain(&as_executed(record, statistics), style.unicode);
     let took = plain(&lasted(record), style.unicode);
     let result = match record.verdict {
@@ -66,7 +72,8 @@ fn head(
     if length + 9 <= style.width {
         return vec![format!("{painted_word}  {scenario}   {result}  [{took}]")];
     }
-    let mut lines = wrapped(&format!("{scenario} [{took}]"), style.width - word.len() - 2);
+    let mut lines =
+        wrapped(&format!("{scenario} [{took}]"), style.width.saturating_sub(word.len() + 2));
     lines[0] = format!("{painted_word}  {}", lines[0]);
     let more = wrapped(&result, style.width - 2);
     let indented = lines.drain(1..).chain(more).map(|line| format!("  {line}")).collect::<Vec<_>>();
@@ -98,6 +105,8 @@ fn details(
     let bold = |line: String| painted(&line, Style::new().bold(), style);
     let head = paragraph(&story.headline).into_iter().map(bold);
     let head = head.chain(paragraph(&story.explanation)).collect();
+    let lost = story.causes.data_lost.as_ref().map(|it| paragraph(&format!("Power loss: {it}")));
+    let follow = story.finding.map(|finding| consequences(finding, story, style));
     let clients = story.client_impact.as_ref().map(|seen| {
         let relation = if seen.is_linked { paragraph(&seen.relation) } else { Vec::new() };
         [paragraph(&format!("{} {}", seen.lead(), seen.headline)), relation].concat()
@@ -117,9 +126,44 @@ fn details(
     let clues = clues.map(|clues| paragraph(&format!("Where to look (not proof): {clues}")));
     let again = Some(&record.settings.command).filter(|line| !line.is_empty());
     let again = again.map(|line| command(&plain(line, style.unicode), width));
+    let crash =
+        story.crash_signature.as_ref().filter(|_| !record.settings.is_simulated()).map(|it| {
+            // Keep the signature on one line, so that it can be copied.
+            vec![
+                "To mark only this crash as known:".to_owned(),
+                format!("--known {}", plain(it, style.unicode)),
+            ]
+        });
     let more = more(story, story.others_total(&record.analysis));
-    let blocks = [Some(head), clients, picture, Some(log_lines.collect()), clues, again, more];
+    let blocks = [
+        Some(head),
+        lost,
+        clients,
+        picture,
+        Some(log_lines.collect()),
+        follow,
+        clues,
+        crash,
+        again,
+        more,
+    ];
     indented(blocks.into_iter().flatten().filter(|block| !block.is_empty())).collect()
+}
+
+/// The list of findings that follow from a crash. Empty if there are none.
+fn consequences(cause: &Finding, story: &Story<'_>, style: TerminalStyle) -> Vec<String> {
+    let item = |text: String| {
+        let lines = wrapped(&plain(&text, style.unicode), style.width - 4).into_iter().enumerate();
+        lines.map(|(at, line)| format!("{} {line}", if at == 0 { '-' } else { ' ' }))
+    };
+    let items: Vec<String> = story.causes.consequences(cause).into_iter().flat_map(item).collect();
+    if items.is_empty() { items } else { [vec!["Consequences:".to_owned()], items].concat() }
+}
+
+fn known(finding: &Finding, story: &Story<'_>, style: TerminalStyle) -> Vec<String> {
+    let texts = [&format!("Known: {}", finding.anomaly), &finding.headline, &finding.explanation];
+    let lines = texts.map(|text| wrapped(&plain(text, style.unicode), style.width - 2));
+    [lines.concat(), consequences(finding, story, style)].concat()
 }
 
 /// Indents blocks of lines and puts an empty line before each block.

@@ -221,7 +221,8 @@ pub(super) fn rows<'a>(
     names(columns, is_control).into_iter().map(move |name| {
         let own = |run: &&CalendarRun<'_>| run.scenario == name && run.is_control == is_control;
         let points = columns.iter().map(|it| (&*it.name, it.runs.iter().filter(own).collect()));
-        let points = points.filter(|(_, runs): &(_, Vec<_>)| unit == "night" || !runs.is_empty());
+        let points =
+            points.filter(|(_, runs): &(_, Vec<_>)| unit == "campaign" || !runs.is_empty());
         Row { name, is_control, unit, points: points.collect() }
     })
 }
@@ -393,19 +394,19 @@ mod tests {
     #[test]
     fn a_row_shows_its_failure_rate() {
         let label = |marks: &[Mark], is_control| {
-            let State { text, detail, .. } = state(marks, "night", is_control);
+            let State { text, detail, .. } = state(marks, "campaign", is_control);
             [text, detail].join("|")
         };
         use Mark::{Broken, Held, Known, NotMade, Objective, Open, Undecided};
         assert_eq!(label(&[Held, Held], false), "|");
         assert_eq!(label(&[Held, Broken], false), "✕ new|");
-        assert_eq!(label(&[Broken], false), "✕ in its only night|");
-        assert_eq!(label(&[Broken, Known], false), "✕ in all 2 nights|");
+        assert_eq!(label(&[Broken], false), "✕ in its only campaign|");
+        assert_eq!(label(&[Broken, Known], false), "✕ in all 2 campaigns|");
         let marks = [&[Broken, Broken][..], &[Held; 40]].concat();
-        assert_eq!(label(&marks, false), "! flaky 2 of 42 nights|95 % CI 1–16 %");
-        assert_eq!(label(&[Broken, Held], true), "! missed 1 of 2 nights|95 % CI 9–91 %");
+        assert_eq!(label(&marks, false), "! flaky 2 of 42 campaigns|95 % CI 1–16 %");
+        assert_eq!(label(&[Broken, Held], true), "! missed 1 of 2 campaigns|95 % CI 9–91 %");
         // Runs that are missing or unfinished neither count as passes nor hide a failure.
-        assert_eq!(label(&[NotMade, NotMade, Broken, Open], false), "✕ in its only night|");
+        assert_eq!(label(&[NotMade, NotMade, Broken, Open], false), "✕ in its only campaign|");
         assert_eq!(label(&[Held, Undecided], false), "? undecided|");
         assert_eq!(label(&[Held, Objective], false), "↓ objective missed|");
     }

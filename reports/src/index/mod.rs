@@ -38,7 +38,7 @@ const RUNS_MAX: usize = 400;
 const SCENARIOS_MAX: usize = 100;
 const CELLS_MAX: usize = 42;
 const POINTS: &str =
-    "each point is the median of a night's runs; only runs of the same length are compared";
+    "each point is the median of a campaign's runs; only runs of the same length are compared";
 const SIGNATURES_MAX: usize = 60;
 
 /// The summary at the top of the index, for reuse in other outputs.
@@ -46,7 +46,7 @@ const SIGNATURES_MAX: usize = 60;
 pub struct Headlines {
     /// The scope of the summary, such as `night of 2026-12-17 · 7 scenarios · 40 runs`.
     pub size: String,
-    /// The news, most serious first, such as `✕ kills fails for the first time in 42 nights`.
+    /// The news, most serious first, such as `✕ kills fails for the first time in 42 campaigns`.
     pub news: Vec<String>,
     /// Warnings about unreadable data.
     pub remarks: Vec<String>,
@@ -131,7 +131,7 @@ fn page(entries: &[Entry], nights: &[Campaign], remarks: &[String]) -> (News, St
         top(&news, &size),
         if columns.is_empty() { Html::default() } else { grid_of_nights(&columns, &known) },
         signatures(entries, &known, &newest),
-        section("trends", "Trends", POINTS, trends::trend_charts(&columns, "night")),
+        section("trends", "Trends", POINTS, trends::trend_charts(&columns, "campaign")),
         trends::coverage(entries, &newest),
         tonight.map(runs_of_night).unwrap_or_default(),
         if has_by_hand { made_by_hand(&by_hand) } else { Html::default() },
@@ -182,7 +182,7 @@ fn size_of_night(night: &Column<'_>) -> String {
     let ended = night.runs.iter().filter(|run| run.mark.is_decided()).count();
     let runs = counted(night.runs.len() as u64, "run");
     let runs = if ended == night.runs.len() { runs } else { format!("{ended} of {runs}") };
-    let size = format!("night of {} · {} · {runs}", night.name, counted(scenarios, "scenario"));
+    let size = format!("campaign {} · {} · {runs}", night.name, counted(scenarios, "scenario"));
     let shards = (night.shards > 1).then(|| format!("{} shards", night.shards));
     dotted([Some(size), Some(amount(&made)), shards])
 }
@@ -313,8 +313,8 @@ fn grid_of_nights(columns: &[Column<'_>], known: &KnownFailures<'_>) -> Html {
         "{} → {} · each cell shows its worst run and links to that report",
         ends[0], ends[1]
     );
-    let title = counted(columns.len() as u64, "night");
-    section("nights", &title, note, over_time(columns, "night", known))
+    let title = counted(columns.len() as u64, "campaign");
+    section("nights", &title, note, over_time(columns, "campaign", known))
 }
 
 fn runs_of_night(night: &Column<'_>) -> Html {
@@ -324,7 +324,7 @@ fn runs_of_night(night: &Column<'_>) -> Html {
         (other.mark, &second.began, &second.line.id).cmp(&(one.mark, &first.began, &first.line.id))
     });
     let note = format!("worst first{}", beyond(runs.len(), RUNS_MAX));
-    section("tonight", "Runs of this night", note, runs_table(runs.into_iter().map(|run| run.0)))
+    section("tonight", "Runs of this campaign", note, runs_table(runs.into_iter().map(|run| run.0)))
 }
 
 /// The section of runs that belong to no campaign.

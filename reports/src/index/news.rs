@@ -58,7 +58,7 @@ pub(super) fn of_night(columns: &[Column<'_>], known: &KnownFailures<'_>) -> Opt
     };
     let like = before.iter().rposition(is_like);
     let mut items: Vec<Item> = tonight.gaps.iter().map(|gap| of_gap(gap)).collect();
-    for row in [false, true].iter().flat_map(|is_control| rows(columns, "night", *is_control)) {
+    for row in [false, true].iter().flat_map(|is_control| rows(columns, "campaign", *is_control)) {
         let is_usual = like.is_some_and(|at| worst(&row.points[at].1).is_decided());
         items.extend(of_row(&row, is_usual, known));
     }

@@ -163,11 +163,11 @@ fn a_campaign_leads_with_its_new_failures() {
     let mut record = shard(1, 1, &tonight);
     record.runs[0].ended.as_mut().unwrap().commits = vec!["8c1e0d2 faster reads".into()];
     let page = shown(&runs, &[night([record])]);
-    assert_eq!(page.news.first.headline, "kills fails for the first time in 13 nights");
+    assert_eq!(page.news.first.headline, "kills fails for the first time in 13 campaigns");
     assert_eq!((&*page.news.badge, page.news.class), ("✕ 1 new failure", "violation"));
     assert_eq!(page.news.first.commits, ["8c1e0d2 faster reads"]);
     assert!(page.news.first.command.starts_with("whitewater replay 2026-12-17T"));
-    assert!(page.size.starts_with("night of 2026-12-17 · 2 scenarios · 3 runs"), "{}", page.size);
+    assert!(page.size.starts_with("campaign 2026-12-17 · 2 scenarios · 3 runs"), "{}", page.size);
     assert!(page.news.also.is_empty(), "{:?}", page.news.also);
     let signatures = page.section("signatures");
     assert!(signatures.contains(STALE) && signatures.contains("✕ new"), "{signatures}");
@@ -177,7 +177,7 @@ fn a_campaign_leads_with_its_new_failures() {
     // The same failure in a second campaign is not new.
     runs.push(of_night(18, "kills", Verdict::Violation));
     let page = shown(&runs, &[]);
-    assert_eq!(page.news.first.headline, "kills fails again: 2 of 14 nights");
+    assert_eq!(page.news.first.headline, "kills fails again: 2 of 14 campaigns");
     let also: Vec<&str> = page.news.also.iter().map(|item| &*item.headline).collect();
     assert_eq!(also, ["The control mutant is missing", "pauses did not run"]);
     // A different signature in the same scenario is new.

@@ -4,6 +4,7 @@
 //! interactive charts of the whole run. Each section is a function that returns nothing if it does
 //! not apply, and [`sections`] puts them in order.
 
+mod findings;
 mod logs;
 mod run;
 
@@ -12,6 +13,7 @@ use std::path::Path;
 use whitewater_checker::Verdict;
 use whitewater_checker::analysis::{CheckResult, CheckState, Finding, Witness, WitnessOperation};
 use whitewater_checker::fault::{FaultRecord, FaultStatus};
+use whitewater_checker::ranking::known_findings;
 use whitewater_checker::run_folder::{
     FAULTS, HISTORY, INDEX, LATEST, PLAN, PROCESSES, RUN, STATUS, Stream, WITNESS, log, trace,
 };
@@ -29,8 +31,7 @@ use crate::palette::{fault_look, state_style, verdict_style};
 use crate::picture::drawing::draw;
 use crate::picture::{Claim, is_blocked, operations, with_claims};
 use crate::story::{
-    Story, as_executed, checks_in_words, finding_headline, lasted, scenario, short_title, sorted,
-    untested, words,
+    Story, as_executed, checks_in_words, lasted, scenario, short_title, sorted, untested, words,
 };
 use crate::words::{Clock, counted, dotted, duration, group_by_key, listed, thousands};
 
@@ -83,8 +84,9 @@ fn sections(
         Some(first),
         clients(run, story),
         shown.into_iter().flatten().collect::<Html>().into(),
-        evidence(story),
-        others(run, story),
+        findings::evidence(story),
+        findings::others(run, story),
+        Some(findings::known(story)),
         Some(of_history),
         Some(tested(run, story)),
         Some(figures(run)),
@@ -114,8 +116,12 @@ fn banner(run: &Run, story: &Story<'_>) -> Html {
         let sentences = format!(" {} ", story.correlation.sentences.join(" "));
         tag("p.clue", [tag("strong", "Where to look:"), text(sentences), tag("span.muted", label)])
     });
+    let lost = story.causes.data_lost.as_ref();
+    let lost = lost.map(|it| tag("p.clue", [tag("strong", "Power loss: "), text(it)]));
     let shown = [
         some("p.lead", emphasised(story)),
+        lost.into(),
+        story.finding.map(|finding| findings::consequences(finding, story)).into(),
         clue.into(),
         story.repeat().map(command).into(),
         each("ul.chips", chips(run, story)).with("aria-label", "Checks"),
@@ -150,9 +156,10 @@ fn chips(run: &Run, story: &Story<'_>) -> Vec<Html> {
         chip(look.tone, look.sign, &short_title(check), &title)
     });
     let weak = story.weaknesses.iter().map(|weakness| chip("warn", "!", weakness, ""));
+    let known = known_findings(&run.record.analysis);
     let states = [(CheckState::Holds, "held"), (CheckState::NotExercised, "not exercised")];
     let counted = states.into_iter().filter_map(|(state, word)| {
-        let own = sorted.iter().filter(|check| check.state == state);
+        let own = sorted.iter().filter(|check| check.state == state && Some(**check) != known);
         let own: Vec<&str> = own.map(|check| check.title.as_str()).collect();
         let (look, words) = (state_style(state), format!("{} {word}", own.len()));
         (!own.is_empty()).then(|| chip(look.tone, look.sign, &words, &own.join("; ")))
@@ -160,7 +167,7 @@ fn chips(run: &Run, story: &Story<'_>) -> Vec<Html> {
     shown.chain(weak).chain(counted).collect()
 }
 
-fn in_short(run: &Run, story: &Story<'_>) -> [(&'static str, Html); 12] {
+fn in_short(run: &Run, story: &Story<'_>) -> [(&'static str, Html); 13] {
     let record = &run.record;
     let settings = &record.settings;
     let at_ns = story.finding.and_then(|finding| finding.at_ns);
@@ -193,6 +200,7 @@ fn in_short(run: &Run, story: &Story<'_>) -> [(&'static str, Html); 12] {
         ("When", when.into()),
         ("Fault", fault.into()),
         ("Signature", story.signature.as_deref().map(code).into()),
+        ("This crash", story.crash_signature.as_deref().map(code).into()),
         ("New?", novelty.into()),
         ("Replays", run.replays.map(|rate| rate.to_string()).into()),
         ("Shrunk", shrunk.into()),
@@ -340,62 +348,6 @@ fn notes(witness: &Witness) -> Vec<String> {
     let weaker = weaker
         .map(|it| format!("Weaker guarantee that still holds: {}.", it.trim_end_matches('.')));
     [needed, context, weaker].into_iter().flatten().collect()
-}
-
-fn evidence(story: &Story<'_>) -> Option<Html> {
-    let lines = &story.finding.filter(|finding| !finding.evidence.is_empty())?.evidence;
-    let inside = tag("div.card.scroll", recorded(lines));
-    Some(section("evidence", "Evidence", "the recorded lines that support the finding", inside))
-}
-
-fn recorded(lines: &[String]) -> Html {
-    each("ol.evidence", lines.iter().map(|line| tag("li", tag("code", line))))
-}
-
-/// The section with the remaining findings, grouped by check and anomaly class.
-fn others(run: &Run, story: &Story<'_>) -> Option<Html> {
-    /// The maximum number of groups shown. The table of checks still covers the rest.
-    const KINDS_MAX: usize = 20;
-    // The total includes unlisted findings.
-    let total = story.others_total(&run.record.analysis);
-    let clock = Clock(run.record.origin_ns);
-    let kinds = story.others.iter().map(|it| ((&it.0.name, &it.1.anomaly), *it));
-    let kinds = group_by_key(kinds).into_iter().take(KINDS_MAX).enumerate();
-    let kinds = each("div.card", kinds.map(|(index, (_, kind))| alike(index, &kind, clock)));
-    (total > 0).then(|| section("others", "Also found", counted(total, "finding"), kinds))
-}
-
-fn alike(index: usize, kind: &[(&CheckResult, &Finding)], clock: Clock) -> Html {
-    /// The maximum number of explanations per group.
-    const EXPLAINED_MAX: usize = 3;
-    /// Groups after this many start collapsed.
-    const OPEN_MAX: usize = 3;
-    let ((check, first), look) = (kind[0], state_style(kind[0].0.state));
-    let mut keys: Vec<&str> = kind.iter().filter_map(|one| one.1.key.as_deref()).collect();
-    keys.dedup();
-    let about = dotted([
-        Some(short_title(check)),
-        (kind.len() > 1).then(|| format!("{} times", kind.len())),
-        match keys.as_slice() {
-            [] => None,
-            [only] => Some(format!("key {only}")),
-            [first, .., last] => Some(format!("{} keys from {first} to {last}", keys.len())),
-        },
-    ]);
-    let at = first.at_ns.map(|at_ns| clock.bare(at_ns)).map(|at| {
-        let button = tag("button.script", format!("{at} s in the chart"));
-        Html::from([text(" "), button.with("type", "button").with("data-from", &at)])
-    });
-    let summary = [
-        tag(&format!("span.mark.{}", look.tone), look.sign),
-        text(format!(" {} ", finding_headline(check, first))),
-        tag("span.muted", about),
-        at.into(),
-    ];
-    let explained = kind.iter().take(EXPLAINED_MAX).map(|one| tag("p", &one.1.explanation));
-    let lines = (!first.evidence.is_empty()).then(|| recorded(&first.evidence));
-    tag("details", [tag("summary", summary), explained.collect(), lines.into()])
-        .with("open", if index < OPEN_MAX { "open" } else { "" })
 }
 
 fn tested(run: &Run, story: &Story<'_>) -> Html {

@@ -106,7 +106,7 @@ fn ten_thousand_runs_are_a_page_of_a_few_hundred_kilobytes() {
     let root = tempfile::tempdir().unwrap();
     RUN_LINES.write(root.path(), &sample::nights(10_000)).unwrap();
     let text = whitewater_reports::write_index(root.path()).unwrap();
-    assert!(text.size.starts_with("night of 1970-09-07 · 8 scenarios · 40 runs"), "{}", text.size);
+    assert!(text.size.starts_with("campaign 1970-09-07 · 8 scenarios · 40 runs"), "{}", text.size);
     let size = |path: std::path::PathBuf| fs::metadata(path).unwrap().len();
     assert!(size(root.path().join("index.html")) < 1_000_000);
     assert!(size(RUN_LINES.path(root.path())) < 5_000_000);

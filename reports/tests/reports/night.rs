@@ -72,7 +72,7 @@ fn ten_red_runs_are_one_problem_and_controls_stand_apart() {
     let night = Night { record: &record, runs_dir: folder.path(), missing: &missing };
     let text = night.terminal();
     for says in [
-        "VIOLATION  night 2026-12-17, shard 1/2 · nightly",
+        "VIOLATION  campaign 2026-12-17, shard 1/2 · nightly",
         "1 passed, 2 found a violation, 1 missed an objective, 1 undecided, 1 could not be \
          executed",
         "controls  canary found, mutant missed",
@@ -85,7 +85,7 @@ fn ten_red_runs_are_one_problem_and_controls_stand_apart() {
     }
     assert_eq!(text.matches("A client read").count(), 1, "{text}");
     let summary = night.summary();
-    assert!(summary.starts_with("## ✕ VIOLATION · night 2026-12-17"), "{summary}");
+    assert!(summary.starts_with("## ✕ VIOLATION · campaign 2026-12-17"), "{summary}");
     assert!(summary.contains("### A client read &lt;an older&gt; value."), "{summary}");
     let marks = night.marks();
     assert_eq!(marks.len(), 3);

@@ -73,7 +73,9 @@ pub(super) async fn conclude(
         ending: &ending,
         options: &options,
     };
-    let record = account.into_record(analysis);
+    let mut record = account.into_record(analysis);
+    let skipped = whitewater_reports::skipped_families(&stage.folder.path);
+    record.settings.families_left_out.extend(skipped);
     let store = order.arguments.store.open();
     store.complete(&stage.folder, &record)?;
     drop_data(order, stage, record.verdict);
@@ -152,7 +154,7 @@ async fn check_folder(
     let path = stage.folder.path.clone();
     let (has_journals, loudness) = (order.arguments.journal, order.arguments.verbosity());
     let check = move || {
-        let work = TaskProgress::start("judging", loudness);
+        let work = TaskProgress::start("checking", loudness);
         if has_journals {
             conformance::write(&path, &conformance::replay_all(&path, &work))?;
         }
