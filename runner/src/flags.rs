@@ -52,9 +52,9 @@ pub(crate) struct RunArguments {
     /// Client workload. Several workloads, separated by commas, divide the keys among them
     #[arg(long, env = "WHITEWATER_WORKLOAD", value_delimiter = ',', default_value = workload::catalogue::DEFAULT, value_parser = PossibleValuesParser::new(workload::catalogue::names()), help_heading = "Workload")]
     pub(crate) workload: Vec<String>,
-    /// Fault families to inject, separated by commas, or `none`. `membership` and `transfer` need a
-    /// target that supports those admin requests [default: kill,pause,partition plus extra
-    /// families, as far as the target supports them]
+    /// Fault families to inject, separated by commas, or `none`. `membership`, `transfer` and `custom`
+    /// need requests in the target file [default: kill,pause,partition plus every extra family that
+    /// the target supports and claims to survive]
     #[arg(long, env = "WHITEWATER_FAULTS", value_delimiter = ',', value_parser = PossibleValuesParser::new(fault_names()), value_name = "FAMILIES", help_heading = "Faults")]
     pub(crate) faults: Vec<String>,
     /// Number of concurrent clients. Every second client is pinned to one node
@@ -93,8 +93,9 @@ pub(crate) struct RunArguments {
     /// Pass an argument to every server, as in --server-arg=--read-mode=lease. Can be repeated
     #[arg(long, value_name = "ARGUMENT", allow_hyphen_values = true, help_heading = "Cluster")]
     pub(crate) server_arg: Vec<String>,
-    /// Server to test: bundled, etcd, pysyncobj, nats, ovsdb, redis, minimal, or the path of a
-    /// target file (FILE.toml)
+    /// Server to test: bundled, black-box (the bundled server without its instrumentation), etcd,
+    /// consul, zookeeper, nats, pysyncobj, ovsdb, redis, minimal, or the path of a target file
+    /// (FILE.toml)
     #[arg(long, env = "WHITEWATER_TARGET", default_value = BUNDLED, value_name = "NAME", help_heading = "Cluster")]
     pub(crate) target: String,
     /// Read mode of the etcd client, overriding the target file. `serializable` allows stale reads,
@@ -152,6 +153,10 @@ pub(crate) struct RunArguments {
         help_heading = "Checking"
     )]
     pub(crate) slo: Vec<Objective>,
+    /// Report violations with this SIGNATURE, or with one that starts with it, as known. They then do
+    /// not fail the run. Can be repeated
+    #[arg(long, value_parser = known_signature, value_name = "SIGNATURE", help_heading = "Checking")]
+    pub(crate) known: Vec<String>,
     /// Stop as soon as a violation is certain, or only for the violation with this SIGNATURE.
     /// Checks that need the whole run (recovery, final states) never stop it early
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = ANY, value_parser = signature, value_name = "SIGNATURE", help_heading = "Checking")]
@@ -205,6 +210,16 @@ fn signature(text: &str) -> Result<String, String> {
     match text == ANY || text.split_once('/').is_some_and(is_signature) {
         true => Ok(text.to_owned()),
         false => Err("expected a violation signature, such as vote-once/two-votes".into()),
+    }
+}
+
+fn known_signature(text: &str) -> Result<String, String> {
+    let check = text.split('/').next().unwrap_or_default();
+    match whitewater_checker::check_names().iter().any(|name| name == check) {
+        true => Ok(text.to_owned()),
+        false => Err(format!(
+            "there is no check `{check}`; expected a violation signature, such as vote-once/two-votes"
+        )),
     }
 }
 

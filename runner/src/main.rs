@@ -30,6 +30,7 @@ mod progress;
 mod proxy;
 mod record;
 mod record_builder;
+mod replicas;
 mod rng;
 mod run;
 mod scratch;

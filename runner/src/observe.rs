@@ -10,9 +10,11 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use whitewater_checker::observation::{GroupPoll, ProcessChange, StatusPoll};
+use whitewater_checker::raft_event::{EventRecord, RaftEvent, Source};
 
 use crate::cluster::{Cluster, node_name};
 use crate::record::Recorder;
+use crate::replicas::Replicas;
 use whitewater_server::clock::monotonic_ns;
 use whitewater_target::{LeaderHint, NodeStatus, Probe, StateHash, StatusFields};
 
@@ -161,6 +163,8 @@ struct Shared {
     cluster: Arc<Cluster>,
     watch: ObserverConfig,
     recorder: Recorder,
+    /// The numeric fields that the nodes respond with. Empty if the status comes from their logs.
+    status_fields: Vec<&'static str>,
     view: watch::Sender<ClusterView>,
     leaders: Mutex<Vec<LeaderChange>>,
 }
@@ -168,7 +172,10 @@ struct Shared {
 impl Observer {
     pub(crate) fn start(cluster: Arc<Cluster>, watch: ObserverConfig, recorder: Recorder) -> Self {
         let view = ClusterView { pace: watch.pace, ..ClusterView::default() };
+        let mut status_fields = cluster.target().status_fields();
+        status_fields.retain(|_| !cluster.target().profile().tells.in_log);
         let shared = Arc::new(Shared {
+            status_fields,
             cluster,
             watch,
             recorder,
@@ -190,8 +197,9 @@ impl Observer {
         leaders.iter().copied().filter(|led| led.at_ns >= since_ns).collect()
     }
 
-    /// Polls every member once more and records the responses as final.
-    pub(crate) async fn final_poll(&self) -> BTreeMap<u32, NodeStatus> {
+    /// Polls every member once more and records the responses as final. If the target has no state
+    /// hash, the nodes' states are compared by reading `keys` locally, for up to `within`.
+    pub(crate) async fn final_poll(&self, keys: &[String], within: Duration) -> BTreeMap<u32, NodeStatus> {
         let mut answers = BTreeMap::new();
         for node in self.view().members(self.shared.cluster.numbers(), monotonic_ns()) {
             if let Ok(status) = self.shared.status(node, FINAL_DEADLINE).await {
@@ -204,7 +212,18 @@ impl Observer {
                 (status.applied, status.state_hash) = (state.at, Some(state.hash));
             }
         }
-        answers.iter().for_each(|(node, status)| self.shared.record(*node, status, true));
+        let cluster = &self.shared.cluster;
+        let reader = cluster.target().local_reader(&cluster.setups()).filter(|_| !keys.is_empty());
+        let reader = reader.filter(|_| answers.values().all(|it| it.state_hash.is_none()));
+        if let Some(reader) = &reader {
+            let replicas = Replicas::read(&**reader, &nodes, keys, within).await;
+            replicas.record(&mut answers, &mut self.shared.recorder.clone());
+        }
+        if self.shared.watch.probe.is_some() || reader.is_some() {
+            let poll = |(node, status)| to_status_poll(node, monotonic_ns(), status, true);
+            let polls = answers.iter().map(|(node, status)| poll((*node, status)));
+            polls.for_each(|poll| self.shared.recorder.status(&poll));
+        }
         answers
     }
 
@@ -242,7 +261,7 @@ async fn watch_node(shared: Arc<Shared>, node: u32) {
     let (mut ready_pid, mut ghost_pid, mut stopped_pid) = (None, None, None);
     loop {
         note_stop(&shared, node, &mut stopped_pid);
-        shared.cluster.scan_and_trim_log(node);
+        let (boot, sent_ns) = (shared.cluster.boots(node), monotonic_ns());
         // A process that exited before the poll cannot have sent the response.
         let ended = shared.cluster.child(node).filter(|child| !child.is_alive());
         // If the status is inferred from earlier output, ignore it once the process has exited.
@@ -250,6 +269,8 @@ async fn watch_node(shared: Arc<Shared>, node: u32) {
         let status = shared.status(node, POLL_DEADLINE).await;
         if let Ok(status) = status
             && !is_silent
+            // The response may be from the previous process.
+            && boot == shared.cluster.boots(node)
         {
             let pid = shared.cluster.child(node).map(|child| child.pid());
             let ended = ended.map(|child| child.pid()).filter(|ended| pid == Some(*ended));
@@ -262,7 +283,8 @@ async fn watch_node(shared: Arc<Shared>, node: u32) {
                 shared.recorder.process(&node_name(node), pid, ProcessChange::Ready);
                 ready_pid = Some(pid);
             }
-            shared.record(node, &status, false);
+            shared.record(node, &status);
+            shared.record_event((node, boot), sent_ns, &status);
             shared.note_leader(node, &status);
             shared.view.send_modify(|view| {
                 view.answers.insert(node, (monotonic_ns(), status));
@@ -304,11 +326,25 @@ impl Shared {
         self.watch.probe.as_ref().is_none_or(|probe| probe.is_overheard())
     }
 
-    fn record(&self, node: u32, status: &NodeStatus, is_final: bool) {
+    fn record(&self, node: u32, status: &NodeStatus) {
         if self.watch.probe.is_none() {
             return;
         }
-        self.recorder.status(&to_status_poll(node, monotonic_ns(), status, is_final));
+        self.recorder.status(&to_status_poll(node, monotonic_ns(), status, false));
+    }
+
+    /// Records a third-party server's status as a Raft event, with the fields that it really reports.
+    fn record_event(&self, (node, boot): (u32, u64), sent_ns: u64, status: &NodeStatus) {
+        let (fields, now_ns) = (&self.status_fields, monotonic_ns());
+        let poll = (!fields.is_empty()).then(|| to_status_poll(node, now_ns, status, false));
+        let Some(mut event) = poll.as_ref().and_then(RaftEvent::from_status) else { return };
+        let reported = |field, value: u64| fields.contains(&field).then_some(value);
+        event.vote = reported("vote", status.voted_for);
+        event.last_index = reported("last_index", status.last_index);
+        event.last_term = reported("last_term", status.last_term);
+        event.snapshot_index = reported("snapshot_index", status.snapshot_index);
+        let (process, origin) = ((node.into(), boot), (Source::Status, 0));
+        self.recorder.raft_event(EventRecord::new(process, origin, (sent_ns, now_ns), event));
     }
 
     fn note_leader(&self, node: u32, status: &NodeStatus) {

@@ -10,24 +10,29 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::thread;
 use std::time::Duration;
 
 use serde::Serialize;
 use serde_json::{Value, json};
-use tokio::sync::watch;
+use tokio::sync::{broadcast, watch};
 use whitewater_checker::event::{Event, EventType, Process};
 use whitewater_checker::fact::Fact;
 use whitewater_checker::fault::FaultRecord;
 use whitewater_checker::observation::{ProcessChange, ProcessEvent, StatusPoll};
-use whitewater_checker::run_folder::{FAULTS, HISTORY, Lines, PROCESSES, STATUS};
+use whitewater_checker::raft_event::{EventRecord, EventSources, Source};
+use whitewater_checker::run_folder::{
+    EVENT_SOURCES, EVENTS, FAULTS, HISTORY, Lines, PROCESSES, STATUS, write_json,
+};
 use whitewater_server::clock::monotonic_ns;
 
 use crate::acknowledged::AcknowledgedWrites;
 
 /// At most this much is lost if the runner is killed with SIGKILL.
 const FLUSH_EVERY: Duration = Duration::from_millis(50);
+/// A subscriber that is this many Raft events behind misses the oldest ones.
+const SUBSCRIBER_LAG_MAX: usize = 1_024;
 
 /// The destination of a history: a file for a real run, memory for a simulated one.
 pub(crate) trait HistoryWriter {
@@ -70,6 +75,9 @@ struct Files {
     status: Mutex<Lines<StatusPoll>>,
     processes: Mutex<Lines<ProcessEvent>>,
     faults: Mutex<Lines<FaultRecord>>,
+    /// Only third-party servers have this file.
+    raft_events: OnceLock<Mutex<Lines<EventRecord>>>,
+    subscribers: broadcast::Sender<EventRecord>,
     /// The first successful client operation since the last call to `take_served`.
     served: Mutex<Option<Event>>,
     writes: Mutex<AcknowledgedWrites>,
@@ -83,6 +91,8 @@ impl Recorder {
             status: Mutex::new(STATUS.create(folder)?),
             processes: Mutex::new(PROCESSES.create(folder)?),
             faults: Mutex::new(FAULTS.create(folder)?),
+            raft_events: OnceLock::new(),
+            subscribers: broadcast::Sender::new(SUBSCRIBER_LAG_MAX),
             served: Mutex::default(),
             writes: Mutex::default(),
             failure: watch::Sender::new(None),
@@ -119,6 +129,28 @@ impl Recorder {
 
     fn served(&self) -> MutexGuard<'_, Option<Event>> {
         self.files.served.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Starts recording the Raft events of a target with these sources.
+    pub(crate) fn record_raft_events(&self, folder: &Path, sources: &EventSources) -> io::Result<()> {
+        write_json(&folder.join(EVENT_SOURCES), sources)?;
+        let lines = Mutex::new(EVENTS.create(folder)?);
+        self.files.raft_events.get_or_init(|| lines);
+        Ok(())
+    }
+
+    pub(crate) fn raft_event(&self, record: EventRecord) {
+        let Some(lines) = self.files.raft_events.get() else { return };
+        self.append(lines, &record);
+        if record.source != Source::Status {
+            // There may be no subscriber.
+            let _ = self.files.subscribers.send(record);
+        }
+    }
+
+    /// Returns the Raft events from logs and traces, from now on.
+    pub(crate) fn subscribe(&self) -> broadcast::Receiver<EventRecord> {
+        self.files.subscribers.subscribe()
     }
 
     pub(crate) fn status(&self, poll: &StatusPoll) {
@@ -167,6 +199,7 @@ impl Files {
         flush(&self.history)?;
         flush(&self.status)?;
         flush(&self.processes)?;
+        self.raft_events.get().map_or(Ok(()), flush)?;
         flush(&self.faults)
     }
 

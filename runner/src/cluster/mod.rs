@@ -8,7 +8,7 @@ mod disk;
 mod excuses;
 mod file_watch;
 mod last_words;
-mod node_log;
+mod output;
 mod power;
 mod preparation;
 
@@ -31,8 +31,8 @@ use disk::NodeDisk;
 pub(crate) use disk::mentions_errno;
 use excuses::Excuses;
 pub(crate) use file_watch::{FileChange, FileEvent};
-use node_log::LogScanner;
-pub(crate) use node_log::open_log;
+use output::NodeOutput;
+pub(crate) use output::{open_log, trace_link};
 pub(crate) use power::mount_disks;
 use preparation::AfterStartState;
 pub(crate) use preparation::command_line;
@@ -68,6 +68,8 @@ pub(crate) struct Cluster {
     pub(crate) intercepts_syncs: bool,
     /// Routes messages between nodes that communicate over standard input and output.
     pub(crate) router: Option<Arc<Router>>,
+    /// The run folder, if the nodes may write traces of events and assertions into it.
+    pub(crate) folder: Option<PathBuf>,
     target: Arc<dyn Target>,
     /// The emulated disks, if the run has power losses.
     power: Option<Arc<Disks>>,
@@ -99,12 +101,15 @@ struct Node {
     swaps: AtomicU32,
     disk: Arc<NodeDisk>,
     excuses: Arc<Excuses>,
-    log: Mutex<LogScanner>,
+    output: Mutex<NodeOutput>,
+    /// The number of starts so far.
+    boots: AtomicU64,
     settled: tokio::sync::Mutex<AfterStartState>,
 }
 
 impl Node {
-    fn new(setup: NodeSetup) -> Self {
+    fn new(setup: NodeSetup, target: &dyn Target, recorder: Recorder) -> Self {
+        let output = NodeOutput::new(setup.number, setup.log.clone(), target, recorder);
         let excuses = Arc::new(Excuses::new(setup.log.clone()));
         Self {
             disk: Arc::new(NodeDisk::new(setup.data_dir.clone(), excuses.clone())),
@@ -117,17 +122,14 @@ impl Node {
             failure: Arc::default(),
             exit_allowed_by: Arc::default(),
             swaps: AtomicU32::default(),
-            log: Mutex::default(),
+            output: Mutex::new(output),
+            boots: AtomicU64::default(),
             settled: tokio::sync::Mutex::default(),
         }
     }
 
     fn child(&self) -> MutexGuard<'_, Option<Child>> {
         locked(&self.child)
-    }
-
-    fn log(&self) -> MutexGuard<'_, LogScanner> {
-        locked(&self.log)
     }
 
     fn setup(&self) -> NodeSetup {
@@ -150,8 +152,10 @@ impl Cluster {
         target: Arc<dyn Target>,
         recorder: Recorder,
     ) -> Self {
+        let node = |setup: NodeSetup| (setup.number, Node::new(setup, &*target, recorder.clone()));
         Self {
-            nodes: setups.into_iter().map(|setup| (setup.number, Node::new(setup))).collect(),
+            nodes: setups.into_iter().map(node).collect(),
+            folder: None,
             spawner,
             isolated: BTreeMap::new(),
             dials: BTreeMap::new(),
@@ -293,6 +297,11 @@ impl Cluster {
         self.node(number).child().clone()
     }
 
+    /// How often a node has been started.
+    pub(crate) fn boots(&self, number: u32) -> u64 {
+        self.node(number).boots.load(Ordering::SeqCst)
+    }
+
     /// Starts a node unless it is already running.
     pub(crate) fn start(&self, number: u32) -> io::Result<()> {
         let node = self.node(number);
@@ -300,10 +309,19 @@ impl Cluster {
         if child.as_ref().is_some_and(Child::is_alive) {
             return Ok(());
         }
+        let setup = node.setup();
+        let mut output = locked(&node.output);
+        output.end_boot(&node.excuses);
         for of_last_process in [&node.wrote, &node.failure, &node.exit_allowed_by] {
             *locked(of_last_process) = None;
         }
-        let setup = node.setup();
+        let is_wiped = setup.is_first_start && setup.joins;
+        if is_wiped || node.disk.is_corrupted() {
+            output.record_data_loss();
+        }
+        let has_trace = self.target.writes_event_trace();
+        let variables = output.begin_boot(self.folder.as_deref(), has_trace, is_wiped)?;
+        node.boots.fetch_add(1, Ordering::SeqCst);
         let spawner = self.isolated.get(&number).unwrap_or(&self.spawner);
         if setup.is_first_start {
             preparation::prepare(spawner, &setup.data_dir, &self.target.prepare(&setup))?;
@@ -311,6 +329,9 @@ impl Cluster {
         node.excuses.end();
         node.disk.start();
         let mut launch = self.target.launch(&setup);
+        // The target's own variables come later, so they take precedence.
+        let variables = variables.into_iter().map(|(name, path)| (name.into(), path.into()));
+        launch.environment.splice(..0, variables);
         if let Some(other) = self.other.as_ref().filter(|_| self.is_swapped(node)) {
             launch.program.clone_from(other);
         }
@@ -335,6 +356,7 @@ impl Cluster {
         let _ = node.pauses.fetch_update(Ordering::SeqCst, Ordering::SeqCst, even);
         self.recorder.process(&node_name(number), started.pid(), ProcessChange::Started);
         let _ = pid_sender.send(started.pid());
+        output.pid = started.pid();
         *child = Some(started);
         if let (Some(router), Some(pipes)) = (&self.router, pipes) {
             router.attach(number, pipes, &launch.log)?;
@@ -369,7 +391,7 @@ impl Cluster {
             let excused_from = excuses.current_start();
             let expected = is_expected || excused_from.is_some();
             let unexcused = log_start..excused_from.unwrap_or(u64::MAX);
-            let last_words = node_log::last_words(&log, unexcused, expected);
+            let last_words = last_words::last_words(&log, unexcused, expected);
             disk.ended(how);
             // The checker takes a bare "signal 6" for a crash, even if the exit is expected.
             let how = match (excused_from.is_some() && how != "signal 9", &*locked(&allowed_by)) {
@@ -614,11 +636,11 @@ impl Cluster {
         self.numbers().find_map(|number| {
             let how = self.child(number)?.exit()?;
             let log = self.node(number).setup().log;
-            let output = node_log::last_words(&log, 0..u64::MAX, false);
+            let output = last_words::last_words(&log, 0..u64::MAX, false);
             let output = match output.first() {
                 None => format!("it printed nothing to {}", log.display()),
                 Some(words) => {
-                    let words = words.trim_start_matches(node_log::ERROR).trim();
+                    let words = words.trim_start_matches(last_words::ERROR).trim();
                     format!("it printed “{words}” (see {} for the full log)", log.display())
                 }
             };
@@ -636,7 +658,7 @@ impl Cluster {
     }
 
     pub(crate) fn last_line(&self, number: u32) -> Option<String> {
-        node_log::last_line(&self.node(number).setup().log)
+        last_words::last_line(&self.node(number).setup().log)
     }
 
     fn node(&self, number: u32) -> &Node {

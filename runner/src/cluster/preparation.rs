@@ -11,7 +11,7 @@ use whitewater_checker::fact::Fact;
 use whitewater_processes::{Child, Launch, Spawner, listening_in};
 use whitewater_target::{Preparation, SetupStep};
 
-use super::{Cluster, node_log, node_name};
+use super::{Cluster, last_words, node_name};
 use crate::error_message::{reword, target_file_hint};
 
 /// The timeout for a setup command. Initializing a database usually takes under a second, but a
@@ -199,7 +199,7 @@ pub(super) fn run_to_end(spawner: &Spawner, launch: &Launch) -> io::Result<()> {
     if how == "exit code 0" {
         return Ok(());
     }
-    let output = node_log::last_words(&launch.log, log_start..u64::MAX, false);
+    let output = last_words::last_words(&launch.log, log_start..u64::MAX, false);
     let output =
         output.last().map_or_else(String::new, |line| format!(" and printed “{}”", line.trim()));
     Err(io::Error::other(format!("`{}` ended with {how}{output}", command_line(launch))))

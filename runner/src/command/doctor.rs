@@ -220,6 +220,9 @@ async fn families(bench: &SelfTest<'_>) -> Vec<(&'static str, Diagnosis)> {
             _ if family.needs == Requirement::OtherBuild => {
                 Ok("not tested separately: works if `kill` works; needs --other-server".to_owned())
             }
+            (_, Scope::Other) => {
+                Ok("not tested separately: these faults are defined in the target file".to_owned())
+            }
             (_, Scope::Disk) => {
                 Ok("not tested separately: works if `kill` works and files are writable".to_owned())
             }
@@ -311,7 +314,7 @@ pub(crate) fn faults(arguments: &FaultsArguments) -> anyhow::Result<Exit> {
             let faults = family.faults.iter();
             let faults = faults.map(|fault| json!({ "name": fault.slug, "does": fault.name() }));
             print_json(&json!({
-                "family": family.name, "when": when(family), "lacking": lacking.or(here.as_deref()), "faults": faults.collect::<Vec<_>>(),
+                "family": family.name, "when": when(family, &*target), "lacking": lacking.or(here.as_deref()), "faults": faults.collect::<Vec<_>>(),
             }));
         } else {
             print(&format_family(family, &*target, here));
@@ -321,12 +324,13 @@ pub(crate) fn faults(arguments: &FaultsArguments) -> anyhow::Result<Exit> {
 }
 
 /// Describes which runs inject a family.
-fn when(family: &Family) -> &'static str {
-    match (family.is_default, family.needs) {
-        (true, _) => "injected by default; required for a pass",
-        (false, Requirement::OtherBuild) => "only with --faults and --other-server",
-        (false, _) if family.is_opt_in() => "only with --faults",
-        (false, _) => "injected by default as an extra; not required for a pass",
+fn when(family: &Family, target: &dyn Target) -> String {
+    match family.omitted_reason(target) {
+        _ if family.needs == Requirement::OtherBuild => "only with --faults and --other-server".into(),
+        Some(_) if family.is_opt_in() => "only with --faults".into(),
+        Some(reason) => format!("only with --faults, because {reason}"),
+        None if family.is_default => "injected by default; required for a pass".into(),
+        None => "injected by default as an extra; not required for a pass".into(),
     }
 }
 
@@ -335,7 +339,7 @@ fn format_family(family: &Family, target: &dyn Target, here: Option<String>) -> 
     let when = match (unsupported_reason(family.name, target, Tier::Auto), here) {
         (Some(lacking), _) => format!("not available: {} {lacking}", target.name()),
         (None, Some(here)) => format!("not available on this machine: {here}"),
-        (None, None) => when(family).to_owned(),
+        (None, None) => when(family, target),
     };
     let faults = family.faults.iter().map(|fault| {
         let by_hand = if fault.victims.aim == Targeting::ManualOnly {
@@ -371,9 +375,9 @@ mod tests {
             here.starts_with("kill        not available on this machine: no signals\n"),
             "{here}"
         );
-        let members = format_family(&MEMBERSHIP, &*target("etcd"), None);
+        let members = format_family(&MEMBERSHIP, &*target("nats"), None);
         assert!(
-            members.starts_with("membership  not available: etcd does not support"),
+            members.starts_with("membership  not available: nats does not support"),
             "{members}"
         );
     }

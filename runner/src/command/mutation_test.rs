@@ -19,7 +19,7 @@ use whitewater_processes::OWN_PROGRAM;
 use whitewater_reports::{Power, PowerRow, write_power};
 use whitewater_server::Mutant;
 use whitewater_server::mutants::{CATALOGUE, MutantSpec, RunSettings};
-use whitewater_target::BUNDLED;
+use whitewater_target::{BLACK_BOX, BUNDLED};
 
 use super::run::format_duration;
 use super::sim::{seeds, threads, workload_of};
@@ -100,6 +100,8 @@ Examples:
   whitewater mutation-test
   # One mutant and both controls
   whitewater mutation-test --mutants no-dedupe,none,canary --runs 2
+  # Every mutant, tested like a third-party server
+  whitewater mutation-test --target black-box --runs 3
   # Real and simulated runs, as a Markdown table
   whitewater mutation-test --layer both --markdown
   # A good and a bad release of etcd
@@ -223,7 +225,7 @@ impl MutationTestArguments {
             ),
         ];
         // Only the bundled server has mutants.
-        let specs = CATALOGUE.iter().filter(|_| !is_all || self.target == BUNDLED);
+        let specs = CATALOGUE.iter().filter(|_| !is_all || [BUNDLED, BLACK_BOX].contains(&&*self.target));
         let all = specs.map(Subject::from_spec).chain(controls.clone());
         let named = all.filter(|it| is_all || self.mutants.contains(&it.name));
         let builds = self.builds.iter().map(|(name, path)| {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use whitewater_checker::ranking::KnownFinding;
 use whitewater_checker::run_folder::{RunLine, RunRecord};
 use whitewater_checker::target::TargetOutline;
 use whitewater_checker::{LivenessBounds, Verdict};
@@ -19,8 +20,8 @@ use crate::error_message::reason;
 use crate::exit::{Exit, SetupError, usage};
 use crate::flags::{self, NO_FAULTS, PLAN_FLAGS, RunArguments, SERVER_FLAGS};
 use crate::invocation::program;
-use crate::nemesis::{self, Requirement, family};
-use crate::plan::{Plan, PlanSettings, ServerSettings, WorkloadPlan};
+use crate::nemesis::{self, AdminSupport, Requirement, family};
+use crate::plan::{Plan, PlanSettings, ServerSettings, TargetFeatures, WorkloadPlan, snapshot_interval};
 use crate::progress::{Verbosity, print_error};
 use crate::run::{CURRENT_RUN, RunConfig, execute, relative_to_cwd};
 use crate::search;
@@ -108,6 +109,7 @@ pub(super) fn order_unchecked(arguments: RunArguments) -> anyhow::Result<RunConf
         etcd_reads: arguments.etcd_reads.as_deref().and_then(EtcdReads::named),
     };
     let target = load_target(&arguments.target, &build)?;
+    target.set_snapshot_entries(plan.snapshot_entries.unwrap_or(snapshot_interval(plan.seed)));
     Ok(RunConfig { arguments, plan, target, build, command, setup })
 }
 
@@ -122,6 +124,9 @@ pub(super) fn target_and_plan(arguments: &RunArguments) -> anyhow::Result<(Arc<d
         None => generate_plan(arguments, &*target, arguments.seed.unwrap_or_else(random_seed))?,
     };
     let plan = adapt_to_target(plan, arguments, &*target)?.with_objectives(&arguments.slo);
+    let given = arguments.known.iter().map(|signature| (signature.clone(), String::new()));
+    let known = target.known_findings().into_iter().chain(given);
+    let plan = plan.with_known(known.map(|(signature, reason)| KnownFinding::new(signature, reason)));
     Ok((target, plan))
 }
 
@@ -158,7 +163,7 @@ fn generate_plan(arguments: &RunArguments, target: &dyn Target, seed: u64) -> an
         arguments.faults.iter().filter(|family| *family != NO_FAULTS).cloned().collect();
     let mut extras = Vec::new();
     if arguments.faults.is_empty() {
-        extras = nemesis::supported_families(target, false, arguments.tier);
+        extras = nemesis::families_by_default(target, arguments.tier);
         families =
             extras.extract_if(.., |name| family(name).is_some_and(|it| it.is_default)).collect();
     }
@@ -179,7 +184,11 @@ fn generate_plan(arguments: &RunArguments, target: &dyn Target, seed: u64) -> an
         operation_deadline_ms: arguments.operation_deadline.as_millis() as u64,
         // Traces already show every entry on every node.
         reads_at_every_node: !profile.traces,
-        scrutiny: workload::Probing::from_seed(seed, arguments.clients),
+        scrutiny: workload::Probing {
+            // A shim that does not respond in time has to be restarted.
+            impatient: target.place_of("shim").is_none(),
+            ..workload::Probing::from_seed(seed, arguments.clients)
+        },
         ..WorkloadPlan::named(&arguments.workload.join(","))
     };
     // Randomize the server's settings only if the user specified neither faults nor server options.
@@ -198,6 +207,11 @@ fn generate_plan(arguments: &RunArguments, target: &dyn Target, seed: u64) -> an
         snapshot_entries: arguments.snapshot_entries,
         reports_leader: profile.tells.leads,
         timing: server_settings.map_or(usual, |own| own.adjust_timing(usual)),
+        features: TargetFeatures {
+            admin: AdminSupport::for_target(target),
+            custom_faults: target.custom_faults().into_iter().map(|fault| fault.name).collect(),
+            is_timing_estimated: !is_ours,
+        },
     });
     let plan = Plan { server_settings, ..plan.map_err(SetupError::Usage)? };
     let bounds = bounds(target, arguments).map(|usual| plan.adjust_bounds(usual));
@@ -219,8 +233,13 @@ fn adapt_to_target(
     target: &dyn Target,
 ) -> Result<Plan, SetupError> {
     let (profile, name) = (target.profile(), target.name().to_owned());
+    // A plan must not bring in a fault that the target never claimed to survive.
+    let is_lacking = |name: &str| {
+        nemesis::unsupported_reason(name, target, arguments.tier).is_some()
+            || family(name).is_some_and(|it| it.omitted_reason(target).is_some())
+    };
     let mut plan = restrict_workload(plan, target)?
-        .without_extras(|name| nemesis::unsupported_reason(name, target, arguments.tier).is_some());
+        .without_extras(is_lacking);
     if name == BUNDLED {
         let is_for_other_target = plan.target.take().is_some();
         return Ok(match is_for_other_target || !arguments.server_arg.is_empty() {
@@ -233,8 +252,11 @@ fn adapt_to_target(
     plan.workload.reads_at_every_node |= !profile.traces;
     let without = &plan.workload.without;
     plan.requirements.operations_ok_min.retain(|kind, _| !without.contains(kind));
-    let bounds = whitewater_target::promises(&name, arguments.nodes);
-    Ok(plan.with_bounds(bounds).with_target(TargetOutline {
+    // A plan that was completed for this target already has bounds from its measured speed.
+    let own = plan.bounds.filter(|_| plan.target.as_ref().is_some_and(|it| it.name == name));
+    let own = own.filter(|_| target.liveness_limit().is_none());
+    let bounds = own.unwrap_or(Timing::for_target(target).liveness_bounds(target.liveness_limit()));
+    Ok(plan.with_bounds(Some(bounds)).with_target(TargetOutline {
         name,
         promises: profile.promised,
         tells_leader: profile.tells.leads,
@@ -257,7 +279,15 @@ fn check_fits(plan: &Plan, target: &dyn Target, tier: Tier) -> Result<(), SetupE
     if let Some((family, why)) = cannot {
         return Err(SetupError::Usage(format!("--faults {family}: `{name}` {why}")));
     }
-    let is_settable = |entries| target.snapshot_arguments(entries).is_some();
+    let defined = target.custom_faults();
+    let mut named = plan.faults.iter().filter_map(|fault| fault.name.as_ref());
+    if let Some(unknown) = named.find(|it| defined.iter().all(|fault| fault.name != **it)) {
+        return Err(SetupError::Usage(format!(
+            "the plan has the fault `{unknown}`, which `{name}` does not define; add [faults.{unknown}] \
+             to the target file, or remove the fault from the plan"
+        )));
+    }
+    let is_settable = |entries| target.snapshot_arguments(entries).is_some() || target.set_snapshot_entries(entries);
     if plan.snapshot_entries.is_some_and(|entries| !is_settable(entries)) {
         let text = format!("--snapshot-entries: `{name}` has no such setting");
         return Err(SetupError::Usage(text));
@@ -308,7 +338,7 @@ fn command_line(arguments: &RunArguments, plan: &Plan) -> String {
         }
     }
     let is_repeated = |key: &str| {
-        let others = ["plan", "slo", "fail_fast", "expect"];
+        let others = ["plan", "slo", "known", "fail_fast", "expect"];
         PLAN_FLAGS.contains(&key) || SERVER_FLAGS.contains(&key) || others.contains(&key)
     };
     format!("run {}", given.to_shell_line(&flags::RUN, is_repeated))
@@ -366,7 +396,7 @@ mod tests {
         let ours = draw(&arguments).unwrap();
         let target = |name: &str| by_name(name, &ServerBuild::default()).unwrap();
         let theirs = adapt_to_target(ours.clone(), &arguments, &*target("ovsdb")).unwrap();
-        assert!(theirs.target.is_some() && theirs.bounds.is_none());
+        assert!(theirs.target.is_some() && theirs.bounds != ours.bounds);
         let again = adapt_to_target(theirs, &arguments, &*target(BUNDLED)).unwrap();
         assert!(again.target.is_none() && again.bounds.is_some());
         assert_eq!(again.bounds, ours.bounds);
@@ -454,13 +484,13 @@ mod tests {
         let arguments = parse("whitewater run --time 60s --seed 7");
         let plan = draw(&arguments).unwrap();
         assert_eq!(plan.requirements.fault_kinds, ["kill", "partition", "pause"]);
-        assert_eq!(plan.extras, ["link", "membership", "transfer", "disk"]);
+        assert_eq!(plan.extras, ["link", "membership", "transfer", "power", "disk", "clock"]);
         assert!(plan.server_settings.is_some());
         let again = parse(&format!("whitewater {}", command_line(&arguments, &plan)));
         assert_eq!(draw(&again).unwrap(), plan);
         // Another target keeps only the extras that it supports.
-        let etcd = by_name("etcd", &ServerBuild::default()).unwrap();
-        let theirs = adapt_to_target(plan, &arguments, &*etcd).unwrap();
+        let nats = by_name("nats", &ServerBuild::default()).unwrap();
+        let theirs = adapt_to_target(plan, &arguments, &*nats).unwrap();
         assert_eq!(theirs.extras, ["link", "disk"]);
         assert_eq!(theirs.validate(), Ok(()));
         let narrow = draw(&parse("whitewater run --time 60s --seed 7 --faults kill")).unwrap();

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
-use whitewater_checker::fault::{FaultRecord, FaultStatus};
+use whitewater_checker::fault::{FaultRecord, FaultStatus, OUT_OF_TIME};
 
 use super::trigger::{Trigger, TriggerKind};
 use super::*;
@@ -29,6 +29,10 @@ struct FakeBackend {
     rules: BTreeMap<DirectedLink, Rule>,
     starts: Vec<(u64, u32)>,
     warps: Vec<(u32, ClockChange)>,
+    /// The time from which each node acknowledges writes.
+    writes_from_ms: BTreeMap<u32, u64>,
+    /// The nodes that have panicked, each with the number of restarts after which it panics again.
+    broken_starts: BTreeMap<u32, usize>,
 }
 
 impl FakeBackend {
@@ -69,6 +73,16 @@ impl FaultBackend for FakeBackend {
 
     fn leaders_since(&self, _since_ns: u64) -> Vec<LeaderChange> {
         Vec::new()
+    }
+
+    fn acknowledged_writes(&self) -> BTreeMap<u32, u64> {
+        let since = self.writes_from_ms.iter().filter(|(_, at_ms)| **at_ms * MS <= self.now_ns);
+        since.map(|(node, _)| (*node, self.now_ns)).collect()
+    }
+
+    fn failure(&self, node: u32) -> Option<String> {
+        let starts = self.starts.iter().filter(|(_, it)| *it == node).count();
+        self.broken_starts.get(&node).filter(|broken| starts <= **broken).map(|_| "panicked".into())
     }
 
     fn process(&self, node: u32) -> ProcessState {
@@ -431,4 +445,48 @@ fn the_healer_undoes_all_active_faults() {
     assert_eq!(healer.failures, [""; 0]);
     assert!([1, 2, 3].iter().all(|node| backend.is_up(*node)));
     assert!(backend.rules.values().all(|rule| *rule == Rule::Pass));
+}
+
+#[test]
+fn a_fault_lasts_until_another_node_acknowledges_a_write() {
+    let until_failover = Some(UntilFailover { after_ms: 100, within_ms: 5_000 });
+    let fault = PlannedFault { until_failover, ..planned(1, "pause-leader", (0, 300)) };
+    for (writer, from_ms, healed_ms) in [(2, 1_000, 1_100), (2, 50, 300), (1, 1_000, 5_000)] {
+        let backend = FakeBackend { writes_from_ms: [(writer, from_ms)].into(), ..FakeBackend::default() };
+        let (_, records) = execute_on(backend, std::slice::from_ref(&fault), &[]);
+        assert_eq!(times(&records[0]), (0, healed_ms), "{:?}", records[0]);
+    }
+}
+
+#[test]
+fn optional_faults_are_left_out_when_slow_restarts_have_used_up_their_time() {
+    let kill = |id: u32| PlannedFault { optional: true, ..planned(id, "kill-follower", (u64::from(id) * 500, 100)) };
+    let faults: Vec<_> = (1..=20).map(kill).chain([planned(21, "pause-leader", (10_500, 100))]).collect();
+    let (backend, records) = execute_on(FakeBackend { starts_ms: 2_000, ..FakeBackend::default() }, &faults, &[]);
+    let out_of_time = FaultStatus::Skipped { reason: OUT_OF_TIME.into() };
+    assert_eq!(records.iter().filter(|it| it.status == out_of_time).count(), 15, "{records:?}");
+    let last = records.last().unwrap();
+    assert!(last.id == 21 && last.effective && backend.now_ns < 15_000 * MS, "{last:?}");
+}
+
+#[test]
+fn a_panicked_node_is_restarted_with_growing_pauses_until_it_is_hopeless() {
+    for (broken_starts, restarts_ms) in [(1, &[401, 1_203][..]), (9, &[401, 1_203, 2_805, 6_007])] {
+        let mut backend = FakeBackend { broken_starts: [(2, broken_starts)].into(), ..FakeBackend::default() };
+        let (mut supervisor, mut active) = (supervisor::Supervisor::default(), ActiveActs::default());
+        for at_ms in 0..20_000 {
+            backend.now_ns = at_ms * MS;
+            supervisor.step(&mut backend, &mut active);
+        }
+        assert_eq!(backend.starts.iter().map(|(at_ms, _)| *at_ms).collect::<Vec<_>>(), restarts_ms);
+        assert_eq!(active.given_up.contains(&2), broken_starts > 1);
+    }
+}
+
+#[test]
+fn a_node_that_has_failed_is_not_recorded_as_answering() {
+    let backend = FakeBackend { broken_starts: [(1, 9)].into(), ..FakeBackend::default() };
+    let (_, records) = execute_on(backend, &[planned(1, "kill-leader", (0, 100))], &[]);
+    assert!(!records[0].effects.concat().contains("answered"), "{:?}", records[0]);
+    assert_eq!(records[0].healed_at_ns, None);
 }

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use whitewater_checker::MILLISECOND;
 use whitewater_checker::event::{Event as HistoryEvent, EventType};
-use whitewater_raft::event::{Event, Record, Role};
+use whitewater_checker::raft_event::{EventKind, EventRecord};
+use whitewater_raft::event::{Record, Role};
 use whitewater_target::NodeStatus;
 
 use crate::cluster::FileChange;
@@ -51,22 +52,23 @@ impl TriggerEvent {
             .then(|| Self::new(event.time_ns, node, TriggerEventKind::Served))
     }
 
-    /// Derives a trigger event from a trace record.
-    pub(crate) fn from_trace(record: &Record) -> Option<Self> {
-        let own = record.node;
-        let (node, what) = match &record.event {
-            Event::Campaign { .. } => (own, TriggerEventKind::Campaigned),
-            Event::Vote { .. } => (own, TriggerEventKind::Voted),
-            Event::Leader { .. } => (own, TriggerEventKind::Led { term: record.term }),
-            Event::Append { .. } if record.role == Role::Leader => {
-                (own, TriggerEventKind::Appended)
+    /// Derives a trigger event from a Raft event. `leader` is the node that is known to lead, for
+    /// events that do not state their node's role.
+    pub(crate) fn from_raft_event(record: &EventRecord, leader: Option<u32>) -> Option<Self> {
+        let (own, event) = (record.node, &record.event);
+        let leads = event.role.map_or(leader.map(u64::from) == Some(own), |it| it == Role::Leader);
+        let (node, kind) = match event.kind {
+            EventKind::PreVote | EventKind::Campaign => (own, TriggerEventKind::Campaigned),
+            EventKind::Vote => (own, TriggerEventKind::Voted),
+            EventKind::Leader => (own, TriggerEventKind::Led { term: event.term? }),
+            EventKind::Append if leads => (own, TriggerEventKind::Appended),
+            EventKind::SnapshotSent => {
+                (event.peer?, TriggerEventKind::SnapshotSent { from: own.try_into().ok()? })
             }
-            Event::SnapshotSent { to, .. } => {
-                (*to, TriggerEventKind::SnapshotSent { from: own.try_into().ok()? })
-            }
-            // Older server builds do not trace the sending of a snapshot.
-            Event::SnapshotInstalled { .. } => (own, TriggerEventKind::SnapshotInstalled),
-            Event::Commit { matched, .. } => {
+            // Not every source has the sending of a snapshot.
+            EventKind::SnapshotInstalled => (own, TriggerEventKind::SnapshotInstalled),
+            EventKind::Commit => {
+                let matched = event.matched.as_ref()?;
                 let (_, most) = matched.iter().find(|(node, _)| *node == own)?;
                 let behind = matched.iter().filter(|(_, index)| index < most);
                 let (node, least) = behind.min_by_key(|(_, index)| *index)?;
@@ -74,7 +76,12 @@ impl TriggerEvent {
             }
             _ => return None,
         };
-        Some(Self::new(record.time_ns, node.try_into().ok()?, what))
+        Some(Self::new(record.time_ns, node.try_into().ok()?, kind))
+    }
+
+    /// Derives a trigger event from a record of the bundled server's trace.
+    pub(crate) fn from_trace(record: &Record) -> Option<Self> {
+        Self::from_raft_event(&record.into(), None)
     }
 
     /// Describes the event, as in `n2 led term 7` or `a status poll showed that n2 led term 7`.
@@ -223,6 +230,8 @@ impl BurstDetector {
 
 #[cfg(test)]
 mod tests {
+    use whitewater_checker::raft_event::{RaftEvent, Source};
+    use whitewater_raft::event::Event;
     use whitewater_raft::{Chain, Position};
 
     use super::*;
@@ -306,6 +315,15 @@ mod tests {
             traffic.record(ms(at * 10), (1, 3), 50_000);
         }
         assert_eq!(traffic.record(ms(300), (1, 3), 50_000), None);
+    }
+
+    #[test]
+    fn an_append_without_a_role_counts_only_on_the_known_leader() {
+        let append = RaftEvent::new(EventKind::Append);
+        let record = EventRecord::new((2, 1), (Source::Trace, 1), (4, 5), append);
+        let detected = |leader| TriggerEvent::from_raft_event(&record, leader).map(|it| it.kind);
+        assert_eq!(detected(Some(2)), Some(TriggerEventKind::Appended));
+        assert_eq!((detected(Some(1)), detected(None)), (None, None));
     }
 
     #[test]

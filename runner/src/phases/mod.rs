@@ -6,7 +6,6 @@
 //! queue.
 
 use std::collections::BTreeMap;
-use std::mem;
 use std::path::PathBuf;
 
 use whitewater_checker::MILLISECOND;
@@ -131,6 +130,8 @@ pub(crate) enum PhaseCommand {
     /// Abort the clients that are still busy. Their operations get no completion, so the outcomes
     /// are unknown.
     AbortClients,
+    /// Try to make this node the leader.
+    Lead(u32),
     /// Poll every member once more for its final status.
     Poll,
 }
@@ -154,10 +155,14 @@ pub(crate) struct Phases<'a> {
     /// The status fields that the target reports. Conditions on other fields are skipped.
     reported: StatusFields,
     /// The source of the timeouts.
-    timing: Timing,
+    pub(crate) timing: Timing,
     /// The quiet period between the final writes and the final reads. It lets delayed updates
     /// arrive, so that nodes that still differ have really diverged.
     pub(crate) rest_ns: u64,
+    /// Whether each node is made the leader before the final reads through it.
+    pub(crate) rotates_leader: bool,
+    /// The number of final reads that have failed.
+    unread: usize,
     /// The number of successful operations, and the time of the latest one.
     served: (u64, u64),
     is_cut_short: bool,
@@ -211,6 +216,8 @@ impl<'a> Phases<'a> {
             reported: tells,
             timing,
             rest_ns: 0,
+            rotates_leader: false,
+            unread: 0,
             served: (0, 0),
             is_cut_short: false,
             awaited: Awaited::Beginning,
@@ -294,15 +301,10 @@ impl<'a> Phases<'a> {
                 })
             }
             Awaited::Changes => {
-                let (unchanged, until_ns) = (unanswered(shared), now_ns + self.rest_ns);
-                (self.awaited, self.until_ns) = (Awaited::Rest(unchanged), until_ns);
-                self.final_reads(unchanged, now_ns, shared)
+                self.next_reader(unanswered(shared), now_ns + self.rest_ns, now_ns, shared)
             }
             Awaited::Rest(unchanged) => self.final_reads(unchanged, now_ns, shared),
-            Awaited::Reads(unchanged) => {
-                self.note_missing(unchanged, unanswered(shared));
-                Some(self.quiesce(now_ns, shared, history))
-            }
+            Awaited::Reads(unchanged) => self.after_reads(unchanged, now_ns, shared, history),
             Awaited::Agreement => {
                 let is_settled = sight.view.is_settled(sight.nodes.len(), now_ns);
                 self.poll(is_settled || !self.reported.applied, is_late)
@@ -492,6 +494,30 @@ impl<'a> Phases<'a> {
         self.order(PhaseCommand::Work(Some(FINAL_OPERATION_DEADLINE_NS)), next, until_ns)
     }
 
+    /// Prepares the next final reads, which start at `from_ns`.
+    fn next_reader(&mut self, unchanged: usize, from_ns: u64, now_ns: u64, shared: &mut SharedWorkload) -> Option<Step> {
+        (self.awaited, self.until_ns) = (Awaited::Rest(unchanged), from_ns);
+        match self.reads.first().and_then(|read| read.node).filter(|_| self.rotates_leader) {
+            Some(node) => Some(Step::Do(PhaseCommand::Lead(node))),
+            None => self.final_reads(unchanged, now_ns, shared),
+        }
+    }
+
+    fn after_reads(
+        &mut self,
+        unchanged: usize,
+        now_ns: u64,
+        shared: &mut SharedWorkload,
+        history: &mut impl HistoryWriter,
+    ) -> Option<Step> {
+        self.unread += unanswered(shared);
+        if !self.reads.is_empty() {
+            return self.next_reader(unchanged, now_ns, now_ns, shared);
+        }
+        self.note_missing(unchanged, self.unread);
+        Some(self.quiesce(now_ns, shared, history))
+    }
+
     fn final_reads(
         &mut self,
         unchanged: usize,
@@ -501,7 +527,8 @@ impl<'a> Phases<'a> {
         if now_ns < self.until_ns {
             return None;
         }
-        let reads = mem::take(&mut self.reads);
+        let node = self.reads.first().and_then(|read| read.node);
+        let reads = self.reads.extract_if(.., |it| !self.rotates_leader || it.node == node).collect();
         Some(self.sweep(reads, Awaited::Reads(unchanged), now_ns, shared))
     }
 
@@ -559,7 +586,7 @@ impl<'a> Phases<'a> {
     /// than a recovery can take.
     fn give_up_reason(&self, sight: &PhaseInput) -> Option<String> {
         if sight.has_lost_majority {
-            return Some("so many servers exited on their own that no majority was left".into());
+            return Some("so many servers failed and did not recover that no majority was left".into());
         }
         let patience_ms = if matches!(self.awaited, Awaited::Plan(_)) {
             let longest_ms = self.plan.faults.iter().map(|fault| fault.duration_ms).max();

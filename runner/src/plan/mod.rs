@@ -24,17 +24,18 @@ use serde_json::Value;
 use whitewater_checker::LivenessBounds;
 use whitewater_checker::fault::Scope;
 use whitewater_checker::objectives::Objective;
+use whitewater_checker::ranking::KnownFinding;
 use whitewater_checker::run_folder::plan::SCHEMA_VERSION;
 use whitewater_checker::target::TargetOutline;
 use whitewater_checker::version::Newer;
 
-use crate::nemesis::{AdminSupport, CUSTOM, PlannedFault, Requirement, SWAP, SWAP_NEXT, family, find};
+use crate::nemesis::{AdminSupport, CUSTOM, Family, PlannedFault, Requirement, SWAP, SWAP_NEXT, family, find};
 use crate::timing::Timing;
 pub(crate) use crate::workload::WorkloadPlan;
 use pools::ClusterTraits;
 use requirements::PassCriteria;
 use schedule::Schedule;
-pub(crate) use server_settings::{ELECTIONS, Elections, SEGMENT_BYTES, ServerSettings};
+pub(crate) use server_settings::{ELECTIONS, Elections, SEGMENT_BYTES, ServerSettings, snapshot_interval};
 
 /// How long a node is down during a rolling upgrade. Like a real restart, it is shorter than an
 /// election.
@@ -80,6 +81,9 @@ pub(crate) struct Plan {
     /// The service-level objectives that the run must meet.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) objectives: Vec<Objective>,
+    /// The findings that the run looks past.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) known: Vec<KnownFinding>,
     /// Disables the simulator's background faults. This has no effect on real runs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_calm: bool,
@@ -189,6 +193,7 @@ impl Plan {
             target: None,
             bounds: None,
             objectives: Vec::new(),
+            known: Vec::new(),
             is_calm: false,
             provisional: None,
         };
@@ -252,9 +257,14 @@ impl Plan {
 
     /// Whether the plan has, or may still get, a fault with this requirement.
     pub(crate) fn needs(&self, needs: Requirement) -> bool {
+        self.may_have(|family| family.needs == needs)
+    }
+
+    /// Whether the plan has, or may still get, a fault of such a family.
+    pub(crate) fn may_have(&self, is_it: impl Fn(&Family) -> bool) -> bool {
         let planned = self.faults.iter().filter_map(|it| Some(find(&it.fault)?.0));
         let possible = self.extras.iter().filter(|_| self.provisional.is_some());
-        planned.chain(possible.filter_map(|name| family(name))).any(|family| family.needs == needs)
+        planned.chain(possible.filter_map(|name| family(name))).any(is_it)
     }
 
     fn cluster(&self) -> ClusterTraits {
@@ -353,6 +363,16 @@ impl Plan {
         for objective in objectives {
             if !self.objectives.contains(objective) {
                 self.objectives.push(objective.clone());
+            }
+        }
+        self
+    }
+
+    /// Adds findings that the run looks past.
+    pub(crate) fn with_known(mut self, known: impl Iterator<Item = KnownFinding>) -> Self {
+        for finding in known {
+            if !self.known.iter().any(|it| it.signature == finding.signature) {
+                self.known.push(finding);
             }
         }
         self

@@ -79,6 +79,12 @@ const USUAL_MIN_MS: u64 = 300;
 /// The minimum election timeout in generated settings: three heartbeats.
 const TIMEOUT_MIN_MS: u64 = 150;
 
+/// The value of `{snapshot_entries}` in a target file. It is small, so that a node that was down needs
+/// a snapshot.
+pub(crate) fn snapshot_interval(seed: u64) -> u64 {
+    100 << SeededRng::new(seed, PURPOSE).below(4)
+}
+
 const fn once() -> u64 {
     1
 }

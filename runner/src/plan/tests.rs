@@ -6,8 +6,8 @@ use whitewater_checker::run_folder::{PLAN, PlanOutline, write_json};
 use whitewater_checker::strength::FamilyMinimum;
 
 use super::*;
-use crate::nemesis::{Targeting, TriggerKind, default_families, family_names};
-use crate::timing::Timing;
+use crate::nemesis::{Targeting, default_families, family_names};
+use crate::timing::{Samples, Timing};
 
 fn plan(seed: u64, nodes: u32, time_ms: u64) -> Plan {
     let families = default_families();
@@ -78,12 +78,32 @@ timing: Timing::default(),
 }
 
 fn known(nodes: u32) -> ClusterTraits {
-    ClusterTraits { nodes, reports_leader: true, timing: Timing::default() }
+    let (admin, timing) = (AdminSupport::default(), Timing::default());
+    ClusterTraits { nodes, clients: 10, reports_leader: true, admin, timing }
+}
+
+/// The plan for a third-party server with every family, after its opening has measured this speed.
+fn measured(seed: u64, nodes: u32, (election_ms, boot_ms): (u64, u64)) -> Plan {
+    let extras = ["link", "membership", "transfer", "power", "disk", "clock", "custom"];
+    let rejoin = whitewater_target::Rejoin::AddThenStartEmpty;
+    let features = TargetFeatures {
+        admin: AdminSupport { reports_progress: false, transfers_to_any: false, rejoin },
+        custom_faults: vec!["compact".into(), "defragment".into()],
+        is_timing_estimated: true,
+    };
+    let (extras, usual) = (extras.map(str::to_owned).to_vec(), settings(nodes, 60_000, default_families()));
+    let plan = Plan::new(PlanSettings { seed, extras, features, ..usual }).unwrap();
+    let samples = Samples { elections_ms: vec![election_ms], restarts_ms: vec![boot_ms] };
+    let opening = plan.settled_faults().to_vec();
+    let opening_ms = opening.last().unwrap().end_ms() + 3 * election_ms + 3 * boot_ms;
+    plan.completed(&opening, opening_ms, Timing::default().measured(&samples))
 }
 
 /// Every set of up to three families, and the set of all. Larger sets combine in the same way.
 fn all_sets() -> impl Iterator<Item = Vec<String>> {
-    let names = family_names();
+    let mut names = family_names();
+    // This family needs a target file.
+    names.retain(|name| *name != CUSTOM.name);
     let all = (1u32 << names.len()) - 1;
     (0..=all).filter(move |set| set.count_ones() <= 3 || *set == all).map(move |set| {
         let chosen = names.iter().enumerate().filter(|(at, _)| set & (1 << at) != 0);
@@ -113,7 +133,7 @@ fn the_minimum_time_fits_all_required_faults_for_every_seed() {
     for families in all_sets() {
         // No fault needs more than five nodes.
         for nodes in [1, 2, 3, 4, 5, 15] {
-            let Ok(least_ms) = schedule::least_ms(known(nodes), &families) else {
+            let Ok(least_ms) = known(nodes).pools(&families).map(|it| opening::least_ms(known(nodes), &it)) else {
                 let refused = Plan::new(settings(nodes, 600_000, families.clone())).unwrap_err();
                 assert!(refused.contains("needs more nodes"), "{refused}");
                 continue;
@@ -138,20 +158,6 @@ fn the_minimum_time_fits_all_required_faults_for_every_seed() {
     }
 }
 
-/// The minimum is tight: with 10% less time, some seed misses a required fault.
-#[test]
-fn less_than_the_minimum_time_misses_a_fault_for_some_seed() {
-    let families = default_families();
-    for nodes in [3, 4, 5] {
-        let short_ms = schedule::least_ms(known(nodes), &families).unwrap() * 9 / 10;
-        let lacks = (0..500).any(|seed| {
-            let faults = schedule::faults(seed, known(nodes), short_ms, (&families, &[])).unwrap();
-            missing(&Plan { faults, ..plan(seed, nodes, 20_000) }) != [""; 0]
-        });
-        assert!(lacks, "{nodes} nodes, {short_ms} ms");
-    }
-}
-
 #[test]
 fn a_short_time_is_rejected_with_the_minimum() {
     for (nodes, time_ms) in [(5, 2_000), (4, 3_000), (5, 5_000)] {
@@ -171,7 +177,7 @@ fn a_short_time_is_rejected_with_the_minimum() {
 fn a_plan_file_gets_the_requirements_of_its_families() {
     let mut short = plan(1, 5, 20_000);
     short.faults.truncate(1);
-    short.requirements = Requirements::default();
+    short.requirements = PassCriteria::default();
     let completed = short.clone().with_family_requirements().unwrap();
     assert_eq!(completed.requirements.fault_kinds, ["kill", "partition", "pause"]);
     assert_eq!(completed.requirements.families.len(), 3);
@@ -232,14 +238,15 @@ fn holds_for_ms(plan: &Plan, is_it: impl Fn(&[&PlannedFault]) -> bool) -> u64 {
 }
 
 #[test]
-fn required_faults_do_not_overlap_and_all_end_within_the_phase() {
+fn required_faults_do_not_overlap_and_the_others_end_within_the_phase() {
     for seed in 0..200 {
         for time_ms in [7_250, 8_000, 20_000, 60_000] {
             let plan = plan(seed, 5, time_ms);
-            for pair in plan.faults[..7.min(plan.faults.len())].windows(2) {
+            let (opening, rest) = plan.faults.split_at(7);
+            for pair in opening.windows(2) {
                 assert!(span(&pair[0]).end + 500 <= pair[1].at_ms, "seed {seed}");
             }
-            assert!(plan.faults.iter().all(|fault| span(fault).end <= time_ms));
+            assert!(rest.iter().all(|fault| span(fault).end <= time_ms));
             assert!(plan.faults.is_sorted_by_key(|fault| fault.at_ms), "seed {seed}");
         }
     }
@@ -289,118 +296,76 @@ fn extras_change_neither_the_requirements_nor_the_minimum_time() {
 fn every_sequence_is_usable_with_its_families() {
     let scenes = |is_led, nodes, families: &[String]| {
         let cluster = ClusterTraits { reports_leader: is_led, ..known(nodes) };
-        let usable = schedule::sequences(&schedule::pools(families, cluster).unwrap(), cluster);
-        usable.concat().len()
+        Schedule::new(1, cluster, &cluster.pools(families).unwrap()).sequences().concat().len()
     };
     let every = sequences::SEQUENCES.iter().map(|scenes| scenes.len()).sum::<usize>();
     let usual = default_families();
-    let others = ["clock", "disk", "link", "membership", "transfer"].map(str::to_owned);
+    let others = ["clock", "disk", "link", "membership", "transfer", "power"].map(str::to_owned);
     let all = [&usual[..], &others].concat();
     assert_eq!(scenes(true, 5, &all), every);
-    assert_eq!(scenes(true, 3, &all), every - 1, "a ring of three nodes cuts no link");
+    assert_eq!(scenes(true, 3, &all), every - 2, "three nodes have no ring and no minority of two");
     assert_eq!(scenes(false, 3, &usual), scenes(true, 5, &usual));
     assert_eq!(scenes(true, 2, &["kill".to_owned()]), 0, "a two-node cluster cannot spare a node");
-    assert_eq!(scenes(true, 5, &["kill".to_owned()]), 5);
+    assert_eq!(scenes(true, 5, &["kill".to_owned()]), 6);
 }
 
 #[test]
-fn on_slow_servers_nodes_that_were_away_die_again_as_they_catch_up() {
-    let kills = |election_ms, seed| {
-        let timing = Timing { election_ms, isolation_ms: 9_000, restart_ms: 30_000 };
-        let settings = settings(3, 120_000, default_families());
-        let plan = Plan::new(PlanSettings { seed, timing, ..settings }).unwrap();
-        let on = |it: &PlannedFault| it.trigger.map(|trigger| trigger.on);
-        let is_it = |it: &&PlannedFault| {
-            it.fault == "kill-follower" && on(it) == Some(TriggerKind::CatchUp)
-        };
-        plan.faults.iter().filter(is_it).count()
-    };
-    for seed in 0..20 {
-        let (slow, usual) = (kills(2_000, seed), kills(700, seed));
-        assert!(slow >= 5 && usual == 0, "seed {seed}: {slow}, {usual}");
+fn every_run_opens_with_a_leader_fault_and_requires_three_failovers_and_a_majority_kill() {
+    for (seed, nodes) in (0..50).flat_map(|seed| [(seed, 3), (seed, 5)]) {
+        let plan = plan(seed, nodes, 8_000);
+        assert!(plan.faults[0].until_failover.is_some() && plan.faults[0].at_ms <= 400);
+        let required = plan.requirements.faults.iter().map(|it| (it.fault.as_str(), it.failover));
+        let failovers = ["kill-leader", "pause-leader", "partition-leader-with-clients"];
+        assert!(required.clone().eq(failovers.map(|it| (it, true)).into_iter().chain([("kill-majority", false)])));
+        for (slug, failover) in required {
+            let is_it = |it: &PlannedFault| it.fault == slug && !it.optional && it.until_failover.is_some() == failover;
+            assert!(plan.faults.iter().any(is_it), "seed {seed}: {slug}");
+        }
     }
 }
 
 #[test]
-fn slow_servers_begin_with_a_volley_of_kills_where_there_is_time() {
-    let volley = |election_ms, nodes, time_ms, families: &str, seed| {
-        let timing = Timing { election_ms, isolation_ms: 9_000, restart_ms: 30_000 };
-        let settings = settings(nodes, time_ms, families.split(',').map(str::to_owned).collect());
-        let plan = Plan::new(PlanSettings { seed, timing, ..settings }).unwrap();
-        assert_eq!(missing(&plan), [""; 0]);
-        let is_quick = |it: &&PlannedFault| it.fault == "kill-follower" && it.duration_ms <= 200;
-        plan.faults.iter().take_while(is_quick).count()
+fn a_fault_is_required_only_if_the_cluster_and_the_families_allow_it() {
+    let required = |nodes, clients, families: &str, reports_leader| {
+        let workload = WorkloadPlan { clients, rate: 0, ..WorkloadPlan::for_tests() };
+        let usual = settings(nodes, 20_000, families.split(',').map(str::to_owned).collect());
+        let plan = Plan::new(PlanSettings { workload, reports_leader, ..usual }).unwrap();
+        plan.requirements.faults.into_iter().map(|it| it.fault).collect::<Vec<_>>().join(",")
     };
-    for seed in 0..20 {
-        for time_ms in [60_000, 600_000] {
-            let kills = volley(3_000, 3, time_ms, "kill,pause,partition", seed);
-            assert!((18..=28).contains(&kills), "seed {seed}: {kills}");
-        }
-        assert_eq!(volley(3_000, 3, 15_000, "kill,pause,partition", seed), 0, "no time");
-        assert_eq!(
-            volley(3_000, 3, 60_000, "pause,partition", seed),
-            0,
-            "kills were not requested"
-        );
-        assert_eq!(volley(3_000, 2, 60_000, "kill", seed), 0, "no node to spare");
-        assert_eq!(
-            volley(700, 3, 60_000, "kill", seed),
-            0,
-            "a fast server gets enough kills anyway"
-        );
+    assert_eq!(required(3, 10, "pause,link", true), "pause-leader");
+    assert_eq!(required(3, 2, "partition", true), "partition-isolate-leader");
+    assert_eq!(required(3, 10, "kill,pause", false), "kill-random-majority");
+    assert_eq!(required(2, 10, "kill,pause", true), "");
+}
+
+#[test]
+fn a_slow_server_gets_every_family_and_several_leader_partitions_within_the_time() {
+    for (seed, nodes) in (0..100).flat_map(|seed| [(seed, 3), (seed, 5)]) {
+        let plan = measured(seed, nodes, (1_500, 500));
+        assert_eq!((plan.validate(), &plan.provisional), (Ok(()), &None));
+        assert!(plan.extras.len() >= 6, "seed {seed}: {:?}", plan.extras);
+        let cuts_leader_off = |it: &&PlannedFault| {
+            let (family, fault) = find(&it.fault).unwrap();
+            let is_long = it.duration_ms > 1_500 || it.until_failover.is_some();
+            family.name == "partition" && fault.victims.has_leader == Some(true) && is_long
+        };
+        assert!(plan.faults.iter().filter(cuts_leader_off).count() >= 3, "seed {seed}");
+        let kills = plan.faults.iter().filter(|it| it.fault == "kill-follower").count();
+        assert!(kills >= 8 && 2 * kills < plan.faults.len(), "seed {seed}: {kills} of {}", plan.faults.len());
+        assert!(plan.faults.iter().all(|it| it.end_ms() <= plan.time_ms));
     }
 }
 
-/// For each fault that hits the leader and keeps a majority: its duration, and whether it is a
-/// kill.
-fn leader_hits(plan: &Plan) -> impl Iterator<Item = (u64, bool)> {
-    plan.faults.iter().filter_map(|planned| {
-        let (family, fault) = find(&planned.fault).unwrap();
-        let is_it = fault.victims.has_leader == Some(true) && fault.victims.keeps_quorum;
-        is_it.then_some((planned.duration_ms, family.name == "kill"))
-    })
-}
-
-/// Election times, each with the shortest possible run of three families, in milliseconds.
-const SERVERS: [(u64, u64); 4] = [(300, 3_270), (1_000, 7_400), (3_000, 9_400), (8_000, 14_400)];
-
 #[test]
-fn every_run_keeps_a_leader_away_for_an_election_and_has_one_back_at_once() {
-    for (election_ms, least_ms) in SERVERS {
-        let timing =
-            Timing { election_ms, isolation_ms: 9_000.max(3 * election_ms), restart_ms: 30_000 };
-        let with = |seed, time_ms| {
-            let settings = settings(3, time_ms, default_families());
-            Plan::new(PlanSettings { seed, timing, ..settings })
-        };
-        let refused = with(1, least_ms - 1).unwrap_err();
-        let expected_end = format!("use at least --time {}s", least_ms as f64 / 1_000.0);
-        assert!(
-            refused.ends_with(&expected_end) && refused.contains("must outlast an election"),
-            "{refused}"
-        );
-        let mut kills = [0; 3];
-        for seed in 0..200 {
-            for time_ms in [least_ms, 20_000, 30_000, 60_000] {
-                let plan = with(seed, time_ms).unwrap();
-                assert!(plan.requirements.leader_replaced);
-                assert_eq!(missing(&plan), [""; 0], "{election_ms}, seed {seed}");
-                let away_ms =
-                    if time_ms < 30_000 { election_ms } else { timing.isolation_ms * 2 / 3 };
-                let is_replaced = leader_hits(&plan).any(|(lasts_ms, _)| lasts_ms >= away_ms);
-                assert!(is_replaced, "{election_ms}, seed {seed}, {time_ms}");
-                let is_back =
-                    leader_hits(&plan).any(|(lasts_ms, is_kill)| is_kill && lasts_ms <= 200);
-                assert!(is_back || time_ms == least_ms, "{election_ms}, seed {seed}, {time_ms}");
-            }
-            for (lasts_ms, _) in
-                leader_hits(&with(seed, 60_000).unwrap()).filter(|(_, is_kill)| *is_kill)
-            {
-                let kind = [lasts_ms <= 200, lasts_ms < election_ms, true];
-                kills[kind.iter().position(|is_it| *is_it).unwrap()] += 1;
-            }
+fn no_fault_overlaps_a_membership_change_if_nodes_rejoin_empty() {
+    for seed in 0..100 {
+        let faults = measured(seed, 5, (300, 50)).faults;
+        for change in faults.iter().filter(|it| it.fault.starts_with("membership")) {
+            let overlaps = |it: &&PlannedFault| it.at_ms < change.end_ms() && change.at_ms < it.end_ms();
+            assert_eq!(faults.iter().filter(overlaps).count(), 1, "seed {seed}: {change:?}");
         }
-        assert!(kills.iter().all(|count| *count >= 20), "{election_ms}: {kills:?}");
+        let names: BTreeSet<_> = faults.iter().filter_map(|it| it.name.as_deref()).collect();
+        assert_eq!(names, ["compact", "defragment"].into());
     }
 }
 

@@ -119,8 +119,8 @@ fn unavailable_reason(order: &RunConfig, stage: &RunContext, family: &Family) ->
         Requirement::Proxies if stage.cannot_partition() => Some(format!(
             "traffic between the nodes of `{name}` cannot be intercepted on this machine"
         )),
-        Requirement::Syncs => stage.no_disks.clone(),
-        _ => None,
+        _ if order.plan.may_have(|it| it.name == family.name) => None,
+        _ => stage.dropped.get(family.name).cloned().or_else(|| family.omitted_reason(&*stage.target)),
     }
 }
 

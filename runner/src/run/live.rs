@@ -7,26 +7,29 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::Context;
+use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use whitewater_checker::certainty::{Certainty, Look};
 use whitewater_checker::fault::Scope;
-use whitewater_checker::run_folder::TRACES;
 use whitewater_checker::{Options, check_run};
 use whitewater_server::clock::monotonic_ns;
 
+use super::fault_phase::FaultPhase;
 use super::setup::RunContext;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, node_name};
 use crate::error_message::{failed, target_file_hint};
 use crate::exit::Exit;
 use crate::flags::ANY;
-use crate::nemesis::{FaultUpdate, Injector, PlannedFault, find};
+use crate::nemesis::FaultUpdate;
 use crate::observe::ClusterView;
 use crate::phases::{Ending, PhaseCommand, PhaseInput, PhaseLog, Phases, Step};
 use crate::plan::Plan;
 use crate::progress::{Progress, ProgressSnapshot};
+use crate::record::HistoryWriter;
+use crate::timing::Timing;
 use crate::workload::ClientPool;
 
 /// The polling interval while waiting for a condition.
@@ -47,18 +50,19 @@ pub(super) async fn live(
     let (crew, nemesis) = (stage.crew(plan), JoinSet::new());
     let (certain, mut sentinel) = (Arc::<OnceLock<String>>::default(), JoinSet::new());
     if let Some(enough) = enough {
-        let replaces = |planned: &PlannedFault| {
-            find(&planned.fault).is_some_and(|(family, _)| family.scope == Scope::Members)
-        };
-        let certainty = Certainty::new(plan.faults.iter().any(replaces));
+        let certainty = Certainty::new(plan.may_have(|family| family.scope == Scope::Members));
         let (folder, enough) = (stage.folder.path.clone(), enough.to_owned());
         sentinel.spawn(check_continuously(folder, enough, certainty, certain.clone()));
     }
-    let mut run = Run { plan, stage, progress, crew, nemesis, healed: None, certain, news, inbox };
+    let (healed, supervisor) = (None, JoinSet::new());
+    let mut run = Run { plan, stage, progress, crew, nemesis, supervisor, healed, certain, news, inbox };
     let mut recorder = stage.recorder.clone();
     let mut last_tick = Instant::now();
     loop {
         run.poll_nemesis(&mut phases.log);
+        if let Some(measured) = stage.measured.get() {
+            phases.timing = measured.limits;
+        }
         let (sight, begun) = (run.observe(phases.awaits_nodes()), phases.log.phases.len());
         let step = run.crew.with_shared(|shared| phases.step(sight, shared, &mut recorder));
         if let Some((phase, _)) = phases.log.phases.get(begun) {
@@ -93,9 +97,9 @@ pub(super) async fn tear_down(stage: &RunContext, log: &mut PhaseLog) -> Vec<Str
         .iter()
         .map(|node| format!("n{node} had to be killed, because it did not shut down in time"));
     log.notes.extend(notes);
-    let (cluster, patterns) = (stage.cluster.clone(), stage.profile.panics.clone());
+    let cluster = stage.cluster.clone();
     // Reading long logs can block for a while.
-    let complaints = tokio::task::spawn_blocking(move || cluster.finish_log_scan(&patterns)).await;
+    let complaints = tokio::task::spawn_blocking(move || cluster.finish_output()).await;
     if let Some(dialled) = &stage.dialled {
         stage.recorder.event(dialled.fact().event());
     }
@@ -158,6 +162,8 @@ struct Run<'a> {
     /// The nemesis runs in its own task, so that a panic in it cannot prevent healing. Dropping the
     /// set cancels it.
     nemesis: JoinSet<()>,
+    /// Restarts nodes that fail, from the first fault until the final poll.
+    supervisor: JoinSet<()>,
     healed: Option<Vec<String>>,
     /// The signature of a certain violation that ends the run early.
     certain: Arc<OnceLock<String>>,
@@ -189,6 +195,11 @@ impl Run<'_> {
         while let Ok(note) = self.inbox.try_recv() {
             self.progress.fault(&note);
         }
+        let measured = self.stage.measured.get().map(|measured| &measured.summary);
+        if let Some(summary) = measured.filter(|summary| !log.notes.contains(summary)) {
+            self.progress.info(summary);
+            log.notes.push(summary.clone());
+        }
     }
 
     async fn execute(&mut self, order: PhaseCommand, log: &mut PhaseLog) -> Result<(), String> {
@@ -201,12 +212,17 @@ impl Run<'_> {
             PhaseCommand::Work(each_ns) => self.crew.work(each_ns),
             PhaseCommand::AbortClients => self.crew.abort().await,
             PhaseCommand::StartFaults => {
-                let (faults, clients) = (&self.plan.faults, self.plan.workload.clients);
-                let injector = Injector::new(faults, clients, monotonic_ns());
-                let (field, recorder) = (stage.field.clone(), stage.recorder.clone());
-                let (traces, news) = (stage.folder.join(TRACES), self.news.clone());
-                let work = async move { field.run(injector, &recorder, &traces, &news).await };
-                self.nemesis.spawn(work);
+                if stage.target.syncs_first_boot() {
+                    stage.cluster.sync_disks();
+                }
+                self.nemesis.spawn(FaultPhase::new(self.plan, stage, self.news.clone()).run());
+                let (backend, recorder) = (stage.field.clone(), stage.recorder.clone());
+                self.supervisor.spawn(async move { backend.supervise(recorder).await });
+            }
+            PhaseCommand::Lead(node) => {
+                let has_worked = stage.field.transfer_to(node).await;
+                let transfer = json!({ "node": node_name(node), "leads": has_worked });
+                stage.recorder.clone().nemesis("final-transfer", transfer);
             }
             PhaseCommand::Heal => {
                 self.nemesis.shutdown().await;
@@ -217,7 +233,10 @@ impl Run<'_> {
                 stage.field.stop();
             }
             PhaseCommand::Poll => {
-                log.final_status = stage.observer.final_poll().await;
+                self.supervisor.shutdown().await;
+                let keys = self.crew.with_shared(|shared| shared.generator.readable_keys());
+                let within_ms = Timing::for_target(&*stage.target).settles_within_ms();
+                log.final_status = stage.observer.final_poll(&keys, Duration::from_millis(within_ms)).await;
                 let tells_state = stage.profile.traces || stage.target.place_of("state").is_some();
                 if tells_state && log.final_status.values().all(|it| it.state_hash.is_none()) {
                     let reason = "no node reported a state hash at the end, so the final states were not \

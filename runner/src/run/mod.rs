@@ -6,6 +6,7 @@
 //! [`live`]: faults are still healed, servers are stopped, and the recorded part is checked.
 
 mod conclude;
+mod fault_phase;
 mod live;
 mod setup;
 mod smoke_test;
@@ -19,7 +20,7 @@ use serde_json::json;
 
 use crate::exit::Exit;
 use crate::flags::RunArguments;
-use crate::nemesis::{PlannedFault, Requirement, find};
+use crate::nemesis::{Requirement, TRANSFER};
 use crate::phases::{Ending, Phases};
 use crate::plan::Plan;
 use crate::progress::Progress;
@@ -69,21 +70,7 @@ pub(crate) async fn execute(mut order: RunConfig) -> anyhow::Result<Exit> {
     progress
         .log_to(&stage.folder.join(RUNNER_LOG))
         .with_context(|| format!("create {RUNNER_LOG}"))?;
-    progress.info(&format!(
-        "{} nodes, {} clients, seed {}, {} faults planned: {}",
-        order.plan.nodes,
-        order.plan.workload.clients,
-        order.plan.seed,
-        order.plan.faults.len(),
-        relative_to_cwd(&stage.folder.path).display()
-    ));
-    progress.info(&stage.environment.fault_tier);
-    let fitting = workload::adaptation_note(&order.plan.workload);
-    fitting.iter().for_each(|fitting| progress.info(fitting));
-    progress.event(&json!({
-        "event": "start", "run": stage.folder.path, "seed": order.plan.seed,
-        "nodes": order.plan.nodes, "faults_planned": order.plan.faults.len(),
-    }));
+    announce(&order.plan, &stage, &mut progress);
     let timing = Timing::for_target(&*order.target);
     let rest_ms = match stage.profile.promised.reads {
         Reads::Stale => timing.settles_within_ms(),
@@ -92,6 +79,7 @@ pub(crate) async fn execute(mut order: RunConfig) -> anyhow::Result<Exit> {
     let (logs, tells) = (stage.folder.join(LOGS), stage.profile.tells);
     let mut phases = Phases::new(&order.plan, logs, tells, timing);
     phases.rest_ns = rest_ms * MILLISECOND;
+    phases.rotates_leader = order.plan.may_have(|family| family.name == TRANSFER.name);
     let enough = order.arguments.fail_fast.as_deref();
     let ending = tokio::select! {
         ending = live::live(&order.plan, &stage, enough, &mut progress, &mut phases) => ending,
@@ -99,6 +87,9 @@ pub(crate) async fn execute(mut order: RunConfig) -> anyhow::Result<Exit> {
         failure = stage.recorder.failed() => Ending::Environment(failure),
     };
     let mut log = phases.log;
+    if let Some(measured) = stage.measured.get() {
+        order.plan = measured.plan.clone();
+    }
     live::tear_down(&stage, &mut log).await;
     let watched = stage.lookout.stop();
     stage.environment.pace_ns = watched.pace_ns;
@@ -114,7 +105,7 @@ pub(crate) async fn execute(mut order: RunConfig) -> anyhow::Result<Exit> {
             &dialled.uninspected(),
         ));
     }
-    log.notes.extend(fitting);
+    log.notes.extend(workload::adaptation_note(&order.plan.workload));
     log.notes.extend(stage.target.warnings());
     log.notes.extend(stage.router.iter().flat_map(|router| router.notes()));
     log.note(&ending, &mut stage.recorder.clone());
@@ -124,17 +115,27 @@ pub(crate) async fn execute(mut order: RunConfig) -> anyhow::Result<Exit> {
     conclude::conclude(&order, &stage, ending, log, noted).await
 }
 
-fn plan_needs(plan: &Plan, needs: Requirement) -> bool {
-    let takes = |planned: &PlannedFault| {
-        find(&planned.fault).is_some_and(|(family, _)| family.needs == needs)
-    };
-    plan.faults.iter().any(takes)
+/// Prints the settings of a run that is about to start.
+fn announce(plan: &Plan, stage: &RunContext, progress: &mut Progress) {
+    let (nodes, clients, seed, faults) = (plan.nodes, plan.workload.clients, plan.seed, plan.faults.len());
+    let about = if plan.provisional.is_some() { "about " } else { "" };
+    let folder = relative_to_cwd(&stage.folder.path);
+    progress.info(&format!(
+        "{nodes} nodes, {clients} clients, seed {seed}, {about}{faults} faults planned: {}",
+        folder.display()
+    ));
+    progress.info(&stage.environment.fault_tier);
+    workload::adaptation_note(&plan.workload).iter().for_each(|note| progress.info(note));
+    progress.event(&json!({
+        "event": "start", "run": stage.folder.path, "seed": seed,
+        "nodes": nodes, "faults_planned": faults,
+    }));
 }
 
 /// Explains why a run with partitions is incomplete, if some traffic between nodes bypassed the
 /// proxies.
 fn unblocked_traffic(plan: &Plan, undeclared: &[String], unread: &[String]) -> Option<String> {
-    if !plan_needs(plan, Requirement::Proxies) {
+    if !plan.needs(Requirement::Proxies) {
         return None;
     }
     let shown = |all: &[String]| all[..all.len().min(UNDECLARED_SHOWN_MAX)].join(", ");

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use anyhow::Context;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
@@ -14,11 +14,11 @@ use whitewater_checker::run_folder::{
 };
 use whitewater_server::journal::EXTENSION;
 
-use super::{CURRENT_RUN, RunConfig, plan_needs};
-use crate::cluster::{Cluster, mount_disks, node_name};
+use super::{CURRENT_RUN, RunConfig};
+use crate::cluster::{Cluster, mount_disks, node_name, trace_link};
 use crate::environment;
 use crate::exit::SetupError;
-use crate::nemesis::{POWER_STRICT, RealBackend, Requirement, family, signal_only_argument};
+use crate::nemesis::{FAMILIES, POWER_STRICT, RealBackend, Requirement, signal_only_argument};
 use crate::observe::{Observer, ObserverConfig, PollInterval};
 use crate::plan::Plan;
 use crate::proxy::{DialStats, Endpoint, Network, Router};
@@ -59,11 +59,23 @@ pub(super) struct RunContext {
     pub(super) lookout: StarvationMonitor,
     leader: LeaderHint,
     nodes: Vec<u32>,
-    /// The reason that disk faults were dropped from the plan, if they were.
-    pub(super) no_disks: Option<String>,
+    /// The families that were dropped from the plan because of this machine, with the reasons.
+    pub(super) dropped: BTreeMap<&'static str, String>,
+    /// Set once the opening faults have measured a server of unknown speed.
+    pub(super) measured: Arc<OnceLock<Measured>>,
     _reservation: Reservation,
     /// A lock that shows other processes that the run is in progress.
     _held: Option<File>,
+}
+
+/// The result of measuring a server's speed.
+pub(super) struct Measured {
+    /// The plan for that speed.
+    pub(super) plan: Plan,
+    /// The timing from which time limits are derived.
+    pub(super) limits: Timing,
+    /// A sentence for the user.
+    pub(super) summary: String,
 }
 
 /// Starts recording the history and monitoring the machine's load.
@@ -93,7 +105,7 @@ fn require_interception(
     (tier, description): &SelectedTier,
 ) -> Result<(), SetupError> {
     let name = order.target.name();
-    if *tier != Tier::Proxy || name == BUNDLED || !plan_needs(&order.plan, Requirement::Proxies) {
+    if *tier != Tier::Proxy || name == BUNDLED || !order.plan.needs(Requirement::Proxies) {
         return Ok(());
     }
     Err(SetupError::Environment(format!(
@@ -104,35 +116,33 @@ fn require_interception(
     )))
 }
 
-/// Checks that disk faults work on this machine. If they do not, fails if the user requested them,
-/// and otherwise drops them from the plan and returns the reason.
-async fn check_disk_faults(
+/// Checks that the plan's disk, clock and power faults work on this machine. If a family does not,
+/// fails if the user requested it. Otherwise drops it from the plan, and returns the reason.
+async fn check_optional_faults(
     plan: &mut Plan,
     bench: &SelfTest<'_>,
-) -> Result<Option<String>, SetupError> {
-    let is_of_disks = |name: &str| family(name).is_some_and(|it| it.needs == Requirement::Syncs);
-    if !plan_needs(plan, Requirement::Syncs) {
-        return Ok(None);
-    }
-    let Err(why) = bench.syncs().await else { return Ok(None) };
-    let why = format!("disk faults do not work on this machine: {why}");
-    if plan.families.iter().any(|name| is_of_disks(name)) {
-        return Err(SetupError::Environment(format!("{why}; remove disk from --faults")));
-    }
-    *plan = plan.clone().without_extras(is_of_disks);
-    Ok(Some(why))
-}
-
-async fn refuse_clocks(order: &RunConfig, bench: &SelfTest<'_>) -> Result<(), SetupError> {
-    if plan_needs(&order.plan, Requirement::Clocks) {
-        let refused = |why| {
-            SetupError::Environment(format!(
-                "clock faults do not work on this machine: {why}; remove clock from --faults"
-            ))
+) -> Result<BTreeMap<&'static str, String>, SetupError> {
+    let mut dropped = BTreeMap::new();
+    for family in FAMILIES.into_iter().filter(|family| plan.may_have(|it| it.name == family.name)).collect::<Vec<_>>() {
+        let (name, mut advice) = (family.name, "");
+        let tested = match family.needs {
+            Requirement::Syncs => bench.syncs().await,
+            Requirement::Clocks => bench.clocks().await,
+            Requirement::Disks => {
+                advice = ", or run with access to /dev/fuse, as root or with user namespaces enabled";
+                bench.power().await
+            }
+            _ => continue,
         };
-        bench.clocks().await.map_err(refused)?;
+        let Err(why) = tested else { continue };
+        let why = format!("{name} faults do not work on this machine: {why}");
+        if plan.families.iter().any(|requested| requested == name) {
+            return Err(SetupError::Environment(format!("{why}; remove {name} from --faults{advice}")));
+        }
+        *plan = plan.clone().without_extras(|extra| extra == name);
+        dropped.insert(name, why);
     }
-    Ok(())
+    Ok(dropped)
 }
 
 /// The selected tier, never `auto`, and a text that describes it, its limits, and the reason for
@@ -168,24 +178,21 @@ async fn tier(order: &RunConfig, bench: &SelfTest<'_>) -> anyhow::Result<Option<
     Ok(Some(chosen))
 }
 
-/// Tests the machine's capabilities before the run folder is created. Returns the reason that disk
-/// faults were dropped, if any, and the selected tier.
+/// Tests the machine's capabilities before the run folder is created. Returns the families that were
+/// dropped, each with the reason, and the selected tier.
 async fn check_machine(
     order: &mut RunConfig,
-) -> anyhow::Result<(Option<String>, Option<SelectedTier>)> {
+) -> anyhow::Result<(BTreeMap<&'static str, String>, Option<SelectedTier>)> {
     let scratch = tempfile::tempdir().context("create a temporary folder")?;
     let bench = SelfTest::new(scratch.path()).map_err(SetupError::Environment)?;
-    let no_disks = check_disk_faults(&mut order.plan, &bench).await?;
-    let tier = tier(order, &bench).await?;
-    refuse_clocks(order, &bench).await?;
-    power(order, scratch.path())?;
-    Ok((no_disks, tier))
+    let dropped = check_optional_faults(&mut order.plan, &bench).await?;
+    Ok((dropped, tier(order, &bench).await?))
 }
 
 /// Mounts emulated disks for the nodes' data under `folder`, if the plan has power faults.
 fn power(order: &RunConfig, folder: &Path) -> Result<Option<Disks>, SetupError> {
     let plan = &order.plan;
-    if !plan_needs(plan, Requirement::Disks) {
+    if !plan.needs(Requirement::Disks) {
         return Ok(None);
     }
     let folders = (1..=plan.nodes).map(|node| (node, folder.join(data(&node_name(node)))));
@@ -193,19 +200,25 @@ fn power(order: &RunConfig, folder: &Path) -> Result<Option<Disks>, SetupError> 
     let names = if is_strict { MetadataRules::Strict } else { MetadataRules::Journaled };
     mount_disks(&folders.collect(), names).map(Some).map_err(|error| {
         SetupError::Environment(format!(
-            "power faults do not work on this machine: {error}; remove `power` from --faults, or \
-             run with access to /dev/fuse, as root or with user namespaces enabled"
+            "the disks for power faults could not be mounted: {error}; use another --runs-dir, or \
+             list the other families with --faults"
         ))
     })
 }
 
+/// Prepares the cluster for the plan's faults, and starts following its output.
 fn configure_cluster(
-    cluster: &mut Cluster,
+    mut cluster: Cluster,
     order: &RunConfig,
     folder: &RunFolder,
-) -> Result<(), SetupError> {
+) -> anyhow::Result<Arc<Cluster>> {
+    if !order.target.profile().traces {
+        let recorded = cluster.recorder().record_raft_events(&folder.path, &order.target.event_sources());
+        recorded.context("create the file for Raft events")?;
+        cluster.folder = Some(folder.path.clone());
+    }
     // Intercepting syncs slows each of them down, so do it only if needed.
-    cluster.intercepts_syncs = plan_needs(&order.plan, Requirement::Syncs);
+    cluster.intercepts_syncs = order.plan.needs(Requirement::Syncs);
     if let Some(other) = &order.build.other {
         cluster.set_other_build(other.clone()).map_err(SetupError::Usage)?;
     }
@@ -213,7 +226,9 @@ fn configure_cluster(
         order.target.use_namespaces(power.namespaces().collect());
         cluster.set_disks(power);
     }
-    Ok(())
+    let cluster = Arc::new(cluster);
+    cluster.follow_output().context("start a thread")?;
+    Ok(cluster)
 }
 
 fn journals(order: &RunConfig, folder: &RunFolder) -> anyhow::Result<Option<PathBuf>> {
@@ -226,7 +241,7 @@ fn journals(order: &RunConfig, folder: &RunFolder) -> anyhow::Result<Option<Path
 
 impl RunContext {
     pub(super) async fn create(order: &mut RunConfig) -> anyhow::Result<Self> {
-        let (no_disks, tier) = check_machine(order).await?;
+        let (dropped, tier) = check_machine(order).await?;
         let (order, plan) = (&*order, &order.plan);
         raise_file_limit();
         let (started, origin_ns) = (jiff::Timestamp::now(), monotonic_ns());
@@ -249,7 +264,7 @@ impl RunContext {
         let setups = nodes.iter().map(|node| NodeSetup {
             journal: journals.as_ref().map(|it| it.join(format!("n{node}.{EXTENSION}"))),
             peers: peers(*node, &addresses, (active == Tier::Proxy).then_some(&*network)),
-            ..node_setup(*node, &folder, &places)
+            ..node_setup(*node, &folder, &places, profile.traces)
         });
         let setups: Vec<NodeSetup> = setups.collect();
         let environment = describe_environment(order, &setups[0], &folder, description);
@@ -262,8 +277,7 @@ impl RunContext {
                 nodes.iter().map(|node| (*node, dialled.handler_for(*node, &network))).collect();
         }
         cluster.router.clone_from(&router);
-        configure_cluster(&mut cluster, order, &folder)?;
-        let cluster = Arc::new(cluster);
+        let cluster = configure_cluster(cluster, order, &folder)?;
         let operator = target.operator(addresses.clone());
         let probe = probe(&*target, &cluster, router.as_deref());
         let leader = LeaderHint::default();
@@ -290,7 +304,8 @@ impl RunContext {
             lookout,
             leader,
             nodes,
-            no_disks,
+            dropped,
+            measured: Arc::default(),
             _reservation: reservation,
             _held: held,
         })
@@ -417,9 +432,14 @@ fn node_setup(
     number: u32,
     folder: &RunFolder,
     places: &Arc<BTreeMap<u32, NodeAddress>>,
+    is_instrumented: bool,
 ) -> NodeSetup {
     let name = node_name(number);
-    let (data_dir, trace) = (folder.join(data(&name)), trace(&name).path(&folder.path));
+    let data_dir = folder.join(data(&name));
+    let trace = match is_instrumented {
+        true => trace(&name).path(&folder.path),
+        false => trace_link(&folder.path, number),
+    };
     let first = NodeSetup::first(number, &folder.id, places, data_dir, folder.join(log(&name)));
     NodeSetup { trace: Some(trace), ..first }
 }

@@ -60,6 +60,9 @@ const OTHER_KEY_ONCE_IN: u64 = 4;
 /// succeed.
 const REFUSALS_SUSPECT: u32 = 4;
 
+/// Audits cycle through this many of the newest keys.
+const AUDITED_KEYS: usize = 400;
+
 /// Generates operations and learns from their outcomes. It is pure, so the simulator uses it too.
 #[derive(Clone, Debug)]
 pub(crate) struct Generator {
@@ -74,6 +77,8 @@ pub(crate) struct Generator {
     acknowledged: Acknowledged,
     /// The number of successful writes.
     changes: u64,
+    /// The number of audits so far.
+    audits: usize,
 }
 
 /// The latest acknowledged write, which is where a stale read would show.
@@ -98,6 +103,7 @@ impl Generator {
             probing: plan.scrutiny,
             acknowledged: Acknowledged::default(),
             changes: 0,
+            audits: 0,
         }
     }
 
@@ -139,6 +145,23 @@ impl Generator {
             Operation { key: slot.key.clone(), slot: slot_index, action, method: way, node: None };
         self.values = fresh;
         operation
+    }
+
+    /// Sometimes returns a read of a key that was written earlier in the run.
+    pub(crate) fn next_audit(&mut self, rng: &mut SeededRng) -> Option<Operation> {
+        let once_in = u64::from(self.probing.audits_once_in);
+        if once_in == 0 || !rng.one_in(once_in) {
+            return None;
+        }
+        self.audits += 1;
+        let used = &self.keys.used;
+        let key = used[used.len() - 1 - self.audits % used.len().min(AUDITED_KEYS)].clone();
+        Some(Operation { key, slot: 0, action: Action::Read, method: Method::Native, node: None })
+    }
+
+    /// Every key that has been used and can be read, oldest first.
+    pub(crate) fn readable_keys(&self) -> Vec<String> {
+        if self.has_reads() { self.keys.used.clone() } else { Vec::new() }
     }
 
     fn choose_slot(&self, may_change: bool, rng: &mut SeededRng) -> usize {

@@ -30,6 +30,12 @@ pub(crate) struct Probing {
     /// The number of clients without a session. The server's deduplication cannot hide it if their
     /// writes are applied twice.
     pub(crate) sessionless: u32,
+    /// One in this many reads of a read-only client goes to a retired key, in turn. A lost write then
+    /// shows before a snapshot or another leader repairs it. 0 disables this.
+    pub(crate) audits_once_in: u32,
+    /// Clients without a session abandon a write that takes far longer than usual, so that some of
+    /// them reach a new leader at once.
+    pub(crate) impatient: bool,
 }
 
 impl Probing {
@@ -44,6 +50,8 @@ impl Probing {
             trusting: between(1, 2),
             repeats_once_in: between(10, 50),
             sessionless: between(0, 1),
+            audits_once_in: 6,
+            impatient: false,
         }
     }
 

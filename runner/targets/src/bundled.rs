@@ -12,7 +12,7 @@ use whitewater_checker::promises::ElectionSettings;
 use whitewater_client::Node;
 
 use super::{
-    AdminClient, AdminRequest, Answer, BUNDLED, BoxFuture, Client, ClientError, Guarantees,
+    AdminClient, AdminRequest, Answer, BUNDLED, BoxFuture, Client, ClientError, FaultPolicy, Guarantees,
     LeaderHint, Lifecycle, Next, NodeSetup, NodeStatus, OperationKind, Probe, Profile, Request,
     ServerBuild, StatusFields, Target,
 };
@@ -119,6 +119,10 @@ impl Target for Bundled {
 
     fn snapshot_arguments(&self, entries: u64) -> Option<Vec<OsString>> {
         Some(vec![format!("--snapshot-entries={entries}").into()])
+    }
+
+    fn fault_policy(&self) -> FaultPolicy {
+        FaultPolicy::claiming(&["power", "clock"])
     }
 
     fn operator(&self, addresses: BTreeMap<u32, SocketAddr>) -> Option<Arc<dyn AdminClient>> {

@@ -5,6 +5,7 @@
 //! recording are left to the workload's client. The request and response types come from the
 //! bundled server's client library.
 
+mod black_box;
 mod build;
 mod bundled;
 mod catalogue;
@@ -35,6 +36,8 @@ pub use whitewater_client::{
     NodeStatus, Request,
 };
 
+pub use black_box::BLACK_BOX;
+use black_box::BlackBox;
 pub use build::run_build;
 use bundled::Bundled;
 pub use catalogue::{build_in_folder, kinds, template_for};
@@ -48,7 +51,7 @@ use whitewater_processes::{Launch, Spawner};
 
 /// The names of the built-in targets.
 pub fn names() -> impl Iterator<Item = &'static str> {
-    std::iter::once(BUNDLED).chain(catalogue::names())
+    std::iter::once(BUNDLED).chain(catalogue::names()).chain([BLACK_BOX])
 }
 
 /// Selects the build of a server to test, and extra settings for its nodes.
@@ -77,6 +80,7 @@ pub struct ServerBuild {
 pub fn by_name(name: &str, build: &ServerBuild) -> Result<Arc<dyn Target>, String> {
     match name {
         BUNDLED => Ok(Arc::new(Bundled::new(build.clone()))),
+        BLACK_BOX => Ok(Arc::new(BlackBox::new(build.clone()))),
         other => Ok(Arc::new(catalogue::find(other, build)?)),
     }
 }

@@ -126,6 +126,10 @@ impl NodeDisk {
         }
     }
 
+    pub(super) fn is_corrupted(&self) -> bool {
+        self.state().corrupted.is_some()
+    }
+
     /// Restores the corrupted file. Returns false if there is none.
     pub(crate) fn restore(&self) -> bool {
         let mut state = self.state();

@@ -1,12 +1,9 @@
 //! The nemesis for real runs: the backend that uses signals, proxies and admin requests, and the
 //! loop that drives the injector.
-//!
-//! Trigger events come from traces (or status polls if there are no traces), the history, proxy
-//! traffic and the nodes' data folders.
+
+mod sources;
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::future::pending;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -15,7 +12,6 @@ use serde_json::json;
 use tokio::sync::{Notify, mpsc, oneshot};
 use whitewater_checker::MILLISECOND;
 use whitewater_disk::LossKind;
-use whitewater_raft::event::Record;
 use whitewater_server::clock::monotonic_ns;
 
 use super::act::{ActiveActs, DesiredState, DirectedLink, DiskFault, ProcessState};
@@ -25,13 +21,13 @@ use super::backend::FaultBackend;
 use super::injector::Injector;
 use super::supervisor::Supervisor;
 use super::trigger::TriggerKind;
-use super::trigger_event::{BurstDetector, PollDetector, TriggerEvent, TriggerEventKind};
+use super::trigger_event::TriggerEvent;
 use crate::cluster::{Cluster, FileEvent, node_name};
 use crate::observe::{ClusterView, LeaderChange, Observer};
 use crate::proxy::{Network, Rule, TrafficCounters};
 use crate::record::{HistoryWriter, Recorder};
-use crate::tail::Tail;
 use crate::timing::Timing;
+use sources::{TriggerSources, next_file_event};
 use whitewater_processes::{Child, ClockChange, ClockReading};
 use whitewater_target::{AdminClient, AdminRequest, CustomFault, Rejoin};
 
@@ -116,14 +112,14 @@ impl RealBackend {
         news: &mpsc::UnboundedSender<FaultUpdate>,
     ) {
         let mut backend = self;
-        let mut sources: Option<EventSources<'_>> = None;
+        let mut sources: Option<TriggerSources<'_>> = None;
         let mut files: Option<mpsc::UnboundedReceiver<FileEvent>> = None;
         let mut file_event: Option<TriggerEvent> = None;
         while !injector.is_over() {
             // Handle a file event immediately, without polling the other sources first.
             let moments = match file_event.take() {
                 Some(moment) => vec![moment],
-                None => sources.as_mut().map_or_else(Vec::new, EventSources::news),
+                None => sources.as_mut().map_or_else(Vec::new, TriggerSources::news),
             };
             for moment in moments {
                 injector.on_event(monotonic_ns(), &moment);
@@ -134,7 +130,7 @@ impl RealBackend {
             if awaited.is_empty() {
                 (sources, files) = (None, None);
             } else {
-                sources.get_or_insert_with(|| EventSources::from_now(self, recorder, traces));
+                sources.get_or_insert_with(|| TriggerSources::from_now(&self.observer, &self.network, recorder, traces));
                 if files.is_none() && awaited.iter().any(|on| on.is_file_event()) {
                     files = self.cluster.watch_files().ok();
                 }
@@ -385,95 +381,6 @@ impl FaultBackend for &RealBackend {
             let _ = waiting.send(response);
         });
         answer
-    }
-}
-
-/// The sources of trigger events.
-struct EventSources<'a> {
-    field: &'a RealBackend,
-    recorder: &'a Recorder,
-    traces: TraceTail,
-    polls: PollDetector,
-    traffic: BurstDetector,
-    /// The bytes sent between each pair of nodes as of the last poll.
-    sent: BTreeMap<(u32, u32), u64>,
-}
-
-impl<'a> EventSources<'a> {
-    /// Starts collecting events from now on.
-    fn from_now(field: &'a RealBackend, recorder: &'a Recorder, traces: &Path) -> Self {
-        recorder.take_served();
-        Self {
-            field,
-            recorder,
-            traces: TraceTail::from_now(traces),
-            polls: PollDetector::since(monotonic_ns()),
-            traffic: BurstDetector::default(),
-            sent: field.network.sent(),
-        }
-    }
-
-    /// The events since the last call, except file events.
-    fn news(&mut self) -> Vec<TriggerEvent> {
-        let observer = &self.field.observer;
-        // If nodes write traces, polls would only report the same events later.
-        let mut moments = match self.traces.files.is_empty() {
-            false => self.traces.read(),
-            true => {
-                self.polls.new_events(&observer.view(), &observer.leaders_since(self.polls.led_ns))
-            }
-        };
-        moments.extend(self.recorder.take_served().as_ref().and_then(TriggerEvent::from_client));
-        let now_ns = monotonic_ns();
-        for (way, bytes) in self.field.network.sent() {
-            let before = self.sent.insert(way, bytes).unwrap_or(bytes);
-            moments.extend(self.traffic.record(now_ns, way, bytes - before));
-        }
-        moments
-    }
-}
-
-/// Waits for a file event. Never returns if files are not being watched.
-async fn next_file_event(files: &mut Option<mpsc::UnboundedReceiver<FileEvent>>) -> TriggerEvent {
-    let file_event = match files {
-        Some(files) => files.recv().await,
-        None => None,
-    };
-    match file_event {
-        Some(FileEvent { at_ns, node, change: Some(change), name }) => {
-            TriggerEvent::new(at_ns, node, TriggerEventKind::FileChanged(change, name))
-        }
-        _ => pending().await,
-    }
-}
-
-/// Follows the trace files of a run.
-#[derive(Debug)]
-struct TraceTail {
-    files: Vec<Tail>,
-}
-
-impl TraceTail {
-    /// Starts at the current end of each file in the folder.
-    fn from_now(folder: &Path) -> Self {
-        let entries = fs::read_dir(folder).into_iter().flatten().flatten();
-        let files = entries.map(|entry| {
-            Tail::from_offset(entry.path(), entry.metadata().map_or(0, |it| it.len()))
-        });
-        Self { files: files.collect() }
-    }
-
-    /// The events written since the last call, in time order. A file that cannot be read is retried
-    /// next time.
-    fn read(&mut self) -> Vec<TriggerEvent> {
-        let mut records: Vec<Record> = Vec::new();
-        for file in &mut self.files {
-            let bytes = file.read_new_lines().unwrap_or_default();
-            let lines = bytes.split(|byte| *byte == b'\n');
-            records.extend(lines.filter_map(|line| serde_json::from_slice(line).ok()));
-        }
-        records.sort_by_key(|record| record.time_ns);
-        records.iter().filter_map(TriggerEvent::from_trace).collect()
     }
 }
 

@@ -1,6 +1,7 @@
 //! Tests with real processes and proxies that faults are healed even if the nemesis dies.
 
 use std::fs;
+use std::fs;
 use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,6 +15,7 @@ use whitewater_target::{
 };
 
 use super::super::{PlannedFault, ProcessState};
+use super::sources::TraceTail;
 use super::*;
 use crate::observe::{ObserverConfig, PollInterval};
 use crate::proxy::Endpoint;

@@ -188,6 +188,8 @@ impl<'a> World<'a> {
             PhaseCommand::AbortClients => self.stop_clients(),
             PhaseCommand::StartFaults => self.start_faults(),
             PhaseCommand::Heal | PhaseCommand::StopFaults => self.heal_everything(),
+            // Traces show every node's state.
+            PhaseCommand::Lead(_) => {}
             PhaseCommand::Poll => {
                 let view = FaultBackend::view(self);
                 for node in view.members(1..=self.build.plan.nodes, self.now_ns) {

@@ -25,6 +25,8 @@ use whitewater_target::{Answer, Answered, Change, ClientError, Next, Request};
 /// How long an unpinned client waits for a node before it tries another. It is shorter than an
 /// election, so that clients reach the new leader while the old one still considers itself leader.
 const PATIENCE_NS: u64 = 200 * MILLISECOND;
+/// An impatient client waits at least this many times its usual latency for a write.
+const IMPATIENT_TIMES: u64 = 20;
 /// The delay before retrying when there is no leader: a small fraction of an election.
 const RETRY_PAUSE_NS: u64 = 20 * MILLISECOND;
 /// Do not start another attempt with less time left than this.
@@ -205,6 +207,10 @@ pub(crate) struct Client {
     past: Option<Request>,
     /// The node that acknowledged this client's last write.
     served_by: Option<u32>,
+    /// When the latest request was sent.
+    sent_ns: u64,
+    /// A moving average of the latency of successful writes.
+    latency_ns: Option<u64>,
     state: State,
 }
 
@@ -246,6 +252,8 @@ impl Client {
             pending_release: None,
             past: None,
             served_by: None,
+            sent_ns: 0,
+            latency_ns: None,
             state: State::New,
             setup,
         }
@@ -288,7 +296,10 @@ impl Client {
             }
             Work::List(_) if self.is_watcher => Step::Idle,
             Work::Load if self.habit.only_reads() && turn.shared.generator.has_reads() => {
-                self.draw(turn, false)
+                match turn.shared.generator.next_audit(&mut self.rng) {
+                    Some(operation) => self.invoke(turn, operation, None),
+                    None => self.draw(turn, false),
+                }
             }
             Work::Load => match self.past.take_if(|_| self.rng.one_in(REPEATED_AFTER)) {
                 Some(request) => {
@@ -446,10 +457,8 @@ impl Client {
     fn attempt(&mut self, now_ns: u64, mut attempt: Attempt) -> Step {
         attempt.attempts += 1;
         let node = attempt.node;
-        // Wait for the full timeout if the request cannot be sent elsewhere or again.
-        let is_bound = self.habit == Routing::Pinned(node) || attempt.operation.node == Some(node);
-        let is_patient = is_bound || attempt.has_one_try() || attempt.believes;
-        let patience_ns = if is_patient { u64::MAX } else { PATIENCE_NS };
+        self.sent_ns = now_ns;
+        let patience_ns = self.patience_ns(&attempt);
         let deadline_ns = attempt.end_ns.min(now_ns.saturating_add(patience_ns));
         let key = attempt.operation.key.clone();
         let request = match (attempt.change.clone(), attempt.command) {
@@ -458,6 +467,20 @@ impl Client {
         };
         self.state = State::Trying(attempt);
         Step::Send { node, request, deadline_ns }
+    }
+
+    /// How long to wait for a response, within the operation's timeout.
+    fn patience_ns(&self, attempt: &Attempt) -> u64 {
+        let node = attempt.node;
+        let is_bound = self.habit == Routing::Pinned(node) || attempt.operation.node == Some(node);
+        let is_impatient = self.setup.probing.impatient && attempt.tried.is_none();
+        match self.latency_ns.filter(|_| is_impatient) {
+            // Wait for the full timeout if the request cannot be sent elsewhere.
+            _ if is_bound || attempt.believes => u64::MAX,
+            _ if !attempt.has_one_try() => PATIENCE_NS,
+            Some(latency_ns) => PATIENCE_NS.max(IMPATIENT_TIMES * latency_ns),
+            None => u64::MAX,
+        }
     }
 
     /// Handles the result of an attempt: completes the operation or retries it.
@@ -469,6 +492,10 @@ impl Client {
     ) -> Step {
         let client_error = match result {
             Ok(answer) => {
+                if attempt.command.is_some() {
+                    let took_ns = turn.now_ns - self.sent_ns;
+                    self.latency_ns = Some((7 * self.latency_ns.unwrap_or(took_ns) + took_ns) / 8);
+                }
                 self.stay_at(&attempt, attempt.node);
                 return match attempt.course.after(&answer.result) {
                     Some(course) => self.go_on(turn, attempt, course),

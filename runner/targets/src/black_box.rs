@@ -1,0 +1,147 @@
+//! The bundled server as a third-party target, for measuring how many bugs a user's server would
+//! reveal.
+//!
+//! It offers only what a target file can describe. There are no traces, no sessions, no leader-only
+//! reads, and no settings that vary with the seed except the snapshot interval. The status has the
+//! fields of `[status.*]` and `[admin.members]`.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use whitewater_checker::raft_event::{EventKind, EventSources, Source};
+use whitewater_processes::Launch;
+
+use crate::bundled::Bundled;
+use crate::{
+    AdminClient, Answer, Answered, BoxFuture, Client, ClientError, FaultPolicy, LeaderHint,
+    NodeSetup, NodeStatus, Probe, Profile, Request, ServerBuild, Target,
+};
+
+/// The name of the bundled server when it is tested like a third-party one.
+pub const BLACK_BOX: &str = "black-box";
+
+/// Test settings, such as a user would put into a target file's `command`.
+const ARGUMENTS: [&str; 2] = ["--election-timeout=150ms-300ms", "--snapshot-chunk-bytes=256"];
+const ENVIRONMENT: [(&str, &str); 1] = [("WHITEWATER_SEGMENT_BYTES", "65536")];
+const STATUS_FIELDS: [&str; 7] = ["term", "commit", "applied", "vote", "last_index", "last_term", "snapshot_index"];
+
+pub(crate) struct BlackBox {
+    server: Bundled,
+    /// Whether the user gave server arguments, which replace the test settings.
+    has_arguments: bool,
+    /// The snapshot interval, or 0 for the server's default.
+    snapshot_entries: AtomicU64,
+}
+
+impl BlackBox {
+    pub(crate) fn new(build: ServerBuild) -> Self {
+        let has_arguments = !build.arguments.is_empty();
+        Self { server: Bundled::new(build), has_arguments, snapshot_entries: AtomicU64::default() }
+    }
+}
+
+impl Target for BlackBox {
+    fn name(&self) -> &str {
+        BLACK_BOX
+    }
+
+    fn profile(&self) -> Profile {
+        Profile { traces: false, panics: vec!["panicked at ".into()], ..self.server.profile() }
+    }
+
+    fn launch(&self, node: &NodeSetup) -> Launch {
+        let mut launch = self.server.launch(&NodeSetup { trace: None, journal: None, ..node.clone() });
+        if !self.has_arguments {
+            let entries = Some(self.snapshot_entries.load(Ordering::Relaxed)).filter(|it| *it > 0);
+            let snapshots = entries.and_then(|entries| self.server.snapshot_arguments(entries));
+            launch.arguments.extend(ARGUMENTS.map(Into::into).into_iter().chain(snapshots.unwrap_or_default()));
+            launch.environment.extend(ENVIRONMENT.map(|(name, value)| (name.into(), value.into())));
+        }
+        launch
+    }
+
+    fn client(&self, addresses: BTreeMap<u32, SocketAddr>, leader: LeaderHint) -> Box<dyn Client> {
+        Box::new(PlainClient(self.server.client(addresses, leader)))
+    }
+
+    fn probe(&self, nodes: &BTreeMap<u32, NodeSetup>) -> Option<Arc<dyn Probe>> {
+        Some(Arc::new(StatusPage(self.server.probe(nodes)?)))
+    }
+
+    fn set_snapshot_entries(&self, entries: u64) -> bool {
+        self.snapshot_entries.store(entries, Ordering::Relaxed);
+        true
+    }
+
+    fn operator(&self, addresses: BTreeMap<u32, SocketAddr>) -> Option<Arc<dyn AdminClient>> {
+        self.server.operator(addresses)
+    }
+
+    fn status_fields(&self) -> Vec<&'static str> {
+        STATUS_FIELDS.to_vec()
+    }
+
+    fn event_sources(&self) -> EventSources {
+        let mut sources = EventSources::default();
+        sources.add_source(Source::Status, &[]);
+        sources.add_event(Source::Status, EventKind::Status, STATUS_FIELDS.into_iter().chain(["role", "peer"]));
+        sources
+    }
+
+    fn fault_policy(&self) -> FaultPolicy {
+        self.server.fault_policy()
+    }
+}
+
+/// A client that does not use sessions or leader-only reads.
+struct PlainClient(Box<dyn Client>);
+
+impl Client for PlainClient {
+    fn ask(&mut self, node: u32, request: Request, deadline: Duration) -> BoxFuture<'_, Result<Answer, ClientError>> {
+        Box::pin(async move {
+            let request = match request {
+                // Session 0 means that the server has no sessions.
+                Request::OpenSession => return Ok(Answer { result: Answered::Opened(0), node, term: None }),
+                Request::Get { key, .. } => Request::Get { key, leader_only: false },
+                write @ Request::Write { .. } => write,
+            };
+            let answer = self.0.ask(node, request, deadline).await?;
+            Ok(Answer { result: answer.result, node, term: None })
+        })
+    }
+}
+
+/// A probe that drops the status fields that a target file cannot describe.
+struct StatusPage(Arc<dyn Probe>);
+
+impl Probe for StatusPage {
+    fn status(&self, node: u32, deadline: Duration) -> BoxFuture<'_, Result<NodeStatus, String>> {
+        Box::pin(async move {
+            let status = self.0.status(node, deadline).await?;
+            let role = if status.is_leader() { "leader" } else { "follower" }.to_owned();
+            Ok(NodeStatus { role, chain: None, transfer: None, peers: Vec::new(), ..status })
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::places;
+
+    #[tokio::test]
+    async fn it_has_no_trace_and_no_sessions() {
+        let target = BlackBox::new(ServerBuild::default());
+        assert!(!target.profile().traces && target.set_snapshot_entries(200));
+        let first = NodeSetup::first(1, "c", &Arc::new(places("127.7.7", 1, &[("p", 1)])), "d".into(), "l".into());
+        let arguments = target.launch(&NodeSetup { trace: Some("t".into()), ..first }).arguments;
+        assert!(arguments.iter().all(|it| it != "--trace"), "{arguments:?}");
+        assert!(arguments.iter().any(|it| it == "--snapshot-entries=200"), "{arguments:?}");
+        let mut client = target.client(BTreeMap::new(), LeaderHint::default());
+        let opened = client.ask(1, Request::OpenSession, Duration::ZERO).await.unwrap();
+        assert_eq!(opened.result, Answered::Opened(0));
+    }
+}
