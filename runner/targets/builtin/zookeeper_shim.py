@@ -1,8 +1,9 @@
 """Whitewater shim for ZooKeeper. Each key is a znode.
 
-Usage: zookeeper_shim.py sync|local
+Usage: zookeeper_shim.py quorum|sync|local
 
-With `sync`, every read is preceded by a sync. With `local`, reads may be stale.
+The argument says what precedes each read: a write, a sync, or nothing. Only a write goes through a
+quorum, so only the first makes reads linearizable.
 """
 
 import json
@@ -19,7 +20,7 @@ from kazoo.exceptions import (  # type: ignore
 
 Message = dict[str, Any]
 
-# Seconds to wait for a response. It is below Whitewater's limit, so the shim is not restarted.
+# Seconds to wait for a response. Whitewater restarts a shim that is late, which ends its sessions.
 TIMEOUT = 0.9
 NOT_SENT, UNKNOWN, MISMATCH, CONFLICT = 11, 13, 22, 30
 
@@ -35,9 +36,11 @@ def session(address: str) -> Any:
     return sessions[address]
 
 
-def read(zk: Any, path: str, syncs: bool) -> tuple[str | None, int]:
+def read(zk: Any, path: str, mode: str) -> tuple[str | None, int]:
     """Returns a znode's value and version. The value is None if the znode does not exist."""
-    if syncs:
+    if mode == "quorum":
+        zk.set_async("/", b"").get(timeout=TIMEOUT)
+    elif mode == "sync":
         zk.sync_async(path).get(timeout=TIMEOUT)
     try:
         data, stat = zk.get_async(path).get(timeout=TIMEOUT)
@@ -46,10 +49,10 @@ def read(zk: Any, path: str, syncs: bool) -> tuple[str | None, int]:
     return data.decode(), stat.version
 
 
-def execute(zk: Any, request: Message, syncs: bool) -> Message:
+def execute(zk: Any, request: Message, mode: str) -> Message:
     op, path = request["op"], "/" + request["key"]
     if op in ("read", "read_local"):
-        return {"value": read(zk, path, syncs and op == "read")[0]}
+        return {"value": read(zk, path, mode if op == "read" else "local")[0]}
     if op == "write":
         data = request["value"].encode()
         try:
@@ -57,7 +60,7 @@ def execute(zk: Any, request: Message, syncs: bool) -> Message:
         except NoNodeError:
             zk.create_async(path, data).get(timeout=TIMEOUT)
         return {"ok": True}
-    value, version = read(zk, path, syncs)
+    value, version = read(zk, path, "local")
     if value != request["old"]:
         # The read may be stale, so the value is not reported.
         return {"error": MISMATCH}
@@ -65,12 +68,12 @@ def execute(zk: Any, request: Message, syncs: bool) -> Message:
     return {"ok": True}
 
 
-def respond(request: Message, syncs: bool) -> Message:
+def respond(request: Message, mode: str) -> Message:
     zk = session(request["address"])
     if not zk.connected:
         return {"error": NOT_SENT, "text": "no session"}
     try:
-        return execute(zk, request, syncs)
+        return execute(zk, request, mode)
     except (BadVersionError, NodeExistsError) as error:
         return {"error": CONFLICT, "text": repr(error)}
     except Exception as error:  # noqa: BLE001
@@ -79,12 +82,12 @@ def respond(request: Message, syncs: bool) -> Message:
 
 
 def main() -> None:
-    if sys.argv[1:] not in (["sync"], ["local"]):
-        sys.exit("ZOOKEEPER_READS must be sync or local")
+    if sys.argv[1:] not in (["quorum"], ["sync"], ["local"]):
+        sys.exit("ZOOKEEPER_READS must be quorum, sync or local")
     logging.disable()
     for line in sys.stdin:
         request = json.loads(line)
-        response = respond(request, sys.argv[1] == "sync")
+        response = respond(request, sys.argv[1])
         print(json.dumps({"id": request["id"], **response}), flush=True)
 
 
