@@ -199,7 +199,11 @@ impl Observer {
 
     /// Polls every member once more and records the responses as final. If the target has no state
     /// hash, the nodes' states are compared by reading `keys` locally, for up to `within`.
-    pub(crate) async fn final_poll(&self, keys: &[String], within: Duration) -> BTreeMap<u32, NodeStatus> {
+    pub(crate) async fn final_poll(
+        &self,
+        keys: &[String],
+        within: Duration,
+    ) -> BTreeMap<u32, NodeStatus> {
         let mut answers = BTreeMap::new();
         for node in self.view().members(self.shared.cluster.numbers(), monotonic_ns()) {
             if let Ok(status) = self.shared.status(node, FINAL_DEADLINE).await {

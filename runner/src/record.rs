@@ -132,7 +132,11 @@ impl Recorder {
     }
 
     /// Starts recording the Raft events of a target with these sources.
-    pub(crate) fn record_raft_events(&self, folder: &Path, sources: &EventSources) -> io::Result<()> {
+    pub(crate) fn record_raft_events(
+        &self,
+        folder: &Path,
+        sources: &EventSources,
+    ) -> io::Result<()> {
         write_json(&folder.join(EVENT_SOURCES), sources)?;
         let lines = Mutex::new(EVENTS.create(folder)?);
         self.files.raft_events.get_or_init(|| lines);

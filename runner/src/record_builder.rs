@@ -143,7 +143,7 @@ mod tests {
                 snapshot_entries: None,
                 reports_leader: true,
                 features: Default::default(),
-timing: Timing::default(),
+                timing: Timing::default(),
             };
             let hindrance =
                 |family: &Family| (family.name == SWAP.name).then(|| "no other build".to_owned());

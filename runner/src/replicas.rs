@@ -34,7 +34,12 @@ pub(crate) struct Replicas {
 impl Replicas {
     /// Reads the keys from all nodes. Keys that differ are read again until `within` has passed,
     /// because a follower may lag.
-    pub(crate) async fn read(reader: &dyn Probe, nodes: &[u32], keys: &[String], within: Duration) -> Self {
+    pub(crate) async fn read(
+        reader: &dyn Probe,
+        nodes: &[u32],
+        keys: &[String],
+        within: Duration,
+    ) -> Self {
         let newest = &keys[keys.len().saturating_sub(KEYS_MAX)..];
         let keys = newest.iter().map(|key| (key.clone(), Copies::new())).collect();
         let (mut replicas, mut end) = (Self { nodes: nodes.to_vec(), keys }, None);
@@ -43,7 +48,10 @@ impl Replicas {
             let is_late = Instant::now() >= *end.get_or_insert(Instant::now() + within);
             if is_late || failed.is_empty() && replicas.keys.values().all(are_equal) {
                 replicas.nodes.retain(|node| !failed.contains(node));
-                replicas.keys.values_mut().for_each(|it| it.retain(|node, _| !failed.contains(node)));
+                replicas
+                    .keys
+                    .values_mut()
+                    .for_each(|it| it.retain(|node, _| !failed.contains(node)));
                 return replicas;
             }
             sleep(RETRY_PAUSE).await;
@@ -70,15 +78,26 @@ impl Replicas {
     }
 
     /// Gives each node's final status a hash of its keys, and records the first keys that differ.
-    pub(crate) fn record(&self, statuses: &mut BTreeMap<u32, NodeStatus>, history: &mut impl HistoryWriter) {
+    pub(crate) fn record(
+        &self,
+        statuses: &mut BTreeMap<u32, NodeStatus>,
+        history: &mut impl HistoryWriter,
+    ) {
         let differing = self.keys.iter().filter(|(_, copies)| !are_equal(copies));
         let is_equal = differing.clone().next().is_none();
         for (key, copies) in differing.take(KEYS_SHOWN_MAX) {
-            let shown = |bytes: &Vec<u8>| String::from_utf8_lossy(bytes).chars().take(VALUE_CHARS_MAX).collect::<String>();
-            let values = copies.iter().map(|(node, it)| (node_name(*node), json!(it.as_ref().map(shown))));
-            history.nemesis("replicas-differ", json!({ "key": key, "values": values.collect::<Value>() }));
+            let shown = |bytes: &Vec<u8>| {
+                String::from_utf8_lossy(bytes).chars().take(VALUE_CHARS_MAX).collect::<String>()
+            };
+            let values =
+                copies.iter().map(|(node, it)| (node_name(*node), json!(it.as_ref().map(shown))));
+            history.nemesis(
+                "replicas-differ",
+                json!({ "key": key, "values": values.collect::<Value>() }),
+            );
         }
-        let index = |status: &NodeStatus| if status.applied > 0 { status.applied } else { status.commit };
+        let index =
+            |status: &NodeStatus| if status.applied > 0 { status.applied } else { status.commit };
         let highest = statuses.values().map(index).max().unwrap_or(0);
         for (node, status) in statuses.iter_mut().filter(|(node, _)| self.nodes.contains(node)) {
             let mut hasher = DefaultHasher::new();
@@ -112,8 +131,14 @@ mod tests {
             unreachable!("no status is polled")
         }
 
-        fn read_local(&self, node: u32, key: &str, _: Duration) -> BoxFuture<'_, Result<Option<Vec<u8>>, String>> {
-            let lags = || self.0.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |it| it.checked_sub(1));
+        fn read_local(
+            &self,
+            node: u32,
+            key: &str,
+            _: Duration,
+        ) -> BoxFuture<'_, Result<Option<Vec<u8>>, String>> {
+            let lags =
+                || self.0.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |it| it.checked_sub(1));
             Box::pin(std::future::ready(match (node, key) {
                 (4, _) => Err("no response".into()),
                 (2, "k2") if lags().is_ok() => Ok(None),
@@ -122,14 +147,11 @@ mod tests {
         }
     }
 
-    impl HistoryWriter for Vec<Event> {
-        fn event(&mut self, event: Event) -> u64 {
-            self.push(event);
-            0
-        }
-    }
-
-    async fn compared(stale_reads: u32, nodes: &[u32], within: Duration) -> (Vec<Option<String>>, Vec<Event>) {
+    async fn compared(
+        stale_reads: u32,
+        nodes: &[u32],
+        within: Duration,
+    ) -> (Vec<Option<String>>, Vec<Event>) {
         let keys = ["k1".to_owned(), "k2".to_owned()];
         let replicas = Replicas::read(&Lagging(stale_reads.into()), nodes, &keys, within).await;
         let mut statuses = nodes.iter().map(|node| (*node, NodeStatus::default())).collect();

@@ -92,7 +92,7 @@ mod tests {
             snapshot_entries: None,
             reports_leader: true,
             features: Default::default(),
-timing: Timing::default(),
+            timing: Timing::default(),
         };
         Plan::new(settings).unwrap()
     }

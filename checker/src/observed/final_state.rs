@@ -96,12 +96,16 @@ pub(crate) fn final_state(
 }
 
 /// Adds the keys whose values differ to a finding, if the states were compared with local reads.
-pub(crate) fn with_differing_keys(mut check: CheckResult, history: Option<&History>) -> CheckResult {
+pub(crate) fn with_differing_keys(
+    mut check: CheckResult,
+    history: Option<&History>,
+) -> CheckResult {
     let events = history.into_iter().flat_map(|history| &history.nemesis);
     let differing = events.map(|(_, event)| event).filter(|event| event.f == "replicas-differ");
     let describe = |event: &crate::event::Event| {
         let values = event.value["values"].as_object()?.iter();
-        let values: Vec<String> = values.map(|(node, value)| format!("{value} on {node}")).collect();
+        let values: Vec<String> =
+            values.map(|(node, value)| format!("{value} on {node}")).collect();
         Some(format!(" The key {} is {}.", event.value["key"].as_str()?, values.join(", ")))
     };
     let keys: String = differing.filter_map(describe).collect();

@@ -76,7 +76,8 @@ pub(super) fn shortfalls(
                 required.fault
             ));
         };
-        let is_met = |it: &&FaultRecord| history.is_some_and(|history| has_failed_over(it, history));
+        let is_met =
+            |it: &&FaultRecord| history.is_some_and(|history| has_failed_over(it, history));
         let lasted = |it: &&FaultRecord| it.healed_at_ns?.checked_sub(it.effective_at_ns?);
         (required.failover && !own.iter().any(is_met)).then(|| {
             format!(
@@ -117,10 +118,13 @@ mod tests {
             "requirements": {"faults": [{"fault": "pause-leader", "failover": true}]}}"#;
         let line = |kind: &str, at_s: u64| {
             let time_ns = at_s * S;
-            format!(r#"{{"process":0,"type":"{kind}","f":"{f}","key":"k","value":1,"node":"{node}","time_ns":{time_ns}}}"#)
+            format!(
+                r#"{{"process":0,"type":"{kind}","f":"{f}","key":"k","value":1,"node":"{node}","time_ns":{time_ns}}}"#
+            )
         };
         let text = format!("{}\n{}\n", line("invoke", from_s), line("ok", to_s));
-        let source = read_from("history", Box::new(std::io::Cursor::new(text)), &Options::default());
+        let source =
+            read_from("history", Box::new(std::io::Cursor::new(text)), &Options::default());
         let pause = FaultRecord { effective: is_effective, ..fault("pause", &[1], 2, Some(4)) };
         shortfalls(&serde_json::from_str(plan).unwrap(), &[pause], Some(&source.unwrap().history))
     }
@@ -128,11 +132,17 @@ mod tests {
     #[test]
     fn only_a_new_write_through_another_node_proves_a_failover() {
         assert_eq!(checked("write", "n2", (3, 3), true), [""; 0]);
-        for (f, node, span) in
-            [("read", "n2", (3, 3)), ("write", "n1", (3, 3)), ("write", "n2", (1, 3)), ("write", "n2", (3, 5))]
-        {
+        for (f, node, span) in [
+            ("read", "n2", (3, 3)),
+            ("write", "n1", (3, 3)),
+            ("write", "n2", (1, 3)),
+            ("write", "n2", (3, 5)),
+        ] {
             let found = checked(f, node, span, true).concat();
-            assert!(found.starts_with("No other leader acknowledged a write"), "{f} {node} {span:?}");
+            assert!(
+                found.starts_with("No other leader acknowledged a write"),
+                "{f} {node} {span:?}"
+            );
         }
         assert!(checked("write", "n2", (3, 3), false).concat().contains("never had an effect"));
     }

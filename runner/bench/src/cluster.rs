@@ -6,10 +6,10 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io;
+use std::io::{self, BufRead, Seek};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -21,7 +21,7 @@ use tempfile::TempDir;
 use super::{Clusters, Contender, READY_DEADLINE};
 use crate::direct::DirectClient;
 use whitewater_processes::{Child, Launch, Reservation, SetupError, Spawner};
-use whitewater_target::{NodeSetup, NodeStatus, Probe, ServerBuild, by_name};
+use whitewater_target::{LogObserver, NodeSetup, NodeStatus, Probe, ServerBuild, by_name};
 
 /// The first client port.
 const PORT: u16 = 7301;
@@ -104,6 +104,7 @@ impl Harness {
             contender,
             nodes: BTreeMap::new(),
             probe,
+            logs: target.log_observer(),
             reports_leader: profile.tells.leader,
             spawner: self.spawner.clone(),
             _reservation: reservation,
@@ -114,7 +115,9 @@ impl Harness {
                 .with_context(|| format!("create {}", setup.data_dir.display()))?;
             let launch = target.launch(&setup);
             let child = spawn(&cluster.spawner, &launch)?;
-            cluster.nodes.insert(number, Node { setup, launch, child });
+            cluster
+                .nodes
+                .insert(number, Node { setup, launch, child, log_offset: Mutex::default() });
         }
         cluster.wait_ready().await?;
         Ok(cluster)
@@ -139,6 +142,8 @@ pub(super) struct Cluster {
     pub(super) contender: Contender,
     nodes: BTreeMap<u32, Node>,
     probe: Arc<dyn Probe>,
+    /// Receives the nodes' log lines, if the target takes its status from them.
+    logs: Option<Arc<dyn LogObserver>>,
     /// Whether followers report their leader.
     reports_leader: bool,
     spawner: Arc<Spawner>,
@@ -148,6 +153,8 @@ pub(super) struct Cluster {
 }
 
 struct Node {
+    /// The position of the first log line that was not passed on yet.
+    log_offset: Mutex<u64>,
     setup: NodeSetup,
     launch: Launch,
     child: Child,
@@ -208,6 +215,9 @@ impl Cluster {
     }
 
     pub(super) async fn status(&self, node: u32, deadline: Duration) -> Result<NodeStatus, String> {
+        if let Some((logs, own)) = self.logs.as_ref().zip(self.nodes.get(&node)) {
+            own.pass_new_lines(&**logs).map_err(|error| format!("read its log: {error}"))?;
+        }
         self.probe.status(node, deadline).await
     }
 
@@ -249,6 +259,10 @@ impl Cluster {
     /// Restarts a killed node with its data.
     pub(super) fn restart(&mut self, node: u32) -> Result<()> {
         let node = self.nodes.get_mut(&node).context("there is no such node")?;
+        if let Some(logs) = &self.logs {
+            node.pass_new_lines(&**logs)?;
+            logs.node_started(node.setup.number, false);
+        }
         node.child = spawn(&self.spawner, &node.launch)?;
         Ok(())
     }
@@ -260,6 +274,20 @@ impl Cluster {
 }
 
 impl Node {
+    /// Passes on the complete log lines that are new. The benchmark has no use for their events.
+    fn pass_new_lines(&self, logs: &dyn LogObserver) -> io::Result<()> {
+        let mut offset = self.log_offset.lock().unwrap_or_else(PoisonError::into_inner);
+        let (mut log, mut line) =
+            (io::BufReader::new(fs::File::open(&self.setup.log)?), Vec::new());
+        log.seek(io::SeekFrom::Start(*offset))?;
+        while log.read_until(b'\n', &mut line)? > 0 && line.ends_with(b"\n") {
+            *offset += line.len() as u64;
+            let _ = logs.line(self.setup.number, &String::from_utf8_lossy(&line));
+            line.clear();
+        }
+        Ok(())
+    }
+
     fn refuse_if_ended(&self) -> Result<()> {
         let Some(how) = self.child.exit() else { return Ok(()) };
         let log = fs::read_to_string(&self.launch.log).unwrap_or_default();

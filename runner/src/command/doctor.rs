@@ -326,7 +326,9 @@ pub(crate) fn faults(arguments: &FaultsArguments) -> anyhow::Result<Exit> {
 /// Describes which runs inject a family.
 fn when(family: &Family, target: &dyn Target) -> String {
     match family.omitted_reason(target) {
-        _ if family.needs == Requirement::OtherBuild => "only with --faults and --other-server".into(),
+        _ if family.needs == Requirement::OtherBuild => {
+            "only with --faults and --other-server".into()
+        }
         Some(_) if family.is_opt_in() => "only with --faults".into(),
         Some(reason) => format!("only with --faults, because {reason}"),
         None if family.is_default => "injected by default; required for a pass".into(),

@@ -225,7 +225,8 @@ impl MutationTestArguments {
             ),
         ];
         // Only the bundled server has mutants.
-        let specs = CATALOGUE.iter().filter(|_| !is_all || [BUNDLED, BLACK_BOX].contains(&&*self.target));
+        let specs =
+            CATALOGUE.iter().filter(|_| !is_all || [BUNDLED, BLACK_BOX].contains(&&*self.target));
         let all = specs.map(Subject::from_spec).chain(controls.clone());
         let named = all.filter(|it| is_all || self.mutants.contains(&it.name));
         let builds = self.builds.iter().map(|(name, path)| {

@@ -21,7 +21,9 @@ use crate::exit::{Exit, SetupError, usage};
 use crate::flags::{self, NO_FAULTS, PLAN_FLAGS, RunArguments, SERVER_FLAGS};
 use crate::invocation::program;
 use crate::nemesis::{self, AdminSupport, Requirement, family};
-use crate::plan::{Plan, PlanSettings, ServerSettings, TargetFeatures, WorkloadPlan, snapshot_interval};
+use crate::plan::{
+    Plan, PlanSettings, ServerSettings, TargetFeatures, WorkloadPlan, snapshot_interval,
+};
 use crate::progress::{Verbosity, print_error};
 use crate::run::{CURRENT_RUN, RunConfig, execute, relative_to_cwd};
 use crate::search;
@@ -126,7 +128,8 @@ pub(super) fn target_and_plan(arguments: &RunArguments) -> anyhow::Result<(Arc<d
     let plan = adapt_to_target(plan, arguments, &*target)?.with_objectives(&arguments.slo);
     let given = arguments.known.iter().map(|signature| (signature.clone(), String::new()));
     let known = target.known_findings().into_iter().chain(given);
-    let plan = plan.with_known(known.map(|(signature, reason)| KnownFinding::new(signature, reason)));
+    let plan =
+        plan.with_known(known.map(|(signature, reason)| KnownFinding::new(signature, reason)));
     Ok((target, plan))
 }
 
@@ -238,8 +241,7 @@ fn adapt_to_target(
         nemesis::unsupported_reason(name, target, arguments.tier).is_some()
             || family(name).is_some_and(|it| it.omitted_reason(target).is_some())
     };
-    let mut plan = restrict_workload(plan, target)?
-        .without_extras(is_lacking);
+    let mut plan = restrict_workload(plan, target)?.without_extras(is_lacking);
     if name == BUNDLED {
         let is_for_other_target = plan.target.take().is_some();
         return Ok(match is_for_other_target || !arguments.server_arg.is_empty() {
@@ -287,7 +289,9 @@ fn check_fits(plan: &Plan, target: &dyn Target, tier: Tier) -> Result<(), SetupE
              to the target file, or remove the fault from the plan"
         )));
     }
-    let is_settable = |entries| target.snapshot_arguments(entries).is_some() || target.set_snapshot_entries(entries);
+    let is_settable = |entries| {
+        target.snapshot_arguments(entries).is_some() || target.set_snapshot_entries(entries)
+    };
     if plan.snapshot_entries.is_some_and(|entries| !is_settable(entries)) {
         let text = format!("--snapshot-entries: `{name}` has no such setting");
         return Err(SetupError::Usage(text));

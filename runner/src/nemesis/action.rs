@@ -25,11 +25,22 @@ const REQUEST_POLL_NS: u64 = 20 * MILLISECOND;
 /// An act that is being executed or undone.
 #[derive(Debug)]
 pub(super) enum Action {
-    Process { node: u32, goal: ProcessGoal, since_ns: u64 },
-    Restart { node: u32, since_ns: u64 },
+    Process {
+        node: u32,
+        goal: ProcessGoal,
+        since_ns: u64,
+    },
+    Restart {
+        node: u32,
+        since_ns: u64,
+    },
     Request(Box<PendingRequest>),
     /// The start or stop request of a fault from the target file.
-    Custom { node: u32, may_exit: bool, response: oneshot::Receiver<Result<String, String>> },
+    Custom {
+        node: u32,
+        may_exit: bool,
+        response: oneshot::Receiver<Result<String, String>>,
+    },
     Done(Observation),
 }
 
@@ -312,7 +323,9 @@ fn step_process(
         (Some(how), _) if context.active.given_up.contains(&node) => return failed(how),
         (Some(_), _) => *goal = ProcessGoal::AnsweringAfterFailure,
         // Neither a fault nor the supervisor will restart it.
-        (None, ProcessState::Down(how)) if is_wanted => return failed(format!("exited with {how}")),
+        (None, ProcessState::Down(how)) if is_wanted => {
+            return failed(format!("exited with {how}"));
+        }
         (None, _) => {}
     }
     let seen = check_process(node, *goal, since_ns, context.backend)?;
@@ -447,4 +460,3 @@ impl Healer {
         }
     }
 }
-

@@ -26,12 +26,12 @@ mod trigger_event;
 
 pub(crate) use act::{ActiveActs, DesiredState, DirectedLink, DiskFault, ProcessState};
 pub(crate) use action::Healer;
-pub(crate) use backend::FaultBackend;
 pub(crate) use active_fault::FaultUpdate;
+pub(crate) use backend::FaultBackend;
 pub(crate) use catalogue::{
     AdminSupport, CUSTOM, FAMILIES, Family, Fault, PARTITION, POWER_STRICT, Requirement, SWAP,
-    SWAP_NEXT, TRANSFER, Targeting, default_argument, default_families, families_by_default, family,
-    family_names, find, signal_only_argument, unsupported_reason,
+    SWAP_NEXT, TRANSFER, Targeting, default_argument, default_families, families_by_default,
+    family, family_names, find, signal_only_argument, unsupported_reason,
 };
 #[cfg(test)]
 pub(crate) use catalogue::{KILL, MEMBERSHIP};

@@ -452,7 +452,8 @@ fn a_fault_lasts_until_another_node_acknowledges_a_write() {
     let until_failover = Some(UntilFailover { after_ms: 100, within_ms: 5_000 });
     let fault = PlannedFault { until_failover, ..planned(1, "pause-leader", (0, 300)) };
     for (writer, from_ms, healed_ms) in [(2, 1_000, 1_100), (2, 50, 300), (1, 1_000, 5_000)] {
-        let backend = FakeBackend { writes_from_ms: [(writer, from_ms)].into(), ..FakeBackend::default() };
+        let backend =
+            FakeBackend { writes_from_ms: [(writer, from_ms)].into(), ..FakeBackend::default() };
         let (_, records) = execute_on(backend, std::slice::from_ref(&fault), &[]);
         assert_eq!(times(&records[0]), (0, healed_ms), "{:?}", records[0]);
     }
@@ -460,9 +461,14 @@ fn a_fault_lasts_until_another_node_acknowledges_a_write() {
 
 #[test]
 fn optional_faults_are_left_out_when_slow_restarts_have_used_up_their_time() {
-    let kill = |id: u32| PlannedFault { optional: true, ..planned(id, "kill-follower", (u64::from(id) * 500, 100)) };
-    let faults: Vec<_> = (1..=20).map(kill).chain([planned(21, "pause-leader", (10_500, 100))]).collect();
-    let (backend, records) = execute_on(FakeBackend { starts_ms: 2_000, ..FakeBackend::default() }, &faults, &[]);
+    let kill = |id: u32| PlannedFault {
+        optional: true,
+        ..planned(id, "kill-follower", (u64::from(id) * 500, 100))
+    };
+    let faults: Vec<_> =
+        (1..=20).map(kill).chain([planned(21, "pause-leader", (10_500, 100))]).collect();
+    let (backend, records) =
+        execute_on(FakeBackend { starts_ms: 2_000, ..FakeBackend::default() }, &faults, &[]);
     let out_of_time = FaultStatus::Skipped { reason: OUT_OF_TIME.into() };
     assert_eq!(records.iter().filter(|it| it.status == out_of_time).count(), 15, "{records:?}");
     let last = records.last().unwrap();
@@ -472,8 +478,10 @@ fn optional_faults_are_left_out_when_slow_restarts_have_used_up_their_time() {
 #[test]
 fn a_panicked_node_is_restarted_with_growing_pauses_until_it_is_hopeless() {
     for (broken_starts, restarts_ms) in [(1, &[401, 1_203][..]), (9, &[401, 1_203, 2_805, 6_007])] {
-        let mut backend = FakeBackend { broken_starts: [(2, broken_starts)].into(), ..FakeBackend::default() };
-        let (mut supervisor, mut active) = (supervisor::Supervisor::default(), ActiveActs::default());
+        let mut backend =
+            FakeBackend { broken_starts: [(2, broken_starts)].into(), ..FakeBackend::default() };
+        let (mut supervisor, mut active) =
+            (supervisor::Supervisor::default(), ActiveActs::default());
         for at_ms in 0..20_000 {
             backend.now_ns = at_ms * MS;
             supervisor.step(&mut backend, &mut active);

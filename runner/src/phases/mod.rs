@@ -495,7 +495,13 @@ impl<'a> Phases<'a> {
     }
 
     /// Prepares the next final reads, which start at `from_ns`.
-    fn next_reader(&mut self, unchanged: usize, from_ns: u64, now_ns: u64, shared: &mut SharedWorkload) -> Option<Step> {
+    fn next_reader(
+        &mut self,
+        unchanged: usize,
+        from_ns: u64,
+        now_ns: u64,
+        shared: &mut SharedWorkload,
+    ) -> Option<Step> {
         (self.awaited, self.until_ns) = (Awaited::Rest(unchanged), from_ns);
         match self.reads.first().and_then(|read| read.node).filter(|_| self.rotates_leader) {
             Some(node) => Some(Step::Do(PhaseCommand::Lead(node))),
@@ -528,7 +534,8 @@ impl<'a> Phases<'a> {
             return None;
         }
         let node = self.reads.first().and_then(|read| read.node);
-        let reads = self.reads.extract_if(.., |it| !self.rotates_leader || it.node == node).collect();
+        let reads =
+            self.reads.extract_if(.., |it| !self.rotates_leader || it.node == node).collect();
         Some(self.sweep(reads, Awaited::Reads(unchanged), now_ns, shared))
     }
 
@@ -586,7 +593,9 @@ impl<'a> Phases<'a> {
     /// than a recovery can take.
     fn give_up_reason(&self, sight: &PhaseInput) -> Option<String> {
         if sight.has_lost_majority {
-            return Some("so many servers failed and did not recover that no majority was left".into());
+            return Some(
+                "so many servers failed and did not recover that no majority was left".into(),
+            );
         }
         let patience_ms = if matches!(self.awaited, Awaited::Plan(_)) {
             let longest_ms = self.plan.faults.iter().map(|fault| fault.duration_ms).max();

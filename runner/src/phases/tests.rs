@@ -150,7 +150,7 @@ fn plan(workload: &str) -> Plan {
         snapshot_entries: None,
         reports_leader: true,
         features: Default::default(),
-timing: Timing::default(),
+        timing: Timing::default(),
     })
     .unwrap()
 }

@@ -29,13 +29,17 @@ use whitewater_checker::run_folder::plan::SCHEMA_VERSION;
 use whitewater_checker::target::TargetOutline;
 use whitewater_checker::version::Newer;
 
-use crate::nemesis::{AdminSupport, CUSTOM, Family, PlannedFault, Requirement, SWAP, SWAP_NEXT, family, find};
+use crate::nemesis::{
+    AdminSupport, CUSTOM, Family, PlannedFault, Requirement, SWAP, SWAP_NEXT, family, find,
+};
 use crate::timing::Timing;
 pub(crate) use crate::workload::WorkloadPlan;
 use pools::ClusterTraits;
 use requirements::PassCriteria;
 use schedule::Schedule;
-pub(crate) use server_settings::{ELECTIONS, Elections, SEGMENT_BYTES, ServerSettings, snapshot_interval};
+pub(crate) use server_settings::{
+    ELECTIONS, Elections, SEGMENT_BYTES, ServerSettings, snapshot_interval,
+};
 
 /// How long a node is down during a rolling upgrade. Like a real restart, it is shorter than an
 /// election.
@@ -162,10 +166,12 @@ impl Plan {
     /// Generates a plan. Fails if the run could never pass: the time is too short for the requested
     /// families, or the workload is too small for the required operations.
     pub(crate) fn new(settings: PlanSettings) -> Result<Self, String> {
-        let PlanSettings { seed, nodes, time_ms, workload, families, timing, features, .. } = settings;
+        let PlanSettings { seed, nodes, time_ms, workload, families, timing, features, .. } =
+            settings;
         workload.validate()?;
         let (clients, reports_leader) = (workload.clients, settings.reports_leader);
-        let cluster = ClusterTraits { nodes, clients, reports_leader, admin: features.admin, timing };
+        let cluster =
+            ClusterTraits { nodes, clients, reports_leader, admin: features.admin, timing };
         let pools = cluster.pools(&families)?;
         let least_ms = opening::least_ms(cluster, &pools);
         if time_ms < least_ms {
@@ -176,7 +182,8 @@ impl Plan {
         // A fault waits for the previous one, so on a slow server the opening takes longer by itself.
         let expected = if features.is_timing_estimated { timing.fastest() } else { timing };
         let within_ms = timing.fails_over_within_ms();
-        let (faults, from_ms) = opening::faults(seed, ClusterTraits { timing: expected, ..cluster }, &pools, within_ms);
+        let (faults, from_ms) =
+            opening::faults(seed, ClusterTraits { timing: expected, ..cluster }, &pools, within_ms);
         let provisional = Provisional { opening: faults.len(), features };
         let mut plan = Self {
             schema_version: SCHEMA_VERSION,
@@ -236,7 +243,12 @@ impl Plan {
 
     /// Completes a provisional plan. `executed` are the opening faults with their real times, and
     /// `now_ms` is the time into the fault phase.
-    pub(crate) fn completed(mut self, executed: &[PlannedFault], now_ms: u64, timing: Timing) -> Self {
+    pub(crate) fn completed(
+        mut self,
+        executed: &[PlannedFault],
+        now_ms: u64,
+        timing: Timing,
+    ) -> Self {
         let Some(Provisional { opening, features }) = self.provisional.take() else { return self };
         self.faults.truncate(opening);
         let mut earliest_ms = 0;
@@ -250,7 +262,11 @@ impl Plan {
         }
         let cluster = ClusterTraits { admin: features.admin, timing, ..self.cluster() };
         // The opening usually ends with the restart of a majority, which then needs an election.
-        self.schedule_from(now_ms + timing.election_ms + cluster.gap_ms(), cluster, &features.custom_faults);
+        self.schedule_from(
+            now_ms + timing.election_ms + cluster.gap_ms(),
+            cluster,
+            &features.custom_faults,
+        );
         self.drop_unused_extras();
         self
     }
@@ -322,7 +338,11 @@ impl Plan {
     pub(crate) fn rolling(mut self, times: u32) -> Self {
         let own = std::mem::take(&mut self.faults);
         let swaps = u64::from(self.nodes * times);
-        let swap = PlannedFault { fault: SWAP_NEXT.to_owned(), duration_ms: SWAP_DOWN_MS, ..Default::default() };
+        let swap = PlannedFault {
+            fault: SWAP_NEXT.to_owned(),
+            duration_ms: SWAP_DOWN_MS,
+            ..Default::default()
+        };
         let mut swaps = (0..swaps).map(|_| swap.clone());
         let mut own = own.into_iter();
         let mut at_ms = SWAPS_APART_MS / 2;
@@ -334,7 +354,13 @@ impl Plan {
             for fault in next {
                 let id = u32::try_from(self.faults.len() + 1).unwrap_or(u32::MAX);
                 let lasts_ms = fault.duration_ms;
-                self.faults.push(PlannedFault { id, at_ms, trigger: None, strikes_again: false, ..fault });
+                self.faults.push(PlannedFault {
+                    id,
+                    at_ms,
+                    trigger: None,
+                    strikes_again: false,
+                    ..fault
+                });
                 at_ms += lasts_ms + SWAPS_APART_MS;
             }
         }

@@ -61,7 +61,8 @@ fn by_role(
     let preferred = leader_faults(cluster, pools);
     let (mut hitting, mut sparing) = (Vec::new(), Vec::new());
     for pool in pools {
-        let mut any = |faults: &[CatalogueEntry]| faults.get(rng.index(faults.len().max(1))).copied();
+        let mut any =
+            |faults: &[CatalogueEntry]| faults.get(rng.index(faults.len().max(1))).copied();
         let own = preferred.iter().copied().find(|(family, _)| family.name == pool[0].0.name);
         let (hits, spares) = (own.or(any(&with_role(pool, true))), any(&with_role(pool, false)));
         let mut mild = pool.clone();
@@ -90,7 +91,10 @@ fn majority_kill(pools: &[Vec<CatalogueEntry>]) -> Option<CatalogueEntry> {
 }
 
 /// The specific faults that a pass requires, in addition to each family's roles.
-pub(super) fn required(cluster: ClusterTraits, pools: &[Vec<CatalogueEntry>]) -> Vec<RequiredFault> {
+pub(super) fn required(
+    cluster: ClusterTraits,
+    pools: &[Vec<CatalogueEntry>],
+) -> Vec<RequiredFault> {
     let failovers = leader_faults(cluster, pools).into_iter().map(|entry| (entry, true));
     let all = failovers.chain(majority_kill(pools).map(|entry| (entry, false)));
     all.map(|((_, fault), failover)| RequiredFault::new(fault.slug, failover)).collect()

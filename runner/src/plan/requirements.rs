@@ -72,8 +72,10 @@ pub(super) fn for_families(
         operations_ok_min.insert(kind.to_owned(), minimum);
     }
     let pools = cluster.pools(families)?;
-    let leader_replaced = cluster.reports_leader && pools.iter().flatten().any(|it| cluster.may_depose(*it));
-    let mut general = Requirements { operations_ok_min, leader_replaced, ..Requirements::default() };
+    let leader_replaced =
+        cluster.reports_leader && pools.iter().flatten().any(|it| cluster.may_depose(*it));
+    let mut general =
+        Requirements { operations_ok_min, leader_replaced, ..Requirements::default() };
     complete(&mut general, families, cluster)?;
     Ok(PassCriteria { general, faults: opening::required(cluster, &pools) })
 }

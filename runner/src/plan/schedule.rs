@@ -64,7 +64,17 @@ pub(super) struct Schedule<'a> {
 impl<'a> Schedule<'a> {
     pub(super) fn new(seed: u64, cluster: ClusterTraits, pools: &'a [Vec<CatalogueEntry>]) -> Self {
         let (rng, planned, gaps_ms) = (SeededRng::new(seed, PURPOSE), Vec::new(), Vec::new());
-        Self { cluster, pools, rng, planned, at_ms: 0, end_ms: 0, gaps_ms, kills: 0, quick_kills_ms: 0 }
+        Self {
+            cluster,
+            pools,
+            rng,
+            planned,
+            at_ms: 0,
+            end_ms: 0,
+            gaps_ms,
+            kills: 0,
+            quick_kills_ms: 0,
+        }
     }
 
     /// Fills the time from `from_ms` to `time_ms`. `new_families` has an entry for each fault that
@@ -92,7 +102,8 @@ impl<'a> Schedule<'a> {
     }
 
     fn add_core(&mut self, mut new_families: Vec<&[CatalogueEntry]>) {
-        let first_usable = |choices: &&[FaultSequence]| choices.iter().copied().find(|it| self.is_usable(it));
+        let first_usable =
+            |choices: &&[FaultSequence]| choices.iter().copied().find(|it| self.is_usable(it));
         let themes = CORE.map(|theme| theme.iter().filter_map(first_usable).collect::<Vec<_>>());
         let mut core = interleave(themes.to_vec(), &mut self.rng);
         while !core.is_empty() || !new_families.is_empty() {
@@ -121,7 +132,9 @@ impl<'a> Schedule<'a> {
             }
             let Some(entry) = entries.pop() else { return };
             let single = self.single(entry);
-            if !self.add(single) && self.at_ms + AT_ONCE_MS.1 + self.cluster.observable_ms() > self.end_ms {
+            if !self.add(single)
+                && self.at_ms + AT_ONCE_MS.1 + self.cluster.observable_ms() > self.end_ms
+            {
                 return;
             }
             for sequence in sequences.split_off(sequences.len().saturating_sub(SEQUENCES_EACH)) {
@@ -156,7 +169,9 @@ impl<'a> Schedule<'a> {
             return false;
         }
         let Some((_, fault)) = self.quick_kill() else { return true };
-        while self.kills * KILL_EVERY_MS < self.at_ms && self.quick_kills_ms * QUICK_KILLS_SHARE < self.at_ms {
+        while self.kills * KILL_EVERY_MS < self.at_ms
+            && self.quick_kills_ms * QUICK_KILLS_SHARE < self.at_ms
+        {
             let down_ms = self.rng.between(AT_ONCE_MS.0, AT_ONCE_MS.1);
             if self.at_ms + down_ms > self.end_ms {
                 break;
@@ -178,10 +193,12 @@ impl<'a> Schedule<'a> {
         if self.at_ms + lasts_ms > self.end_ms {
             return false;
         }
-        let gap_ms = self.recovery_ms(&group) + self.rng.between(self.cluster.gap_ms(), self.cluster.observable_ms());
+        let gap_ms = self.recovery_ms(&group)
+            + self.rng.between(self.cluster.gap_ms(), self.cluster.observable_ms());
         self.kills += group.iter().filter(|it| is_kill(it)).count() as u64;
         let start_ms = self.at_ms;
-        self.planned.extend(group.into_iter().map(|it| PlannedFault { at_ms: start_ms + it.at_ms, ..it }));
+        self.planned
+            .extend(group.into_iter().map(|it| PlannedFault { at_ms: start_ms + it.at_ms, ..it }));
         self.at_ms += lasts_ms + gap_ms;
         self.gaps_ms.push(self.at_ms - gap_ms / 2);
         true
@@ -258,7 +275,8 @@ impl<'a> Schedule<'a> {
         let (cluster, own) = (self.cluster, self.cluster.timing);
         // A fault that cannot cause an election need not last longer on a slower server.
         let is_long = cluster.may_depose(entry) || own.election_ms < Timing::default().election_ms;
-        let Timing { election_ms, isolation_ms, .. } = if is_long { own } else { Timing::default() };
+        let Timing { election_ms, isolation_ms, .. } =
+            if is_long { own } else { Timing::default() };
         let short_ms = cluster.scaled_ms(SHORT_MS);
         let (from_ms, to_ms) = match (self.rng.below(3), family.scope == Scope::ProcessDown) {
             (0, true) => AT_ONCE_MS,
@@ -268,7 +286,8 @@ impl<'a> Schedule<'a> {
         let duration_ms = self.rng.between(from_ms, to_ms);
         let is_awaited = duration_ms >= election_ms && cluster.may_depose(entry);
         let until_failover = is_awaited.then(|| failover(election_ms));
-        let mut group = vec![PlannedFault { until_failover, ..self.planned_fault(fault.slug, 0, duration_ms) }];
+        let mut group =
+            vec![PlannedFault { until_failover, ..self.planned_fault(fault.slug, 0, duration_ms) }];
         group.extend(self.kill_in_catch_up(&group));
         group
     }
@@ -280,7 +299,9 @@ impl<'a> Schedule<'a> {
 
     /// The sequences whose faults are all available, grouped by theme.
     pub(super) fn sequences(&self) -> Vec<Vec<FaultSequence>> {
-        let usable = |theme: &&[FaultSequence]| theme.iter().copied().filter(|it| self.is_usable(it)).collect();
+        let usable = |theme: &&[FaultSequence]| {
+            theme.iter().copied().filter(|it| self.is_usable(it)).collect()
+        };
         SEQUENCES.iter().map(usable).collect()
     }
 
@@ -301,7 +322,8 @@ impl<'a> Schedule<'a> {
         let is_it = |(family, fault): &CatalogueEntry| match self.cluster.reports_leader {
             true => own.slug == fault.slug,
             false => {
-                own_family.name == family.name && (fault.victims.keeps_quorum || !own.victims.keeps_quorum)
+                own_family.name == family.name
+                    && (fault.victims.keeps_quorum || !own.victims.keeps_quorum)
             }
         };
         self.pools.iter().flatten().copied().filter(is_it).collect()
@@ -310,10 +332,16 @@ impl<'a> Schedule<'a> {
 
 /// Gives the faults of the `custom` family the names from the target file, in turn.
 pub(super) fn name_custom_faults(faults: &mut [PlannedFault], names: &[String], seed: u64) {
-    let is_custom = |it: &&mut PlannedFault| find(&it.fault).is_some_and(|(family, _)| family.name == CUSTOM.name);
+    let is_custom = |it: &&mut PlannedFault| {
+        find(&it.fault).is_some_and(|(family, _)| family.name == CUSTOM.name)
+    };
     let first = SeededRng::new(seed, PURPOSE).index(names.len().max(1));
     let names = names.iter().cycle().skip(first);
-    faults.iter_mut().filter(is_custom).zip(names).for_each(|(fault, name)| fault.name = Some(name.clone()));
+    faults
+        .iter_mut()
+        .filter(is_custom)
+        .zip(names)
+        .for_each(|(fault, name)| fault.name = Some(name.clone()));
 }
 
 fn length_ms(group: &Group) -> u64 {

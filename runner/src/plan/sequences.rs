@@ -81,7 +81,14 @@ const fn then(
     fault: &'static str,
     elections: Option<(u64, u64)>,
 ) -> SequenceStep {
-    SequenceStep { fault, after_percent, elections, on: None, same_node: false, until_failover: false }
+    SequenceStep {
+        fault,
+        after_percent,
+        elections,
+        on: None,
+        same_node: false,
+        until_failover: false,
+    }
 }
 
 /// Start at about the time the previous fault ends, slightly before or after.
@@ -100,8 +107,10 @@ pub(super) static KILL_DURING_CATCH_UP: SequenceStep =
 pub(super) static LONG_REMOVAL: SequenceStep = first("membership-remove-follower", LONG_AWAY);
 
 /// The opening's faults on the leader. A pass requires a failover during each.
-pub(super) const LEADER_FAULTS: [&str; 3] = ["kill-leader", "pause-leader", "partition-leader-with-clients"];
-pub(super) const LEADER_FAULTS_FOR_FEW_CLIENTS: [&str; 3] = ["kill-leader", "pause-leader", "partition-isolate-leader"];
+pub(super) const LEADER_FAULTS: [&str; 3] =
+    ["kill-leader", "pause-leader", "partition-leader-with-clients"];
+pub(super) const LEADER_FAULTS_FOR_FEW_CLIENTS: [&str; 3] =
+    ["kill-leader", "pause-leader", "partition-isolate-leader"];
 /// A pass requires the first of these that the target supports.
 pub(super) const MAJORITY_KILLS: [&str; 2] = ["kill-majority", "kill-random-majority"];
 
@@ -114,8 +123,10 @@ pub(super) static CORE: [&[&[FaultSequence]]; 2] = [
 ];
 
 /// Both sides of a partition have several nodes and clients that write.
-const SPLIT_BRAIN: FaultSequence = &[first("partition-minority-with-clients", UNTIL_REELECTION).until_failover()];
-const SPLIT_BRAIN_OF_THREE: FaultSequence = &[first("partition-leader-with-clients", UNTIL_REELECTION).until_failover()];
+const SPLIT_BRAIN: FaultSequence =
+    &[first("partition-minority-with-clients", UNTIL_REELECTION).until_failover()];
+const SPLIT_BRAIN_OF_THREE: FaultSequence =
+    &[first("partition-leader-with-clients", UNTIL_REELECTION).until_failover()];
 
 /// The leader is back before another one is elected, and may serve while it replays its log.
 const LEADER_RESTARTS: FaultSequence = &[first("kill-leader", AT_ONCE)];

@@ -73,7 +73,7 @@ fn settings(nodes: u32, time_ms: u64, families: Vec<String>) -> PlanSettings {
         snapshot_entries: None,
         reports_leader: true,
         features: Default::default(),
-timing: Timing::default(),
+        timing: Timing::default(),
     }
 }
 
@@ -91,7 +91,8 @@ fn measured(seed: u64, nodes: u32, (election_ms, boot_ms): (u64, u64)) -> Plan {
         custom_faults: vec!["compact".into(), "defragment".into()],
         is_timing_estimated: true,
     };
-    let (extras, usual) = (extras.map(str::to_owned).to_vec(), settings(nodes, 60_000, default_families()));
+    let (extras, usual) =
+        (extras.map(str::to_owned).to_vec(), settings(nodes, 60_000, default_families()));
     let plan = Plan::new(PlanSettings { seed, extras, features, ..usual }).unwrap();
     let samples = Samples { elections_ms: vec![election_ms], restarts_ms: vec![boot_ms] };
     let opening = plan.settled_faults().to_vec();
@@ -133,7 +134,9 @@ fn the_minimum_time_fits_all_required_faults_for_every_seed() {
     for families in all_sets() {
         // No fault needs more than five nodes.
         for nodes in [1, 2, 3, 4, 5, 15] {
-            let Ok(least_ms) = known(nodes).pools(&families).map(|it| opening::least_ms(known(nodes), &it)) else {
+            let Ok(least_ms) =
+                known(nodes).pools(&families).map(|it| opening::least_ms(known(nodes), &it))
+            else {
                 let refused = Plan::new(settings(nodes, 600_000, families.clone())).unwrap_err();
                 assert!(refused.contains("needs more nodes"), "{refused}");
                 continue;
@@ -285,7 +288,7 @@ fn extras_change_neither_the_requirements_nor_the_minimum_time() {
         if time_ms == 120_000 {
             assert_eq!(with.extras, extras);
         }
-        let needed = with.clone().with_attainable_requirements().requirements.fault_kinds;
+        let needed = with.clone().with_attainable_requirements().requirements.fault_kinds.clone();
         assert_eq!(needed, ["kill", "partition", "pause"]);
         assert_eq!(with.clone().without_extras(|_| true).extras, [""; 0]);
         assert_eq!(with.without_extras(|_| true).validate(), Ok(()));
@@ -316,9 +319,15 @@ fn every_run_opens_with_a_leader_fault_and_requires_three_failovers_and_a_majori
         assert!(plan.faults[0].until_failover.is_some() && plan.faults[0].at_ms <= 400);
         let required = plan.requirements.faults.iter().map(|it| (it.fault.as_str(), it.failover));
         let failovers = ["kill-leader", "pause-leader", "partition-leader-with-clients"];
-        assert!(required.clone().eq(failovers.map(|it| (it, true)).into_iter().chain([("kill-majority", false)])));
+        assert!(
+            required
+                .clone()
+                .eq(failovers.map(|it| (it, true)).into_iter().chain([("kill-majority", false)]))
+        );
         for (slug, failover) in required {
-            let is_it = |it: &PlannedFault| it.fault == slug && !it.optional && it.until_failover.is_some() == failover;
+            let is_it = |it: &PlannedFault| {
+                it.fault == slug && !it.optional && it.until_failover.is_some() == failover
+            };
             assert!(plan.faults.iter().any(is_it), "seed {seed}: {slug}");
         }
     }
@@ -351,7 +360,11 @@ fn a_slow_server_gets_every_family_and_several_leader_partitions_within_the_time
         };
         assert!(plan.faults.iter().filter(cuts_leader_off).count() >= 3, "seed {seed}");
         let kills = plan.faults.iter().filter(|it| it.fault == "kill-follower").count();
-        assert!(kills >= 8 && 2 * kills < plan.faults.len(), "seed {seed}: {kills} of {}", plan.faults.len());
+        assert!(
+            kills >= 8 && 2 * kills < plan.faults.len(),
+            "seed {seed}: {kills} of {}",
+            plan.faults.len()
+        );
         assert!(plan.faults.iter().all(|it| it.end_ms() <= plan.time_ms));
     }
 }
@@ -361,7 +374,8 @@ fn no_fault_overlaps_a_membership_change_if_nodes_rejoin_empty() {
     for seed in 0..100 {
         let faults = measured(seed, 5, (300, 50)).faults;
         for change in faults.iter().filter(|it| it.fault.starts_with("membership")) {
-            let overlaps = |it: &&PlannedFault| it.at_ms < change.end_ms() && change.at_ms < it.end_ms();
+            let overlaps =
+                |it: &&PlannedFault| it.at_ms < change.end_ms() && change.at_ms < it.end_ms();
             assert_eq!(faults.iter().filter(overlaps).count(), 1, "seed {seed}: {change:?}");
         }
         let names: BTreeSet<_> = faults.iter().filter_map(|it| it.name.as_deref()).collect();

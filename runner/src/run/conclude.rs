@@ -120,7 +120,11 @@ fn unavailable_reason(order: &RunConfig, stage: &RunContext, family: &Family) ->
             "traffic between the nodes of `{name}` cannot be intercepted on this machine"
         )),
         _ if order.plan.may_have(|it| it.name == family.name) => None,
-        _ => stage.dropped.get(family.name).cloned().or_else(|| family.omitted_reason(&*stage.target)),
+        _ => stage
+            .dropped
+            .get(family.name)
+            .cloned()
+            .or_else(|| family.omitted_reason(&*stage.target)),
     }
 }
 

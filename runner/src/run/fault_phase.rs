@@ -30,7 +30,11 @@ pub(super) struct FaultPhase {
 
 impl FaultPhase {
     /// Creates a fault phase that starts now.
-    pub(super) fn new(plan: &Plan, context: &RunContext, updates: mpsc::UnboundedSender<FaultUpdate>) -> Self {
+    pub(super) fn new(
+        plan: &Plan,
+        context: &RunContext,
+        updates: mpsc::UnboundedSender<FaultUpdate>,
+    ) -> Self {
         Self {
             plan: plan.clone(),
             target: context.target.clone(),
@@ -102,7 +106,8 @@ mod tests {
     #[test]
     fn a_run_that_was_extended_says_how_long_it_needs() {
         let samples = Samples { elections_ms: vec![4_000], restarts_ms: vec![950] };
-        let described = |took_ms| describe(&samples, Timing::default().measured(&samples), took_ms, 20_000);
+        let described =
+            |took_ms| describe(&samples, Timing::default().measured(&samples), took_ms, 20_000);
         let measured = "the schedule assumes 4 s for an election (measured) and 0.95 s for a restart (measured)";
         assert_eq!(described(19_000), measured);
         assert!(described(24_100).ends_with("took 25 s, so the run was extended beyond --time, and had no others; use at least --time 50s"));

@@ -55,7 +55,8 @@ pub(super) async fn live(
         sentinel.spawn(check_continuously(folder, enough, certainty, certain.clone()));
     }
     let (healed, supervisor) = (None, JoinSet::new());
-    let mut run = Run { plan, stage, progress, crew, nemesis, supervisor, healed, certain, news, inbox };
+    let mut run =
+        Run { plan, stage, progress, crew, nemesis, supervisor, healed, certain, news, inbox };
     let mut recorder = stage.recorder.clone();
     let mut last_tick = Instant::now();
     loop {
@@ -236,7 +237,8 @@ impl Run<'_> {
                 self.supervisor.shutdown().await;
                 let keys = self.crew.with_shared(|shared| shared.generator.readable_keys());
                 let within_ms = Timing::for_target(&*stage.target).settles_within_ms();
-                log.final_status = stage.observer.final_poll(&keys, Duration::from_millis(within_ms)).await;
+                log.final_status =
+                    stage.observer.final_poll(&keys, Duration::from_millis(within_ms)).await;
                 let tells_state = stage.profile.traces || stage.target.place_of("state").is_some();
                 if tells_state && log.final_status.values().all(|it| it.state_hash.is_none()) {
                     let reason = "no node reported a state hash at the end, so the final states were not \

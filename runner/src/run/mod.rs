@@ -117,7 +117,8 @@ pub(crate) async fn execute(mut order: RunConfig) -> anyhow::Result<Exit> {
 
 /// Prints the settings of a run that is about to start.
 fn announce(plan: &Plan, stage: &RunContext, progress: &mut Progress) {
-    let (nodes, clients, seed, faults) = (plan.nodes, plan.workload.clients, plan.seed, plan.faults.len());
+    let (nodes, clients, seed, faults) =
+        (plan.nodes, plan.workload.clients, plan.seed, plan.faults.len());
     let about = if plan.provisional.is_some() { "about " } else { "" };
     let folder = relative_to_cwd(&stage.folder.path);
     progress.info(&format!(

@@ -123,13 +123,18 @@ async fn check_optional_faults(
     bench: &SelfTest<'_>,
 ) -> Result<BTreeMap<&'static str, String>, SetupError> {
     let mut dropped = BTreeMap::new();
-    for family in FAMILIES.into_iter().filter(|family| plan.may_have(|it| it.name == family.name)).collect::<Vec<_>>() {
+    for family in FAMILIES
+        .into_iter()
+        .filter(|family| plan.may_have(|it| it.name == family.name))
+        .collect::<Vec<_>>()
+    {
         let (name, mut advice) = (family.name, "");
         let tested = match family.needs {
             Requirement::Syncs => bench.syncs().await,
             Requirement::Clocks => bench.clocks().await,
             Requirement::Disks => {
-                advice = ", or run with access to /dev/fuse, as root or with user namespaces enabled";
+                advice =
+                    ", or run with access to /dev/fuse, as root or with user namespaces enabled";
                 bench.power().await
             }
             _ => continue,
@@ -137,7 +142,9 @@ async fn check_optional_faults(
         let Err(why) = tested else { continue };
         let why = format!("{name} faults do not work on this machine: {why}");
         if plan.families.iter().any(|requested| requested == name) {
-            return Err(SetupError::Environment(format!("{why}; remove {name} from --faults{advice}")));
+            return Err(SetupError::Environment(format!(
+                "{why}; remove {name} from --faults{advice}"
+            )));
         }
         *plan = plan.clone().without_extras(|extra| extra == name);
         dropped.insert(name, why);
@@ -213,7 +220,8 @@ fn configure_cluster(
     folder: &RunFolder,
 ) -> anyhow::Result<Arc<Cluster>> {
     if !order.target.profile().traces {
-        let recorded = cluster.recorder().record_raft_events(&folder.path, &order.target.event_sources());
+        let recorded =
+            cluster.recorder().record_raft_events(&folder.path, &order.target.event_sources());
         recorded.context("create the file for Raft events")?;
         cluster.folder = Some(folder.path.clone());
     }

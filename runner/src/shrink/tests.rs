@@ -17,7 +17,7 @@ fn generated(seed: u64) -> Plan {
         snapshot_entries: None,
         reports_leader: true,
         features: Default::default(),
-timing: Timing::default(),
+        timing: Timing::default(),
     };
     Plan::new(settings).unwrap()
 }

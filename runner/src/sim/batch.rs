@@ -104,7 +104,7 @@ impl Batch {
                 extras: if self.is_calm { Vec::new() } else { extra_families(&self.families) },
                 reports_leader: true,
                 features: Default::default(),
-timing: Timing::default(),
+                timing: Timing::default(),
                 snapshot_entries: None,
             })?,
         };

@@ -26,7 +26,8 @@ pub const BLACK_BOX: &str = "black-box";
 /// Test settings, such as a user would put into a target file's `command`.
 const ARGUMENTS: [&str; 2] = ["--election-timeout=150ms-300ms", "--snapshot-chunk-bytes=256"];
 const ENVIRONMENT: [(&str, &str); 1] = [("WHITEWATER_SEGMENT_BYTES", "65536")];
-const STATUS_FIELDS: [&str; 7] = ["term", "commit", "applied", "vote", "last_index", "last_term", "snapshot_index"];
+const STATUS_FIELDS: [&str; 7] =
+    ["term", "commit", "applied", "vote", "last_index", "last_term", "snapshot_index"];
 
 pub(crate) struct BlackBox {
     server: Bundled,
@@ -53,11 +54,14 @@ impl Target for BlackBox {
     }
 
     fn launch(&self, node: &NodeSetup) -> Launch {
-        let mut launch = self.server.launch(&NodeSetup { trace: None, journal: None, ..node.clone() });
+        let mut launch =
+            self.server.launch(&NodeSetup { trace: None, journal: None, ..node.clone() });
         if !self.has_arguments {
             let entries = Some(self.snapshot_entries.load(Ordering::Relaxed)).filter(|it| *it > 0);
             let snapshots = entries.and_then(|entries| self.server.snapshot_arguments(entries));
-            launch.arguments.extend(ARGUMENTS.map(Into::into).into_iter().chain(snapshots.unwrap_or_default()));
+            launch
+                .arguments
+                .extend(ARGUMENTS.map(Into::into).into_iter().chain(snapshots.unwrap_or_default()));
             launch.environment.extend(ENVIRONMENT.map(|(name, value)| (name.into(), value.into())));
         }
         launch
@@ -87,7 +91,11 @@ impl Target for BlackBox {
     fn event_sources(&self) -> EventSources {
         let mut sources = EventSources::default();
         sources.add_source(Source::Status, &[]);
-        sources.add_event(Source::Status, EventKind::Status, STATUS_FIELDS.into_iter().chain(["role", "peer"]));
+        sources.add_event(
+            Source::Status,
+            EventKind::Status,
+            STATUS_FIELDS.into_iter().chain(["role", "peer"]),
+        );
         sources
     }
 
@@ -100,11 +108,18 @@ impl Target for BlackBox {
 struct PlainClient(Box<dyn Client>);
 
 impl Client for PlainClient {
-    fn ask(&mut self, node: u32, request: Request, deadline: Duration) -> BoxFuture<'_, Result<Answer, ClientError>> {
+    fn ask(
+        &mut self,
+        node: u32,
+        request: Request,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Result<Answer, ClientError>> {
         Box::pin(async move {
             let request = match request {
                 // Session 0 means that the server has no sessions.
-                Request::OpenSession => return Ok(Answer { result: Answered::Opened(0), node, term: None }),
+                Request::OpenSession => {
+                    return Ok(Answer { result: Answered::Opened(0), node, term: None });
+                }
                 Request::Get { key, .. } => Request::Get { key, leader_only: false },
                 write @ Request::Write { .. } => write,
             };
@@ -136,7 +151,13 @@ mod tests {
     async fn it_has_no_trace_and_no_sessions() {
         let target = BlackBox::new(ServerBuild::default());
         assert!(!target.profile().traces && target.set_snapshot_entries(200));
-        let first = NodeSetup::first(1, "c", &Arc::new(places("127.7.7", 1, &[("p", 1)])), "d".into(), "l".into());
+        let first = NodeSetup::first(
+            1,
+            "c",
+            &Arc::new(places("127.7.7", 1, &[("p", 1)])),
+            "d".into(),
+            "l".into(),
+        );
         let arguments = target.launch(&NodeSetup { trace: Some("t".into()), ..first }).arguments;
         assert!(arguments.iter().all(|it| it != "--trace"), "{arguments:?}");
         assert!(arguments.iter().any(|it| it == "--snapshot-entries=200"), "{arguments:?}");

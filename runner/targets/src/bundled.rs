@@ -12,9 +12,9 @@ use whitewater_checker::promises::ElectionSettings;
 use whitewater_client::Node;
 
 use super::{
-    AdminClient, AdminRequest, Answer, BUNDLED, BoxFuture, Client, ClientError, FaultPolicy, Guarantees,
-    LeaderHint, Lifecycle, Next, NodeSetup, NodeStatus, OperationKind, Probe, Profile, Request,
-    ServerBuild, StatusFields, Target,
+    AdminClient, AdminRequest, Answer, BUNDLED, BoxFuture, Client, ClientError, FaultPolicy,
+    Guarantees, LeaderHint, Lifecycle, Next, NodeSetup, NodeStatus, OperationKind, Probe, Profile,
+    Request, ServerBuild, StatusFields, Target,
 };
 use whitewater_processes::{Launch, OWN_PROGRAM, server_arguments};
 

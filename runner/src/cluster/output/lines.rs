@@ -78,7 +78,16 @@ impl LineReader {
     pub(super) fn new(path: PathBuf) -> Self {
         let now_ns = monotonic_ns();
         let (file, rest) = (None, Vec::new());
-        Self { path, file, offset: 0, rest, lines: 0, caught_up_ns: now_ns, rest_ns: now_ns, has_hole: false }
+        Self {
+            path,
+            file,
+            offset: 0,
+            rest,
+            lines: 0,
+            caught_up_ns: now_ns,
+            rest_ns: now_ns,
+            has_hole: false,
+        }
     }
 
     /// Passes on the complete lines in the next part of the file. Returns the number of bytes that
@@ -117,7 +126,12 @@ impl LineReader {
     fn emit(&mut self, now_ns: u64, each: &mut impl FnMut(Line<'_>)) {
         self.lines += 1;
         let bytes = self.rest.strip_suffix(b"\r").unwrap_or(&self.rest);
-        each(Line { bytes, number: self.lines, end: self.offset - 1, written_ns: (self.rest_ns, now_ns) });
+        each(Line {
+            bytes,
+            number: self.lines,
+            end: self.offset - 1,
+            written_ns: (self.rest_ns, now_ns),
+        });
         self.rest.clear();
     }
 

@@ -169,12 +169,15 @@ impl NodeOutput {
             match self.read() {
                 Ok(true) => drop(self.record_panics(excuses, false)),
                 Ok(false) if !std::mem::take(&mut self.log.has_hole) => break None,
-                Ok(false) => break Some("it grew too fast, and was discarded before it was read".to_owned()),
+                Ok(false) => {
+                    break Some("it grew too fast, and was discarded before it was read".to_owned());
+                }
                 Err(error) => break Some(error.to_string()),
             }
         };
         if let Some(problem) = problem {
-            let reason = format!("could not search all of the log of n{}: {problem}", self.sink.node);
+            let reason =
+                format!("could not search all of the log of n{}: {problem}", self.sink.node);
             self.sink.recorder.event(Fact::Incomplete { reason }.event());
         }
         // A torn line can show a panic, but an event in it could have a wrong number.
@@ -194,7 +197,8 @@ impl NodeOutput {
         if matches!(bound(&self.log.path, FILE_BYTES_MAX), Ok(true)) && !self.is_cut {
             self.is_cut = true;
             let (node, most) = (self.sink.node, FILE_BYTES_MAX >> 30);
-            let text = format!("the log of n{node} exceeded {most} GiB, so its beginning was discarded");
+            let text =
+                format!("the log of n{node} exceeded {most} GiB, so its beginning was discarded");
             self.sink.recorder.event(Fact::Note { text }.event());
         }
     }

@@ -35,7 +35,8 @@ impl PanicScanner {
         }
         let is_match = self.patterns.is_match(line.bytes.trim_ascii_end());
         if is_match || !self.pending.is_empty() {
-            let text = String::from_utf8_lossy(&line.bytes[..line.bytes.len().min(QUOTED_BYTES_MAX)]);
+            let text =
+                String::from_utf8_lossy(&line.bytes[..line.bytes.len().min(QUOTED_BYTES_MAX)]);
             self.pending.push_back((is_match, line.end, text.into_owned()));
         }
     }

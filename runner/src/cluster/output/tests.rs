@@ -92,7 +92,10 @@ fn only_panics_between_a_failed_sync_and_the_restart_are_excused() {
         node.excuses.decide(has_sync_failed);
         node.restart();
     }
-    assert_eq!(node.output.complaints, ["panic: before", "panic: after the restart", "panic: index"]);
+    assert_eq!(
+        node.output.complaints,
+        ["panic: before", "panic: after the restart", "panic: index"]
+    );
 }
 
 #[test]
@@ -132,7 +135,11 @@ fn a_trace_line_gets_its_boot_its_number_and_the_time_in_which_it_was_written() 
     node.traces("{\"event\":\"term\",\"term\":4}\n");
     let events = node.events();
     let found: Vec<_> = events.iter().map(|it| (it.boot, it.line, it.event.term)).collect();
-    assert_eq!(found, [(1, 1, Some(1)), (1, 2, Some(2)), (2, 1, Some(4))], "a torn line is dropped");
+    assert_eq!(
+        found,
+        [(1, 1, Some(1)), (1, 2, Some(2)), (2, 1, Some(4))],
+        "a torn line is dropped"
+    );
     assert!(events[1].after_ns < between_ns && between_ns < events[1].time_ns);
 }
 

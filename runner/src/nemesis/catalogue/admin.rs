@@ -151,10 +151,11 @@ pub(crate) static CUSTOM: Family = Family {
     ],
 };
 
-const FROM_TARGET_FILE: Effect = whole(1, "a fault from the target file, on {}", |roster, nodes, _| {
-    let fault = roster.custom.as_ref().ok_or("the target file does not define this fault")?;
-    Ok(roster.resolved_each(nodes, |node| Act::Custom(node, fault.clone())))
-});
+const FROM_TARGET_FILE: Effect =
+    whole(1, "a fault from the target file, on {}", |roster, nodes, _| {
+        let fault = roster.custom.as_ref().ok_or("the target file does not define this fault")?;
+        Ok(roster.resolved_each(nodes, |node| Act::Custom(node, fault.clone())))
+    });
 
 /// The properties of a target's admin API that decide which of these faults it can have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -59,4 +59,3 @@ fn warped(roster: &Roster, nodes: Vec<u32>, warp: ClockChange) -> Result<Resolve
 fn pick_one<T: Copy>(choices: &[T], rng: &mut SeededRng) -> T {
     choices[rng.index(choices.len())]
 }
-

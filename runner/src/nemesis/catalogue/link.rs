@@ -55,4 +55,3 @@ const LOSSY: Effect = ruled(
     "drop and duplicate messages of {}",
     Rule::Unreliable { lost_percent: 20, doubled_percent: 20 },
 );
-

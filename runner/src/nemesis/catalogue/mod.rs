@@ -231,9 +231,8 @@ impl Family {
         if let Some((_, reason)) = policy.opt_outs().find(|(name, _)| *name == self.name) {
             return Some(format!("the target file opts out: {reason}"));
         }
-        (self.is_opt_in() && !policy.claims(self.name)).then(|| {
-            format!("the target does not claim to survive it; use --faults {}", self.name)
-        })
+        (self.is_opt_in() && !policy.claims(self.name))
+            .then(|| format!("the target does not claim to survive it; use --faults {}", self.name))
     }
 
     /// Why a target cannot have these faults, as a phrase that follows the target's name. Returns

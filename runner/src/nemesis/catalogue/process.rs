@@ -78,4 +78,3 @@ pub(crate) static SWAP: Family = Family {
 pub(crate) const SWAP_NEXT: &str = "swap-next";
 
 const SWAPPED: Effect = each(2, "restart {} with the other build", Act::Swap);
-

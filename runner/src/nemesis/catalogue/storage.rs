@@ -112,4 +112,3 @@ pub(super) static CORRUPTION: Family = Family {
 
 const FLIPPED: Effect =
     each(1, "corrupt a byte on the disk of {}", |node| Act::Disk(node, DiskFault::Flipped));
-

@@ -143,9 +143,7 @@ fn link_faults_affect_both_directions_of_one_node_only() {
 
 fn partition(slug: &str) -> (ResolvedFault, BTreeSet<DirectedLink>) {
     let resolved = resolve(&format!("partition-{slug}"), &roster(5), 3).unwrap();
-    let [Act::Rule(pairs, Rule::Block)] = resolved.acts.as_slice() else {
-        panic!("{resolved:?}")
-    };
+    let [Act::Rule(pairs, Rule::Block)] = resolved.acts.as_slice() else { panic!("{resolved:?}") };
     let pairs = pairs.iter().copied().collect();
     (resolved, pairs)
 }
@@ -198,9 +196,7 @@ fn two_voters_are_too_few_to_lose_one() {
 fn a_failing_transfer_disables_the_follower_first() {
     for (slug, to) in [("transfer-any", false), ("transfer-follower", true)] {
         let resolved = resolve(slug, &roster(3), 1).unwrap();
-        let [Act::Admin(AdminOperation::Transfer(target))] = resolved.acts[..] else {
-            panic!()
-        };
+        let [Act::Admin(AdminOperation::Transfer(target))] = resolved.acts[..] else { panic!() };
         assert!(target.is_some() == to && target != Some(2));
     }
     for slug in ["transfer-paused", "transfer-cut-off"] {
@@ -214,8 +210,7 @@ fn a_failing_transfer_disables_the_follower_first() {
 
 #[test]
 fn a_leader_is_cut_off_with_its_own_clients_while_a_member_is_away() {
-    let four =
-        Roster { nodes: vec![1, 2, 3, 5], clients: 20, leader: Some((5, 7)), ..roster(5) };
+    let four = Roster { nodes: vec![1, 2, 3, 5], clients: 20, leader: Some((5, 7)), ..roster(5) };
     let detail = resolve("partition-leader-with-clients", &four, 1).unwrap().detail;
     assert!(detail.ends_with("c19 | n1 n2 n3"), "{detail}");
 }

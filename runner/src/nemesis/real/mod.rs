@@ -130,7 +130,9 @@ impl RealBackend {
             if awaited.is_empty() {
                 (sources, files) = (None, None);
             } else {
-                sources.get_or_insert_with(|| TriggerSources::from_now(&self.observer, &self.network, recorder, traces));
+                sources.get_or_insert_with(|| {
+                    TriggerSources::from_now(&self.observer, &self.network, recorder, traces)
+                });
                 if files.is_none() && awaited.iter().any(|on| on.is_file_event()) {
                     files = self.cluster.watch_files().ok();
                 }
@@ -180,8 +182,8 @@ impl RealBackend {
         let in_force = self.in_force();
         let has_ended = |node: &u32| {
             let child = self.cluster.child(*node);
-            let is_restart_pending = in_force.deferred_restarts.contains(node)
-                || self.cluster.failure(*node).is_some();
+            let is_restart_pending =
+                in_force.deferred_restarts.contains(node) || self.cluster.failure(*node).is_some();
             let is_abandoned = in_force.desired_state(*node) == DesiredState::Up
                 && !is_restart_pending
                 && child.is_some_and(|child| !child.is_alive());

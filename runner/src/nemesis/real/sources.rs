@@ -35,7 +35,12 @@ pub(super) struct TriggerSources<'a> {
 
 impl<'a> TriggerSources<'a> {
     /// Starts collecting events from now on.
-    pub(super) fn from_now(observer: &'a Observer, network: &'a Network, recorder: &'a Recorder, traces: &Path) -> Self {
+    pub(super) fn from_now(
+        observer: &'a Observer,
+        network: &'a Network,
+        recorder: &'a Recorder,
+        traces: &Path,
+    ) -> Self {
         recorder.take_served();
         Self {
             observer,
@@ -77,7 +82,9 @@ impl<'a> TriggerSources<'a> {
 }
 
 /// Waits for a file event. Never returns if files are not being watched.
-pub(super) async fn next_file_event(files: &mut Option<mpsc::UnboundedReceiver<FileEvent>>) -> TriggerEvent {
+pub(super) async fn next_file_event(
+    files: &mut Option<mpsc::UnboundedReceiver<FileEvent>>,
+) -> TriggerEvent {
     let file_event = match files {
         Some(files) => files.recv().await,
         None => None,
@@ -119,4 +126,3 @@ impl TraceTail {
         records.iter().filter_map(TriggerEvent::from_trace).collect()
     }
 }
-

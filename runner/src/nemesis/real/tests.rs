@@ -1,7 +1,6 @@
 //! Tests with real processes and proxies that faults are healed even if the nemesis dies.
 
 use std::fs;
-use std::fs;
 use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -475,12 +475,13 @@ impl Reader<'_> {
 
     fn lines(&self, table: &DeTable<'_>) -> BTreeMap<String, usize> {
         let clients = table.get("client").and_then(|clients| clients.get_ref().as_table());
+        let kinds = clients.into_iter().flatten();
         let clients = clients.into_iter().flat_map(|clients| clients.values());
         let of_clients = clients.filter_map(|client| client.get_ref().as_table()).flatten();
         let line = |at: usize| self.text[..at].matches('\n').count() + 1;
         // Top-level keys come last, so that they take precedence.
         let admin = table.get("admin").and_then(|admin| admin.get_ref().as_table());
-        let keys = admin.into_iter().flatten().chain(of_clients).chain(table);
+        let keys = admin.into_iter().flatten().chain(kinds).chain(of_clients).chain(table);
         keys.map(|(key, _)| (key.get_ref().to_string(), line(key.span().start))).collect()
     }
 }
