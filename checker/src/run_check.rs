@@ -16,13 +16,16 @@ use crate::history_check::{HistoryReport, canary, check_guarantee, in_pool};
 use crate::linear::Effect;
 use crate::objectives::Outcomes;
 use crate::observation::{ProcessEvent, StatusPoll};
-use crate::observed::{CUT_OFF, Ending, Observed, RunRequirements, facts_of_record, has_found};
+use crate::observed::{
+    CUT_OFF, Ending, Observed, RunRequirements, facts_of_record, has_found, link_consequences,
+};
 use crate::options::Options;
 use crate::promises::LivenessBounds;
 use crate::raft::{
     ClientResponse, CommandId, Evidence, EvidenceTexts, LineLocation, Nodes, RaftChecks,
     TraceFiles, fetch, number,
 };
+use crate::ranking::KnownFinding;
 use crate::run_folder::{
     CONFORMANCE, FAULTS, HISTORY, JOURNALS, PROCESSES, PlanOutline, STATUS, Settings, TRACES,
     recorded, trace,
@@ -102,6 +105,7 @@ fn read(folder: &Path, options: &Options) -> Result<Observed, CheckError> {
         required_faults: crate::observed::RequiredFaults::read(folder)?,
         bounds: plan.bounds,
         target: plan.target,
+        known: KnownFinding::read_all(folder)?,
         // The record supplies facts but no verdict. Ignore it if it was written afterwards for a
         // killed run.
         record: record.filter(|it| !has_found(it, CUT_OFF)).map(|record| facts_of_record(&record)),
@@ -300,6 +304,8 @@ pub(crate) fn check_all<R: Borrow<Record>>(
     let run = with_missing_files(ending.run(is_broken), &missing.join(", "));
     checks.extend([ending.healing(&observed.faults), run]);
     checks.extend((options.canary || ending.is_canary).then(canary));
+    link_consequences(&mut checks, observed.processes.as_deref(), observed.history());
+    KnownFinding::apply(&observed.known, &mut checks);
     Ok((Analysis::from_checks(checks), report))
 }
 

@@ -102,7 +102,7 @@ impl ClusterView {
     pub(crate) fn is_settled(&self, nodes: usize, now_ns: u64) -> bool {
         let mut applied: Vec<u64> = Vec::new();
         for (_, status) in self.fresh(now_ns) {
-            if status.applied != status.commit {
+            if status.applied < status.commit {
                 return false;
             }
             applied.push(status.applied);

@@ -30,11 +30,13 @@ use crate::history::{History, Source};
 use crate::observation::{ProcessEvent, StatusPoll};
 use crate::promises::LivenessBounds;
 use crate::raft::Nodes;
+use crate::ranking::KnownFinding;
 use crate::run_folder::Numbered;
 use crate::starvation::Starvation;
 use crate::target::TargetOutline;
 pub(crate) use ending::{CUT_OFF, Ending, facts_of_record, has_found};
 pub(crate) use required_faults::RequiredFaults;
+pub(crate) use processes::link_consequences;
 pub(crate) use strength::RunRequirements;
 
 /// The recorded data of a run. A field is `None` if its file is missing.
@@ -53,6 +55,8 @@ pub(crate) struct Observed {
     /// The target's declared properties. `None` for the bundled server.
     pub(crate) target: Option<TargetOutline>,
     pub(crate) journals: Journals,
+    /// The violations that the plan marks as known.
+    pub(crate) known: Vec<KnownFinding>,
     /// Facts recovered from `run.json`, for old histories that do not contain them. `None` if there
     /// is no `run.json`.
     pub(crate) record: Option<Vec<Fact>>,

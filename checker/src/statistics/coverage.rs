@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use whitewater_raft::event::Role;
 
-use super::{FaultStatistics, InForce, NodeRoles, Span, State};
+use super::{FaultStatistics, InForce, NodeRoles, Span, State, reigns};
 use crate::fault::{FaultRecord, Scope};
 
 /// The cluster states that a run reached.
@@ -54,6 +54,8 @@ pub const NAMED: [Named; 10] = [
 pub struct Node {
     role: Role,
     is_newest: bool,
+    /// Whether the node has just become leader. Status polls rarely catch a node as a candidate.
+    is_elected: bool,
     state: State,
     /// These three say whether an active fault partitions the node, slows its links, or changes its
     /// membership.
@@ -108,7 +110,7 @@ fn count(all: &[Node], is: impl Fn(&Node) -> bool) -> usize {
 }
 
 fn elects(all: &[Node]) -> bool {
-    any(all, |it| it.acts_as(Role::Candidate))
+    any(all, |it| it.acts_as(Role::Candidate) || it.is_elected)
 }
 
 impl StateCoverage {
@@ -124,6 +126,7 @@ impl StateCoverage {
         let ends = faults.iter().flatten().flat_map(|(_, span)| [span.0, span.1]);
         let (role, state) = (Role::Follower, State::Running);
         let before = Span { start_ns: 0, end_ns: 0, role, term: 0, state };
+        let elected: BTreeSet<u64> = reigns(nodes).iter().map(|reign| reign.start_ns).collect();
         let mut found = Self::default();
         for at_ns in spans.chain(ends).collect::<BTreeSet<u64>>() {
             let spans = nodes.iter().map(|node| {
@@ -139,6 +142,9 @@ impl StateCoverage {
                 Node {
                     role: span.role,
                     is_newest: Some(span.term) == newest,
+                    is_elected: span.role == Role::Leader
+                        && span.start_ns == at_ns
+                        && elected.contains(&at_ns),
                     state: span.state,
                     is_cut: is_affected(Scope::LinksCut),
                     is_slow: is_affected(Scope::LinksDegraded),
@@ -153,11 +159,9 @@ impl StateCoverage {
     fn record(&mut self, all: &[Node]) {
         let mut words: Vec<String> = all.iter().map(Node::word).collect();
         words.sort_unstable();
-        // A state that was reached before cannot add a name.
-        if self.met.insert(words.concat()) {
-            let named = NAMED.iter().filter(|(_, is)| is(all));
-            self.named.extend(named.map(|(name, _)| (*name).to_owned()));
-        }
+        self.met.insert(words.concat());
+        let named = NAMED.iter().filter(|(_, is)| is(all));
+        self.named.extend(named.map(|(name, _)| (*name).to_owned()));
     }
 }
 
@@ -234,6 +238,8 @@ mod tests {
             [
                 "a leader and another node away at once",
                 "a leader that slept while another one led",
+                "an election while a node was down",
+                "an election while a node was paused",
                 "no majority",
             ]
         );

@@ -637,9 +637,10 @@ impl Cluster {
             let how = self.child(number)?.exit()?;
             let log = self.node(number).setup().log;
             let output = last_words::last_words(&log, 0..u64::MAX, false);
-            let output = match output.first() {
-                None => format!("it printed nothing to {}", log.display()),
-                Some(words) => {
+            let output = match output.as_slice() {
+                [] => format!("it printed nothing to {}", log.display()),
+                lines => {
+                    let words = lines.iter().map(|it| it.trim()).collect::<Vec<_>>().join(" | ");
                     let words = words.trim_start_matches(last_words::ERROR).trim();
                     format!("it printed “{words}” (see {} for the full log)", log.display())
                 }

@@ -100,7 +100,9 @@ impl Outcome {
 fn findings(analysis: &Analysis, is_verbose: bool) -> String {
     // Group the findings by check and anomaly. Groups are ordered by their most important finding.
     let told = ranking::in_display_order(analysis).into_iter();
-    let kinds = group_by_key(told.map(|(check, it)| ((&check.name, &it.anomaly), (check, it))));
+    let is_own = |found: &Found<'_>| is_verbose || ranking::cause(analysis, found.1).is_none();
+    let (told, consequences): (Vec<_>, Vec<_>) = told.partition(is_own);
+    let kinds = group_by_key(told.into_iter().map(|found| (ranking::full_signature(found), found)));
     let (mut text, mut hidden) = (String::new(), 0);
     for (place, (_, kind)) in kinds.iter().enumerate() {
         if is_verbose {
@@ -109,11 +111,16 @@ fn findings(analysis: &Analysis, is_verbose: bool) -> String {
         }
         let is_told = place < KINDS_MAX;
         text += &if is_told { in_full(kind[0], false) } else { headline(kind[0]) };
+        let is_cause = |it: Found<'_>| kind.iter().any(|own| std::ptr::eq(own.1, it.1));
+        let follow =
+            consequences.iter().filter(|it| ranking::cause(analysis, it.1).is_some_and(is_cause));
+        let follow = group_by_key(follow.map(|(_, it)| (&it.headline, ())));
+        text.extend(follow.iter().map(|(headline, _)| format!("  consequence: {headline}\n")));
         text += &(more_of_kind(&kind[1..]) + "\n");
         hidden += kind.len() - usize::from(is_told);
     }
     let listed = kinds.iter().flat_map(|(_, kind)| kind);
-    match analysis.findings_total() - listed.clone().count() as u64 {
+    match analysis.findings_total() - (listed.clone().count() + consequences.len()) as u64 {
         0 => {}
         1 => text += "1 more finding was counted and is not listed\n",
         unlisted => text += &format!("{unlisted} more findings were counted and are not listed\n"),
@@ -175,6 +182,10 @@ fn more_of_kind(more: &[Found<'_>]) -> String {
 }
 
 fn headline((check, finding): Found<'_>) -> String {
+    if check.state == CheckState::NotExercised {
+        let signature = ranking::full_signature((check, finding));
+        return format!("{:9} {signature}\n  {}\n", check.name, finding.headline);
+    }
     let (word, title) = (check.state.word(), &check.title);
     format!("{word:9} {title} ({})\n  {}\n", check.name, finding.headline)
 }

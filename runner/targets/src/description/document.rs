@@ -55,8 +55,8 @@ const KEYS: &str = "kind ports command join order prepare prepare_first setup jo
 /// to check.
 #[derive(Clone, Debug)]
 pub struct TargetFile {
-    /// The file name. `lines` has the line number of each top-level key and each key of the client
-    /// and admin tables.
+    /// The file name. `lines` has the line number of each top-level key, of the kind of client,
+    /// and of each key of the client and admin tables.
     pub(crate) file: String,
     pub(crate) lines: BTreeMap<String, usize>,
     pub(crate) profile: Profile,

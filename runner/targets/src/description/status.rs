@@ -49,9 +49,9 @@ pub(crate) struct WireStatus {
 
 type Source = (&'static str, Option<fn(Arguments) -> RequestTemplate>, &'static str);
 const COMMAND_KEYS: &str =
-    "run port term leads leader commit vote last_index last_term applied snapshot_index hex";
+    "run port term leads leader commit vote last_index last_term applied snapshot_index hash hex";
 const HTTP_KEYS: &str = "port get post body headers groups term leads leader commit vote last_index \
-                         last_term applied snapshot_index hex";
+                         last_term applied snapshot_index hash hex";
 /// The kinds of status and state source, each with its allowed keys.
 const STATUSES: [Source; 5] = [
     ("http", None, HTTP_KEYS),
@@ -126,7 +126,13 @@ impl Reader<'_> {
                 let asked = self.exchange((&name, own.span()), own, run, keys, &known)?;
                 let has = |key| asked.extractors.contains_key(key);
                 let (leader, term, groups) = (has("leader"), has("term"), has("groups"));
+                if has("hash") && !has("applied") {
+                    let says = format!("{name} has `hash` but no `applied`");
+                    let help = "add the index of the last entry that the hash covers, or use [state.*]";
+                    return Err(self.error(own.span(), says).with_help(help));
+                }
                 let tells = StatusFields {
+                    applied: has("hash"),
                     leads: has("leads") || leader,
                     leader,
                     term: term && !groups,
