@@ -14,7 +14,7 @@ use whitewater_target::Rejoin;
 
 use super::pools::{CatalogueEntry, ClusterTraits, takes_nodes_away};
 use super::sequences::{
-    CORE, ESSENTIAL, FaultSequence, KILL_DURING_CATCH_UP, LAST, LONG_REMOVAL, SEQUENCES,
+    BRIEFLY, CORE, ESSENTIAL, FaultSequence, KILL_DURING_CATCH_UP, LAST, LONG_REMOVAL, SEQUENCES,
     SequenceStep, failover,
 };
 use crate::nemesis::{CUSTOM, PlannedFault, find};
@@ -35,7 +35,7 @@ const KILL_EVERY_MS: u64 = 1_500;
 /// Those kills take at most 1/n of the time.
 const QUICK_KILLS_SHARE: u64 = 5;
 /// The number of new families that follow each core sequence.
-const FAMILIES_EACH: usize = 2;
+const FAMILIES_EACH: usize = 3;
 /// The number of sequences before each single fault.
 const SEQUENCES_EACH: usize = 4;
 /// One run in this many removes a member for a long time.
@@ -50,6 +50,8 @@ pub(super) struct Schedule<'a> {
     pools: &'a [Vec<CatalogueEntry>],
     rng: SeededRng,
     planned: Vec<PlannedFault>,
+    /// The start of the first group.
+    from_ms: u64,
     /// The earliest start of the next group.
     at_ms: u64,
     /// The latest end of any group.
@@ -69,6 +71,7 @@ impl<'a> Schedule<'a> {
             pools,
             rng,
             planned,
+            from_ms: 0,
             at_ms: 0,
             end_ms: 0,
             gaps_ms,
@@ -89,7 +92,7 @@ impl<'a> Schedule<'a> {
         }
         let last = LAST.into_iter().find(|sequence| self.is_usable(sequence));
         let last = last.map_or_else(Vec::new, |sequence| self.steps(sequence));
-        self.at_ms = from_ms;
+        (self.from_ms, self.at_ms) = (from_ms, from_ms);
         self.end_ms = time_ms.saturating_sub(length_ms(&last) + self.cluster.gap_ms());
         self.rng.shuffle(&mut new_families);
         self.add_core(new_families);
@@ -169,8 +172,8 @@ impl<'a> Schedule<'a> {
             return false;
         }
         let Some((_, fault)) = self.quick_kill() else { return true };
-        while self.kills * KILL_EVERY_MS < self.at_ms
-            && self.quick_kills_ms * QUICK_KILLS_SHARE < self.at_ms
+        while self.is_short_of_kills(0)
+            && self.quick_kills_ms * QUICK_KILLS_SHARE < self.at_ms - self.from_ms
         {
             let down_ms = self.rng.between(AT_ONCE_MS.0, AT_ONCE_MS.1);
             if self.at_ms + down_ms > self.end_ms {
@@ -185,6 +188,11 @@ impl<'a> Schedule<'a> {
             self.kills += 1;
         }
         true
+    }
+
+    /// Whether the schedule would have too few kills after `more_ms` without one.
+    fn is_short_of_kills(&self, more_ms: u64) -> bool {
+        self.kills * KILL_EVERY_MS < self.at_ms + more_ms - self.from_ms
     }
 
     /// Appends a group and the gap after it. Returns false if the group does not fit.
@@ -237,7 +245,7 @@ impl<'a> Schedule<'a> {
             group.push(PlannedFault {
                 trigger: step.trigger(election_ms, &mut self.rng),
                 strikes_again: step.same_node,
-                until_failover: step.until_failover.then(|| failover(election_ms)),
+                until_failover: step.after_failover.map(|tenths| failover(election_ms, tenths)),
                 ..self.planned_fault(fault.slug, at_ms, duration_ms)
             });
         }
@@ -248,7 +256,7 @@ impl<'a> Schedule<'a> {
     /// which only some are on disk. It is added only while the run is short of kills.
     fn kill_in_catch_up(&mut self, group: &Group) -> Option<PlannedFault> {
         let election_ms = self.cluster.timing.election_ms;
-        let is_due = self.kills * KILL_EVERY_MS < self.at_ms + length_ms(group);
+        let is_due = self.is_short_of_kills(length_ms(group));
         let choices = self.choices(&KILL_DURING_CATCH_UP);
         let (_, fault) = choices.first().filter(|_| is_due && self.cluster.nodes >= 3)?;
         let is_away = |it: &&PlannedFault| {
@@ -285,7 +293,7 @@ impl<'a> Schedule<'a> {
         };
         let duration_ms = self.rng.between(from_ms, to_ms);
         let is_awaited = duration_ms >= election_ms && cluster.may_depose(entry);
-        let until_failover = is_awaited.then(|| failover(election_ms));
+        let until_failover = is_awaited.then(|| failover(election_ms, BRIEFLY));
         let mut group =
             vec![PlannedFault { until_failover, ..self.planned_fault(fault.slug, 0, duration_ms) }];
         group.extend(self.kill_in_catch_up(&group));

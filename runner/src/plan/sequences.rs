@@ -22,13 +22,17 @@ pub(super) struct SequenceStep {
     pub(super) on: Option<TriggerKind>,
     /// Hit the same node as the previous fault, if the role allows it.
     pub(super) same_node: bool,
-    /// Go on beyond the planned duration until another leader has acknowledged a write.
-    pub(super) until_failover: bool,
+    /// Go on beyond the planned duration until another leader has acknowledged a write, and then for
+    /// this many tenths of an election.
+    pub(super) after_failover: Option<u64>,
 }
 
-/// How long a fault outside the opening waits for a failover, and how long it then continues.
-pub(super) fn failover(election_ms: u64) -> UntilFailover {
-    UntilFailover { after_ms: election_ms / 3, within_ms: 4 * election_ms }
+/// Long enough after a failover for clients to read from both leaders, in tenths of an election.
+pub(super) const BRIEFLY: u64 = 3;
+
+/// The wait for a failover outside the opening. The fault continues for `tenths` of an election.
+pub(super) fn failover(election_ms: u64, tenths: u64) -> UntilFailover {
+    UntilFailover { after_ms: tenths * election_ms / 10, within_ms: 4 * election_ms }
 }
 
 /// The maximum delay between a trigger and its fault.
@@ -46,7 +50,11 @@ impl SequenceStep {
     }
 
     const fn until_failover(self) -> SequenceStep {
-        SequenceStep { until_failover: true, ..self }
+        self.beyond_failover(BRIEFLY)
+    }
+
+    const fn beyond_failover(self, tenths: u64) -> SequenceStep {
+        SequenceStep { after_failover: Some(tenths), ..self }
     }
 
     /// The trigger, with timeouts scaled to the server's election time.
@@ -87,7 +95,7 @@ const fn then(
         elections,
         on: None,
         same_node: false,
-        until_failover: false,
+        after_failover: None,
     }
 }
 
@@ -256,7 +264,7 @@ const SUCCESSION: &[FaultSequence] = &[
 
 /// A paused leader resumes with reads pending, and cannot learn of its successor.
 const PAUSED_AND_ISOLATED: FaultSequence = &[
-    first("partition-leader-with-clients", Some((26, 32))),
+    first("partition-leader-with-clients", Some((26, 32))).beyond_failover(12),
     then((0, 2), "pause-leader", UNTIL_REELECTION).until_failover(),
 ];
 

@@ -170,7 +170,9 @@ impl NodeOutput {
                 Ok(true) => drop(self.record_panics(excuses, false)),
                 Ok(false) if !std::mem::take(&mut self.log.has_hole) => break None,
                 Ok(false) => {
-                    break Some("it grew too fast, and was discarded before it was read".to_owned());
+                    break Some(
+                        "it grew too fast, and was discarded before it was read".to_owned(),
+                    );
                 }
                 Err(error) => break Some(error.to_string()),
             }

@@ -128,7 +128,8 @@ impl Reader<'_> {
                 let (leader, term, groups) = (has("leader"), has("term"), has("groups"));
                 if has("hash") && !has("applied") {
                     let says = format!("{name} has `hash` but no `applied`");
-                    let help = "add the index of the last entry that the hash covers, or use [state.*]";
+                    let help =
+                        "add the index of the last entry that the hash covers, or use [state.*]";
                     return Err(self.error(own.span(), says).with_help(help));
                 }
                 let tells = StatusFields {
