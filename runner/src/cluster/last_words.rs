@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::LazyLock;
 
-use regex::Regex;
+use regex::bytes::{Regex, RegexBuilder};
 
 /// How much of the end of a log is searched for last words. This is enough for a panic with its
 /// backtrace.
@@ -58,7 +58,7 @@ fn explaining_lines(text: &str, is_expected: bool) -> Vec<&str> {
 /// The lines of the last error messages, up to the last fatal one if there is one.
 fn last_errors<'a>(lines: &[&'a str]) -> Vec<&'a str> {
     let mut messages = messages(lines);
-    messages.retain(|it| it.lines.len() > 1 || !ANNOUNCES_EXIT.is_match(it.lines[0]));
+    messages.retain(|it| it.lines.len() > 1 || !ANNOUNCES_EXIT.is_match(it.lines[0].as_bytes()));
     let recent = &messages[messages.len().saturating_sub(MESSAGES_SEARCHED)..];
     // Errors after a fatal one come from the shutdown.
     let end =
@@ -87,7 +87,8 @@ struct Message<'a> {
 }
 
 fn pattern(text: &str) -> Regex {
-    Regex::new(text).expect("the patterns in this file are valid")
+    // The build has no Unicode tables.
+    RegexBuilder::new(text).unicode(false).build().expect("the patterns in this file are valid")
 }
 
 /// A log level as a field of JSON or logfmt, as an upper-case word, or as the letter of glog,
@@ -118,8 +119,8 @@ static ANNOUNCES_EXIT: LazyLock<Regex> = LazyLock::new(|| {
 
 /// The level that a line states, if any.
 fn stated_level(line: &str) -> Option<Level> {
-    let word = LEVEL.captures(line)?.iter().skip(1).flatten().next()?.as_str().to_lowercase();
-    Some(match word.chars().next()? {
+    let word = LEVEL.captures(line.as_bytes())?.iter().skip(1).flatten().next()?.as_bytes();
+    Some(match char::from(*word.first()?).to_ascii_lowercase() {
         'f' | 'c' | 'p' => Level::Fatal,
         'e' | 's' => Level::Error,
         'w' => Level::Warning,
@@ -135,7 +136,7 @@ fn messages<'a>(lines: &[&'a str]) -> Vec<Message<'a>> {
         let (text, stated) = (line.trim_start(), stated_level(line));
         let is_indented = text.len() < line.len();
         let is_frame = is_indented && (text.starts_with("at ") || text.starts_with("... "));
-        let continues = EXCEPTION.is_match(line) || is_indented && stated.is_none();
+        let continues = EXCEPTION.is_match(line.as_bytes()) || is_indented && stated.is_none();
         match messages.last_mut() {
             // Of a Python traceback, keep the innermost location and the exception after it.
             Some(last) if is_in_traceback => {
@@ -153,8 +154,8 @@ fn messages<'a>(lines: &[&'a str]) -> Vec<Message<'a>> {
                 let level = stated.unwrap_or_else(|| match line {
                     // Python also prints the tracebacks of exceptions that it survives.
                     _ if is_in_traceback => Level::Error,
-                    _ if ABORTS.is_match(line) => Level::Fatal,
-                    _ if !is_indented && COMPLAINS.is_match(line) => Level::Error,
+                    _ if ABORTS.is_match(line.as_bytes()) => Level::Fatal,
+                    _ if !is_indented && COMPLAINS.is_match(line.as_bytes()) => Level::Error,
                     _ => Level::Info,
                 });
                 messages.push(Message { level, lines: vec![line] });
