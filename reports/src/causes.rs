@@ -63,8 +63,6 @@ impl<'a> Causes<'a> {
         let lines = own.map(|(_, (check, finding))| match check.name.as_str() {
             // The headlines of crashes are all alike.
             "processes" => finding.explanation.clone(),
-            // Advice on how to test failover is beside the point after a crash.
-            "failover" => "Failover was not tested.".to_owned(),
             _ => finding.headline.clone(),
         });
         let kinds = group_by_key(lines.map(|line| (line, ()))).into_iter();

@@ -44,7 +44,7 @@ pub enum CheckLevel {
 
 /// The checks whose findings are timed by when the problem was noticed, with their level. Within a
 /// level, this order breaks ties. All other checks are server-side.
-const LATE: [(&str, CheckLevel); 13] = [
+const LATE: [(&str, CheckLevel); 14] = [
     ("linearizability", CheckLevel::Clients),
     ("agreement", CheckLevel::Clients),
     ("durability", CheckLevel::Clients),
@@ -56,6 +56,7 @@ const LATE: [(&str, CheckLevel); 13] = [
     ("nemesis", CheckLevel::Run),
     ("run", CheckLevel::Run),
     // The cause of a weak run comes before the weakness itself.
+    ("failover", CheckLevel::Run),
     ("strength", CheckLevel::Run),
     ("canary", CheckLevel::Run),
     (KNOWN, CheckLevel::Run),

@@ -150,11 +150,18 @@ fn chips(run: &Run, story: &Story<'_>) -> Vec<Html> {
         tag(&format!("li.{class}"), format!("{sign} {words}")).with("title", title)
     };
     let sorted = sorted(&run.record.analysis);
-    let shown = sorted.iter().filter(|check| check.state > CheckState::NotExercised).map(|check| {
-        let (look, title) =
-            (state_style(check.state), format!("{}: {}", check.title, check.summary));
-        chip(look.tone, look.sign, &short_title(check), &title)
-    });
+    // A check that only shows consequences of a crash is already listed under it.
+    let is_listed = |check: &CheckResult| {
+        !check.findings.is_empty() && check.findings.iter().all(|it| story.causes.has(it))
+    };
+    let shown = sorted
+        .iter()
+        .filter(|it| it.state > CheckState::NotExercised && !is_listed(it))
+        .map(|check| {
+            let (look, title) =
+                (state_style(check.state), format!("{}: {}", check.title, check.summary));
+            chip(look.tone, look.sign, &short_title(check), &title)
+        });
     let weak = story.weaknesses.iter().map(|weakness| chip("warn", "!", weakness, ""));
     let known = known_findings(&run.record.analysis);
     let states = [(CheckState::Holds, "held"), (CheckState::NotExercised, "not exercised")];

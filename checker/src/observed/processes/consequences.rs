@@ -45,9 +45,21 @@ pub(crate) fn link_consequences(
             let out = out_during(&outages, span);
             let has_majority = 2 * (nodes.len() - out.len()) > nodes.len();
             let causes = out.into_iter().filter(|it| !has_majority || concerns(finding, it.node));
-            let cause = causes.min_by_key(|outage| outage.span.0);
-            finding.evidence.extend(cause.map(|outage| outage.citation.clone()));
+            if let Some(cause) = causes.min_by_key(|outage| outage.span.0) {
+                finding.evidence.push(cause.citation.clone());
+                reword(&check.name, finding);
+            }
         }
+    }
+}
+
+/// Replaces text that blames something other than the crash.
+fn reword(check: &str, finding: &mut Finding) {
+    if check == "failover" {
+        finding.headline = "Failover was not tested.".to_owned();
+        finding.explanation = "No leader was replaced before the crash.".to_owned();
+    } else if finding.anomaly == "held-up" {
+        finding.headline = "The cluster was unavailable for too long.".to_owned();
     }
 }
 
