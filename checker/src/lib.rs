@@ -93,9 +93,10 @@ pub use numbers::{MILLISECOND, grouped};
 pub use observed::strength;
 pub use options::Options;
 pub use promises::LivenessBounds;
+pub use raft::{CheckSupport, enabled_checks};
 pub use run_check::{
-    Recorded, check_names, check_recorded, check_run, check_run_with_report, is_partial,
-    objectives_of_run,
+    Recorded, check_events, check_names, check_recorded, check_run, check_run_reduced,
+    check_run_with_report, is_partial, objectives_of_run,
 };
 pub use verdict::Verdict;
 

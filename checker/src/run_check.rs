@@ -1,6 +1,5 @@
 //! Checks a whole run, either from its folder or from the in-memory recording of the simulator.
 
-use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
@@ -10,7 +9,7 @@ use crate::analysis::{Analysis, CheckResult, CheckState, Finding, OperationId};
 use crate::conformance::{self, JournalReplay, Journals};
 use crate::error::CheckError;
 use crate::event::Event;
-use crate::fault::{FaultRecord, add_unrecorded};
+use crate::fault::{FaultRecord, Scope, add_unrecorded};
 use crate::history::{self, History, Outcome};
 use crate::history_check::{HistoryReport, canary, check_guarantee, in_pool};
 use crate::linear::Effect;
@@ -20,12 +19,13 @@ use crate::observed::{CUT_OFF, Ending, Observed, RunRequirements, facts_of_recor
 use crate::options::Options;
 use crate::promises::LivenessBounds;
 use crate::raft::{
-    ClientResponse, CommandId, Evidence, EvidenceTexts, LineLocation, Nodes, RaftChecks,
-    TraceFiles, fetch, number,
+    ClientResponse, CommandId, EventContext, Evidence, EvidenceTexts, LineLocation, Nodes,
+    RaftChecks, ReadEvent, TraceFiles, fetch, number, stored_events,
 };
+use crate::raft_event::{EventRecord, EventSources, Reduction};
 use crate::run_folder::{
-    CONFORMANCE, FAULTS, HISTORY, JOURNALS, PROCESSES, PlanOutline, STATUS, Settings, TRACES,
-    recorded, trace,
+    CONFORMANCE, EVENTS, FAULTS, HISTORY, JOURNALS, PROCESSES, PlanOutline, STATUS, Settings,
+    TRACES, event_sources, recorded, trace,
 };
 use crate::starvation::Starvation;
 use crate::statistics::Statistics;
@@ -62,21 +62,83 @@ pub fn check_run_with_report(
             observed.missing.push("the traces are missing".to_owned());
             observed.traced = 0;
         }
-        if observed.is_empty() && records.is_none() {
+        let mut paths = records.as_ref().map(TraceFiles::paths).unwrap_or_default();
+        let files = u32::try_from(paths.len()).unwrap_or(u32::MAX - 2);
+        paths.extend([STATUS.path(folder), HISTORY.path(folder), EVENTS.path(folder)]);
+        let (declared, events) = (event_sources(folder)?, stored_events(folder, files + 2)?);
+        if declared.is_some() && events.is_none() {
+            observed.missing.push(format!("{EVENTS} is missing"));
+        }
+        if observed.is_empty() && records.is_none() && events.is_none() {
             let wanted = format!("{HISTORY}, {TRACES}, {STATUS} or {PROCESSES}");
             return Err(CheckError::NothingToCheck { path: folder.to_owned(), wanted });
         }
-        let mut paths = records.as_ref().map(TraceFiles::paths).unwrap_or_default();
-        let files = u32::try_from(paths.len()).unwrap_or(u32::MAX);
-        paths.extend([STATUS.path(folder), HISTORY.path(folder)]);
-        check_all(
-            observed,
-            records.into_iter().flatten(),
-            files,
-            |places| fetch(&paths, places),
-            options,
-        )
+        let records = records.into_iter().flatten();
+        let records = records.map(|it| it.map(|(place, record)| (place, (&record).into())));
+        let events = (declared.unwrap_or_default(), records.chain(events.into_iter().flatten()));
+        check_all(observed, events, files, |places| fetch(&paths, places), options)
     })
+}
+
+/// Checks a run of the bundled server as if its nodes had given only some of their events. Journals
+/// are ignored.
+///
+/// # Errors
+/// See [`check_run`].
+pub fn check_run_reduced(
+    folder: &Path,
+    options: &Options,
+    reduction: Reduction,
+) -> Result<Analysis, CheckError> {
+    in_pool(options, || {
+        let observed = Observed { traced: 0, ..read(folder, options)? };
+        let records = match reduction {
+            Reduction::Nothing => None,
+            _ => Some(TraceFiles::open(folder)?.ok_or_else(|| CheckError::NothingToCheck {
+                path: folder.to_owned(),
+                wanted: TRACES.to_owned(),
+            })?),
+        };
+        let mut paths = records.as_ref().map(TraceFiles::paths).unwrap_or_default();
+        let files = u32::try_from(paths.len()).unwrap_or(u32::MAX - 2);
+        paths.extend([STATUS.path(folder), HISTORY.path(folder)]);
+        let events = records.into_iter().flatten().flat_map(|record| match record {
+            Ok((at, record)) => {
+                reduction.reduce(&record).into_iter().map(|it| Ok((at, it))).collect()
+            }
+            Err(error) => vec![Err(error)],
+        });
+        let fetch = |places: &_| fetch(&paths, places);
+        let checked = check_all(observed, (reduction.sources(), events), files, fetch, options);
+        checked.map(|(analysis, _)| analysis)
+    })
+}
+
+/// Runs only the checks of Raft's invariants and of assertions, on events in memory. `faults` shows
+/// whether the membership may have changed.
+pub fn check_events(
+    declared: &EventSources,
+    events: &[EventRecord],
+    faults: &[FaultRecord],
+) -> Analysis {
+    let mut raft = RaftChecks::new(&LivenessBounds::default(), Starvation::default(), false);
+    let at = |line| LineLocation { file: 0, line };
+    let records = (1..).zip(events).map(|(line, record)| Ok((at(line), record.clone())));
+    raft.events(context(declared.clone(), faults), records).expect("nothing is read from a file");
+    raft.end(std::iter::empty());
+    let text = |at: LineLocation| {
+        (at, format!("{EVENTS}:{}: {}", at.line, json(&events[at.line as usize - 1])))
+    };
+    let lines = raft.evidence_locations().into_iter().map(text).collect();
+    Analysis::from_checks(raft.results(&EvidenceTexts { lines, operations: BTreeMap::new() }))
+}
+
+fn context(declared: EventSources, faults: &[FaultRecord]) -> EventContext {
+    let changes_members = |fault: &FaultRecord| {
+        matches!(fault.scope(), Scope::Members | Scope::Other) && fault.was_injected()
+    };
+    let do_members_change = faults.iter().any(changes_members);
+    EventContext { declared, do_members_change, is_volatile: false }
 }
 
 fn read(folder: &Path, options: &Options) -> Result<Observed, CheckError> {
@@ -195,14 +257,14 @@ pub fn check_recorded(recorded: &Recorded<'_>, options: &Options) -> Result<Anal
         let records = recorded.trace.iter().map(|record| {
             let file = nodes.partition_point(|node| *node < record.node);
             lines[file] += 1;
-            Ok((LineLocation { file: file as u32, line: lines[file] }, record))
+            Ok((LineLocation { file: file as u32, line: lines[file] }, record.into()))
         });
         let fetch = |places: &BTreeSet<LineLocation>| {
             let line = |place: &LineLocation| Some((*place, recorded.line(*place, &nodes)?));
             Ok(places.iter().filter_map(line).collect())
         };
         let observed = recorded.observed(options)?;
-        check_all(observed, records, nodes.len() as u32, fetch, options)
+        check_all(observed, (EventSources::default(), records), nodes.len() as u32, fetch, options)
             .map(|(analysis, _)| analysis)
     })
 }
@@ -249,12 +311,12 @@ fn json<T: serde::Serialize>(item: &T) -> String {
 
 /// Runs all checks, and also returns the statistics of the history check.
 ///
-/// `traces` yields the records of all nodes. Files are numbered from 0: first the `files` traces,
-/// then the status polls, then the history. `fetch` returns the text of the lines that are needed
-/// as evidence.
-pub(crate) fn check_all<R: Borrow<Record>>(
+/// `events` yields the events of all nodes. Files are numbered from 0: first the `files` traces,
+/// then the status polls, the history and the stored events. `fetch` returns the text of the lines
+/// that are needed as evidence.
+fn check_all(
     mut observed: Observed,
-    traces: impl Iterator<Item = Result<(LineLocation, R), CheckError>>,
+    (declared, events): (EventSources, impl Iterator<Item = ReadEvent>),
     files: u32,
     fetch: impl FnOnce(&BTreeSet<LineLocation>) -> Result<BTreeMap<LineLocation, String>, CheckError>,
     options: &Options,
@@ -263,7 +325,8 @@ pub(crate) fn check_all<R: Borrow<Record>>(
     let starvation = Starvation::from_history(history);
     let promises = observed.bounds.unwrap_or_default();
     let mut raft = RaftChecks::new(&promises, starvation, history.is_some());
-    raft.trace(traces)?;
+    let is_volatile = observed.target.as_ref().is_some_and(|target| !target.promises.persistent);
+    raft.events(EventContext { is_volatile, ..context(declared, &observed.faults) }, events)?;
     if observed.target.as_ref().is_none_or(|target| target.tells_term) {
         raft.polls(&observed.reliable_polls().unwrap_or_default(), files);
     }
@@ -283,7 +346,8 @@ pub(crate) fn check_all<R: Borrow<Record>>(
         history.map_or_else(BTreeMap::new, |it| operations(it, &raft.commands_found()));
     let cut =
         raft.truncated_traces(observed.traced, observed.status.as_deref().unwrap_or_default());
-    observed.nodes = std::mem::take(&mut raft.nodes);
+    observed.nodes = raft.take_exact_nodes();
+    observed.missing.append(&mut raft.unreadable);
     observed.nodes.end_with(observed.processes.as_deref().unwrap_or_default());
     if !cut.is_empty() {
         observed.nodes.forget_elections();
@@ -312,9 +376,9 @@ pub fn is_partial(analysis: &Analysis) -> bool {
 ///
 /// They come from checking an empty run, so the list cannot go out of date.
 pub fn check_names() -> Vec<String> {
-    let traces = std::iter::empty::<Result<(LineLocation, Record), CheckError>>();
+    let events = (EventSources::default(), std::iter::empty());
     let options = Options { canary: true, ..Options::default() };
-    let judged = check_all(Observed::default(), traces, 0, |_| Ok(BTreeMap::new()), &options);
+    let judged = check_all(Observed::default(), events, 0, |_| Ok(BTreeMap::new()), &options);
     let checks = judged.map(|(analysis, _)| analysis.checks).unwrap_or_default();
     let of_history = crate::history_check::HEADING.name.to_owned();
     std::iter::once(of_history).chain(checks.into_iter().map(|check| check.name)).collect()
@@ -346,6 +410,9 @@ fn with_missing_files(run: CheckResult, missing: &str) -> CheckResult {
 /// Looks up an acknowledged operation's command in the traces. Returns `None` if they have no
 /// information about it.
 fn effect(history: &History, nodes: &Nodes, operation: u32) -> Option<Effect> {
+    if !nodes.is_exact() {
+        return None;
+    }
     let place =
         history.commands.binary_search_by_key(&operation, |command| command.operation).ok()?;
     let command = history.commands[place];

@@ -1,12 +1,13 @@
 //! Compares the responses that clients received with the fate of their commands in the traces.
 
 use whitewater_raft::Index;
-use whitewater_raft::event::Event;
 
 use super::finding::{CommandId, Draft, Evidence, Findings};
 use super::node::{Line, Logged, Nodes};
 use super::{Check, CheckSummary};
+
 use crate::history::Function;
+use crate::raft_event::EventKind;
 
 /// A command whose outcome was reported to its client.
 #[derive(Clone, Copy, Debug)]
@@ -62,11 +63,10 @@ impl Check for ExactlyOnce {
     }
 
     fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
-        let Event::Command { index, session, sequence, fresh, refused } = line.record.event else {
-            return;
-        };
-        self.logs_refusals |= refused;
-        let command = (session, sequence);
+        let event = line.event;
+        let Some((command, index)) = event.command.zip(event.index) else { return };
+        let ((session, sequence), fresh) = (command, event.duplicate != Some(true));
+        self.logs_refusals |= event.refused == Some(true);
         let Some(known) = line.nodes.effect(command) else {
             self.applied += u64::from(fresh);
             return;
@@ -171,14 +171,11 @@ impl Check for AnsweredAfterCommit {
     }
 
     fn on_line(&mut self, line: &Line<'_>, _found: &mut Findings) {
-        let is = match &line.record.event {
-            Event::Commit { to, .. } | Event::Apply { to, .. } => to.index,
-            Event::Boot { applied, .. } => *applied,
-            Event::SnapshotWritten { last, .. } | Event::SnapshotInstalled { last, .. } => {
-                last.index
-            }
-            _ => return,
+        let index = match line.event.kind {
+            EventKind::Boot => line.event.applied,
+            _ => line.event.committed(),
         };
+        let Some(is) = index else { return };
         let by = line.by;
         let is_news = |last: &Logged<Index>| is > last.value || by.at_ns < last.by.at_ns;
         if is > 0 && self.commits.last().is_none_or(is_news) {

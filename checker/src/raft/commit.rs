@@ -4,35 +4,44 @@
 use std::collections::BTreeMap;
 
 use hashbrown::{HashMap, HashSet};
-use whitewater_raft::event::{Event, Role};
 use whitewater_raft::{Chain, Index, Membership, NodeId, Position, Term};
 
 use super::elections::{is_quorum, lacking, list, voters};
 use super::finding::{Draft, Evidence, Findings, LineLocation, name};
-use super::node::{FirstLogged, Line, LogTerms, Logged, Nodes};
+use super::log_terms::LogTerms;
+use super::majority::DurableMajority;
+use super::needs::Need;
+use super::node::{FirstLogged, Line, Logged, Nodes};
 use super::{Check, CheckSummary};
+use crate::raft_event::Guarantee::Complete;
+use crate::raft_event::{EventKind, Source};
 
 /// Each committed index has the same entry on all nodes forever, and no node removes a committed
 /// entry.
 #[derive(Debug, Default)]
 pub(crate) struct CommitImmutable {
-    known: FirstLogged<Index, (Term, Chain)>,
+    known: FirstLogged<Index, (Term, Option<Chain>)>,
     highest: Index,
+    /// The truncations of a third-party server that were compared with a committed index.
+    truncations: u64,
 }
 
 impl CommitImmutable {
-    fn committed(&mut self, line: &Line<'_>, at: Position, chain: Chain, found: &mut Findings) {
-        let Position { index, term } = at;
+    fn committed(&mut self, line: &Line<'_>, at: Position, found: &mut Findings) {
+        let (Position { index, term }, chain) = (at, line.event.chain);
         self.highest = self.highest.max(index);
         let Some(&mut known) = self.known.before(line, index, (term, chain)) else { return };
         if known.value == (term, chain) {
             return;
         }
-        let (first_term, first_chain) = known.value;
+        let describe = |(term, chain): (Term, Option<Chain>)| match chain {
+            Some(chain) => format!("term {term} (chain {chain})"),
+            None => format!("term {term}"),
+        };
+        let (first, second) = (describe(known.value), describe((term, chain)));
         let explanation = format!(
-            "At index {index} n{} committed an entry of term {first_term} (chain {first_chain}), \
-             and n{} committed one of term {term} (chain {chain}). One of the two is lost, even \
-             if it was acknowledged to a client.",
+            "At index {index} n{} committed an entry of {first}, and n{} committed one of \
+             {second}. One of the two is lost, even if it was acknowledged to a client.",
             known.by.node(),
             line.record.node,
         );
@@ -43,8 +52,16 @@ impl CommitImmutable {
 }
 
 impl Check for CommitImmutable {
+    fn needs(&self) -> &'static [Need] {
+        use EventKind::{Boot, Commit, Truncate};
+        &[
+            Need(&[], &[(Commit, &["entry_term"])]),
+            Need(&[], &[(Boot, &["commit", "last_index"]), (Truncate, &[])]),
+        ]
+    }
+
     fn summary(&self) -> CheckSummary {
-        let (_, compared) = self.known.counts();
+        let compared = self.known.counts().1 + self.truncations;
         let idle = ["no commit index was logged twice", "a run in which several nodes commit"];
         CheckSummary::new("commit-immutable", "committed entries are never replaced or removed")
             .exercised_if(compared > 0, idle)
@@ -55,10 +72,19 @@ impl Check for CommitImmutable {
     }
 
     fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
-        match &line.record.event {
-            Event::Commit { to, chain, .. } => self.committed(line, *to, *chain, found),
-            Event::Truncate { from, .. } => {
-                let kept = [line.node.commit, line.node.applied_ever];
+        let node = line.node;
+        match (line.event.kind, line.event.entry(), &line.event.index) {
+            (EventKind::Commit, Some(to), _) => self.committed(line, to, found),
+            (EventKind::Truncate, _, Some(from)) => {
+                let kept =
+                    if line.is_exact() { [node.commit, node.applied_ever] } else { [node.kept; 2] };
+                if !line.is_exact() {
+                    if node.kept.value == 0 {
+                        return;
+                    }
+                    self.truncations += 1;
+                    self.highest = self.highest.max(node.kept.value);
+                }
                 let Some(lost) = kept.into_iter().find(|logged| logged.value >= *from) else {
                     return;
                 };
@@ -89,6 +115,8 @@ pub(crate) struct CommitRule {
     /// The highest match index that the leader of a term counted for another voter.
     counted: BTreeMap<(Term, NodeId), Logged<Index>>,
     commits: u64,
+    /// Used instead of the fields above for third-party servers.
+    majority: DurableMajority,
 }
 
 impl CommitRule {
@@ -98,7 +126,7 @@ impl CommitRule {
     }
 
     fn count(&mut self, line: &Line<'_>, matched: &[(NodeId, Index)], elected_at: Index) {
-        let (term, leader) = (line.record.term, line.record.node);
+        let (term, leader) = (line.term(), line.record.node);
         for &(voter, is) in matched {
             // Entries of earlier terms prove nothing, because the voter may have had them before.
             if voter == leader || is <= elected_at {
@@ -120,7 +148,7 @@ impl CommitRule {
         found: &mut Findings,
     ) {
         self.commits += 1;
-        let (node, term, index) = (line.record.node, line.record.term, to.index);
+        let (node, term, index) = (line.record.node, line.term(), to.index);
         let leader = line.node;
         let of = |id| matched.iter().find(|(voter, _)| *voter == id).map_or(0, |(_, at)| *at);
         let mut add = |anomaly, headline, explanation| {
@@ -166,27 +194,40 @@ impl CommitRule {
 }
 
 impl Check for CommitRule {
+    fn needs(&self) -> &'static [Need] {
+        use EventKind::{Apply, Boot, Commit, Config, Durable};
+        const BOOT: (EventKind, &[&str]) = (Boot, &["last_index"]);
+        &[
+            Need(&[Complete], &[BOOT, (Config, &["index"]), (Durable, &[]), (Commit, &[])]),
+            Need(&[Complete], &[BOOT, (Config, &["index"]), (Durable, &[]), (Apply, &[])]),
+        ]
+    }
+
     fn summary(&self) -> CheckSummary {
-        let idle = ["no leader committed an entry", "a run in which clients write"];
+        let idle =
+            ["no leader committed an entry with a known quorum", "a run in which clients write"];
+        let commits = self.commits + self.majority.compared;
         CheckSummary::new(
             "commit-rule",
             "leaders commit only entries of their own term that a majority has on disk",
         )
-        .exercised_if(self.commits > 0, idle)
-        .with_summary("{} commits by leaders", &[self.commits])
+        .exercised_if(commits > 0, idle)
+        .with_summary("{} commits by leaders", &[commits])
     }
 
     fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
-        let record = line.record;
-        match &record.event {
-            Event::Boot { last, .. }
-            | Event::Durable { last, .. }
-            | Event::SnapshotInstalled { last, .. } => self.durable(record.node, *last),
-            Event::Append { last, .. } if record.role != Role::Leader => {
-                self.durable(record.node, *last);
+        if !line.is_exact() {
+            return self.majority.on_line(line);
+        }
+        let (event, node) = (line.event, line.record.node);
+        let Some(entry) = event.entry().or(event.last()) else { return };
+        match (event.kind, &event.matched) {
+            (EventKind::Boot | EventKind::Durable | EventKind::SnapshotInstalled, _) => {
+                self.durable(node, entry);
             }
-            Event::Commit { to, matched, .. } if !matched.is_empty() => {
-                self.leader_commits(line, *to, matched, found);
+            (EventKind::Append, _) if !line.is_of_leader() => self.durable(node, entry),
+            (EventKind::Commit, Some(matched)) => {
+                self.leader_commits(line, entry, matched, found);
                 if let Some(reign) = line.node.leadership() {
                     self.count(line, matched, reign.elected_at.index);
                 }
@@ -196,6 +237,7 @@ impl Check for CommitRule {
     }
 
     fn end(&mut self, nodes: &Nodes, found: &mut Findings) {
+        self.majority.end(nodes, found);
         for (&(term, voter), &Logged { value: matched, by }) in &self.counted {
             let durable = self.durable.get(&(voter, term)).copied().unwrap_or(0);
             if durable >= matched || !nodes.trace_continues_after(voter, by.at_ns) {
@@ -213,10 +255,16 @@ impl Check for CommitRule {
     }
 }
 
+/// A committed index, and the term of its entry if that is known.
+type Committed = (Index, Option<Term>);
+
 /// A leader at the time of its election.
 #[derive(Clone, Debug)]
 struct Elected {
     log: LogTerms,
+    last_index: Index,
+    /// The term of the last entry, if the log's other terms may be unknown.
+    last_term: Option<Term>,
     by: Evidence,
     /// The highest commit index of an earlier term that its log was compared with.
     compared: u64,
@@ -230,30 +278,37 @@ struct Elected {
 /// are its prefix, which `commit-immutable` and `log-matching` cover. A deposed leader may learn of
 /// a commit after its successor was elected, so the comparison is made whichever of the two is
 /// logged first.
+///
+/// Many lines show a commit but not the node's term. Such a commit binds the leaders whose campaign
+/// began after it was logged, because all their votes were cast after a majority had the entry.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderCompleteness {
     /// The highest commit logged in each term.
-    commits: BTreeMap<Term, Logged<Position>>,
+    commits: BTreeMap<Term, Logged<Committed>>,
+    /// Each new highest commit of a third-party server.
+    in_order: Vec<Logged<Committed>>,
     leaders: BTreeMap<(Term, NodeId), Elected>,
     compared: u64,
 }
 
 impl Elected {
-    fn compare(&mut self, term: Term, commit: &Logged<Position>, found: &mut Findings) {
-        let Position { index, term: entry_term } = commit.value;
+    fn compare(&mut self, term: Term, commit: &Logged<Committed>, found: &mut Findings) {
+        let (index, entry_term) = commit.value;
         self.compared = self.compared.max(index);
-        let last = self.log.last();
-        let lacks = if last.index < index {
-            format!("its log ended at index {}", last.index)
-        } else {
-            match self.log.term_at(index) {
-                Some(own) if own != entry_term => format!("it had an entry of term {own} there"),
-                _ => return,
+        let lacks = match (self.log.term_at(index), self.last_term, entry_term) {
+            _ if self.last_index < index => format!("its log ended at index {}", self.last_index),
+            (Some(own), _, Some(committed)) if own != committed => {
+                format!("it had an entry of term {own} there")
             }
+            (_, Some(last), Some(committed)) if last < committed => {
+                format!("its log ended with an entry of term {last}")
+            }
+            _ => return,
         };
+        let of_term = entry_term.map_or(String::new(), |term| format!(" of term {term}"));
         let explanation = format!(
-            "n{} logged that index {index} of term {entry_term} was committed. When n{} was \
-             elected leader of term {term}, {lacks}.",
+            "n{} logged that index {index}{of_term} was committed. When n{} was elected leader of \
+             term {term}, {lacks}.",
             commit.by.node(),
             self.by.node(),
         );
@@ -262,11 +317,69 @@ impl Elected {
         let draft = Draft::new("leader-lacks-commit", headline, explanation, &evidence);
         // A deposed leader may commit long after the election. Until it does, nothing is wrong.
         let draft = draft.at(self.by.at_ns.max(commit.by.at_ns));
-        found.add(draft.with_entries(index.min(last.index + 1), index));
+        found.add(draft.with_entries(index.min(self.last_index.saturating_add(1)), index));
+    }
+}
+
+impl LeaderCompleteness {
+    fn committed(&mut self, term: Term, commit: Logged<Committed>, found: &mut Findings) {
+        let highest = self.commits.entry(term).or_insert(commit);
+        if highest.value.0 < commit.value.0 {
+            *highest = commit;
+        }
+        for (&(later, _), elected) in self.leaders.range_mut((term.saturating_add(1), 0)..) {
+            if elected.compared < commit.value.0 {
+                self.compared += 1;
+                elected.compare(later, &commit, found);
+            }
+        }
+    }
+
+    fn elected(&mut self, line: &Line<'_>, found: &mut Findings) {
+        let (event, node) = (line.event, line.node);
+        let Some((term, mut last_index)) = event.term.zip(event.last_index) else { return };
+        let mut log = LogTerms::default();
+        if let Some(last) = event.last() {
+            if line.is_exact() || line.is_whole() && line.nodes.shows_installs() {
+                log.clone_from(&node.log);
+            }
+            log.ends(last, node.applied_ever.value);
+            last_index = log.last().index;
+        }
+        let last_term = event.last_term.filter(|_| !line.is_exact());
+        let mut elected = Elected { log, last_index, last_term, by: line.by, compared: 0 };
+        let candidacy = node.candidacy.as_ref().filter(|it| it.term == term && line.is_whole());
+        let before_campaign = candidacy.and_then(|candidacy| {
+            self.in_order.iter().rfind(|commit| commit.by.at_ns < candidacy.after_ns)
+        });
+        let earlier = self.commits.range(..term).map(|(_, commit)| commit).chain(before_campaign);
+        if let Some(highest) = earlier.max_by_key(|commit| commit.value.0) {
+            self.compared += 1;
+            elected.compare(term, highest, found);
+        }
+        // A poll shows a leader's log only some time after its election.
+        let key = (term, line.record.node);
+        if line.record.source != Source::Status || !self.leaders.contains_key(&key) {
+            self.leaders.insert(key, elected);
+        }
     }
 }
 
 impl Check for LeaderCompleteness {
+    fn needs(&self) -> &'static [Need] {
+        use EventKind::{Apply, Boot, Campaign, Commit, Leader, Status};
+        const LEADER: (EventKind, &[&str]) = (Leader, &["last_index"]);
+        const CAMPAIGN: (EventKind, &[&str]) = (Campaign, &["last_index", "last_term"]);
+        &[
+            Need(&[], &[LEADER, (Commit, &["term"])]),
+            Need(&[], &[LEADER, (Status, &["term", "commit"])]),
+            Need(&[], &[(Status, &["term", "commit", "last_index"])]),
+            Need(&[Complete], &[CAMPAIGN, (Leader, &[]), (Boot, &["commit"])]),
+            Need(&[Complete], &[CAMPAIGN, (Leader, &[]), (Status, &["commit"])]),
+            Need(&[Complete], &[CAMPAIGN, (Leader, &[]), (Apply, &[])]),
+        ]
+    }
+
     fn summary(&self) -> CheckSummary {
         let idle = [
             "no leader was elected after an entry of an earlier term was committed",
@@ -282,33 +395,17 @@ impl Check for LeaderCompleteness {
     }
 
     fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
-        let term = line.record.term;
-        match &line.record.event {
-            Event::Commit { to, .. } => {
-                let commit = Logged { value: *to, by: line.by };
-                let highest = self.commits.entry(term).or_insert(commit);
-                if highest.value.index < to.index {
-                    *highest = commit;
-                }
-                for (&(later, _), elected) in self.leaders.range_mut((term + 1, 0)..) {
-                    if elected.compared < to.index {
-                        self.compared += 1;
-                        elected.compare(later, &commit, found);
-                    }
-                }
-            }
-            Event::Leader { last, .. } => {
-                let mut log = line.node.log.clone();
-                log.ends(*last, line.node.applied_ever.value);
-                let mut elected = Elected { log, by: line.by, compared: 0 };
-                let earlier = self.commits.range(..term).map(|(_, commit)| *commit);
-                if let Some(highest) = earlier.max_by_key(|commit| commit.value.index) {
-                    self.compared += 1;
-                    elected.compare(term, &highest, found);
-                }
-                self.leaders.insert((term, line.record.node), elected);
-            }
-            _ => {}
+        let event = line.event;
+        if event.kind == EventKind::Leader {
+            return self.elected(line, found);
+        }
+        let Some(index) = event.committed() else { return };
+        let commit = Logged { value: (index, event.entry_term), by: line.by };
+        if let Some(term) = event.term.filter(|_| event.kind == EventKind::Commit) {
+            self.committed(term, commit, found);
+        }
+        if !line.is_exact() && self.in_order.last().map_or(0, |it| it.value.0) < index {
+            self.in_order.push(commit);
         }
     }
 }
@@ -327,7 +424,8 @@ struct ActiveMembership {
 /// An uncommitted entry may be replaced, and its membership with it. So a node's membership is
 /// compared only over committed indexes: from the index that introduced it (or that the node booted
 /// with) to the node's commit index. If these ranges overlap for two nodes, their memberships must
-/// be equal.
+/// be equal. Other servers may log a change long after its entry, so their membership is compared
+/// only at the index that introduced it.
 #[derive(Debug, Default)]
 pub(crate) struct MembersAgree {
     nodes: BTreeMap<NodeId, ActiveMembership>,
@@ -345,6 +443,7 @@ impl MembersAgree {
         if own.from > commit || own.membership == Membership::default() {
             return;
         }
+        let commit = if line.is_exact() { commit } else { own.from };
         let mut is_agreed = false;
         for (known, to) in &mut self.known {
             if known.from > commit || *to < own.from {
@@ -360,6 +459,9 @@ impl MembersAgree {
         }
         if !is_agreed {
             self.known.push((own.clone(), commit));
+        }
+        if !line.is_exact() {
+            self.nodes.remove(&node);
         }
     }
 }
@@ -386,6 +488,14 @@ fn differs(known: &ActiveMembership, own: &ActiveMembership) -> Draft {
 }
 
 impl Check for MembersAgree {
+    fn needs(&self) -> &'static [Need] {
+        use EventKind::{Apply, Commit, Config};
+        &[
+            Need(&[Complete], &[(Config, &["index"]), (Apply, &[])]),
+            Need(&[Complete], &[(Config, &["index"]), (Commit, &[])]),
+        ]
+    }
+
     fn summary(&self) -> CheckSummary {
         let idle = [
             "no two nodes committed the same index with a known membership",
@@ -406,26 +516,38 @@ impl Check for MembersAgree {
     }
 
     fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
-        let node = line.record.node;
-        let own = self.nodes.get(&node).map(|own| own.from);
-        let (from, membership) = match &line.record.event {
-            Event::Boot { last, membership, .. } => (last.index, membership),
-            Event::Config { index, membership } => (*index, membership),
+        let (node, event) = (line.record.node, line.event);
+        if line.record.source == Source::Status {
+            return;
+        }
+        let own = self.nodes.get(&node);
+        let is_current = |own: &ActiveMembership| line.is_whole() && own.by.is_same_boot(&line.by);
+        let is_outdated = own.is_some_and(|own| match (event.kind, event.index) {
+            _ if !line.is_exact() && !is_current(own) => true,
             // The membership that results is logged next, or was logged just before.
-            Event::Truncate { from, .. } if own.is_some_and(|own| own >= *from) => {
-                self.nodes.remove(&node);
-                return;
+            (EventKind::Truncate, Some(from)) => own.from >= from,
+            (EventKind::SnapshotInstalled, last) => !line.is_exact() || Some(own.from) < last,
+            (EventKind::Append, Some(last)) if !line.is_exact() => {
+                own.from >= event.first_index.unwrap_or(last)
             }
-            Event::SnapshotInstalled { last, .. } if own.is_some_and(|own| own < last.index) => {
-                self.nodes.remove(&node);
-                return;
-            }
-            Event::Commit { to, .. } | Event::Apply { to, .. } => {
-                return self.committed(line, to.index, found);
+            _ => false,
+        });
+        if is_outdated {
+            self.nodes.remove(&node);
+        }
+        let from = match (event.kind, event.index) {
+            (EventKind::Boot, _) if line.is_exact() => event.last_index,
+            (EventKind::Config, index) => index,
+            (EventKind::Commit | EventKind::Apply, Some(index)) => {
+                return self.committed(line, index, found);
             }
             _ => return,
         };
-        let own = ActiveMembership { from, membership: membership.clone(), by: line.by };
-        self.nodes.insert(node, own);
+        match from.zip(event.membership()) {
+            Some((from, membership)) => {
+                self.nodes.insert(node, ActiveMembership { from, membership, by: line.by })
+            }
+            None => self.nodes.remove(&node),
+        };
     }
 }

@@ -1,14 +1,19 @@
 //! Durability invariants: a node persists entries before it acts on them (thesis 3.8), its disk
 //! keeps them across a crash, and a snapshot covers every entry that it purges.
 
-use whitewater_raft::event::Event;
-use whitewater_raft::{HardState, Position, Term};
+use std::collections::BTreeMap;
+
+use whitewater_raft::{HardState, NodeId, Position, Term};
 
 use super::finding::{Evidence, Findings};
-use super::node::{Line, Node, joins};
+use super::needs::Need;
+use super::node::{Line, Logged, Node};
 use super::{Check, CheckSummary};
+use crate::raft_event::Guarantee::{Complete, Durable};
+use crate::raft_event::{EventKind, RaftEvent};
 
-/// Entries are durable before they are acknowledged or applied.
+/// Entries are durable before they are acknowledged. The bundled server also waits before it applies
+/// them, which Raft does not require.
 #[derive(Debug, Default)]
 pub(crate) struct DurableFirst {
     acks: u64,
@@ -16,6 +21,17 @@ pub(crate) struct DurableFirst {
 }
 
 impl Check for DurableFirst {
+    fn needs(&self) -> &'static [Need] {
+        &[Need(
+            &[Complete],
+            &[
+                (EventKind::Durable, &[]),
+                (EventKind::Ack, &[]),
+                (EventKind::SnapshotInstalled, &[]),
+            ],
+        )]
+    }
+
     fn summary(&self) -> CheckSummary {
         let idle = ["nothing was acknowledged or applied", "a run in which clients write"];
         CheckSummary::new(
@@ -27,19 +43,20 @@ impl Check for DurableFirst {
     }
 
     fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
-        let (index, detail) = match &line.record.event {
-            Event::Ack { matched, .. } => {
-                self.acks += 1;
-                (*matched, "acknowledged")
-            }
-            Event::Apply { to, .. } => {
-                self.applies += 1;
-                (to.index, "applied")
-            }
+        let (count, detail) = match line.event.kind {
+            EventKind::Ack => (&mut self.acks, "acknowledged"),
+            EventKind::Apply if line.is_exact() => (&mut self.applies, "applied"),
             _ => return,
         };
         let durable = line.node.durable;
-        let durable_to = durable.value.index;
+        let is_known = || line.is_whole() && line.nodes.has(EventKind::Durable, &[]);
+        let durable_to = match line.is_exact() {
+            true => Some(durable.value.index),
+            // A node may acknowledge a snapshot, so installations must be visible too.
+            false => line.node.durable_high.filter(|_| is_known() && line.nodes.shows_installs()),
+        };
+        let Some((index, durable_to)) = line.event.index.zip(durable_to) else { return };
+        *count += 1;
         if index <= durable_to {
             return;
         }
@@ -60,36 +77,83 @@ impl Check for DurableFirst {
 /// - The missing entries were applied.
 /// - They belong to the node's current term, whose leader never removes its own entries.
 /// - Nothing replaced them. A truncation always comes with the entries that caused it.
+///
+/// Only the second case holds for every Raft library. If a source logs before its facts are durable,
+/// a term and a vote count only once another node has received the vote.
 #[derive(Debug, Default)]
 pub(crate) struct BootEqualsDisk {
     restarts: u64,
+    /// Each node's latest vote that a candidate received.
+    received: BTreeMap<NodeId, Logged<HardState>>,
+}
+
+impl BootEqualsDisk {
+    /// The term and the vote that a node's disk must have at this boot.
+    fn known(&self, line: &Line<'_>) -> Option<(Logged<Term>, Logged<HardState>)> {
+        let node = line.node;
+        if line.is_exact() {
+            return (node.boots > 0 && !line.record.joins()).then_some((node.term, node.vote));
+        }
+        if line.is_durable() {
+            let is_of_earlier_boot = node.term.value > 0 && !node.term.by.is_same_boot(&line.by);
+            return is_of_earlier_boot.then_some((node.term, node.vote));
+        }
+        // A vote that was received after the boot line may have been cast after it.
+        let vote = *self.received.get(&line.record.node)?;
+        (!node.was_wiped && vote.by.at_ns < line.record.after_ns)
+            .then_some((Logged { value: vote.value.term, by: vote.by }, vote))
+    }
+
+    fn receive(&mut self, line: &Line<'_>) {
+        let (node, term) = (line.record.node, line.term());
+        let Some(voter) = line.event.peer.filter(|voter| *voter != node) else { return };
+        let vote = Logged { value: HardState { term, vote: Some(node) }, by: line.by };
+        let known = self.received.entry(voter).or_insert(vote);
+        if known.value.term < term {
+            *known = vote;
+        }
+    }
 }
 
 impl Check for BootEqualsDisk {
+    fn needs(&self) -> &'static [Need] {
+        &[
+            Need(&[Durable], &[(EventKind::Boot, &["term"])]),
+            Need(&[], &[(EventKind::Boot, &["term"]), (EventKind::VoteReceived, &[])]),
+        ]
+    }
+
     fn summary(&self) -> CheckSummary {
         CheckSummary::new("boot-equals-disk", "a restarted node has everything that was durable")
-            .exercised_if(self.restarts > 0, ["no node was restarted", "--faults kill"])
+            .exercised_if(
+                self.restarts > 0,
+                ["no node with a known state on disk was restarted", "--faults kill"],
+            )
             .with_summary("{} restarts", &[self.restarts])
     }
 
     fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
-        let (node, event) = (line.node, &line.record.event);
-        let Event::Boot { hard_state, snapshot, last, .. } = event else { return };
-        if node.boots == 0 || joins(event) {
-            return;
+        let (node, event) = (line.node, line.event);
+        if event.kind == EventKind::VoteReceived {
+            return self.receive(line);
         }
+        let term = event.vote_term.or(event.term).filter(|_| event.kind == EventKind::Boot);
+        let Some(term) = term else { return };
+        let Some((known_term, known_vote)) = self.known(line) else { return };
+        let hard_state = HardState { term, vote: event.vote.filter(|vote| *vote > 0) };
         self.restarts += 1;
         let mut lost = |headline, detail, by| {
             let explanation = format!("When n{} restarted, {detail}.", line.record.node);
             found.add(line.draft("disk-forgot", headline, explanation, &[by]));
         };
-        if hard_state.term < node.term.value {
-            let (now, before) = (hard_state.term, node.term.value);
+        if hard_state.term < known_term.value {
+            let (now, before) = (hard_state.term, known_term.value);
             let detail = format!("it was in term {now}, although it had been in term {before}");
-            lost("A restarted node had forgotten its term.", detail, node.term.by);
+            lost("A restarted node had forgotten its term.", detail, known_term.by);
         }
-        let HardState { term, vote } = node.vote.value;
+        let HardState { term, vote } = known_vote.value;
         if hard_state.term == term
+            && event.vote.is_some()
             && let Some(candidate) = vote
             && hard_state.vote != Some(candidate)
         {
@@ -99,10 +163,10 @@ impl Check for BootEqualsDisk {
                     format!("its vote in term {term} was for n{other}, not for n{candidate}")
                 }
             };
-            lost("A restarted node had forgotten its vote.", detail, node.vote.by);
+            lost("A restarted node had forgotten its vote.", detail, known_vote.by);
         }
-        if snapshot.index < node.snapshot.value {
-            let (now, before) = (snapshot.index, node.snapshot.value);
+        if let Some(now) = event.snapshot_index.filter(|now| *now < node.snapshot.value) {
+            let before = node.snapshot.value;
             let detail = format!(
                 "its snapshot ended at index {now}, although it had written one up to \
                      {before}"
@@ -110,9 +174,15 @@ impl Check for BootEqualsDisk {
             let headline = "A restarted node had lost a snapshot that it had reported as durable.";
             lost(headline, detail, node.snapshot.by);
         }
+        let Some(last) = event.last() else { return };
         // A leader's snapshot may reach the disk before that leader's term does.
-        if let Some((was, by)) = lost_entries(node, hard_state.term.max(snapshot.term), *last) {
-            let Position { index, term } = *last;
+        let term = hard_state.term.max(event.snapshot_term.unwrap_or(0));
+        let lost_entries = match line.is_exact() {
+            true => lost_entries(node, term, last),
+            false => lost_entries_of_own_term(node, term, last, event),
+        };
+        if let Some((was, by)) = lost_entries {
+            let Position { index, term } = last;
             let detail =
                 format!("its log ended at index {index} of term {term}, although it had {was}");
             let headline = "A restarted node had lost entries that it had reported as durable.";
@@ -139,6 +209,22 @@ fn lost_entries(node: &Node, term: Term, last: Position) -> Option<(String, Evid
         .then(|| (format!("been durable up to index {}", durable.index), node.durable.by))
 }
 
+/// Like [`lost_entries`], but allows for missing lines and for a truncation without new entries.
+fn lost_entries_of_own_term(
+    node: &Node,
+    term: Term,
+    last: Position,
+    boot: &RaftEvent,
+) -> Option<(String, Evidence)> {
+    let durable = node.durable.value;
+    // A newer leader's entries may reach the disk before its term does.
+    let is_own_term = durable.term == term.max(last.term) && durable.term > 0;
+    let is_in_snapshot = boot.snapshot_index >= Some(durable.index);
+    let has_it = last.index >= durable.index && last.term >= durable.term || is_in_snapshot;
+    (is_own_term && !has_it)
+        .then(|| (format!("been durable up to index {}", durable.index), node.durable.by))
+}
+
 /// Snapshots (paper section 7). A node snapshots only state that it has applied, installs only
 /// snapshots that are ahead of its state, and purges only entries that a snapshot covers.
 ///
@@ -148,13 +234,32 @@ fn lost_entries(node: &Node, term: Term, last: Position) -> Option<(String, Evid
 pub(crate) struct Snapshots {
     written: u64,
     installed: u64,
+    /// The snapshots and purges for which enough was known that the check could have failed.
+    compared: u64,
 }
 
 impl Check for Snapshots {
+    fn needs(&self) -> &'static [Need] {
+        use EventKind::{Apply, Boot, Purge, SnapshotInstalled, SnapshotWritten};
+        const INSTALLED: (EventKind, &[&str]) = (SnapshotInstalled, &["index"]);
+        &[
+            Need(&[Complete], &[(SnapshotWritten, &[]), INSTALLED, (Purge, &[])]),
+            Need(&[], &[INSTALLED, (Apply, &[])]),
+            Need(&[], &[INSTALLED, (Boot, &["applied"])]),
+        ]
+    }
+
     fn summary(&self) -> CheckSummary {
         let idle = ["no snapshot was written or installed", "--snapshot-entries 100"];
         CheckSummary::new("snapshot", "snapshots only move forward, and cover all purged entries")
             .exercised_if(self.written + self.installed > 0, idle)
+            .exercised_if(
+                self.compared > 0,
+                [
+                    "no snapshot could be compared with the state of its node",
+                    "a run in which nodes install snapshots or purge their logs",
+                ],
+            )
             .with_summary("{} snapshots written, {} installed", &[self.written, self.installed])
     }
 
@@ -164,11 +269,16 @@ impl Check for Snapshots {
             let explanation = format!("n{} {detail}.", line.record.node);
             found.add(line.draft(anomaly, headline, explanation, &[before]));
         };
-        match &line.record.event {
-            Event::SnapshotWritten { last, .. } => {
+        let Some(index) = line.event.index else { return };
+        let is_known = |is_tracked: bool| {
+            line.is_exact() || is_tracked && line.is_whole() && line.nodes.shows_installs()
+        };
+        match line.event.kind {
+            EventKind::SnapshotWritten => {
                 self.written += 1;
-                let (index, at) = (last.index, applied.value);
-                if index > at {
+                let (at, is_known) = (applied.value, is_known(line.node.follows_applied));
+                self.compared += u64::from(is_known);
+                if is_known && index > at {
                     let detail = format!(
                         "wrote a snapshot up to index {index}, but had applied only up to {at}"
                     );
@@ -176,10 +286,12 @@ impl Check for Snapshots {
                     report("snapshot-ahead", headline, detail, applied.by);
                 }
             }
-            Event::SnapshotInstalled { last, applied_before, .. } => {
+            EventKind::SnapshotInstalled => {
                 self.installed += 1;
-                let (index, before) = (last.index, applied.value.max(*applied_before));
-                if index <= before {
+                let before = applied.value.max(line.event.applied.unwrap_or(0));
+                self.compared += u64::from(before > 0 || line.is_exact());
+                // Other servers may install the state that they already have.
+                if index < before || index == before && line.is_exact() {
                     let detail = format!(
                         "installed a snapshot up to index {index}, but had already applied \
                              up to {before}"
@@ -188,8 +300,12 @@ impl Check for Snapshots {
                     report("snapshot-went-back", headline, detail, applied.by);
                 }
             }
-            Event::Purge { to } if *to > snapshot.value => {
-                let covered = snapshot.value;
+            EventKind::Purge if is_known(line.node.knows_snapshot) => {
+                let (to, covered) = (index, snapshot.value);
+                self.compared += 1;
+                if to <= covered {
+                    return;
+                }
                 let detail = format!(
                     "purged its log up to {to}, but its snapshot covers only up to {covered}"
                 );

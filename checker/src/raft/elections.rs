@@ -4,13 +4,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
-use hashbrown::HashSet;
-use whitewater_raft::event::{Event, Role};
+use hashbrown::{HashMap, HashSet};
 use whitewater_raft::{Membership, NodeId, Position, Term};
 
 use super::finding::{Draft, Evidence, Findings, LineLocation, name, number};
-use super::node::{FirstLogged, Line, Logged, Node, Nodes, joins};
+use super::needs::Need;
+use super::node::{FirstLogged, Line, Logged, Nodes, ProcessSpan};
 use super::{Check, CheckSummary};
+use crate::raft_event::Guarantee::{Complete, Durable};
+use crate::raft_event::{EventKind, Source};
+
 use crate::observation::{GroupPoll, StatusPoll};
 
 /// How long a leader may take to step down after it learns of a later term.
@@ -73,6 +76,10 @@ impl Elections {
 }
 
 impl Check for Elections {
+    fn needs(&self) -> &'static [Need] {
+        &[Need(&[], &[(EventKind::Leader, &[])]), Need(&[], &[(EventKind::Status, &["term"])])]
+    }
+
     fn summary(&self) -> CheckSummary {
         let idle = [
             "no node reported a term in which it was leader",
@@ -88,16 +95,19 @@ impl Check for Elections {
     }
 
     fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
+        // Polls arrive through `poll`, which knows about Raft groups.
+        if line.record.source == Source::Status {
+            return;
+        }
         self.lines += 1;
         self.nodes = line.nodes.nodes.len() as u64;
-        let is = match line.record.event {
-            Event::Leader { .. } => "became leader",
-            Event::Append { .. } if line.record.role == Role::Leader => {
-                "appended an entry as leader"
-            }
+        let is = match line.event.kind {
+            EventKind::Leader => "became leader",
+            EventKind::Append if line.is_of_leader() => "appended an entry as leader",
             _ => return,
         };
-        self.claim("", line.record.term, Logged { value: is, by: line.by }, found);
+        let Some(term) = line.event.term else { return };
+        self.claim("", term, Logged { value: is, by: line.by }, found);
     }
 
     fn poll(&mut self, poll: &StatusPoll, place: LineLocation, found: &mut Findings) {
@@ -141,14 +151,19 @@ impl Check for Elections {
 
 /// Each node votes at most once in a term, according to both the voters and the leaders that count
 /// the votes.
+///
+/// A vote that was logged before it was durable may be forgotten in a crash. It binds its node for
+/// the rest of the boot, and beyond that only if a candidate received it.
 #[derive(Debug, Default)]
 pub(crate) struct VoteOnce {
-    /// The candidate that each node voted for in each term.
-    cast: FirstLogged<(NodeId, Term), NodeId>,
+    /// The candidate that each node voted for in each term, and whether the vote was durable.
+    cast: FirstLogged<(NodeId, Term), (NodeId, bool)>,
     /// The leader that counted each node's vote in each term.
     counted: BTreeMap<(NodeId, Term), Evidence>,
     /// When each node last joined with an empty disk, replacing an earlier node with the same ID.
     joined_ns: BTreeMap<NodeId, u64>,
+    /// Whether a vote went to an ID that belongs to no known node.
+    has_unknown_peers: bool,
     boots: u64,
 }
 
@@ -160,7 +175,13 @@ impl VoteOnce {
 
     fn cast(&mut self, line: &Line<'_>, term: Term, candidate: NodeId, found: &mut Findings) {
         let voter = line.record.node;
-        let Some(&mut first) = self.cast.before(line, (voter, term), candidate) else { return };
+        let vote = (candidate, line.is_durable());
+        let Some(known) = self.cast.before(line, (voter, term), vote) else { return };
+        let (first, is_durable) = (Logged { value: known.value.0, by: known.by }, known.value.1);
+        if line.node.was_wiped || !is_durable && !first.by.is_same_boot(&line.by) {
+            *known = Logged { value: vote, by: line.by };
+            return;
+        }
         if first.value == candidate || self.is_from_replaced_node(voter, first.by) {
             return;
         }
@@ -177,7 +198,10 @@ impl VoteOnce {
     /// Records that a leader counted a vote, and reports it if another leader counted the same
     /// vote.
     fn count(&mut self, line: &Line<'_>, voter: NodeId, found: &mut Findings) {
-        let (term, leader) = (line.record.term, line.record.node);
+        let (term, leader) = (line.term(), line.record.node);
+        if line.nodes.get(voter).was_wiped || voter == leader && !line.is_durable() {
+            return;
+        }
         let first = *self.counted.entry((voter, term)).or_insert(line.by);
         if first.node() == leader {
             return;
@@ -192,32 +216,50 @@ impl VoteOnce {
 }
 
 impl Check for VoteOnce {
+    fn needs(&self) -> &'static [Need] {
+        &[
+            Need(&[], &[(EventKind::Vote, &[])]),
+            Need(&[], &[(EventKind::VoteReceived, &[])]),
+            Need(&[], &[(EventKind::Status, &["term", "vote"])]),
+        ]
+    }
+
     fn summary(&self) -> CheckSummary {
         let (given, _) = self.cast.counts();
         let seen = [given, self.counted.len() as u64, self.boots];
         CheckSummary::new("vote-once", "one vote per node and term")
-            .exercised_if(given > 0, ["no vote was cast", "a run that elects a leader"])
+            .exercised_if(given + seen[1] > 0, ["no vote was cast", "a run that elects a leader"])
             .with_summary("{} votes cast, {} of them counted by a leader, across {} boots", &seen)
     }
 
     fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
-        match &line.record.event {
-            Event::Vote { candidate, .. } => self.cast(line, line.record.term, *candidate, found),
-            Event::Boot { hard_state, .. } => {
-                self.boots += 1;
-                if joins(&line.record.event) {
-                    self.joined_ns.insert(line.record.node, line.by.at_ns);
-                }
-                if let Some(candidate) = hard_state.vote {
-                    self.cast(line, hard_state.term, candidate, found);
-                }
+        let (event, node) = (line.event, line.record.node);
+        let Some(term) = event.vote_term.or(event.term) else { return };
+        let candidate = match event.kind {
+            EventKind::Vote => {
+                self.has_unknown_peers |= event.peer.is_none();
+                event.peer
             }
-            Event::Leader { votes, .. } => {
-                for voter in votes {
+            // The bundled server logs a candidate's own vote separately.
+            EventKind::Campaign if line.nodes.is_durable => Some(node),
+            EventKind::Boot => {
+                self.boots += 1;
+                if line.record.joins() {
+                    self.joined_ns.insert(node, line.by.at_ns);
+                }
+                event.vote.filter(|vote| *vote > 0)
+            }
+            EventKind::VoteReceived if event.peer == Some(node) => Some(node),
+            EventKind::VoteReceived | EventKind::Leader => {
+                for voter in event.peer.iter().chain(event.peers.iter().flatten()) {
                     self.count(line, *voter, found);
                 }
+                None
             }
-            _ => {}
+            _ => None,
+        };
+        if let Some(candidate) = candidate {
+            self.cast(line, term, candidate, found);
         }
     }
 
@@ -227,8 +269,17 @@ impl Check for VoteOnce {
     fn end(&mut self, nodes: &Nodes, found: &mut Findings) {
         for (&(voter, term), counted) in &self.counted {
             let (cast, leader) = (self.cast.get(&(voter, term)), counted.node());
-            let is_known = cast.is_some() || nodes.trace_continues_after(voter, counted.at_ns);
-            let is_given = |cast: &Logged<NodeId>| {
+            let is_known = match nodes.is_exact() {
+                true => cast.is_some() || nodes.trace_continues_after(voter, counted.at_ns),
+                false if voter == leader || nodes.get(voter).was_wiped => false,
+                false => {
+                    let shows_votes = nodes.has(EventKind::Vote, &[]) && !self.has_unknown_peers;
+                    cast.is_some_and(|cast| cast.value.1)
+                        || shows_votes && is_trace_complete(nodes, voter, term, counted.at_ns)
+                }
+            };
+            let cast = cast.map(|cast| Logged { value: cast.value.0, by: cast.by });
+            let is_given = |cast: Logged<NodeId>| {
                 cast.value == leader || self.is_from_replaced_node(voter, cast.by)
             };
             if cast.is_some_and(is_given) || !is_known {
@@ -251,40 +302,110 @@ impl Check for VoteOnce {
 }
 
 /// A leader has the votes of a majority of each voter set in its membership.
+///
+/// If a leader does not say which votes it received, the voters' own traces show which it can have
+/// received.
 #[derive(Debug, Default)]
 pub(crate) struct Quorums {
     elections: u64,
+    /// The elections without a list of votes: the term, and the leader's last index.
+    unlisted: Vec<(Term, Logged<Option<u64>>)>,
+    /// Each voter, term and candidate. The candidate is `None` if its ID is unknown.
+    votes: HashSet<(NodeId, Term, Option<NodeId>)>,
 }
 
+const MINORITY_LEADER: [&str; 2] =
+    ["minority-leader", "A node became leader without a majority of votes."];
+
 impl Check for Quorums {
+    fn needs(&self) -> &'static [Need] {
+        use EventKind::{Campaign, Config, Leader, Vote, VoteReceived};
+        &[
+            Need(
+                &[Complete],
+                &[(Config, &[]), (Campaign, &[]), (VoteReceived, &[]), (Leader, &[])],
+            ),
+            Need(&[Complete], &[(Config, &[]), (Leader, &["peers"])]),
+            Need(&[Complete], &[(Config, &[]), (Leader, &["vote_count"])]),
+            Need(&[Complete], &[(Config, &["index"]), (Vote, &[]), (Leader, &["last_index"])]),
+        ]
+    }
+
     fn summary(&self) -> CheckSummary {
         CheckSummary::new("election-quorum", "leaders are elected by a majority")
-            .exercised_if(self.elections > 0, ["no election was won", "a run that elects a leader"])
+            .exercised_if(
+                self.elections > 0,
+                ["no election was won with known votes and voters", "a run that elects a leader"],
+            )
             .with_summary("{} elections won", &[self.elections])
     }
 
     fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
-        let Event::Leader { votes, .. } = &line.record.event else { return };
-        let node = line.node;
-        if node.membership.voters.is_empty() {
+        let (event, members) = (line.event, &line.node.membership);
+        let Some(term) = event.term else { return };
+        if event.kind == EventKind::Vote && !line.is_exact() {
+            self.votes.insert((line.record.node, term, event.peer));
+        }
+        if event.kind != EventKind::Leader || line.record.source == Source::Status {
+            return;
+        }
+        let (is_elected, votes, lacking) = match (&event.peers, event.vote_count) {
+            (Some(votes), _) => {
+                let granted: BTreeSet<NodeId> = votes.iter().copied().collect();
+                let has = |id| granted.contains(&id);
+                let votes = format!("the votes of {}", list(&granted));
+                (is_quorum(members, has), votes, lacking(members, has))
+            }
+            (None, Some(count)) => {
+                let majority = members.voters.len() as u64 / 2 + 1;
+                (count >= majority, format!("{count} of {majority} required votes"), String::new())
+            }
+            (None, None) => {
+                return self.unlisted.push((term, Logged { value: event.last_index, by: line.by }));
+            }
+        };
+        if members.voters.is_empty() || !line.is_whole() {
             return;
         }
         self.elections += 1;
-        let granted: BTreeSet<NodeId> = votes.iter().copied().collect();
-        if is_quorum(&node.membership, |id| granted.contains(&id)) {
+        if is_elected {
             return;
         }
         let explanation = format!(
-            "n{} became leader of term {} with the votes of {}; the voters were {}{}. Another \
+            "n{} became leader of term {term} with {votes}; the voters were {}{lacking}. Another \
              candidate can win the same term with the remaining votes.",
             line.record.node,
-            line.record.term,
-            list(&granted),
-            voters(&node.membership),
-            lacking(&node.membership, |id| granted.contains(&id)),
+            voters(members),
         );
-        let headline = "A node became leader without a majority of votes.";
-        found.add(line.draft("minority-leader", headline, explanation, &[]));
+        let [anomaly, headline] = MINORITY_LEADER;
+        found.add(line.draft(anomaly, headline, explanation, &[]));
+    }
+
+    fn end(&mut self, nodes: &Nodes, found: &mut Findings) {
+        let members = nodes.fixed_members().filter(|_| nodes.has(EventKind::Vote, &[]));
+        let Some((from, members)) = members else { return };
+        for &(term, Logged { value: last_index, by }) in &self.unlisted {
+            let leader = by.node();
+            let is_unknown = |id| id == leader || !is_trace_complete(nodes, id, term, by.at_ns);
+            if last_index < Some(*from) || is_quorum(members, is_unknown) {
+                continue;
+            }
+            self.elections += 1;
+            let voted = |id, candidate| self.votes.contains(&(id, term, candidate));
+            let may_have_voted = |id| is_unknown(id) || voted(id, Some(leader)) || voted(id, None);
+            if is_quorum(members, may_have_voted) {
+                continue;
+            }
+            let others = members.voters.iter().copied().filter(|id| !may_have_voted(*id)).collect();
+            let explanation = format!(
+                "n{leader} became leader of term {term}, but {} did not vote for it; the voters \
+                 were {}. Another candidate can win the same term with the remaining votes.",
+                list(&others),
+                voters(members),
+            );
+            let [anomaly, headline] = MINORITY_LEADER;
+            found.add(Draft::new(anomaly, headline, explanation, &[by]));
+        }
     }
 }
 
@@ -344,18 +465,30 @@ pub(super) fn voters(membership: &Membership) -> String {
 pub(crate) struct VoteForCandidate {
     /// Votes for other nodes, with their terms.
     votes: Vec<(Term, Logged<NodeId>)>,
+    campaigns: HashSet<(NodeId, Term)>,
     checked: u64,
 }
 
-/// Whether the candidate's trace would show a campaign in `term`, if there had been one.
-fn is_trace_complete(candidate: &Node, term: Term, voted_ns: u64) -> bool {
-    candidate.processes.iter().any(|life| {
-        let goes_on = life.last_term > term || life.last_ns >= voted_ns;
+/// Whether a node's trace would show its campaign or its vote in `term`, if there had been one
+/// before `at_ns`.
+fn is_trace_complete(nodes: &Nodes, id: NodeId, term: Term, at_ns: u64) -> bool {
+    let node = nodes.get(id);
+    // A later boot may go through a term again, unless the term was durable.
+    let keeps_terms = nodes.is_exact() || nodes.is_durable;
+    // Two lines with the same time are in order only if that time is exact.
+    let at_ns = at_ns.saturating_add(u64::from(!nodes.is_exact()));
+    let covers = |life: &ProcessSpan| {
+        let goes_on = keeps_terms && life.last_term > term || life.last_ns >= at_ns;
         life.first_term < term && goes_on
-    })
+    };
+    !node.was_wiped && node.processes.iter().any(covers)
 }
 
 impl Check for VoteForCandidate {
+    fn needs(&self) -> &'static [Need] {
+        &[Need(&[Complete], &[(EventKind::Vote, &[]), (EventKind::Campaign, &[])])]
+    }
+
     fn summary(&self) -> CheckSummary {
         let idle = [
             "no vote for another node could be compared with its campaign",
@@ -368,23 +501,30 @@ impl Check for VoteForCandidate {
     }
 
     fn on_line(&mut self, line: &Line<'_>, _found: &mut Findings) {
-        if let Event::Vote { candidate: is, .. } = line.record.event
-            && is != line.record.node
-        {
-            self.votes.push((line.record.term, Logged { value: is, by: line.by }));
+        let (event, node) = (line.event, line.record.node);
+        let Some(term) = event.term.filter(|_| line.record.source != Source::Status) else {
+            return;
+        };
+        match (event.kind, event.peer) {
+            (EventKind::Vote, Some(candidate)) if candidate != node => {
+                self.votes.push((term, Logged { value: candidate, by: line.by }));
+            }
+            (EventKind::Campaign | EventKind::Leader, _) => {
+                self.campaigns.insert((node, term));
+            }
+            _ => {}
         }
     }
 
     /// This runs at the end, because with clock skew a campaign may be logged after a vote for it.
     fn end(&mut self, nodes: &Nodes, found: &mut Findings) {
-        let campaigns = nodes.nodes.iter().flat_map(|(id, node)| {
-            let won = node.leaderships.iter().map(|reign| reign.term);
-            won.chain(node.campaigns.iter().filter_map(|(_, term)| *term)).map(|term| (*id, term))
-        });
-        let campaigns: HashSet<(NodeId, Term)> = campaigns.collect();
+        if !nodes.has(EventKind::Campaign, &[]) {
+            return;
+        }
         for &(term, Logged { value: candidate, by }) in &self.votes {
-            let campaigned = campaigns.contains(&(candidate, term));
-            if !campaigned && !is_trace_complete(nodes.get(candidate), term, by.at_ns) {
+            let campaigned = self.campaigns.contains(&(candidate, term));
+            let is_known = campaigned && nodes.is_exact();
+            if !is_known && !is_trace_complete(nodes, candidate, term, by.at_ns) {
                 continue;
             }
             self.checked += 1;
@@ -407,12 +547,35 @@ impl Check for VoteForCandidate {
 /// The election restriction (paper section 5.4.1): a vote goes only to a candidate whose log is at
 /// least as up to date as the voter's. That means a later last term, or the same last term and at
 /// least the same length.
+///
+/// A voter's storage layer does not see the candidate's log. It is then taken from the candidate's
+/// own campaign, which must be durable so that there is only one in each term.
 #[derive(Debug, Default)]
 pub(crate) struct ElectionRestriction {
     votes: u64,
+    /// The votes that do not show the candidate's log.
+    pending: Vec<Ballot>,
+    campaigns: HashMap<(NodeId, Term), Logged<Position>>,
+}
+
+/// A vote, and the voter's last entry at the time.
+#[derive(Clone, Copy, Debug)]
+struct Ballot {
+    term: Term,
+    candidate: NodeId,
+    own_last: Logged<Position>,
 }
 
 impl Check for ElectionRestriction {
+    fn needs(&self) -> &'static [Need] {
+        use EventKind::{Campaign, Vote};
+        const LAST: &[&str] = &["last_index", "last_term"];
+        &[
+            Need(&[], &[(Vote, &["last_index", "last_term", "candidate_index", "candidate_term"])]),
+            Need(&[Durable], &[(Vote, LAST), (Campaign, LAST)]),
+        ]
+    }
+
     fn summary(&self) -> CheckSummary {
         CheckSummary::new(
             "election-restriction",
@@ -423,27 +586,59 @@ impl Check for ElectionRestriction {
     }
 
     fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
-        let record = line.record;
-        let Event::Vote { candidate, candidate_last, own_last } = &record.event else { return };
+        let event = line.event;
+        let Some((term, last)) = event.term.zip(event.last()) else { return };
+        let own_last = Logged { value: last, by: line.by };
+        match (event.kind, event.peer) {
+            (EventKind::Campaign, _) if line.is_durable() => {
+                self.campaigns.entry((line.record.node, term)).or_insert(own_last);
+            }
+            (EventKind::Vote, Some(candidate)) => {
+                let ballot = Ballot { term, candidate, own_last };
+                match event.candidate_last() {
+                    Some(value) => {
+                        self.compare(ballot, Logged { value, ..Logged::default() }, found)
+                    }
+                    None => self.pending.push(ballot),
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn end(&mut self, nodes: &Nodes, found: &mut Findings) {
+        for ballot in mem::take(&mut self.pending) {
+            let campaign = self.campaigns.get(&(ballot.candidate, ballot.term)).copied();
+            if let Some(last) = campaign.filter(|_| !nodes.get(ballot.candidate).was_wiped) {
+                self.compare(ballot, last, found);
+            }
+        }
+    }
+}
+
+impl ElectionRestriction {
+    fn compare(&mut self, ballot: Ballot, campaign: Logged<Position>, found: &mut Findings) {
+        let Ballot { term, candidate, own_last: Logged { value: own_last, by } } = ballot;
+        let candidate_last = campaign.value;
         self.votes += 1;
-        let order = |last: &Position| (last.term, last.index);
+        let order = |last: Position| (last.term, last.index);
         if order(candidate_last) >= order(own_last) {
             return;
         }
         let explanation = format!(
             "n{} voted for n{candidate} in term {}, whose log ended at index {} of term {}; its \
              own ended at index {} of term {}.",
-            record.node,
-            record.term,
+            by.node(),
+            term,
             candidate_last.index,
             candidate_last.term,
             own_last.index,
             own_last.term,
         );
         let headline = "A node voted for a candidate that may lack committed entries.";
-        let draft = line.draft("vote-for-old-log", headline, explanation, &[]);
+        let draft = Draft::new("vote-for-old-log", headline, explanation, &[campaign.by, by]);
         // The candidate cannot have entries that are past its last one, or of a later term.
         let first = own_last.index.min(candidate_last.index + 1);
-        found.add(draft.with_nodes([*candidate]).with_entries(first, own_last.index));
+        found.add(draft.with_nodes([candidate]).with_entries(first, own_last.index));
     }
 }

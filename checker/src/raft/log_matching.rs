@@ -2,12 +2,14 @@
 //! copy their leader.
 
 use hashbrown::HashMap;
-use whitewater_raft::event::{Event, Role};
 use whitewater_raft::{Chain, Index, NodeId, Position, Term};
 
 use super::finding::{Evidence, Findings};
-use super::node::{FirstLogged, Line, Logged};
+use super::needs::Need;
+use super::node::{FirstLogged, Leadership, Line, Logged};
 use super::{Check, CheckSummary};
+use crate::raft_event::Guarantee::Complete;
+use crate::raft_event::{EventKind, RaftEvent};
 
 /// The anomaly of a follower that treats its log as matching the leader's when it does not.
 const UNMATCHED: &str = "unmatched-entry";
@@ -18,9 +20,15 @@ const UNMATCHED: &str = "unmatched-entry";
 /// term always have the same chain, on any node and in any event. A follower that acknowledges an
 /// entry claims that its log matches the leader's. That claim is checked at once, because a
 /// diverged log may not share a logged entry with another log for a long time.
+///
+/// Other servers give a hash of each entry instead. The same index and term must then have the same
+/// hash, and follow an entry of the same term. By induction that equals comparing chains, but it
+/// also works after a snapshot or a lost line, where a chain cannot be computed.
 #[derive(Debug, Default)]
 pub(crate) struct LogMatching {
     chains: FirstLogged<Position, Chain>,
+    hashes: FirstLogged<Position, Chain>,
+    previous_terms: FirstLogged<Position, Term>,
     acks: u64,
     /// Acknowledged entries that the leader has not logged.
     unknown: Vec<PendingAck>,
@@ -39,11 +47,42 @@ struct PendingAck {
 }
 
 impl LogMatching {
+    /// Compares the entries that a third-party server appends with their other copies.
+    fn copied(&mut self, line: &Line<'_>, found: &mut Findings) {
+        let (event, node) = (line.event, line.record.node);
+        let mut report = |Position { index, term }, first: Evidence, what: String| {
+            let explanation = format!(
+                "The entry at index {index} of term {term} {what} on n{node}. So the logs differ \
+                 at or before that index."
+            );
+            let headline = "Two logs have the same index and term but different entries.";
+            let draft = line.draft("logs-diverge", headline, explanation, &[first]);
+            found.add(draft.with_entries(index, index));
+        };
+        if let Some((entry, hash)) = event.entry().zip(event.hash)
+            && let Some(known) = self.hashes.before(line, entry, hash)
+            && known.value != hash
+        {
+            let what = format!("has hash {} on n{} and {hash}", known.value, known.by.node());
+            report(entry, known.by, what);
+        }
+        let is_known = line.is_whole() && line.nodes.shows_installs();
+        if let Some(first) = event.first().filter(|first| first.index > 1 && is_known)
+            && let Some(term) = line.node.log.term_at(first.index - 1)
+            && let Some(known) = self.previous_terms.before(line, first, term)
+            && known.value != term
+        {
+            let (other, of_other) = (known.by.node(), known.value);
+            let what = format!("follows one of term {of_other} on n{other} and of term {term}");
+            report(first, known.by, what);
+        }
+    }
+
     /// Checks a follower's acknowledgement, if the term at that index is known for both logs. A
     /// leader's log only grows during its term, so the entries in its trace so far are the ones
     /// that it sent.
     fn ack(&mut self, line: &Line<'_>, leader: NodeId, matched: Index, found: &mut Findings) {
-        let (follower, term) = (line.record.node, line.record.term);
+        let (follower, term) = (line.record.node, line.term());
         let (own, leading) = (line.node, line.nodes.get(leader));
         if leading.leadership().is_none_or(|reign| reign.term != term) || follower == leader {
             return;
@@ -97,7 +136,7 @@ impl LogMatching {
     /// Detects a follower that appends its leader's entries after an entry that differs from the
     /// leader's. The two logs then share an entry but not its prefix.
     fn appended(&self, line: &Line<'_>, first: Index, last: Position, found: &mut Findings) {
-        let (follower, term, own) = (line.record.node, line.record.term, line.node);
+        let (follower, term, own) = (line.record.node, line.term(), line.node);
         let Some((leader, leading)) = line.leader() else { return };
         let before = first.saturating_sub(1);
         let terms = own.log.term_at(before).zip(leading.log.term_at(before));
@@ -118,25 +157,45 @@ impl LogMatching {
 }
 
 impl Check for LogMatching {
+    fn needs(&self) -> &'static [Need] {
+        &[
+            Need(&[], &[(EventKind::Append, &["hash"])]),
+            Need(&[Complete], &[(EventKind::Append, &[]), (EventKind::SnapshotInstalled, &[])]),
+        ]
+    }
+
     fn summary(&self) -> CheckSummary {
         let idle =
             ["no entry was logged twice with its chain hash", "a run in which clients write"];
-        let (named, again) = self.chains.counts();
-        let summary = "{} entries logged with their chain hash, {} of them more than once; {} \
-             acknowledgements";
+        let of_entries = self.hashes.counts().max(self.previous_terms.counts());
+        let (named, again) = self.chains.counts().max(of_entries);
+        let summary = match of_entries {
+            (0, _) => {
+                "{} entries logged with their chain hash, {} of them more than once; {} \
+                 acknowledgements"
+            }
+            _ => "{} entries, {} comparisons between their copies",
+        };
         CheckSummary::new("log-matching", "logs that share an entry are identical up to it")
             .exercised_if(again > 0, idle)
             .with_summary(summary, &[named, again, self.acks])
     }
 
     fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
+        let event = line.event;
+        if !line.is_exact() {
+            if event.kind == EventKind::Append {
+                self.copied(line, found);
+            }
+            return;
+        }
         self.resolve_pending_acks(line, found);
-        match line.record.event {
-            Event::Ack { to, matched } => self.ack(line, to, matched, found),
-            Event::Append { first, last, .. } => self.appended(line, first.index, last, found),
+        match (event.kind, event.peer.zip(event.index), event.first_index.zip(event.entry())) {
+            (EventKind::Ack, Some((to, matched)), _) => self.ack(line, to, matched, found),
+            (EventKind::Append, _, Some((first, last))) => self.appended(line, first, last, found),
             _ => {}
         }
-        let Some((position, chain)) = logged_chain(&line.record.event) else { return };
+        let Some((position, chain)) = logged_chain(event) else { return };
         let Some(&mut known) = self.chains.before(line, position, chain) else { return };
         if known.value == chain {
             return;
@@ -168,28 +227,26 @@ impl Check for LogMatching {
 }
 
 /// The entry and the chain hash in an event, if it has them. An empty log has none.
-fn logged_chain(event: &Event) -> Option<(Position, Chain)> {
-    let (position, chain) = match event {
-        Event::Boot { last, chain, .. }
-        | Event::Leader { last, chain, .. }
-        | Event::Append { last, chain, .. }
-        | Event::Durable { last, chain }
-        | Event::SnapshotWritten { last, chain, .. }
-        | Event::SnapshotInstalled { last, chain, .. } => (*last, *chain),
-        Event::Commit { to, chain, .. } | Event::Apply { to, chain, .. } => (*to, *chain),
-        _ => return None,
-    };
+fn logged_chain(event: &RaftEvent) -> Option<(Position, Chain)> {
+    let (chain, position) = (event.chain?, event.entry().or(event.last())?);
     (position.index > 0 && chain != Chain::default()).then_some((position, chain))
 }
 
 /// Leader Append-Only (paper section 5.3): a leader never removes or overwrites entries, and the
 /// entries that it creates have its own term.
+///
+/// Another server's storage may still be working on its time as a follower, so only the entries after
+/// its election count.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderAppendOnly {
     appends: u64,
 }
 
 impl Check for LeaderAppendOnly {
+    fn needs(&self) -> &'static [Need] {
+        &[Need(&[Complete], &[(EventKind::Leader, &[]), (EventKind::Append, &["term"])])]
+    }
+
     fn summary(&self) -> CheckSummary {
         let idle = ["no leader appended an entry", "a run in which clients write"];
         CheckSummary::new(
@@ -201,19 +258,30 @@ impl Check for LeaderAppendOnly {
     }
 
     fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
-        let (record, node, term) = (line.record, line.node, line.record.term);
+        let Line { record, event, node, .. } = *line;
+        let Some((term, index)) = event.term.zip(event.index) else { return };
         let reign = node.leadership().filter(|reign| reign.term == term);
-        let Some(reign) = reign.filter(|_| record.role == Role::Leader) else { return };
+        let is_checked = |reign: &&Leadership| match line.is_exact() {
+            true => line.is_of_leader(),
+            false => {
+                let has_own_entries = node.log.last().term == term;
+                let is_new = event.first_index.unwrap_or(index) > reign.elected_at.index;
+                let is_removal = event.kind == EventKind::Truncate;
+                let removes_nothing = is_removal && index > node.log.last().index;
+                line.is_whole() && (has_own_entries || is_new) && !removes_nothing
+            }
+        };
+        let Some(reign) = reign.filter(is_checked) else { return };
         let mut report = |anomaly, headline, detail| {
             let explanation = format!("n{} {detail}, as leader of term {term}.", record.node);
             found.add(line.draft(anomaly, headline, explanation, &[reign.by]));
         };
-        match &record.event {
-            Event::Truncate { from, .. } => {
-                let detail = format!("removed its log from index {from} on");
+        match (event.kind, event.first().or(event.entry()).zip(event.entry())) {
+            (EventKind::Truncate, _) => {
+                let detail = format!("removed its log from index {index} on");
                 report("leader-truncates", "A leader removed entries.", detail);
             }
-            Event::Append { first, last, .. } => {
+            (EventKind::Append, Some((first, last))) => {
                 self.appends += 1;
                 let end = node.log.last().index;
                 if first.index <= end {
@@ -265,7 +333,7 @@ pub(crate) struct AppendEntries {
 impl AppendEntries {
     /// Called when a node takes part in an election.
     fn joins_election(&mut self, line: &Line<'_>, found: &mut Findings) {
-        let (node, term) = (line.record.node, line.record.term);
+        let (node, term) = (line.record.node, line.term());
         let Some(Logged { value: (from, to), by }) = self.removed.remove(&node) else { return };
         if !by.is_same_boot(&line.by) {
             return;
@@ -281,7 +349,7 @@ impl AppendEntries {
     }
 
     fn removed(&mut self, line: &Line<'_>, from: Index, last: Position, found: &mut Findings) {
-        let (follower, term) = (line.record.node, line.record.term);
+        let (follower, term) = (line.record.node, line.term());
         let is_it = |it: &SuspectCommit| {
             it.by.is_same_boot(&line.by) && it.term == term && from <= it.index
         };
@@ -315,7 +383,7 @@ impl AppendEntries {
     }
 
     fn committed(&mut self, line: &Line<'_>, Position { index, term: own_term }: Position) {
-        let (follower, term, by) = (line.record.node, line.record.term, line.by);
+        let (follower, term, by) = (line.record.node, line.term(), line.by);
         let Some((leader, leading)) = line.leader() else { return };
         let Some(leading_term) = leading.log.term_at(index) else { return };
         self.commits += 1;
@@ -346,22 +414,26 @@ impl Check for AppendEntries {
     }
 
     fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
-        match &line.record.event {
-            Event::Truncate { from, old_last } => {
-                let removed = Logged { value: (*from, old_last.index), by: line.by };
+        let event = line.event;
+        let index = event.index.unwrap_or_default();
+        match event.kind {
+            EventKind::Truncate => {
+                let old_last = event.last().unwrap_or_default();
+                let removed = Logged { value: (index, old_last.index), by: line.by };
                 self.removed.insert(line.record.node, removed);
-                self.removed(line, *from, *old_last, found);
+                self.removed(line, index, old_last, found);
             }
-            Event::Vote { .. } | Event::Campaign { .. } | Event::Leader { .. } => {
+            EventKind::Vote | EventKind::PreVote | EventKind::Campaign | EventKind::Leader => {
                 self.joins_election(line, found);
             }
             // A follower that appends after the suspect entry is keeping it.
-            Event::Append { first, .. } => {
+            EventKind::Append => {
+                let first = event.first_index.unwrap_or(index);
                 self.removed.remove(&line.record.node);
-                self.beyond.retain(|node, it| *node != line.record.node || first.index <= it.index);
+                self.beyond.retain(|node, it| *node != line.record.node || first <= it.index);
             }
-            Event::Commit { to, .. } if line.record.role != Role::Leader => {
-                self.committed(line, *to);
+            EventKind::Commit if !line.is_of_leader() => {
+                self.committed(line, event.entry().unwrap_or_default());
             }
             _ => {}
         }

@@ -1,43 +1,52 @@
-//! Checks Raft's invariants against the traces that nodes write.
+//! Checks Raft's invariants against the events of the nodes.
 //!
-//! The checks share one pass over the traces of all nodes, merged by time. Each check sees every
-//! line together with the state of the nodes before that line ([`node::Nodes`]), and keeps any
-//! further state itself. Memory grows with the number of terms and batches, not entries.
+//! The checks share one pass over the events of all nodes. Each check sees every line together with
+//! the state of the nodes before that line ([`node::Nodes`]), and keeps any further state itself.
 //!
-//! A trace line states a fact that is already durable, and is written before any other node can
-//! learn of it. The last lines of a killed node may be missing. No check draws a conclusion from a
-//! missing line, so missing lines can hide a violation but cannot cause a false one.
+//! The bundled server's lines are *exact*: each states a fact that is already durable, is written
+//! before any other node can learn of it, and has a precise time. Other servers give fewer events
+//! with weaker guarantees ([`partial`]), and each check applies only the rules that hold under them.
+//! Missing lines can hide a violation, but must never cause a false one.
 
 mod answers;
+mod assertions;
 mod commit;
 mod durability;
 mod elections;
 mod finding;
 mod log_matching;
+mod log_terms;
+mod majority;
+mod needs;
 mod node;
+mod partial;
 mod reads;
 mod state_machine;
+mod status;
 mod timeouts;
 mod trace;
 mod undisturbed;
 
-use std::borrow::Borrow;
 use std::collections::BTreeSet;
 
 use whitewater_raft::NodeId;
-use whitewater_raft::event::Record;
 
-use crate::analysis::{CheckResult, CheckState, Finding, Heading};
+use crate::analysis::{CheckResult, CheckState, Finding, Heading, SHOWN_MAX};
 use crate::error::CheckError;
 use crate::numbers::grouped;
 use crate::observation::StatusPoll;
 use crate::promises::LivenessBounds;
+use crate::raft_event::{Assertion, EventKind, EventRecord, EventSources, Source};
+use crate::run_folder::source_file;
 use crate::starvation::Starvation;
 pub(crate) use answers::ClientResponse;
 pub(crate) use finding::{CommandId, Evidence, EvidenceTexts, LineLocation, number};
 use finding::{Draft, Findings};
+pub use needs::CheckSupport;
+use needs::{BUNDLED_ONLY, Need};
 pub(crate) use node::{Leadership, Line, Nodes};
-pub(crate) use trace::{TraceFiles, fetch};
+use status::StatusPairs;
+pub(crate) use trace::{ReadEvent, TraceFiles, fetch, stored_events};
 
 /// A check of one Raft invariant over the merged trace.
 ///
@@ -46,7 +55,17 @@ pub(crate) use trace::{TraceFiles, fetch};
 pub(crate) trait Check {
     /// The check's name and invariant, and a summary of how much it examined.
     fn summary(&self) -> CheckSummary;
+    /// The ways in which a third-party server can enable the check. If there is none, the check
+    /// receives only the bundled server's lines.
+    fn needs(&self) -> &'static [Need] {
+        &[]
+    }
     fn on_line(&mut self, line: &Line<'_>, found: &mut Findings);
+    fn on_assertion(&mut self, _line: &Line<'_>, _assertion: &Assertion, _found: &mut Findings) {}
+    /// A further result that lists what the run did not test.
+    fn untested(&self) -> Option<CheckResult> {
+        None
+    }
     fn poll(&mut self, _poll: &StatusPoll, _place: LineLocation, _found: &mut Findings) {}
     fn end(&mut self, _nodes: &Nodes, _found: &mut Findings) {}
     fn answered(&mut self, _answered: &ClientResponse, _nodes: &Nodes, _found: &mut Findings) {}
@@ -97,15 +116,43 @@ impl CheckSummary {
     }
 }
 
-const NO_TRACE: [&str; 2] =
-    ["no trace", "a run of the bundled server, the only target that writes traces"];
 const NO_PRE_VOTE: [&str; 2] =
     ["pre-vote was disabled in this run", "another --seed: three seeds in four enable pre-vote"];
+
+/// What the checks need to know about a third-party server and its run.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct EventContext {
+    pub(crate) declared: EventSources,
+    /// Whether a fault tried to change the membership.
+    pub(crate) do_members_change: bool,
+    /// Whether nodes lose their state when they restart. Raft then guarantees nothing after the
+    /// first restart.
+    pub(crate) is_volatile: bool,
+}
+
+/// Lists the checks that use events, and says for each whether the target enables it. `declared`
+/// is the target's declaration, and `seen` holds the events that it has given so far.
+pub fn enabled_checks(declared: &EventSources, seen: &EventSources) -> Vec<CheckSupport> {
+    let all = RaftChecks::new(&LivenessBounds::default(), Starvation::default(), false);
+    let support = |(check, _): &(Box<dyn Check>, Findings)| CheckSupport {
+        name: check.summary().heading.name,
+        missing: needs::missing(check.needs(), declared, seen),
+    };
+    all.checks.iter().map(support).collect()
+}
 
 pub(crate) struct RaftChecks {
     /// In the order in which they are reported.
     checks: Vec<(Box<dyn Check>, Findings)>,
     pub(crate) nodes: Nodes,
+    /// The nodes according to their status polls, which are not ordered with their other events.
+    polled: Nodes,
+    pairs: StatusPairs,
+    context: EventContext,
+    has_restarted: bool,
+    /// The first lines of traces and assertion files that could not be read.
+    pub(crate) unreadable: Vec<String>,
+    /// The number of the bundled server's lines.
     lines: u64,
     is_pre_vote_off: bool,
 }
@@ -141,28 +188,103 @@ impl RaftChecks {
             Box::new(timeouts::ElectionTimeouts::new(promises.timeouts_ms)),
             Box::new(answers::AnsweredAfterCommit::default()),
             Box::new(answers::ExactlyOnce::new(has_history)),
+            Box::new(assertions::Assertions::default()),
         ];
         let checks = checks.into_iter().map(|check| (check, Findings::default())).collect();
-        let is_pre_vote_off = promises.is_pre_vote_off();
-        RaftChecks { checks, nodes: Nodes::default(), lines: 0, is_pre_vote_off }
+        RaftChecks {
+            checks,
+            nodes: Nodes::default(),
+            polled: Nodes::default(),
+            pairs: StatusPairs::default(),
+            context: EventContext::default(),
+            has_restarted: false,
+            unreadable: Vec::new(),
+            lines: 0,
+            is_pre_vote_off: promises.is_pre_vote_off(),
+        }
     }
 
-    pub(crate) fn trace<R: Borrow<Record>>(
+    /// Processes all events. If some are from the bundled server, they must come first.
+    pub(crate) fn events(
         &mut self,
-        records: impl Iterator<Item = Result<(LineLocation, R), CheckError>>,
+        context: EventContext,
+        records: impl Iterator<Item = ReadEvent>,
     ) -> Result<(), CheckError> {
+        let declared = &context.declared;
+        self.polled = Nodes::of_source(Source::Status, declared);
+        let mut partial = Nodes::of_source(declared.primary(), declared);
+        partial.do_members_change = context.do_members_change;
+        self.context = context;
         for record in records {
             let (place, record) = record?;
-            let record: &Record = record.borrow();
-            let line = Line::new(record, place, &self.nodes);
+            if record.source != Source::Bundled {
+                self.partial_event(&mut partial, place, record);
+                continue;
+            }
+            let line = Line::new(&record, place, &self.nodes);
             self.lines += 1;
             for (check, found) in &mut self.checks {
                 check.on_line(&line, found);
             }
             let by = line.by;
-            self.nodes.take(record, by);
+            self.nodes.take(&record, by);
+        }
+        if self.lines == 0 {
+            self.nodes = partial;
         }
         Ok(())
+    }
+
+    fn partial_event(&mut self, nodes: &mut Nodes, place: LineLocation, mut record: EventRecord) {
+        self.has_restarted |= record.boot > 1;
+        if record.event.kind == EventKind::Gap && record.source != Source::Log {
+            self.note_unreadable(&record);
+        }
+        if let Some(assertion) = &record.event.assertion {
+            let line = Line::new(&record, place, nodes);
+            for (check, found) in &mut self.checks {
+                check.on_assertion(&line, assertion, found);
+            }
+            return;
+        }
+        if self.lines > 0 || self.context.is_volatile && self.has_restarted {
+            return;
+        }
+        let (nodes, derived) = match record.source {
+            Source::Runner if record.event.kind == EventKind::Wiped => {
+                self.polled.prepare(&mut record);
+                return nodes.prepare(&mut record);
+            }
+            Source::Status => match self.pairs.derive(place, &record) {
+                Some(derived) => (&mut self.polled, derived),
+                None => return,
+            },
+            source if source == self.context.declared.primary() => (nodes, Vec::new()),
+            _ => return,
+        };
+        nodes.prepare(&mut record);
+        let all = derived.iter().map(|(place, record)| (*place, record)).chain([(place, &record)]);
+        for line in all.map(|(place, record)| Line::new(record, place, nodes)) {
+            for (check, found) in self.checks.iter_mut().filter(|it| !it.0.needs().is_empty()) {
+                check.on_line(&line, found);
+            }
+        }
+        let by = Line::new(&record, place, nodes).by;
+        nodes.take_partial(&record, by);
+    }
+
+    fn note_unreadable(&mut self, record: &EventRecord) {
+        let file = source_file(record.source, &finding::name(record.node), record.boot);
+        if let Some(file) = file.filter(|_| self.unreadable.len() < SHOWN_MAX) {
+            let cause = record.event.cause.as_deref().unwrap_or("lines were skipped");
+            self.unreadable.push(format!("{file}:{} could not be read ({cause})", record.line));
+        }
+    }
+
+    /// Takes the node states that other checks may rely on. Those of a third-party server are too
+    /// incomplete for that.
+    pub(crate) fn take_exact_nodes(&mut self) -> Nodes {
+        if self.nodes.is_exact() { std::mem::take(&mut self.nodes) } else { Nodes::default() }
     }
 
     /// Processes status polls. `file` is the number of the file that they are in.
@@ -179,7 +301,8 @@ impl RaftChecks {
         for (check, found) in &mut self.checks {
             check.end(&self.nodes, found);
         }
-        for answered in answered {
+        // Only the bundled server traces commands.
+        for answered in answered.filter(|_| self.lines > 0) {
             for (check, found) in &mut self.checks {
                 check.answered(&answered, &self.nodes, found);
             }
@@ -218,14 +341,20 @@ impl RaftChecks {
     }
 
     pub(crate) fn results(self, texts: &EvidenceTexts) -> Vec<CheckResult> {
+        let mut seen = self.nodes.seen;
+        seen.merge(&self.polled.seen);
+        let has_events = seen.events().next().is_some();
+        let untested: Vec<_> = self.checks.iter().filter_map(|it| it.0.untested()).collect();
         let result = |(check, found): (Box<dyn Check>, Findings)| {
             let CheckSummary { heading, summary, not_exercised: idle } = check.summary();
-            let no_trace = (self.lines == 0 && check.needs_trace()).then_some(NO_TRACE);
             let lacks_pre_vote = self.is_pre_vote_off && check.needs_pre_vote();
             let idle = idle.map(|own| if lacks_pre_vote { NO_PRE_VOTE } else { own });
-            let idle = no_trace.or(idle.filter(|_| found.count == 0));
-            if let Some([why, exercise]) = idle {
-                return heading.not_exercised(why, exercise);
+            if let Some([why, exercise]) = idle.filter(|_| found.count == 0) {
+                let missing = needs::missing(check.needs(), &self.context.declared, &seen);
+                return match missing.filter(|_| self.lines == 0 && check.needs_trace()) {
+                    Some(missing) => lacks_events(heading, &missing, has_events),
+                    None => heading.not_exercised(why, exercise),
+                };
             }
             if let Some(doubt) = check.unproven_finding().filter(|_| found.count == 0) {
                 return heading.result(CheckState::Undecided, summary, vec![doubt]);
@@ -238,6 +367,14 @@ impl RaftChecks {
             let findings = found.shown.into_iter().map(|draft| draft.finding(texts)).collect();
             CheckResult { unlisted, ..heading.result(CheckState::Broken, summary, findings) }
         };
-        self.checks.into_iter().map(result).collect()
+        self.checks.into_iter().map(result).chain(untested).collect()
+    }
+}
+
+fn lacks_events(heading: Heading, missing: &str, has_events: bool) -> CheckResult {
+    let why = if has_events { format!("it needs {missing}") } else { "no trace".to_owned() };
+    match missing {
+        BUNDLED_ONLY => heading.not_exercised(&why, "a run of the bundled server"),
+        _ => heading.not_exercised(&why, &format!("a target with {missing}; see docs/events.md")),
     }
 }

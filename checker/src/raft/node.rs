@@ -1,25 +1,29 @@
 //! The state that all checks share: every node and every command, at one point of the merged trace.
 //!
 //! Checks see the state *before* a line, and the line is applied afterwards. A killed node's lines
-//! may be missing before its next boot line, so nothing is assumed about that gap.
+//! may be missing before its next boot line, so nothing is assumed about that gap. This file
+//! applies the bundled server's lines, and [`super::partial`] those of other servers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hash;
 use std::mem::take;
 
 use hashbrown::HashMap;
 use hashbrown::hash_map::Entry;
-use whitewater_raft::event::{Event, Record, Role};
+use whitewater_raft::event::Role;
 use whitewater_raft::{HardState, Index, Membership, NodeId, Position, Term};
 
 use super::finding::{CommandId, Draft, Evidence, LineLocation, number};
+use super::log_terms::LogTerms;
 use crate::observation::{ProcessChange, ProcessEvent};
+use crate::raft_event::{EventKind, EventRecord, EventSources, Guarantee, RaftEvent, Source};
 use crate::spans::Span;
 
 /// A trace line, and the state before it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Line<'a> {
-    pub(crate) record: &'a Record,
+    pub(crate) record: &'a EventRecord,
+    pub(crate) event: &'a RaftEvent,
     pub(crate) by: Evidence,
     pub(crate) nodes: &'a Nodes,
     /// The node that logged the line.
@@ -27,14 +31,40 @@ pub(crate) struct Line<'a> {
 }
 
 impl<'a> Line<'a> {
-    pub(crate) fn new(record: &'a Record, place: LineLocation, nodes: &'a Nodes) -> Line<'a> {
+    pub(crate) fn new(record: &'a EventRecord, place: LineLocation, nodes: &'a Nodes) -> Line<'a> {
         let by = Evidence::new((record.node, record.boot), record.time_ns, place);
-        Line { record, by, nodes, node: nodes.get(record.node) }
+        Line { record, event: &record.event, by, nodes, node: nodes.get(record.node) }
+    }
+
+    /// Whether the line is from the bundled server. Its trace has every event and exact times, so
+    /// the state of all nodes is known at each line.
+    pub(crate) fn is_exact(&self) -> bool {
+        self.record.source == Source::Bundled
+    }
+
+    /// Whether every earlier line of this boot is known.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.is_exact() || self.node.is_whole
+    }
+
+    /// Whether a term or a vote in this line is on disk.
+    pub(crate) fn is_durable(&self) -> bool {
+        self.is_exact() || self.nodes.is_durable
+    }
+
+    /// The node's term. It is only a lower bound if the line itself has none.
+    pub(crate) fn term(&self) -> Term {
+        self.event.term.unwrap_or(self.node.term.value)
+    }
+
+    /// Whether the line says that its node is a leader.
+    pub(crate) fn is_of_leader(&self) -> bool {
+        self.event.role == Some(Role::Leader)
     }
 
     /// The leader that the node follows, if exactly one other node currently leads its term.
     pub(crate) fn leader(&self) -> Option<(NodeId, &'a Node)> {
-        let Record { node: follower, term, .. } = *self.record;
+        let (follower, term) = (self.record.node, self.term());
         let leads = |node: &Node| node.leadership().is_some_and(|reign| reign.term == term);
         let mut leaders = self.nodes.nodes.iter().filter(|(_, node)| leads(node));
         let (id, leader) = leaders.next()?;
@@ -92,13 +122,30 @@ pub(crate) struct Leadership {
     pub(crate) span: Span,
 }
 
-/// The first and the last line of one process of a node.
+/// A node's campaign in its current term.
+#[derive(Clone, Debug)]
+pub(super) struct Candidacy {
+    pub(super) term: Term,
+    /// The campaign's first line was written at or after this time.
+    pub(super) after_ns: u64,
+    pub(super) last: Option<Position>,
+    /// The nodes whose votes it has received, or `None` if one of them is unknown.
+    pub(super) voters: Option<BTreeSet<NodeId>>,
+}
+
+/// The first and the last line of one process of a node. No line between them is missing.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ProcessSpan {
     pub(crate) first_ns: u64,
     pub(crate) last_ns: u64,
     pub(crate) first_term: Term,
     pub(crate) last_term: Term,
+}
+
+impl ProcessSpan {
+    pub(super) fn new(at_ns: u64, term: Term) -> ProcessSpan {
+        ProcessSpan { first_ns: at_ns, last_ns: at_ns, first_term: term, last_term: term }
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -124,7 +171,25 @@ pub(crate) struct Node {
     pub(crate) log: LogTerms,
     pub(crate) membership: Membership,
     /// Whether the node won its current term and has not stepped down.
-    leads: bool,
+    pub(super) leads: bool,
+    /// Whether the source is complete and no line of this boot was lost. This field and the
+    /// following ones, up to `knows_snapshot`, are used only for third-party servers.
+    pub(super) is_whole: bool,
+    /// The last `seq` in this boot.
+    pub(super) seq: u64,
+    /// Whether the last of `processes` belongs to this boot.
+    pub(super) has_span: bool,
+    /// Whether the runner ever deleted or damaged the node's data.
+    pub(super) was_wiped: bool,
+    pub(super) candidacy: Option<Candidacy>,
+    /// The highest index that was durable in this boot, even if it was truncated later.
+    pub(super) durable_high: Option<Index>,
+    /// The highest committed entry that the node's own log is known to contain.
+    pub(super) kept: Logged<Index>,
+    /// Whether `applied` accounts for every entry, and is not just a lower bound.
+    pub(super) follows_applied: bool,
+    /// Whether `snapshot` is the latest snapshot, and not just a lower bound.
+    pub(super) knows_snapshot: bool,
     /// Every membership under which the node led in this boot.
     pub(crate) memberships_led: Vec<Membership>,
     /// This field and the following ones cover all nodes with this ID, across boots and replaced
@@ -163,9 +228,48 @@ pub(crate) struct Nodes {
     /// `None` if a command was logged only as a duplicate, so that it is unknown where it took
     /// effect.
     pub(crate) commands: HashMap<CommandId, Option<Effect>>,
+    /// The source of the lines, and its guarantees.
+    source: Option<Source>,
+    pub(super) is_complete: bool,
+    pub(super) is_durable: bool,
+    declares_installs: bool,
+    /// The events and fields so far.
+    pub(super) seen: EventSources,
+    /// The membership with the highest index.
+    pub(super) latest_members: Option<(Index, Membership)>,
+    /// Whether a fault tried to change the membership.
+    pub(super) do_members_change: bool,
 }
 
 impl Nodes {
+    /// The state for the lines of one source of a third-party server.
+    pub(super) fn of_source(source: Source, declared: &EventSources) -> Nodes {
+        let has = |guarantee| source != Source::Status && declared.guarantees(source, guarantee);
+        Nodes {
+            source: Some(source),
+            is_complete: has(Guarantee::Complete),
+            is_durable: has(Guarantee::Durable),
+            declares_installs: declared.provides(source, EventKind::SnapshotInstalled, &[]),
+            ..Nodes::default()
+        }
+    }
+
+    /// Whether the lines come from the bundled server.
+    pub(crate) fn is_exact(&self) -> bool {
+        self.source.is_none()
+    }
+
+    /// Whether the source has shown an event with these fields. Until it has, their absence may only
+    /// mean that a pattern does not match.
+    pub(super) fn has(&self, kind: EventKind, fields: &[&str]) -> bool {
+        self.source.is_none_or(|source| self.seen.provides(source, kind, fields))
+    }
+
+    /// Whether a snapshot cannot replace a node's log and state without a line.
+    pub(super) fn shows_installs(&self) -> bool {
+        self.declares_installs || self.has(EventKind::SnapshotInstalled, &[])
+    }
+
     /// The state of a node. It is empty if the node has logged nothing yet.
     pub(crate) fn get(&self, id: NodeId) -> &Node {
         self.nodes.get(&id).unwrap_or(&self.empty)
@@ -213,112 +317,109 @@ impl Nodes {
         self.commands.get(&command).copied().flatten()
     }
 
-    pub(crate) fn take(&mut self, record: &Record, by: Evidence) {
+    /// Applies a line of the bundled server.
+    pub(crate) fn take(&mut self, record: &EventRecord, by: Evidence) {
         self.nodes.entry(record.node).or_default().take(record, by);
-        let Event::Command { index, session, sequence, fresh, refused } = record.event else {
-            return;
-        };
-        let effect = self.commands.entry((session, sequence)).or_default();
-        if fresh && effect.is_none() {
-            let (place, node) = (by.location, by.node);
-            *effect = Some(Effect { index, location: place, node, is_refused: refused });
+        let event = &record.event;
+        let Some((command, index)) = event.command.zip(event.index) else { return };
+        let effect = self.commands.entry(command).or_default();
+        if event.duplicate != Some(true) && effect.is_none() {
+            let is_refused = event.refused == Some(true);
+            *effect = Some(Effect { index, location: by.location, node: by.node, is_refused });
         }
     }
 }
 
-/// Whether a node boots with an empty disk and no membership. That means an operator started it to
-/// join the cluster, replacing the node that had its ID. A node that lost its disk by accident
-/// boots with a membership, and is still expected to have its data.
-pub(crate) fn joins(event: &Event) -> bool {
-    let Event::Boot { hard_state, snapshot, last, membership, .. } = event else { return false };
-    let is_empty = *hard_state == HardState::default() && snapshot.index == 0 && last.index == 0;
-    is_empty && *membership == Membership::default()
-}
-
 impl Node {
-    fn take(&mut self, record: &Record, by: Evidence) {
-        self.live(record);
+    fn take(&mut self, record: &EventRecord, by: Evidence) {
+        let event = &record.event;
+        let term = event.term.unwrap_or(self.term.value);
+        self.live(record, term);
         self.boot = record.boot;
-        if record.term >= self.term.value {
-            self.term = Logged { value: record.term, by };
+        if term >= self.term.value {
+            self.term = Logged { value: term, by };
         }
-        if record.term > self.vote.value.term {
-            self.vote = Logged { value: HardState { term: record.term, vote: None }, by };
+        if term > self.vote.value.term {
+            self.vote = Logged { value: HardState { term, vote: None }, by };
         }
-        let is_over = record.role != Role::Leader
-            || matches!(record.event, Event::Leader { .. } | Event::Stepdown { .. });
-        if let Some(Leadership { term, span, .. }) = self.leaderships.last_mut() {
-            self.leads &= !is_over && *term == record.term;
+        let is_over = event.role != Some(Role::Leader)
+            || matches!(event.kind, EventKind::Leader | EventKind::Follower);
+        if let Some(Leadership { term: led, span, .. }) = self.leaderships.last_mut() {
+            self.leads &= !is_over && *led == term;
             if is_over {
                 span.1 = span.1.min(record.time_ns);
             }
         }
-        match &record.event {
-            Event::Boot { .. } => self.take_boot(record, by),
-            Event::Vote { candidate, .. } => {
-                self.vote =
-                    Logged { value: HardState { term: record.term, vote: Some(*candidate) }, by };
+        match event.kind {
+            EventKind::Boot => self.take_boot(record, by),
+            EventKind::Vote => {
+                self.vote = Logged { value: HardState { term, vote: event.peer }, by };
             }
-            Event::Leader { last, .. } => {
-                self.log.ends(*last, self.applied.value);
-                let (term, elected_at) = (record.term, *last);
-                let may_owe_reads = !self.memberships_led.is_empty();
-                let (applied, span) = (self.applied.value, (record.time_ns, u64::MAX));
-                self.leaderships.push(Leadership {
-                    term,
-                    elected_at,
-                    by,
-                    may_log_earlier_reads: may_owe_reads,
-                    applied,
-                    span,
-                });
-                self.leads = true;
-                self.lead();
+            EventKind::Leader => {
+                let last = event.last().unwrap_or_default();
+                self.log.ends(last, self.applied.value);
+                self.begin_leadership(term, last, by);
             }
-            Event::Campaign { pre_vote, .. } => {
-                self.campaigns.push((record.time_ns, (!pre_vote).then_some(record.term)));
-            }
-            Event::Append { first, last, .. } => self.log.append(*first, *last),
-            Event::Truncate { from, .. } => {
-                self.log.cut(*from);
-                if self.durable.value.index >= *from {
+            EventKind::PreVote => self.campaigns.push((record.time_ns, None)),
+            EventKind::Campaign => self.campaigns.push((record.time_ns, Some(term))),
+            EventKind::Truncate => {
+                let from = event.index.unwrap_or_default();
+                self.log.cut(from);
+                if self.durable.value.index >= from {
                     self.durable = Logged { value: self.log.last(), by };
                 }
             }
-            Event::Durable { last, .. } => self.durable = Logged { value: *last, by },
-            Event::Commit { to, .. } => self.commit = Logged { value: to.index, by },
-            Event::Apply { to, .. } => self.take_applied(to.index, by),
-            Event::SnapshotWritten { last, .. } if last.index >= self.snapshot.value => {
-                self.snapshot = Logged { value: last.index, by };
-            }
-            Event::SnapshotInstalled { last, .. } => {
-                self.log.reset(*last);
-                self.durable = Logged { value: *last, by };
-                self.snapshot = Logged { value: last.index, by };
-                self.commit = Logged { value: last.index, by };
-                self.take_applied(last.index, by);
-            }
-            Event::Config { membership, .. } => {
-                self.take_members(membership, record.time_ns);
+            EventKind::Config => {
+                self.take_members(event, record.time_ns);
                 if self.leadership().is_some() {
                     self.lead();
                 }
+            }
+            _ => self.take_entry(event, by),
+        }
+    }
+
+    fn take_entry(&mut self, event: &RaftEvent, by: Evidence) {
+        let Some(entry) = event.entry() else { return };
+        let index = Logged { value: entry.index, by };
+        match event.kind {
+            EventKind::Append => self.log.append(event.first().unwrap_or(entry), entry),
+            EventKind::Durable => self.durable = Logged { value: entry, by },
+            EventKind::Commit => self.commit = index,
+            EventKind::Apply => self.take_applied(entry.index, by),
+            EventKind::SnapshotWritten if entry.index >= self.snapshot.value => {
+                self.snapshot = index;
+            }
+            EventKind::SnapshotInstalled => {
+                self.log.reset(entry);
+                self.durable = Logged { value: entry, by };
+                (self.snapshot, self.commit) = (index, index);
+                self.take_applied(entry.index, by);
             }
             _ => {}
         }
     }
 
-    fn live(&mut self, record: &Record) {
-        let (at_ns, term) = (record.time_ns, record.term);
+    pub(super) fn begin_leadership(&mut self, term: Term, elected_at: Position, by: Evidence) {
+        self.leaderships.push(Leadership {
+            term,
+            elected_at,
+            by,
+            may_log_earlier_reads: !self.memberships_led.is_empty(),
+            applied: self.applied.value,
+            span: (by.at_ns, u64::MAX),
+        });
+        self.leads = true;
+        self.lead();
+    }
+
+    fn live(&mut self, record: &EventRecord, term: Term) {
         match self.processes.last_mut() {
-            Some(life) if !matches!(record.event, Event::Boot { .. }) => {
-                life.last_ns = life.last_ns.max(at_ns);
+            Some(life) if record.event.kind != EventKind::Boot => {
+                life.last_ns = life.last_ns.max(record.time_ns);
                 life.last_term = life.last_term.max(term);
             }
-            _ => {
-                let (first_ns, last_ns, first_term, last_term) = (at_ns, at_ns, term, term);
-                self.processes.push(ProcessSpan { first_ns, last_ns, first_term, last_term });
-            }
+            _ => self.processes.push(ProcessSpan::new(record.time_ns, term)),
         }
     }
 
@@ -331,8 +432,9 @@ impl Node {
         self.leaderships.last().filter(|_| self.leads)
     }
 
-    fn take_boot(&mut self, record: &Record, by: Evidence) {
-        if joins(&record.event) {
+    fn take_boot(&mut self, record: &EventRecord, by: Evidence) {
+        let event = &record.event;
+        if record.joins() {
             // The state on the replaced node's disk was discarded on purpose.
             let Node {
                 boot,
@@ -352,30 +454,28 @@ impl Node {
                 ..Node::default()
             };
             *self = Node { boot, boots, membership, ..of_all };
-            self.term = Logged { value: record.term, by };
+            self.term = Logged { value: event.term.unwrap_or_default(), by };
         }
-        let Event::Boot { hard_state, snapshot, last, applied, membership, .. } = &record.event
-        else {
-            return;
-        };
+        let (snapshot, last) = event.snapshot().zip(event.last()).unwrap_or_default();
+        let term = event.vote_term.unwrap_or_default();
         self.boots += 1;
         self.memberships_led.clear();
-        self.vote = Logged { value: *hard_state, by };
+        self.vote = Logged { value: HardState { term, vote: event.vote.filter(|it| *it > 0) }, by };
         self.commit = Logged { value: snapshot.index, by };
-        self.applied = Logged { value: *applied, by };
+        self.applied = Logged { value: event.applied.unwrap_or_default(), by };
         self.snapshot = Logged { value: snapshot.index, by };
-        self.take_members(membership, record.time_ns);
+        self.take_members(event, record.time_ns);
         if self.log.last().index < snapshot.index {
-            self.log.reset(*snapshot);
+            self.log.reset(snapshot);
         }
-        self.log.ends(*last, self.applied_ever.value);
-        self.durable = Logged { value: *last, by };
+        self.log.ends(last, self.applied_ever.value);
+        self.durable = Logged { value: last, by };
     }
 
-    fn take_members(&mut self, membership: &Membership, at_ns: u64) {
-        if self.membership != *membership {
-            self.membership.clone_from(membership);
-            self.memberships.push((at_ns, membership.clone()));
+    fn take_members(&mut self, event: &RaftEvent, at_ns: u64) {
+        if let Some(membership) = event.membership().filter(|it| *it != self.membership) {
+            self.membership.clone_from(&membership);
+            self.memberships.push((at_ns, membership));
         }
     }
 
@@ -433,89 +533,10 @@ impl<K: Eq + Hash, T> FirstLogged<K, T> {
     }
 }
 
-/// The terms of a node's log entries, as far as its trace shows them.
-///
-/// A trace has the first and the last entry of each batch. If both have the same term, so do all
-/// entries between them. Otherwise only the ends are known. That answers most questions about a
-/// log, and needs memory for each term instead of each entry.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct LogTerms {
-    /// The last index of the snapshot that the log starts from.
-    base: Index,
-    last: Index,
-    /// Each item gives the term of the entries from its index up to the next item, or `None` if it
-    /// is unknown.
-    terms: Vec<(Index, Option<Term>)>,
-}
-
-impl LogTerms {
-    /// The last entry, or the base if the log is empty.
-    pub(crate) fn last(&self) -> Position {
-        Position { index: self.last, term: self.term_at(self.last).unwrap_or_default() }
-    }
-
-    /// The term at an index, if it is known.
-    pub(crate) fn term_at(&self, index: Index) -> Option<Term> {
-        let next = self.terms.partition_point(|(first, _)| *first <= index);
-        let term = next.checked_sub(1).map_or(Some(0), |at| self.terms[at].1);
-        term.filter(|_| (self.base..=self.last).contains(&index))
-    }
-
-    /// Replaces the log with a snapshot that ends at this entry.
-    pub(crate) fn reset(&mut self, Position { index, term }: Position) {
-        *self = LogTerms { base: index, last: index, terms: vec![(index, Some(term))] };
-    }
-
-    /// Appends a batch, replacing any entries at or after its first index.
-    pub(crate) fn append(&mut self, first: Position, last: Position) {
-        if last.index <= self.base || last.index < first.index {
-            return;
-        }
-        self.cut(first.index);
-        // There may be unknown entries between the end of the log and the batch.
-        self.push(first.index.saturating_sub(1), None);
-        if first.term != last.term && first.index < last.index {
-            self.push(first.index, Some(first.term));
-            self.push(last.index - 1, None);
-        }
-        self.push(last.index, Some(last.term));
-    }
-
-    /// Removes the entries from this index on.
-    pub(crate) fn cut(&mut self, from: Index) {
-        let from = from.max(self.base + 1);
-        self.terms.truncate(self.terms.partition_point(|(first, _)| *first < from));
-        self.last = self.last.min(from - 1);
-    }
-
-    /// Records that the log ends at `last`. If that does not match the known log, lines are
-    /// missing, and the terms of entries after `sure` become unknown.
-    pub(crate) fn ends(&mut self, last: Position, sure: Index) {
-        if last.index <= self.base {
-            self.reset(last);
-        } else if self.term_at(last.index) == Some(last.term) {
-            // By Log Matching, the entries before it are the same too.
-            self.cut(last.index + 1);
-        } else {
-            self.cut(sure + 1);
-            self.append(last, last);
-        }
-    }
-
-    /// Extends the log up to index `to` with entries of this term.
-    fn push(&mut self, to: Index, term: Option<Term>) {
-        if to > self.last {
-            if self.term_at(self.last) != term {
-                self.terms.push((self.last + 1, term));
-            }
-            self.last = to;
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use whitewater_raft::Chain;
+    use whitewater_raft::event::{Event, Record};
 
     use super::*;
 
@@ -524,6 +545,7 @@ mod tests {
         let mut nodes = Nodes::default();
         let mut log = |time_ns, (term, role), event| {
             let record = Record { node: 1, boot: 1, seq: 1, time_ns, term, role, event };
+            let record = EventRecord::from(&record);
             let by = Line::new(&record, LineLocation::default(), &nodes).by;
             nodes.take(&record, by);
             (nodes.get(1).leadership().is_some(), nodes.leaderships()[0].1.span)
@@ -541,6 +563,7 @@ mod tests {
         let mut nodes = Nodes::default();
         let mut log = |boot, time_ns, role, event| {
             let record = Record { node: 1, boot, seq: 1, time_ns, term: 4, role, event };
+            let record = EventRecord::from(&record);
             let by = Line::new(&record, LineLocation::default(), &nodes).by;
             nodes.take(&record, by);
         };
@@ -558,60 +581,5 @@ mod tests {
 
     fn exited() -> ProcessChange {
         ProcessChange::Exited { how: "signal 9".into(), expected: true, last_words: Vec::new() }
-    }
-
-    fn at(index: Index, term: Term) -> Position {
-        Position { index, term }
-    }
-
-    fn terms(runs: &LogTerms, to: Index) -> Vec<Option<Term>> {
-        (0..=to).map(|index| runs.term_at(index)).collect()
-    }
-
-    #[test]
-    fn only_the_ends_of_a_batch_with_several_terms_are_known() {
-        let mut runs = LogTerms::default();
-        runs.append(at(1, 1), at(2, 1));
-        runs.append(at(3, 1), at(6, 3));
-        let expected = [Some(0), Some(1), Some(1), Some(1), None, None, Some(3), None];
-        assert_eq!(terms(&runs, 7), expected);
-        runs.append(at(5, 4), at(5, 4));
-        assert_eq!(terms(&runs, 6), [Some(0), Some(1), Some(1), Some(1), None, Some(4), None]);
-        assert_eq!(runs.last(), at(5, 4));
-    }
-
-    #[test]
-    fn a_cut_removes_a_suffix_and_a_reset_everything() {
-        let mut runs = LogTerms::default();
-        runs.append(at(1, 1), at(4, 1));
-        runs.append(at(5, 2), at(8, 2));
-        runs.cut(7);
-        assert_eq!(runs.last(), at(6, 2));
-        runs.cut(3);
-        assert_eq!(runs.last(), at(2, 1));
-        runs.reset(at(9, 2));
-        assert_eq!(
-            terms(&runs, 10)[2..],
-            [None, None, None, None, None, None, None, Some(2), None]
-        );
-        runs.append(at(8, 2), at(10, 3));
-        assert_eq!(terms(&runs, 10)[9..], [Some(2), Some(3)]);
-        runs.append(at(2, 1), at(8, 1));
-        assert_eq!(runs.last(), at(10, 3), "a batch that a snapshot covers changes nothing");
-    }
-
-    #[test]
-    fn an_unexpected_last_entry_keeps_only_the_certain_terms() {
-        let mut runs = LogTerms::default();
-        runs.append(at(1, 1), at(6, 1));
-        let mut shorter = runs.clone();
-        shorter.ends(at(4, 1), 2);
-        assert_eq!(terms(&shorter, 5), [Some(0), Some(1), Some(1), Some(1), Some(1), None]);
-        let mut longer = runs.clone();
-        longer.ends(at(8, 3), 2);
-        let unsure = [Some(0), Some(1), Some(1), None, None, None, None, None, Some(3)];
-        assert_eq!(terms(&longer, 8), unsure);
-        runs.ends(at(4, 2), 5);
-        assert_eq!(terms(&runs, 5), [Some(0), Some(1), Some(1), Some(1), Some(2), None]);
     }
 }

@@ -11,13 +11,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hashbrown::HashMap;
-use whitewater_raft::event::{Event, Role};
 use whitewater_raft::{Index, NodeId, Position, Term};
 
 use super::elections::{is_quorum, list, voters};
 use super::finding::{Draft, Evidence, Findings};
 use super::node::{Line, Logged};
 use super::{Check, CheckSummary};
+use crate::raft_event::EventKind;
 
 /// How many pending rounds are tracked for each node. Older ones are forgotten.
 const ROUNDS_MAX: usize = 64;
@@ -118,16 +118,19 @@ impl Check for ReadIndex {
         if reads.boots != boots {
             *reads = Reads { boots, ..Reads::default() };
         }
-        match &line.record.event {
-            Event::Commit { to, .. } => {
+        let event = line.event;
+        let (round, index) = (event.round.unwrap_or_default(), event.index.unwrap_or_default());
+        match event.kind {
+            EventKind::Commit => {
+                let to = event.entry().unwrap_or_default();
                 let newest = self.newest.value;
                 if (to.term, to.index) > (newest.term, newest.index) {
-                    self.newest = Logged { value: *to, by: line.by };
+                    self.newest = Logged { value: to, by: line.by };
                 }
             }
             // The leader assigns an index to a read.
-            Event::ReadBegun { round, index } => {
-                if let Some(latest) = reads.latest.filter(|latest| latest.round >= *round) {
+            EventKind::ReadBegun => {
+                if let Some(latest) = reads.latest.filter(|latest| latest.round >= round) {
                     let detail = format!(
                         "let a read wait for heartbeat round {round}, although round {} was \
                          already answered",
@@ -142,17 +145,18 @@ impl Check for ReadIndex {
                 // Of reads with the same round and index, the last one has the strictest
                 // requirement. Equal timestamps prove nothing.
                 if self.newest.by.at_ns < line.by.at_ns {
-                    let term = Logged { value: line.record.term, by: line.by };
-                    reads.begun.insert((*round, *index), (term, self.newest));
+                    let term = Logged { value: line.term(), by: line.by };
+                    reads.begun.insert((round, index), (term, self.newest));
                 }
             }
-            Event::Read { round, index, applied, confirmed } => {
+            EventKind::Read => {
+                let confirmed = event.peers.as_deref().unwrap_or_default();
                 self.reads += 1;
-                check_applied(line, *index, *applied, found);
-                check_confirmed(line, *round, *index, confirmed, found);
-                check_own_term(line, *round, *index, found);
-                reads.check_order(line, *round, *index, found);
-                reads.check_no_missed_commit(line, *round, *index, found);
+                check_applied(line, index, event.applied.unwrap_or_default(), found);
+                check_confirmed(line, round, index, confirmed, found);
+                check_own_term(line, round, index, found);
+                reads.check_order(line, round, index, found);
+                reads.check_no_missed_commit(line, round, index, found);
             }
             _ => {}
         }
@@ -198,7 +202,7 @@ fn check_confirmed(
 /// it confirmed then. And a read that the previous leader confirmed while this node was a follower
 /// has no round, and may have been waiting for its index to be applied.
 fn check_own_term(line: &Line<'_>, round: u64, index: Index, found: &mut Findings) {
-    let reign = line.node.leadership().filter(|_| line.record.role == Role::Leader);
+    let reign = line.node.leadership().filter(|_| line.is_of_leader());
     let Some(reign) = reign else { return };
     let is_of_follower = round == 0 && index > reign.applied;
     let elected_at = reign.elected_at.index;
@@ -220,6 +224,6 @@ fn draft(
     detail: &str,
     before: &[Evidence],
 ) -> Draft {
-    let explanation = format!("n{} in term {} {detail}.", line.record.node, line.record.term);
+    let explanation = format!("n{} in term {} {detail}.", line.record.node, line.term());
     line.draft(anomaly, headline, explanation, before)
 }

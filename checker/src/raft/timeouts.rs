@@ -9,11 +9,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use whitewater_raft::NodeId;
-use whitewater_raft::event::Event;
 
 use super::finding::{Draft, Evidence, Findings};
 use super::node::{Line, Nodes};
 use super::{Check, CheckSummary};
+use crate::raft_event::EventKind;
+
 use crate::numbers::MILLISECOND;
 use crate::promises::VIOLATION_CHANCE;
 
@@ -93,7 +94,7 @@ impl Check for ElectionTimeouts {
             u32::from(wait.and_then(|it| it.early_until_ns).is_some_and(|it| it <= by.at_ns));
         let is_late = wait.is_some_and(|it| it.from.at_ns + early_ns < by.at_ns);
         self.late += u32::from(is_late);
-        if !matches!(line.record.event, Event::Campaign { pre_vote: true, .. }) {
+        if line.event.kind != EventKind::PreVote {
             return;
         }
         let early = wait.filter(|_| !is_late);

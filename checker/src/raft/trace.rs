@@ -1,4 +1,4 @@
-//! Merges the trace files by time into one stream.
+//! Reads the stored events of a run, and merges the bundled server's trace files by time.
 //!
 //! Each file is read in batches of lines that are parsed in parallel, so only a few thousand lines
 //! are in memory however long the files are. A node's own lines keep their order, whatever their
@@ -9,12 +9,14 @@ use std::io::BufRead;
 use std::path::{Path, PathBuf};
 
 use rayon::prelude::*;
+use serde::de::DeserializeOwned;
 use whitewater_raft::event::{Event, Record};
 
-use super::finding::LineLocation;
+use super::finding::{LineLocation, name};
 use crate::error::{CheckError, without_place};
 use crate::file::{self, Plain};
-use crate::run_folder::{TRACES, traces};
+use crate::raft_event::EventRecord;
+use crate::run_folder::{EVENTS, TRACES, source_file, traces};
 
 /// The lines that are parsed at a time: enough to keep all cores busy, and few enough to need
 /// little memory.
@@ -25,7 +27,7 @@ const LINE_BYTES_MAX: u64 = 16 << 20;
 
 /// The trace files of a run, ordered by name.
 pub(crate) struct TraceFiles {
-    readers: Vec<Reader>,
+    readers: Vec<Reader<Record>>,
 }
 
 impl TraceFiles {
@@ -36,7 +38,8 @@ impl TraceFiles {
             return Ok(None);
         }
         let paths = paths.iter().map(|trace| trace.path(folder));
-        let readers = paths.map(Reader::open).collect::<Result<_, _>>()?;
+        let is_boot = |record: &Record| matches!(record.event, Event::Boot { .. });
+        let readers = paths.map(|path| Reader::open(path, is_boot)).collect::<Result<_, _>>()?;
         Ok(Some(TraceFiles { readers }))
     }
 
@@ -52,7 +55,7 @@ impl Iterator for TraceFiles {
     fn next(&mut self) -> Option<Self::Item> {
         let mut earliest: Option<(u64, usize)> = None;
         for (file, reader) in self.readers.iter_mut().enumerate() {
-            match reader.time_ns() {
+            match reader.peek().map(|next| next.map(|record| record.time_ns)) {
                 Err(error) => return Some(Err(error)),
                 Ok(Some(time_ns)) if earliest.is_none_or(|(known, _)| time_ns < known) => {
                     earliest = Some((time_ns, file));
@@ -67,11 +70,34 @@ impl Iterator for TraceFiles {
     }
 }
 
-struct Reader {
+/// An event and its line, or the error that ended the input.
+pub(crate) type ReadEvent = Result<(LineLocation, EventRecord), CheckError>;
+
+/// The events of a third-party server, if the run has any. `file` is the number of their file.
+pub(crate) fn stored_events(
+    folder: &Path,
+    file: u32,
+) -> Result<Option<impl Iterator<Item = ReadEvent>>, CheckError> {
+    let path = EVENTS.path(folder);
+    if !path.exists() {
+        return Ok(None);
+    }
+    let mut reader = Reader::open(path, |_| false)?;
+    Ok(Some(std::iter::from_fn(move || {
+        if let Err(error) = reader.peek() {
+            return Some(Err(error));
+        }
+        let (line, record) = reader.parsed.pop_front()?;
+        Some(Ok((LineLocation { file, line }, record)))
+    })))
+}
+
+struct Reader<T> {
     path: PathBuf,
     input: Plain,
     lines_read: u32,
-    parsed: VecDeque<(u32, Record)>,
+    parsed: VecDeque<(u32, T)>,
+    is_boot: fn(&T) -> bool,
     /// The error for a line that could not be parsed. A node that is killed while writing leaves
     /// such a line, so it is allowed at the end of the file and before a boot line (the server
     /// terminates the line when it restarts).
@@ -79,18 +105,18 @@ struct Reader {
     ended: bool,
 }
 
-impl Reader {
-    fn open(path: PathBuf) -> Result<Reader, CheckError> {
-        let input = file::text(&path)?;
-        Ok(Reader { path, input, lines_read: 0, parsed: VecDeque::new(), torn: None, ended: false })
+impl<T: DeserializeOwned + Send> Reader<T> {
+    fn open(path: PathBuf, is_boot: fn(&T) -> bool) -> Result<Reader<T>, CheckError> {
+        let (input, parsed) = (file::text(&path)?, VecDeque::new());
+        Ok(Reader { path, input, lines_read: 0, parsed, is_boot, torn: None, ended: false })
     }
 
-    /// The time of the next record.
-    fn time_ns(&mut self) -> Result<Option<u64>, CheckError> {
+    /// The next record.
+    fn peek(&mut self) -> Result<Option<&T>, CheckError> {
         while self.parsed.is_empty() && !self.ended {
             self.refill()?;
         }
-        Ok(self.parsed.front().map(|(_, record)| record.time_ns))
+        Ok(self.parsed.front().map(|(_, record)| record))
     }
 
     fn refill(&mut self) -> Result<(), CheckError> {
@@ -104,12 +130,12 @@ impl Reader {
         let first = self.lines_read + 1;
         self.lines_read += u32::try_from(lines.len()).unwrap_or(u32::MAX);
         let results: Vec<_> =
-            lines.par_iter().map(|line| serde_json::from_slice::<Record>(line)).collect();
+            lines.par_iter().map(|line| serde_json::from_slice::<T>(line)).collect();
         for ((text, result), number) in lines.iter().zip(results).zip(first..) {
             if text.iter().all(u8::is_ascii_whitespace) {
                 continue;
             }
-            let boots = matches!(&result, Ok(Record { event: Event::Boot { .. }, .. }));
+            let boots = result.as_ref().is_ok_and(self.is_boot);
             if let Some(torn) = self.torn.take().filter(|_| !boots) {
                 return Err(torn);
             }
@@ -161,11 +187,29 @@ pub(crate) fn fetch(
                 read_line(&mut input, &mut line).map_err(CheckError::read(path))?;
                 at += 1;
             }
-            let text = String::from_utf8_lossy(&line);
-            texts.insert(place, format!("{}:{}: {}", short(path), place.line, text.trim_end()));
+            let own = || {
+                let text = String::from_utf8_lossy(&line);
+                format!("{}:{}: {}", short(path), place.line, text.trim_end())
+            };
+            texts.insert(place, original(path, &line).unwrap_or_else(own));
         }
     }
     Ok(texts)
+}
+
+/// The line of a server's log or trace that a stored event came from, if it is still there.
+fn original(path: &Path, stored: &[u8]) -> Option<String> {
+    const CHARS_MAX: usize = 600;
+    let record: EventRecord = serde_json::from_slice(stored).ok()?;
+    let name = source_file(record.source, &name(record.node), record.boot)?;
+    let (mut input, mut line) = (file::text(&path.with_file_name(&name)).ok()?, Vec::new());
+    for _ in 0..record.line {
+        line.clear();
+        read_line(&mut input, &mut line).ok().filter(|()| !line.is_empty())?;
+    }
+    let text = String::from_utf8_lossy(line.trim_ascii());
+    let text: String = text.chars().filter(|it| !it.is_control()).take(CHARS_MAX).collect();
+    (!text.is_empty()).then(|| format!("{name}:{}: {text}", record.line))
 }
 
 /// A file's path within its run folder, without any compression suffix.

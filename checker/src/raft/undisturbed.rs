@@ -18,13 +18,14 @@
 
 use std::collections::BTreeMap;
 
-use whitewater_raft::event::{Event, Record, Role};
-use whitewater_raft::{Index, Membership, NodeId, Term};
+use whitewater_raft::{Index, NodeId, Term};
 
 use super::elections::is_quorum;
 use super::finding::{Evidence, EvidenceTexts, Findings};
 use super::node::Line;
 use super::{Check, CheckSummary};
+use crate::raft_event::EventKind;
+
 use crate::analysis::Finding;
 use crate::numbers::MILLISECOND;
 use crate::starvation::{Starvation, unproven};
@@ -74,13 +75,14 @@ impl Undisturbed {
         Undisturbed { promised_ns, starvation, ..Undisturbed::default() }
     }
 
-    fn elected(&mut self, record: &Record) {
+    fn elected(&mut self, line: &Line<'_>) {
+        let record = line.record;
         self.elections += 1;
         self.leaders.remove(&record.node);
         // If a node has already campaigned for a higher term, it did so before this leader was
         // elected.
-        if self.campaigned <= record.term {
-            let (term, steady_ns, contact_ns) = (record.term, record.time_ns, record.time_ns);
+        if self.campaigned <= line.term() {
+            let (term, steady_ns, contact_ns) = (line.term(), record.time_ns, record.time_ns);
             let leading =
                 Leading { term, shown: BTreeMap::new(), steady_ns, contact_ns, rival: None };
             self.leaders.insert(record.node, leading);
@@ -88,20 +90,21 @@ impl Undisturbed {
     }
 
     /// Records the peers that a leader heard from, and whether the recent ones form a quorum.
-    fn contact(&mut self, record: &Record, membership: &Membership, promised_ns: u64) {
+    fn contact(&mut self, line: &Line<'_>, promised_ns: u64) {
+        let (record, event, membership) = (line.record, line.event, &line.node.membership);
         let Some(leading) = self.leaders.get_mut(&record.node) else { return };
         let now_ns = record.time_ns;
-        match &record.event {
-            Event::Commit { matched, .. } => {
-                for (node, index) in matched {
+        match event.kind {
+            EventKind::Commit => {
+                for (node, index) in event.matched.iter().flatten() {
                     let shown = leading.shown.entry(*node).or_default();
                     if *index > shown.0 {
                         *shown = (*index, now_ns);
                     }
                 }
             }
-            Event::Read { confirmed, .. } => {
-                for node in confirmed {
+            EventKind::Read if event.round > Some(0) => {
+                for node in event.peers.iter().flatten() {
                     leading.shown.entry(*node).or_default().1 = now_ns;
                 }
             }
@@ -121,7 +124,7 @@ impl Undisturbed {
     }
 
     fn campaign(&mut self, line: &Line<'_>, transfer: bool, promised_ns: u64) {
-        let (node, term, at_ns) = (line.record.node, line.record.term, line.record.time_ns);
+        let (node, term, at_ns) = (line.record.node, line.term(), line.record.time_ns);
         let pre_vote = self.pre_votes.get(&node).filter(|(tried, _)| tried + 1 == term);
         // Without a pre-vote, the node decided to campaign some time before its vote was on disk
         // and logged.
@@ -145,7 +148,7 @@ impl Undisturbed {
         let record = line.record;
         let Some(leading) = self.leaders.remove(&record.node) else { return };
         let Some(rival) = leading.rival else { return };
-        if record.role != Role::Leader || !cause.contains("higher term") {
+        if !line.is_of_leader() || !cause.contains("higher term") {
             return;
         }
         let explanation = format!(
@@ -192,22 +195,22 @@ impl Check for Undisturbed {
     fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
         let Some(promised_ns) = self.promised_ns else { return };
         let record = line.record;
-        match &record.event {
-            Event::Leader { .. } => self.elected(record),
-            Event::Commit { .. } | Event::Read { round: 1.., .. } => {
-                self.contact(record, &line.node.membership, promised_ns);
-            }
-            Event::Campaign { pre_vote: true, .. } => {
+        match line.event.kind {
+            EventKind::Leader => self.elected(line),
+            EventKind::Commit | EventKind::Read => self.contact(line, promised_ns),
+            EventKind::PreVote => {
                 let pre_vote = self.pre_votes.entry(record.node).or_default();
-                if pre_vote.0 != record.term {
-                    *pre_vote = (record.term, record.time_ns);
+                if pre_vote.0 != line.term() {
+                    *pre_vote = (line.term(), record.time_ns);
                 }
             }
-            Event::Campaign { pre_vote: false, transfer } => {
-                self.campaign(line, *transfer, promised_ns);
+            EventKind::Campaign => {
+                self.campaign(line, line.event.transfer == Some(true), promised_ns);
             }
-            Event::Stepdown { cause } => self.stepdown(line, cause, found),
-            Event::Boot { .. } => {
+            EventKind::Follower => {
+                self.stepdown(line, line.event.cause.as_deref().unwrap_or_default(), found);
+            }
+            EventKind::Boot => {
                 self.leaders.remove(&record.node);
                 self.pre_votes.remove(&record.node);
             }

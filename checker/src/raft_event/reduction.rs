@@ -29,7 +29,10 @@ impl Reduction {
         let mut sources = EventSources::default();
         match self {
             Reduction::Nothing => {}
-            Reduction::EtcdLog => sources.add_source(Source::Log, &[Guarantee::Complete]),
+            Reduction::EtcdLog => {
+                sources.add_source(Source::Log, &[Guarantee::Complete]);
+                sources.add_event(Source::Log, EventKind::SnapshotInstalled, ["index"]);
+            }
             Reduction::Storage => {
                 sources.add_source(Source::Trace, &[Guarantee::Complete, Guarantee::Durable]);
                 sources.add_event(Source::Trace, EventKind::SnapshotInstalled, ["index"]);
@@ -105,7 +108,9 @@ fn storage(record: &EventRecord) -> Option<RaftEvent> {
         EventKind::Boot => {
             let RaftEvent { applied, snapshot_index, snapshot_term, .. } = *full;
             let vote = full.vote.filter(|_| full.vote_term == term);
-            RaftEvent { vote, applied, snapshot_index, snapshot_term, state_hash, ..of_vote }
+            let boot =
+                RaftEvent { vote, applied, snapshot_index, snapshot_term, state_hash, ..of_vote };
+            with_members(boot, full)
         }
         EventKind::Vote if peer == Some(record.node) => {
             RaftEvent { kind: EventKind::Campaign, ..of_vote }

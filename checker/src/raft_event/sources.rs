@@ -68,6 +68,15 @@ impl EventSources {
         self.add_event(record.source, record.event.kind, record.event.fields());
     }
 
+    /// Adds the events of another set.
+    pub(crate) fn merge(&mut self, other: &EventSources) {
+        for (source, provided) in &other.0 {
+            for (kind, fields) in &provided.events {
+                self.add_event(*source, *kind, fields.iter().map(String::as_str));
+            }
+        }
+    }
+
     /// Each source with each of its events.
     pub fn events(&self) -> impl Iterator<Item = (Source, EventKind)> {
         self.0.iter().flat_map(|(source, own)| own.events.keys().map(|kind| (*source, *kind)))

@@ -37,7 +37,7 @@ use crate::event::Event;
 use crate::fault::FaultRecord;
 use crate::file;
 use crate::observation::{ProcessEvent, StatusPoll};
-use crate::raft_event::{EventRecord, Source};
+use crate::raft_event::{EventRecord, EventSources, Source};
 use crate::version::Newer;
 
 pub use crate::file::text as file_text;
@@ -184,6 +184,12 @@ pub fn traces(folder: &Path) -> io::Result<Vec<Stream<Record>>> {
     // A kill during compression can leave both forms of a trace.
     nodes.dedup();
     Ok(nodes.iter().map(|node| trace(node)).collect())
+}
+
+/// Reads the target's declaration of its events. Returns `None` if the run has none.
+pub(crate) fn event_sources(folder: &Path) -> Result<Option<EventSources>, CheckError> {
+    let expected = Some("expected the sources of events");
+    if_exists(read_versioned(&folder.join(EVENT_SOURCES), SCHEMA_VERSION, expected))
 }
 
 /// Reads a file with one versioned JSON object. `known` is the newest supported version, and

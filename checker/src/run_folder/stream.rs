@@ -26,7 +26,7 @@ use rayon::prelude::*;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{HISTORY, STATUS, traces};
+use super::{EVENTS, HISTORY, STATUS, traces};
 use crate::error::{CheckError, without_place};
 use crate::file;
 
@@ -257,7 +257,10 @@ const LEVEL: u32 = 4;
 pub fn compress(folder: &Path) -> io::Result<()> {
     let traces = traces(folder)?.into_iter().map(|trace| trace.plain_path(folder));
     let paths: Vec<PathBuf> =
-        [HISTORY.plain_path(folder), STATUS.plain_path(folder)].into_iter().chain(traces).collect();
+        [HISTORY.plain_path(folder), STATUS.plain_path(folder), EVENTS.plain_path(folder)]
+            .into_iter()
+            .chain(traces)
+            .collect();
     paths
         .par_iter()
         .filter(|path| path.is_file())

@@ -7,6 +7,7 @@
 mod coverage;
 mod recording;
 mod roles;
+mod turns;
 
 use std::io;
 use std::path::Path;

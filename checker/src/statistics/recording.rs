@@ -12,6 +12,7 @@ use std::path::Path;
 use memchr::memmem;
 use whitewater_raft::event::{Event as TraceEvent, Record};
 
+use super::turns;
 use crate::event::EventType;
 use crate::fault::{FaultRecord, add_unrecorded};
 use crate::history::operation::NO_NODE;
@@ -75,7 +76,8 @@ pub struct Recording {
     pub phases: Vec<(String, u64)>,
     /// The faults, including any that an interrupted run injected but did not record.
     pub faults: Vec<FaultRecord>,
-    /// Trace records at which a node's role or term changed.
+    /// Trace records at which a node's role or term changed. For a third-party server they are built
+    /// from its events, and their other fields may be empty.
     pub turns: Vec<Record>,
     /// Status polls.
     pub polls: Vec<StatusPoll>,
@@ -164,6 +166,9 @@ impl Recording {
     fn read_traces(&mut self, folder: &Path) {
         let traces = traces(folder).unwrap_or_default();
         if traces.is_empty() {
+            self.turns = turns::read(folder, &mut self.remarks);
+        }
+        if traces.is_empty() && self.turns.is_empty() {
             self.remarks.push("no traces: roles and terms are taken from status polls".to_owned());
         }
         for trace in traces {

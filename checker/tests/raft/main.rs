@@ -4,6 +4,8 @@
 
 mod answers;
 mod checks;
+mod event_files;
+mod events;
 mod files;
 mod joint;
 mod members;

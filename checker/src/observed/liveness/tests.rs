@@ -32,6 +32,7 @@ fn exited() -> ProcessChange {
 fn add_trace(traced: &mut Nodes, node: u64, at_s: u64, event: TraceEvent) {
     let (time_ns, role) = (at_s * S, Role::Leader);
     let record = Record { node, boot: 1, seq: 1, time_ns, term: 1, role, event };
+    let record = crate::raft_event::EventRecord::from(&record);
     let by = Line::new(&record, LineLocation::default(), traced).by;
     traced.take(&record, by);
 }

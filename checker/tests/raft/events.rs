@@ -1,0 +1,296 @@
+//! Each check fails on a small history of a third-party server's events, and passes on a similar
+//! one that its source's guarantees can explain.
+
+use serde_json::{Map, Value};
+use whitewater_checker::analysis::{Analysis, CheckState};
+use whitewater_checker::fault::{FaultRecord, Scope};
+use whitewater_checker::raft_event::Guarantee::{Complete, Durable};
+use whitewater_checker::raft_event::{EventKind, EventRecord, EventSources, Guarantee, Source};
+use whitewater_checker::{check_events, enabled_checks};
+
+const BOTH: &[Guarantee] = &[Complete, Durable];
+
+/// Parses events such as `1 vote term=2 peer=3; 1 restart; 2 status commit=7`. Each has its own time
+/// window. `restart` starts the node's next boot, and lists are in JSON.
+pub(crate) fn records(script: &str) -> Vec<EventRecord> {
+    let (mut boots, mut records) = ([1; 6], Vec::new());
+    for (line, text) in (1..).zip(script.split(';')) {
+        let words: Vec<&str> = text.split_whitespace().collect();
+        let node: usize = words[0].parse().unwrap();
+        let source = match words[1] {
+            "restart" => {
+                boots[node] += 1;
+                continue;
+            }
+            "status" => Source::Status,
+            "wiped" => Source::Runner,
+            _ => Source::Log,
+        };
+        let mut fields = Map::from_iter([("event".to_owned(), words[1].into())]);
+        for (name, text) in words[2..].iter().map(|word| word.split_once('=').unwrap()) {
+            let value = serde_json::from_str(text).ok().filter(|_| !name.ends_with("hash"));
+            fields.insert(name.to_owned(), value.unwrap_or(text.into()));
+        }
+        let event = serde_json::from_value(Value::Object(fields)).unwrap();
+        let times = (line * 10, line * 10 + 5);
+        records.push(EventRecord::new((node as u64, boots[node]), (source, line), times, event));
+    }
+    records
+}
+
+pub(crate) fn declared(guarantees: &[Guarantee]) -> EventSources {
+    let mut declared = EventSources::default();
+    declared.add_source(Source::Log, guarantees);
+    declared.add_event(Source::Log, EventKind::SnapshotInstalled, ["index"]);
+    declared
+}
+
+fn signatures(analysis: &Analysis) -> Vec<String> {
+    whitewater_checker::ranking::signatures(analysis)
+}
+
+fn check(guarantees: &[Guarantee], script: &str) -> Analysis {
+    check_events(&declared(guarantees), &records(script), &[])
+}
+
+#[track_caller]
+fn is_clean(guarantees: &[Guarantee], script: &str) {
+    assert_eq!(signatures(&check(guarantees, script)), [""; 0], "{script}");
+}
+
+/// Each `<good|bad>` in the script selects a text. The check must hold with the first ones and fail
+/// with the second ones. Every guarantee must be necessary, and the check's declared needs met.
+#[track_caller]
+fn detects(signature: &str, guarantees: &[Guarantee], script: &str) {
+    let [good, bad] = [0, 1].map(|choice| {
+        let part = |(at, text): (usize, &'_ str)| match at % 2 {
+            0 => text.to_owned(),
+            _ => text.split('|').nth(choice).unwrap().to_owned(),
+        };
+        script.split(['<', '>']).enumerate().map(part).collect::<String>()
+    });
+    let name = signature.split('/').next().unwrap();
+    is_clean(guarantees, &good);
+    let clean = check(guarantees, &good);
+    let result = clean.checks.iter().find(|check| check.name == name).unwrap();
+    assert_eq!(result.state, CheckState::Holds, "{result:?}");
+    let found = signatures(&check(guarantees, &bad));
+    assert!(found.iter().any(|it| it == signature), "{found:?}");
+    for removed in guarantees {
+        let fewer: Vec<Guarantee> = guarantees.iter().copied().filter(|it| it != removed).collect();
+        let found = signatures(&check(&fewer, &bad));
+        assert!(!found.iter().any(|it| it == signature), "it does not need {removed:?}");
+    }
+    let mut seen = EventSources::default();
+    records(&bad).iter().for_each(|record| seen.observe(record));
+    let support = enabled_checks(&declared(guarantees), &seen);
+    assert_eq!(support.iter().find(|it| it.name == name).unwrap().missing, None);
+}
+
+#[test]
+fn a_term_has_one_leader() {
+    detects("leader-per-term/two-leaders", &[], "1 leader term=2; 2 leader term=<3|2>");
+    let without_terms = "1 campaign term=2; 1 leader; 2 campaign term=<3|2>; 2 leader";
+    detects("leader-per-term/two-leaders", &[Complete], without_terms);
+}
+
+#[test]
+fn a_node_votes_once_unless_an_unused_vote_was_lost_in_a_crash() {
+    let twice = "vote-once/double-vote";
+    detects(twice, &[], "1 vote term=2 peer=2; 1 vote term=2 peer=<2|3>");
+    detects(twice, &[Durable], "1 vote term=2 peer=2; 1 restart; 1 vote term=2 peer=<2|3>");
+    detects(twice, &[], "2 vote_received term=2 peer=1; 3 vote_received term=<3|2> peer=1");
+    is_clean(BOTH, "1 vote term=2 peer=2; 1 wiped; 1 restart; 1 boot term=0; 1 vote term=2 peer=3");
+    let polls = "1 status term=2 vote=2; 1 status term=2 vote=2; 1 status term=2 vote=3; \
+        1 status term=<3|2> vote=3";
+    detects(twice, &[], polls);
+}
+
+#[test]
+fn a_received_vote_was_cast() {
+    let script = "1 term term=1; 3 vote term=2 peer=2; <1 vote term=2 peer=2;|> \
+        2 vote_received term=2 peer=1; 1 term term=3";
+    detects("vote-once/vote-never-given", &[Complete], script);
+}
+
+#[test]
+fn a_leader_has_a_majority() {
+    let minority = "election-quorum/minority-leader";
+    let received = "1 config voters=[1,2,3]; 1 campaign term=2; 1 vote_received term=2 peer=1; \
+        <1 vote_received term=2 peer=3;|> 1 leader term=2";
+    detects(minority, &[Complete], received);
+    detects(minority, &[Complete], "1 config voters=[1,2,3]; 1 leader term=2 vote_count=<2|1>");
+    let joint = "1 config voters=[1,2] old_voters=[1,3]; 1 leader term=2 peers=[1,2<,3|>]";
+    detects(minority, &[Complete], joint);
+    is_clean(&[Complete], "1 config voters=[1,2,3]; 1 gap; 1 leader term=2 vote_count=1");
+    is_clean(&[Complete], "1 config voters=[1,2,3]; 1 config; 1 leader term=2 vote_count=1");
+    is_clean(&[Complete], "1 config voters=[1,2,3]; 1 campaign term=2; 1 leader term=2");
+}
+
+#[test]
+fn the_voters_traces_show_whether_a_leader_has_a_majority() {
+    let script = "1 config index=1 voters=[1,2,3]; 2 term term=1; 3 term term=1; \
+        2 vote term=2 peer=<1|3>; 1 leader term=2 last_index=1; 2 term term=3; 3 term term=3";
+    detects("election-quorum/minority-leader", &[Complete], script);
+    let change = FaultRecord { scope: Some(Scope::Members), ..FaultRecord::default() };
+    let events = records(&script.replace("<1|3>", "3"));
+    assert_eq!(signatures(&check_events(&declared(BOTH), &events, &[change])), [""; 0]);
+}
+
+#[test]
+fn votes_go_to_candidates() {
+    let script = "2 campaign term=1; <2 campaign term=2;|> 1 vote term=2 peer=2; 2 term term=3";
+    detects("vote-for-candidate/vote-without-campaign", &[Complete], script);
+    is_clean(BOTH, "2 campaign term=1 seq=1; 1 vote term=2 peer=2; 2 term term=3 seq=3");
+    is_clean(BOTH, "2 term term=1; 1 vote term=2 peer=2; 2 term term=3");
+}
+
+#[test]
+fn votes_go_to_logs_that_are_up_to_date() {
+    let old = "election-restriction/vote-for-old-log";
+    let vote = "1 vote term=3 peer=2 last_index=5 last_term=2";
+    detects(old, &[], &format!("{vote} candidate_index=9 candidate_term=<2|1>"));
+    detects(old, &[Durable], &format!("{vote}; 2 campaign term=3 last_index=<5|4> last_term=2"));
+}
+
+#[test]
+fn copies_of_an_entry_are_equal_and_follow_the_same_entry() {
+    let hashes = "1 append index=3 entry_term=2 hash=a; 2 append index=3 entry_term=2 hash=<a|b>";
+    detects("log-matching/logs-diverge", &[], hashes);
+    let previous = "1 append index=2 entry_term=2; 1 append index=3 entry_term=2; \
+        2 append index=2 entry_term=<2|1>; 2 append index=3 entry_term=2";
+    detects("log-matching/logs-diverge", &[Complete], previous);
+    let replaced = previous.replace("<2|1>;", "1; 2 snapshot_installed index=2;");
+    is_clean(BOTH, &replaced);
+}
+
+#[test]
+fn state_machines_agree() {
+    let diverge = "state-machine-safety/states-diverge";
+    detects(diverge, &[], "1 apply index=3 state_hash=a; 2 apply index=3 state_hash=<a|b>");
+    detects(diverge, &[], "1 apply index=3 hash=a; 2 apply index=3 hash=<a|b>");
+}
+
+#[test]
+fn terms_and_indexes_only_grow() {
+    detects("monotonic/term-went-back", &[], "1 term term=3; 1 follower term=<3|2>");
+    let restarted = "1 term term=3; 1 restart; 1 term term=<3|2>";
+    detects("monotonic/term-lower-at-start", &[Durable], restarted);
+    detects("monotonic/commit-went-back", &[], "1 commit index=3; 1 commit index=<4|2>");
+    detects("monotonic/applied-out-of-order", &[], "1 apply index=3; 1 apply index=<5|3>");
+    let skipped = "1 apply first_index=1 index=3; 1 apply first_index=<4|5> index=6";
+    detects("monotonic/applied-out-of-order", &[Complete], skipped);
+}
+
+#[test]
+fn polled_indexes_only_grow_within_a_boot() {
+    detects("monotonic/commit-went-back", &[], "1 status commit=5; 1 status commit=<5|4>");
+    detects("monotonic/applied-went-back", &[], "1 status applied=5; 1 status applied=<6|4>");
+    is_clean(BOTH, "1 status term=2 commit=5; 1 restart; 1 status term=2 commit=4");
+    let mut overlapping = records("1 status commit=5; 1 status commit=4");
+    overlapping[1].after_ns = overlapping[0].after_ns;
+    assert_eq!(signatures(&check_events(&declared(&[]), &overlapping, &[])), [""; 0]);
+}
+
+#[test]
+fn committed_entries_stay() {
+    let replaced = "1 commit index=3 entry_term=2; 2 commit index=3 entry_term=<2|1>";
+    detects("commit-immutable/commit-replaced", &[], replaced);
+    let removed = "1 boot commit=5 last_index=9; 1 truncate index=<6|5>";
+    detects("commit-immutable/commit-removed", &[], removed);
+    // The state machine may get an entry before the log has replaced its own.
+    is_clean(
+        BOTH,
+        "1 append index=3 entry_term=1; 1 apply index=3 entry_term=2; 1 truncate index=3",
+    );
+}
+
+#[test]
+fn leaders_have_the_committed_entries() {
+    let lacks = "leader-completeness/leader-lacks-commit";
+    detects(lacks, &[], "2 leader term=3 last_index=<5|4>; 1 commit term=2 index=5");
+    let campaign = "2 campaign term=3 last_index=<5|4> last_term=2; 2 leader term=3";
+    detects(lacks, &[Complete], &format!("1 boot term=2 commit=5; {campaign}"));
+    let polls = "1 status term=2 commit=5; 1 status term=2; 2 status term=3 role=candidate; \
+        2 status term=3 role=leader; 2 status term=3 role=leader last_index=<6|4>";
+    detects(lacks, &[], polls);
+    // The commit may belong to a later term than the poll or the last line shows.
+    is_clean(BOTH, "1 status term=2 commit=5; 1 status term=4; 2 leader term=3 last_index=4");
+    let late = "2 campaign term=3 last_index=4 last_term=2; 1 term term=2; 1 apply index=5; \
+        2 leader term=3";
+    is_clean(BOTH, late);
+}
+
+#[test]
+fn a_majority_has_a_committed_entry_on_disk() {
+    let script = "1 boot last_index=1; 2 boot last_index=1; 3 boot last_index=1; \
+        1 config index=1 voters=[1,2,3]; 1 durable index=2; <2 durable index=2;|> \
+        1 commit index=2; 2 durable index=2; 3 durable index=2";
+    detects("commit-rule/minority-commit", &[Complete], script);
+}
+
+#[test]
+fn nodes_agree_on_the_membership() {
+    let script = "1 config index=4 voters=[1,2]; 1 apply index=4; \
+        2 config index=4 voters=[1,<2|3>]; 2 apply index=5";
+    detects("members-agree/members-differ", &[Complete], script);
+    is_clean(BOTH, &script.replace("<2|3>];", "3]; 2 append index=4 entry_term=2;"));
+}
+
+#[test]
+fn entries_are_durable_before_they_are_acknowledged() {
+    let script = "1 durable index=3; <1 durable index=4;|> 1 ack index=4";
+    detects("durable-first/not-durable", &[Complete], script);
+    is_clean(BOTH, "1 durable index=3 seq=1; 1 ack index=4 seq=3");
+    is_clean(BOTH, "1 durable index=3; 1 apply index=4");
+}
+
+#[test]
+fn a_restarted_node_has_what_was_durable() {
+    let forgot = "boot-equals-disk/disk-forgot";
+    detects(forgot, &[Durable], "1 vote term=3 peer=2; 1 restart; 1 boot term=3 vote=<2|0>");
+    detects(forgot, &[], "2 vote_received term=3 peer=1; 1 restart; 1 boot term=<3|2>");
+    let entries = "1 term term=2; 1 durable index=5 entry_term=2; 1 restart; \
+        1 boot term=2 last_index=<6|4> last_term=2";
+    detects(forgot, &[Durable], entries);
+    is_clean(BOTH, "1 vote term=3 peer=2; 1 restart; 1 boot term=3");
+    is_clean(&[], "2 vote_received term=3 peer=1; 1 wiped; 1 restart; 1 boot term=0");
+    is_clean(&[], "1 vote_received term=3 peer=1; 1 restart; 1 boot term=2");
+    // A later leader may have truncated the entries of an earlier term.
+    is_clean(BOTH, &entries.replace("boot term=2 last_index=<6|4>", "boot term=3 last_index=4"));
+}
+
+#[test]
+fn leaders_only_append() {
+    let start = "1 leader term=2 last_index=4 last_term=1; 1 append term=2 index=5 entry_term=2";
+    let truncates = format!("{start}; 1 truncate term=<3|2> index=5");
+    detects("leader-append-only/leader-truncates", &[Complete], &truncates);
+    let overwrites = format!("{start}; 1 append term=2 index=<6|5> entry_term=2");
+    detects("leader-append-only/leader-overwrites", &[Complete], &overwrites);
+    is_clean(BOTH, &format!("{start}; 1 truncate index=5"));
+}
+
+#[test]
+fn snapshots_move_forward_and_cover_purged_entries() {
+    let purge = "1 snapshot_written index=5; 1 purge index=<5|6>";
+    detects("snapshot/purged-too-early", &[Complete], purge);
+    detects(
+        "snapshot/snapshot-went-back",
+        &[],
+        "1 apply index=5; 1 snapshot_installed index=<9|4>",
+    );
+    let ahead = "1 apply first_index=1 index=5; 1 snapshot_written index=<5|6>";
+    detects("snapshot/snapshot-ahead", &[Complete], ahead);
+    is_clean(BOTH, "1 boot term=1; 1 purge index=6");
+}
+
+#[test]
+fn a_check_without_its_events_names_them() {
+    let analysis = check(&[], "1 vote term=2 peer=2");
+    let result = |name| analysis.checks.iter().find(|check| check.name == name).unwrap();
+    assert_eq!(result("vote-once").state, CheckState::Holds);
+    assert_eq!(result("vote-for-candidate").state, CheckState::NotExercised);
+    let missing = "it needs `campaign` events and the guarantee `complete`";
+    assert_eq!(result("vote-for-candidate").summary, missing);
+    assert_eq!(result("read-index").summary, "it needs the bundled server's trace");
+}
