@@ -103,6 +103,8 @@ pub(crate) fn check(plan: &Plan, run: &Simulated) -> Analysis {
 }
 
 #[cfg(test)]
+mod partial_events;
+#[cfg(test)]
 mod small_plans;
 #[cfg(test)]
 mod tests;
