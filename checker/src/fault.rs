@@ -134,6 +134,11 @@ pub struct FaultRecord {
 }
 
 impl FaultRecord {
+    /// Whether this is an optional fault for which the run had no time left.
+    pub fn is_out_of_time(&self) -> bool {
+        matches!(&self.status, FaultStatus::Skipped { reason } if reason == OUT_OF_TIME)
+    }
+
     /// The affected part of the system. For older records it is derived from the family.
     pub fn scope(&self) -> Scope {
         let before = || LEGACY_FAMILIES.iter().find(|(name, _)| *name == self.kind);

@@ -46,7 +46,7 @@ use html::Html;
 pub use html::live_page;
 pub use index::{Headlines, run_lines, write_index};
 use load::Run;
-pub use load::{record, record_with_analysis, skipped_families, verdict_without_record};
+pub use load::{record, record_with_analysis, verdict_without_record};
 pub use night::Night;
 pub use palette::fault_look;
 pub use power::{Power, PowerRow, write_power};

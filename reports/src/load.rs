@@ -11,7 +11,7 @@ use whitewater_checker::event::{Event, EventType, Process};
 use whitewater_checker::ranking;
 use whitewater_checker::rate::Rate;
 use whitewater_checker::run_folder::{
-    Figures, HISTORY, PLAN, PlanOutline, RUN, RunRecord, SCHEMA_VERSION, Settings, Shrunk, replays,
+    Figures, HISTORY, PlanOutline, RUN, RunRecord, SCHEMA_VERSION, Settings, Shrunk, replays,
 };
 use whitewater_checker::statistics::{Recording, Statistics};
 use whitewater_checker::{CheckError, Options, Verdict, check_run, objectives_of_run};
@@ -95,7 +95,7 @@ fn reconstruct(folder: &Path, analysis: &Analysis) -> Result<RunRecord, CheckErr
         id,
         verdict: analysis.verdict,
         seed: plan.seed,
-        settings: Settings { families_left_out: skipped_families(folder), ..settings_of(plan) },
+        settings: settings_of(plan),
         interrupted: Some(format!("the runner stopped before it wrote {RUN}")),
         signature: ranking::signature(analysis),
         analysis: analysis.clone(),
@@ -109,15 +109,6 @@ fn reconstruct(folder: &Path, analysis: &Analysis) -> Result<RunRecord, CheckErr
 /// report.
 pub fn verdict_without_record(folder: &Path) -> Verdict {
     Figures::read(folder).and_then(|figures| figures.verdict).unwrap_or(Verdict::Undecided)
-}
-
-/// The fault families that a run's plan lists under `skipped`, each with the reason. Empty if the
-/// plan is missing or unreadable, which the checker reports.
-pub fn skipped_families(folder: &Path) -> BTreeMap<String, String> {
-    let text = std::fs::read(folder.join(PLAN)).unwrap_or_default();
-    let plan: Value = serde_json::from_slice(&text).unwrap_or_default();
-    let entry = |it: &Value| Some((it["family"].as_str()?.into(), it["reason"].as_str()?.into()));
-    plan["skipped"].as_array().into_iter().flatten().filter_map(entry).collect()
 }
 
 /// The settings that can be recovered from a plan.

@@ -143,6 +143,7 @@ impl Progress {
     pub(crate) fn fault(&self, note: &FaultUpdate) {
         let (word, record) = match note {
             FaultUpdate::Injected(record) => ("fault", record),
+            FaultUpdate::Over(record) if record.is_out_of_time() => return,
             FaultUpdate::Over(record) => ("healed", record),
             FaultUpdate::Begins(_) => return,
         };

@@ -144,12 +144,13 @@ pub(crate) fn failover(observed: &Observed) -> CheckResult {
             return FAILOVER.not_exercised("no leader was ever replaced", longer);
         }
         let lasted = |it: &&FaultRecord| it.healed_at_ns?.checked_sub(it.started_at_ns?);
-        let longest_ns = hits.iter().filter_map(lasted).max().unwrap_or(0);
+        let longest = hits.iter().filter_map(lasted).max();
+        let longest = longest.map(|ns| format!(", for at most {:.1} s", ns as f64 / 1e9));
         let explanation = format!(
-            "Faults hit the leader {}, for at most {:.1} s, but it kept leading or came back in \
-             the same term. Run again with {longer}.",
+            "Faults hit the leader {}{}, but it kept leading or came back in the same term. Run \
+             again with {longer}.",
             times(hits.len() as u64),
-            longest_ns as f64 / 1e9,
+            longest.unwrap_or_default(),
         );
         let headline = "No leader was ever replaced, so failover was not tested.".to_owned();
         findings.push(Finding { headline, ..finding(explanation) });

@@ -8,6 +8,7 @@ use whitewater_raft::{HardState, NodeId, Position, Term};
 use super::finding::{Evidence, Findings};
 use super::needs::Need;
 use super::node::{Line, Logged, Node};
+use super::polled_votes::PolledVotes;
 use super::{Check, CheckSummary};
 use crate::raft_event::Guarantee::{Complete, Durable};
 use crate::raft_event::{EventKind, RaftEvent};
@@ -85,6 +86,7 @@ pub(crate) struct BootEqualsDisk {
     restarts: u64,
     /// Each node's latest vote that a candidate received.
     received: BTreeMap<NodeId, Logged<HardState>>,
+    polled: PolledVotes,
 }
 
 impl BootEqualsDisk {
@@ -120,6 +122,7 @@ impl Check for BootEqualsDisk {
         &[
             Need(&[Durable], &[(EventKind::Boot, &["term"])]),
             Need(&[], &[(EventKind::Boot, &["term"]), (EventKind::VoteReceived, &[])]),
+            Need(&[], &[(EventKind::Status, &["term", "vote", "applied"])]),
         ]
     }
 
@@ -137,34 +140,19 @@ impl Check for BootEqualsDisk {
         if event.kind == EventKind::VoteReceived {
             return self.receive(line);
         }
+        if event.kind == EventKind::Status {
+            let Some((before, now)) = self.polled.poll(line) else { return };
+            self.restarts += 1;
+            let term = Logged { value: before.value.term, by: before.by };
+            return compare_hard_state(line, (term, before), now, found);
+        }
         let term = event.vote_term.or(event.term).filter(|_| event.kind == EventKind::Boot);
         let Some(term) = term else { return };
-        let Some((known_term, known_vote)) = self.known(line) else { return };
+        let Some(known) = self.known(line) else { return };
         let hard_state = HardState { term, vote: event.vote.filter(|vote| *vote > 0) };
         self.restarts += 1;
-        let mut lost = |headline, detail, by| {
-            let explanation = format!("When n{} restarted, {detail}.", line.record.node);
-            found.add(line.draft("disk-forgot", headline, explanation, &[by]));
-        };
-        if hard_state.term < known_term.value {
-            let (now, before) = (hard_state.term, known_term.value);
-            let detail = format!("it was in term {now}, although it had been in term {before}");
-            lost("A restarted node had forgotten its term.", detail, known_term.by);
-        }
-        let HardState { term, vote } = known_vote.value;
-        if hard_state.term == term
-            && event.vote.is_some()
-            && let Some(candidate) = vote
-            && hard_state.vote != Some(candidate)
-        {
-            let detail = match hard_state.vote {
-                None => format!("its vote for n{candidate} in term {term} was gone"),
-                Some(other) => {
-                    format!("its vote in term {term} was for n{other}, not for n{candidate}")
-                }
-            };
-            lost("A restarted node had forgotten its vote.", detail, known_vote.by);
-        }
+        compare_hard_state(line, known, hard_state, found);
+        let mut lost = |headline, detail, by| report_loss(line, headline, detail, by, found);
         if let Some(now) = event.snapshot_index.filter(|now| *now < node.snapshot.value) {
             let before = node.snapshot.value;
             let detail = format!(
@@ -188,6 +176,45 @@ impl Check for BootEqualsDisk {
             let headline = "A restarted node had lost entries that it had reported as durable.";
             lost(headline, detail, by);
         }
+    }
+}
+
+fn report_loss(
+    line: &Line<'_>,
+    headline: &'static str,
+    detail: String,
+    by: Evidence,
+    found: &mut Findings,
+) {
+    let explanation = format!("When n{} restarted, {detail}.", line.record.node);
+    found.add(line.draft("disk-forgot", headline, explanation, &[by]));
+}
+
+/// Compares a restarted node's term and vote with those that its disk must have.
+fn compare_hard_state(
+    line: &Line<'_>,
+    (known_term, known_vote): (Logged<Term>, Logged<HardState>),
+    now: HardState,
+    found: &mut Findings,
+) {
+    if now.term < known_term.value {
+        let (now, before) = (now.term, known_term.value);
+        let detail = format!("it was in term {now}, although it had been in term {before}");
+        report_loss(line, "A restarted node had forgotten its term.", detail, known_term.by, found);
+    }
+    let HardState { term, vote } = known_vote.value;
+    if now.term == term
+        && line.event.vote.is_some()
+        && let Some(candidate) = vote
+        && now.vote != Some(candidate)
+    {
+        let detail = match now.vote {
+            None => format!("its vote for n{candidate} in term {term} was gone"),
+            Some(other) => {
+                format!("its vote in term {term} was for n{other}, not for n{candidate}")
+            }
+        };
+        report_loss(line, "A restarted node had forgotten its vote.", detail, known_vote.by, found);
     }
 }
 

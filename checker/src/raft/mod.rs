@@ -20,6 +20,7 @@ mod majority;
 mod needs;
 mod node;
 mod partial;
+mod polled_votes;
 mod reads;
 mod state_machine;
 mod status;

@@ -105,6 +105,7 @@ impl Recording {
         let remarks = &mut recording.remarks;
         HISTORY.each_line(folder, remarks, |line| history.line(line));
         recording.faults = FAULTS.read_leniently(folder, remarks);
+        recording.faults.retain(|fault| !fault.is_out_of_time());
         recording.polls = STATUS.read_leniently(folder, remarks);
         recording.processes = PROCESSES.read_leniently(folder, remarks);
         history.finish(&mut recording);

@@ -107,6 +107,40 @@ fn a_node_votes_once_unless_an_unused_vote_was_lost_in_a_crash() {
 }
 
 #[test]
+fn a_vote_that_status_polls_showed_for_a_while_survives_a_restart() {
+    let signatures_of = |script: String, step_ms: u64| {
+        let mut polls = records(&script);
+        for poll in &mut polls {
+            poll.after_ns = poll.line * step_ms * 1_000_000;
+            poll.time_ns = poll.after_ns + 1;
+        }
+        signatures(&check_events(&declared(&[]), &polls, &[]))
+    };
+    let script = |applied: u64, between: &str, first: &str, second: &str| {
+        format!(
+            "1 status term=2 vote=3 applied=5; 1 status term=2 vote=3 applied={applied}; {between}; \
+             1 status {first} applied=0; 1 status {second} applied=0"
+        )
+    };
+    let (kept, gone, restart) = ("term=2 vote=3", "term=2 vote=0", "1 restart");
+    for lost in [gone, "term=1 vote=0"] {
+        let found = signatures_of(script(9, restart, lost, lost), 600);
+        assert_eq!(found, ["boot-equals-disk/disk-forgot"]);
+    }
+    for (script, step_ms) in [
+        (script(9, restart, kept, kept), 600),
+        (script(9, restart, "term=3 vote=0", "term=3 vote=0"), 600),
+        (script(9, restart, "term=0 vote=0", "term=0 vote=0"), 600),
+        (script(9, restart, gone, "term=3 vote=0"), 600),
+        (script(9, "1 wiped; 1 restart", gone, gone), 600),
+        (script(5, restart, gone, gone), 600),
+        (script(9, restart, gone, gone), 100),
+    ] {
+        assert_eq!(signatures_of(script.clone(), step_ms), [""; 0], "{script}");
+    }
+}
+
+#[test]
 fn a_received_vote_was_cast() {
     let script = "1 term term=1; 3 vote term=2 peer=2; <1 vote term=2 peer=2;|> \
         2 vote_received term=2 peer=1; 1 term term=3";

@@ -73,9 +73,7 @@ pub(super) async fn conclude(
         ending: &ending,
         options: &options,
     };
-    let mut record = account.into_record(analysis);
-    let skipped = whitewater_reports::skipped_families(&stage.folder.path);
-    record.settings.families_left_out.extend(skipped);
+    let record = account.into_record(analysis);
     let store = order.arguments.store.open();
     store.complete(&stage.folder, &record)?;
     drop_data(order, stage, record.verdict);

@@ -84,7 +84,8 @@ pub(crate) fn liveness(observed: &Observed) -> CheckResult {
     };
     findings.extend(late);
     findings.truncate(SHOWN_MAX);
-    HEADING.result(state, summary, findings)
+    let unlisted = count.saturating_sub(SHOWN_MAX) as u64;
+    CheckResult { unlisted, ..HEADING.result(state, summary, findings) }
 }
 
 /// Finds outages that affect only writes. A leader that cannot commit may still serve reads.

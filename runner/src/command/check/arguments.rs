@@ -3,14 +3,15 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser};
+use clap::{Args, ValueEnum};
 use serde_json::Value;
 use whitewater_checker::Options;
 use whitewater_checker::generate::Generate;
 use whitewater_checker::history::Assumption;
 use whitewater_checker::object::ModelKind;
 use whitewater_checker::options::{FailedCas, Format, Initial, MEMORY_BYTES_DEFAULT};
+use whitewater_checker::raft_event::Reduction;
 use whitewater_reports::Outputs;
 
 use crate::exit::Expectation;
@@ -58,6 +59,11 @@ pub(crate) struct CheckArguments {
     #[arg(long, help_heading = HISTORY, value_name = "ASSUMPTION", value_parser = assumption_names(), value_delimiter = ',')]
     assume: Vec<String>,
 
+    /// For a run of the bundled server: use only the events that another server could give. This
+    /// measures what each source of events is able to find
+    #[arg(long, help_heading = HISTORY, value_name = "EVENTS", conflicts_with = "write")]
+    pub(super) events: Option<EventSubset>,
+
     /// The time limit for the linearizability search
     #[arg(long, help_heading = LIMITS, env = "WHITEWATER_CHECK_BUDGET", default_value = "60s", value_parser = duration, value_name = "DURATION")]
     budget: Duration,
@@ -87,6 +93,26 @@ pub(crate) struct CheckArguments {
     /// For a run: store the new verdict in run.json, and regenerate the reports and the index
     #[arg(long, help_heading = OUTPUT)]
     pub(crate) write: bool,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(super) enum EventSubset {
+    /// No events
+    None,
+    /// The events that etcd-io/raft logs by default
+    EtcdLog,
+    /// The events that a wrapper around the storage and the state machine can trace
+    Storage,
+}
+
+impl From<EventSubset> for Reduction {
+    fn from(subset: EventSubset) -> Self {
+        match subset {
+            EventSubset::None => Reduction::Nothing,
+            EventSubset::EtcdLog => Reduction::EtcdLog,
+            EventSubset::Storage => Reduction::Storage,
+        }
+    }
 }
 
 const EXAMPLES: &str = "\

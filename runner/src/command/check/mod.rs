@@ -18,7 +18,8 @@ use whitewater_checker::history::History;
 use whitewater_checker::options::{Progress, ProgressSink};
 use whitewater_checker::run_folder::{HISTORY, RUN};
 use whitewater_checker::{
-    CheckError, Options, Verdict, check_run_with_report, check_source, history, objectives_of_run,
+    CheckError, Options, Verdict, check_run_reduced, check_run_with_report, check_source, history,
+    objectives_of_run,
 };
 use whitewater_processes::OWN_PROGRAM;
 use whitewater_reports::{write_checked, write_history};
@@ -61,6 +62,11 @@ pub(crate) fn run(arguments: &CheckArguments) -> anyhow::Result<Exit> {
     }
     if arguments.write && is_history {
         return Err(usage(format!("--write needs a run; a history file has no {RUN}")));
+    }
+    if is_history && arguments.events.is_some() {
+        return Err(usage(
+            "--events needs a run of the bundled server; a history file has no events",
+        ));
     }
     if !is_history && !arguments.assumptions().is_empty() {
         return Err(usage(format!(
@@ -114,10 +120,15 @@ fn check_stored_run(
         let source = history::read(&HISTORY.path(&folder.path), options).map_err(refused)?;
         export(&source.history, target)
     });
-    let replayed = conformance::has_journals(&folder.path)
+    let replayed = (arguments.events.is_none() && conformance::has_journals(&folder.path))
         .then(|| conformance::replay_all(&folder.path, work));
-    let (analysis, report) =
-        check_run_with_report(&folder.path, options, replayed.clone()).map_err(refused)?;
+    let checked = match arguments.events {
+        Some(subset) => {
+            check_run_reduced(&folder.path, options, subset.into()).map(|it| (it, None))
+        }
+        None => check_run_with_report(&folder.path, options, replayed.clone()),
+    };
+    let (analysis, report) = checked.map_err(refused)?;
     let mut judged = Outcome::new((analysis, report.unwrap_or_default()));
     if let Some(outputs) = arguments.outputs() {
         let written = write_checked(&folder.path, &judged.analysis, outputs);

@@ -2,7 +2,7 @@
 //! file.
 //!
 //! This file has the sequence of tests. The tests themselves are in `operations`, `status`,
-//! `faults`, `network` and `processes`. The sequence stops after the first group with a failure,
+//! `faults`, `network`, `events` and `processes`. The sequence stops after the first group with a failure,
 //! because later tests would only wait for their timeouts.
 
 use tokio::time::Instant;
@@ -17,6 +17,7 @@ use processes::{report_panics, report_shutdown, unexpected_exit};
 pub(crate) use results::TestResults;
 use waiting::Wait;
 
+mod events;
 mod faults;
 mod network;
 mod operations;
@@ -140,6 +141,7 @@ impl<'a> SmokeTest<'a> {
         if self.may_go_on("the cluster may no longer be healthy") {
             self.report_network();
         }
+        self.report_events();
         Ok(())
     }
 

@@ -51,6 +51,7 @@ impl SmokeTest<'_> {
             ),
             (true, Some((leader, _))) => {
                 self.facts.good("leader", format!("{reported}; the leader is n{leader}"));
+                self.report_role_lines();
                 self.report_followers().await;
             }
             (true, None) => self.facts.wrong(
@@ -60,6 +61,16 @@ impl SmokeTest<'_> {
                 ),
                 "[status.…] leads: check that it matches the leader's response",
             ),
+        }
+    }
+
+    /// Shows which log line set each node's role, if the status comes from the logs.
+    fn report_role_lines(&mut self) {
+        let Some(logs) = self.stage.target.log_observer() else { return };
+        for node in &self.nodes {
+            if let Some(line) = logs.role_line(*node) {
+                self.facts.good(format!("role of n{node}"), format!("set by the line: {line}"));
+            }
         }
     }
 
@@ -78,7 +89,7 @@ impl SmokeTest<'_> {
                 what,
                 format!("{seen}, but `[times] election` is {} ms", configured.as_millis()),
                 format!(
-                    "[times]: set election = \"{}\", because fault durations are derived from it",
+                    "[times]: set election = \"{}\", because timeouts are derived from it",
                     written(took)
                 ),
             ),
