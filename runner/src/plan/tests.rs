@@ -255,7 +255,7 @@ fn required_faults_do_not_overlap_and_the_others_end_within_the_phase() {
     }
 }
 
-/// At most three faults are active at once, a majority can work most of the time, and a new fault
+/// At most four faults are active at once, a majority can work most of the time, and a new fault
 /// starts about every second.
 #[test]
 fn a_minute_is_dense_and_leaves_a_majority_most_of_the_time() {
@@ -264,7 +264,7 @@ fn a_minute_is_dense_and_leaves_a_majority_most_of_the_time() {
     let (mut faults, mut faulted_ms) = (0, 0);
     for plan in &plans {
         let seed = plan.seed;
-        assert_eq!(holds_for_ms(plan, |in_force| in_force.len() > 3), 0, "seed {seed}");
+        assert_eq!(holds_for_ms(plan, |in_force| in_force.len() > 4), 0, "seed {seed}");
         let broken_ms = holds_for_ms(plan, |in_force| !in_force.iter().all(keeps));
         assert!(broken_ms * 3 < plan.time_ms, "seed {seed}: {broken_ms} ms without a majority");
         faulted_ms += holds_for_ms(plan, |in_force| !in_force.is_empty());

@@ -377,8 +377,9 @@ fn every_kind_of_trigger_fires_and_injects_its_fault_at_once() {
 }
 
 /// Mutants that only a few seeds expose.
-const RARELY_FOUND: [Mutant; 14] = [
+const RARELY_FOUND: [Mutant; 15] = [
     Mutant::StaleVoteCounted,
+    Mutant::LengthBeforeTerm,
     Mutant::LeaseAcrossPause,
     Mutant::LeaseNoVoteRefusal,
     Mutant::TornTailFatal,
