@@ -1,7 +1,9 @@
 //! A small persistent key-value server on openraft that writes a Whitewater trace.
 //!
-//! `trace.rs` has all the tracing. The log store and the state machine call it, and openraft is
-//! unmodified. The environment variable `BUG` switches on one of the planted bugs in `bug.rs`.
+//! `trace.rs` has all the tracing. The log store, the state machine and the vote handler call it,
+//! and openraft is unmodified.
+//!
+//! The environment variable `BUG` switches on one of the planted bugs in `bug.rs`.
 
 mod api;
 mod bug;
@@ -61,6 +63,6 @@ async fn main() -> Result<(), Box<dyn Error>> {
         raft.initialize(members.collect::<BTreeMap<_, _>>()).await?;
     }
     let api = api::Api { raft: raft.clone(), machine, addresses: http };
-    tokio::try_join!(network::serve(nodes, raft), api.serve(clients))?;
+    tokio::try_join!(network::serve(nodes, raft, tracer), api.serve(clients))?;
     Ok(())
 }

@@ -14,6 +14,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::machine::{Raft, Snapshot, State};
+use crate::trace::Tracer;
 use crate::types::{Types, Vote};
 
 type Connection = BufReader<TcpStream>;
@@ -36,14 +37,14 @@ async fn receive<T: DeserializeOwned>(connection: &mut Connection) -> io::Result
     Ok(serde_json::from_str(&line)?)
 }
 
-pub async fn serve(listener: TcpListener, raft: Raft) -> io::Result<()> {
+pub async fn serve(listener: TcpListener, raft: Raft, tracer: Tracer) -> io::Result<()> {
     loop {
-        tokio::spawn(answer(listener.accept().await?.0, raft.clone()));
+        tokio::spawn(answer(listener.accept().await?.0, raft.clone(), tracer.clone()));
     }
 }
 
 /// Answers requests until the connection fails.
-async fn answer(stream: TcpStream, raft: Raft) -> io::Result<()> {
+async fn answer(stream: TcpStream, raft: Raft, tracer: Tracer) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let connection = &mut BufReader::new(stream);
     loop {
@@ -53,7 +54,11 @@ async fn answer(stream: TcpStream, raft: Raft) -> io::Result<()> {
                 send(connection, response.map_err(io::Error::other)?).await?;
             }
             Request::Vote(request) => {
-                send(connection, raft.vote(request).await.map_err(io::Error::other)?).await?;
+                let response = raft.vote(request).await.map_err(io::Error::other)?;
+                if response.vote_granted {
+                    tracer.granted(&response.vote, response.last_log_id);
+                }
+                send(connection, response).await?;
             }
             Request::Snapshot(vote, state) => {
                 let response = raft.install_full_snapshot(vote, state.into_snapshot()).await;

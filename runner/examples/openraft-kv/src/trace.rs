@@ -3,6 +3,8 @@
 //! The trace is `complete`, because each event is written before openraft can tell another node
 //! about it. It is `durable`, because votes and snapshots are traced after their fsync.
 
+use std::sync::{Arc, Mutex};
+
 use openraft::EntryPayload;
 use whitewater_trace::{Event, Trace};
 
@@ -12,6 +14,8 @@ use crate::types::{Entry, LogId, Progress, Vote};
 pub struct Tracer {
     trace: Trace,
     id: u64,
+    /// The term of the last vote that was traced.
+    term: Arc<Mutex<u64>>,
 }
 
 fn term(vote: Option<Vote>) -> u64 {
@@ -34,7 +38,7 @@ fn content(entry: &Entry) -> String {
 
 impl Tracer {
     pub fn new(id: u64) -> std::io::Result<Tracer> {
-        Ok(Tracer { trace: Trace::from_env("RAFT_TRACE")?, id })
+        Ok(Tracer { trace: Trace::from_env("RAFT_TRACE")?, id, term: Arc::default() })
     }
 
     pub fn boot(&self, vote: Option<Vote>, last: Option<LogId>, (applied, checksum): Progress) {
@@ -47,16 +51,30 @@ impl Tracer {
         self.trace.write(event.number("applied", applied).number("snapshot_index", applied));
     }
 
-    /// openraft saves a vote again as "committed" once its candidate has won.
+    /// openraft saves a vote again as "committed" once its candidate has won. It also saves any
+    /// higher vote that it hears of, without granting it, so these events do not claim a comparison
+    /// of logs.
     pub fn vote(&self, vote: &Vote, last: Option<LogId>) {
         let (term, candidate) = (vote.leader_id.term, vote.leader_id.voted_for);
         let (index, last_term) = position(last);
+        let mut current = self.term.lock().expect("tracing does not panic");
+        *current = term;
         self.trace.write(match (vote.committed, candidate == self.id) {
             (false, true) => Event::campaign(term).last(index, last_term),
-            (false, false) => Event::vote(term, candidate).last(index, last_term),
+            (false, false) => Event::vote(term, candidate),
             (true, true) => Event::leader(term).last(index, last_term),
             (true, false) => Event::follower(term),
         });
+    }
+
+    /// Adds the voter's last entry to a vote that it granted, unless its term has changed since.
+    pub fn granted(&self, vote: &Vote, last: Option<LogId>) {
+        let current = self.term.lock().expect("tracing does not panic");
+        let (index, last_term) = position(last);
+        if *current == vote.leader_id.term {
+            self.trace
+                .write(Event::vote(*current, vote.leader_id.voted_for).last(index, last_term));
+        }
     }
 
     pub fn append(&self, vote: Option<Vote>, entries: &[Entry]) {
