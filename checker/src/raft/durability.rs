@@ -12,8 +12,8 @@ use super::{Check, CheckSummary};
 use crate::raft_event::Guarantee::{Complete, Durable};
 use crate::raft_event::{EventKind, RaftEvent};
 
-/// Entries are durable before they are acknowledged. The bundled server also waits before it applies
-/// them, which Raft does not require.
+/// Entries are durable before they are acknowledged. The bundled server also waits before it
+/// applies them, which Raft does not require.
 #[derive(Debug, Default)]
 pub(crate) struct DurableFirst {
     acks: u64,
@@ -78,8 +78,8 @@ impl Check for DurableFirst {
 /// - They belong to the node's current term, whose leader never removes its own entries.
 /// - Nothing replaced them. A truncation always comes with the entries that caused it.
 ///
-/// Only the second case holds for every Raft library. If a source logs before its facts are durable,
-/// a term and a vote count only once another node has received the vote.
+/// Only the second case holds for every Raft library. If a source logs before its facts are
+/// durable, a term and a vote count only once another node has received the vote.
 #[derive(Debug, Default)]
 pub(crate) struct BootEqualsDisk {
     restarts: u64,

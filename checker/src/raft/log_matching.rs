@@ -235,8 +235,8 @@ fn logged_chain(event: &RaftEvent) -> Option<(Position, Chain)> {
 /// Leader Append-Only (paper section 5.3): a leader never removes or overwrites entries, and the
 /// entries that it creates have its own term.
 ///
-/// Another server's storage may still be working on its time as a follower, so only the entries after
-/// its election count.
+/// Another server's storage may still be working on its time as a follower, so only the entries
+/// after its election count.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderAppendOnly {
     appends: u64,

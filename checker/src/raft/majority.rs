@@ -1,5 +1,5 @@
-//! Checks the commit rule without a leader's match indexes: by the time that any node knows an entry
-//! to be committed, a majority must have logged that their disks reach its index.
+//! Checks the commit rule without a leader's match indexes: by the time that any node knows an
+//! entry to be committed, a majority must have logged that their disks reach its index.
 
 use std::collections::BTreeMap;
 

@@ -5,18 +5,20 @@
 //!
 //! The bundled server's lines are *exact*: each states a fact that is already durable, is written
 //! before any other node can learn of it, and has a precise time. Other servers give fewer events
-//! with weaker guarantees ([`partial`]), and each check applies only the rules that hold under them.
-//! Missing lines can hide a violation, but must never cause a false one.
+//! with weaker guarantees ([`partial`]), and each check applies only the rules that hold under
+//! them. Missing lines can hide a violation, but must never cause a false one.
 
 mod answers;
 mod assertions;
 mod commit;
+mod completeness;
 mod durability;
 mod elections;
 mod finding;
 mod log_matching;
 mod log_terms;
 mod majority;
+mod members;
 mod needs;
 mod node;
 mod partial;
@@ -26,6 +28,7 @@ mod status;
 mod timeouts;
 mod trace;
 mod undisturbed;
+mod votes;
 
 use std::collections::BTreeSet;
 
@@ -168,16 +171,16 @@ impl RaftChecks {
         let checks: Vec<Box<dyn Check>> = vec![
             Box::new(elections::Elections::default()),
             Box::new(elections::Quorums::default()),
-            Box::new(elections::VoteOnce::default()),
-            Box::new(elections::VoteForCandidate::default()),
-            Box::new(elections::ElectionRestriction::default()),
+            Box::new(votes::VoteOnce::default()),
+            Box::new(votes::VoteForCandidate::default()),
+            Box::new(votes::ElectionRestriction::default()),
             Box::new(log_matching::LogMatching::default()),
             Box::new(state_machine::StateMachineSafety::default()),
             Box::new(state_machine::Monotonic::default()),
             Box::new(commit::CommitImmutable::default()),
-            Box::new(commit::LeaderCompleteness::default()),
+            Box::new(completeness::LeaderCompleteness::default()),
             Box::new(commit::CommitRule::default()),
-            Box::new(commit::MembersAgree::default()),
+            Box::new(members::MembersAgree::default()),
             Box::new(durability::DurableFirst::default()),
             Box::new(durability::BootEqualsDisk::default()),
             Box::new(reads::ReadIndex::default()),

@@ -259,8 +259,8 @@ impl Nodes {
         self.source.is_none()
     }
 
-    /// Whether the source has shown an event with these fields. Until it has, their absence may only
-    /// mean that a pattern does not match.
+    /// Whether the source has shown an event with these fields. Until it has, their absence may
+    /// only mean that a pattern does not match.
     pub(super) fn has(&self, kind: EventKind, fields: &[&str]) -> bool {
         self.source.is_none_or(|source| self.seen.provides(source, kind, fields))
     }

@@ -2,7 +2,8 @@
 //!
 //! Without guarantees, the tracked term and indexes are lower bounds that hold within one boot. If
 //! the source is durable, what was on disk also carries over to the next boot. If it is complete,
-//! a boot is *whole* until a line is lost, and only then does the absence of an event mean anything.
+//! a boot is *whole* until a line is lost, and only then does the absence of an event mean
+//! anything.
 
 use std::collections::BTreeSet;
 use std::mem::take;

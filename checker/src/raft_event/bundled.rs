@@ -149,9 +149,9 @@ impl RaftEvent {
 }
 
 impl EventRecord {
-    /// Whether the bundled server boots with an empty disk and no membership. That means an operator
-    /// started it to join the cluster, replacing the node that had its ID. A node that lost its disk
-    /// by accident boots with a membership, and is still expected to have its data.
+    /// Whether the bundled server boots with an empty disk and no membership. That means an
+    /// operator started it to join the cluster, replacing the node that had its ID. A node that
+    /// lost its disk by accident boots with a membership, and is still expected to have its data.
     pub(crate) fn joins(&self) -> bool {
         let event = &self.event;
         let is_empty = || {

@@ -10,8 +10,8 @@ use whitewater_checker::{check_events, enabled_checks};
 
 const BOTH: &[Guarantee] = &[Complete, Durable];
 
-/// Parses events such as `1 vote term=2 peer=3; 1 restart; 2 status commit=7`. Each has its own time
-/// window. `restart` starts the node's next boot, and lists are in JSON.
+/// Parses events such as `1 vote term=2 peer=3; 1 restart; 2 status commit=7`. Each has its own
+/// time window. `restart` starts the node's next boot, and lists are in JSON.
 pub(crate) fn records(script: &str) -> Vec<EventRecord> {
     let (mut boots, mut records) = ([1; 6], Vec::new());
     for (line, text) in (1..).zip(script.split(';')) {

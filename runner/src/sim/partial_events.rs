@@ -1,5 +1,6 @@
-//! Tests that partial events never cause a false violation. Traces of the correct server are reduced
-//! to what a third-party server would give, and then lines are lost, logged early and read late.
+//! Tests that partial events never cause a false violation. Traces of the correct server are
+//! reduced to what a third-party server would give, and then lines are lost, logged early and read
+//! late.
 //!
 //! `WHITEWATER_TEST_PARTIAL_SEEDS=200` runs more seeds.
 

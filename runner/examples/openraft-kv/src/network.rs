@@ -90,8 +90,8 @@ impl Peer {
         option: RPCOption,
     ) -> Result<T, Unreachable<Types>> {
         let exchange = async {
-            // A call that fails or is cancelled drops its connection, so that a late response cannot
-            // be taken for the next one.
+            // A call that fails or is cancelled drops its connection, so that a late response
+            // cannot be taken for the next one.
             let mut connection = match self.idle.take() {
                 Some(connection) => connection,
                 None => BufReader::new(TcpStream::connect(&self.address).await?),
