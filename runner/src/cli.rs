@@ -383,7 +383,7 @@ mod tests {
     /// it is used.
     const FREE_TEXT: &str = "\
         --a --a-server-arg --absent --b --b-server-arg --client-address --cluster-id --config \
-        --data-dir --endpoints --enter --expect --export --initial --journal --junit --merge \
+        --data-dir --endpoints --enter --expect --export --initial --journal --junit --known --merge \
         --night --other-server --peer --plan --profile --report --runs-dir --server \
         --server-arg --target --tls-ca --tls-cert --tls-key --token --trace";
 

@@ -65,7 +65,7 @@ const LATE: [(&str, CheckLevel); 14] = [
 /// The order of simultaneous server-side findings. Rules for a single node come first, in the order
 /// in which an entry moves through the cluster. Cluster-wide invariants follow, and unlisted checks
 /// come last. An entry of the form `check/anomaly` gives one anomaly class its own position.
-const STEPS: [&str; 26] = [
+const STEPS: [&str; 27] = [
     "monotonic/term-went-back",
     "boot-equals-disk",
     "durable-first",
@@ -92,6 +92,7 @@ const STEPS: [&str; 26] = [
     "members-agree",
     "exactly-once",
     "state-machine-safety",
+    "assertions",
     "processes",
 ];
 

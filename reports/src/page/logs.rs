@@ -203,6 +203,7 @@ fn turn_rows(recording: &Recording, (from_ns, to_ns): (u64, u64), rows: &mut Vec
                 format!("starts a pre-vote for term {}", term + 1)
             }
             Traced::Campaign { .. } => format!("campaigns for term {term}"),
+            Traced::Leader { votes, .. } if votes.is_empty() => format!("leads term {term}"),
             Traced::Leader { votes, .. } => {
                 format!("leads term {term} with the votes of {}", names(votes))
             }

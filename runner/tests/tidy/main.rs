@@ -151,10 +151,11 @@ fn the_checker_takes_only_event_types_from_the_protocol() {
 }
 
 /// The sources of each crate.
-const CRATES: [&str; 11] = [
+const CRATES: [&str; 12] = [
     "server/raft/src",
     "server/src",
     "checker/src",
+    "checker/trace/src",
     "reports/src",
     "runner/src",
     "runner/redirect/src",
