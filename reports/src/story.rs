@@ -414,6 +414,21 @@ fn families_by_reason(record: &RunRecord, statistics: &Statistics) -> Vec<(Strin
     group_by_key(families.map(|(name, why)| (why, name)))
 }
 
+/// Like [`families_untested_in_words`], but without the reasons if they would bury the verdict.
+pub(crate) fn families_untested_briefly(
+    record: &RunRecord,
+    statistics: &Statistics,
+) -> Option<String> {
+    const LENGTH_MAX: usize = 200;
+    let line = families_untested_in_words(record, statistics)?;
+    if line.len() <= LENGTH_MAX {
+        return Some(line);
+    }
+    let names: Vec<String> =
+        families_untested(record, statistics).into_iter().map(|it| it.0).collect();
+    Some(format!("faults not tested: {} (the report gives the reasons)", names.join(", ")))
+}
+
 /// The untested fault families as one line, such as `faults not tested: link (not requested)`.
 pub(crate) fn families_untested_in_words(
     record: &RunRecord,

@@ -16,7 +16,7 @@ use crate::causes::known_in_words;
 use crate::load::Run;
 use crate::palette::verdict_style;
 use crate::picture::characters;
-use crate::story::{Story, as_executed, checks_in_words, families_untested_in_words, lasted};
+use crate::story::{Story, as_executed, checks_in_words, families_untested_briefly, lasted};
 use crate::words::{Clock, clean, counted, duration, plain, shortened, thousands, wrapped};
 
 /// The maximum number of server log lines shown. The report has all of them.
@@ -34,7 +34,7 @@ pub fn terminal(record: &RunRecord, statistics: &Statistics, style: TerminalStyl
     let mut notes = record.objectives.lines();
     if record.verdict == Verdict::Pass && !record.analysis.checks.is_empty() {
         notes.push(checks_in_words(&record.analysis));
-        notes.extend(families_untested_in_words(record, statistics));
+        notes.extend(families_untested_briefly(record, statistics));
     }
     notes.extend(record.analysis.busy_machine().map(|note| format!("warning: {note}")));
     notes.extend(story.causes.absent.iter().map(|note| format!("note: {note}")));

@@ -16,7 +16,7 @@ fn plan(seed: u64, nodes: u32, time_ms: u64) -> Plan {
 
 #[test]
 fn a_seed_gives_the_same_plan_on_every_machine() {
-    let faults: Vec<String> = plan(1, 5, 12_000)
+    let faults: Vec<String> = plan(1, 5, 18_000)
         .faults
         .iter()
         .map(|fault| format!("{} {} {}", fault.at_ms, fault.duration_ms, fault.fault))
@@ -27,17 +27,14 @@ fn a_seed_gives_the_same_plan_on_every_machine() {
     );
 }
 
-const GOLDEN: [&str; 10] = [
-    "158 700 pause-leader",
-    "1358 700 partition-halves",
-    "2558 700 kill-follower",
-    "3758 700 kill-leader",
-    "4958 700 pause-follower",
-    "6158 1666 partition-minority-with-clients",
-    "8324 100 kill-leader",
-    "10853 131 partition-isolate-leader",
-    "11227 67 partition-isolate-leader",
-    "11350 109 partition-isolate-leader",
+const GOLDEN: [&str; 7] = [
+    "123 700 kill-leader",
+    "2073 700 kill-follower",
+    "3323 700 partition-leader-with-clients",
+    "5223 700 partition-isolate-follower",
+    "6423 700 pause-leader",
+    "8323 700 pause-follower",
+    "9523 700 kill-majority",
 ];
 
 #[test]

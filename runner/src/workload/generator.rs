@@ -128,10 +128,17 @@ impl Generator {
         let fresh = self.values + 1;
         let spec = self.keys.spec(slot_index);
         let (is_by_cas, has_cas) = (self.is_by_cas(spec), self.has_cas);
+        let is_chain = self.is_cas_chain(slot_index);
         let slot = self.keys.take(slot_index);
         let drawn = match may_change {
             true => (spec.next)(slot.last_value.clone(), fresh, has_cas, rng),
             false => Action::Read,
+        };
+        let drawn = match (drawn, &slot.last_value) {
+            (Action::Change(Change::Put(new)), expected @ Some(_)) if is_chain => {
+                Action::Change(Change::Cas { expected: expected.clone(), new })
+            }
+            (drawn, _) => drawn,
         };
         let way = if is_by_cas { way(slot) } else { Some(Method::Native) };
         let (action, way) = match way {
@@ -145,6 +152,12 @@ impl Generator {
             Operation { key: slot.key.clone(), slot: slot_index, action, method: way, node: None };
         self.values = fresh;
         operation
+    }
+
+    fn is_cas_chain(&self, slot_index: usize) -> bool {
+        let Probing { cas_chains, hot_keys, .. } = self.probing;
+        let turn = slot_index / self.keys.specs.len();
+        cas_chains && self.has_cas && turn >= hot_keys as usize && turn % 2 == 1
     }
 
     /// Sometimes returns a read of a key that was written earlier in the run.
@@ -442,6 +455,22 @@ mod tests {
             unknown_per_key: 5,
             ..WorkloadPlan::for_tests()
         })
+    }
+
+    #[test]
+    fn a_cas_chain_gets_no_plain_write_once_it_has_a_value() {
+        let (mut generator, mut rng) = (generator("register"), SeededRng::new(1, 0));
+        generator.probing.cas_chains = true;
+        let (mut written, mut overwritten_slots) = (BTreeSet::new(), BTreeSet::new());
+        for _ in 0..2000 {
+            let operation = generator.next(true, &mut rng);
+            let Action::Change(change) = &operation.action else { continue };
+            if !written.insert(operation.key.clone()) && matches!(change, Change::Put(_)) {
+                overwritten_slots.insert(operation.slot);
+            }
+            generator.learn(&operation, &Outcome::Ok(None));
+        }
+        assert_eq!(overwritten_slots, BTreeSet::from([0, 2]));
     }
 
     #[test]

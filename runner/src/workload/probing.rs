@@ -36,6 +36,10 @@ pub(crate) struct Probing {
     /// Clients without a session abandon a write that takes far longer than usual, so that some of
     /// them reach a new leader at once.
     pub(crate) impatient: bool,
+    /// Every second register that is not hot is only changed by compare-and-set once it has a value.
+    /// A replica that misses one change then fails all later ones, and so stays different. A plain
+    /// write would repair it before anyone looks.
+    pub(crate) cas_chains: bool,
 }
 
 impl Probing {
@@ -52,6 +56,7 @@ impl Probing {
             sessionless: between(0, 1),
             audits_once_in: 6,
             impatient: false,
+            cas_chains: true,
         }
     }
 

@@ -539,8 +539,8 @@ impl Client {
     fn next_node(&self, attempt: &Attempt, next: &Next) -> u32 {
         let node = attempt.node;
         match (next, self.habit) {
-            // Final reads test the cluster, not this client's pinned node.
-            (Next::NotLeading, _) if attempt.tried.is_some() => self.after(node),
+            // Final operations test the cluster, not this client's pinned node.
+            (Next::Elsewhere | Next::NotLeading, _) if attempt.tried.is_some() => self.after(node),
             (Next::Leader { node: leader, .. }, _) if self.knows(*leader) => *leader,
             (Next::Elsewhere | Next::NotLeading, Routing::Roaming) => self.after(node),
             (_, Routing::Pinned(home)) => home,
