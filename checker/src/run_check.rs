@@ -164,7 +164,7 @@ fn read(folder: &Path, options: &Options) -> Result<Observed, CheckError> {
         processes: PROCESSES.read(folder)?,
         faults,
         requirements: if is_planned { asked } else { RunRequirements::Unknown },
-        required_faults: crate::observed::RequiredFaults::read(folder)?,
+        required_faults: crate::run_folder::plan::read_part(folder)?.unwrap_or_default(),
         bounds: plan.bounds,
         target: plan.target,
         known: KnownFinding::read_all(folder)?,

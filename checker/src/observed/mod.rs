@@ -36,7 +36,7 @@ use crate::starvation::Starvation;
 use crate::target::TargetOutline;
 pub(crate) use ending::{CUT_OFF, Ending, facts_of_record, has_found};
 pub(crate) use processes::link_consequences;
-pub(crate) use required_faults::RequiredFaults;
+use required_faults::RequiredFaults;
 pub(crate) use strength::RunRequirements;
 
 /// The recorded data of a run. A field is `None` if its file is missing.

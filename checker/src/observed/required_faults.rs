@@ -1,15 +1,11 @@
 //! The specific faults that a pass requires, such as a partition of the leader that lasted until
 //! another leader had acknowledged a write.
 
-use std::path::Path;
-
 use serde::{Deserialize, Serialize};
 
-use crate::error::CheckError;
 use crate::fault::FaultRecord;
 use crate::history::{Function, History, Outcome};
 use crate::numbers::seconds;
-use crate::run_folder::plan::read_part;
 
 /// A fault that must have had an effect at least once. Plans list these in `requirements.faults`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,13 +44,6 @@ struct Listed {
 struct Planned {
     id: u32,
     fault: String,
-}
-
-impl RequiredFaults {
-    /// Reads them from a run folder. A run without a plan has none.
-    pub(crate) fn read(folder: &Path) -> Result<Self, CheckError> {
-        Ok(read_part(folder)?.unwrap_or_default())
-    }
 }
 
 /// Describes each required fault that the run lacks.

@@ -181,7 +181,9 @@ impl Plan {
         requirements::reachable(&requirements, &workload, time_ms, timing)?;
         // A fault waits for the previous one, so on a slow server the opening takes longer by itself.
         let expected = if features.is_timing_estimated { timing.fastest() } else { timing };
-        let within_ms = timing.fails_over_within_ms();
+        // Without a known leader no failover is required, and the server may not even have one.
+        let within_ms =
+            if reports_leader { timing.fails_over_within_ms() } else { timing.isolation_ms };
         let (faults, from_ms) =
             opening::faults(seed, ClusterTraits { timing: expected, ..cluster }, &pools, within_ms);
         let provisional = Provisional { opening: faults.len(), features };

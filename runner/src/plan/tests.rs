@@ -27,7 +27,7 @@ fn a_seed_gives_the_same_plan_on_every_machine() {
     );
 }
 
-const GOLDEN: [&str; 7] = [
+const GOLDEN: [&str; 14] = [
     "123 700 kill-leader",
     "2073 700 kill-follower",
     "3323 700 partition-leader-with-clients",
@@ -35,6 +35,13 @@ const GOLDEN: [&str; 7] = [
     "6423 700 pause-leader",
     "8323 700 pause-follower",
     "9523 700 kill-majority",
+    "11473 874 partition-halves",
+    "11796 178 kill-healthy-follower",
+    "11796 1303 kill-healthy",
+    "13029 79 kill-follower",
+    "14339 1231 partition-minority-with-clients",
+    "16081 114 kill-follower",
+    "16507 67 kill-leader",
 ];
 
 #[test]

@@ -28,7 +28,7 @@ fn sources() -> Vec<(PathBuf, String)> {
         {
             let path = entry.unwrap().path();
             if path.is_dir() {
-                if !path.ends_with("proto/generated") {
+                if !path.ends_with("proto/generated") && !path.ends_with("target") {
                     folders.push(path);
                 }
             } else if path.extension().is_some_and(|extension| extension == "rs") {

@@ -540,7 +540,8 @@ impl Client {
         let node = attempt.node;
         match (next, self.habit) {
             // Final operations test the cluster, not this client's pinned node.
-            (Next::Elsewhere | Next::NotLeading, _) if attempt.tried.is_some() => self.after(node),
+            (Next::NotLeading, _) if attempt.tried.is_some() => self.after(node),
+            (Next::Elsewhere, _) if attempt.tried > Some(0) => self.after(node),
             (Next::Leader { node: leader, .. }, _) if self.knows(*leader) => *leader,
             (Next::Elsewhere | Next::NotLeading, Routing::Roaming) => self.after(node),
             (_, Routing::Pinned(home)) => home,

@@ -70,7 +70,8 @@ def follow(body):
     global applied, heard
     heard = time.monotonic()
     if body["start"] <= len(entries):
-        entries[body["start"] :] = body["entries"]
+        # A delayed message must not shorten the log.
+        entries[body["start"] : body["start"] + len(body["entries"])] = body["entries"]
     while applied < min(body["commit"], len(entries)):
         apply(entries[applied])
         applied += 1
