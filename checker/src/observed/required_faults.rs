@@ -97,25 +97,17 @@ fn has_failed_over(fault: &FaultRecord, history: &History) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::read_from;
+    use crate::history::written::Events;
     use crate::observed::written::{S, fault};
-    use crate::options::Options;
 
     /// The shortfalls of a run with a pause of n1 from second 2 to second 4, and one operation.
     fn checked(f: &str, node: &str, (from_s, to_s): (u64, u64), is_effective: bool) -> Vec<String> {
         let plan = r#"{"faults": [{"id": 1, "fault": "pause-leader"}],
             "requirements": {"faults": [{"fault": "pause-leader", "failover": true}]}}"#;
-        let line = |kind: &str, at_s: u64| {
-            let time_ns = at_s * S;
-            format!(
-                r#"{{"process":0,"type":"{kind}","f":"{f}","key":"k","value":1,"node":"{node}","time_ns":{time_ns}}}"#
-            )
-        };
-        let text = format!("{}\n{}\n", line("invoke", from_s), line("ok", to_s));
-        let source =
-            read_from("history", Box::new(std::io::Cursor::new(text)), &Options::default());
+        let mut events = Events::default();
+        events.operation((from_s * S, to_s * S + 1), &format!("{f} 1 ok {node}"));
         let pause = FaultRecord { effective: is_effective, ..fault("pause", &[1], 2, Some(4)) };
-        shortfalls(&serde_json::from_str(plan).unwrap(), &[pause], Some(&source.unwrap().history))
+        shortfalls(&serde_json::from_str(plan).unwrap(), &[pause], Some(&events.source().history))
     }
 
     #[test]
