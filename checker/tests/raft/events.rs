@@ -119,22 +119,25 @@ fn a_vote_that_status_polls_showed_for_a_while_survives_a_restart() {
     let script = |applied: u64, between: &str, first: &str, second: &str| {
         format!(
             "1 status term=2 vote=3 applied=5; 1 status term=2 vote=3 applied={applied}; {between}; \
-             1 status {first} applied=0; 1 status {second} applied=0"
+             1 status {first} applied=0; 1 status {second}"
         )
     };
+    let applying = |state: &str| format!("{state} applied=7");
     let (kept, gone, restart) = ("term=2 vote=3", "term=2 vote=0", "1 restart");
     for lost in [gone, "term=1 vote=0"] {
-        let found = signatures_of(script(9, restart, lost, lost), 600);
+        let found = signatures_of(script(9, restart, lost, &applying(lost)), 600);
         assert_eq!(found, ["boot-equals-disk/disk-forgot"]);
     }
+    let (later, unloaded) = ("term=3 vote=0", "term=0 vote=0");
     for (script, step_ms) in [
-        (script(9, restart, kept, kept), 600),
-        (script(9, restart, "term=3 vote=0", "term=3 vote=0"), 600),
-        (script(9, restart, "term=0 vote=0", "term=0 vote=0"), 600),
-        (script(9, restart, gone, "term=3 vote=0"), 600),
-        (script(9, "1 wiped; 1 restart", gone, gone), 600),
-        (script(5, restart, gone, gone), 600),
-        (script(9, restart, gone, gone), 100),
+        (script(9, restart, kept, &applying(kept)), 600),
+        (script(9, restart, later, &applying(later)), 600),
+        (script(9, restart, unloaded, &applying(unloaded)), 600),
+        (script(9, restart, gone, &applying(later)), 600),
+        (script(9, restart, gone, "term=2 vote=0 applied=0"), 600),
+        (script(9, "1 wiped; 1 restart", gone, &applying(gone)), 600),
+        (script(5, restart, gone, &applying(gone)), 600),
+        (script(9, restart, gone, &applying(gone)), 100),
     ] {
         assert_eq!(signatures_of(script.clone(), step_ms), [""; 0], "{script}");
     }
