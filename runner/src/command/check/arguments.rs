@@ -59,8 +59,8 @@ pub(crate) struct CheckArguments {
     #[arg(long, help_heading = HISTORY, value_name = "ASSUMPTION", value_parser = assumption_names(), value_delimiter = ',')]
     assume: Vec<String>,
 
-    /// For a run of the bundled server: use only the events that another server could give. This
-    /// measures what each source of events is able to find
+    /// For a run: use only some of the Raft events, to measure what they are able to find. Except
+    /// for `none`, this needs a run of the bundled server
     #[arg(long, help_heading = HISTORY, value_name = "EVENTS", conflicts_with = "write")]
     pub(super) events: Option<EventSubset>,
 

@@ -65,7 +65,7 @@ pub(crate) fn run(arguments: &CheckArguments) -> anyhow::Result<Exit> {
     }
     if is_history && arguments.events.is_some() {
         return Err(usage(
-            "--events needs a run of the bundled server; a history file has no events",
+            "--events needs a run; a history file has no events",
         ));
     }
     if !is_history && !arguments.assumptions().is_empty() {
