@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 use crate::event::Event;
 use crate::spans::Span;
 
+/// The reason for skipping an optional fault when the schedule runs late. It does not prevent a pass.
+pub const OUT_OF_TIME: &str = "the fault phase ran out of time";
+
 /// Whether a planned fault was injected.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "status", rename_all = "snake_case")]
@@ -131,6 +134,11 @@ pub struct FaultRecord {
 }
 
 impl FaultRecord {
+    /// Whether this is an optional fault for which the run had no time left.
+    pub fn is_out_of_time(&self) -> bool {
+        matches!(&self.status, FaultStatus::Skipped { reason } if reason == OUT_OF_TIME)
+    }
+
     /// The affected part of the system. For older records it is derived from the family.
     pub fn scope(&self) -> Scope {
         let before = || LEGACY_FAMILIES.iter().find(|(name, _)| *name == self.kind);

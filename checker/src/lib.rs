@@ -44,6 +44,7 @@
 //! # Modules
 //!
 //! - [`history`] reads histories, and [`run_folder`] defines the files of a run.
+//! - [`raft_event`] defines the Raft events that nodes provide, and parses them.
 //! - [`linear`] decides linearizability and explains violations. [`object`] has the data types.
 //! - [`analysis`] has the results, and [`verdict`] defines how verdicts combine.
 //! - [`generate`] creates histories for tests and benchmarks.
@@ -71,6 +72,7 @@ mod observed;
 pub mod options;
 pub mod promises;
 mod raft;
+pub mod raft_event;
 pub mod ranking;
 pub mod rate;
 mod run_check;
@@ -91,9 +93,10 @@ pub use numbers::{MILLISECOND, grouped};
 pub use observed::strength;
 pub use options::Options;
 pub use promises::LivenessBounds;
+pub use raft::{CheckSupport, enabled_checks};
 pub use run_check::{
-    Recorded, check_names, check_recorded, check_run, check_run_with_report, is_partial,
-    objectives_of_run,
+    Recorded, check_events, check_names, check_recorded, check_run, check_run_reduced,
+    check_run_with_report, is_partial, objectives_of_run,
 };
 pub use verdict::Verdict;
 

@@ -22,6 +22,7 @@ use whitewater_checker::run_folder::{
 use whitewater_checker::statistics::Statistics;
 use whitewater_checker::{CheckError, objectives_of_run};
 
+mod causes;
 mod comparison;
 mod correlation;
 mod history_page;

@@ -142,6 +142,7 @@ mod tests {
                 extras: Vec::new(),
                 snapshot_entries: None,
                 reports_leader: true,
+                features: Default::default(),
                 timing: Timing::default(),
             };
             let hindrance =

@@ -91,6 +91,7 @@ mod tests {
             extras: Vec::new(),
             snapshot_entries: None,
             reports_leader: true,
+            features: Default::default(),
             timing: Timing::default(),
         };
         Plan::new(settings).unwrap()

@@ -13,6 +13,7 @@ mod liveness;
 mod outside;
 mod processes;
 mod recovery;
+mod required_faults;
 pub mod strength;
 mod stuck;
 mod terms;
@@ -29,10 +30,13 @@ use crate::history::{History, Source};
 use crate::observation::{ProcessEvent, StatusPoll};
 use crate::promises::LivenessBounds;
 use crate::raft::Nodes;
+use crate::ranking::KnownFinding;
 use crate::run_folder::Numbered;
 use crate::starvation::Starvation;
 use crate::target::TargetOutline;
 pub(crate) use ending::{CUT_OFF, Ending, facts_of_record, has_found};
+pub(crate) use processes::link_consequences;
+use required_faults::RequiredFaults;
 pub(crate) use strength::RunRequirements;
 
 /// The recorded data of a run. A field is `None` if its file is missing.
@@ -45,11 +49,14 @@ pub(crate) struct Observed {
     pub(crate) processes: Option<Numbered<ProcessEvent>>,
     pub(crate) faults: Vec<FaultRecord>,
     pub(crate) requirements: RunRequirements,
+    pub(crate) required_faults: RequiredFaults,
     /// The target's liveness guarantees.
     pub(crate) bounds: Option<LivenessBounds>,
     /// The target's declared properties. `None` for the bundled server.
     pub(crate) target: Option<TargetOutline>,
     pub(crate) journals: Journals,
+    /// The violations that the plan marks as known.
+    pub(crate) known: Vec<KnownFinding>,
     /// Facts recovered from `run.json`, for old histories that do not contain them. `None` if there
     /// is no `run.json`.
     pub(crate) record: Option<Vec<Fact>>,
@@ -96,7 +103,10 @@ impl Observed {
             outside::excuse(exits, &outside),
             outside::excuse(recovery::recovery(history, &self.faults), &outside),
             liveness::liveness(self),
-            final_state::final_state(self.status.as_deref(), &nodes, &readers, catching_up),
+            final_state::with_differing_keys(
+                final_state::final_state(self.status.as_deref(), &nodes, &readers, catching_up),
+                history,
+            ),
             final_reads::agreement(history, &nodes),
             terms::terms(self.reliable_polls().as_deref(), &self.faults, self.target.as_ref()),
             outside,

@@ -8,10 +8,12 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::availability::Availability;
+pub use super::required_faults::RequiredFault;
+use super::required_faults::shortfalls;
 use super::{Observed, began_ns, facts, phases};
 use crate::analysis::{CheckResult, CheckState, Finding, Heading};
 use crate::fact::Fact;
-use crate::fault::{FaultRecord, FaultStatus, Scope};
+use crate::fault::{FaultRecord, FaultStatus, OUT_OF_TIME, Scope};
 use crate::history::{History, Outcome};
 use crate::numbers::{grouped, times};
 use crate::observation::StatusPoll;
@@ -108,6 +110,7 @@ pub(crate) fn strength(observed: &Observed) -> CheckResult {
     let mut reasons = too_few(required, &counts);
     reasons.extend(without_effect(required, observed));
     reasons.extend(leader_spared_or_hit(required, &observed.faults));
+    reasons.extend(shortfalls(&observed.required_faults, &observed.faults, observed.history()));
     reasons.extend(skipped(required, &observed.faults));
     let served = Availability::measure(observed);
     reasons.extend(served.and_then(|served| served.shortfall()));
@@ -141,12 +144,13 @@ pub(crate) fn failover(observed: &Observed) -> CheckResult {
             return FAILOVER.not_exercised("no leader was ever replaced", longer);
         }
         let lasted = |it: &&FaultRecord| it.healed_at_ns?.checked_sub(it.started_at_ns?);
-        let longest_ns = hits.iter().filter_map(lasted).max().unwrap_or(0);
+        let longest = hits.iter().filter_map(lasted).max();
+        let longest = longest.map(|ns| format!(", for at most {:.1} s", ns as f64 / 1e9));
         let explanation = format!(
-            "Faults hit the leader {}, for at most {:.1} s, but it kept leading or came back in \
-             the same term. Run again with {longer}.",
+            "Faults hit the leader {}{}, but it kept leading or came back in the same term. Run \
+             again with {longer}.",
             times(hits.len() as u64),
-            longest_ns as f64 / 1e9,
+            longest.unwrap_or_default(),
         );
         let headline = "No leader was ever replaced, so failover was not tested.".to_owned();
         findings.push(Finding { headline, ..finding(explanation) });
@@ -340,6 +344,9 @@ fn skipped(required: &Requirements, faults: &[FaultRecord]) -> Option<String> {
     let mut texts: Vec<(String, u64)> = Vec::new();
     for fault in faults.iter().filter(is_asked_for) {
         let FaultStatus::Skipped { reason } = &fault.status else { continue };
+        if reason == OUT_OF_TIME {
+            continue;
+        }
         let text = format!("{} ({reason})", fault.name);
         match texts.iter_mut().find(|(known, _)| *known == text) {
             Some((_, count)) => *count += 1,

@@ -1,38 +1,46 @@
-//! Invariants of committed entries: they never change, leaders follow the commit rule, later
-//! leaders have them, and all nodes agree on the membership at each of them.
+//! Invariants of committed entries: they never change, and leaders follow the commit rule.
 
 use std::collections::BTreeMap;
 
-use hashbrown::{HashMap, HashSet};
-use whitewater_raft::event::{Event, Role};
-use whitewater_raft::{Chain, Index, Membership, NodeId, Position, Term};
+use hashbrown::HashMap;
+use whitewater_raft::{Chain, Index, NodeId, Position, Term};
 
-use super::elections::{is_quorum, lacking, list, voters};
-use super::finding::{Draft, Evidence, Findings, LineLocation, name};
-use super::node::{FirstLogged, Line, LogTerms, Logged, Nodes};
+use super::elections::{is_quorum, lacking, voters};
+use super::finding::{Draft, Findings};
+
+use super::majority::DurableMajority;
+use super::needs::Need;
+use super::node::{FirstLogged, Line, Logged, Nodes};
 use super::{Check, CheckSummary};
+use crate::raft_event::EventKind;
+use crate::raft_event::Guarantee::Complete;
 
 /// Each committed index has the same entry on all nodes forever, and no node removes a committed
 /// entry.
 #[derive(Debug, Default)]
 pub(crate) struct CommitImmutable {
-    known: FirstLogged<Index, (Term, Chain)>,
+    known: FirstLogged<Index, (Term, Option<Chain>)>,
     highest: Index,
+    /// The truncations of a third-party server that were compared with a committed index.
+    truncations: u64,
 }
 
 impl CommitImmutable {
-    fn committed(&mut self, line: &Line<'_>, at: Position, chain: Chain, found: &mut Findings) {
-        let Position { index, term } = at;
+    fn committed(&mut self, line: &Line<'_>, at: Position, found: &mut Findings) {
+        let (Position { index, term }, chain) = (at, line.event.chain);
         self.highest = self.highest.max(index);
         let Some(&mut known) = self.known.before(line, index, (term, chain)) else { return };
         if known.value == (term, chain) {
             return;
         }
-        let (first_term, first_chain) = known.value;
+        let describe = |(term, chain): (Term, Option<Chain>)| match chain {
+            Some(chain) => format!("term {term} (chain {chain})"),
+            None => format!("term {term}"),
+        };
+        let (first, second) = (describe(known.value), describe((term, chain)));
         let explanation = format!(
-            "At index {index} n{} committed an entry of term {first_term} (chain {first_chain}), \
-             and n{} committed one of term {term} (chain {chain}). One of the two is lost, even \
-             if it was acknowledged to a client.",
+            "At index {index} n{} committed an entry of {first}, and n{} committed one of \
+             {second}. One of the two is lost, even if it was acknowledged to a client.",
             known.by.node(),
             line.record.node,
         );
@@ -43,8 +51,16 @@ impl CommitImmutable {
 }
 
 impl Check for CommitImmutable {
+    fn needs(&self) -> &'static [Need] {
+        use EventKind::{Boot, Commit, Truncate};
+        &[
+            Need(&[], &[(Commit, &["entry_term"])]),
+            Need(&[], &[(Boot, &["commit", "last_index"]), (Truncate, &[])]),
+        ]
+    }
+
     fn summary(&self) -> CheckSummary {
-        let (_, compared) = self.known.counts();
+        let compared = self.known.counts().1 + self.truncations;
         let idle = ["no commit index was logged twice", "a run in which several nodes commit"];
         CheckSummary::new("commit-immutable", "committed entries are never replaced or removed")
             .exercised_if(compared > 0, idle)
@@ -55,10 +71,19 @@ impl Check for CommitImmutable {
     }
 
     fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
-        match &line.record.event {
-            Event::Commit { to, chain, .. } => self.committed(line, *to, *chain, found),
-            Event::Truncate { from, .. } => {
-                let kept = [line.node.commit, line.node.applied_ever];
+        let node = line.node;
+        match (line.event.kind, line.event.entry(), &line.event.index) {
+            (EventKind::Commit, Some(to), _) => self.committed(line, to, found),
+            (EventKind::Truncate, _, Some(from)) => {
+                let kept =
+                    if line.is_exact() { [node.commit, node.applied_ever] } else { [node.kept; 2] };
+                if !line.is_exact() {
+                    if node.kept.value == 0 {
+                        return;
+                    }
+                    self.truncations += 1;
+                    self.highest = self.highest.max(node.kept.value);
+                }
                 let Some(lost) = kept.into_iter().find(|logged| logged.value >= *from) else {
                     return;
                 };
@@ -89,6 +114,8 @@ pub(crate) struct CommitRule {
     /// The highest match index that the leader of a term counted for another voter.
     counted: BTreeMap<(Term, NodeId), Logged<Index>>,
     commits: u64,
+    /// Used instead of the fields above for third-party servers.
+    majority: DurableMajority,
 }
 
 impl CommitRule {
@@ -98,7 +125,7 @@ impl CommitRule {
     }
 
     fn count(&mut self, line: &Line<'_>, matched: &[(NodeId, Index)], elected_at: Index) {
-        let (term, leader) = (line.record.term, line.record.node);
+        let (term, leader) = (line.term(), line.record.node);
         for &(voter, is) in matched {
             // Entries of earlier terms prove nothing, because the voter may have had them before.
             if voter == leader || is <= elected_at {
@@ -120,7 +147,7 @@ impl CommitRule {
         found: &mut Findings,
     ) {
         self.commits += 1;
-        let (node, term, index) = (line.record.node, line.record.term, to.index);
+        let (node, term, index) = (line.record.node, line.term(), to.index);
         let leader = line.node;
         let of = |id| matched.iter().find(|(voter, _)| *voter == id).map_or(0, |(_, at)| *at);
         let mut add = |anomaly, headline, explanation| {
@@ -166,27 +193,40 @@ impl CommitRule {
 }
 
 impl Check for CommitRule {
+    fn needs(&self) -> &'static [Need] {
+        use EventKind::{Apply, Boot, Commit, Config, Durable};
+        const BOOT: (EventKind, &[&str]) = (Boot, &["last_index"]);
+        &[
+            Need(&[Complete], &[BOOT, (Config, &["index"]), (Durable, &[]), (Commit, &[])]),
+            Need(&[Complete], &[BOOT, (Config, &["index"]), (Durable, &[]), (Apply, &[])]),
+        ]
+    }
+
     fn summary(&self) -> CheckSummary {
-        let idle = ["no leader committed an entry", "a run in which clients write"];
+        let idle =
+            ["no leader committed an entry with a known quorum", "a run in which clients write"];
+        let commits = self.commits + self.majority.compared;
         CheckSummary::new(
             "commit-rule",
             "leaders commit only entries of their own term that a majority has on disk",
         )
-        .exercised_if(self.commits > 0, idle)
-        .with_summary("{} commits by leaders", &[self.commits])
+        .exercised_if(commits > 0, idle)
+        .with_summary("{} commits by leaders", &[commits])
     }
 
     fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
-        let record = line.record;
-        match &record.event {
-            Event::Boot { last, .. }
-            | Event::Durable { last, .. }
-            | Event::SnapshotInstalled { last, .. } => self.durable(record.node, *last),
-            Event::Append { last, .. } if record.role != Role::Leader => {
-                self.durable(record.node, *last);
+        if !line.is_exact() {
+            return self.majority.on_line(line);
+        }
+        let (event, node) = (line.event, line.record.node);
+        let Some(entry) = event.entry().or(event.last()) else { return };
+        match (event.kind, &event.matched) {
+            (EventKind::Boot | EventKind::Durable | EventKind::SnapshotInstalled, _) => {
+                self.durable(node, entry);
             }
-            Event::Commit { to, matched, .. } if !matched.is_empty() => {
-                self.leader_commits(line, *to, matched, found);
+            (EventKind::Append, _) if !line.is_of_leader() => self.durable(node, entry),
+            (EventKind::Commit, Some(matched)) => {
+                self.leader_commits(line, entry, matched, found);
                 if let Some(reign) = line.node.leadership() {
                     self.count(line, matched, reign.elected_at.index);
                 }
@@ -196,6 +236,7 @@ impl Check for CommitRule {
     }
 
     fn end(&mut self, nodes: &Nodes, found: &mut Findings) {
+        self.majority.end(nodes, found);
         for (&(term, voter), &Logged { value: matched, by }) in &self.counted {
             let durable = self.durable.get(&(voter, term)).copied().unwrap_or(0);
             if durable >= matched || !nodes.trace_continues_after(voter, by.at_ns) {
@@ -210,222 +251,5 @@ impl Check for CommitRule {
             let draft = Draft::new("undurable-commit", headline, explanation, &[by]);
             found.add(draft.with_nodes([voter]));
         }
-    }
-}
-
-/// A leader at the time of its election.
-#[derive(Clone, Debug)]
-struct Elected {
-    log: LogTerms,
-    by: Evidence,
-    /// The highest commit index of an earlier term that its log was compared with.
-    compared: u64,
-}
-
-/// Leader Completeness (paper section 5.4): a leader has every entry that was committed in an
-/// earlier term.
-///
-/// If a node logs a commit in some term, the entry was committed in that term or before, so every
-/// leader of a later term must have it. Only the highest such commit is compared. The lower ones
-/// are its prefix, which `commit-immutable` and `log-matching` cover. A deposed leader may learn of
-/// a commit after its successor was elected, so the comparison is made whichever of the two is
-/// logged first.
-#[derive(Debug, Default)]
-pub(crate) struct LeaderCompleteness {
-    /// The highest commit logged in each term.
-    commits: BTreeMap<Term, Logged<Position>>,
-    leaders: BTreeMap<(Term, NodeId), Elected>,
-    compared: u64,
-}
-
-impl Elected {
-    fn compare(&mut self, term: Term, commit: &Logged<Position>, found: &mut Findings) {
-        let Position { index, term: entry_term } = commit.value;
-        self.compared = self.compared.max(index);
-        let last = self.log.last();
-        let lacks = if last.index < index {
-            format!("its log ended at index {}", last.index)
-        } else {
-            match self.log.term_at(index) {
-                Some(own) if own != entry_term => format!("it had an entry of term {own} there"),
-                _ => return,
-            }
-        };
-        let explanation = format!(
-            "n{} logged that index {index} of term {entry_term} was committed. When n{} was \
-             elected leader of term {term}, {lacks}.",
-            commit.by.node(),
-            self.by.node(),
-        );
-        let headline = "A node was elected leader without an entry that was already committed.";
-        let evidence = [commit.by, self.by];
-        let draft = Draft::new("leader-lacks-commit", headline, explanation, &evidence);
-        // A deposed leader may commit long after the election. Until it does, nothing is wrong.
-        let draft = draft.at(self.by.at_ns.max(commit.by.at_ns));
-        found.add(draft.with_entries(index.min(last.index + 1), index));
-    }
-}
-
-impl Check for LeaderCompleteness {
-    fn summary(&self) -> CheckSummary {
-        let idle = [
-            "no leader was elected after an entry of an earlier term was committed",
-            "faults that hit the leader: --faults kill",
-        ];
-        let seen = [self.leaders.len() as u64, self.compared];
-        CheckSummary::new(
-            "leader-completeness",
-            "a leader has every entry that was committed before its term",
-        )
-        .exercised_if(self.compared > 0, idle)
-        .with_summary("{} leaders, {} comparisons with commits of earlier terms", &seen)
-    }
-
-    fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
-        let term = line.record.term;
-        match &line.record.event {
-            Event::Commit { to, .. } => {
-                let commit = Logged { value: *to, by: line.by };
-                let highest = self.commits.entry(term).or_insert(commit);
-                if highest.value.index < to.index {
-                    *highest = commit;
-                }
-                for (&(later, _), elected) in self.leaders.range_mut((term + 1, 0)..) {
-                    if elected.compared < to.index {
-                        self.compared += 1;
-                        elected.compare(later, &commit, found);
-                    }
-                }
-            }
-            Event::Leader { last, .. } => {
-                let mut log = line.node.log.clone();
-                log.ends(*last, line.node.applied_ever.value);
-                let mut elected = Elected { log, by: line.by, compared: 0 };
-                let earlier = self.commits.range(..term).map(|(_, commit)| *commit);
-                if let Some(highest) = earlier.max_by_key(|commit| commit.value.index) {
-                    self.compared += 1;
-                    elected.compare(term, &highest, found);
-                }
-                self.leaders.insert((term, line.record.node), elected);
-            }
-            _ => {}
-        }
-    }
-}
-
-/// A membership, the index from which it applies, and the line that logged it.
-#[derive(Clone, Debug)]
-struct ActiveMembership {
-    from: Index,
-    membership: Membership,
-    by: Evidence,
-}
-
-/// All nodes have the same membership at each index (paper section 6, thesis 4.1), whether they got
-/// it from a log entry or from a snapshot.
-///
-/// An uncommitted entry may be replaced, and its membership with it. So a node's membership is
-/// compared only over committed indexes: from the index that introduced it (or that the node booted
-/// with) to the node's commit index. If these ranges overlap for two nodes, their memberships must
-/// be equal.
-#[derive(Debug, Default)]
-pub(crate) struct MembersAgree {
-    nodes: BTreeMap<NodeId, ActiveMembership>,
-    /// Each membership as it was first logged, and the last index at which it applied. Ranges of
-    /// the same membership do not overlap.
-    known: Vec<(ActiveMembership, Index)>,
-    reported: HashSet<LineLocation>,
-    compared: u64,
-}
-
-impl MembersAgree {
-    fn committed(&mut self, line: &Line<'_>, commit: Index, found: &mut Findings) {
-        let node = line.record.node;
-        let Some(own) = self.nodes.get(&node) else { return };
-        if own.from > commit || own.membership == Membership::default() {
-            return;
-        }
-        let mut is_agreed = false;
-        for (known, to) in &mut self.known {
-            if known.from > commit || *to < own.from {
-                continue;
-            }
-            self.compared += u64::from(known.by.node() != node);
-            if known.membership == own.membership {
-                (known.from, *to) = (known.from.min(own.from), commit.max(*to));
-                is_agreed = true;
-            } else if self.reported.insert(own.by.location) {
-                found.add(differs(known, own).at(line.record.time_ns));
-            }
-        }
-        if !is_agreed {
-            self.known.push((own.clone(), commit));
-        }
-    }
-}
-
-fn differs(known: &ActiveMembership, own: &ActiveMembership) -> Draft {
-    let words = |it: &ActiveMembership| {
-        let (members, who) = (&it.membership, name(it.by.node()));
-        match members.learners.is_empty() {
-            true => format!("{} for {who}", voters(members)),
-            false => {
-                format!("{} with learners {} for {who}", voters(members), list(&members.learners))
-            }
-        }
-    };
-    let explanation = format!(
-        "At index {}, which is committed, the voters are {} and {}. Majorities of different \
-         memberships may have no node in common.",
-        known.from.max(own.from),
-        words(known),
-        words(own),
-    );
-    let headline = "Nodes disagree on the cluster's membership.";
-    Draft::new("members-differ", headline, explanation, &[known.by, own.by])
-}
-
-impl Check for MembersAgree {
-    fn summary(&self) -> CheckSummary {
-        let idle = [
-            "no two nodes committed the same index with a known membership",
-            "a run in which several nodes commit",
-        ];
-        let spec =
-            CheckSummary::new("members-agree", "all nodes have the same membership at each index")
-                .exercised_if(self.compared > 0, idle);
-        match self.known.len() as u64 {
-            1 => {
-                spec.with_summary("one membership, {} comparisons between nodes", &[self.compared])
-            }
-            many => spec.with_summary(
-                "{} successive memberships, {} comparisons between nodes",
-                &[many, self.compared],
-            ),
-        }
-    }
-
-    fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
-        let node = line.record.node;
-        let own = self.nodes.get(&node).map(|own| own.from);
-        let (from, membership) = match &line.record.event {
-            Event::Boot { last, membership, .. } => (last.index, membership),
-            Event::Config { index, membership } => (*index, membership),
-            // The membership that results is logged next, or was logged just before.
-            Event::Truncate { from, .. } if own.is_some_and(|own| own >= *from) => {
-                self.nodes.remove(&node);
-                return;
-            }
-            Event::SnapshotInstalled { last, .. } if own.is_some_and(|own| own < last.index) => {
-                self.nodes.remove(&node);
-                return;
-            }
-            Event::Commit { to, .. } | Event::Apply { to, .. } => {
-                return self.committed(line, to.index, found);
-            }
-            _ => return,
-        };
-        let own = ActiveMembership { from, membership: membership.clone(), by: line.by };
-        self.nodes.insert(node, own);
     }
 }

@@ -7,7 +7,8 @@ mod crash_point;
 mod disk;
 mod excuses;
 mod file_watch;
-mod node_log;
+mod last_words;
+mod output;
 mod power;
 mod preparation;
 
@@ -30,8 +31,8 @@ use disk::NodeDisk;
 pub(crate) use disk::mentions_errno;
 use excuses::Excuses;
 pub(crate) use file_watch::{FileChange, FileEvent};
-use node_log::LogScanner;
-pub(crate) use node_log::open_log;
+use output::NodeOutput;
+pub(crate) use output::{open_log, trace_link};
 pub(crate) use power::mount_disks;
 use preparation::AfterStartState;
 pub(crate) use preparation::command_line;
@@ -67,6 +68,8 @@ pub(crate) struct Cluster {
     pub(crate) intercepts_syncs: bool,
     /// Routes messages between nodes that communicate over standard input and output.
     pub(crate) router: Option<Arc<Router>>,
+    /// The run folder, if the nodes may write traces of events and assertions into it.
+    pub(crate) folder: Option<PathBuf>,
     target: Arc<dyn Target>,
     /// The emulated disks, if the run has power losses.
     power: Option<Arc<Disks>>,
@@ -91,15 +94,22 @@ struct Node {
     is_resuming: AtomicBool,
     /// The file that the node was writing when it was last killed, if known.
     wrote: Arc<Mutex<Option<String>>>,
+    /// How the latest process failed, if it exited unexpectedly or logged a panic.
+    failure: Arc<Mutex<Option<String>>>,
+    /// The custom fault that allows the latest process to crash, if any.
+    exit_allowed_by: Arc<Mutex<Option<String>>>,
     swaps: AtomicU32,
     disk: Arc<NodeDisk>,
     excuses: Arc<Excuses>,
-    log: Mutex<LogScanner>,
+    output: Mutex<NodeOutput>,
+    /// The number of starts so far.
+    boots: AtomicU64,
     settled: tokio::sync::Mutex<AfterStartState>,
 }
 
 impl Node {
-    fn new(setup: NodeSetup) -> Self {
+    fn new(setup: NodeSetup, target: &dyn Target, recorder: Recorder) -> Self {
+        let output = NodeOutput::new(setup.number, setup.log.clone(), target, recorder);
         let excuses = Arc::new(Excuses::new(setup.log.clone()));
         Self {
             disk: Arc::new(NodeDisk::new(setup.data_dir.clone(), excuses.clone())),
@@ -109,18 +119,17 @@ impl Node {
             pauses: AtomicU64::default(),
             is_resuming: AtomicBool::default(),
             wrote: Arc::default(),
+            failure: Arc::default(),
+            exit_allowed_by: Arc::default(),
             swaps: AtomicU32::default(),
-            log: Mutex::default(),
+            output: Mutex::new(output),
+            boots: AtomicU64::default(),
             settled: tokio::sync::Mutex::default(),
         }
     }
 
     fn child(&self) -> MutexGuard<'_, Option<Child>> {
         locked(&self.child)
-    }
-
-    fn log(&self) -> MutexGuard<'_, LogScanner> {
-        locked(&self.log)
     }
 
     fn setup(&self) -> NodeSetup {
@@ -143,8 +152,10 @@ impl Cluster {
         target: Arc<dyn Target>,
         recorder: Recorder,
     ) -> Self {
+        let node = |setup: NodeSetup| (setup.number, Node::new(setup, &*target, recorder.clone()));
         Self {
-            nodes: setups.into_iter().map(|setup| (setup.number, Node::new(setup))).collect(),
+            nodes: setups.into_iter().map(node).collect(),
+            folder: None,
             spawner,
             isolated: BTreeMap::new(),
             dials: BTreeMap::new(),
@@ -158,6 +169,42 @@ impl Cluster {
             recorder,
             is_formed: AtomicBool::default(),
         }
+    }
+
+    pub(crate) fn target(&self) -> &dyn Target {
+        &*self.target
+    }
+
+    pub(crate) fn recorder(&self) -> &Recorder {
+        &self.recorder
+    }
+
+    /// Describes how the node's latest process has failed, if it needs a restart. A server that does
+    /// not persist its data is never restarted for a failure, because it would return with amnesia.
+    pub(crate) fn failure(&self, number: u32) -> Option<String> {
+        let failure = locked(&self.node(number).failure).clone();
+        failure.filter(|_| self.target.profile().promised.persistent)
+    }
+
+    /// Excuses crashes and panics of a node because of this custom fault, until its next start or
+    /// [`Self::forbid_exit`].
+    pub(crate) fn allow_exit(&self, number: u32, fault: &str) {
+        let node = self.node(number);
+        *locked(&node.exit_allowed_by) = Some(fault.to_owned());
+        node.excuses.begin();
+    }
+
+    pub(crate) fn forbid_exit(&self, number: u32) {
+        let node = self.node(number);
+        if self.running(number).is_ok() && locked(&node.exit_allowed_by).take().is_some() {
+            node.excuses.end();
+        }
+    }
+
+    /// Makes everything that the nodes have written so far survive a power loss.
+    pub(crate) fn sync_disks(&self) {
+        let Some(power) = &self.power else { return };
+        self.numbers().for_each(|number| power.folder(number).sync_all());
     }
 
     pub(crate) fn disk(&self, number: u32) -> &NodeDisk {
@@ -250,6 +297,11 @@ impl Cluster {
         self.node(number).child().clone()
     }
 
+    /// How often a node has been started.
+    pub(crate) fn boots(&self, number: u32) -> u64 {
+        self.node(number).boots.load(Ordering::SeqCst)
+    }
+
     /// Starts a node unless it is already running.
     pub(crate) fn start(&self, number: u32) -> io::Result<()> {
         let node = self.node(number);
@@ -257,8 +309,19 @@ impl Cluster {
         if child.as_ref().is_some_and(Child::is_alive) {
             return Ok(());
         }
-        *locked(&node.wrote) = None;
         let setup = node.setup();
+        let mut output = locked(&node.output);
+        output.end_boot(&node.excuses);
+        for of_last_process in [&node.wrote, &node.failure, &node.exit_allowed_by] {
+            *locked(of_last_process) = None;
+        }
+        let is_wiped = setup.is_first_start && setup.joins;
+        if is_wiped || node.disk.is_corrupted() {
+            output.record_data_loss();
+        }
+        let has_trace = self.target.writes_event_trace();
+        let variables = output.begin_boot(self.folder.as_deref(), has_trace, is_wiped)?;
+        node.boots.fetch_add(1, Ordering::SeqCst);
         let spawner = self.isolated.get(&number).unwrap_or(&self.spawner);
         if setup.is_first_start {
             preparation::prepare(spawner, &setup.data_dir, &self.target.prepare(&setup))?;
@@ -266,6 +329,9 @@ impl Cluster {
         node.excuses.end();
         node.disk.start();
         let mut launch = self.target.launch(&setup);
+        // The target's own variables come later, so they take precedence.
+        let variables = variables.into_iter().map(|(name, path)| (name.into(), path.into()));
+        launch.environment.splice(..0, variables);
         if let Some(other) = self.other.as_ref().filter(|_| self.is_swapped(node)) {
             launch.program.clone_from(other);
         }
@@ -290,6 +356,7 @@ impl Cluster {
         let _ = node.pauses.fetch_update(Ordering::SeqCst, Ordering::SeqCst, even);
         self.recorder.process(&node_name(number), started.pid(), ProcessChange::Started);
         let _ = pid_sender.send(started.pid());
+        output.pid = started.pid();
         *child = Some(started);
         if let (Some(router), Some(pipes)) = (&self.router, pipes) {
             router.attach(number, pipes, &launch.log)?;
@@ -309,6 +376,8 @@ impl Cluster {
         let (recorder, power, name) =
             (self.recorder.clone(), self.power.clone(), node_name(number));
         let (disk, excuses) = (self.node(number).disk.clone(), self.node(number).excuses.clone());
+        let (failure, allowed_by) =
+            (self.node(number).failure.clone(), self.node(number).exit_allowed_by.clone());
         move |how, is_expected| {
             if let Some(mut folder) = power.as_ref().map(|power| power.folder(number)) {
                 if let Err(error) = folder.ended() {
@@ -322,13 +391,18 @@ impl Cluster {
             let excused_from = excuses.current_start();
             let expected = is_expected || excused_from.is_some();
             let unexcused = log_start..excused_from.unwrap_or(u64::MAX);
-            let last_words = node_log::last_words(&log, unexcused, expected);
+            let last_words = last_words::last_words(&log, unexcused, expected);
             disk.ended(how);
             // The checker takes a bare "signal 6" for a crash, even if the exit is expected.
-            let how = match excused_from.is_some() && how != "signal 9" {
-                true => format!("an injected disk error ({how})"),
-                false => how.to_owned(),
+            let how = match (excused_from.is_some() && how != "signal 9", &*locked(&allowed_by)) {
+                (true, Some(fault)) => format!("the fault `{fault}` ({how})"),
+                (true, None) => format!("an injected disk error ({how})"),
+                (false, _) => how.to_owned(),
             };
+            // A failpoint can fire after its fault has ended, when no fault would restart the node.
+            if !expected || !is_expected && locked(&allowed_by).is_some() {
+                locked(&failure).get_or_insert_with(|| format!("exited with {how}"));
+            }
             let exited = ProcessChange::Exited { how, expected, last_words };
             recorder.process(&name, pid.recv().unwrap_or_default(), exited);
         }
@@ -393,6 +467,10 @@ impl Cluster {
 
     /// Sends SIGKILL to a node at its next [crash point](crash_point), or after a short timeout.
     pub(crate) fn kill(&self, number: u32) -> Result<(), String> {
+        self.kill_at_crash_point(number, false)
+    }
+
+    fn kill_at_crash_point(&self, number: u32, loses_power: bool) -> Result<(), String> {
         let child = self.running(number)?;
         child.expect_exit();
         let node = self.node(number);
@@ -403,8 +481,8 @@ impl Cluster {
             let writes = POWER_LOSS_WRITES[turn % POWER_LOSS_WRITES.len()];
             let power_cut =
                 power.as_ref().and_then(|power| power.folder(number).cut_after_writes(writes));
-            // An emulated disk chooses the crash point itself.
-            let file = power.is_none().then(|| crash_point::file(&folder, turn, WRITES_WITHIN));
+            // In a power loss, the emulated disk chooses the crash point.
+            let file = (!loses_power).then(|| crash_point::file(&folder, turn, WRITES_WITHIN));
             let trap = file.flatten().and_then(|file| Trap::set(&file, &child));
             match (power_cut, &trap) {
                 (Some(cut), _) => {
@@ -443,7 +521,7 @@ impl Cluster {
             self.node(number).excuses.begin_provisionally();
         }
         power.folder(number).schedule_loss(left);
-        self.kill(number)
+        self.kill_at_crash_point(number, true)
     }
 
     /// Reports when nodes create, rename or remove files, until the receiver is dropped. Writes are
@@ -558,11 +636,12 @@ impl Cluster {
         self.numbers().find_map(|number| {
             let how = self.child(number)?.exit()?;
             let log = self.node(number).setup().log;
-            let output = node_log::last_words(&log, 0..u64::MAX, false);
-            let output = match output.first() {
-                None => format!("it printed nothing to {}", log.display()),
-                Some(words) => {
-                    let words = words.trim_start_matches(node_log::ERROR).trim();
+            let output = last_words::last_words(&log, 0..u64::MAX, false);
+            let output = match output.as_slice() {
+                [] => format!("it printed nothing to {}", log.display()),
+                lines => {
+                    let words = lines.iter().map(|it| it.trim()).collect::<Vec<_>>().join(" | ");
+                    let words = words.trim_start_matches(last_words::ERROR).trim();
                     format!("it printed “{words}” (see {} for the full log)", log.display())
                 }
             };
@@ -580,7 +659,7 @@ impl Cluster {
     }
 
     pub(crate) fn last_line(&self, number: u32) -> Option<String> {
-        node_log::last_line(&self.node(number).setup().log)
+        last_words::last_line(&self.node(number).setup().log)
     }
 
     fn node(&self, number: u32) -> &Node {

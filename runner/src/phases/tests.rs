@@ -149,6 +149,7 @@ fn plan(workload: &str) -> Plan {
         extras: Vec::new(),
         snapshot_entries: None,
         reports_leader: true,
+        features: Default::default(),
         timing: Timing::default(),
     })
     .unwrap()

@@ -117,8 +117,12 @@ fn unavailable_reason(order: &RunConfig, stage: &RunContext, family: &Family) ->
         Requirement::Proxies if stage.cannot_partition() => Some(format!(
             "traffic between the nodes of `{name}` cannot be intercepted on this machine"
         )),
-        Requirement::Syncs => stage.no_disks.clone(),
-        _ => None,
+        _ if order.plan.may_have(|it| it.name == family.name) => None,
+        _ => stage
+            .dropped
+            .get(family.name)
+            .cloned()
+            .or_else(|| family.omitted_reason(&*stage.target)),
     }
 }
 
@@ -152,7 +156,7 @@ async fn check_folder(
     let path = stage.folder.path.clone();
     let (has_journals, loudness) = (order.arguments.journal, order.arguments.verbosity());
     let check = move || {
-        let work = TaskProgress::start("judging", loudness);
+        let work = TaskProgress::start("checking", loudness);
         if has_journals {
             conformance::write(&path, &conformance::replay_all(&path, &work))?;
         }

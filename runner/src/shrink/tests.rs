@@ -16,6 +16,7 @@ fn generated(seed: u64) -> Plan {
         extras: Vec::new(),
         snapshot_entries: None,
         reports_leader: true,
+        features: Default::default(),
         timing: Timing::default(),
     };
     Plan::new(settings).unwrap()

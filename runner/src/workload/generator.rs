@@ -60,6 +60,9 @@ const OTHER_KEY_ONCE_IN: u64 = 4;
 /// succeed.
 const REFUSALS_SUSPECT: u32 = 4;
 
+/// Audits cycle through this many of the newest keys.
+const AUDITED_KEYS: usize = 400;
+
 /// Generates operations and learns from their outcomes. It is pure, so the simulator uses it too.
 #[derive(Clone, Debug)]
 pub(crate) struct Generator {
@@ -74,6 +77,8 @@ pub(crate) struct Generator {
     acknowledged: Acknowledged,
     /// The number of successful writes.
     changes: u64,
+    /// The number of audits so far.
+    audits: usize,
 }
 
 /// The latest acknowledged write, which is where a stale read would show.
@@ -98,6 +103,7 @@ impl Generator {
             probing: plan.scrutiny,
             acknowledged: Acknowledged::default(),
             changes: 0,
+            audits: 0,
         }
     }
 
@@ -122,10 +128,17 @@ impl Generator {
         let fresh = self.values + 1;
         let spec = self.keys.spec(slot_index);
         let (is_by_cas, has_cas) = (self.is_by_cas(spec), self.has_cas);
+        let is_chain = self.is_cas_chain(slot_index);
         let slot = self.keys.take(slot_index);
         let drawn = match may_change {
             true => (spec.next)(slot.last_value.clone(), fresh, has_cas, rng),
             false => Action::Read,
+        };
+        let drawn = match (drawn, &slot.last_value) {
+            (Action::Change(Change::Put(new)), expected @ Some(_)) if is_chain => {
+                Action::Change(Change::Cas { expected: expected.clone(), new })
+            }
+            (drawn, _) => drawn,
         };
         let way = if is_by_cas { way(slot) } else { Some(Method::Native) };
         let (action, way) = match way {
@@ -139,6 +152,29 @@ impl Generator {
             Operation { key: slot.key.clone(), slot: slot_index, action, method: way, node: None };
         self.values = fresh;
         operation
+    }
+
+    fn is_cas_chain(&self, slot_index: usize) -> bool {
+        let Probing { cas_chains, hot_keys, .. } = self.probing;
+        let turn = slot_index / self.keys.specs.len();
+        cas_chains && self.has_cas && turn >= hot_keys as usize && turn % 2 == 1
+    }
+
+    /// Sometimes returns a read of a key that was written earlier in the run.
+    pub(crate) fn next_audit(&mut self, rng: &mut SeededRng) -> Option<Operation> {
+        let once_in = u64::from(self.probing.audits_once_in);
+        if once_in == 0 || !rng.one_in(once_in) {
+            return None;
+        }
+        self.audits += 1;
+        let used = &self.keys.used;
+        let key = used[used.len() - 1 - self.audits % used.len().min(AUDITED_KEYS)].clone();
+        Some(Operation { key, slot: 0, action: Action::Read, method: Method::Native, node: None })
+    }
+
+    /// Every key that has been used and can be read, oldest first.
+    pub(crate) fn readable_keys(&self) -> Vec<String> {
+        if self.has_reads() { self.keys.used.clone() } else { Vec::new() }
     }
 
     fn choose_slot(&self, may_change: bool, rng: &mut SeededRng) -> usize {
@@ -419,6 +455,22 @@ mod tests {
             unknown_per_key: 5,
             ..WorkloadPlan::for_tests()
         })
+    }
+
+    #[test]
+    fn a_cas_chain_gets_no_plain_write_once_it_has_a_value() {
+        let (mut generator, mut rng) = (generator("register"), SeededRng::new(1, 0));
+        generator.probing.cas_chains = true;
+        let (mut written, mut overwritten_slots) = (BTreeSet::new(), BTreeSet::new());
+        for _ in 0..2000 {
+            let operation = generator.next(true, &mut rng);
+            let Action::Change(change) = &operation.action else { continue };
+            if !written.insert(operation.key.clone()) && matches!(change, Change::Put(_)) {
+                overwritten_slots.insert(operation.slot);
+            }
+            generator.learn(&operation, &Outcome::Ok(None));
+        }
+        assert_eq!(overwritten_slots, BTreeSet::from([0, 2]));
     }
 
     #[test]

@@ -5,10 +5,12 @@
 //! recording are left to the workload's client. The request and response types come from the
 //! bundled server's client library.
 
+mod black_box;
 mod build;
 mod bundled;
 mod catalogue;
 pub mod description;
+mod faults;
 mod node;
 mod profile;
 mod readiness;
@@ -25,6 +27,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use whitewater_checker::LivenessBounds;
+use whitewater_checker::raft_event::{EventSources, RaftEvent};
 /// The name of the bundled server, the only target that writes journals.
 pub use whitewater_checker::target::BUNDLED;
 pub use whitewater_checker::target::{Guarantees, Reads};
@@ -33,10 +36,13 @@ pub use whitewater_client::{
     NodeStatus, Request,
 };
 
+pub use black_box::BLACK_BOX;
+use black_box::BlackBox;
 pub use build::run_build;
 use bundled::Bundled;
 pub use catalogue::{build_in_folder, kinds, template_for};
 pub use description::EtcdReads;
+pub use faults::{CustomFault, CustomFaultNodes, FaultPolicy, Rejoin};
 pub use node::{NodeAddress, NodeSetup, Preparation, SetupStep};
 pub use profile::{
     Lifecycle, OperationKind, Profile, Readiness, StatusFields, SupportedOperations,
@@ -45,7 +51,7 @@ use whitewater_processes::{Launch, Spawner};
 
 /// The names of the built-in targets.
 pub fn names() -> impl Iterator<Item = &'static str> {
-    std::iter::once(BUNDLED).chain(catalogue::names())
+    std::iter::once(BUNDLED).chain(catalogue::names()).chain([BLACK_BOX])
 }
 
 /// Selects the build of a server to test, and extra settings for its nodes.
@@ -74,6 +80,7 @@ pub struct ServerBuild {
 pub fn by_name(name: &str, build: &ServerBuild) -> Result<Arc<dyn Target>, String> {
     match name {
         BUNDLED => Ok(Arc::new(Bundled::new(build.clone()))),
+        BLACK_BOX => Ok(Arc::new(BlackBox::new(build.clone()))),
         other => Ok(Arc::new(catalogue::find(other, build)?)),
     }
 }
@@ -157,10 +164,72 @@ pub trait Target: Send + Sync {
         None
     }
 
-    /// Creates the admin client for leadership transfers and membership changes. Returns `None` if
-    /// the target does not support them, which rules out the faults that need them.
+    /// Sets the value of `{snapshot_entries}` for all later starts. Returns false if the target
+    /// file does not use that placeholder.
+    fn set_snapshot_entries(&self, _entries: u64) -> bool {
+        false
+    }
+
+    /// Creates the client for admin requests and custom faults. Returns `None` if the target has
+    /// neither. [`AdminClient::supports`] says which requests it has.
     fn operator(&self, _addresses: BTreeMap<u32, SocketAddr>) -> Option<Arc<dyn AdminClient>> {
         None
+    }
+
+    /// Creates a probe for [`Probe::read_local`], which also works if the nodes report no status.
+    /// Returns `None` if the target has no local reads.
+    fn local_reader(&self, _nodes: &BTreeMap<u32, NodeSetup>) -> Option<Arc<dyn Probe>> {
+        None
+    }
+
+    /// The numeric status fields that the target file gives, out of `term`, `commit`, `vote`,
+    /// `last_index`, `last_term`, `applied` and `snapshot_index`.
+    fn status_fields(&self) -> Vec<&'static str> {
+        Vec::new()
+    }
+
+    /// The Raft events that its status, its log and its trace provide.
+    fn event_sources(&self) -> EventSources {
+        EventSources::default()
+    }
+
+    /// Whether its nodes write Raft events to [`NodeSetup::trace`], as JSON lines. This is not the
+    /// bundled server's format, which [`Profile::traces`] stands for.
+    fn writes_event_trace(&self) -> bool {
+        false
+    }
+
+    /// The receiver of the nodes' log lines, which is always the same instance. Returns `None` if
+    /// the target takes nothing from its logs. Otherwise the caller must pass it every line, because
+    /// the status may depend on them.
+    fn log_observer(&self) -> Option<Arc<dyn LogObserver>> {
+        None
+    }
+
+    /// The fault families that it claims to survive, and those that it opts out of.
+    fn fault_policy(&self) -> FaultPolicy {
+        FaultPolicy::default()
+    }
+
+    /// The faults that its target file defines.
+    fn custom_faults(&self) -> Vec<CustomFault> {
+        Vec::new()
+    }
+
+    /// How soon a healthy majority must serve requests again, if the target file states it.
+    fn liveness_limit(&self) -> Option<Duration> {
+        None
+    }
+
+    /// The findings that a run should look past, each as its signature and a reason.
+    fn known_findings(&self) -> Vec<(String, String)> {
+        Vec::new()
+    }
+
+    /// Whether everything that a node writes during its first boot counts as synced, so that a
+    /// power loss cannot take it.
+    fn syncs_first_boot(&self) -> bool {
+        false
     }
 }
 
@@ -229,6 +298,22 @@ pub trait Probe: Send + Sync {
         Box::pin(std::future::ready(Ok(None)))
     }
 
+    /// Whether [`Self::read_local`] is supported.
+    fn has_local_reads(&self) -> bool {
+        false
+    }
+
+    /// Reads a key from one node's own state, which may be stale. Returns `None` if the key is
+    /// absent there.
+    fn read_local(
+        &self,
+        _node: u32,
+        _key: &str,
+        _deadline: Duration,
+    ) -> BoxFuture<'_, Result<Option<Vec<u8>>, String>> {
+        Box::pin(std::future::ready(Err("the target has no local reads".into())))
+    }
+
     /// Whether the status is derived from observed messages. If so, a node that has just exited may
     /// still appear to respond.
     fn is_overheard(&self) -> bool {
@@ -251,6 +336,25 @@ pub trait MessageObserver: Probe + std::fmt::Debug {
     fn heard(&self, from: u32, body: &serde_json::Value);
 }
 
+/// Derives Raft events and node status from the nodes' logs.
+pub trait LogObserver: Send + Sync {
+    /// Called at each start of a node, after the last line of its previous boot. `is_wiped` says
+    /// that its data was deleted since then.
+    fn node_started(&self, node: u32, is_wiped: bool);
+
+    /// Called for each complete line of a node's log, in order. Returns the line's events.
+    ///
+    /// # Errors
+    /// Returns a message if a pattern matches, but one of its groups cannot be used.
+    fn line(&self, node: u32, line: &str) -> Result<Vec<RaftEvent>, String>;
+
+    /// Each pattern's name and location, with the number of lines that it has matched.
+    fn pattern_matches(&self) -> Vec<(String, u64)>;
+
+    /// The line that set a node's current role, if the status comes from the log.
+    fn role_line(&self, node: u32) -> Option<String>;
+}
+
 /// Sends admin requests directly to the nodes, bypassing the proxies.
 pub trait AdminClient: Send + Sync {
     /// Sends an admin request to a node. After an error, the request may still take effect.
@@ -260,6 +364,37 @@ pub trait AdminClient: Send + Sync {
         wish: AdminRequest,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<(), String>>;
+
+    /// Whether the target has this kind of request. The node in `request` does not matter.
+    fn supports(&self, _request: AdminRequest) -> bool {
+        true
+    }
+
+    /// How a removed node becomes a member again.
+    fn rejoin(&self) -> Rejoin {
+        Rejoin::WithData
+    }
+
+    /// Injects a [`CustomFault`] into a node. Returns the response, as evidence for the report.
+    /// After an error, the fault may still take effect.
+    fn start_fault(
+        &self,
+        name: &str,
+        _node: u32,
+        _deadline: Duration,
+    ) -> BoxFuture<'_, Result<String, String>> {
+        Box::pin(std::future::ready(Err(format!("the target has no fault `{name}`"))))
+    }
+
+    /// Ends a [`CustomFault`] that has a stop request. Returns the response.
+    fn stop_fault(
+        &self,
+        name: &str,
+        _node: u32,
+        _deadline: Duration,
+    ) -> BoxFuture<'_, Result<String, String>> {
+        Box::pin(std::future::ready(Err(format!("the target has no fault `{name}`"))))
+    }
 }
 
 /// The former name of [`run_build`].

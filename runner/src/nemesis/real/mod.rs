@@ -1,41 +1,43 @@
 //! The nemesis for real runs: the backend that uses signals, proxies and admin requests, and the
 //! loop that drives the injector.
-//!
-//! Trigger events come from traces (or status polls if there are no traces), the history, proxy
-//! traffic and the nodes' data folders.
+
+mod sources;
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::future::pending;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use serde_json::json;
 use tokio::sync::{Notify, mpsc, oneshot};
+use whitewater_checker::MILLISECOND;
 use whitewater_disk::LossKind;
-use whitewater_raft::event::Record;
 use whitewater_server::clock::monotonic_ns;
 
 use super::act::{ActiveActs, DesiredState, DirectedLink, DiskFault, ProcessState};
-use super::action::{ANSWER_DEADLINE_NS, Healer};
+use super::action::Healer;
+use super::active_fault::FaultUpdate;
 use super::backend::FaultBackend;
-use super::injector::{FaultUpdate, Injector};
+use super::injector::Injector;
+use super::supervisor::Supervisor;
 use super::trigger::TriggerKind;
-use super::trigger_event::{BurstDetector, PollDetector, TriggerEvent, TriggerEventKind};
-use crate::cluster::{Cluster, FileEvent};
+use super::trigger_event::TriggerEvent;
+use crate::cluster::{Cluster, FileEvent, node_name};
 use crate::observe::{ClusterView, LeaderChange, Observer};
 use crate::proxy::{Network, Rule, TrafficCounters};
-use crate::record::Recorder;
-use crate::tail::Tail;
+use crate::record::{HistoryWriter, Recorder};
 use crate::timing::Timing;
-use whitewater_processes::{ClockChange, ClockReading};
-use whitewater_target::{AdminClient, AdminRequest};
+use sources::{TriggerSources, next_file_event};
+use whitewater_processes::{Child, ClockChange, ClockReading};
+use whitewater_target::{AdminClient, AdminRequest, CustomFault, Rejoin};
 
 const SLEEP_MIN: Duration = Duration::from_millis(1);
 /// How often to poll for events while a trigger is armed.
 const WATCH_NS: u64 = 2_000_000;
 /// How often to poll if nothing is scheduled.
 const IDLE_NS: u64 = 1_000_000_000;
+/// How often to look for nodes that have failed.
+const SUPERVISE_EVERY: Duration = Duration::from_millis(50);
 
 /// The real cluster and its active faults. Dropping it heals everything that can be healed without
 /// waiting.
@@ -44,7 +46,7 @@ pub(crate) struct RealBackend {
     network: Arc<Network>,
     operator: Option<Arc<dyn AdminClient>>,
     observer: Arc<Observer>,
-    timing: Timing,
+    timing: Mutex<Timing>,
     in_force: Mutex<ActiveActs>,
     /// Signals the nemesis to heal its faults and stop.
     stop_requested: Notify,
@@ -59,27 +61,65 @@ impl RealBackend {
         timing: Timing,
     ) -> Self {
         let (in_force, stop_requested) = (Mutex::default(), Notify::new());
+        let timing = Mutex::new(timing);
         Self { cluster, network, operator, observer, timing, in_force, stop_requested }
+    }
+
+    /// Replaces the timing from which time limits are derived.
+    pub(crate) fn set_timing(&self, timing: Timing) {
+        *self.timing.lock().unwrap_or_else(PoisonError::into_inner) = timing;
+    }
+
+    /// Restarts nodes that crash or panic, until it is cancelled.
+    pub(crate) async fn supervise(&self, mut recorder: Recorder) {
+        let (mut supervisor, mut backend) = (Supervisor::default(), self);
+        loop {
+            let restarted = supervisor.step(&mut backend, &mut self.in_force());
+            for (node, reason) in restarted {
+                recorder.nemesis("restart", json!({ "node": node_name(node), "reason": reason }));
+            }
+            tokio::time::sleep(SUPERVISE_EVERY).await;
+        }
+    }
+
+    /// Makes a node the leader, and returns whether that worked.
+    pub(crate) async fn transfer_to(&self, node: u32) -> bool {
+        let mut backend = self;
+        let timing = backend.timing();
+        let end_ns = monotonic_ns() + 2 * timing.admin_answers_within_ms() * MILLISECOND;
+        let mut asked = None;
+        while monotonic_ns() < end_ns {
+            match backend.view().leader(monotonic_ns()) {
+                Some((leader, _)) if leader == node => return true,
+                Some((leader, _)) if asked.replace(leader) != Some(leader) => {
+                    // The status shows the result.
+                    drop(backend.send_admin_request(leader, AdminRequest::Transfer(Some(node))));
+                }
+                _ => {}
+            }
+            sleep_until(monotonic_ns() + WATCH_NS).await;
+        }
+        false
     }
 
     /// Runs the nemesis until the plan is finished. If this is cancelled, faults stay active until
     /// [`RealBackend::heal`] is called or the value is dropped.
     pub(crate) async fn run(
         &self,
-        mut injector: Injector,
+        injector: &mut Injector,
         recorder: &Recorder,
         traces: &Path,
         news: &mpsc::UnboundedSender<FaultUpdate>,
     ) {
         let mut backend = self;
-        let mut sources: Option<EventSources<'_>> = None;
+        let mut sources: Option<TriggerSources<'_>> = None;
         let mut files: Option<mpsc::UnboundedReceiver<FileEvent>> = None;
         let mut file_event: Option<TriggerEvent> = None;
         while !injector.is_over() {
             // Handle a file event immediately, without polling the other sources first.
             let moments = match file_event.take() {
                 Some(moment) => vec![moment],
-                None => sources.as_mut().map_or_else(Vec::new, EventSources::news),
+                None => sources.as_mut().map_or_else(Vec::new, TriggerSources::news),
             };
             for moment in moments {
                 injector.on_event(monotonic_ns(), &moment);
@@ -90,7 +130,9 @@ impl RealBackend {
             if awaited.is_empty() {
                 (sources, files) = (None, None);
             } else {
-                sources.get_or_insert_with(|| EventSources::from_now(self, recorder, traces));
+                sources.get_or_insert_with(|| {
+                    TriggerSources::from_now(&self.observer, &self.network, recorder, traces)
+                });
                 if files.is_none() && awaited.iter().any(|on| on.is_file_event()) {
                     files = self.cluster.watch_files().ok();
                 }
@@ -134,16 +176,18 @@ impl RealBackend {
         }
     }
 
-    /// Whether so many servers have exited on their own that no majority is left. Nodes that a
-    /// fault killed do not count, because they will be restarted.
+    /// Whether so many servers have failed for good that no majority is left. Nodes that a fault or
+    /// the supervisor will restart do not count.
     pub(crate) fn has_lost_majority(&self) -> bool {
         let in_force = self.in_force();
         let has_ended = |node: &u32| {
             let child = self.cluster.child(*node);
-            let is_restart_pending = in_force.deferred_restarts.contains(node);
-            in_force.desired_state(*node) == DesiredState::Up
+            let is_restart_pending =
+                in_force.deferred_restarts.contains(node) || self.cluster.failure(*node).is_some();
+            let is_abandoned = in_force.desired_state(*node) == DesiredState::Up
                 && !is_restart_pending
-                && child.is_some_and(|child| !child.is_alive())
+                && child.is_some_and(|child| !child.is_alive());
+            is_abandoned || in_force.given_up.contains(node)
         };
         let ended = self.cluster.numbers().filter(has_ended).count();
         ended * 2 >= self.cluster.numbers().count()
@@ -188,8 +232,20 @@ impl FaultBackend for &RealBackend {
         self.observer.leaders_since(since_ns)
     }
 
+    fn acknowledged_writes(&self) -> BTreeMap<u32, u64> {
+        self.cluster.recorder().acknowledged_writes()
+    }
+
     fn process(&self, node: u32) -> ProcessState {
         self.cluster.process(node)
+    }
+
+    fn failure(&self, node: u32) -> Option<String> {
+        self.cluster.failure(node)
+    }
+
+    fn expect_exit(&mut self, node: u32) {
+        self.cluster.child(node).iter().for_each(Child::expect_exit);
     }
 
     fn kill(&mut self, node: u32, at_once: bool) -> Result<(), String> {
@@ -208,7 +264,7 @@ impl FaultBackend for &RealBackend {
     }
 
     fn timing(&self) -> Timing {
-        self.timing
+        *self.timing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn pause(&mut self, node: u32) -> Result<(), String> {
@@ -281,8 +337,8 @@ impl FaultBackend for &RealBackend {
     ) -> oneshot::Receiver<Result<(), String>> {
         let (waiting, answer) = oneshot::channel();
         let operator = self.operator.clone();
+        let deadline = Duration::from_millis(self.timing().admin_answers_within_ms());
         tokio::spawn(async move {
-            let deadline = Duration::from_nanos(ANSWER_DEADLINE_NS);
             // The caller may have stopped waiting.
             let _ = waiting.send(match operator {
                 Some(operator) => operator.ask(node, request, deadline).await,
@@ -291,94 +347,42 @@ impl FaultBackend for &RealBackend {
         });
         answer
     }
-}
 
-/// The sources of trigger events.
-struct EventSources<'a> {
-    field: &'a RealBackend,
-    recorder: &'a Recorder,
-    traces: TraceTail,
-    polls: PollDetector,
-    traffic: BurstDetector,
-    /// The bytes sent between each pair of nodes as of the last poll.
-    sent: BTreeMap<(u32, u32), u64>,
-}
-
-impl<'a> EventSources<'a> {
-    /// Starts collecting events from now on.
-    fn from_now(field: &'a RealBackend, recorder: &'a Recorder, traces: &Path) -> Self {
-        recorder.take_served();
-        Self {
-            field,
-            recorder,
-            traces: TraceTail::from_now(traces),
-            polls: PollDetector::since(monotonic_ns()),
-            traffic: BurstDetector::default(),
-            sent: field.network.sent(),
-        }
+    fn rejoin(&self) -> Rejoin {
+        self.operator.as_ref().map_or(Rejoin::WithData, |operator| operator.rejoin())
     }
 
-    /// The events since the last call, except file events.
-    fn news(&mut self) -> Vec<TriggerEvent> {
-        let observer = &self.field.observer;
-        // If nodes write traces, polls would only report the same events later.
-        let mut moments = match self.traces.files.is_empty() {
-            false => self.traces.read(),
-            true => {
-                self.polls.new_events(&observer.view(), &observer.leaders_since(self.polls.led_ns))
+    fn custom_fault(&self, name: &str) -> Option<CustomFault> {
+        self.cluster.target().custom_faults().into_iter().find(|fault| fault.name == name)
+    }
+
+    fn switch_custom_fault(
+        &mut self,
+        node: u32,
+        fault: &CustomFault,
+        is_start: bool,
+    ) -> oneshot::Receiver<Result<String, String>> {
+        let (waiting, answer) = oneshot::channel();
+        let Some(operator) = self.operator.clone() else { return answer };
+        let (cluster, fault) = (self.cluster.clone(), fault.clone());
+        let deadline = Duration::from_millis(self.timing().settles_within_ms());
+        if is_start && fault.may_exit {
+            cluster.allow_exit(node, &fault.name);
+        }
+        tokio::spawn(async move {
+            let response = match (is_start, fault.has_stop) {
+                (true, _) => operator.start_fault(&fault.name, node, deadline).await,
+                (false, true) => operator.stop_fault(&fault.name, node, deadline).await,
+                (false, false) => Ok(String::new()),
+            };
+            // A failpoint that could not be switched off stays armed until the next restart.
+            if !is_start && fault.may_exit && fault.has_stop && response.is_ok() {
+                cluster.forbid_exit(node);
             }
-        };
-        moments.extend(self.recorder.take_served().as_ref().and_then(TriggerEvent::from_client));
-        let now_ns = monotonic_ns();
-        for (way, bytes) in self.field.network.sent() {
-            let before = self.sent.insert(way, bytes).unwrap_or(bytes);
-            moments.extend(self.traffic.record(now_ns, way, bytes - before));
-        }
-        moments
-    }
-}
-
-/// Waits for a file event. Never returns if files are not being watched.
-async fn next_file_event(files: &mut Option<mpsc::UnboundedReceiver<FileEvent>>) -> TriggerEvent {
-    let file_event = match files {
-        Some(files) => files.recv().await,
-        None => None,
-    };
-    match file_event {
-        Some(FileEvent { at_ns, node, change: Some(change), name }) => {
-            TriggerEvent::new(at_ns, node, TriggerEventKind::FileChanged(change, name))
-        }
-        _ => pending().await,
-    }
-}
-
-/// Follows the trace files of a run.
-#[derive(Debug)]
-struct TraceTail {
-    files: Vec<Tail>,
-}
-
-impl TraceTail {
-    /// Starts at the current end of each file in the folder.
-    fn from_now(folder: &Path) -> Self {
-        let entries = fs::read_dir(folder).into_iter().flatten().flatten();
-        let files = entries.map(|entry| {
-            Tail::from_offset(entry.path(), entry.metadata().map_or(0, |it| it.len()))
+            // The caller may have stopped waiting.
+            let _ = waiting.send(response);
         });
-        Self { files: files.collect() }
-    }
-
-    /// The events written since the last call, in time order. A file that cannot be read is retried
-    /// next time.
-    fn read(&mut self) -> Vec<TriggerEvent> {
-        let mut records: Vec<Record> = Vec::new();
-        for file in &mut self.files {
-            let bytes = file.read_new_lines().unwrap_or_default();
-            let lines = bytes.split(|byte| *byte == b'\n');
-            records.extend(lines.filter_map(|line| serde_json::from_slice(line).ok()));
-        }
-        records.sort_by_key(|record| record.time_ns);
-        records.iter().filter_map(TriggerEvent::from_trace).collect()
+        answer
     }
 }
 

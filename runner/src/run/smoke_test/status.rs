@@ -1,4 +1,4 @@
-//! Smoke-tests the status source: the leader, the terms and the election time.
+//! Smoke-tests the status source: the leader, the terms, the election time and the state hashes.
 
 use std::time::Duration;
 
@@ -51,6 +51,7 @@ impl SmokeTest<'_> {
             ),
             (true, Some((leader, _))) => {
                 self.facts.good("leader", format!("{reported}; the leader is n{leader}"));
+                self.report_role_lines();
                 self.report_followers().await;
             }
             (true, None) => self.facts.wrong(
@@ -63,11 +64,21 @@ impl SmokeTest<'_> {
         }
     }
 
+    /// Shows which log line set each node's role, if the status comes from the logs.
+    fn report_role_lines(&mut self) {
+        let Some(logs) = self.stage.target.log_observer() else { return };
+        for node in &self.nodes {
+            if let Some(line) = logs.role_line(*node) {
+                self.facts.good(format!("role of n{node}"), format!("set by the line: {line}"));
+            }
+        }
+    }
+
     /// Measures the time to elect a new leader after a kill, and compares it with `[times]
     /// election`.
     pub(super) async fn report_election(&mut self, killed: u32, start: Instant) {
         let other = |it: &Self| it.leader().filter(|leader| *leader != killed);
-        self.wait(self.patience(), |it| other(it).is_some()).await;
+        self.wait("a new leader", self.patience(), |it| other(it).is_some()).await;
         let Some(leader) = other(self) else { return };
         let (took, configured) = (start.elapsed(), self.stage.profile.manner.election);
         let what = format!("a new leader after kill -9 of n{killed}");
@@ -78,9 +89,49 @@ impl SmokeTest<'_> {
                 what,
                 format!("{seen}, but `[times] election` is {} ms", configured.as_millis()),
                 format!(
-                    "[times]: set election = \"{}\", because fault durations are derived from it",
+                    "[times]: set election = \"{}\", because timeouts are derived from it",
                     written(took)
                 ),
+            ),
+        }
+    }
+
+    /// Tests that all nodes report the same state hash, if the target file has `[state.*]`.
+    pub(super) async fn report_states(&mut self) {
+        let Some(_) = self.stage.target.place_of("state") else { return };
+        let states = self.stage.observer.states(&self.nodes).await;
+        let said =
+            states.iter().map(|(node, state)| format!("n{node} {} at {}", state.hash, state.at));
+        let said = said.collect::<Vec<_>>().join(", ");
+        let mut places = states.values().map(|state| state.at);
+        let first = places.next();
+        let is_one_place = places.all(|at| Some(at) == first);
+        let is_same = states.values().zip(states.values().skip(1)).all(|(one, other)| one == other);
+        let what = "state hashes";
+        match (states.len() == self.nodes.len(), is_one_place, is_same) {
+            (true, _, true) => self.facts.good(what, said),
+            (false, _, _) => self.facts.wrong(
+                what,
+                if said.is_empty() {
+                    "no node reported one".to_owned()
+                } else {
+                    format!("only {said}")
+                },
+                "[state.…]: check the request, and that `hash` and `at` match the response",
+            ),
+            (_, true, false) => self.facts.wrong(
+                what,
+                format!("{said}; they differ although no writes are in progress"),
+                "[state.…] hash: it must be equal on nodes that have applied the same entries",
+            ),
+            (_, false, false) => self.facts.limited(
+                what,
+                format!(
+                    "{said}; the nodes were never at the same index, so the hashes cannot be \
+                     compared"
+                ),
+                "[state.…] at: it must extract the applied index, which does not change while \
+                 the cluster is idle",
             ),
         }
     }
@@ -91,7 +142,8 @@ impl SmokeTest<'_> {
         let tells = self.stage.profile.tells;
         let is_healthy =
             |view: &ClusterView| view.is_healthy(self.nodes.len(), tells, monotonic_ns());
-        self.wait(self.elections(), |it| is_healthy(&it.stage.observer.view())).await;
+        let what = "all nodes to report the same leader and term";
+        self.wait(what, self.elections(), |it| is_healthy(&it.stage.observer.view())).await;
         let view = self.stage.observer.view();
         let now_ns = monotonic_ns();
         if is_healthy(&view) {
