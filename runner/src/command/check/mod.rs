@@ -64,9 +64,7 @@ pub(crate) fn run(arguments: &CheckArguments) -> anyhow::Result<Exit> {
         return Err(usage(format!("--write needs a run; a history file has no {RUN}")));
     }
     if is_history && arguments.events.is_some() {
-        return Err(usage(
-            "--events needs a run; a history file has no events",
-        ));
+        return Err(usage("--events needs a run; a history file has no events"));
     }
     if !is_history && !arguments.assumptions().is_empty() {
         return Err(usage(format!(
