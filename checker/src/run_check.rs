@@ -385,8 +385,8 @@ pub fn is_partial(analysis: &Analysis) -> bool {
 pub fn check_names() -> Vec<String> {
     let events = (EventSources::default(), std::iter::empty());
     let options = Options { canary: true, ..Options::default() };
-    let judged = check_all(Observed::default(), events, 0, |_| Ok(BTreeMap::new()), &options);
-    let checks = judged.map(|(analysis, _)| analysis.checks).unwrap_or_default();
+    let checked = check_all(Observed::default(), events, 0, |_| Ok(BTreeMap::new()), &options);
+    let checks = checked.map(|(analysis, _)| analysis.checks).unwrap_or_default();
     let of_history = crate::history_check::HEADING.name.to_owned();
     std::iter::once(of_history).chain(checks.into_iter().map(|check| check.name)).collect()
 }

@@ -1,5 +1,5 @@
 //! Compares the nodes' states at the end of a run by reading every key from each node's own state.
-//! This stands in for a state hash, which many servers do not have.
+//! This replaces a state hash, which many servers do not have.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};

@@ -1,4 +1,4 @@
-//! Tracks a node through the events of a third-party server, which tell only part of the story.
+//! Tracks the state of a node through the incomplete events of a third-party server.
 //!
 //! Without guarantees, the tracked term and indexes are lower bounds that hold within one boot. If
 //! the source is durable, what was on disk also carries over to the next boot. If it is complete,

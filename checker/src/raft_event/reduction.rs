@@ -102,7 +102,7 @@ fn storage(record: &EventRecord) -> Option<RaftEvent> {
     let RaftEvent { term, peer, index, entry_term, state_hash, last_index, last_term, .. } = *full;
     let of_entry = RaftEvent { index, entry_term, ..RaftEvent::new(full.kind) };
     let of_vote = RaftEvent { term, last_index, last_term, ..RaftEvent::new(full.kind) };
-    // Equal logs have equal chains, so a chain can stand in for the hash of its last entry.
+    // Equal logs have equal chains, so a chain can replace the hash of its last entry.
     let RaftEvent { first_index, first_term, chain: hash, .. } = *full;
     Some(match full.kind {
         EventKind::Boot => {

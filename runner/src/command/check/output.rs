@@ -28,12 +28,12 @@ pub(super) struct Outcome {
 }
 
 pub(crate) fn checks(analysis: &Analysis) -> Value {
-    let told = |check: &CheckResult| {
-        let mut told = json!(check);
-        told["verdict"] = json!(check.verdict);
-        told
+    let to_json = |check: &CheckResult| {
+        let mut object = json!(check);
+        object["verdict"] = json!(check.verdict);
+        object
     };
-    analysis.checks.iter().map(told).collect()
+    analysis.checks.iter().map(to_json).collect()
 }
 
 /// How many kinds of finding are shown in full. The others get only their headline. Findings
@@ -53,7 +53,7 @@ impl Outcome {
         let Outcome { analysis, report, .. } = self;
         let findings = analysis.checks.iter().flat_map(|check| &check.findings);
         let witness = findings.filter_map(|finding| finding.witness.as_ref()).next();
-        let mut told = json!({
+        let mut object = json!({
             "operations": report.operations, "keys": report.keys, "parse_ms": report.parse_ms,
             "check_ms": report.check_ms, "format": report.format, "model": report.model,
             "undecided": report.undecided, "keys_by_method": report.keys_by_method,
@@ -62,17 +62,17 @@ impl Outcome {
             "witness": witness.map_or(&[][..], |witness| &witness.operations),
         });
         if let Some(run) = &self.run {
-            told["run"] = json!(run);
-            told["recorded"] = self.recorded.as_ref().map_or(Value::Null, |[then, now]| {
-                let mut told = json!(then);
-                told["now"] = json!(now);
-                told
+            object["run"] = json!(run);
+            object["recorded"] = self.recorded.as_ref().map_or(Value::Null, |[then, now]| {
+                let mut object = json!(then);
+                object["now"] = json!(now);
+                object
             });
         }
         if !self.objectives.is_empty() {
-            told["objectives"] = json!(self.objectives);
+            object["objectives"] = json!(self.objectives);
         }
-        told
+        object
     }
 
     /// The result as text. If `is_verbose`, it includes every check, every finding, and the
@@ -99,25 +99,26 @@ impl Outcome {
 
 fn findings(analysis: &Analysis, is_verbose: bool) -> String {
     // Group the findings by check and anomaly. Groups are ordered by their most important finding.
-    let told = ranking::in_display_order(analysis).into_iter();
+    let ordered = ranking::in_display_order(analysis).into_iter();
     let is_own = |found: &Found<'_>| is_verbose || ranking::cause(analysis, found.1).is_none();
-    let (told, consequences): (Vec<_>, Vec<_>) = told.partition(is_own);
-    let kinds = group_by_key(told.into_iter().map(|found| (ranking::full_signature(found), found)));
+    let (ordered, consequences): (Vec<_>, Vec<_>) = ordered.partition(is_own);
+    let kinds =
+        group_by_key(ordered.into_iter().map(|found| (ranking::full_signature(found), found)));
     let (mut text, mut hidden) = (String::new(), 0);
     for (place, (_, kind)) in kinds.iter().enumerate() {
         if is_verbose {
             text.extend(kind.iter().map(|found| in_full(*found, true) + "\n"));
             continue;
         }
-        let is_told = place < KINDS_MAX;
-        text += &if is_told { in_full(kind[0], false) } else { headline(kind[0]) };
+        let is_shown_in_full = place < KINDS_MAX;
+        text += &if is_shown_in_full { in_full(kind[0], false) } else { headline(kind[0]) };
         let is_cause = |it: Found<'_>| kind.iter().any(|own| std::ptr::eq(own.1, it.1));
         let follow =
             consequences.iter().filter(|it| ranking::cause(analysis, it.1).is_some_and(is_cause));
         let follow = group_by_key(follow.map(|(_, it)| (&it.headline, ())));
         text.extend(follow.iter().map(|(headline, _)| format!("  consequence: {headline}\n")));
         text += &(more_of_kind(&kind[1..]) + "\n");
-        hidden += kind.len() - usize::from(is_told);
+        hidden += kind.len() - usize::from(is_shown_in_full);
     }
     let listed = kinds.iter().flat_map(|(_, kind)| kind);
     match analysis.findings_total() - (listed.clone().count() + consequences.len()) as u64 {

@@ -122,10 +122,10 @@ fn the_follower_of_the_trigger_is_chosen() {
 
 #[test]
 fn overlapping_faults_hit_different_nodes_while_a_majority_is_healthy() {
-    let is_hit_twice = |struck: &[u32]| {
-        let roster = Roster { faulted: struck.to_vec(), ..roster(5) };
+    let is_hit_twice = |faulted: &[u32]| {
+        let roster = Roster { faulted: faulted.to_vec(), ..roster(5) };
         (0..20).any(|pick| {
-            struck.contains(&resolve("pause-follower", &roster, pick).unwrap().nodes[0])
+            faulted.contains(&resolve("pause-follower", &roster, pick).unwrap().nodes[0])
         })
     };
     assert!(!is_hit_twice(&[1]) && is_hit_twice(&[1, 3]));
@@ -135,9 +135,9 @@ fn overlapping_faults_hit_different_nodes_while_a_majority_is_healthy() {
 fn link_faults_affect_both_directions_of_one_node_only() {
     for fault in LINK.faults {
         let resolved = resolve(fault.slug, &roster(3), 1).unwrap();
-        let (ways, struck) = (resolved.acts[0].links(), Endpoint::Node(resolved.nodes[0]));
+        let (ways, victim) = (resolved.acts[0].links(), Endpoint::Node(resolved.nodes[0]));
         assert_eq!(ways.len(), 4);
-        assert!(ways.iter().all(|(from, to)| *from == struck || *to == struck));
+        assert!(ways.iter().all(|(from, to)| *from == victim || *to == victim));
     }
 }
 
