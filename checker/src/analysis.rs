@@ -3,6 +3,9 @@
 
 use serde::{Deserialize, Deserializer, Serialize};
 
+use crate::txn::carried;
+use crate::txn::cycle::Cycle;
+use crate::txn::level::Levels;
 use crate::verdict::Verdict;
 
 /// The `f` of the nemesis event in a witness file that lists the operations that form the proof.
@@ -150,6 +153,7 @@ pub struct CheckResult {
     pub verdict: Verdict,
     /// The amount of data examined, such as `1,204 keys, 61,233 operations, 0 undecided, 12 ms`. If
     /// the check was not exercised, the reason.
+    #[serde(flatten, with = "carried::summary")]
     pub summary: String,
     /// If the check was not exercised, the kind of run that would exercise it, such as `a run with
     /// --faults kill`.
@@ -163,6 +167,11 @@ pub struct CheckResult {
 }
 
 impl CheckResult {
+    /// For the isolation check: the levels that hold, are violated or are undecided.
+    pub fn levels(&self) -> Option<Levels> {
+        Levels::from_summary(&self.summary)
+    }
+
     /// The result of a check that had nothing to examine. `why` is the reason, and `exercise`
     /// describes a run that would exercise the check.
     pub fn not_exercised(name: &str, title: &str, why: &str, exercise: &str) -> CheckResult {
@@ -251,7 +260,9 @@ pub struct Finding {
     pub until_ns: Option<u64>,
     /// The affected nodes, such as `n1`.
     pub nodes: Vec<String>,
-    /// The recorded lines that support the finding, if any.
+    /// The recorded lines that support the finding, if any. An isolation anomaly has one line that
+    /// is not for display; [`Finding::cycle`] decodes it.
+    #[serde(flatten, with = "carried::evidence")]
     pub evidence: Vec<String>,
     /// The smallest failing set of operations.
     pub witness: Option<Witness>,
@@ -264,6 +275,11 @@ pub struct Finding {
 }
 
 impl Finding {
+    /// For an isolation anomaly: its transactions and the dependencies between them.
+    pub fn cycle(&self) -> Option<Cycle> {
+        self.evidence.iter().find_map(|line| carried::cycle_in(line))
+    }
+
     /// A finding with only a class, a headline and an explanation.
     pub(crate) fn new(anomaly: &str, headline: &str, explanation: String) -> Finding {
         let (anomaly, headline) = (anomaly.to_owned(), headline.to_owned());

@@ -9,11 +9,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::analysis::{Analysis, CheckResult, CheckState, Finding, Heading, KeyReport};
 use crate::error::CheckError;
-use crate::history::{self, Function, History, Operation, Outcome, Source, Value};
+use crate::history::{self, Function, History, Operation, OperationKind, Outcome, Source, Value};
 use crate::numbers::grouped;
 use crate::object::ModelKind;
 use crate::options::Options;
 use crate::target::{Guarantees, Reads};
+use crate::txn::{self, Level};
 use crate::verdict::Verdict;
 use crate::{linear, notes, object, version_check};
 
@@ -102,11 +103,27 @@ fn analyze_history(
     source: &Source,
     options: &Options,
 ) -> Result<(Analysis, HistoryReport), CheckError> {
-    let (check, report) = linearizability(name, source, None, options)?;
+    refuse_custom_operations(name, &source.history)?;
+    let (check, report) = check_guarantee(Guarantees::default(), name, source, None, options)?;
     let mut checks = vec![check, acknowledged(&source.history)];
+    checks.extend(txn::check(name, &source.history, Level::default(), options)?);
     checks.extend(version_check::check(&source.history));
     checks.extend(options.canary.then(canary));
     Ok((Analysis::from_checks(checks), report))
+}
+
+fn refuse_custom_operations(name: &str, history: &History) -> Result<(), CheckError> {
+    if !history.has(OperationKind::Custom) {
+        return Ok(());
+    }
+    let is_custom = |operation: &&Operation| operation.kind() == OperationKind::Custom;
+    let Some(operation) = history.operations.iter().find(is_custom) else { return Ok(()) };
+    let message = format!(
+        "`{}` is an operation of a custom model, which only the test that recorded this history \
+         has. Run that test to check it",
+        history.operation_name(operation)
+    );
+    Err(CheckError::Model { file: name.to_owned(), line: history.line(operation.invoked), message })
 }
 
 /// Requires at least one operation that observed the state. Without one, every order is valid and a
@@ -151,7 +168,7 @@ pub(crate) fn in_pool<R: Send>(options: &Options, run: impl FnOnce() -> R + Send
 }
 
 /// Checks linearizability to the extent that the target guarantees it. `traces` looks up what
-/// happened to an operation's command.
+/// happened to an operation's command. Transactions and custom operations are left out.
 pub(crate) fn check_guarantee(
     promised: Guarantees,
     name: &str,
@@ -159,6 +176,15 @@ pub(crate) fn check_guarantee(
     traces: Option<&linear::Traces<'_>>,
     options: &Options,
 ) -> Result<(CheckResult, HistoryReport), CheckError> {
+    if !source.history.is_single_key() {
+        let (history, from) = source.history.single_key_part();
+        let traces = |operation: u32| traces?(from[operation as usize]);
+        let part = Source { history, ..*source };
+        let (check, report) = check_guarantee(promised, name, &part, Some(&traces), options)?;
+        let why = "the history has no single-key operations";
+        let skipped = HEADING.not_exercised(why, "a single-key workload, such as register");
+        return Ok((if from.is_empty() { skipped } else { check }, report));
+    }
     if promised.reads == Reads::Linearizable {
         return linearizability(name, source, traces, options);
     }

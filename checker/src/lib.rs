@@ -81,6 +81,7 @@ mod spans;
 pub mod starvation;
 pub mod statistics;
 pub mod target;
+pub mod txn;
 pub mod verdict;
 pub mod version;
 mod version_check;

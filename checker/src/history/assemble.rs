@@ -2,7 +2,7 @@
 //!
 //! Chunks arrive in file order. Events that a correct client cannot have recorded are errors: a
 //! completion without an invocation, a second completion, two open operations in one process, or an
-//! event of a process after its `info`.
+//! event of a process after its `info`. Only transactions may follow an `info`, as Elle allows.
 //!
 //! # Order of events
 //!
@@ -20,8 +20,8 @@
 use std::collections::{HashMap, HashSet};
 
 use super::entry::{KeyEvidence, KeyLayout, is_acknowledgement};
-use super::line::{Chunk, CompactEvent, InitialValue, LineError, NONE};
-use super::operation::{Function, NEVER, NEVER_NS, NO_NODE, Operation, Outcome};
+use super::line::{Chunk, CompactEvent, InitialValue, LineError, NO_KEY, NONE};
+use super::operation::{Function, NEVER, NEVER_NS, NO_NODE, Operation, OperationKind, Outcome};
 use super::replies::{AmbiguousReplies, as_addition};
 use super::value::Value;
 use super::{Command, History};
@@ -127,16 +127,24 @@ impl Assembler {
             Some(place) => values[place as usize],
             None => value,
         };
+        let lists = self.history.steps.lists();
+        self.history.steps.absorb(&chunk.steps, &keys, translated);
+        let second = |raw: &CompactEvent| match (raw.operation_kind(), raw.second.number()) {
+            (OperationKind::Transaction, Some(list)) => {
+                Value::direct(u64::from(lists + list)).unwrap_or(Value::UNTOLD)
+            }
+            _ => translated(raw.second),
+        };
         let mut commands = chunk.commands.iter().peekable();
         let base = self.base as u32;
         for (number, raw) in chunk.events.iter().enumerate() {
             let event = CompactEvent {
                 position: base + raw.position,
                 line: base + raw.line,
-                key: keys[raw.key as usize],
+                key: keys.get(raw.key as usize).copied().unwrap_or(NO_KEY),
                 node: nodes.get(usize::from(raw.node)).copied().unwrap_or(NO_NODE),
                 value: translated(raw.value),
-                second: translated(raw.second),
+                second: second(raw),
                 saw: translated(raw.saw),
                 ..*raw
             };
@@ -174,6 +182,10 @@ impl Assembler {
         let file = || self.file.clone();
         if self.base + u64::from(chunk.positions) > EVENTS_MAX {
             return Err(CheckError::TooLarge { file: file(), what: "events", limit: EVENTS_MAX });
+        }
+        if self.history.steps.size() + chunk.steps.size() >= EVENTS_MAX {
+            let what = "steps or list elements in transactions";
+            return Err(CheckError::TooLarge { file: file(), what, limit: EVENTS_MAX });
         }
         match chunk.nemesis.iter().find_map(|(_, event)| newer(event)) {
             Some(newer) => Err(CheckError::Newer { file: file(), newer }),
@@ -378,6 +390,9 @@ impl Assembler {
         let doing = self.state(event.process);
         match *doing {
             ProcessState::Unknown | ProcessState::Idle(_) => *doing = ProcessState::Open(number),
+            ProcessState::Retired(_) if event.operation_kind() == OperationKind::Transaction => {
+                *doing = ProcessState::Open(number);
+            }
             doing => return Err(self.out_of_turn(event, doing)),
         }
         self.has_drain |= event.function == Function::Drain;
@@ -391,7 +406,7 @@ impl Assembler {
             key: event.key,
             value: event.value,
             second: event.second,
-            saw: Value::UNTOLD,
+            saw: event.operation_kind().marker(),
             term: event.term,
             node: event.node,
             function: event.function,
@@ -412,6 +427,9 @@ impl Assembler {
             _ => ProcessState::Idle(number),
         };
         let operation = &mut self.history.operations[number as usize];
+        if !operation.is_single_key() || event.operation_kind() != OperationKind::SingleKey {
+            return self.end_other(event, number);
+        }
         if operation.function != event.function || operation.key != event.key {
             let message = self.mismatch(event, number);
             return Err(self.error_at(event, message));
@@ -430,6 +448,35 @@ impl Assembler {
             self.take_completion_value(number, event);
         }
         self.history.ambiguities.errors.extend(event.error_answer.map(|answer| (number, answer)));
+        Ok(number)
+    }
+
+    /// Completes a transaction or a custom operation.
+    fn end_other(&mut self, event: &CompactEvent, number: u32) -> Result<u32, CheckError> {
+        let operation = self.history[number];
+        let is_same = match operation.kind() {
+            kind if kind != event.operation_kind() => false,
+            OperationKind::Transaction => {
+                event.kind != EventType::Ok
+                    || self.history.steps.is_same_request(operation.second, event.second)
+            }
+            _ => operation.key == event.key,
+        };
+        if !is_same {
+            let message = format!(
+                "process {} completes another operation than the {} that it invoked at line {}. \
+                 A completion must repeat the keys and the written values of its invocation",
+                event.process,
+                self.history.operation_name(&operation),
+                self.history.line(operation.invoked),
+            );
+            return Err(self.error_at(event, message));
+        }
+        let operation = &mut self.history.operations[number as usize];
+        complete(operation, event, false);
+        if event.kind == EventType::Ok {
+            (operation.value, operation.second) = (event.value, event.second);
+        }
         Ok(number)
     }
 

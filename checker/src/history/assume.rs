@@ -174,9 +174,10 @@ impl History {
     fn replace_with_null(&mut self, absent: &Json) {
         use Function::{Cas, Dequeue, Read, Write};
         let absent = self.values.intern(absent);
+        self.steps.replace_with_null(absent);
         let operations = self.operations.iter_mut();
         let values = operations
-            .filter(|it| matches!(it.function, Read | Write | Cas | Dequeue))
+            .filter(|it| matches!(it.function, Read | Write | Cas | Dequeue) && it.is_single_key())
             .flat_map(|it| [&mut it.value, &mut it.second, &mut it.saw]);
         for value in values.chain(&mut self.initial).filter(|value| **value == absent) {
             *value = Value::NIL;
@@ -202,10 +203,14 @@ impl History {
         }
     }
 
+    fn has_only_locks(&self) -> bool {
+        self.is_single_key() && self.census().has_only(&[Function::Acquire, Function::Release])
+    }
+
     /// Gives each lock name its own key. A release without a value refers to the lock that its
     /// process acquired last.
     fn key_locks_by_value(&mut self) {
-        if !self.census().has_only(&[Function::Acquire, Function::Release]) {
+        if !self.has_only_locks() {
             return;
         }
         let mut keys = Interner::default();
@@ -224,7 +229,7 @@ impl History {
     }
 
     fn merge_locks(&mut self) {
-        if !self.census().has_only(&[Function::Acquire, Function::Release]) {
+        if !self.has_only_locks() {
             return;
         }
         let mut keys = Interner::default();

@@ -78,6 +78,47 @@ impl History {
     }
 }
 
+impl History {
+    /// Whether a transaction uses each key. Single-key operations on such a key are checked as
+    /// transactions with one step.
+    pub(crate) fn transaction_keys(&self) -> Vec<bool> {
+        let mut is_used = vec![false; self.keys()];
+        let steps = self.operations.iter().flat_map(|operation| self.steps(operation));
+        steps.for_each(|step| is_used[step.key as usize] = true);
+        is_used
+    }
+
+    /// The history that the linearizability check sees: the single-key operations on keys that no
+    /// transaction uses. Also returns the original index of each operation.
+    pub(crate) fn single_key_part(&self) -> (History, Vec<u32>) {
+        let is_taken = self.transaction_keys();
+        let is_kept = |it: &Operation| it.is_single_key() && !is_taken[it.key as usize];
+        let from: Vec<u32> =
+            (0..self.operations.len() as u32).filter(|&index| is_kept(&self[index])).collect();
+        if from.is_empty() {
+            return (History::default(), from);
+        }
+        let (mut keys, mut initial) = (Interner::default(), Vec::new());
+        let operations = from.iter().map(|&index| {
+            let key = keys.intern(self.key(self[index].key));
+            initial.resize(keys.len(), self.initial(self[index].key));
+            Operation { key, ..self[index] }
+        });
+        let operations = operations.collect();
+        let mut part = History { operations, keys, initial, ..self.clone() };
+        let is_there = |index: &u32| from.binary_search(index).is_ok();
+        part.commands.retain(|command| is_there(&command.operation));
+        part.unexplained_cas_failures.retain(is_there);
+        part.ambiguities.errors.retain(|(index, _)| is_there(index));
+        part.ambiguities.requested.retain(|(index, _)| is_there(index));
+        let mut moved = vec![0; self.operations.len()];
+        from.iter().zip(0..).for_each(|(&old, new)| moved[old as usize] = new);
+        part.renumber(&moved);
+        part.reindex();
+        (part, from)
+    }
+}
+
 /// How to order the events of an open timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ties {

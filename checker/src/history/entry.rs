@@ -10,6 +10,11 @@
 //! `[key, from, to]`. If all such invocations have this form and all writes are pairs, the first
 //! member is the key. The first chunk with evidence decides, and the file is read again in that
 //! mode. It is read once more if a later chunk disagrees.
+//!
+//! # Transactions
+//!
+//! A transaction with one step is read as that single-key operation. At the first transaction that
+//! has another form, the file is read again, and all transactions keep their steps.
 
 use std::borrow::Cow;
 
@@ -18,6 +23,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::Value as Json;
 
 use super::operation::Function;
+use super::steps::parts;
 use crate::event::{Event, EventType, ObservedValue, Process};
 
 /// The process and the function of an event that gives a key's initial value.
@@ -83,7 +89,8 @@ pub(crate) struct Entry<'a> {
     pub(crate) process: Json,
     #[serde(rename = "type")]
     pub(crate) kind: EventType,
-    #[serde(borrow)]
+    /// Empty if the field is missing, as it is in some histories of transactions.
+    #[serde(borrow, default)]
     pub(crate) f: Cow<'a, str>,
     pub(crate) key: Option<Json>,
     /// `None` if the field is missing, which is different from null.
@@ -106,33 +113,21 @@ pub(crate) struct Entry<'a> {
 }
 
 impl Entry<'_> {
-    /// Unwraps a transaction with a single read, write or append into that operation, whatever its
-    /// `f` is.
-    pub(crate) fn unwrap_transaction(&mut self) -> Result<(), String> {
+    /// Whether this is a transaction: its `f` says so, or its value is a list of steps.
+    pub(crate) fn is_transaction(&self) -> bool {
         let steps = self.value.as_ref().and_then(Json::as_array).map_or(&[][..], Vec::as_slice);
-        let is_step = |it: &Json| parts(it).is_some_and(|(f, ..)| function_of(f).is_some());
-        let is_transaction = !steps.is_empty() && steps.iter().all(is_step);
-        if self.f != "txn" && !is_transaction {
-            return Ok(());
-        }
-        let expected = "a transaction with one operation: [[\"r\", key, null]], [[\"w\", key, value]] or \
-             [[\"append\", key, value]]. Longer transactions are not supported";
-        let [step @ Json::Array(_)] = steps else {
-            let (f, several) = (&self.f, steps.len());
-            return Err(match self.value.as_ref().unwrap_or(&Json::Null) {
-                Json::Array(_) => {
-                    format!("this {f} has {several} operations; expected {expected}")
-                }
-                value => format!("invalid txn {value}; expected {expected}"),
-            });
-        };
-        let (f, key, value) = parts(step)
-            .ok_or_else(|| format!("{step} is not a valid txn operation; expected {expected}"))?;
-        let f = function_of(f)
-            .ok_or_else(|| format!("{f:?} is not a valid txn operation; expected {expected}"))?;
+        self.f == "txn" || !steps.is_empty() && steps.iter().all(|step| parts(step).is_some())
+    }
+
+    /// Unwraps a transaction with a single step into that operation. Returns false for any other
+    /// transaction.
+    pub(crate) fn unwrap_transaction(&mut self) -> bool {
+        let steps = self.value.as_ref().and_then(Json::as_array).map(Vec::as_slice);
+        let Some([step]) = steps else { return false };
+        let Some((function, key, value)) = parts(step) else { return false };
         let (key, value) = (key.clone(), value.clone());
-        (self.f, self.key, self.value) = (Cow::Borrowed(f), Some(key), Some(value));
-        Ok(())
+        (self.f, self.key, self.value) = (function.word().into(), Some(key), Some(value));
+        true
     }
 
     pub(crate) fn into_nemesis_event(self) -> Event {
@@ -153,22 +148,6 @@ impl Entry<'_> {
     }
 }
 
-fn parts(step: &Json) -> Option<(&str, &Json, &Json)> {
-    match step.as_array()?.as_slice() {
-        [Json::String(f), key, value] => Some((f, key, value)),
-        _ => None,
-    }
-}
-
-fn function_of(step: &str) -> Option<&'static str> {
-    match step.trim_start_matches(':') {
-        "r" | "read" => Some("read"),
-        "w" | "write" => Some("write"),
-        "append" => Some("append"),
-        _ => None,
-    }
-}
-
 /// How a file stores keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum KeyLayout {
@@ -179,6 +158,8 @@ pub(crate) enum KeyLayout {
     InValues,
     /// Only in the `key` field.
     Apart,
+    /// In the steps of transactions. Other operations have a `key` field.
+    InSteps,
 }
 
 impl KeyLayout {
@@ -186,6 +167,7 @@ impl KeyLayout {
     /// because the file has ended or has an error.
     pub(crate) fn after(self, asked: KeyEvidence, is_end: bool) -> KeyLayout {
         match self {
+            _ if asked.has_transactions() => KeyLayout::InSteps,
             // The error may have been caused by a value that contains its key.
             KeyLayout::Unsure if asked.plainly == 0 && (asked.with_key > 0 || is_end) => {
                 KeyLayout::InValues
@@ -206,9 +188,19 @@ pub(crate) struct KeyEvidence {
     pub(crate) plainly: u32,
     /// Lock operations with a value like `[lock, owner]`. They also count in `with_key`.
     pub(crate) lock_pairs: u32,
+    /// A transaction could not be unwrapped into a single-key operation.
+    pub(crate) has_steps: bool,
+    pub(crate) has_unwrapped: bool,
+    /// The file is one of our own runs or witnesses.
+    pub(crate) is_ours: bool,
 }
 
 impl KeyEvidence {
+    /// Our own transactions are never unwrapped, because their target declares an isolation level.
+    fn has_transactions(self) -> bool {
+        self.has_steps || self.has_unwrapped && self.is_ours
+    }
+
     pub(crate) fn count(&mut self, function: Function, event: &Entry<'_>) {
         if !reveals_key_layout(function, event.kind) {
             return;
@@ -241,6 +233,9 @@ impl KeyEvidence {
         self.with_key += other.with_key;
         self.plainly += other.plainly;
         self.lock_pairs += other.lock_pairs;
+        self.has_steps |= other.has_steps;
+        self.has_unwrapped |= other.has_unwrapped;
+        self.is_ours |= other.is_ours;
     }
 }
 

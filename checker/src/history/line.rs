@@ -4,23 +4,31 @@
 //! [`super::assemble`] translates them.
 
 use memchr::memchr;
+use serde::Deserialize;
 use serde_json::error::Category;
 use serde_json::{Map, Value as Json};
 
 use super::counting::Counting;
+use super::custom::{self, CustomOperation};
 use super::entry::{
     Entry, INITIAL, KeyEvidence, KeyLayout, is_acknowledgement, reveals_key_layout,
     takes_no_argument, word,
 };
 use super::failure::ErrorAnswer;
-use super::operation::{Function, NO_NODE};
-use super::scan::{Fields, Scalar, scan};
+use super::operation::{Function, NO_NODE, OperationKind};
+use super::scan::{Fields, Scalar, StepPart, scan, scan_steps};
+use super::steps::{self, StepTable};
 use super::value::{Interner, Value, Values};
 use crate::error::without_place;
 use crate::event::{Event, EventType};
 
 /// The two values of an event that carries no value.
 const NOTHING: (Value, Value) = (Value::UNTOLD, Value::UNTOLD);
+
+/// The key of a transaction's completion that has no steps.
+pub(super) const NO_KEY: u32 = u32::MAX;
+
+const NO_FUNCTION: &str = "missing field `f`";
 
 /// Marks a number that the file does not provide.
 pub(crate) const NONE: u64 = u64::MAX;
@@ -57,6 +65,16 @@ pub(crate) struct CompactEvent {
     pub(crate) is_silent: bool,
 }
 
+impl CompactEvent {
+    #[inline]
+    pub(super) fn operation_kind(&self) -> OperationKind {
+        OperationKind::from_marker(self.function, self.saw)
+    }
+}
+
+/// The name of the field that makes an event invalid, and a message.
+type FieldError = (&'static str, String);
+
 /// A parse error: a byte offset and a message.
 pub(crate) type ParseError = (usize, String);
 
@@ -85,6 +103,7 @@ pub(crate) struct Chunk {
     pub(crate) keys: Interner,
     pub(crate) nodes: Interner,
     pub(crate) values: Values,
+    pub(crate) steps: StepTable,
     /// The number of positions used, including blank lines.
     pub(crate) positions: u32,
     /// The line and column of the current event, if the file does not have one event per line.
@@ -138,14 +157,24 @@ impl Chunk {
                 Some(at) => (at, "unexpected zero byte; expected JSON in UTF-8".to_owned()),
                 None => json_error(line, &error),
             })?;
-        self.entry(entry).map_err(|(field, message)| (place_of(line, field), message))
+        self.entry(entry).map_err(|(field, message)| match message == NO_FUNCTION {
+            true => missing_field(line, &message),
+            false => (place_of(line, field), message),
+        })
     }
 
     /// The fast path for a typical line. Returns `None` if the full parser is needed.
     #[inline]
     fn add_scanned(&mut self, fields: &Fields<'_>) -> Option<()> {
         let kind = EventType::of_word(fields.kind)?;
+        fields.process?;
+        if let Some(text) = fields.steps {
+            return self.add_scanned_transaction(fields, kind, text);
+        }
         let function = Function::from_name(fields.function)?;
+        if self.key_layout == KeyLayout::InSteps && fields.key.is_none() {
+            return None;
+        }
         let is_list = matches!(fields.value, Some((_, Some(_))));
         let may_have_key =
             self.key_layout == KeyLayout::InValues || takes_no_argument(function, kind);
@@ -154,12 +183,65 @@ impl Chunk {
         }
         let (value, second) = self.scanned_value(function, kind, fields.value)?;
         let saw = match fields.saw {
-            Some(saw) => self.scalar(saw)?,
-            None => Value::UNTOLD,
+            Some(saw) if function == Function::Cas => self.scalar(saw)?,
+            _ => Value::UNTOLD,
         };
         self.push(fields, (function, kind), [value, second, saw])?;
         self.key_evidence.plainly += u32::from(reveals_key_layout(function, kind));
         Some(())
+    }
+
+    fn add_scanned_transaction(
+        &mut self,
+        fields: &Fields<'_>,
+        kind: EventType,
+        text: &[u8],
+    ) -> Option<()> {
+        if self.key_layout != KeyLayout::InSteps || fields.function == custom::NAME.as_bytes() {
+            return None;
+        }
+        let scanned = scan_steps(text, |part| {
+            match part {
+                StepPart::Element(element) => {
+                    let element = self.scalar(element)?;
+                    self.steps.push_element(element);
+                }
+                StepPart::Step(name, key, value) => {
+                    let function = steps::function(name)?;
+                    let value = match (function, value) {
+                        (Function::Read, None) => Value::UNTOLD,
+                        (Function::Append, Some(Scalar::Null)) => return None,
+                        _ => self.scalar(value?)?,
+                    };
+                    self.steps.push_step(function, self.keys.intern_bytes(key)?, value);
+                }
+            }
+            Some(())
+        });
+        if scanned.is_none() {
+            self.steps.discard();
+            return None;
+        }
+        self.push_transaction(fields, kind)
+    }
+
+    /// Adds a transaction whose steps are the open list of the step table.
+    fn push_transaction(&mut self, fields: &Fields<'_>, kind: EventType) -> Option<()> {
+        // Only the invocation says what a transaction without an `ok` tried to do.
+        if matches!(kind, EventType::Fail | EventType::Info) {
+            self.steps.discard();
+        }
+        let list = self.steps.close();
+        let steps = self.steps.steps(list);
+        let is_read_only = steps.iter().all(|step| step.function == Function::Read);
+        let key = match steps.first() {
+            Some(step) => step.key,
+            None if kind == EventType::Invoke => self.keys.intern(""),
+            None => NO_KEY,
+        };
+        let function = if is_read_only { Function::Read } else { Function::Write };
+        let values = [Value::UNTOLD, list, OperationKind::Transaction.marker()];
+        self.push_at(key, fields, (function, kind), values).map(|_| ())
     }
 
     /// Adds an event with its two values and the value that a rejected cas saw.
@@ -167,11 +249,22 @@ impl Chunk {
     fn push(
         &mut self,
         fields: &Fields<'_>,
+        what: (Function, EventType),
+        values: [Value; 3],
+    ) -> Option<&mut CompactEvent> {
+        let key = self.keys.intern_bytes(fields.key.unwrap_or(b""))?;
+        self.push_at(key, fields, what, values)
+    }
+
+    #[inline]
+    fn push_at(
+        &mut self,
+        key: u32,
+        fields: &Fields<'_>,
         (function, kind): (Function, EventType),
         [value, second, saw]: [Value; 3],
     ) -> Option<&mut CompactEvent> {
         let process = fields.process?;
-        let key = self.keys.intern_bytes(fields.key.unwrap_or(b""))?;
         let node = match fields.node {
             // Nodes beyond the first 65,535 are not distinguished.
             Some(name) => u16::try_from(self.nodes.intern_bytes(name)?).unwrap_or(NO_NODE),
@@ -239,27 +332,77 @@ impl Chunk {
     }
 
     /// Validates and adds an event. An error includes the name of the field that caused it.
-    pub(crate) fn entry(&mut self, mut event: Entry<'_>) -> Result<(), (&'static str, String)> {
-        if event.process == "nemesis" {
+    pub(crate) fn entry(&mut self, mut event: Entry<'_>) -> Result<(), FieldError> {
+        let has_steps = self.key_layout == KeyLayout::InSteps;
+        if event.process == "nemesis" && !event.f.is_empty() {
+            self.key_evidence.is_ours |= matches!(&*event.f, "recording" | "phase" | "witness");
             self.nemesis.push((self.positions, event.into_nemesis_event()));
             return Ok(());
         }
-        event.unwrap_transaction().map_err(|message| ("value", message))?;
-        let function = Function::from_name(event.f.as_bytes());
-        let process = match (&event.process, function) {
-            (Json::String(name), _) if name == INITIAL => return self.initially(event),
+        if event.f == custom::NAME && !event.process.is_string() {
+            return self.custom(&event);
+        }
+        if has_steps && (event.is_transaction() || event.f.is_empty()) {
+            return self.transaction(&event);
+        }
+        if event.is_transaction() {
+            if event.f.is_empty() || !event.unwrap_transaction() {
+                // Nobody sees this error: it stops the chunk, and the file is read again.
+                self.key_evidence.has_steps = true;
+                return Err(("value", "unexpected transaction".to_owned()));
+            }
+            self.key_evidence.has_unwrapped = true;
+        }
+        match (&event.process, Function::from_name(event.f.as_bytes())) {
+            _ if event.f.is_empty() => Err(("f", NO_FUNCTION.to_owned())),
+            (Json::String(name), _) if name == INITIAL => self.initially(event),
             // Ignore named processes, such as extra nemeses, unless they perform client operations.
-            (Json::String(_), None) => return Ok(()),
-            (process, _) => process.as_u64().ok_or_else(|| {
-                let message = format!(
-                    "process must be a whole number, \"nemesis\" or \"{INITIAL}\", not {process}"
-                );
-                ("process", message)
-            })?,
-        };
+            (Json::String(_), None) => Ok(()),
+            (_, Some(_)) if has_steps && event.key.is_none() => {
+                let f = &event.f;
+                Err(("f", format!("in a history with transactions, a {f} needs a `key` field")))
+            }
+            (_, function) => self.single_key(client(&event)?, function, event),
+        }
+    }
+
+    fn transaction(&mut self, event: &Entry<'_>) -> Result<(), FieldError> {
+        let process = client(event)?;
+        if matches!(event.kind, EventType::Invoke | EventType::Ok) {
+            let steps = event.value.as_ref().unwrap_or(&Json::Null);
+            let parsed = self.steps.parse(steps, &mut self.keys, &mut self.values);
+            parsed.map_err(|message| ("value", message))?;
+        }
+        with_fields(event, process, |fields| self.push_transaction(fields, event.kind));
+        Ok(())
+    }
+
+    fn custom(&mut self, event: &Entry<'_>) -> Result<(), FieldError> {
+        let (mut function, mut value) = (Function::Write, Value::UNTOLD);
+        if matches!(event.kind, EventType::Invoke | EventType::Ok) {
+            let json = event.value.as_ref().unwrap_or(&Json::Null);
+            let custom = CustomOperation::deserialize(json)
+                .map_err(|error| ("value", format!("invalid custom operation: {error}")))?;
+            function = if custom.read_only { Function::Read } else { Function::Write };
+            value = self.values.intern(&json.to_string().into());
+        }
+        let values = [value, Value::UNTOLD, OperationKind::Custom.marker()];
+        with_fields(event, client(event)?, |fields| {
+            self.push(fields, (function, event.kind), values);
+        });
+        Ok(())
+    }
+
+    fn single_key(
+        &mut self,
+        process: u64,
+        function: Option<Function>,
+        mut event: Entry<'_>,
+    ) -> Result<(), FieldError> {
         let function = function.ok_or_else(|| {
             let known: Vec<&str> = Function::WORDS.iter().map(|(_, words)| words[0]).collect();
-            ("f", format!("unknown operation `{}`; expected one of {}", event.f, known.join(", ")))
+            let known = known.join(", ");
+            ("f", format!("unknown operation `{}`; expected one of {known}, txn", event.f))
         })?;
         self.key_evidence.count(function, &event);
         event.take_key(self.key_layout);
@@ -279,30 +422,17 @@ impl Chunk {
             None if matches!(function, Function::Write | Function::Append) => NOTHING,
             None => self.value(function, event.kind, &Json::Null)?,
         };
-        let saw = event.saw.map_or(Value::UNTOLD, |seen| self.values.intern(&seen.is));
-        let is_error =
-            |error: &Json| !matches!(error, Json::Null | Json::Bool(false)) && error != "";
-        let (key, node) = (event.key.as_ref().map(word), event.node.as_ref().map(word));
-        let error = event.error.as_ref().filter(|error| is_error(error)).map(word);
-        let fields = Fields {
-            process: Some(process),
-            function: event.f.as_bytes(),
-            key: key.as_deref().map(str::as_bytes),
-            time_ns: event.time_ns,
-            index: event.index,
-            error: error.as_deref().unwrap_or_default().as_bytes(),
-            node: node.as_deref().map(str::as_bytes),
-            term: event.term,
-            command: event.command,
-            ..Fields::default()
-        };
-        if let Some(taken) = self.push(&fields, (function, event.kind), [value, second, saw]) {
-            (taken.is_rejected, taken.is_silent) = (event.rejected == Some(true), is_silent);
-        }
+        let saw = event.saw.as_ref().filter(|_| function == Function::Cas);
+        let saw = saw.map_or(Value::UNTOLD, |seen| self.values.intern(&seen.is));
+        with_fields(&event, process, |fields| {
+            if let Some(taken) = self.push(fields, (function, event.kind), [value, second, saw]) {
+                (taken.is_rejected, taken.is_silent) = (event.rejected == Some(true), is_silent);
+            }
+        });
         Ok(())
     }
 
-    fn initially(&mut self, mut event: Entry<'_>) -> Result<(), (&'static str, String)> {
+    fn initially(&mut self, mut event: Entry<'_>) -> Result<(), FieldError> {
         event.take_key(self.key_layout);
         if event.f != INITIAL {
             let message = format!(
@@ -322,7 +452,7 @@ impl Chunk {
         function: Function,
         kind: EventType,
         value: &Json,
-    ) -> Result<(Value, Value), (&'static str, String)> {
+    ) -> Result<(Value, Value), FieldError> {
         if !carries_value(function, kind) {
             return Ok(NOTHING);
         }
@@ -357,6 +487,34 @@ impl Chunk {
     }
 }
 
+fn client(event: &Entry<'_>) -> Result<u64, FieldError> {
+    event.process.as_u64().ok_or_else(|| {
+        let process = &event.process;
+        let message =
+            format!("process must be a whole number, \"nemesis\" or \"{INITIAL}\", not {process}");
+        ("process", message)
+    })
+}
+
+/// Calls `add` with the fields of a client's event, apart from its value.
+fn with_fields<R>(event: &Entry<'_>, process: u64, add: impl FnOnce(&Fields<'_>) -> R) -> R {
+    let is_error = |error: &Json| !matches!(error, Json::Null | Json::Bool(false)) && error != "";
+    let (key, node) = (event.key.as_ref().map(word), event.node.as_ref().map(word));
+    let error = event.error.as_ref().filter(|error| is_error(error)).map(word);
+    add(&Fields {
+        process: Some(process),
+        function: event.f.as_bytes(),
+        key: key.as_deref().map(str::as_bytes),
+        time_ns: event.time_ns,
+        index: event.index,
+        error: error.as_deref().unwrap_or_default().as_bytes(),
+        node: node.as_deref().map(str::as_bytes),
+        term: event.term,
+        command: event.command,
+        ..Fields::default()
+    })
+}
+
 /// Whether an event's value is meaningful. An invocation's value is, if the operation takes an
 /// argument. An `ok`'s value is the result, or the value that was stored.
 #[inline]
@@ -384,16 +542,18 @@ fn json_error(event: &[u8], error: &serde_json::Error) -> ParseError {
     match error.classify() {
         // The parser notices a missing field at the end of the event, but the start is more
         // helpful.
-        Category::Data if said.starts_with("missing field") => {
-            let fields: Map<String, Json> = serde_json::from_slice(event).unwrap_or_default();
-            let names: Vec<&str> = fields.keys().map(String::as_str).collect();
-            let names = if names.is_empty() { "nothing".to_owned() } else { names.join(", ") };
-            let begin = event.len() - event.trim_ascii_start().len();
-            (begin, format!("not a history event: {said}; it has {names}"))
-        }
+        Category::Data if said.starts_with("missing field") => missing_field(event, &said),
         Category::Data => (at, format!("not a history event: {said}")),
         _ => (at, format!("not JSON: {said}")),
     }
+}
+
+fn missing_field(event: &[u8], said: &str) -> ParseError {
+    let fields: Map<String, Json> = serde_json::from_slice(event).unwrap_or_default();
+    let names: Vec<&str> = fields.keys().map(String::as_str).collect();
+    let names = if names.is_empty() { "nothing".to_owned() } else { names.join(", ") };
+    let begin = event.len() - event.trim_ascii_start().len();
+    (begin, format!("not a history event: {said}; it has {names}"))
 }
 
 /// The offset of an integer, outside strings, that does not fit in 64 bits.

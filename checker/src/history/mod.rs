@@ -7,6 +7,7 @@
 mod assemble;
 mod assume;
 mod counting;
+mod custom;
 mod derive;
 mod detect;
 mod edn;
@@ -21,9 +22,11 @@ mod records;
 mod replies;
 mod scan;
 mod segments;
+mod steps;
 mod value;
 mod versioned;
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::ops::Index;
 
@@ -32,16 +35,20 @@ use serde_json::Value as Json;
 use crate::event::Event;
 use crate::spans::Span;
 use assume::Ambiguities;
+use steps::StepTable;
 use value::Interner;
 
 pub use assume::Assumption;
 pub(crate) use assume::shell_word;
+pub use custom::CustomOperation;
 pub(crate) use derive::Ties;
 pub(crate) use line::{Chunk, CompactEvent, NONE};
 pub(crate) use operation::Census;
-pub use operation::{Function, NEVER, NEVER_NS, Operation, Outcome};
+pub use operation::{Function, NEVER, NEVER_NS, Operation, OperationKind, Outcome};
 pub(crate) use read::read_file;
 pub use read::{Source, in_store, read, read_from};
+pub use steps::Step;
+pub(crate) use value::shortened;
 pub use value::{Value, Values};
 
 /// The ID that a client session gave to an operation's command.
@@ -73,6 +80,7 @@ pub struct History {
     pub events: u64,
     keys: Interner,
     nodes: Interner,
+    steps: StepTable,
     by_key: ByKey,
     census: Census,
     /// The initial value of each key. Empty if all keys are initially absent.
@@ -161,7 +169,27 @@ impl History {
         self[one].ended_before(&self[other])
     }
 
-    /// The operation indices of each key, ordered by invocation.
+    /// Whether the history has an operation of this kind.
+    pub fn has(&self, kind: OperationKind) -> bool {
+        self.census.kinds[kind as usize] > 0
+    }
+
+    /// Whether the history has neither transactions nor custom operations.
+    pub(crate) fn is_single_key(&self) -> bool {
+        !self.has(OperationKind::Transaction) && !self.has(OperationKind::Custom)
+    }
+
+    /// The type of an operation: `read`, `cas`, `txn`, or the name of a custom operation.
+    pub fn operation_name(&self, operation: &Operation) -> Cow<'static, str> {
+        match self.custom(operation) {
+            Some(custom) => custom.name.into(),
+            None if operation.kind() == OperationKind::Transaction => "txn".into(),
+            None => operation.function.word().into(),
+        }
+    }
+
+    /// The indices of each key's single-key operations, ordered by invocation. Transactions and
+    /// custom operations are not included, so a key may have none.
     pub fn by_key(&self) -> &ByKey {
         &self.by_key
     }
@@ -221,18 +249,21 @@ impl ByKey {
     fn new(operations: &[Operation], keys: usize) -> (ByKey, Census) {
         // A counting sort: first count each key's operations, then accumulate.
         let mut starts = vec![0u32; keys + 1];
-        operations.iter().for_each(|operation| starts[operation.key as usize + 1] += 1);
+        let single_key = operations.iter().filter(|operation| operation.is_single_key());
+        single_key.for_each(|operation| starts[operation.key as usize + 1] += 1);
         for key in 0..keys {
             starts[key + 1] += starts[key];
         }
         let mut places = starts.clone();
-        let mut indices = vec![0u32; operations.len()];
+        let mut indices = vec![0u32; starts[keys] as usize];
         let mut census = Census::default();
         for (index, operation) in operations.iter().enumerate() {
-            let place = &mut places[operation.key as usize];
-            indices[*place as usize] = index as u32;
-            *place += 1;
             census.count(operation);
+            if operation.is_single_key() {
+                let place = &mut places[operation.key as usize];
+                indices[*place as usize] = index as u32;
+                *place += 1;
+            }
         }
         (ByKey { starts, indices }, census)
     }

@@ -107,6 +107,44 @@ impl Outcome {
     }
 }
 
+/// Which checker an operation belongs to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum OperationKind {
+    /// An operation on one key of a built-in data type.
+    SingleKey,
+    /// A transaction; see [`History::steps`](super::History::steps). Its `key` is that of its first
+    /// step.
+    Transaction,
+    /// An operation of a user's own model; see [`History::custom`](super::History::custom).
+    Custom,
+}
+
+impl OperationKind {
+    /// The `saw` of an operation of this kind. Only a cas needs that field, and a field for the
+    /// kind would make every operation eight bytes larger.
+    pub(super) fn marker(self) -> Value {
+        match self {
+            OperationKind::SingleKey => Value::UNTOLD,
+            OperationKind::Transaction => Value::of_code(1),
+            OperationKind::Custom => Value::of_code(3),
+        }
+    }
+
+    #[inline]
+    pub(super) fn from_marker(function: Function, saw: Value) -> OperationKind {
+        match function {
+            Function::Read | Function::Write if saw != Value::UNTOLD => {
+                match saw == OperationKind::Transaction.marker() {
+                    true => OperationKind::Transaction,
+                    false => OperationKind::Custom,
+                }
+            }
+            _ => OperationKind::SingleKey,
+        }
+    }
+}
+
 /// The completion position of an operation that never completed.
 pub const NEVER: u32 = u32::MAX;
 
@@ -119,6 +157,10 @@ pub(crate) const NO_NODE: u16 = u16::MAX;
 ///
 /// Positions number the history's events from 1, and they alone define the real-time order.
 /// Timestamps are only for display.
+///
+/// If its [`kind`](Operation::kind) is not [`OperationKind::SingleKey`], then `function` is
+/// [`Function::Read`] if it only reads and [`Function::Write`] otherwise, and `value`, `second` and
+/// `saw` are internal.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Operation {
     /// The client process.
@@ -150,6 +192,22 @@ pub struct Operation {
 }
 
 impl Operation {
+    /// Which checker the operation belongs to.
+    #[inline]
+    pub fn kind(&self) -> OperationKind {
+        OperationKind::from_marker(self.function, self.saw)
+    }
+
+    /// Whether the operation never changes any state.
+    pub fn is_read_only(&self) -> bool {
+        matches!(self.function, Function::Read | Function::Contains)
+    }
+
+    #[inline]
+    pub(crate) fn is_single_key(&self) -> bool {
+        self.kind() == OperationKind::SingleKey
+    }
+
     /// Whether this operation ended before another began, either by their positions or because the
     /// same process executed both.
     pub(crate) fn ended_before(&self, other: &Operation) -> bool {
@@ -161,6 +219,7 @@ impl Operation {
     pub(crate) fn stored_value(&self) -> Option<Value> {
         use Function::{Add, Append, Cas, Enqueue, Write};
         match self.function {
+            _ if !self.is_single_key() => None,
             Write | Append | Add | Enqueue => Some(self.value),
             Cas => Some(self.second),
             _ => None,
@@ -170,7 +229,7 @@ impl Operation {
     /// The value of a register after the operation takes effect.
     pub(crate) fn written(&self) -> Option<Value> {
         match self.function {
-            Function::Write => Some(self.value),
+            Function::Write if self.is_single_key() => Some(self.value),
             Function::Cas => Some(self.second),
             _ => None,
         }
@@ -179,7 +238,7 @@ impl Operation {
     /// The result of a successful read. `None` for any other operation.
     pub(crate) fn read_result(&self) -> Option<Value> {
         let is_answer = self.function == Function::Read && self.outcome == Outcome::Ok;
-        is_answer.then_some(self.value)
+        (is_answer && self.is_single_key()).then_some(self.value)
     }
 
     /// Whether the server answered. A rejected cas counts as answered.
@@ -213,6 +272,9 @@ const _: () = assert!(size_of::<Operation>() <= 64, "an operation fits one cache
 /// operations.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Census {
+    /// The number of operations of each [`OperationKind`]. The other fields are only about
+    /// single-key operations.
+    pub(super) kinds: [u64; 3],
     functions: [bool; Function::WORDS.len()],
     /// The number of operations that observed the state, such as reads, cas results and granted
     /// locks. An acknowledged write is not counted, because it fits every order.
@@ -223,6 +285,10 @@ pub(crate) struct Census {
 impl Census {
     #[inline]
     pub(super) fn count(&mut self, operation: &Operation) {
+        self.kinds[operation.kind() as usize] += 1;
+        if !operation.is_single_key() {
+            return;
+        }
         self.functions[operation.function as usize] = true;
         let is_telling = match operation.outcome {
             Outcome::Ok if operation.new_sum().is_some() => true,

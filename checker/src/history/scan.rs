@@ -1,7 +1,7 @@
 //! A fast scanner for one line of a JSON Lines history.
 //!
 //! Generated lines are uniform: they have known field names, no escapes, and no nesting except
-//! `[from,to]`. This scanner splits such a line without building a tree. For anything else it
+//! `[from,to]` and steps. This scanner splits such a line without building a tree. For anything else it
 //! returns `None`, and the caller uses a full JSON parser, which also produces the error messages.
 //! The scanner may therefore give up at any time, but it must never accept invalid JSON or misread
 //! a line.
@@ -24,6 +24,8 @@ pub(super) struct Fields<'a> {
     pub(super) key: Option<&'a [u8]>,
     /// A scalar, or a list of two.
     pub(super) value: Option<(Scalar<'a>, Option<Scalar<'a>>)>,
+    /// The unchecked text of a value that is a list of lists; see [`scan_steps`].
+    pub(super) steps: Option<&'a [u8]>,
     pub(super) time_ns: Option<u64>,
     pub(super) index: Option<u64>,
     pub(super) error: &'a [u8],
@@ -58,8 +60,13 @@ fn field<'a>(cursor: &mut Cursor<'a>, fields: &mut Fields<'a>) -> Option<()> {
         b't' if cursor.eat(b"\"type\":") => fields.kind = cursor.string()?,
         b'f' if cursor.eat(b"\"f\":") => fields.function = cursor.string()?,
         b'k' if cursor.eat(b"\"key\":") => fields.key = Some(cursor.word()?),
-        b'v' if cursor.eat(b"\"value\":") => fields.value = Some(cursor.value()?),
+        b'v' if cursor.eat(b"\"value\":") => match cursor.nested_list() {
+            None => fields.value = Some(cursor.value()?),
+            steps if fields.steps.is_none() => fields.steps = steps,
+            _ => return None,
+        },
         b't' if cursor.eat(b"\"time_ns\":") => fields.time_ns = Some(cursor.number()?),
+        b't' if cursor.eat(b"\"time\":") => fields.time_ns = Some(cursor.number()?),
         b'i' if cursor.eat(b"\"index\":") => fields.index = Some(cursor.number()?),
         // Some recorders write the field on every line.
         b'e' if cursor.eat(b"\"error\":") => {
@@ -84,6 +91,41 @@ fn field<'a>(cursor: &mut Cursor<'a>, fields: &mut Fields<'a>) -> Option<()> {
         _ => return None,
     }
     Some(())
+}
+
+/// A part of a transaction, in the order of the text.
+pub(super) enum StepPart<'a> {
+    /// An element of the list that the next step has as its value.
+    Element(Scalar<'a>),
+    /// A step's function and key, and its value unless that is a list.
+    Step(&'a [u8], &'a [u8], Option<Scalar<'a>>),
+}
+
+/// Scans the steps of a transaction, such as `[["r",1,[2,3]],["append",1,4]]`.
+#[inline]
+pub(super) fn scan_steps<'a>(
+    text: &'a [u8],
+    mut take: impl FnMut(StepPart<'a>) -> Option<()>,
+) -> Option<()> {
+    let mut cursor = Cursor { bytes: text, at: 0 };
+    cursor.take(b'[')?;
+    cursor.members(|cursor| {
+        cursor.take(b'[')?;
+        let function = cursor.string()?;
+        cursor.take(b',')?;
+        let key = cursor.word()?;
+        cursor.take(b',')?;
+        cursor.skip_space();
+        let value = if cursor.eat(b"[") {
+            cursor.members(|cursor| take(StepPart::Element(cursor.scalar()?)))?;
+            None
+        } else {
+            Some(cursor.scalar()?)
+        };
+        cursor.take(b']')?;
+        take(StepPart::Step(function, key, value))
+    })?;
+    (cursor.at == text.len()).then_some(())
 }
 
 /// Masks for the lowest and the highest bit of each byte in a word.
@@ -210,6 +252,37 @@ impl<'a> Cursor<'a> {
         (digits > 0 && digits <= 19 && !leading_zero && !goes_on).then_some(number)
     }
 
+    /// The members of a list whose opening bracket has been consumed.
+    #[inline]
+    fn members(&mut self, mut member: impl FnMut(&mut Self) -> Option<()>) -> Option<()> {
+        if self.eat(b"]") {
+            return Some(());
+        }
+        loop {
+            member(self)?;
+            match self.next()? {
+                b',' => {}
+                b']' => return Some(()),
+                _ => return None,
+            }
+        }
+    }
+
+    /// The text of a list that starts with a list. Brackets in strings may cut it at the wrong
+    /// place, but then [`scan_steps`] refuses it.
+    #[inline]
+    fn nested_list(&mut self) -> Option<&'a [u8]> {
+        self.skip_space();
+        let rest = self.bytes.get(self.at..).filter(|rest| rest.starts_with(b"[["))?;
+        let mut depth = 0_usize;
+        let end = memchr::memchr2_iter(b'[', b']', rest).find(|&at| {
+            depth = if rest[at] == b'[' { depth + 1 } else { depth - 1 };
+            depth == 0
+        })?;
+        self.at += end + 1;
+        Some(&rest[..=end])
+    }
+
     /// A scalar, or a list of two.
     #[inline]
     fn value(&mut self) -> Option<(Scalar<'a>, Option<Scalar<'a>>)> {
@@ -280,7 +353,7 @@ mod tests {
             br#"{"process":"nemesis"}"#,
             br#"{"key":"a\"b"}"#,
             br#"{"value":{"a":1}}"#,
-            br#"{"value":[[1]]}"#,
+            br#"{"value":[[1]}"#,
             br#"{"value":[]}"#,
             br#"{"process":1} x"#,
             br#"{"process":1,}"#,

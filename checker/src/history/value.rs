@@ -264,6 +264,22 @@ impl Values {
     }
 }
 
+/// The longest value that is shown in full. Longer values keep both ends, where differences usually
+/// are.
+const VALUE_CHARS: usize = 80;
+
+/// Shortens a long value by cutting out its middle.
+pub(crate) fn shortened(words: &str) -> String {
+    let length = words.chars().count();
+    if length <= VALUE_CHARS {
+        return words.to_owned();
+    }
+    let half = VALUE_CHARS / 2;
+    let first: String = words.chars().take(half).collect();
+    let last: String = words.chars().skip(length - half).collect();
+    format!("{first} … {last}")
+}
+
 /// The length and the code of the first list member in `text`, if it is a number that needs no table entry.
 #[inline]
 fn small_number(text: &[u8]) -> Option<(usize, Value)> {

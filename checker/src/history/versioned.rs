@@ -60,6 +60,7 @@ impl History {
     fn parts(&self, operation: &Operation) -> Option<Parts> {
         let pair = |value: Value| <[Json; 2]>::try_from(self.values.list(value)?).ok();
         let (version, value, second) = match operation.function {
+            _ if !operation.is_single_key() => return None,
             Function::Read if operation.outcome != Outcome::Ok || operation.value == Value::NIL => {
                 (Json::Null, Json::Null, None)
             }

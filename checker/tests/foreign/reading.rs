@@ -219,7 +219,10 @@ fn keys_in_values_are_keys_of_cas_and_transactions_too() {
         assert_eq!(verdict(&edn(script, ""), &default()), known, "{script}");
     }
     let message = refusal(&edn("0 write 1, 0 invoke txn [[:r,1,nil],[:w,2,3]]", ""), &default());
-    assert!(message.starts_with("file:3:1: this txn has 2 operations"), "{message}");
+    assert!(
+        message.starts_with("file:1:1: in a history with transactions, a write needs"),
+        "{message}"
+    );
 }
 
 #[test]

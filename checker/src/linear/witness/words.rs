@@ -1,17 +1,41 @@
 //! Formats operations, values and durations for explanations.
 
-use crate::history::{Function, History, NEVER_NS, Operation, Outcome, Value};
+pub(crate) use crate::history::shortened;
+use crate::history::{Function, History, NEVER_NS, Operation, OperationKind, Outcome, Value};
 
-/// The longest value that is shown in full. Longer values keep both ends, where differences usually
-/// are.
-const VALUE_CHARS: usize = 80;
+/// The most steps of a transaction that are shown.
+const STEPS_MAX: usize = 12;
 
 /// Formats an operation and its result, as in `read → 37`, `write 41` or `cas 3 → 5 rejected, saw
 /// 4`.
 pub fn operation(history: &History, operation: &Operation) -> String {
+    let text = match operation.kind() {
+        OperationKind::SingleKey => single_key(history, operation),
+        OperationKind::Transaction => transaction(history, operation),
+        OperationKind::Custom => history.custom(operation).map(|it| it.text).unwrap_or_default(),
+    };
+    match operation.outcome {
+        Outcome::Info => format!("{text} (outcome unknown)"),
+        Outcome::Fail => format!("{text} (failed)"),
+        Outcome::Ok | Outcome::Rejected => text,
+    }
+}
+
+fn transaction(history: &History, operation: &Operation) -> String {
+    let steps = history.steps(operation);
+    let shown = steps.iter().take(STEPS_MAX).map(|step| history.step_text(operation, step));
+    let text = shown.collect::<Vec<_>>().join("; ");
+    match steps.len() {
+        0 => "empty transaction".to_owned(),
+        1..=STEPS_MAX => text,
+        all => format!("{text}; … ({all} steps)"),
+    }
+}
+
+fn single_key(history: &History, operation: &Operation) -> String {
     let first = value(history, operation.value);
     let second = value(history, operation.second);
-    let text = match operation.function {
+    match operation.function {
         Function::Read => match operation.outcome {
             Outcome::Ok => format!("read → {first}"),
             _ => "read".to_owned(),
@@ -47,28 +71,11 @@ pub fn operation(history: &History, operation: &Operation) -> String {
         }
         Function::Add if operation.new_sum().is_some() => format!("add {first} → {second}"),
         function => format!("{} {first}", function.word()),
-    };
-    match operation.outcome {
-        Outcome::Info => format!("{text} (outcome unknown)"),
-        Outcome::Fail => format!("{text} (failed)"),
-        Outcome::Ok | Outcome::Rejected => text,
     }
 }
 
 pub(crate) fn value(history: &History, value: Value) -> String {
     shortened(&history.values.words(value))
-}
-
-/// Shortens a long value by cutting out its middle.
-pub(crate) fn shortened(words: &str) -> String {
-    let length = words.chars().count();
-    if length <= VALUE_CHARS {
-        return words.to_owned();
-    }
-    let half = VALUE_CHARS / 2;
-    let first: String = words.chars().take(half).collect();
-    let last: String = words.chars().skip(length - half).collect();
-    format!("{first} … {last}")
 }
 
 pub(crate) fn client(operation: &Operation) -> String {

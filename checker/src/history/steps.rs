@@ -1,0 +1,197 @@
+//! The steps of transactions: how they are parsed, stored and displayed.
+//!
+//! An [`Operation`] has a fixed size, so it only holds the number of its list in the [`StepTable`].
+
+use serde_json::Value as Json;
+
+use super::History;
+use super::entry::word;
+use super::operation::{Function, Operation, OperationKind, Outcome};
+use super::value::{Interner, Value, Values, shortened};
+
+/// The forms of a step, for error messages.
+const FORMS: &str = r#"["r", key, result], ["append", key, element] or ["w", key, value]"#;
+
+/// A longer list is displayed with only its first and last elements.
+const SHOWN_ELEMENTS_MAX: usize = 8;
+
+/// One read, append or write in a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Step {
+    /// The key's number.
+    pub key: u32,
+    /// [`Function::Read`], [`Function::Append`] or [`Function::Write`].
+    pub function: Function,
+    /// The value that was appended, written or read. It is [`Value::UNTOLD`] if a read returned a
+    /// list, which [`History::list`] provides. Only the reads of an `ok` transaction have results.
+    pub value: Value,
+    /// The range of a list in [`StepTable::elements`].
+    list: (u32, u32),
+}
+
+/// The step lists of all transactions. An invocation and its `ok` each have their own list.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct StepTable {
+    /// The end of each list in `steps`.
+    ends: Vec<u32>,
+    steps: Vec<Step>,
+    elements: Vec<Value>,
+}
+
+impl StepTable {
+    pub(super) fn lists(&self) -> u32 {
+        self.ends.len() as u32
+    }
+
+    /// The length of the longest table, which must fit in 32 bits.
+    pub(super) fn size(&self) -> u64 {
+        self.steps.len().max(self.elements.len()).max(2 * self.ends.len()) as u64
+    }
+
+    pub(super) fn steps(&self, list: Value) -> &[Step] {
+        let Some(list) = list.number().map(|it| it as usize) else { return &[] };
+        let start = list.checked_sub(1).map_or(0, |before| self.ends[before]);
+        &self.steps[start as usize..self.ends[list] as usize]
+    }
+
+    /// Adds an element to the list that the next step returns.
+    #[inline]
+    pub(super) fn push_element(&mut self, element: Value) {
+        self.elements.push(element);
+    }
+
+    /// Adds a step to the open list.
+    #[inline]
+    pub(super) fn push_step(&mut self, function: Function, key: u32, value: Value) {
+        let start = self.steps.last().map_or(0, |step| step.list.1);
+        self.steps.push(Step { key, function, value, list: (start, self.elements.len() as u32) });
+    }
+
+    /// Ends the open list, and returns its number.
+    pub(super) fn close(&mut self) -> Value {
+        self.ends.push(self.steps.len() as u32);
+        Value::direct(u64::from(self.lists() - 1)).unwrap_or(Value::UNTOLD)
+    }
+
+    /// Removes the steps of the open list.
+    pub(super) fn discard(&mut self) {
+        self.steps.truncate(self.ends.last().map_or(0, |&end| end as usize));
+        self.elements.truncate(self.steps.last().map_or(0, |step| step.list.1 as usize));
+    }
+
+    /// Parses the `value` of a transaction into the open list.
+    pub(super) fn parse(
+        &mut self,
+        json: &Json,
+        keys: &mut Interner,
+        values: &mut Values,
+    ) -> Result<(), String> {
+        let steps = json.as_array().ok_or_else(|| {
+            let json = shortened(&json.to_string());
+            format!("invalid txn {json}; expected a list of steps, each of them {FORMS}")
+        })?;
+        for step in steps {
+            let invalid = |why: &str| {
+                format!("{} is not a valid txn step; {why}", shortened(&step.to_string()))
+            };
+            let (function, key, value) =
+                parts(step).ok_or_else(|| invalid(&format!("expected {FORMS}")))?;
+            let value = match (function, value) {
+                _ if key.is_null() => return Err(invalid("its key is null")),
+                (Function::Append, Json::Null) => return Err(invalid("null is not an element")),
+                (Function::Read, Json::Array(elements)) => {
+                    self.elements.extend(elements.iter().map(|element| values.intern(element)));
+                    Value::UNTOLD
+                }
+                _ => values.intern(value),
+            };
+            self.push_step(function, keys.intern(&word(key)), value);
+        }
+        Ok(())
+    }
+
+    /// Appends the lists of a chunk, and translates its keys and values.
+    pub(super) fn absorb(&mut self, other: &Self, keys: &[u32], value: impl Fn(Value) -> Value) {
+        let (steps, elements) = (self.steps.len() as u32, self.elements.len() as u32);
+        self.ends.extend(other.ends.iter().map(|end| steps + end));
+        self.steps.extend(other.steps.iter().map(|step| Step {
+            key: keys[step.key as usize],
+            function: step.function,
+            value: value(step.value),
+            list: (elements + step.list.0, elements + step.list.1),
+        }));
+        self.elements.extend(other.elements.iter().map(|&element| value(element)));
+    }
+
+    /// Replaces a value with null wherever a step read or wrote it.
+    pub(super) fn replace_with_null(&mut self, absent: Value) {
+        let is_absent = |it: &&mut Step| it.value == absent && it.function != Function::Append;
+        self.steps.iter_mut().filter(is_absent).for_each(|step| step.value = Value::NIL);
+    }
+
+    /// Whether a completion repeats the steps of its invocation, apart from the results of reads.
+    pub(super) fn is_same_request(&self, invoked: Value, completed: Value) -> bool {
+        let request =
+            |it: &Step| (it.function, it.key, (it.function != Function::Read).then_some(it.value));
+        self.steps(invoked).iter().map(request).eq(self.steps(completed).iter().map(request))
+    }
+}
+
+/// Splits a step into its function, key and value.
+pub(super) fn parts(step: &Json) -> Option<(Function, &Json, &Json)> {
+    match step.as_array()?.as_slice() {
+        [Json::String(name), key, value] => Some((function(name.as_bytes())?, key, value)),
+        _ => None,
+    }
+}
+
+#[inline]
+pub(super) fn function(name: &[u8]) -> Option<Function> {
+    match name {
+        b"r" | b"read" => Some(Function::Read),
+        b"w" | b"write" => Some(Function::Write),
+        b"append" => Some(Function::Append),
+        [b':', name @ ..] if name.first() != Some(&b':') => function(name),
+        _ => None,
+    }
+}
+
+impl History {
+    /// The steps of a transaction, in order. Empty for any other operation.
+    pub fn steps(&self, operation: &Operation) -> &[Step] {
+        match operation.kind() {
+            OperationKind::Transaction => self.steps.steps(operation.second),
+            _ => &[],
+        }
+    }
+
+    /// The list that a read returned. `None` if it returned null or a single value.
+    pub fn list(&self, step: &Step) -> Option<&[Value]> {
+        let (start, end) = (step.list.0 as usize, step.list.1 as usize);
+        (step.value == Value::UNTOLD).then(|| &self.steps.elements[start..end])
+    }
+
+    /// Formats a step of `operation`: `read x → [1, 2]`, `append 5 to x` or `write 5 to x`.
+    pub fn step_text(&self, operation: &Operation, step: &Step) -> String {
+        let key = self.key(step.key);
+        let value = || shortened(&self.values.words(step.value));
+        match (step.function, self.list(step)) {
+            (Function::Read, _) if operation.outcome != Outcome::Ok => format!("read {key}"),
+            (Function::Read, Some(list)) => format!("read {key} → {}", self.list_text(list)),
+            (Function::Read, None) => format!("read {key} → {}", value()),
+            (function, _) => format!("{} {} to {key}", function.word(), value()),
+        }
+    }
+
+    /// Formats a list. A long one keeps its start and its end.
+    pub(crate) fn list_text(&self, list: &[Value]) -> String {
+        let text = |part: &[Value]| {
+            let words = part.iter().map(|&element| shortened(&self.values.words(element)));
+            words.collect::<Vec<_>>().join(", ")
+        };
+        match list.len() {
+            ..=SHOWN_ELEMENTS_MAX => format!("[{}]", text(list)),
+            length => format!("[{}, …, {}]", text(&list[..2]), text(&list[length - 4..])),
+        }
+    }
+}
