@@ -5,15 +5,24 @@
 //! up to the caller. [`ClusterClient`] implements them for interactive use, and the runner's clients have
 //! their own state machine that records every attempt.
 
+#[cfg(feature = "grpc")]
 mod caller;
+#[cfg(feature = "grpc")]
 mod member;
+#[cfg(feature = "grpc")]
 mod node;
+mod request;
 mod status;
 
+#[cfg(feature = "grpc")]
 pub use caller::{CallError, ClusterClient, Connect, Written};
+#[cfg(feature = "grpc")]
 pub use member::EtcdMember;
-pub use node::{ANSWER_GRACE, Node, Transport};
-pub use node::{AdminRequest, Answer, Answered, Change, ClientError, Next, Request};
+#[cfg(feature = "grpc")]
+pub use node::{Node, Transport};
+pub use request::{
+    ANSWER_GRACE, AdminRequest, Answer, Answered, Change, ClientError, Next, Request,
+};
 pub use status::{GroupStatus, Members, NodeStatus, Peer};
 
 /// The former name of [`ClientError`].
@@ -25,5 +34,6 @@ pub type Setback = ClientError;
 pub use self::AdminRequest as Wish;
 
 /// The former name of [`ClusterClient`].
+#[cfg(feature = "grpc")]
 #[deprecated(note = "renamed to `ClusterClient`")]
 pub type Caller = ClusterClient;

@@ -1,5 +1,4 @@
-//! A connection to one node of the bundled server, and the request and response types that all
-//! clients share.
+//! A connection to one node of the bundled server.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,11 +18,11 @@ use whitewater_proto::admin::{
 use whitewater_proto::kv::kv_client::KvClient;
 use whitewater_proto::kv::{self, get_reply, open_session_reply, write_reply, write_request};
 
+use crate::request::{
+    ANSWER_GRACE, AdminRequest, Answer, Answered, Change, ClientError, Next, Request,
+};
 use crate::{Members, NodeStatus, Peer};
 
-/// The extra time to wait for a response. A node responds at the request's deadline, and the
-/// response still has to travel back.
-pub const ANSWER_GRACE: Duration = Duration::from_millis(30);
 /// The largest response. A value has at most 4 MiB, and the rest is headroom.
 const REPLY_BYTES_MAX: usize = 16 << 20;
 
@@ -318,158 +317,6 @@ fn status(reply: StatusReply) -> NodeStatus {
 /// Converts a node id from the wire, where 0 means none.
 fn number(id: u64) -> Option<u32> {
     u32::try_from(id).ok().filter(|node| *node > 0)
-}
-
-/// A client request.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Request {
-    /// Opens a session, within which a retried write is applied only once.
-    OpenSession,
-    /// A linearizable read.
-    Get {
-        /// The key.
-        key: String,
-        /// If set, a node that is not the leader rejects the read.
-        leader_only: bool,
-    },
-    /// An operation that changes a key.
-    Write {
-        /// The key.
-        key: String,
-        /// The operation.
-        change: Change,
-        /// The session id and the sequence number, starting at 1. With session 0, the write is
-        /// applied every time it is sent.
-        command: (u64, u64),
-    },
-}
-
-/// An operation that changes a key.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Change {
-    /// Sets the value.
-    Put(Bytes),
-    /// Deletes the key.
-    Delete,
-    /// Sets the value to `new` if it is `expected`.
-    Cas {
-        /// The expected value, or `None` if the key must be absent.
-        expected: Option<Bytes>,
-        /// The new value.
-        new: Bytes,
-    },
-    /// Appends to the value.
-    Append(Bytes),
-    /// Adds an element to a set.
-    Add(Bytes),
-    /// Adds a number to a counter.
-    Increment(Bytes),
-    /// Adds an element to the back of a queue.
-    Enqueue(Bytes),
-    /// Removes the element at the front of a queue.
-    Dequeue,
-    /// Acquires a lock for this holder.
-    Acquire(Bytes),
-    /// Releases a lock held by this holder.
-    Release(Bytes),
-}
-
-/// An administrative request to the leader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AdminRequest {
-    /// Transfers leadership to this node, or to any node if `None`.
-    Transfer(Option<u32>),
-    /// Adds a node that replicates the log but does not vote.
-    AddLearner(u32),
-    /// Promotes a learner to a voter.
-    Promote(u32),
-    /// Removes a node from the cluster.
-    Remove(u32),
-}
-
-/// A definite response.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
-    /// The result.
-    pub result: Answered,
-    /// The id that the responding node reported, or 0 if it reported none.
-    pub node: u32,
-    /// The term that the node reported.
-    pub term: Option<u64>,
-}
-
-/// The result of a request.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answered {
-    /// The new session's id.
-    Opened(u64),
-    /// The value that was read, or `None` if the key is absent.
-    Value(Option<Bytes>),
-    /// The write took effect.
-    Written,
-    /// A cas found this value instead of the expected one, and changed nothing.
-    Mismatch(Option<Bytes>),
-}
-
-/// A failed request.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{reason}")]
-pub struct ClientError {
-    /// If true, the request may have taken effect or may still do so. If false, it never will.
-    pub is_indefinite: bool,
-    /// The recommended next step.
-    pub next: Next,
-    /// The error message.
-    pub reason: String,
-}
-
-/// The recommended next step after a failed request.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Next {
-    /// Retry at this node, which is the leader.
-    Leader {
-        /// The leader's id.
-        node: u32,
-        /// The leader's address, or empty if unknown.
-        address: String,
-    },
-    /// Retry shortly. There is no leader, or the server is overloaded.
-    Later,
-    /// Try another node. This one is unreachable or not responding.
-    Elsewhere,
-    /// Try another node. This one is not the leader and does not know the leader.
-    NotLeading,
-    /// Open a new session. This one has expired.
-    NewSession,
-    /// Read the key. A cas found a different value but did not report it.
-    Reread,
-    /// Do not retry. The request is invalid.
-    GiveUp,
-}
-
-const HELD_BACK: &str = "not sent, as an earlier request is open";
-
-impl ClientError {
-    /// The request was not sent because the client is still waiting for an earlier response. This
-    /// is not the node's fault.
-    pub fn held_back(reason: &str) -> Self {
-        Self { is_indefinite: false, next: Next::Later, reason: format!("{HELD_BACK}: {reason}") }
-    }
-
-    /// Whether this error came from [`Self::held_back`], and so says nothing about the node.
-    pub fn is_held_back(&self) -> bool {
-        self.reason.starts_with(HELD_BACK)
-    }
-
-    /// The node could not be reached or did not respond.
-    pub fn unreachable(is_indefinite: bool, reason: impl Into<String>) -> Self {
-        Self { is_indefinite, next: Next::Elsewhere, reason: reason.into() }
-    }
-
-    /// The request timed out after `time`.
-    pub fn silence(is_indefinite: bool, time: Duration) -> Self {
-        Self::unreachable(is_indefinite, format!("no answer within {} ms", time.as_millis()))
-    }
 }
 
 #[cfg(test)]

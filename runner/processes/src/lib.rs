@@ -13,6 +13,7 @@ mod netlink;
 mod network;
 mod process;
 mod process_tree;
+mod time;
 #[cfg(target_arch = "x86_64")]
 mod tracer;
 #[cfg(target_arch = "x86_64")]
@@ -29,6 +30,7 @@ pub use process::SetupError;
 pub use process::server_arguments;
 pub use process::{Child, Launch, OWN_PROGRAM, Pipes, Spawner, tie};
 pub use process_tree::{group_cpu_ticks, guard, members, process_cpu_ticks};
+pub use time::monotonic_ns;
 
 /// The former name of [`ClockChange`].
 #[deprecated(note = "renamed to `ClockChange`")]

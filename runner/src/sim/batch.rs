@@ -16,9 +16,9 @@ use whitewater_server::Mutant;
 
 use super::conditions::Conditions;
 use super::{check, simulate, triggered};
-use crate::nemesis::{CUSTOM, FAMILIES, Family, Requirement};
-use crate::plan::{Plan, PlanSettings, WorkloadPlan};
-use crate::timing::Timing;
+use crate::engine::nemesis::{CUSTOM, FAMILIES, Family, Requirement};
+use crate::engine::plan::timing::Timing;
+use crate::engine::plan::{Plan, PlanSettings, WorkloadPlan};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Batch {

@@ -12,7 +12,7 @@ use whitewater_checker::promises::ElectionSettings;
 use super::network::LinkProfile;
 use super::rng::SimRng;
 use super::volume::DiskProfile;
-use crate::plan::{Plan, ServerSettings};
+use crate::engine::plan::{Plan, ServerSettings};
 
 const MICROSECOND: u64 = 1_000;
 /// The length of a server tick.

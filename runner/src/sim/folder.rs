@@ -12,16 +12,16 @@ use whitewater_server::log::line;
 
 use super::Simulated;
 use super::conditions::Conditions;
-use crate::cluster::node_name;
-use crate::conformance;
-use crate::environment;
-use crate::nemesis::{Family, Requirement};
-use crate::plan::Plan;
-use crate::progress::Verbosity;
-use crate::record_builder::RecordInputs;
-use crate::store::retention;
-use crate::store::{RunFolder, Store};
-use crate::task_progress::TaskProgress;
+use crate::console::progress::Verbosity;
+use crate::console::task_progress::TaskProgress;
+use crate::engine::cluster::node_name;
+use crate::engine::machine::environment;
+use crate::engine::nemesis::{Family, Requirement};
+use crate::engine::plan::Plan;
+use crate::engine::record::builder::RecordInputs;
+use crate::engine::store::retention;
+use crate::engine::store::{RunFolder, Store};
+use crate::sim::conformance;
 
 /// The verbosity of simulated server logs. It includes elections, because readers usually look for
 /// them.

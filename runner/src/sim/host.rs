@@ -29,7 +29,7 @@ use whitewater_server::storage::{
 use super::conditions::Conditions;
 use super::record::Journals;
 use super::volume::{Crash, MemoryVolume};
-use crate::plan::Plan;
+use crate::engine::plan::Plan;
 
 /// The settings with which every process of a run is started.
 pub(super) struct ServerSetup<'a> {

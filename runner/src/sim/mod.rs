@@ -10,11 +10,13 @@
 
 mod batch;
 mod conditions;
+pub(crate) mod conformance;
 mod folder;
 mod host;
 mod network;
 mod record;
 mod rng;
+pub(crate) mod search;
 mod triggered;
 mod volume;
 mod world;
@@ -26,8 +28,8 @@ use whitewater_checker::statistics::{Recording as Cluster, StateCoverage, Statis
 use whitewater_checker::{Options, Recorded, check_recorded};
 use whitewater_server::Mutant;
 
-use crate::phases::{Ending, PhaseLog};
-use crate::plan::Plan;
+use crate::engine::phases::{Ending, PhaseLog};
+use crate::engine::plan::Plan;
 pub(crate) use batch::{Batch, MainFinding, SeedOutcome, Summary, effective_plan, outcome};
 use conditions::Conditions;
 pub(crate) use folder::{Origin, save};

@@ -11,8 +11,8 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::rng::SimRng;
-use crate::nemesis::DirectedLink;
-use crate::proxy::{Endpoint, Rule, TrafficCounters};
+use crate::engine::nemesis::DirectedLink;
+use crate::engine::proxy::{Endpoint, Rule, TrafficCounters};
 
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub(super) struct LinkProfile {

@@ -18,7 +18,7 @@ use whitewater_checker::{MILLISECOND, check_events};
 use whitewater_raft::event::{Event, Record};
 
 use super::{Batch, simulate};
-use crate::plan::WorkloadPlan;
+use crate::engine::plan::WorkloadPlan;
 
 /// A source, its guarantees, and how many of 1,000 lines are lost.
 type Variant = (Reduction, &'static [Guarantee], u64);

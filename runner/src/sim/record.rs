@@ -17,7 +17,7 @@ use whitewater_raft::NodeId;
 use whitewater_raft::event::Record;
 use whitewater_server::journal::{EXTENSION, Recorder, path_of_boot};
 
-use crate::record::HistoryWriter;
+use crate::engine::record::HistoryWriter;
 
 #[derive(Debug, Default)]
 pub(super) struct Recording {

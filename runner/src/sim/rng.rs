@@ -1,6 +1,6 @@
 //! A fast random number generator for the simulator.
 //!
-//! Plans use [`crate::rng`], whose output is part of the plan format. The simulator needs about
+//! Plans use [`crate::engine::rng`], whose output is part of the plan format. The simulator needs about
 //! 100,000 random numbers per simulated minute for delays alone, and they only have to be stable
 //! within one build.
 

@@ -9,7 +9,7 @@ use std::thread;
 use whitewater_checker::Verdict;
 
 use super::outcome;
-use crate::plan::Plan;
+use crate::engine::plan::Plan;
 
 /// Each mutant, with the signature of the violation that its plan produces.
 const PLANS: [(&str, &str); 14] = [

@@ -15,9 +15,9 @@ use whitewater_server::journal::{Divergence, UnderRules, replay_bytes};
 use whitewater_server::mutants::{CATALOGUE, MutantSpec};
 
 use super::*;
-use crate::nemesis::{Fault, Targeting};
-use crate::plan::WorkloadPlan;
-use crate::store::Store;
+use crate::engine::nemesis::{Fault, Targeting};
+use crate::engine::plan::WorkloadPlan;
+use crate::engine::store::Store;
 
 fn batch(mutant: Option<Mutant>, workload: &str, time_ms: u64) -> Batch {
     Batch {
@@ -107,7 +107,7 @@ fn assert_faults_take_effect_and_pass(families: &[&str], seeds: u64) {
         let effective = run.recording.faults.iter().filter(|fault| fault.effective);
         seen.extend(effective.map(|fault| fault.name.clone()));
     }
-    let asked = crate::nemesis::FAMILIES
+    let asked = crate::engine::nemesis::FAMILIES
         .iter()
         .filter(|it| batch.families.iter().any(|name| name == it.name));
     let drawn = asked.flat_map(|it| it.faults).filter(|it| it.victims.aim == Targeting::ByRole);

@@ -3,9 +3,9 @@
 //!
 //! They are ordinary planned faults, so they are executed, replayed and shrunk like all others.
 
-use crate::nemesis::{PlannedFault, Trigger, TriggerKind, find};
-use crate::plan::Plan;
-use crate::rng::SeededRng;
+use crate::engine::nemesis::{PlannedFault, Trigger, TriggerKind, find};
+use crate::engine::plan::Plan;
+use crate::engine::rng::SeededRng;
 
 /// Separates this random stream from the plan's other streams.
 const PURPOSE: u64 = 4;

@@ -5,6 +5,7 @@
 //! reads, and no settings that vary with the seed except the snapshot interval. The status has the
 //! fields of `[status.*]` and `[admin.members]`.
 
+use crate::BLACK_BOX;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -19,9 +20,6 @@ use crate::{
     AdminClient, Answer, Answered, BoxFuture, Client, ClientError, FaultPolicy, LeaderHint,
     NodeSetup, NodeStatus, Probe, Profile, Request, ServerBuild, Target,
 };
-
-/// The name of the bundled server when it is tested like a third-party one.
-pub const BLACK_BOX: &str = "black-box";
 
 /// Test settings, such as a user would put into a target file's `command`.
 const ARGUMENTS: [&str; 2] = ["--election-timeout=150ms-300ms", "--snapshot-chunk-bytes=256"];

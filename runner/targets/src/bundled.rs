@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 use whitewater_checker::LivenessBounds;
 use whitewater_checker::promises::ElectionSettings;
 use whitewater_client::Node;
@@ -16,10 +16,8 @@ use super::{
     Guarantees, LeaderHint, Lifecycle, Next, NodeSetup, NodeStatus, OperationKind, Probe, Profile,
     Request, ServerBuild, StatusFields, Target,
 };
+use crate::grpc::lazy_channel;
 use whitewater_processes::{Launch, OWN_PROGRAM, server_arguments};
-
-/// Short, so that a client of a dead node moves on quickly.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How long a node may take to shut down after SIGTERM.
 const STOP_WITHIN: Duration = Duration::from_secs(5);
@@ -128,15 +126,6 @@ impl Target for Bundled {
     fn operator(&self, addresses: BTreeMap<u32, SocketAddr>) -> Option<Arc<dyn AdminClient>> {
         Some(Arc::new(BundledAdmin::new(addresses)))
     }
-}
-
-/// Creates a channel that connects on first use.
-pub(crate) fn lazy_channel(address: SocketAddr) -> Channel {
-    let endpoint = Endpoint::from_shared(format!("http://{address}"))
-        .expect("a socket address makes a valid URI")
-        .connect_timeout(CONNECT_TIMEOUT)
-        .tcp_nodelay(true);
-    endpoint.connect_lazy()
 }
 
 /// A client with one connection per node.

@@ -5,12 +5,16 @@
 //! recording are left to the workload's client. The request and response types come from the
 //! bundled server's client library.
 
+#[cfg(feature = "bundled")]
 mod black_box;
 mod build;
+#[cfg(feature = "bundled")]
 mod bundled;
 mod catalogue;
 pub mod description;
 mod faults;
+#[cfg(feature = "etcd")]
+mod grpc;
 mod node;
 mod profile;
 mod readiness;
@@ -36,9 +40,10 @@ pub use whitewater_client::{
     NodeStatus, Request,
 };
 
-pub use black_box::BLACK_BOX;
+#[cfg(feature = "bundled")]
 use black_box::BlackBox;
 pub use build::run_build;
+#[cfg(feature = "bundled")]
 use bundled::Bundled;
 pub use catalogue::{build_in_folder, kinds, template_for};
 pub use description::EtcdReads;
@@ -48,6 +53,9 @@ pub use profile::{
     Lifecycle, OperationKind, Profile, Readiness, StatusFields, SupportedOperations,
 };
 use whitewater_processes::{Launch, Spawner};
+
+/// The name of the bundled server when it is tested like a third-party one.
+pub const BLACK_BOX: &str = "black-box";
 
 /// The names of the built-in targets.
 pub fn names() -> impl Iterator<Item = &'static str> {
@@ -79,15 +87,29 @@ pub struct ServerBuild {
 /// Returns a message if there is no such target, or its file is invalid.
 pub fn by_name(name: &str, build: &ServerBuild) -> Result<Arc<dyn Target>, String> {
     match name {
+        #[cfg(feature = "bundled")]
         BUNDLED => Ok(Arc::new(Bundled::new(build.clone()))),
+        #[cfg(feature = "bundled")]
         BLACK_BOX => Ok(Arc::new(BlackBox::new(build.clone()))),
+        #[cfg(not(feature = "bundled"))]
+        BUNDLED | BLACK_BOX => Err(missing_feature(&format!("the target `{name}`"), "cli")),
         other => Ok(Arc::new(catalogue::find(other, build)?)),
     }
 }
 
 /// The liveness guarantees of a target, if they are known.
 pub fn promises(name: &str, nodes: u32) -> Option<LivenessBounds> {
-    (name == BUNDLED).then(|| bundled::promises(nodes))
+    match (name, nodes) {
+        #[cfg(feature = "bundled")]
+        (BUNDLED, nodes) => Some(bundled::promises(nodes)),
+        _ => None,
+    }
+}
+
+/// The error for something that was not compiled in.
+#[allow(dead_code, reason = "unused if all features are enabled")]
+fn missing_feature(what: &str, feature: &str) -> String {
+    format!("{what} needs the Cargo feature `{feature}`; enable it on your `whitewater` dependency")
 }
 
 /// A boxed future, as returned by trait objects.

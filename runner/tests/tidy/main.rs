@@ -198,23 +198,23 @@ fn a_module_with_files_of_its_own_begins_in_its_folder() {
 
 /// The files that define the names of faults, workloads and built-in targets.
 const SPECS: [&str; 5] = [
-    "runner/src/nemesis/",
-    "runner/src/workload/",
+    "runner/src/engine/nemesis/",
+    "runner/src/engine/workload/",
     "runner/targets/src/catalogue.rs",
     // Fault sequences, which are scheduled as a unit.
-    "runner/src/plan/sequences.rs",
+    "runner/src/engine/plan/sequences.rs",
     "runner/src/sim/triggered.rs",
 ];
 /// Places where such a name has another meaning.
 const OTHER_MEANINGS: [(&str, &str); 4] = [
     // The alias of the `mutation-test` command.
-    ("runner/src/cli.rs", "power"),
+    ("runner/src/cli/mod.rs", "power"),
     // A benchmark event.
-    ("runner/src/command/bench.rs", "kill"),
+    ("runner/src/cli/bundled/bench.rs", "kill"),
     // The URL of a known failure.
-    ("runner/src/configuration/mod.rs", "link"),
+    ("runner/src/campaign/configuration/mod.rs", "link"),
     // A lock file that prevents concurrent builds.
-    ("runner/src/command/compare/side.rs", "lock"),
+    ("runner/src/campaign/compare/side.rs", "lock"),
 ];
 
 #[test]

@@ -11,11 +11,11 @@ use whitewater_server::kv::Effect;
 use whitewater_server::machine::Reply;
 
 use super::{Arrival, OPERATOR, SimEvent, World};
-use crate::plan::Plan;
-use crate::proxy::Endpoint;
+use crate::engine::plan::Plan;
+use crate::engine::proxy::Endpoint;
+use crate::engine::workload::{Client, ClientSetup, IdlePeriod, Input, Routing, Step};
 use crate::sim::conditions::Conditions;
 use crate::sim::host::{Call, Process, host_of};
-use crate::workload::{Client, ClientSetup, IdlePeriod, Input, Routing, Step};
 use whitewater_target::{ANSWER_GRACE, Answer, Answered, Change, ClientError, Next, Request};
 
 /// The time until a client notices a broken connection.

@@ -13,15 +13,15 @@ use whitewater_server::answer::{Answer, Outcome};
 use whitewater_server::node::Node;
 
 use super::{Arrival, OPERATOR, SimEvent, World};
-use crate::acknowledged::AcknowledgedWrites;
-use crate::nemesis::{
+use crate::engine::nemesis::{
     ActiveActs, BurstDetector, DesiredState, DirectedLink, DiskFault, FaultBackend, FaultUpdate,
     Healer, Injector, ProcessState, TriggerEvent, TriggerEventKind,
 };
-use crate::observe::{ClusterView, LeaderChange};
-use crate::plan::Plan;
-use crate::proxy::{Rule, TrafficCounters};
-use crate::record::HistoryWriter;
+use crate::engine::observe::{ClusterView, LeaderChange};
+use crate::engine::plan::Plan;
+use crate::engine::proxy::{Rule, TrafficCounters};
+use crate::engine::record::HistoryWriter;
+use crate::engine::record::acknowledged::AcknowledgedWrites;
 use crate::sim::host::{Call, Outbox, host_of, node_of};
 use crate::sim::rng::SimRng;
 use crate::sim::volume::Crash;

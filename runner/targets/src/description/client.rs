@@ -114,6 +114,11 @@ impl Reader<'_> {
                 let words = self.arguments(command, &self.request_names(&["here"]))?;
                 (ClientSection::Shim(words, offers), command.span())
             }
+            #[cfg(not(feature = "etcd"))]
+            "etcd" => {
+                return Err(self.error(place, crate::missing_feature("[client.etcd]", "etcd")));
+            }
+            #[cfg(feature = "etcd")]
             "etcd" => {
                 let reads = optional(self.table(own, "reads")?, "reads", |reads| {
                     self.choice(reads, &EtcdReads::ALL)

@@ -1,0 +1,611 @@
+//! `whitewater compare`: runs two builds alternately under the same plans and compares the results.
+//!
+//! The statistics are in `whitewater_checker::comparison`; this module schedules the runs. The
+//! record is rewritten after every run, so an interrupted comparison still has a result.
+
+mod side;
+#[cfg(test)]
+mod tests;
+
+use std::ffi::OsString;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use anyhow::Context;
+use clap::builder::PossibleValuesParser;
+use clap::{Arg, Args, Command};
+use whitewater_checker::comparison::{broken, evaluate, may_end_at};
+use whitewater_checker::run_folder::comparison::{
+    self, ComparedBuild, ComparedRun, ComparisonOutcome, ComparisonRecord, Measure, Measured,
+    SCHEMA_VERSION, Side,
+};
+use whitewater_checker::run_folder::{PLAN, Part, REPORT, SHRUNK_PLAN, Shrunk, write_json};
+use whitewater_checker::statistics::Statistics;
+use whitewater_checker::target::BUNDLED;
+use whitewater_processes::Spawner;
+use whitewater_reports::{
+    TerminalStyle, comparison_headline, comparison_line, comparison_text, write_comparison,
+};
+
+use crate::campaign::child_run::{self, FollowUp, RunRequest, RunResult, read_plan};
+use crate::console::ci::Github;
+use crate::console::exit::{Exit, SetupError, usage};
+use crate::console::flags::{
+    self, ExplicitFlags, Flag, PLAN_FLAGS, RunArguments, StoreArguments, duration,
+};
+use crate::console::invocation::{command, program};
+use crate::console::progress::{Verbosity, print, print_error, print_json};
+use crate::console::terminal;
+use crate::engine::plan::{Elections, Plan};
+use crate::engine::run::relative_to_cwd;
+
+use crate::campaign::shrink;
+use crate::console::run_options::{format_duration, target_and_plan};
+
+#[derive(Debug, Args)]
+#[command(after_help = COMPARE_HELP, args = flags_of_run())]
+pub(crate) struct CompareArguments {
+    #[command(flatten)]
+    given: ExplicitFlags,
+    /// The baseline: a server executable, or a git revision, which is built once and cached
+    #[arg(long, value_name = "PATH|REVISION", help_heading = "Builds")]
+    a: String,
+    /// The candidate: a server executable or a git revision
+    #[arg(long, value_name = "PATH|REVISION", help_heading = "Builds")]
+    b: String,
+    /// Length of each run's fault phase. Runs start with an extra 5 s without faults
+    #[arg(long, default_value = "20s", value_parser = duration, value_name = "DURATION", help_heading = "Faults")]
+    time: Duration,
+    /// Number of pairs of runs. Both builds execute each plan
+    #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000), value_name = "N", help_heading = "Comparison")]
+    runs: u32,
+    /// Do not start a run that would end after this time. Build time does not count
+    #[arg(long, default_value = "30m", value_parser = duration, value_name = "DURATION", help_heading = "Comparison")]
+    time_budget: Duration,
+    /// Tolerated change in throughput, median latency and availability. For p99 latency and
+    /// failover time, the margin is three times as large
+    #[arg(long, default_value = "10%", value_parser = percent, value_name = "PERCENT", help_heading = "Comparison")]
+    margin: f64,
+    /// Test a rolling upgrade from A to B and back. Each run starts on A and restarts the nodes one
+    /// by one with the other build, under load and faults. etcd is not downgraded to an older minor
+    /// version
+    #[arg(long, conflicts_with_all = ["a_server_arg", "b_server_arg"], help_heading = "Builds")]
+    rolling: bool,
+    /// Metrics to compare in addition to violations, separated by commas [default: all]
+    #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(Measure::ALL.map(Measure::name)), value_name = "MEASURES", help_heading = "Comparison")]
+    measures: Vec<String>,
+    /// Pass an argument only to A's servers. Can be repeated
+    #[arg(long, value_name = "ARGUMENT", allow_hyphen_values = true, help_heading = "Builds")]
+    a_server_arg: Vec<String>,
+    /// Pass an argument only to B's servers, as in --b-server-arg=--read-mode=lease. Can be
+    /// repeated
+    #[arg(long, value_name = "ARGUMENT", allow_hyphen_values = true, help_heading = "Builds")]
+    b_server_arg: Vec<String>,
+    /// Seed of the first plan; later plans use the following seeds [default: a random seed, which
+    /// is printed]
+    #[arg(long, value_name = "N", help_heading = "Faults")]
+    seed: Option<u64>,
+    /// Execute this plan in every run instead of generating plans
+    #[arg(long, value_name = "FILE", conflicts_with_all = PLAN_FLAGS, help_heading = "Faults")]
+    plan: Option<PathBuf>,
+    #[command(flatten, next_help_heading = "Output")]
+    store: StoreArguments,
+    /// Print only the result
+    #[arg(long, short, help_heading = "Output")]
+    quiet: bool,
+    /// Print the result as one line of JSON, with the content of compare.json
+    #[arg(long, help_heading = "Output")]
+    json: bool,
+}
+
+/// The flags that a run needs in addition to its plan.
+const SETUP: [&str; 7] =
+    ["target", "etcd_reads", "server_arg", "tier", "address_block", "port", "check_budget"];
+
+/// The flags of `run` that this command also accepts and forwards.
+fn flags_of_run() -> Vec<Arg> {
+    let is_taken = |key: &str| {
+        SETUP.contains(&key) || PLAN_FLAGS.contains(&key) && !["seed", "time"].contains(&key)
+    };
+    let run = RunArguments::augment_args(Command::new("run"));
+    run.get_arguments().filter(|flag| is_taken(flag.get_id().as_str())).cloned().collect()
+}
+
+/// Shrinking uses the remaining budget, up to this limit or twice the time of the minimum number of
+/// runs, whichever is longer.
+const SHRINK_MAX: Duration = Duration::from_secs(600);
+/// Shrinking needs time for this many runs: up to three each for the original plan and a smaller
+/// one.
+const SHRINK_RUNS_MIN: u32 = 6;
+/// The fault-free period at the start of a generated plan. The gaps between faults are too short
+/// for measurements.
+const CALM_MS: u64 = 5_000;
+
+const COMPARE_HELP: &str = "\
+Exit codes:
+  0  B is the same as A, or better
+  1  B has a violation and A does not
+  3  Undecided, or A has a violation
+  5  B is worse than A by more than the margin in some metric
+
+Examples:
+  # Two revisions of the bundled server
+  whitewater compare --a main --b HEAD
+  # Two executables, including their maximum throughput
+  whitewater compare --a old/server --b new/server --rate 0
+  # Two releases of etcd
+  whitewater compare --target etcd --a PATH/etcd --b etcd
+  # A rolling upgrade and downgrade under load
+  whitewater compare --a main --b HEAD --rolling";
+
+/// Parses a percentage such as `10%` or `2.5%` into a fraction.
+fn percent(text: &str) -> Result<f64, String> {
+    let number = text.strip_suffix('%').and_then(|number| number.trim().parse::<f64>().ok());
+    number
+        .filter(|number| *number > 0.0 && *number < 100.0)
+        .map(|number| number / 100.0)
+        .ok_or_else(|| "expected a percentage above 0% and below 100%, such as 10%".to_owned())
+}
+
+struct Comparison {
+    record: ComparisonRecord,
+    runs_dir: PathBuf,
+    plans: Plans,
+    /// How many times each node switches builds during a run.
+    swaps: u32,
+    arguments: CompareArguments,
+    /// The target files of A and B, for a side that was built from a revision.
+    target_files: [Option<PathBuf>; 2],
+    time: Duration,
+    start: Instant,
+    longest: Duration,
+}
+
+enum Plans {
+    One(Box<Plan>),
+    /// One plan per pair, with consecutive seeds starting at `seed`.
+    Generated {
+        from: ExplicitFlags,
+        seed: u64,
+        server: PathBuf,
+    },
+}
+
+impl Plans {
+    fn for_pair(&self, pair: u32, swaps: u32) -> anyhow::Result<Plan> {
+        let rolled = |plan: Plan| if swaps > 0 { plan.rolling(swaps) } else { plan };
+        match self {
+            Plans::One(plan) => Ok(rolled((**plan).clone())),
+            Plans::Generated { from, seed, server } => {
+                let mut from = from.clone();
+                from.set("seed", seed.wrapping_add(u64::from(pair) - 1));
+                Ok(rolled(plan_of(from, server)?).with_quiet_start(CALM_MS))
+            }
+        }
+    }
+}
+
+/// The plan that `run` would use for the same flags.
+fn plan_of(mut given: ExplicitFlags, server: &Path) -> anyhow::Result<Plan> {
+    given.set("server", server.display());
+    let is_forwarded = |key: &str| {
+        SETUP.contains(&key) || PLAN_FLAGS.contains(&key) || ["plan", "server"].contains(&key)
+    };
+    let run = flags::arguments(&given.to_args(&flags::RUN, is_forwarded));
+    let run = run.map_err(|error| SetupError::Usage(error.to_string()))?;
+    let mut plan = target_and_plan(&run)?.1;
+    // An older build ignores the election settings, which would make it look faster.
+    if let Some(drawn) = plan.server_settings.as_mut().filter(|_| run.plan.is_none()) {
+        drawn.elections = Elections::default();
+        let usual = whitewater_target::promises(&run.target, plan.nodes);
+        plan.bounds = usual.map(|usual| plan.adjust_bounds(usual));
+    }
+    Ok(plan)
+}
+
+impl CompareArguments {
+    /// The flags for generating plans. They include both sides' server arguments, so that no plan
+    /// relies on a default that either side overrides.
+    fn drawn_from(&self) -> ExplicitFlags {
+        let mut given = self.given.clone();
+        given.set("time", format!("{}ms", self.time.as_millis()));
+        given.add("server_arg", self.a_server_arg.iter().chain(&self.b_server_arg));
+        given
+    }
+}
+
+pub(crate) fn run(arguments: CompareArguments) -> anyhow::Result<Exit> {
+    let mut comparison = begin(arguments)?;
+    comparison.say(&format!(
+        "running up to {} pairs of runs; report: {}",
+        comparison.record.pairs_wanted,
+        relative_to_cwd(&comparison.page()).display()
+    ));
+    if comparison.swaps == 1 {
+        comparison.say(
+            "etcd cannot be downgraded to an older minor version, so nodes stay on B after \
+                 the upgrade",
+        );
+    }
+    let ended = child_run::block_on(comparison.execute_all())?;
+    comparison.end()?;
+    if ended.is_none() {
+        // The outcome of shrinking does not affect the result.
+        child_run::block_on(comparison.shrink())?;
+    }
+    if comparison.arguments.json {
+        print_json(&serde_json::to_value(&comparison.record)?);
+    } else {
+        let text = comparison_text(&comparison.record, terminal::style(false));
+        print(&format!("{text}{}", comparison.links()));
+    }
+    comparison.report_to_ci();
+    Ok(ended.unwrap_or_else(|| exit_of(&comparison.record)))
+}
+
+fn begin(arguments: CompareArguments) -> anyhow::Result<Comparison> {
+    let CompareArguments { given, runs, margin, .. } = &arguments;
+    let runs_dir = std::path::absolute(&arguments.store.runs_dir).context("resolve --runs-dir")?;
+    let spawner = Spawner::new().context("start a thread")?;
+    let cache = side::BuildCache::new(given.get("target").unwrap_or(BUNDLED), &runs_dir, spawner);
+    // Resolve both names first, so that a typo in the second is reported before the first is built.
+    let (a, b) = (cache.find("--a", &arguments.a)?, cache.find("--b", &arguments.b)?);
+    let build = |found, name: &String, own: &Vec<String>| -> anyhow::Result<_> {
+        let side::ResolvedSide { program, revision, target_file: description } =
+            cache.side(found, arguments.quiet)?;
+        let arguments = own.clone();
+        Ok((ComparedBuild { name: name.clone(), program, revision, arguments }, description))
+    };
+    let (a, described_a) = build(a, &arguments.a, &arguments.a_server_arg)?;
+    let (b, described_b) = build(b, &arguments.b, &arguments.b_server_arg)?;
+    let seed = arguments.seed.unwrap_or_else(crate::console::run_options::random_seed);
+    let server = a.program.clone();
+    let plans = match &arguments.plan {
+        Some(_) => Plans::One(Box::new(plan_of(given.clone(), &server)?)),
+        None => Plans::Generated { from: arguments.drawn_from(), seed, server },
+    };
+    let swaps = if arguments.rolling { cache.swaps(&a.program, &b.program)? } else { 0 };
+    // Report invalid flags before anything runs.
+    let first = plans.for_pair(1, swaps)?;
+    let measures = measures(&arguments.measures, first.workload.rate)?;
+    let started = jiff::Timestamp::now();
+    let record = ComparisonRecord {
+        schema_version: SCHEMA_VERSION,
+        name: format!(
+            "{}-{:04x}",
+            started.strftime("%Y-%m-%dT%H-%M-%SZ"),
+            std::process::id() & 0xffff
+        ),
+        started_at: started.to_string(),
+        command: command_line(&arguments, seed, [&a, &b]),
+        a,
+        b,
+        is_rolling: arguments.rolling,
+        pairs_wanted: *runs,
+        margin: *margin,
+        rate: first.workload.rate,
+        measures,
+        ..ComparisonRecord::default()
+    };
+    let time = Duration::from_millis(first.time_ms);
+    Ok(Comparison {
+        record,
+        runs_dir,
+        plans,
+        swaps,
+        arguments,
+        target_files: [described_a, described_b],
+        time,
+        start: Instant::now(),
+        longest: time,
+    })
+}
+
+/// The requested metrics, or all of them. Rejects throughput under a rate limit, where it is
+/// meaningless.
+fn measures(names: &[String], rate: u32) -> Result<Vec<Measure>, SetupError> {
+    if rate > 0 && names.iter().any(|name| name == Measure::Throughput.name()) {
+        let text = format!(
+            "--measures throughput: clients are limited to {rate} operations per second; add \
+             --rate 0"
+        );
+        return Err(SetupError::Usage(text));
+    }
+    let is_wanted = |it: &Measure| names.is_empty() || names.iter().any(|name| name == it.name());
+    Ok(Measure::ALL.into_iter().filter(is_wanted).collect())
+}
+
+fn command_line(arguments: &CompareArguments, seed: u64, builds: [&ComparedBuild; 2]) -> String {
+    let flags = Flag::all::<CompareArguments>();
+    let mut given = arguments.given.clone();
+    // Print the commit, because a branch can move.
+    let [a, b] = builds.map(|build| build.revision.as_ref().unwrap_or(&build.name));
+    given.set("a", a);
+    given.set("b", b);
+    given.fill_defaults(&flags, &["runs", "time_budget", "margin"]);
+    if arguments.plan.is_none() {
+        given.fill_defaults(&flags, &["time"]);
+        given.set("seed", seed);
+    }
+    let line = given.to_shell_line(&flags, |key| !["runs_dir", "quiet", "json"].contains(&key));
+    format!("{} compare {line}", program())
+}
+
+impl Comparison {
+    /// Executes runs until there is a result. Returns an exit status if a signal arrived or runs
+    /// cannot be executed.
+    async fn execute_all(&mut self) -> anyhow::Result<Option<Exit>> {
+        loop {
+            let (pair, side, again) = match next(&self.record, |runs| self.has_time(runs)) {
+                Next::Run { pair, side, again } => (pair, side, again),
+                Next::End(why) => {
+                    self.record.ended_early = why;
+                    return Ok(None);
+                }
+                Next::GiveUp(why) => {
+                    print_error(&format!("error: {why}"));
+                    self.record.ended_early = Some(why);
+                    return Ok(Some(Exit::Environment));
+                }
+            };
+            let ended = child_run::execute(&self.run_request(pair, side, again)?).await?;
+            if ended.interrupted.is_some() {
+                self.record.ended_early = Some("it was interrupted".into());
+                return Ok(ended.interrupted);
+            }
+            if ended.code == Some(Exit::Usage.code()) {
+                let why = ended.failed.unwrap_or_default();
+                return Err(usage(format!("could not run {side}: {why}")));
+            }
+            self.longest = self.longest.max(ended.took);
+            self.take(ComparedRun { pair, side, again, ..compared_run(ended, side) })?;
+        }
+    }
+
+    fn run_request(&self, pair: u32, side: Side, again: bool) -> anyhow::Result<RunRequest> {
+        let (name, build) = (&self.record.name, self.record.build(side));
+        let file = comparison::plan(&self.runs_dir, name, pair);
+        if !file.exists() {
+            let folder = file.parent().unwrap_or(Path::new("."));
+            fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
+            write_json(&file, &self.plans.for_pair(pair, self.swaps)?)
+                .with_context(|| format!("write {}", file.display()))?;
+        }
+        let mut arguments: Vec<OsString> = vec!["--plan".into(), file.into()];
+        if self.record.is_rolling {
+            let from = self.record.build(Side::A).program.clone();
+            arguments.extend(["--server".into(), from.into(), "--other-server".into()]);
+        } else {
+            arguments.push("--server".into());
+        }
+        arguments.push(build.program.clone().into());
+        // Every run of a rolling upgrade starts on A.
+        let described = usize::from(side == Side::B && !self.record.is_rolling);
+        let described = self.target_files[described].as_ref();
+        let mut given = self.arguments.given.clone();
+        described.iter().for_each(|path| given.set("target", path.display()));
+        let setup = given.to_args(&flags::RUN, |key| SETUP.contains(&key));
+        arguments.extend(setup.into_iter().map(OsString::from));
+        arguments.extend(build.arguments.iter().map(|it| format!("--server-arg={it}").into()));
+        // A repeated run only checks for violations and contributes no metrics.
+        arguments.extend(again.then(|| "--fail-fast".into()));
+        let part =
+            Part::Compare { comparison: name.clone(), side: side.to_string().to_lowercase() };
+        let runs_dir = self.runs_dir.clone();
+        Ok(RunRequest { arguments, time: self.time, part: Some(part), runs_dir })
+    }
+
+    fn take(&mut self, run: ComparedRun) -> anyhow::Result<()> {
+        self.record.runs.push(run);
+        self.record.judgement = evaluate(&self.record);
+        self.write()?;
+        if let Some(line) = comparison_line(&self.record) {
+            self.say(&line);
+        }
+        Ok(())
+    }
+
+    fn end(&mut self) -> anyhow::Result<()> {
+        self.record.ended_at = Some(jiff::Timestamp::now().to_string());
+        self.record.judgement = evaluate(&self.record);
+        self.write()
+    }
+
+    fn write(&self) -> anyhow::Result<()> {
+        let folder = comparison::folder(&self.runs_dir, &self.record.name);
+        self.record.write(&self.runs_dir).with_context(|| format!("write {}", folder.display()))?;
+        Ok(write_comparison(&self.runs_dir, &self.record)?)
+    }
+
+    /// Uses the remaining time to search for a smaller plan that breaks B.
+    async fn shrink(&mut self) -> anyhow::Result<()> {
+        let most = SHRINK_MAX.max(self.longest * SHRINK_RUNS_MIN * 2);
+        let left = self.arguments.time_budget.saturating_sub(self.start.elapsed()).min(most);
+        let is_proven = self.record.judgement.outcome == ComparisonOutcome::BBroken;
+        let has_time = left >= self.longest * SHRINK_RUNS_MIN;
+        let Some(folder) = self.failure().filter(|_| is_proven && has_time) else {
+            return Ok(());
+        };
+        let budget = format_duration(Duration::from_secs(left.as_secs()));
+        self.say(&format!("B has a violation; searching for a smaller plan for up to {budget}"));
+        // The result is still reported if shrinking is interrupted.
+        let looked = shrink::after_run(&folder, left, Verbosity::SILENT).await;
+        FollowUp::from_result(looked, "shrink").missing.iter().for_each(|why| self.say(why));
+        // If time ran out early, the smallest plan is still the original one.
+        let size = |name| read_plan(&folder.join(name)).ok().map(|plan| plan.size());
+        let [own, smallest] = [PLAN, SHRUNK_PLAN].map(size);
+        self.record.shrunk = Shrunk::read(&folder).filter(|_| own != smallest);
+        self.write()
+    }
+
+    /// The folder of B's first run with a violation.
+    fn failure(&self) -> Option<PathBuf> {
+        let first = broken(&self.record, Side::B).find_map(|run| run.run.as_ref());
+        first.map(|run| self.runs_dir.join(run))
+    }
+
+    fn links(&self) -> String {
+        let page = relative_to_cwd(&self.page());
+        let failure = self.failure().map(|folder| relative_to_cwd(&folder.join(REPORT)));
+        let failure = failure.map(|path| format!("  failure {}\n", path.display()));
+        let is_proven = self.record.judgement.outcome == ComparisonOutcome::BBroken;
+        let smaller = match (&self.record.shrunk, self.failure().filter(|_| is_proven)) {
+            (Some(shrunk), _) => {
+                format!(
+                    "  smaller {}; {}\n  repeat  {}\n",
+                    shrunk.size, shrunk.rate, shrunk.command
+                )
+            }
+            (None, Some(folder)) => {
+                let folder = relative_to_cwd(&folder).display().to_string();
+                format!("  smaller {}\n", command(["shrink", &folder]))
+            }
+            (None, None) => String::new(),
+        };
+        let failure = failure.unwrap_or_default();
+        format!("{failure}{smaller}  report  {}\n", page.display())
+    }
+
+    fn report_to_ci(&self) {
+        let github = Github::from_environment();
+        let plain = TerminalStyle { color: false, unicode: true, width: 110 };
+        let text = comparison_text(&self.record, plain);
+        if let Err(error) = github.add(&format!("```\n{text}```\n")) {
+            print_error(&format!("warning: could not write the step summary: {error}"));
+        }
+        let exit = exit_of(&self.record);
+        let is_error = matches!(exit, Exit::Violation | Exit::Objective);
+        let mark = (is_error, "compare".to_owned(), comparison_headline(&self.record));
+        let annotation = github.annotations(&[mark]);
+        if exit != Exit::Pass && !annotation.is_empty() {
+            anstream::eprint!("{annotation}");
+        }
+    }
+
+    fn page(&self) -> PathBuf {
+        comparison::page(&self.runs_dir, &self.record.name)
+    }
+
+    /// Whether `runs` more runs fit in the budget, assuming each takes as long as the longest so
+    /// far.
+    fn has_time(&self, runs: u32) -> bool {
+        self.start.elapsed() + self.longest * runs <= self.arguments.time_budget
+    }
+
+    fn say(&self, text: &str) {
+        if !self.arguments.quiet {
+            print_error(&format!("[{:7.1}s] {text}", self.start.elapsed().as_secs_f64()));
+        }
+    }
+}
+
+fn compared_run(ended: RunResult, side: Side) -> ComparedRun {
+    let statistics = ended.folder.as_deref().and_then(|folder| Statistics::of_run(folder).ok());
+    ComparedRun {
+        pair: 0,
+        side,
+        again: false,
+        run: ended.id(),
+        verdict: ended.verdict(),
+        signature: ended.signature(),
+        failed: ended.failed,
+        measured: statistics.map(|it| Measured::from_statistics(&it)).unwrap_or_default(),
+        environment: ended.record.map(|record| record.environment).unwrap_or_default(),
+    }
+}
+
+fn exit_of(record: &ComparisonRecord) -> Exit {
+    match record.judgement.outcome {
+        ComparisonOutcome::BBroken => Exit::Violation,
+        ComparisonOutcome::Worse => Exit::Objective,
+        ComparisonOutcome::BothBroken
+        | ComparisonOutcome::ABroken
+        | ComparisonOutcome::Undecided => Exit::Undecided,
+        ComparisonOutcome::Same | ComparisonOutcome::Better => Exit::Pass,
+    }
+}
+
+/// How many times both builds repeat the plan that first broke B. If B always fails and A never
+/// does, the difference is significant at the 5% level.
+const REPEATS: usize = 4;
+/// Give up on a build after this many consecutive runs that could not be executed.
+const FAILED_MAX: usize = 3;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Next {
+    Run {
+        pair: u32,
+        side: Side,
+        /// This run repeats a plan that broke B.
+        again: bool,
+    },
+    /// Stop. Holds the reason if not all pairs were run.
+    End(Option<String>),
+    /// Stop, because one build cannot be run.
+    GiveUp(String),
+}
+
+/// Decides from the record which run comes next, or whether to stop. `has_time` says whether a
+/// number of runs still fits in the budget.
+fn next(record: &ComparisonRecord, has_time: impl Fn(u32) -> bool) -> Next {
+    if let Some(why) = give_up_reason(record) {
+        return match record.judgement.outcome {
+            // The violation is proven, and later errors do not change that.
+            ComparisonOutcome::BBroken => Next::End(Some(why)),
+            _ => Next::GiveUp(why),
+        };
+    }
+    let out_of_time = || Next::End(Some("the time budget ran out".into()));
+    let pairs: Vec<_> = record.runs.iter().filter(|run| !run.again).collect();
+    if let (Some(last), 1) = (pairs.last(), pairs.len() % 2) {
+        return match has_time(1) {
+            true => Next::Run { pair: last.pair, side: last.side.other(), again: false },
+            false => out_of_time(),
+        };
+    }
+    let made = u32::try_from(pairs.len() / 2).unwrap_or(u32::MAX);
+    match record.judgement.outcome {
+        ComparisonOutcome::BBroken => return prove(record, has_time(1)),
+        ComparisonOutcome::Worse if may_end_at(record.pairs_wanted) == Some(made) => {
+            return Next::End(Some("a regression is already confirmed".into()));
+        }
+        // Continue even if nothing is worse, because each run can still find a violation.
+        _ => {}
+    }
+    match made {
+        made if made >= record.pairs_wanted => Next::End(None),
+        // The first pair always runs, so that there is something to compare.
+        1.. if !has_time(2) => out_of_time(),
+        _ => Next::Run { pair: made + 1, side: turn(made as usize * 2), again: false },
+    }
+}
+
+/// After only B had a violation, repeats that plan to see whether A fails too.
+fn prove(record: &ComparisonRecord, has_time: bool) -> Next {
+    let again = record.runs.iter().filter(|run| run.again).count();
+    let first = broken(record, Side::B).next().map(|run| run.pair);
+    match first {
+        Some(pair) if again < 2 * REPEATS && has_time => {
+            Next::Run { pair, side: turn(again), again: true }
+        }
+        _ => Next::End(Some("B has a violation, and more runs would not change that".into())),
+    }
+}
+
+/// The order A, B, B, A makes a steady drift in machine speed affect both builds equally.
+fn turn(run: usize) -> Side {
+    [Side::A, Side::B, Side::B, Side::A][run % 4]
+}
+
+fn give_up_reason(record: &ComparisonRecord) -> Option<String> {
+    [Side::A, Side::B].into_iter().find_map(|side| {
+        let runs: Vec<_> = record.runs.iter().filter(|run| run.side == side).collect();
+        // Count only consecutive errors, because a long comparison has occasional ones.
+        let failed = runs.iter().rev().take_while(|run| run.failed.is_some()).count();
+        let is_hopeless = failed >= FAILED_MAX || failed == runs.len();
+        let last = runs.last()?.failed.as_ref().filter(|_| is_hopeless)?;
+        let name = &record.build(side).name;
+        Some(format!("cannot run {side} ({name}): {last}"))
+    })
+}

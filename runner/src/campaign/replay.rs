@@ -1,0 +1,566 @@
+//! `whitewater replay`: repeats a failed run and measures how often its violation recurs. `shrink`
+//! starts from the same [`OriginalRun`].
+//!
+//! A real run repeats the plan but not the interleaving, because real processes are not
+//! deterministic. A simulated run is deterministic, so it is repeated once and must match bit for
+//! bit.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::Context;
+use clap::Args;
+use serde_json::{Value, json};
+use whitewater_checker::analysis::Finding;
+use whitewater_checker::rate::Rate;
+use whitewater_checker::run_folder::{
+    Environment, FAULTS, HISTORY, LAST_FAILED, PLAN, Part, REPLAY_RUNS, REPLAYS, REPORT, RunRecord,
+    WITNESS_PLAN,
+};
+use whitewater_checker::{Verdict, ranking};
+use whitewater_processes::OWN_PROGRAM;
+use whitewater_server::Mutant;
+
+use crate::campaign::child_run::{self, FollowUp, RunRequest, RunResult, read_plan};
+use crate::campaign::shrink::search::from_witness;
+use crate::console::exit::{Exit, SetupError, usage};
+use crate::console::flags::StoreArguments;
+use crate::console::invocation;
+use crate::console::progress::Verbosity;
+use crate::engine::machine::environment;
+use crate::engine::plan::Plan;
+use crate::engine::run::relative_to_cwd;
+use crate::engine::store::{RunFolder, Store, record_or_reconstruction};
+use crate::sim::{self, SeedOutcome};
+
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct ReplayArguments {
+    /// A run with a violation: a folder, an id prefix, `latest` or `last-failed`
+    #[arg(default_value = LAST_FAILED)]
+    run: String,
+    /// Number of repeats. A simulated run is deterministic and is repeated only once
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=1000), value_name = "N")]
+    times: u32,
+    /// Use only the clients and the key that appear in the violation's witness
+    #[arg(long)]
+    witness: bool,
+    /// Finish every run, even after its violation is certain
+    #[arg(long)]
+    keep_going: bool,
+    #[command(flatten)]
+    store: StoreArguments,
+    /// Print one JSON object per run on stdout, then a summary object
+    #[arg(long)]
+    json: bool,
+}
+
+const EXAMPLES: &str = "\
+Exit codes:
+  1  The same violation occurred at least once
+  3  The violation was not reproduced
+
+Examples:
+  # Repeat the newest run with a violation ten times
+  whitewater replay
+  # Repeat a specific run three times
+  whitewater replay 7f3a --times 3";
+
+pub(crate) fn run(arguments: &ReplayArguments) -> anyhow::Result<Exit> {
+    Ok(child_run::block_on(replay(arguments, Verbosity::new(arguments.json)))?.exit)
+}
+
+/// Replays a run that has just failed, to measure its reproduction rate.
+pub(crate) async fn after_run(folder: &Path, times: u32) -> anyhow::Result<FollowUp> {
+    let arguments = ReplayArguments {
+        run: folder.display().to_string(),
+        times,
+        witness: false,
+        keep_going: false,
+        store: StoreArguments::containing(folder),
+        json: false,
+    };
+    replay(&arguments, Verbosity::SILENT).await
+}
+
+async fn replay(arguments: &ReplayArguments, loudness: Verbosity) -> anyhow::Result<FollowUp> {
+    let original = OriginalRun::find(&arguments.store.open(), &arguments.run)?;
+    loudness.info(&format!(
+        "{}: {}, {}",
+        original.folder.id,
+        original.signature,
+        original.plan.size()
+    ));
+    if original.record.settings.is_simulated() {
+        return in_simulator(arguments, &original, loudness);
+    }
+    // Save the rate only if both the plan and the server are unchanged. Otherwise it does not
+    // describe the original run.
+    let saves_rate = !original.warn_of_another_build(loudness) && !arguments.witness;
+    on_processes(arguments, &original, saves_rate, loudness).await
+}
+
+fn plan_of(
+    arguments: &ReplayArguments,
+    original: &OriginalRun,
+    loudness: Verbosity,
+) -> anyhow::Result<PathBuf> {
+    if !arguments.witness {
+        return Ok(original.folder.join(PLAN));
+    }
+    let findings = original.record.analysis.checks.iter().flat_map(|check| &check.findings);
+    let Some(witness) = findings.filter_map(|finding| finding.witness.as_ref()).next() else {
+        return Err(usage(
+            "--witness: this violation was found in the servers' own data, not in client \
+             operations; remove --witness",
+        ));
+    };
+    let plan = from_witness(&original.plan, witness);
+    loudness.info(&format!("--witness reduced the plan to {}", plan.size()));
+    fs::create_dir_all(original.folder.join(REPLAY_RUNS)).context("create the replay folder")?;
+    original.folder.write_json(WITNESS_PLAN, &plan)?;
+    Ok(original.folder.join(WITNESS_PLAN))
+}
+
+async fn on_processes(
+    arguments: &ReplayArguments,
+    original: &OriginalRun,
+    mut saves_rate: bool,
+    loudness: Verbosity,
+) -> anyhow::Result<FollowUp> {
+    let plan = plan_of(arguments, original, loudness)?;
+    let part = Part::Replay { run: original.folder.id.clone() };
+    let runs_dir = original.folder.join(REPLAY_RUNS);
+    let wanted = original.run_request(plan, runs_dir, part, !arguments.keep_going);
+    let (mut rate, mut failed, mut interrupted) = (Rate::default(), 0, None);
+    let (mut missing, mut others) = (None, BTreeMap::new());
+    for number in 1..=arguments.times {
+        let ended = child_run::execute(&wanted).await?;
+        interrupted = ended.interrupted;
+        if interrupted.is_some() {
+            break;
+        }
+        let shown = Reproduction::from_run(&ended, &original.signature);
+        if saves_rate && ended.record.as_ref().is_some_and(|it| original.has_other_server(it)) {
+            loudness.warn(
+                "the server has been rebuilt since the original run; the rate applies to the new \
+                 build",
+            );
+            saves_rate = false;
+        }
+        report_run((number, arguments.times), &shown, &ended, loudness);
+        match (shown, ended.folder) {
+            (Reproduction::Failed(why), _) => {
+                failed += 1;
+                missing = Some(format!("`replay` could not be executed: {why}"));
+                continue;
+            }
+            (Reproduction::Other(signature), Some(folder)) => {
+                others.entry(signature).or_insert(folder);
+            }
+            (shown, _) => rate.hits += u64::from(shown == Reproduction::Same),
+        }
+        rate.runs += 1;
+        if saves_rate {
+            original.folder.write_json(REPLAYS, &rate)?;
+        }
+    }
+    if rate.runs > 0 && saves_rate {
+        whitewater_reports::write_all(&original.folder.path).context("write the report")?;
+    }
+    if !saves_rate {
+        loudness.info(
+            "this rate is not added to the original report, because the plan or the server \
+             differs",
+        );
+    }
+    let failed_too = match failed {
+        0 => String::new(),
+        failed => format!("; {failed} more could not be executed"),
+    };
+    loudness.info(&format!("reproduced in {rate}{failed_too}"));
+    loudness.event(&summary(original, rate, failed));
+    let exit = interrupted.unwrap_or(match (rate.hits, rate.runs) {
+        (0, 0) => Exit::Environment,
+        (0, _) => Exit::Undecided,
+        _ => Exit::Violation,
+    });
+    Ok(FollowUp { exit, missing: missing.filter(|_| rate.runs == 0), others })
+}
+
+fn report_run(
+    (number, times): (u32, u32),
+    shown: &Reproduction,
+    ended: &RunResult,
+    loudness: Verbosity,
+) {
+    let took_ms = ended.record.as_ref().map_or(0, |record| record.duration_ms);
+    let took = match took_ms {
+        0 => String::new(),
+        ms => format!(", {:.1} s", ms as f64 / 1e3),
+    };
+    let folder = ended.folder.as_deref();
+    let report = folder.map(|it| format!("  {}", relative_to_cwd(&it.join(REPORT)).display()));
+    let report = report.filter(|_| matches!(shown, Reproduction::Same | Reproduction::Other(_)));
+    loudness.info(&format!("{number:4} of {times}  {shown}{took}{}", report.unwrap_or_default()));
+    loudness.event(&json!({
+        "event": "run", "number": number, "shown": shown.word(), "other": shown.other(), "run": folder,
+        "duration_ms": took_ms,
+    }));
+}
+
+fn summary(original: &OriginalRun, rate: Rate, failed: u32) -> Value {
+    let (low, high) = rate.interval();
+    json!({
+        "event": "summary", "run": original.folder.path, "signature": original.signature,
+        "hits": rate.hits, "runs": rate.runs, "low": low, "high": high, "failed": failed,
+    })
+}
+
+/// Replays a simulated run. The same seed gives the same run, unless the server or the simulator
+/// has changed.
+fn in_simulator(
+    arguments: &ReplayArguments,
+    original: &OriginalRun,
+    loudness: Verbosity,
+) -> anyhow::Result<FollowUp> {
+    if arguments.witness {
+        return Err(usage(
+            "--witness does not work for simulated runs, because removing clients changes the \
+             run; use `shrink` to find a smaller plan",
+        ));
+    }
+    // An unreadable history gives a different hash, which is reported below.
+    let recorded = HISTORY.read_leniently(&original.folder.path, &mut Vec::new());
+    let then = sim::hash_of(&recorded);
+    let outcome = sim::outcome(&original.plan, original.plan.seed, original.mutant()?)
+        .map_err(SetupError::Usage)?;
+    let shown = Reproduction::from_seed(&outcome, &original.signature);
+    let is_identical = outcome.hash == then;
+    loudness.info(&match is_identical {
+        true => format!("{shown}: the same run, bit for bit (history {then:016x})"),
+        false => format!(
+            "{shown}, but the run differs (history {then:016x}, now {:016x}): the server or the \
+             simulator has changed",
+            outcome.hash
+        ),
+    });
+    loudness.event(&json!({
+        "event": "run", "number": 1, "shown": shown.word(), "run": null, "is_identical": is_identical,
+        "other": shown.other(), "duration_ms": outcome.simulated.as_millis() as u64,
+    }));
+    let rate = Rate { hits: u64::from(shown == Reproduction::Same), runs: 1 };
+    loudness.event(&summary(original, rate, 0));
+    Ok(FollowUp::new(if rate.hits > 0 { Exit::Violation } else { Exit::Undecided }, None))
+}
+
+pub(crate) struct OriginalRun {
+    pub(crate) folder: RunFolder,
+    pub(crate) record: RunRecord,
+    pub(crate) plan: Plan,
+    /// The signature that a run must have to count as a reproduction.
+    pub(crate) signature: String,
+    /// A lock that protects the run folder from being pruned.
+    _shield: Option<File>,
+}
+
+impl OriginalRun {
+    /// Finds a run by the name the user gave. Fails if the run has no violation.
+    pub(crate) fn find(store: &Store, name: &str) -> anyhow::Result<Self> {
+        let folder = store.find(name)?;
+        let record = record_or_reconstruction(&folder)?;
+        let signature = record.signature.clone().or_else(|| ranking::signature(&record.analysis));
+        let Some(signature) = signature else {
+            let plan = folder.join(PLAN).display().to_string();
+            let again = invocation::command(["run", "--plan", &plan]);
+            return Err(usage(format!(
+                "{} has no violation to reproduce (verdict: {}); to execute its plan again, run \
+                 `{again}`",
+                folder.id, record.verdict
+            )));
+        };
+        let plan = read_plan(&folder.join(PLAN))?;
+        Ok(Self { _shield: folder.lock_in_use(), folder, record, plan, signature })
+    }
+
+    pub(crate) fn finding(&self) -> Option<&Finding> {
+        ranking::leading(&self.record.analysis).map(|(_, finding)| finding)
+    }
+
+    /// The number of faults that had started when the violation became certain. Later faults cannot
+    /// have caused it.
+    pub(crate) fn suspects(&self) -> usize {
+        /// An outage is dated from the last success, which is shortly before the fault that caused
+        /// it.
+        const NEXT_NS: u64 = 1_000_000_000;
+        let all = self.plan.faults.len();
+        let certain = self.finding().and_then(|finding| {
+            Some(finding.at_ns? + if finding.until_ns.is_some() { NEXT_NS } else { 0 })
+        });
+        let Some(at_ns) = certain else { return all };
+        let faults = FAULTS.read_leniently(&self.folder.path, &mut Vec::new());
+        let has_begun = |id: u32| {
+            let mut of_plan = faults.iter().filter(|fault| fault.id == id);
+            of_plan.any(|fault| fault.started_at_ns.is_some_and(|begun_ns| begun_ns <= at_ns))
+        };
+        let last = self.plan.faults.iter().rposition(|planned| has_begun(planned.id));
+        last.map_or(0, |last| last + 1)
+    }
+
+    /// The flags that select and configure the same server.
+    pub(crate) fn setup(&self) -> Vec<String> {
+        self.record.settings.server_flags()
+    }
+
+    pub(crate) fn mutant(&self) -> Result<Option<Mutant>, SetupError> {
+        let name = self.record.settings.mutant.as_deref();
+        let mutant = name.map(str::parse).transpose();
+        mutant.map_err(|error| SetupError::Usage(format!("{}: {error}", self.folder.id)))
+    }
+
+    pub(crate) fn run_request(
+        &self,
+        plan: PathBuf,
+        runs_dir: PathBuf,
+        part: Part,
+        fast: bool,
+    ) -> RunRequest {
+        let mut arguments: Vec<OsString> = vec!["--plan".into(), plan.into()];
+        arguments.extend(["--keep-data".into(), "never".into()]);
+        arguments.extend(fast.then(|| format!("--fail-fast={}", self.signature).into()));
+        arguments.extend(self.setup().into_iter().map(Into::into));
+        let time = Duration::from_millis(self.plan.time_ms);
+        RunRequest { arguments, time, part: Some(part), runs_dir }
+    }
+
+    /// The original server's files and their digests. Older records have only the executable's
+    /// digest.
+    fn original_server_files(&self) -> BTreeMap<PathBuf, String> {
+        let Environment { server_digest, server_files, .. } = &self.record.environment;
+        if !server_files.is_empty() || server_digest.is_empty() {
+            return server_files.clone();
+        }
+        let program = self.record.settings.server.as_deref().unwrap_or(OWN_PROGRAM);
+        BTreeMap::from([(program.into(), server_digest.clone())])
+    }
+
+    /// The current digest of the server. Returns `None` if one of its files is missing, since a run
+    /// may still build it.
+    pub(crate) fn current_server_digest(&self) -> Option<String> {
+        let files = self.record.environment.server_files.keys();
+        let files = files.map(|file| Some((file.clone(), environment::digest(file)?)));
+        let files = files.collect::<Option<BTreeMap<_, _>>>().filter(|files| !files.is_empty());
+        files.map(|files| environment::digest_of_all(&files))
+    }
+
+    /// Whether `record` used a different server than the original run. The target file may have
+    /// rebuilt it in between.
+    pub(crate) fn has_other_server(&self, record: &RunRecord) -> bool {
+        let [then, now] = [&self.record, record].map(|record| &record.environment);
+        let is_known = !then.server_files.is_empty() && !now.server_files.is_empty();
+        is_known && then.server_digest != now.server_digest
+    }
+
+    /// Warns if the server has changed since the original run, and returns whether it has.
+    pub(crate) fn warn_of_another_build(&self, loudness: Verbosity) -> bool {
+        let is_other = |(file, then): &(PathBuf, String)| {
+            environment::digest(file).is_some_and(|now| now != *then)
+        };
+        let others: Vec<_> = self.original_server_files().into_iter().filter(is_other).collect();
+        for (file, _) in &others {
+            let commit = &self.record.environment.tool_commit;
+            let name = match file.to_str() {
+                Some(OWN_PROGRAM) if commit.is_empty() => "whitewater itself".to_owned(),
+                Some(OWN_PROGRAM) => format!("whitewater itself (originally commit {commit})"),
+                _ => file.display().to_string(),
+            };
+            loudness.warn(&format!(
+                "{name} has changed since the original run; the results below apply to the \
+                 current version"
+            ));
+        }
+        !others.is_empty()
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Reproduction {
+    Same,
+    /// A different violation, with this signature.
+    Other(String),
+    Nothing(Verdict),
+    /// The run could not be executed, so it says nothing about the server.
+    Failed(String),
+}
+
+impl Reproduction {
+    fn new(verdict: Verdict, signature: Option<String>, wanted: &str) -> Self {
+        match signature.filter(|_| verdict == Verdict::Violation) {
+            Some(signature) if signature == wanted => Reproduction::Same,
+            Some(signature) => Reproduction::Other(signature),
+            None => Reproduction::Nothing(verdict),
+        }
+    }
+
+    pub(crate) fn from_run(ended: &RunResult, wanted: &str) -> Self {
+        match (&ended.failed, &ended.record) {
+            (Some(reason), record) => {
+                let found = record.as_ref().and_then(|it| ranking::leading(&it.analysis));
+                let why = found.map(|(_, finding)| format!(": {}", finding.explanation));
+                Reproduction::Failed(reason.clone() + &why.unwrap_or_default())
+            }
+            (None, None) => Reproduction::Failed("the run wrote no record".into()),
+            // A server can have several bugs, so the wanted violation may not be the first in the
+            // report.
+            (None, Some(record))
+                if ranking::signatures(&record.analysis).iter().any(|it| it == wanted) =>
+            {
+                Reproduction::Same
+            }
+            (None, Some(record)) => {
+                Reproduction::new(record.verdict, record.signature.clone(), wanted)
+            }
+        }
+    }
+
+    pub(crate) fn from_seed(outcome: &SeedOutcome, wanted: &str) -> Self {
+        let found = outcome.finding.as_ref();
+        let signature = found.map(|found| format!("{}/{}", found.check, found.anomaly));
+        Reproduction::new(outcome.verdict, signature, wanted)
+    }
+
+    fn other(&self) -> Option<&str> {
+        if let Reproduction::Other(signature) = self { Some(signature) } else { None }
+    }
+
+    fn word(&self) -> &'static str {
+        match self {
+            Reproduction::Same => "same",
+            Reproduction::Other(_) => "other",
+            Reproduction::Nothing(_) => "nothing",
+            Reproduction::Failed(_) => "failed",
+        }
+    }
+}
+
+impl std::fmt::Display for Reproduction {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Reproduction::Same => f.write_str("reproduced"),
+            Reproduction::Other(signature) => write!(f, "different violation: {signature}"),
+            Reproduction::Nothing(verdict) => write!(f, "not reproduced ({verdict})"),
+            Reproduction::Failed(reason) => {
+                write!(f, "could not be executed (not counted): {reason}")
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use whitewater_checker::run_folder::Settings;
+    use whitewater_checker::target::BUNDLED;
+
+    use super::*;
+
+    #[test]
+    fn only_the_same_signature_is_the_same_violation() {
+        let record = |verdict, signature: Option<&str>| RunRecord {
+            verdict,
+            signature: signature.map(str::to_owned),
+            ..RunRecord::default()
+        };
+        let shown = |record: RunRecord| {
+            Reproduction::from_run(
+                &RunResult { record: Some(record), ..RunResult::default() },
+                "a/b",
+            )
+        };
+        assert_eq!(shown(record(Verdict::Violation, Some("a/b"))), Reproduction::Same);
+        assert_eq!(
+            shown(record(Verdict::Violation, Some("a/c"))),
+            Reproduction::Other("a/c".into())
+        );
+        assert_eq!(shown(record(Verdict::Pass, None)), Reproduction::Nothing(Verdict::Pass));
+        assert_eq!(
+            shown(record(Verdict::Undecided, None)),
+            Reproduction::Nothing(Verdict::Undecided)
+        );
+        let failed = Some("exit code 4: the disk is full".to_owned());
+        let full = Reproduction::from_run(&RunResult { failed, ..RunResult::default() }, "a/b");
+        assert_eq!(
+            full.to_string(),
+            "could not be executed (not counted): exit code 4: the disk is full"
+        );
+        assert!(matches!(
+            Reproduction::from_run(&RunResult::default(), "a/b"),
+            Reproduction::Failed(_)
+        ));
+    }
+
+    fn original(record: RunRecord) -> OriginalRun {
+        let folder = RunFolder { id: "x".into(), path: "x".into() };
+        let plan = Plan::from_json(PLAN_TEXT.as_bytes()).unwrap();
+        OriginalRun { folder, record, plan, signature: "a/b".into(), _shield: None }
+    }
+
+    #[test]
+    fn a_changed_server_is_detected_before_and_after_a_run() {
+        let folder = tempfile::tempdir().unwrap();
+        let [program, script] = ["sh", "server.py"].map(|name| folder.path().join(name));
+        let record = || {
+            let files = [&program, &script].map(|it| (it.clone(), environment::digest(it)));
+            let files: BTreeMap<_, _> =
+                files.into_iter().filter_map(|(file, digest)| Some((file, digest?))).collect();
+            let environment = environment::collect(folder.path(), files);
+            RunRecord { environment, ..RunRecord::default() }
+        };
+        [&program, &script].iter().for_each(|file| std::fs::write(file, "1").unwrap());
+        let then = original(record());
+        assert!(
+            !then.warn_of_another_build(Verbosity::SILENT) && !then.has_other_server(&record())
+        );
+        assert_eq!(
+            then.current_server_digest().as_ref(),
+            Some(&then.record.environment.server_digest)
+        );
+        std::fs::write(&script, "2").unwrap();
+        assert!(then.warn_of_another_build(Verbosity::SILENT) && then.has_other_server(&record()));
+        assert_ne!(
+            then.current_server_digest().as_ref(),
+            Some(&then.record.environment.server_digest)
+        );
+        std::fs::remove_file(&script).unwrap();
+        assert!(
+            !then.warn_of_another_build(Verbosity::SILENT)
+                && then.current_server_digest().is_none()
+        );
+        assert!(!then.has_other_server(&RunRecord::default()), "the server is unknown");
+    }
+
+    #[test]
+    fn server_flags_are_derived_for_older_records() {
+        let of =
+            |settings: Settings| original(RunRecord { settings, ..RunRecord::default() }).setup();
+        let settings = Settings {
+            target: "etcd".into(),
+            server: Some("/bin/etcd".into()),
+            ..Settings::default()
+        };
+        assert_eq!(of(settings.clone()), ["--target", "etcd", "--server", "/bin/etcd"]);
+        let mutant = Settings {
+            target: BUNDLED.into(),
+            mutant: Some("canary".into()),
+            ..Settings::default()
+        };
+        assert_eq!(of(mutant), ["--mutant", "canary"]);
+        let setup = vec!["--tier=proxy".to_owned()];
+        assert_eq!(of(Settings { setup: setup.clone(), ..settings }), setup);
+    }
+
+    const PLAN_TEXT: &str = r#"{"seed":1,"nodes":3,"time_ms":1000,"families":[],"faults":[],"requirements":{},
+        "workload":{"name":"register","clients":1,"keys":1,"rate":0,"operation_deadline_ms":1000,"operations_per_key":300,"unknown_per_key":20}}"#;
+}

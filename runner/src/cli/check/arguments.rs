@@ -1,0 +1,206 @@
+//! The command line of `whitewater check`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::builder::{PossibleValue, PossibleValuesParser};
+use clap::{Args, ValueEnum};
+use serde_json::Value;
+use whitewater_checker::Options;
+use whitewater_checker::generate::Generate;
+use whitewater_checker::history::Assumption;
+use whitewater_checker::object::ModelKind;
+use whitewater_checker::options::{FailedCas, Format, Initial, MEMORY_BYTES_DEFAULT};
+use whitewater_checker::raft_event::Reduction;
+use whitewater_reports::Outputs;
+
+use crate::console::exit::Expectation;
+use crate::console::flags::{StoreArguments, duration};
+
+const HISTORY: &str = "Interpreting a history";
+const LIMITS: &str = "Limits";
+const OUTPUT: &str = "Output";
+
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct CheckArguments {
+    /// A history file, a Jepsen store folder, - for standard input, or a run (its folder, a prefix
+    /// of its ID, latest, last-failed, or an archive made by `export`)
+    #[arg(value_name = "RUN|FILE")]
+    pub(crate) subject: String,
+    #[command(flatten)]
+    pub(crate) store: StoreArguments,
+    /// Expect a violation, optionally of one check. Exit with 0 if it is found, and 3 if not
+    #[arg(long, value_name = "violation[:CHECK]")]
+    pub(crate) expect: Option<Expectation>,
+    /// Write a synthetic history to FILE instead of checking it, for example
+    /// operations=1000000,keys=10000,seed=1
+    #[arg(long, value_name = "SETTINGS")]
+    pub(crate) generate: Option<Generate>,
+
+    /// The file format [default: detected from the content]
+    #[arg(long, help_heading = HISTORY, value_name = "FORMAT", value_parser = Format::ALL.map(Format::word))]
+    format: Option<String>,
+    #[arg(long, help_heading = HISTORY, value_name = "MODEL", help = model_help())]
+    model: Option<ModelKind>,
+    /// The value of every key, or of one key, before the history begins. VALUE is JSON or a plain
+    /// string. Can be repeated [default: null]
+    #[arg(long, help_heading = HISTORY, value_name = "VALUE|KEY=VALUE", allow_negative_numbers = true)]
+    initial: Vec<String>,
+    /// A value that means "no such key" or "the queue is empty", such as '""' or -1. Can be repeated
+    #[arg(long, help_heading = HISTORY, value_name = "VALUE", allow_negative_numbers = true)]
+    absent: Vec<String>,
+    /// The meaning of a cas that failed without an error: the value did not match (mismatch), or
+    /// no information (nothing) [default: mismatch for JSON, nothing for EDN and logs]
+    #[arg(long, help_heading = HISTORY, value_name = "MEANING", value_parser = ["mismatch", "nothing"])]
+    failed_cas: Option<String>,
+    /// Resolve an ambiguity in a history file. A note next to the verdict suggests this option if
+    /// it would change the verdict. Can be repeated
+    #[arg(long, help_heading = HISTORY, value_name = "ASSUMPTION", value_parser = assumption_names(), value_delimiter = ',')]
+    assume: Vec<String>,
+
+    /// For a run: use only some of the Raft events, to measure what they are able to find. Except
+    /// for `none`, this needs a run of the bundled server
+    #[arg(long, help_heading = HISTORY, value_name = "EVENTS", conflicts_with = "write")]
+    pub(super) events: Option<EventSubset>,
+
+    /// The time limit for the linearizability search
+    #[arg(long, help_heading = LIMITS, env = "WHITEWATER_CHECK_BUDGET", default_value = "60s", value_parser = duration, value_name = "DURATION")]
+    budget: Duration,
+    /// The memory limit for the search, for example 4GiB. It is lowered if the process has less
+    /// [default: 2GiB]
+    #[arg(long, help_heading = LIMITS, value_parser = bytes, value_name = "SIZE")]
+    pub(crate) memory: Option<u64>,
+    /// The number of worker threads; 0 means one per core
+    #[arg(long, help_heading = LIMITS, default_value_t = 0, value_name = "N")]
+    pub(crate) threads: usize,
+
+    /// Show every check and every finding, with the lines that prove it
+    #[arg(short, long, help_heading = OUTPUT)]
+    pub(crate) verbose: bool,
+    /// Print the result as one JSON object
+    #[arg(long, help_heading = OUTPUT)]
+    pub(crate) json: bool,
+    /// Also write an HTML report
+    #[arg(long, help_heading = OUTPUT, value_name = "FILE")]
+    report: Option<PathBuf>,
+    /// Also write the checks as JUnit XML
+    #[arg(long, help_heading = OUTPUT, value_name = "FILE")]
+    junit: Option<PathBuf>,
+    /// Also write the history in Jepsen's EDN format, for use with another checker
+    #[arg(long, help_heading = OUTPUT, value_name = "FILE")]
+    pub(crate) export: Option<PathBuf>,
+    /// For a run: store the new verdict in run.json, and regenerate the reports and the index
+    #[arg(long, help_heading = OUTPUT)]
+    pub(crate) write: bool,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(super) enum EventSubset {
+    /// No events
+    None,
+    /// The events that etcd-io/raft logs by default
+    EtcdLog,
+    /// The events that a wrapper around the storage and the state machine can trace
+    Storage,
+}
+
+impl From<EventSubset> for Reduction {
+    fn from(subset: EventSubset) -> Self {
+        match subset {
+            EventSubset::None => Reduction::Nothing,
+            EventSubset::EtcdLog => Reduction::EtcdLog,
+            EventSubset::Storage => Reduction::Storage,
+        }
+    }
+}
+
+const EXAMPLES: &str = "\
+Examples:
+  whitewater check latest                          check the newest run again
+  whitewater check last-failed -v                  show every check and finding
+  whitewater check history.edn                     check a history from Jepsen or your own test
+  whitewater check history.edn --report page.html  also write an HTML report
+  whitewater check register.jsonl --absent '\"\"'    treat an empty string as a missing key
+
+Exit codes: 0 pass, 1 violation, 2 invalid input, 3 undecided.";
+
+fn model_help() -> String {
+    format!("The data type: {} [default: detected from the operations]", ModelKind::listed())
+}
+
+fn assumption_names() -> PossibleValuesParser {
+    let value = |it: &Assumption| PossibleValue::new(it.name()).help(it.description());
+    PossibleValuesParser::new(Assumption::NAMED.iter().map(value))
+}
+
+/// Reads an amount of memory: `512MiB`, `4GiB`, or plain bytes.
+fn bytes(text: &str) -> Result<u64, String> {
+    let units = [("GiB", 1u64 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10), ("", 1)];
+    let (number, unit) = units
+        .iter()
+        .find_map(|(name, unit)| Some((text.strip_suffix(name)?, *unit)))
+        .unwrap_or((text, 1));
+    let number: u64 = number.trim().parse().map_err(|_| {
+        format!("{text:?} is no amount of memory; write for example 512MiB or 4GiB")
+    })?;
+    number.checked_mul(unit).ok_or_else(|| format!("{text:?} is more than 64 bits of bytes"))
+}
+
+impl CheckArguments {
+    pub(super) fn options(&self) -> Options {
+        let word = self.format.as_deref();
+        let format = Format::ALL.into_iter().find(|one| Some(one.word()) == word);
+        let word = self.failed_cas.as_deref();
+        let failed_cas = [FailedCas::Mismatch, FailedCas::Nothing]
+            .into_iter()
+            .find(|one| Some(one.word()) == word);
+        let mut initial = Initial::default();
+        self.initial.iter().for_each(|text| initial.take(text));
+        Options {
+            initial,
+            failed_cas,
+            budget: self.budget,
+            memory_bytes: self.memory.unwrap_or(MEMORY_BYTES_DEFAULT),
+            threads: self.threads,
+            format,
+            model: self.model,
+            ..Options::default()
+        }
+    }
+
+    pub(super) fn assumptions(&self) -> Vec<Assumption> {
+        let is_given = |it: &&Assumption| self.assume.iter().any(|name| name == it.name());
+        let absent = |text: &String| {
+            Assumption::Absent(serde_json::from_str(text).unwrap_or_else(|_| Value::from(&**text)))
+        };
+        let named = Assumption::NAMED.iter().filter(is_given).cloned();
+        named.chain(self.absent.iter().map(absent)).collect()
+    }
+
+    /// The report files to write, if any were requested.
+    pub(super) fn outputs(&self) -> Option<Outputs<'_>> {
+        let (page, junit) = (self.report.as_deref(), self.junit.as_deref());
+        (page.is_some() || junit.is_some()).then_some(Outputs { page, junit })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Command, FromArgMatches};
+
+    use super::*;
+
+    /// Notes print an assumption as an option, and users paste that into a shell.
+    #[test]
+    fn every_suggested_option_selects_its_assumption() {
+        let absent = ["".into(), (-1).into(), "not-found".into()].map(Assumption::Absent);
+        for assumption in Assumption::NAMED.iter().chain(&absent) {
+            let line = format!("check history.edn {assumption}").replace('\'', "");
+            let command = CheckArguments::augment_args(Command::new("check"));
+            let matches = command.try_get_matches_from(line.split(' ')).unwrap();
+            let arguments = CheckArguments::from_arg_matches(&matches).unwrap();
+            assert_eq!(arguments.assumptions(), std::slice::from_ref(assumption), "{line}");
+        }
+    }
+}

@@ -1,0 +1,259 @@
+//! `whitewater check`: checks a stored run again, or a history file from any source.
+
+mod arguments;
+mod output;
+mod record;
+
+use std::env;
+use std::fs::File;
+use std::io::{self, BufWriter, Write};
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::Command;
+use std::sync::Arc;
+
+use anyhow::Context;
+use whitewater_checker::generate::{Generate, generate};
+use whitewater_checker::history::History;
+use whitewater_checker::options::{Progress, ProgressSink};
+use whitewater_checker::run_folder::{HISTORY, RUN};
+use whitewater_checker::{
+    CheckError, Options, Verdict, check_run_reduced, check_run_with_report, check_source, history,
+    objectives_of_run,
+};
+use whitewater_processes::OWN_PROGRAM;
+use whitewater_reports::{write_checked, write_history};
+
+use crate::cli::stored::archive::{self, OpenedRun};
+use crate::console::exit::{Exit, SetupError, expected, usage};
+use crate::console::progress::{Verbosity, print, print_error, print_json};
+use crate::console::task_progress::TaskProgress;
+use crate::engine::error::failed;
+use crate::engine::machine::environment;
+use crate::engine::store::read_record;
+use crate::sim::conformance;
+pub(crate) use arguments::CheckArguments;
+use output::Outcome;
+pub(crate) use output::checks;
+use record::{StoredVerdict, must_keep};
+
+const STANDARD_INPUT: &str = "-";
+
+pub(crate) fn run(arguments: &CheckArguments) -> anyhow::Result<Exit> {
+    if arguments.memory.is_some() {
+        restart_with_eager_purge();
+    }
+    // Reading uses the global pool, so --threads must limit that too.
+    let _ = rayon::ThreadPoolBuilder::new().num_threads(arguments.threads).build_global();
+    let path = Path::new(&arguments.subject);
+    let in_store = history::in_store(path);
+    let path = in_store.as_deref().unwrap_or(path);
+    let is_standard_input = arguments.subject == STANDARD_INPUT;
+    if is_standard_input && (arguments.generate.is_some() || arguments.export.is_some()) {
+        return Err(usage(
+            "--generate and --export need a file; they cannot be used with standard input",
+        ));
+    }
+    if let Some(settings) = arguments.generate {
+        return write_generated(path, settings);
+    }
+    let is_archive = archive::is_archive(path);
+    let is_history = is_standard_input || path.exists() && !path.is_dir() && !is_archive;
+    if arguments.write && is_archive {
+        return Err(usage("--write needs a run folder; an exported archive cannot be changed"));
+    }
+    if arguments.write && is_history {
+        return Err(usage(format!("--write needs a run; a history file has no {RUN}")));
+    }
+    if is_history && arguments.events.is_some() {
+        return Err(usage("--events needs a run; a history file has no events"));
+    }
+    if !is_history && !arguments.assumptions().is_empty() {
+        return Err(usage(format!(
+            "--absent and --assume apply only to a history file; to use them on a run, check its {HISTORY}"
+        )));
+    }
+    let work = Arc::new(TaskProgress::start("reading", Verbosity::new(arguments.json)));
+    let options = Options { progress: Some(sink(work.clone())), ..arguments.options() };
+    let judged = match is_history {
+        true => check_history_file(arguments, path, &options)?,
+        false => check_stored_run(arguments, &options, &work)?,
+    };
+    drop((options, work));
+    Ok(print_outcome(arguments, &judged))
+}
+
+/// Prints the verdict, and then any errors from writing output files. Those errors never hide a
+/// violation.
+fn print_outcome(arguments: &CheckArguments, judged: &Outcome) -> Exit {
+    let Outcome { analysis, objectives, unwritten, .. } = judged;
+    match arguments.json {
+        true => print_json(&judged.json()),
+        false => print(&judged.text(arguments.verbose)),
+    }
+    let (exit, line) =
+        expected(arguments.expect.as_ref(), analysis.verdict, &analysis.broken(), objectives);
+    line.into_iter().for_each(|line| print_error(&line));
+    unwritten.iter().for_each(|error| {
+        print_error(&format!("error: {}", crate::engine::error::format_error(error)))
+    });
+    Exit::worst(unwritten.iter().map(Exit::from_error).chain([exit]))
+}
+
+fn check_stored_run(
+    arguments: &CheckArguments,
+    options: &Options,
+    work: &TaskProgress,
+) -> anyhow::Result<Outcome> {
+    let store = arguments.store.open();
+    let opened = OpenedRun::open(&store, &arguments.subject)?;
+    let folder = &opened.folder;
+    // Writing would replace files that the running process still appends to.
+    if arguments.write && folder.is_running() {
+        let id = &folder.id;
+        return Err(usage(format!(
+            "{id} is still running; wait until it has ended before using --write"
+        )));
+    }
+    let _kept = arguments.write.then(|| folder.lock_in_use()).flatten();
+    let exported = arguments.export.as_deref().map(|target| {
+        let source = history::read(&HISTORY.path(&folder.path), options).map_err(refused)?;
+        export(&source.history, target)
+    });
+    let replayed = (arguments.events.is_none() && conformance::has_journals(&folder.path))
+        .then(|| conformance::replay_all(&folder.path, work));
+    let checked = match arguments.events {
+        Some(subset) => {
+            check_run_reduced(&folder.path, options, subset.into()).map(|it| (it, None))
+        }
+        None => check_run_with_report(&folder.path, options, replayed.clone()),
+    };
+    let (analysis, report) = checked.map_err(refused)?;
+    let mut judged = Outcome::new((analysis, report.unwrap_or_default()));
+    if let Some(outputs) = arguments.outputs() {
+        let written = write_checked(&folder.path, &judged.analysis, outputs);
+        judged.unwritten.extend(written.context("write the requested reports").err());
+    }
+    judged.run = Some(opened.archive().unwrap_or(&folder.path).to_owned());
+    judged.objectives = objectives_of_run(&folder.path).map_err(refused)?;
+    let now = StoredVerdict {
+        verdict: judged.analysis.verdict,
+        broken: judged.analysis.broken(),
+        judged: Some(environment::checker_info(options)),
+        objectives: judged.objectives.clone(),
+    };
+    // An unreadable record must not prevent the check.
+    let then = read_record(folder).ok().flatten().map(StoredVerdict::from_record);
+    if arguments.write {
+        let is_final = then.as_ref().is_some_and(|then| must_keep(then.verdict, &judged.analysis));
+        let written = match is_final {
+            true => {
+                print_error(&format!("{RUN} was not changed; delete it to have it written again"));
+                Ok(())
+            }
+            false => record::write(&store, folder, (&judged.analysis, &now), replayed.as_deref()),
+        };
+        judged.unwritten.extend(written.err());
+    }
+    judged.unwritten.extend(exported.and_then(Result::err));
+    judged.recorded = then.filter(|then| !then.agrees(&now)).map(|then| [then, now]);
+    Ok(judged)
+}
+
+/// Checks a history file or standard input.
+fn check_history_file(
+    arguments: &CheckArguments,
+    path: &Path,
+    options: &Options,
+) -> anyhow::Result<Outcome> {
+    let (name, source) = match arguments.subject == STANDARD_INPUT {
+        true => {
+            let name = "standard input".to_owned();
+            let source = history::read_from(&name, Box::new(io::stdin()), options);
+            (name, source)
+        }
+        false => (path.display().to_string(), history::read(path, options)),
+    };
+    let mut source = source.map_err(refused)?;
+    source.history.assume(&arguments.assumptions());
+    let exported = arguments.export.as_deref().map(|target| export(&source.history, target));
+    let mut judged = Outcome::new(check_source(&name, &source, options).map_err(refused)?);
+    if let Some(outputs) = arguments.outputs() {
+        let again = format!("whitewater check {}", arguments.subject);
+        let written = write_history(&source.history, &judged.analysis, (&name, &again), outputs);
+        judged.unwritten.extend(written.context("write the requested reports").err());
+    }
+    judged.unwritten.extend(exported.and_then(Result::err));
+    Ok(judged)
+}
+
+/// Shows progress in bytes while the history is read, and then in keys.
+fn sink(work: Arc<TaskProgress>) -> ProgressSink {
+    ProgressSink::new(move |progress| match progress {
+        Progress::Reading { bytes, bytes_total } => {
+            work.update("reading", bytes, bytes_total, "bytes");
+        }
+        Progress::Checking { keys, keys_total } if keys == keys_total => {
+            work.update("analyzing the result", 0, 0, "");
+        }
+        Progress::Checking { keys, keys_total } => {
+            work.update("checking", keys, keys_total, "keys")
+        }
+    })
+}
+
+fn export(history: &History, target: &Path) -> anyhow::Result<()> {
+    let write = || history::export::edn(history, &mut File::create(target)?);
+    write().map_err(|error| {
+        SetupError::Environment(failed(&format!("write {}", target.display()), &error)).into()
+    })
+}
+
+fn write_generated(path: &Path, settings: Generate) -> anyhow::Result<Exit> {
+    let write = || {
+        let mut file = BufWriter::new(File::create_new(path)?);
+        let planted = generate(settings, &mut file)?;
+        file.flush()?;
+        std::io::Result::Ok(planted)
+    };
+    let planted = write().map_err(|error| {
+        SetupError::Environment(failed(&format!("write {}", path.display()), &error))
+    })?;
+    if !planted {
+        print("note: the history is too short to contain the requested violation\n");
+    }
+    print(&format!("wrote {}\n", path.display()));
+    Ok(Exit::from_verdict(Verdict::Pass))
+}
+
+/// Invalid input is a usage error. An I/O failure is an environment error.
+fn refused(error: CheckError) -> anyhow::Error {
+    match error {
+        CheckError::Read { path, source } if source.kind() == io::ErrorKind::InvalidData => {
+            SetupError::Usage(format!("{}: {source}", path.display())).into()
+        }
+        CheckError::Read { path, source } => {
+            SetupError::Environment(failed(&format!("read {}", path.display()), &source)).into()
+        }
+        other => SetupError::Usage(other.to_string()).into(),
+    }
+}
+
+/// How many milliseconds mimalloc keeps freed pages:
+/// <https://microsoft.github.io/mimalloc/environment.html>.
+const PURGE_DELAY: &str = "MIMALLOC_PURGE_DELAY";
+
+/// Restarts this program once, with mimalloc set to return freed memory immediately. Otherwise the
+/// pages of outgrown hash tables would add to the memory that `--memory` allows. A restart is
+/// needed because the allocator reads its settings before `main`.
+///
+/// Does nothing if the user has set the delay, or if the restart fails.
+fn restart_with_eager_purge() {
+    if env::var_os(PURGE_DELAY).is_some() {
+        return;
+    }
+    let mut arguments = env::args_os();
+    let name = arguments.next().unwrap_or_default();
+    // `exec` returns only if it failed.
+    let _ = Command::new(OWN_PROGRAM).arg0(name).args(arguments).env(PURGE_DELAY, "0").exec();
+}

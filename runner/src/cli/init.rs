@@ -1,0 +1,125 @@
+//! `whitewater init`: writes a starter file, which is whitewater.toml, a target file, or the JSON
+//! schema for target files. It never overwrites a file.
+
+use std::fs::OpenOptions;
+use std::io::{ErrorKind, Write};
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use clap::builder::PossibleValuesParser;
+
+use crate::campaign::configuration::{FILE, TEMPLATE};
+use crate::console::exit::{Exit, SetupError};
+use crate::console::invocation::command;
+use crate::console::progress::print;
+use crate::engine::error::failed;
+
+/// The default file name of the schema.
+const SCHEMA: &str = "target.schema.json";
+
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct InitArguments {
+    /// Write a target file for a server with this kind of client, instead of a whitewater.toml for
+    /// `whitewater nightly`
+    #[arg(long, value_parser = PossibleValuesParser::new(whitewater_target::kinds()), value_name = "KIND")]
+    target: Option<String>,
+    /// Write the JSON schema of target files, for completion and validation in an editor
+    #[arg(long, conflicts_with = "target")]
+    schema: bool,
+    /// File to create [default: KIND.toml, target.schema.json or whitewater.toml]
+    #[arg(value_name = "FILE")]
+    file: Option<PathBuf>,
+}
+
+const EXAMPLES: &str = "\
+Examples:
+  whitewater init                  create whitewater.toml, for nightly campaigns
+  whitewater init --target http    create http.toml, a target file for an HTTP server
+  whitewater init --schema         create target.schema.json, for your editor";
+
+pub(crate) fn run(arguments: &InitArguments) -> anyhow::Result<Exit> {
+    let named = |usual: &str| arguments.file.clone().unwrap_or_else(|| usual.into());
+    let (file, text, next) = match &arguments.target {
+        Some(kind) => {
+            let text = whitewater_target::template_for(kind);
+            let text = text.expect("clap accepts only known kinds").to_owned();
+            let file = named(&format!("{kind}.toml"));
+            let again = command(["try", &file.to_string_lossy()]);
+            (file, text, format!("edit the lines marked CHANGE, then run `{again}`"))
+        }
+        None if arguments.schema => {
+            let file = named(SCHEMA);
+            let next = format!(
+                "to use it, start a target file in the same folder with the line `#:schema ./{}`",
+                file.file_name().unwrap_or_default().display()
+            );
+            (file, whitewater_target::description::SCHEMA.to_owned(), next)
+        }
+        None => {
+            let file = named(FILE);
+            let name = file.to_string_lossy().into_owned();
+            let again = match name == FILE {
+                true => command(["nightly"]),
+                false => command(["nightly", "--config", &name]),
+            };
+            (file, TEMPLATE.to_owned(), format!("run it with `{again}`"))
+        }
+    };
+    write_new(&file, &text)?;
+    print(&format!("wrote {}: {next}\n", file.display()));
+    Ok(Exit::Pass)
+}
+
+fn write_new(file: &Path, text: &str) -> Result<(), SetupError> {
+    let shown = file.display();
+    let created = OpenOptions::new().write(true).create_new(true).open(file);
+    created.and_then(|mut file| file.write_all(text.as_bytes())).map_err(|error| {
+        match error.kind() {
+            ErrorKind::AlreadyExists => SetupError::Usage(format!(
+                "{shown} already exists and was not overwritten; give another file name"
+            )),
+            _ => SetupError::Environment(failed(&format!("write {shown}"), &error)),
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_existing_file_is_not_overwritten() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("mine.toml");
+        let arguments = |target: Option<&str>, schema| InitArguments {
+            target: target.map(str::to_owned),
+            schema,
+            file: Some(file.clone()),
+        };
+        for arguments in
+            [arguments(Some("http"), false), arguments(None, true), arguments(None, false)]
+        {
+            let _ = std::fs::remove_file(&file);
+            assert_eq!(run(&arguments).unwrap(), Exit::Pass);
+            std::fs::write(&file, "mine").unwrap();
+            let refused = run(&arguments).unwrap_err().to_string();
+            assert!(refused.contains("was not overwritten"), "{refused}");
+            assert_eq!(std::fs::read_to_string(&file).unwrap(), "mine");
+        }
+    }
+
+    #[test]
+    fn the_schema_covers_the_keys_of_the_template() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("s.json");
+        let arguments = InitArguments { target: None, schema: true, file: Some(file.clone()) };
+        assert_eq!(run(&arguments).unwrap(), Exit::Pass);
+        let schema: serde_json::Value =
+            serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
+        let beginning = whitewater_target::template_for("http").unwrap();
+        let keys = beginning.lines().filter_map(|line| line.split_once(" = "));
+        let keys: Vec<&str> = keys.map(|(key, _)| key).take(2).collect();
+        assert!(keys.iter().all(|key| schema["properties"][*key].is_object()), "{keys:?}");
+    }
+}

@@ -1,0 +1,705 @@
+//! Manages the server processes of a run: starts, kills, pauses, resumes, stops and monitors them.
+//!
+//! Methods that send a signal return immediately. Callers poll [`Cluster::process`] until the
+//! signal has taken effect. The nemesis decides which node gets a fault, and when.
+
+mod crash_point;
+mod disk;
+mod excuses;
+mod file_watch;
+mod last_words;
+mod output;
+mod power;
+mod preparation;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+use std::{fs, io};
+
+use nix::sys::signal::Signal;
+use tokio::sync::mpsc;
+use whitewater_checker::fact::Fact;
+use whitewater_checker::observation::ProcessChange;
+use whitewater_disk::{Disks, LossKind};
+
+use crash_point::Trap;
+use disk::NodeDisk;
+pub(crate) use disk::mentions_errno;
+use excuses::Excuses;
+pub(crate) use file_watch::{FileChange, FileEvent};
+use output::NodeOutput;
+pub(crate) use output::{open_log, trace_link};
+pub(crate) use power::mount_disks;
+use preparation::AfterStartState;
+pub(crate) use preparation::command_line;
+
+use crate::engine::error::target_file_hint;
+use crate::engine::nemesis::{DiskFault, ProcessState};
+use crate::engine::proxy::Router;
+use crate::engine::record::Recorder;
+use whitewater_processes::{Child, ClockChange, ClockReading, Spawner};
+use whitewater_redirect::{Answers, Dials, Syncs};
+use whitewater_target::{NodeSetup, NodeStatus, Probe, Readiness, Target};
+
+/// Signals normally take effect within milliseconds, but a loaded machine may need longer.
+const SIGNAL_DEADLINE: Duration = Duration::from_secs(5);
+
+/// How long a kill waits for the node's next write.
+const WRITES_WITHIN: Duration = Duration::from_millis(250);
+/// Successive power losses happen at the nth next write, with n taken from this list in turn. The
+/// first write is the most frequent choice, because it separates writes that belong together.
+const POWER_LOSS_WRITES: [u32; 4] = [1, 2, 1, 3];
+
+/// How often the file watcher checks whether its receiver still exists.
+const WATCH_INTERVAL: Duration = Duration::from_millis(100);
+
+pub(crate) struct Cluster {
+    nodes: BTreeMap<u32, Node>,
+    spawner: Spawner,
+    /// The spawners of nodes that have their own network namespace.
+    isolated: BTreeMap<u32, Spawner>,
+    /// The handler for each node's connections, if connections are redirected.
+    pub(crate) dials: BTreeMap<u32, Arc<dyn Dials>>,
+    /// Whether the nodes' syncs are intercepted, which disk faults require.
+    pub(crate) intercepts_syncs: bool,
+    /// Routes messages between nodes that communicate over standard input and output.
+    pub(crate) router: Option<Arc<Router>>,
+    /// The run folder, if the nodes may write traces of events and assertions into it.
+    pub(crate) folder: Option<PathBuf>,
+    target: Arc<dyn Target>,
+    /// The emulated disks, if the run has power losses.
+    power: Option<Arc<Disks>>,
+    /// The other server build, which a node runs after it is swapped.
+    other: Option<PathBuf>,
+    /// Whether the other build is a newer version. Swapped nodes then never swap back, because the
+    /// cluster may reject the old version.
+    is_upgrade: bool,
+    recorder: Recorder,
+    /// Whether the initial cluster setup has finished.
+    is_formed: AtomicBool,
+    /// The number of kills so far, used to rotate through the crash points.
+    kills: AtomicUsize,
+}
+
+struct Node {
+    setup: Mutex<NodeSetup>,
+    child: Mutex<Option<Child>>,
+    /// Counts pauses and resumptions, so it is odd while a fault has paused the node.
+    pauses: AtomicU64,
+    /// Whether SIGCONT was sent but the process has not been seen running yet.
+    is_resuming: AtomicBool,
+    /// The file that the node was writing when it was last killed, if known.
+    wrote: Arc<Mutex<Option<String>>>,
+    /// How the latest process failed, if it exited unexpectedly or logged a panic.
+    failure: Arc<Mutex<Option<String>>>,
+    /// The custom fault that allows the latest process to crash, if any.
+    exit_allowed_by: Arc<Mutex<Option<String>>>,
+    swaps: AtomicU32,
+    disk: Arc<NodeDisk>,
+    excuses: Arc<Excuses>,
+    output: Mutex<NodeOutput>,
+    /// The number of starts so far.
+    boots: AtomicU64,
+    settled: tokio::sync::Mutex<AfterStartState>,
+}
+
+impl Node {
+    fn new(setup: NodeSetup, target: &dyn Target, recorder: Recorder) -> Self {
+        let output = NodeOutput::new(setup.number, setup.log.clone(), target, recorder);
+        let excuses = Arc::new(Excuses::new(setup.log.clone()));
+        Self {
+            disk: Arc::new(NodeDisk::new(setup.data_dir.clone(), excuses.clone())),
+            excuses,
+            setup: Mutex::new(setup),
+            child: Mutex::default(),
+            pauses: AtomicU64::default(),
+            is_resuming: AtomicBool::default(),
+            wrote: Arc::default(),
+            failure: Arc::default(),
+            exit_allowed_by: Arc::default(),
+            swaps: AtomicU32::default(),
+            output: Mutex::new(output),
+            boots: AtomicU64::default(),
+            settled: tokio::sync::Mutex::default(),
+        }
+    }
+
+    fn child(&self) -> MutexGuard<'_, Option<Child>> {
+        locked(&self.child)
+    }
+
+    fn setup(&self) -> NodeSetup {
+        locked(&self.setup).clone()
+    }
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+pub(crate) fn node_name(number: u32) -> String {
+    format!("n{number}")
+}
+
+impl Cluster {
+    pub(crate) fn new(
+        spawner: Spawner,
+        setups: Vec<NodeSetup>,
+        target: Arc<dyn Target>,
+        recorder: Recorder,
+    ) -> Self {
+        let node = |setup: NodeSetup| (setup.number, Node::new(setup, &*target, recorder.clone()));
+        Self {
+            nodes: setups.into_iter().map(node).collect(),
+            folder: None,
+            spawner,
+            isolated: BTreeMap::new(),
+            dials: BTreeMap::new(),
+            intercepts_syncs: false,
+            router: None,
+            power: None,
+            target,
+            other: None,
+            is_upgrade: false,
+            kills: AtomicUsize::default(),
+            recorder,
+            is_formed: AtomicBool::default(),
+        }
+    }
+
+    pub(crate) fn target(&self) -> &dyn Target {
+        &*self.target
+    }
+
+    pub(crate) fn recorder(&self) -> &Recorder {
+        &self.recorder
+    }
+
+    /// Describes how the node's latest process has failed, if it needs a restart. A server that does
+    /// not persist its data is never restarted for a failure, because it would return with amnesia.
+    pub(crate) fn failure(&self, number: u32) -> Option<String> {
+        let failure = locked(&self.node(number).failure).clone();
+        failure.filter(|_| self.target.profile().promised.persistent)
+    }
+
+    /// Excuses crashes and panics of a node because of this custom fault, until its next start or
+    /// [`Self::forbid_exit`].
+    pub(crate) fn allow_exit(&self, number: u32, fault: &str) {
+        let node = self.node(number);
+        *locked(&node.exit_allowed_by) = Some(fault.to_owned());
+        node.excuses.begin();
+    }
+
+    pub(crate) fn forbid_exit(&self, number: u32) {
+        let node = self.node(number);
+        if self.running(number).is_ok() && locked(&node.exit_allowed_by).take().is_some() {
+            node.excuses.end();
+        }
+    }
+
+    /// Makes everything that the nodes have written so far survive a power loss.
+    pub(crate) fn sync_disks(&self) {
+        let Some(power) = &self.power else { return };
+        self.numbers().for_each(|number| power.folder(number).sync_all());
+    }
+
+    pub(crate) fn disk(&self, number: u32) -> &NodeDisk {
+        &self.node(number).disk
+    }
+
+    /// Injects a disk fault into a running node.
+    pub(crate) fn fail_disk(&self, number: u32, fault: DiskFault) -> Result<(), String> {
+        let child = self.running(number)?;
+        let kill = move || {
+            child.expect_exit();
+            // The process may have exited already.
+            let _ = child.signal(Signal::SIGKILL);
+        };
+        self.disk(number).inject(fault, kill);
+        Ok(())
+    }
+
+    /// Makes each node start in its given network namespace from now on.
+    pub(crate) fn isolate(&mut self, networks: BTreeMap<u32, fs::File>) -> io::Result<()> {
+        let spawners = networks.into_iter().map(|(node, it)| Ok((node, Spawner::in_network(it)?)));
+        self.isolated = spawners.collect::<io::Result<_>>()?;
+        Ok(())
+    }
+
+    /// Makes nodes start on emulated disks that support power losses from now on.
+    pub(crate) fn set_disks(&mut self, power: Disks) {
+        for spawner in self.isolated.values_mut().chain([&mut self.spawner]) {
+            *spawner = spawner.inside(power.namespaces());
+        }
+        self.power = Some(Arc::new(power));
+    }
+
+    /// Sets the other server build, so that nodes can be swapped to it.
+    pub(crate) fn set_other_build(&mut self, program: PathBuf) -> Result<(), String> {
+        let first =
+            self.nodes.values().next().map(|node| self.target.launch(&node.setup()).program);
+        let version = |program: &Path| self.target.minor_version(&self.spawner, program);
+        if let (Some(first), Some(other)) = (first.and_then(|it| version(&it)), version(&program)) {
+            if other < first {
+                return Err(format!(
+                    "--other-server: version {}.{} cannot join a cluster of version {}.{}; pass \
+                     the newer build as --other-server",
+                    other.0, other.1, first.0, first.1
+                ));
+            }
+            self.is_upgrade = first < other;
+        }
+        self.other = Some(program);
+        Ok(())
+    }
+
+    fn is_swapped(&self, node: &Node) -> bool {
+        let swaps = node.swaps.load(Ordering::SeqCst);
+        if self.is_upgrade { swaps > 0 } else { swaps % 2 == 1 }
+    }
+
+    /// Switches a node to the other build, or back to the first one, from its next start on.
+    pub(crate) fn swap(&self, number: u32) -> Result<(), String> {
+        self.other
+            .as_ref()
+            .ok_or("only one server build was given; pass a second one with --other-server")?;
+        self.node(number).swaps.fetch_add(1, Ordering::SeqCst);
+        Ok(())
+    }
+
+    /// The first of the nodes that were swapped least often, or `None` if there is only one build.
+    pub(crate) fn next_to_swap(&self) -> Option<u32> {
+        self.other.as_ref()?;
+        let swaps = |(number, node): (&u32, &Node)| (node.swaps.load(Ordering::SeqCst), *number);
+        self.nodes.iter().map(swaps).min().map(|(_, number)| number)
+    }
+
+    /// The program that a node runs, or `None` if there is only one build.
+    pub(crate) fn build(&self, number: u32) -> Option<String> {
+        let other = self.other.as_ref()?;
+        let program = match self.is_swapped(self.node(number)) {
+            true => other.clone(),
+            false => self.target.launch(&self.node(number).setup()).program,
+        };
+        Some(program.display().to_string())
+    }
+
+    pub(crate) fn numbers(&self) -> impl Iterator<Item = u32> + '_ {
+        self.nodes.keys().copied()
+    }
+
+    /// The node's latest process, which may have exited. Returns `None` before the first start.
+    pub(crate) fn child(&self, number: u32) -> Option<Child> {
+        self.node(number).child().clone()
+    }
+
+    /// How often a node has been started.
+    pub(crate) fn boots(&self, number: u32) -> u64 {
+        self.node(number).boots.load(Ordering::SeqCst)
+    }
+
+    /// Starts a node unless it is already running.
+    pub(crate) fn start(&self, number: u32) -> io::Result<()> {
+        let node = self.node(number);
+        let mut child = node.child();
+        if child.as_ref().is_some_and(Child::is_alive) {
+            return Ok(());
+        }
+        let setup = node.setup();
+        let mut output = locked(&node.output);
+        output.end_boot(&node.excuses);
+        for of_last_process in [&node.wrote, &node.failure, &node.exit_allowed_by] {
+            *locked(of_last_process) = None;
+        }
+        let is_wiped = setup.is_first_start && setup.joins;
+        if is_wiped || node.disk.is_corrupted() {
+            output.record_data_loss();
+        }
+        let has_trace = self.target.writes_event_trace();
+        let variables = output.begin_boot(self.folder.as_deref(), has_trace, is_wiped)?;
+        node.boots.fetch_add(1, Ordering::SeqCst);
+        let spawner = self.isolated.get(&number).unwrap_or(&self.spawner);
+        if setup.is_first_start {
+            preparation::prepare(spawner, &setup.data_dir, &self.target.prepare(&setup))?;
+        }
+        node.excuses.end();
+        node.disk.start();
+        let mut launch = self.target.launch(&setup);
+        // The target's own variables come later, so they take precedence.
+        let variables = variables.into_iter().map(|(name, path)| (name.into(), path.into()));
+        launch.environment.splice(..0, variables);
+        if let Some(other) = self.other.as_ref().filter(|_| self.is_swapped(node)) {
+            launch.program.clone_from(other);
+        }
+        let (pid_sender, pid) = std::sync::mpsc::channel();
+        self.power.iter().for_each(|power| power.folder(number).started());
+        let on_exit = self.exit_handler(number, launch.log.clone(), pid);
+        let (started, pipes) = match &self.router {
+            Some(_) => {
+                let (started, pipes) = spawner.spawn_piped(&launch, on_exit)?;
+                (started, Some(pipes))
+            }
+            None => {
+                let dials = self.dials.get(&number).cloned();
+                let disk: Arc<dyn Syncs> = node.disk.clone();
+                let syncs = self.intercepts_syncs.then_some(disk);
+                (spawner.spawn_answered(&launch, Answers { dials, syncs }, on_exit)?, None)
+            }
+        };
+        // A pause of the previous process does not apply to the new one.
+        node.is_resuming.store(false, Ordering::SeqCst);
+        let even = |count: u64| Some(count.next_multiple_of(2));
+        let _ = node.pauses.fetch_update(Ordering::SeqCst, Ordering::SeqCst, even);
+        self.recorder.process(&node_name(number), started.pid(), ProcessChange::Started);
+        let _ = pid_sender.send(started.pid());
+        output.pid = started.pid();
+        *child = Some(started);
+        if let (Some(router), Some(pipes)) = (&self.router, pipes) {
+            router.attach(number, pipes, &launch.log)?;
+        }
+        locked(&node.setup).is_first_start = false;
+        Ok(())
+    }
+
+    /// Returns the callback that applies a pending power loss and records the exit of the process that is about to start. It waits for `pid`, which is sent once the start is recorded, so that an exit is never recorded before its start.
+    fn exit_handler(
+        &self,
+        number: u32,
+        log: PathBuf,
+        pid: std::sync::mpsc::Receiver<u32>,
+    ) -> impl FnOnce(&str, bool) + Send + 'static {
+        let log_start = fs::metadata(&log).map_or(0, |log| log.len());
+        let (recorder, power, name) =
+            (self.recorder.clone(), self.power.clone(), node_name(number));
+        let (disk, excuses) = (self.node(number).disk.clone(), self.node(number).excuses.clone());
+        let (failure, allowed_by) =
+            (self.node(number).failure.clone(), self.node(number).exit_allowed_by.clone());
+        move |how, is_expected| {
+            if let Some(mut folder) = power.as_ref().map(|power| power.folder(number)) {
+                if let Err(error) = folder.ended() {
+                    let reason = format!("could not simulate the power loss of {name}: {error}");
+                    recorder.event(Fact::Incomplete { reason }.event());
+                }
+                excuses.decide(
+                    folder.last_loss().is_some_and(|loss| loss.left == LossKind::FailedSync),
+                );
+            }
+            let excused_from = excuses.current_start();
+            let expected = is_expected || excused_from.is_some();
+            let unexcused = log_start..excused_from.unwrap_or(u64::MAX);
+            let last_words = last_words::last_words(&log, unexcused, expected);
+            disk.ended(how);
+            // The checker takes a bare "signal 6" for a crash, even if the exit is expected.
+            let how = match (excused_from.is_some() && how != "signal 9", &*locked(&allowed_by)) {
+                (true, Some(fault)) => format!("the fault `{fault}` ({how})"),
+                (true, None) => format!("an injected disk error ({how})"),
+                (false, _) => how.to_owned(),
+            };
+            // A failpoint can fire after its fault has ended, when no fault would restart the node.
+            if !expected || !is_expected && locked(&allowed_by).is_some() {
+                locked(&failure).get_or_insert_with(|| format!("exited with {how}"));
+            }
+            let exited = ProcessChange::Exited { how, expected, last_words };
+            recorder.process(&name, pid.recv().unwrap_or_default(), exited);
+        }
+    }
+
+    pub(crate) fn setups(&self) -> BTreeMap<u32, NodeSetup> {
+        self.nodes.iter().map(|(number, node)| (*number, node.setup())).collect()
+    }
+
+    /// Gets a node's status through `probe`. Without a probe, only checks that the node is
+    /// reachable. A restarted node has no status until its `after_start` commands have succeeded.
+    pub(crate) async fn status(
+        &self,
+        number: u32,
+        probe: Option<&dyn Probe>,
+        deadline: Duration,
+    ) -> Result<NodeStatus, String> {
+        if self.is_formed.load(Ordering::SeqCst) {
+            self.try_after_start(number).await?;
+        }
+        match (probe, &self.router) {
+            (Some(probe), _) => return probe.status(number, deadline).await,
+            (None, Some(router)) => router.check_ready(number)?,
+            (None, None) => Readiness::Listens.check(&self.node(number).setup()).await?,
+        }
+        Ok(NodeStatus { node: number, ..NodeStatus::default() })
+    }
+
+    pub(crate) fn process(&self, number: u32) -> ProcessState {
+        let Some(child) = self.child(number) else {
+            return ProcessState::Down("no exit status (it was never started)".into());
+        };
+        if let Some(how) = child.exit() {
+            let wrote = locked(&self.node(number).wrote);
+            let wrote = wrote.as_ref().map(|file| format!(" as it wrote {file}"));
+            let lost = self.power.as_ref().and_then(|power| {
+                Some(format!(" (power loss: {})", power.folder(number).last_loss()?))
+            });
+            return ProcessState::Down(
+                how + &wrote.unwrap_or_default() + &lost.unwrap_or_default(),
+            );
+        }
+        match child.state() {
+            Some('T') => ProcessState::Stopped,
+            state => {
+                let node = self.node(number);
+                if node.is_resuming.swap(false, Ordering::SeqCst) {
+                    node.pauses.fetch_add(1, Ordering::SeqCst);
+                }
+                // If the process is missing from /proc, it has exited and that is about to be
+                // reported.
+                ProcessState::Runs(state.unwrap_or('Z'))
+            }
+        }
+    }
+
+    pub(crate) fn kill_at_once(&self, number: u32) -> Result<(), String> {
+        let child = self.running(number)?;
+        child.expect_exit();
+        send(&child, Signal::SIGKILL)
+    }
+
+    /// Sends SIGKILL to a node at its next [crash point](crash_point), or after a short timeout.
+    pub(crate) fn kill(&self, number: u32) -> Result<(), String> {
+        self.kill_at_crash_point(number, false)
+    }
+
+    fn kill_at_crash_point(&self, number: u32, loses_power: bool) -> Result<(), String> {
+        let child = self.running(number)?;
+        child.expect_exit();
+        let node = self.node(number);
+        let turn = self.kills.fetch_add(1, Ordering::SeqCst);
+        let (folder, wrote) = (node.setup().data_dir, node.wrote.clone());
+        let (power, excuses) = (self.power.clone(), node.excuses.clone());
+        let kill = move || {
+            let writes = POWER_LOSS_WRITES[turn % POWER_LOSS_WRITES.len()];
+            let power_cut =
+                power.as_ref().and_then(|power| power.folder(number).cut_after_writes(writes));
+            // In a power loss, the emulated disk chooses the crash point.
+            let file = (!loses_power).then(|| crash_point::file(&folder, turn, WRITES_WITHIN));
+            let trap = file.flatten().and_then(|file| Trap::set(&file, &child));
+            match (power_cut, &trap) {
+                (Some(cut), _) => {
+                    let file = cut.recv_timeout(WRITES_WITHIN).ok();
+                    // The power is gone, so syncs fail if the signal is slow to arrive.
+                    if file.is_some() && child.is_alive() {
+                        excuses.begin();
+                    }
+                    *locked(&wrote) = file;
+                }
+                (None, Some(trap)) => {
+                    // The process dies before we learn the file name. Holding the lock makes
+                    // readers wait for it.
+                    let mut wrote = locked(&wrote);
+                    *wrote = trap.wait(WRITES_WITHIN);
+                }
+                (None, None) => crash_point::wait_for_work(&folder, WRITES_WITHIN),
+            }
+            // The process may have exited already. If it survives, the nemesis reports that.
+            let _ = child.signal(Signal::SIGKILL);
+            power.iter().for_each(|power| power.folder(number).killed());
+        };
+        let thread = thread::Builder::new().spawn(kill);
+        thread.map(drop).map_err(|error| format!("could not start a thread: {error}"))
+    }
+
+    /// Kills a node and simulates a power loss on its disk.
+    pub(crate) fn cut_power(&self, number: u32, left: LossKind) -> Result<(), String> {
+        let power = self
+            .power
+            .as_ref()
+            .ok_or("the node is not on an emulated disk that supports power losses")?;
+        // The server may exit by itself when its sync fails.
+        self.running(number)?.expect_exit();
+        if left == LossKind::FailedSync {
+            self.node(number).excuses.begin_provisionally();
+        }
+        power.folder(number).schedule_loss(left);
+        self.kill_at_crash_point(number, true)
+    }
+
+    /// Reports when nodes create, rename or remove files, until the receiver is dropped. Writes are
+    /// not reported.
+    pub(crate) fn watch_files(&self) -> io::Result<mpsc::UnboundedReceiver<FileEvent>> {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        let folders = self.setups().into_iter().map(|(number, setup)| (number, setup.data_dir));
+        let folders: Vec<(u32, PathBuf)> = folders.filter(|(_, folder)| folder.exists()).collect();
+        let watch = move || {
+            let mut files = file_watch::FileWatcher::below(folders, false)?;
+            while !sender.is_closed() {
+                for changed in files.next(WATCH_INTERVAL)? {
+                    let _ = sender.send(changed);
+                }
+            }
+            Some(())
+        };
+        thread::Builder::new().spawn(watch)?;
+        Ok(receiver)
+    }
+
+    /// Deletes all data of a stopped node. From then on the node is started as a joining member,
+    /// and learns its membership from the Raft log.
+    pub(crate) fn wipe(&self, number: u32) -> Result<(), String> {
+        let mut setup = locked(&self.node(number).setup);
+        (setup.joins, setup.is_first_start) = (true, true);
+        // The boot counter was on the wiped disk, so the journal needs a new name to avoid
+        // overwriting the old ones.
+        setup.journal = setup.journal.as_deref().map(journal_after_wipe);
+        let wiped = power::empty(&setup.data_dir);
+        let wiped = wiped
+            .and_then(|()| self.power.iter().try_for_each(|it| it.folder(number).mark_durable()));
+        wiped.map_err(|error| format!("could not empty {}: {error}", setup.data_dir.display()))
+    }
+
+    pub(crate) fn pause(&self, number: u32) -> Result<(), String> {
+        let child = self.running(number)?;
+        self.node(number).pauses.fetch_or(1, Ordering::SeqCst);
+        send(&child, Signal::SIGSTOP)
+    }
+
+    pub(crate) fn resume(&self, number: u32) -> Result<(), String> {
+        let child = self.running(number)?;
+        let node = self.node(number);
+        node.is_resuming.store(node.pauses.load(Ordering::SeqCst) % 2 == 1, Ordering::SeqCst);
+        send(&child, Signal::SIGCONT)
+    }
+
+    /// Changes a node's clocks, and returns a description of the change that the node observed.
+    pub(crate) fn skew_clock(
+        &self,
+        number: u32,
+        warp: ClockChange,
+    ) -> Result<Option<ClockReading>, String> {
+        self.running(number)?.change_clocks(warp)
+    }
+
+    /// Whether something other than a fault has stopped the node's process (state `T`). Returns
+    /// `None` if this is unknown because a fault has paused the node, or did so during the check.
+    pub(crate) fn is_stopped_from_outside(&self, number: u32) -> Option<bool> {
+        let pauses = &self.node(number).pauses;
+        let before = pauses.load(Ordering::SeqCst);
+        let state = self.child(number)?.state();
+        let is_known = before == pauses.load(Ordering::SeqCst) && before.is_multiple_of(2);
+        is_known.then_some(state == Some('T'))
+    }
+
+    /// The time that the target allows a node between starting and answering.
+    pub(crate) fn ready_within(&self) -> Duration {
+        self.target.profile().manner.ready_within
+    }
+
+    /// Sends SIGCONT to every node without waiting for the effect.
+    pub(crate) fn resume_all_now(&self) {
+        for number in self.numbers() {
+            if let Some(child) = self.child(number) {
+                let _ = child.signal(Signal::SIGCONT);
+            }
+        }
+    }
+
+    /// Stops all nodes with the target's stop signal. Nodes that do not exit in time are killed,
+    /// and their numbers are returned.
+    pub(crate) async fn stop(&self) -> Vec<u32> {
+        let manner = self.target.profile().manner;
+        let running: Vec<(u32, Child)> = self
+            .numbers()
+            .filter_map(|number| Some((number, self.child(number)?)))
+            .filter(|(_, child)| child.is_alive())
+            .collect();
+        for (_, child) in &running {
+            child.expect_exit();
+            let _ = child.signal(Signal::SIGCONT);
+            let _ = child.signal(manner.stop);
+        }
+        let end = Instant::now() + manner.stop_within;
+        let mut killed = Vec::new();
+        for (number, child) in running {
+            let left = end.saturating_duration_since(Instant::now());
+            if child.wait_exit(left).await.is_none() {
+                killed.push(number);
+                let _ = child.signal(Signal::SIGKILL);
+                child.wait_exit(SIGNAL_DEADLINE).await;
+            }
+        }
+        killed
+    }
+
+    /// Explains why the cluster did not start if a node has exited, with its exit status and its
+    /// error message.
+    pub(crate) fn explain_early_exit(&self) -> Option<String> {
+        self.numbers().find_map(|number| {
+            let how = self.child(number)?.exit()?;
+            let log = self.node(number).setup().log;
+            let output = last_words::last_words(&log, 0..u64::MAX, false);
+            let output = match output.as_slice() {
+                [] => format!("it printed nothing to {}", log.display()),
+                lines => {
+                    let words = lines.iter().map(|it| it.trim()).collect::<Vec<_>>().join(" | ");
+                    let words = words.trim_start_matches(last_words::ERROR).trim();
+                    format!("it printed “{words}” (see {} for the full log)", log.display())
+                }
+            };
+            let has_daemonized = how.starts_with("exit code 0");
+            let advice = match has_daemonized {
+                true => "the flag that keeps it in the foreground may be missing",
+                false => {
+                    "check the arguments, and use {host} and the declared ports so that each \
+                     node has its own address"
+                }
+            };
+            let write = target_file_hint(self.target.place_of("command"), "command", advice);
+            Some(format!("n{number} ended at once with {how}: {output}{write}"))
+        })
+    }
+
+    pub(crate) fn last_line(&self, number: u32) -> Option<String> {
+        last_words::last_line(&self.node(number).setup().log)
+    }
+
+    fn node(&self, number: u32) -> &Node {
+        self.nodes.get(&number).expect("node numbers come from this cluster")
+    }
+
+    fn running(&self, number: u32) -> Result<Child, String> {
+        let child = self.child(number).ok_or_else(|| format!("n{number} was never started"))?;
+        match child.exit() {
+            None => Ok(child),
+            Some(how) => Err(format!("n{number} had already ended with {how}")),
+        }
+    }
+}
+
+/// Appends `-again` to the file stem: `n3.journal` becomes `n3-again.journal`.
+fn journal_after_wipe(journal: &Path) -> PathBuf {
+    let mut stem = journal.file_stem().unwrap_or_default().to_owned();
+    stem.push("-again");
+    let extension = journal.extension().unwrap_or_default();
+    journal.with_file_name(stem).with_extension(extension)
+}
+
+fn send(child: &Child, signal: Signal) -> Result<(), String> {
+    match child.signal(signal) {
+        Ok(true) => Ok(()),
+        Ok(false) => Err(format!("process {} has already ended", child.pid())),
+        Err(error) => Err(format!("could not send {signal} to process {}: {error}", child.pid())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wiped_node_does_not_overwrite_its_old_journals() {
+        let first = Path::new("journal/n3.journal");
+        let second = journal_after_wipe(first);
+        assert_eq!(second, Path::new("journal/n3-again.journal"));
+        assert_eq!(journal_after_wipe(&second), Path::new("journal/n3-again-again.journal"));
+    }
+}

@@ -1,0 +1,157 @@
+//! Reads the lines of a file while a server writes it, with bounds on memory and disk space.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, BufReader};
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+
+use nix::fcntl::{FallocateFlags, fallocate};
+use nix::unistd::{Whence, lseek};
+use whitewater_checker::raft_event::LINE_BYTES_MAX;
+use whitewater_processes::monotonic_ns;
+
+/// If a file uses more disk space than this, its beginning is discarded.
+pub(super) const FILE_BYTES_MAX: u64 = 1 << 30;
+/// How much of the end of such a file is kept.
+const KEPT_BYTES: u64 = 256 << 20;
+/// The unit of [`MetadataExt::blocks`].
+const BLOCK_BYTES: u64 = 512;
+/// The most that one call reads.
+const READ_BYTES: u64 = 1 << 20;
+
+/// Punches a hole at the start of a log that uses more than `bytes_max`, which does not disturb the
+/// writer. Returns whether it did so.
+pub(super) fn bound(log: &Path, bytes_max: u64) -> io::Result<bool> {
+    let metadata = log.metadata()?;
+    if metadata.blocks() * BLOCK_BYTES <= bytes_max {
+        return Ok(false);
+    }
+    let file = OpenOptions::new().write(true).open(log)?;
+    let kept = KEPT_BYTES.min(bytes_max / 2);
+    let gone = i64::try_from(metadata.len().saturating_sub(kept)).unwrap_or(i64::MAX);
+    let hole = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
+    fallocate(&file, hole, 0, gone)?;
+    Ok(true)
+}
+
+/// Opens a log for reading, positioned after any discarded beginning.
+pub(crate) fn open_log(log: &Path) -> io::Result<BufReader<File>> {
+    let file = File::open(log)?;
+    // This fails if the file is empty or the file system does not support it. Reading then starts
+    // at offset 0.
+    let _ = lseek(&file, 0, Whence::SeekData);
+    Ok(BufReader::new(file))
+}
+
+/// One line of a file, without its line ending.
+#[derive(Debug)]
+pub(super) struct Line<'a> {
+    /// The text. A longer line is cut off one byte after [`LINE_BYTES_MAX`].
+    pub(super) bytes: &'a [u8],
+    /// The line number, from 1.
+    pub(super) number: u64,
+    /// The offset of its last byte.
+    pub(super) end: u64,
+    /// It was written within this interval.
+    pub(super) written_ns: (u64, u64),
+}
+
+/// A read position in a growing file, which need not exist yet.
+#[derive(Debug)]
+pub(super) struct LineReader {
+    pub(super) path: PathBuf,
+    file: Option<File>,
+    offset: u64,
+    /// The start of a line whose end has not been read yet.
+    rest: Vec<u8>,
+    pub(super) lines: u64,
+    /// No unread byte was written before this time.
+    caught_up_ns: u64,
+    /// The same for `rest`.
+    rest_ns: u64,
+    /// Whether a part of the file was discarded before it was read.
+    pub(super) has_hole: bool,
+}
+
+impl LineReader {
+    /// Call this before the file's first line can be written.
+    pub(super) fn new(path: PathBuf) -> Self {
+        let now_ns = monotonic_ns();
+        let (file, rest) = (None, Vec::new());
+        Self {
+            path,
+            file,
+            offset: 0,
+            rest,
+            lines: 0,
+            caught_up_ns: now_ns,
+            rest_ns: now_ns,
+            has_hole: false,
+        }
+    }
+
+    /// Passes on the complete lines in the next part of the file. Returns the number of bytes that
+    /// are still unread.
+    pub(super) fn read(&mut self, mut each: impl FnMut(Line<'_>)) -> io::Result<u64> {
+        let began_ns = monotonic_ns();
+        let (bytes, unread) = self.next_bytes()?;
+        let now_ns = monotonic_ns();
+        for part in bytes.split_inclusive(|byte| *byte == b'\n') {
+            if self.rest.is_empty() {
+                self.rest_ns = self.caught_up_ns;
+            }
+            self.offset += part.len() as u64;
+            let text = part.strip_suffix(b"\n");
+            let room = (LINE_BYTES_MAX + 1).saturating_sub(self.rest.len());
+            self.rest.extend(text.unwrap_or(part).iter().take(room));
+            if text.is_some() {
+                self.emit(now_ns, &mut each);
+            }
+        }
+        if unread == 0 {
+            self.caught_up_ns = began_ns;
+        }
+        Ok(unread)
+    }
+
+    /// Passes on the last line, if it has no line ending. Its writer must have exited.
+    pub(super) fn take_rest(&mut self, mut each: impl FnMut(Line<'_>)) {
+        if !self.rest.is_empty() {
+            self.emit(monotonic_ns(), &mut each);
+            // The next process continues the same line of the file.
+            self.lines -= 1;
+        }
+    }
+
+    fn emit(&mut self, now_ns: u64, each: &mut impl FnMut(Line<'_>)) {
+        self.lines += 1;
+        let bytes = self.rest.strip_suffix(b"\r").unwrap_or(&self.rest);
+        each(Line {
+            bytes,
+            number: self.lines,
+            end: self.offset - 1,
+            written_ns: (self.rest_ns, now_ns),
+        });
+        self.rest.clear();
+    }
+
+    /// The next bytes, and how many more follow them.
+    fn next_bytes(&mut self) -> io::Result<(Vec<u8>, u64)> {
+        let file = match self.file.take().map_or_else(|| File::open(&self.path), Ok) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok((Vec::new(), 0)),
+            file => self.file.insert(file?),
+        };
+        let length = file.metadata()?.len();
+        if length <= self.offset {
+            return Ok((Vec::new(), 0));
+        }
+        let data = lseek(&*file, self.offset.cast_signed(), Whence::SeekData);
+        let data = data.map_or(self.offset, i64::cast_unsigned).min(length);
+        self.has_hole |= data > self.offset;
+        self.offset = data;
+        let mut bytes = vec![0; (length - data).min(READ_BYTES) as usize];
+        let count = file.read_at(&mut bytes, data)?;
+        bytes.truncate(count);
+        Ok((bytes, if count == 0 { 0 } else { length - data - count as u64 }))
+    }
+}

@@ -1,0 +1,217 @@
+//! Runs a target's setup steps: files and commands before a node's first start, commands that form
+//! the cluster, and commands after every start.
+
+use std::path::Path;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+use std::{fs, io};
+
+use tokio::time::sleep;
+use whitewater_checker::fact::Fact;
+use whitewater_processes::{Child, Launch, Spawner, listening_in};
+use whitewater_target::{Preparation, SetupStep};
+
+use super::{Cluster, last_words, node_name};
+use crate::engine::error::{reword, target_file_hint};
+
+/// The timeout for a setup command. Initializing a database usually takes under a second, but a
+/// loaded machine may need longer.
+const COMMAND_WITHIN: Duration = Duration::from_secs(30);
+/// The pause between readiness checks, and between attempts at a command that may depend on other
+/// nodes.
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Tracks whether the `after_start` commands have succeeded for a node's current process.
+#[derive(Debug, Default)]
+pub(super) struct AfterStartState {
+    pid: u32,
+    is_done: bool,
+    /// When a continuing failure is reported; `None` once it has been reported.
+    report_at: Option<Instant>,
+}
+
+impl Cluster {
+    /// Runs the steps that form a cluster from newly started nodes.
+    pub(crate) async fn form(&self) -> io::Result<()> {
+        let numbers: Vec<u32> = self.numbers().collect();
+        for number in &numbers {
+            let step = if *number == numbers[0] { SetupStep::Setup } else { SetupStep::JoinAfter };
+            self.run_step(step, *number).await?;
+            self.finish_after_start(*number).await.map_err(io::Error::other)?;
+        }
+        if let Some(first) = numbers.first() {
+            self.run_step(SetupStep::SetupLast, *first).await?;
+        }
+        self.is_formed.store(true, Ordering::SeqCst);
+        Ok(())
+    }
+
+    /// Waits until the node is ready and runs its commands for this step, if it has any.
+    async fn run_step(&self, step: SetupStep, number: u32) -> io::Result<()> {
+        let commands = self.target.step(step, &self.node(number).setup());
+        if commands.is_empty() {
+            return Ok(());
+        }
+        self.ready(number).await.map_err(io::Error::other)?;
+        self.run(step, number, commands).await
+    }
+
+    async fn run(&self, step: SetupStep, number: u32, commands: Vec<Launch>) -> io::Result<()> {
+        // Keep the output of these commands out of the node's own log.
+        let log = self.node(number).setup().log.with_extension("steps.log");
+        let spawner = self.spawner.clone();
+        let run = move || {
+            let mut commands = commands.into_iter().map(|it| Launch { log: log.clone(), ..it });
+            commands.try_for_each(|command| run_to_end(&spawner, &command))
+        };
+        let ran = tokio::task::spawn_blocking(run).await.map_err(io::Error::other)?;
+        let step_name = format!("`{}` of {}", step.key(), node_name(number));
+        ran.map_err(|error| io::Error::other(format!("{step_name}: {error}")))
+    }
+
+    /// Makes one attempt at the node's `after_start` commands, unless they have already succeeded
+    /// for its current process.
+    pub(super) async fn try_after_start(&self, number: u32) -> Result<(), String> {
+        let Some(child) = self.child(number).filter(Child::is_alive) else { return Ok(()) };
+        let node = self.node(number);
+        let mut settled = node.settled.lock().await;
+        if settled.pid != child.pid() {
+            let report_at = Some(Instant::now() + self.ready_within());
+            *settled = AfterStartState { pid: child.pid(), is_done: false, report_at };
+        }
+        if settled.is_done {
+            return Ok(());
+        }
+        let commands = self.target.step(SetupStep::AfterStart, &node.setup());
+        if !commands.is_empty() {
+            self.check_ready(number).await?;
+            if let Err(error) = self.run(SetupStep::AfterStart, number, commands).await {
+                let reason = error.to_string();
+                // If the node was killed meanwhile, the commands run again after its next start.
+                let is_late = settled.report_at.is_some_and(|at| Instant::now() >= at);
+                if is_late && child.is_alive() {
+                    settled.report_at = None;
+                    self.recorder.event(Fact::Incomplete { reason: reason.clone() }.event());
+                }
+                return Err(reason);
+            }
+        }
+        settled.is_done = true;
+        Ok(())
+    }
+
+    pub(crate) async fn ready(&self, number: u32) -> Result<(), String> {
+        self.retry_until_timeout(|| self.check_ready(number)).await
+    }
+
+    /// Retries the node's `after_start` commands until they succeed or time runs out.
+    pub(crate) async fn finish_after_start(&self, number: u32) -> Result<(), String> {
+        self.retry_until_timeout(|| self.try_after_start(number)).await
+    }
+
+    /// Retries until the attempt succeeds or the target's restart timeout has passed.
+    async fn retry_until_timeout(
+        &self,
+        attempt: impl AsyncFn() -> Result<(), String>,
+    ) -> Result<(), String> {
+        let end = Instant::now() + self.ready_within();
+        loop {
+            match attempt().await {
+                Err(_) if Instant::now() < end => sleep(RETRY_INTERVAL).await,
+                done => return done,
+            }
+        }
+    }
+
+    /// Runs the target's readiness check once.
+    async fn check_ready(&self, number: u32) -> Result<(), String> {
+        match &self.router {
+            Some(router) => router.check_ready(number),
+            None => self.target.profile().manner.ready.check(&self.node(number).setup()).await,
+        }
+    }
+
+    /// Explains why the cluster did not start although all nodes are running, by describing the
+    /// first node that is not ready.
+    pub(crate) async fn explain_not_ready(&self) -> Option<String> {
+        for number in self.numbers() {
+            let Some(child) = self.child(number).filter(Child::is_alive) else { continue };
+            let Err(seen) = self.check_ready(number).await else { continue };
+            let within_s = self.ready_within().as_secs();
+            let place = self.node(number).setup().address().clone();
+            let listening = listening_in(child.pid()).unwrap_or_default();
+            let is_elsewhere =
+                listening.iter().all(|it| place.client_address().port() != it.port());
+            let elsewhere = listening.first().filter(|_| is_elsewhere);
+            let seen = match elsewhere {
+                Some(address) => format!("{}, but the process listens on {address}", reword(&seen)),
+                None => reword(&seen),
+            };
+            let command = target_file_hint(
+                self.target.place_of("command"),
+                "command",
+                "where it listens must match {host} and the declared ports",
+            );
+            let place = self.target.place_of("times").map_or("".into(), |place| place + ", ");
+            let restart =
+                format!("; {place}`[times] restart`: increase it if the server is still starting");
+            let advice = match elsewhere {
+                // The bundled server has no target file to give advice about.
+                _ if command.is_empty() => command,
+                Some(_) => command + &restart,
+                None => restart + &command,
+            };
+            let log = self.node(number).setup().log;
+            let output = match self.last_line(number) {
+                None => format!("it printed nothing to {}", log.display()),
+                Some(line) => {
+                    format!("its last output was “{line}” (see {} for the full log)", log.display())
+                }
+            };
+            let message = format!("n{number} was not ready within {within_s} s: {seen}; {output}");
+            return Some(message + &advice);
+        }
+        None
+    }
+}
+
+pub(super) fn prepare(
+    spawner: &Spawner,
+    data_dir: &Path,
+    preparation: &Preparation,
+) -> io::Result<()> {
+    for (path, text) in &preparation.files {
+        let written = path.parent().map_or(Ok(()), fs::create_dir_all);
+        written.and_then(|()| fs::write(path, text)).map_err(|error| {
+            with_context(&error, &format!("could not write {}", path.display()))
+        })?;
+    }
+    fs::create_dir_all(data_dir).map_err(|error| {
+        with_context(&error, &format!("could not create {}", data_dir.display()))
+    })?;
+    preparation.commands.iter().try_for_each(|command| run_to_end(spawner, command))
+}
+
+/// Runs a command to completion, and fails unless it exits with code 0.
+pub(super) fn run_to_end(spawner: &Spawner, launch: &Launch) -> io::Result<()> {
+    let log_start = fs::metadata(&launch.log).map_or(0, |log| log.len());
+    let how = spawner.run(launch, COMMAND_WITHIN)?;
+    if how == "exit code 0" {
+        return Ok(());
+    }
+    let output = last_words::last_words(&launch.log, log_start..u64::MAX, false);
+    let output =
+        output.last().map_or_else(String::new, |line| format!(" and printed “{}”", line.trim()));
+    Err(io::Error::other(format!("`{}` ended with {how}{output}", command_line(launch))))
+}
+
+/// Formats the program and its arguments as a command line.
+pub(crate) fn command_line(launch: &Launch) -> String {
+    let arguments = launch.arguments.iter().map(|it| it.to_string_lossy().into_owned());
+    let words = std::iter::once(launch.program.display().to_string()).chain(arguments);
+    words.collect::<Vec<_>>().join(" ")
+}
+
+fn with_context(error: &io::Error, context: &str) -> io::Error {
+    io::Error::new(error.kind(), format!("{context}: {error}"))
+}

@@ -1,0 +1,6 @@
+//! The machine that a run executes on: its capabilities, its load and its description.
+
+pub(crate) mod environment;
+pub(crate) mod self_test;
+pub(crate) mod starvation;
+pub(crate) mod tier;

@@ -1,0 +1,93 @@
+//! Fault tiers: the ways in which the runner can intercept traffic between nodes.
+//!
+//! Faults and rules are the same in all tiers. The tiers differ in whether they act on packets or
+//! on proxied connections, and in how connections reach the proxies.
+
+use std::fmt;
+use std::io;
+
+use clap::ValueEnum;
+use whitewater_processes::{ensure_namespace_rights, enter_new_network};
+
+use crate::console::exit::SetupError;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Tier {
+    /// Use `redirect` if it works, otherwise `proxy`
+    #[default]
+    Auto,
+    /// Redirect connections to proxies; nodes use their peers' real addresses (needs Linux 5.9)
+    Redirect,
+    /// Give nodes proxy addresses for their peers; the target must support this
+    Proxy,
+    /// Give each node a network namespace and forward its packets (needs root or user namespaces)
+    Namespaces,
+}
+
+impl fmt::Display for Tier {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Tier::Auto => "auto",
+            Tier::Redirect => "redirect",
+            Tier::Proxy => "proxy",
+            Tier::Namespaces => "namespaces",
+        })
+    }
+}
+
+const REDIRECT: &str = "redirect: a seccomp filter sends the connections of unmodified servers through TCP proxies; \
+     process faults use signals; no UDP, and no packet loss, duplication or reordering except for \
+     SYNs";
+const PROXY: &str = "proxy: servers are given TCP proxy addresses for their peers; process faults use signals; \
+     no UDP, no packet loss, duplication or reordering except for SYNs, and no partitions between \
+     servers that discover their peers in another way";
+
+const NAMESPACES: &str = "namespaces: each node has its own network, and the runner forwards, drops, duplicates and \
+     delays its packets; process faults use signals";
+
+const ROUTER: &str = "router: the runner forwards messages between the nodes' stdin and stdout; process faults \
+     use signals; blocked messages are dropped and delayed ones can be reordered, but none is \
+     duplicated or dropped at random";
+
+/// The tier description for nodes that communicate over stdin and stdout. They support only `auto`.
+pub(crate) fn router(asked: Tier) -> Result<&'static str, SetupError> {
+    match asked {
+        Tier::Auto => Ok(ROUTER),
+        Tier::Redirect | Tier::Proxy | Tier::Namespaces => Err(SetupError::Usage(format!(
+            "--tier {asked} is for servers that connect to each other, but nodes of kind = \
+             \"maelstrom\" use stdin and stdout; remove --tier"
+        ))),
+    }
+}
+
+impl Tier {
+    /// Describes the tier and its limits.
+    pub(crate) fn description(self) -> &'static str {
+        match self {
+            Tier::Auto | Tier::Redirect => REDIRECT,
+            Tier::Proxy => PROXY,
+            Tier::Namespaces => NAMESPACES,
+        }
+    }
+
+    /// Acquires the privilege to create networks, if this tier needs it. The process must still be
+    /// single-threaded.
+    pub(crate) fn acquire_privileges(self) -> Result<(), SetupError> {
+        if self == Tier::Namespaces { or_unavailable(ensure_namespace_rights()) } else { Ok(()) }
+    }
+
+    /// Leaves the host's network, if this tier requires it. Call this after all downloads have
+    /// finished.
+    pub(crate) fn leave_host_network(self) -> Result<(), SetupError> {
+        if self == Tier::Namespaces { or_unavailable(enter_new_network()) } else { Ok(()) }
+    }
+}
+
+fn or_unavailable(result: io::Result<()>) -> Result<(), SetupError> {
+    result.map_err(|why| {
+        SetupError::Environment(format!(
+            "--tier namespaces is not available: this user cannot create network namespaces \
+             ({why}); run as root, enable user namespaces, or use --tier auto"
+        ))
+    })
+}

@@ -1,0 +1,313 @@
+//! The primitive operations that faults are made of, and the set of those that are currently
+//! active.
+
+use std::collections::BTreeSet;
+
+use nix::errno::Errno;
+use whitewater_disk::LossKind;
+
+use crate::engine::proxy::{Endpoint, Rule};
+use whitewater_processes::ClockChange;
+use whitewater_target::CustomFault;
+
+/// A directed link, from the first party to the second.
+pub(crate) type DirectedLink = (Endpoint, Endpoint);
+
+/// One primitive operation on the cluster. [`super::action`] executes and undoes it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Act {
+    /// SIGKILL; undone by a restart.
+    Kill(u32),
+    /// SIGSTOP; undone by SIGCONT.
+    Pause(u32),
+    /// SIGKILL; undone by a restart with the other server build, which the node then keeps.
+    Swap(u32),
+    /// Power loss, which discards unsynced writes; undone by a restart.
+    CutPower(u32, LossKind),
+    /// A disk fault. Undoing it restarts the node if writes were lost.
+    Disk(u32, DiskFault),
+    /// Applies a rule to these links; undone by removing the rule.
+    Rule(Vec<DirectedLink>, Rule),
+    /// Changes the process's clock; undone by restoring it, except after a monotonic leap.
+    Clock(u32, ClockChange),
+    Admin(AdminOperation),
+    /// A fault from the target file; undone by its stop request, or by a restart if the node exited.
+    Custom(u32, CustomFault),
+}
+
+impl Act {
+    pub(crate) fn block(ways: Vec<DirectedLink>) -> Act {
+        Act::Rule(ways, Rule::Block)
+    }
+
+    pub(crate) fn links(&self) -> &[DirectedLink] {
+        match self {
+            Act::Rule(ways, _) => ways,
+            _ => &[],
+        }
+    }
+
+    /// Whether this is an admin request. A fault's other acts then only prepare for the request,
+    /// and only the request's outcome counts as the fault's effect.
+    pub(crate) fn is_request(&self) -> bool {
+        matches!(self, Act::Admin(_))
+    }
+
+    /// The node whose membership this act may change.
+    pub(crate) fn member(&self) -> Option<u32> {
+        match self {
+            Act::Admin(request) => request.member(),
+            _ => None,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DiskFault {
+    /// The node dies during an fsync, and only half of the write reaches the disk.
+    Torn,
+    /// No further writes reach the disk, and fsync returns this error.
+    Fails(Errno),
+    /// Each fsync is slow.
+    Slow,
+    /// Silent corruption: while the node is down, one byte of its synced data changes.
+    Flipped,
+    /// Silent corruption: while the node is down, the end of its synced data is removed.
+    Truncated,
+}
+
+/// A smaller file may have been written all at once. Damage in its middle would then have no later
+/// write after it, and could pass for a torn tail.
+const LONG_BYTES: usize = 16 << 10;
+/// The offset to damage in a small file. It is near the start, which is always written first.
+const FIRST_BYTES: usize = 75;
+
+impl DiskFault {
+    pub(crate) fn ends_node(self) -> bool {
+        self != DiskFault::Slow
+    }
+
+    /// Whether this fault corrupts data that was already synced.
+    pub(crate) fn is_corruption(self) -> bool {
+        matches!(self, DiskFault::Flipped | DiskFault::Truncated)
+    }
+
+    /// Corrupts a file's content and describes the damage. Returns `None` if the file is too small.
+    pub(crate) fn corrupt(self, bytes: &mut Vec<u8>) -> Option<String> {
+        let written = bytes.iter().rposition(|byte| *byte != 0)? + 1;
+        let part = written / 8;
+        if self == DiskFault::Truncated {
+            bytes.truncate(written - part);
+            return Some(format!("the last {part} bytes were removed"));
+        }
+        let at = if written < LONG_BYTES { FIRST_BYTES } else { part };
+        *bytes.get_mut(at)? ^= 1;
+        Some(format!("byte {at} was corrupted"))
+    }
+}
+
+/// An admin operation, which the nemesis retries until it takes effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AdminOperation {
+    /// Transfers leadership to this node, or to any node. There is nothing to undo.
+    Transfer(Option<u32>),
+    /// Transfers leadership to a node that cannot take over. There is nothing to undo.
+    FailTransfer(u32),
+    /// Removes the node from the cluster; undone by `Add`.
+    Remove(u32),
+    /// Adds the node again and promotes it to a voter.
+    Add(u32),
+    /// Removes the node, wipes its disk and starts it as a joining node; undone like `Remove`.
+    Replace(u32),
+    /// Asks a leader that cannot commit to remove a node. If the change commits after all, it is
+    /// undone like `Remove`.
+    RemoveUncommitted { leader: u32, node: u32 },
+}
+
+impl AdminOperation {
+    /// The node whose membership this request may change.
+    pub(crate) fn member(self) -> Option<u32> {
+        match self {
+            AdminOperation::Remove(node)
+            | AdminOperation::Add(node)
+            | AdminOperation::Replace(node)
+            | AdminOperation::RemoveUncommitted { node, .. } => Some(node),
+            AdminOperation::Transfer(_) | AdminOperation::FailTransfer(_) => None,
+        }
+    }
+}
+
+/// The observed state of a node's process.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum ProcessState {
+    /// The process has exited with this status.
+    Down(String),
+    /// The process is stopped (state `T`).
+    Stopped,
+    Runs(char),
+}
+
+/// The desired state of a node's process. If faults disagree, the later variant wins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum DesiredState {
+    Up,
+    Stopped,
+    Down,
+}
+
+/// The active acts, each with the fault it belongs to. Faults can overlap, so the desired state of
+/// a node or link is derived from all of them.
+///
+/// An act is added *before* it is executed, and removed *before* it is undone. Undoing then sets
+/// the node or link to the state that the remaining acts require.
+#[derive(Debug, Default)]
+pub(crate) struct ActiveActs {
+    pub(super) acts: Vec<(u32, Act)>,
+    /// Killed nodes whose restart is deferred because another fault still holds them. They restart
+    /// when the last such fault ends.
+    pub(super) deferred_restarts: BTreeSet<u32>,
+    /// Recent restarts as `(time, node)`. The injector drains this list.
+    pub(super) started: Vec<(u64, u32)>,
+    /// Every node whose membership was ever changed. A change can take effect long after its fault
+    /// has ended.
+    pub(super) members: BTreeSet<u32>,
+    /// Removed nodes that are kept down until they may rejoin with an empty disk.
+    pub(super) removed: BTreeSet<u32>,
+    /// Nodes that fail again after every restart, so that the supervisor has stopped trying.
+    pub(super) given_up: BTreeSet<u32>,
+}
+
+impl ActiveActs {
+    pub(super) fn add(&mut self, fault: u32, act: &Act) {
+        self.members.extend(act.member());
+        self.acts.push((fault, act.clone()));
+    }
+
+    pub(super) fn remove(&mut self, fault: u32, act: &Act) {
+        let index = self.acts.iter().position(|(of, entry)| *of == fault && entry == act);
+        if let Some(index) = index {
+            self.acts.remove(index);
+        }
+    }
+
+    /// Keeps a removed node from being restarted until [`Self::release_removed`].
+    pub(super) fn hold_down(&mut self, fault: u32, node: u32) {
+        self.removed.insert(node);
+        if !self.acts.contains(&(fault, Act::Kill(node))) {
+            self.add(fault, &Act::Kill(node));
+        }
+    }
+
+    /// Ends the hold on a removed node. Returns false if there was none.
+    pub(super) fn release_removed(&mut self, fault: u32, node: u32) -> bool {
+        self.remove(fault, &Act::Kill(node));
+        self.deferred_restarts.remove(&node);
+        self.removed.remove(&node)
+    }
+
+    pub(crate) fn desired_state(&self, node: u32) -> DesiredState {
+        let wanted = self.acts.iter().map(|(_, act)| match act {
+            Act::Kill(it) | Act::Swap(it) | Act::CutPower(it, _) if *it == node => {
+                DesiredState::Down
+            }
+            Act::Disk(it, fault) if *it == node && fault.ends_node() => DesiredState::Down,
+            Act::Pause(it) if *it == node => DesiredState::Stopped,
+            _ => DesiredState::Up,
+        });
+        wanted.max().unwrap_or(DesiredState::Up)
+    }
+
+    /// The desired state of a node's wall clock. The newest active clock fault wins.
+    pub(super) fn warp(&self, node: u32) -> ClockChange {
+        let newest = self.acts.iter().rev().find_map(|(_, act)| match act {
+            Act::Clock(_, ClockChange::Leap(_)) => None,
+            Act::Clock(of, warp) if *of == node => Some(*warp),
+            _ => None,
+        });
+        newest.unwrap_or(ClockChange::Right)
+    }
+
+    /// The combination of all active rules on a link.
+    pub(crate) fn rule(&self, way: DirectedLink) -> Rule {
+        let rules = self.acts.iter().filter_map(|(_, act)| match act {
+            Act::Rule(ways, rule) if ways.contains(&way) => Some(*rule),
+            _ => None,
+        });
+        rules.fold(Rule::Pass, Rule::and)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    const WAY: DirectedLink = (Endpoint::Node(1), Endpoint::Node(2));
+    const LATE: Rule = Rule::delayed(Duration::from_millis(20), Duration::ZERO);
+    const NARROW: Rule = Rule::throttled(20_000);
+
+    #[test]
+    fn a_link_is_blocked_until_its_last_block_ends() {
+        let mut in_force = ActiveActs::default();
+        let (block, late) = (Act::block(vec![WAY]), Act::Rule(vec![WAY], LATE));
+        in_force.add(1, &block);
+        in_force.add(2, &late);
+        in_force.add(3, &block);
+        assert_eq!(in_force.rule(WAY), Rule::Block);
+        in_force.remove(1, &block);
+        assert_eq!(in_force.rule(WAY), Rule::Block);
+        in_force.remove(3, &block);
+        assert_eq!(in_force.rule(WAY), LATE);
+        in_force.remove(2, &late);
+        assert_eq!(in_force.rule(WAY), Rule::Pass);
+        assert_eq!(in_force.rule((WAY.1, WAY.0)), Rule::Pass);
+    }
+
+    #[test]
+    fn the_newest_active_clock_fault_wins() {
+        let mut in_force = ActiveActs::default();
+        let acts = [ClockChange::Jump(9), ClockChange::Speed(50), ClockChange::Leap(7)]
+            .map(|it| Act::Clock(1, it));
+        acts.iter().zip(1..).for_each(|(act, fault)| in_force.add(fault, act));
+        assert_eq!(
+            (in_force.warp(1), in_force.warp(2)),
+            (ClockChange::Speed(50), ClockChange::Right)
+        );
+        in_force.remove(2, &acts[1]);
+        assert_eq!(in_force.warp(1), ClockChange::Jump(9));
+        in_force.remove(1, &acts[0]);
+        assert_eq!(in_force.warp(1), ClockChange::Right, "a leap does not affect the wall clock");
+    }
+
+    #[test]
+    fn slow_rules_combine_and_end_independently() {
+        let mut in_force = ActiveActs::default();
+        let (late, narrow) = (Act::Rule(vec![WAY], LATE), Act::Rule(vec![WAY], NARROW));
+        in_force.add(1, &late);
+        in_force.add(2, &narrow);
+        assert_eq!(in_force.rule(WAY), LATE.and(NARROW));
+        in_force.remove(1, &late);
+        assert_eq!(in_force.rule(WAY), NARROW);
+    }
+
+    #[test]
+    fn a_node_stays_down_or_stopped_while_any_fault_requires_it() {
+        let mut in_force = ActiveActs::default();
+        for (fault, act) in [(1, Act::Pause(1)), (2, Act::Kill(1)), (3, Act::Kill(1))] {
+            in_force.add(fault, &act);
+        }
+        in_force.remove(2, &Act::Kill(1));
+        assert_eq!(in_force.desired_state(1), DesiredState::Down, "another fault still holds it");
+        in_force.remove(3, &Act::Kill(1));
+        assert_eq!(in_force.desired_state(1), DesiredState::Stopped);
+        in_force.remove(3, &Act::Pause(1));
+        assert_eq!(
+            in_force.desired_state(1),
+            DesiredState::Stopped,
+            "a fault cannot end another fault's pause"
+        );
+        in_force.remove(1, &Act::Pause(1));
+        assert_eq!(in_force.desired_state(1), DesiredState::Up);
+    }
+}

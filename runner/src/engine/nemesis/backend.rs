@@ -1,0 +1,229 @@
+//! The backend that applies faults and observes their effects: a real cluster or a simulated one.
+//!
+//! Every method returns immediately. Commands take effect later, so the caller must poll for the
+//! effect: sending a signal proves nothing.
+
+use std::collections::BTreeMap;
+
+use tokio::sync::oneshot;
+use whitewater_disk::LossKind;
+
+use super::act::{Act, DirectedLink, DiskFault, ProcessState};
+use crate::engine::observe::{ClusterView, LeaderChange};
+use crate::engine::plan::timing::Timing;
+use crate::engine::proxy::{Endpoint, Rule, TrafficCounters};
+use whitewater_processes::{ClockChange, ClockReading};
+use whitewater_target::{AdminRequest, CustomFault, Rejoin};
+
+pub(crate) trait FaultBackend {
+    fn now_ns(&self) -> u64;
+
+    fn nodes(&self) -> Vec<u32>;
+
+    fn view(&self) -> ClusterView;
+
+    fn leaders_since(&self, since_ns: u64) -> Vec<LeaderChange>;
+
+    /// For each node, when the latest write that it acknowledged was invoked.
+    fn acknowledged_writes(&self) -> BTreeMap<u32, u64>;
+
+    fn process(&self, node: u32) -> ProcessState;
+
+    /// Describes how the node's latest process has failed, if it exited unexpectedly or logged a
+    /// panic. Always `None` if such nodes must not be restarted.
+    fn failure(&self, _: u32) -> Option<String> {
+        None
+    }
+
+    /// Notes that the node's current process may exit by itself, because it is leaving the cluster.
+    fn expect_exit(&mut self, _: u32) {}
+
+    /// Kills a process, either immediately or at its next disk write if that comes soon.
+    fn kill(&mut self, node: u32, at_once: bool) -> Result<(), String>;
+
+    /// Kills a process and discards its unsynced writes.
+    fn cut_power(&mut self, _: u32, _: LossKind) -> Result<(), String> {
+        Err("the nodes have no simulated disks".into())
+    }
+
+    /// Starts a node, unless it is already running.
+    fn start(&mut self, node: u32) -> Result<(), String>;
+
+    /// How long nodes take to start and to elect a leader.
+    fn timing(&self) -> Timing {
+        Timing::default()
+    }
+
+    fn pause(&mut self, node: u32) -> Result<(), String>;
+
+    fn resume(&mut self, node: u32) -> Result<(), String>;
+
+    /// Switches a node to the other server build, from its next start.
+    fn swap(&mut self, _: u32) -> Result<(), String> {
+        Err("there is only one server build".into())
+    }
+
+    /// The first of the nodes that have been swapped least often. `None` if there is only one
+    /// build.
+    fn next_swap(&self) -> Option<u32> {
+        None
+    }
+
+    /// The build that a node starts with. `None` if there is only one build.
+    fn build(&self, _: u32) -> Option<String> {
+        None
+    }
+
+    /// Changes a node's clocks and returns its next reading. Returns `None` if the clocks were
+    /// already correct and stay so.
+    fn warp(&mut self, node: u32, warp: ClockChange) -> Result<Option<ClockReading>, String>;
+
+    /// Deletes all data of a node that is down. It then starts as a joining node.
+    fn wipe(&mut self, node: u32) -> Result<(), String>;
+
+    fn fail_disk(&mut self, _: u32, _: DiskFault) -> Result<(), String> {
+        Err("disk faults are not supported here".into())
+    }
+
+    /// Ends a disk fault. Returns false if writes were lost, in which case the node must be
+    /// restarted.
+    fn heal_disk(&mut self, _: u32) -> bool {
+        true
+    }
+
+    /// Undoes the corruption of a stopped node's files. Returns false if they were not corrupted.
+    fn restore_disk(&mut self, _: u32) -> bool {
+        false
+    }
+
+    /// Whether a responding node has accepted its files. A node may respond before it reads corrupt
+    /// data, so `has_read` says whether it has had enough time.
+    fn accepts_disk(&mut self, _: u32, _has_read: bool) -> bool {
+        true
+    }
+
+    /// When and how a disk fault took effect on a node, or the reason why it has not.
+    fn disk_effect(&self, _: u32) -> Result<(u64, String), String> {
+        Err("the disk was not monitored".into())
+    }
+
+    /// Applies a rule to a link. Once this returns, no traffic that the rule blocks gets through.
+    fn set_rule(&mut self, way: DirectedLink, rule: Rule);
+
+    /// The link's cumulative counters of affected traffic.
+    fn link_counters(&self, way: DirectedLink) -> TrafficCounters;
+
+    /// The unit of those counters: `bytes`, `packets` or `messages`.
+    fn unit(&self) -> &'static str;
+
+    /// Sends an admin request to a node. The result is an error unless the node confirms it, and
+    /// may never arrive.
+    fn send_admin_request(
+        &mut self,
+        node: u32,
+        request: AdminRequest,
+    ) -> oneshot::Receiver<Result<(), String>>;
+
+    /// How a removed node becomes a member again.
+    fn rejoin(&self) -> Rejoin {
+        Rejoin::WithData
+    }
+
+    /// The fault of this name in the target file.
+    fn custom_fault(&self, _name: &str) -> Option<CustomFault> {
+        None
+    }
+
+    /// Starts or stops a fault from the target file. The result is the response, as evidence.
+    fn switch_custom_fault(
+        &mut self,
+        _node: u32,
+        _: &CustomFault,
+        _is_start: bool,
+    ) -> oneshot::Receiver<Result<String, String>> {
+        oneshot::channel().1
+    }
+}
+
+/// Watches the counters of the links that a fault affects.
+#[derive(Debug, Default)]
+pub(super) struct LinkWatch {
+    ways: Vec<(DirectedLink, Rule, TrafficCounters)>,
+    /// When a rule first affected any traffic.
+    pub(super) first_ns: Option<u64>,
+}
+
+impl LinkWatch {
+    /// Reads the counters before the rules are applied.
+    pub(super) fn start(acts: &[Act], backend: &dyn FaultBackend) -> Self {
+        let mut ways = Vec::new();
+        for act in acts {
+            if let Act::Rule(touched, rule) = act {
+                ways.extend(touched.iter().map(|way| (*way, *rule, backend.link_counters(*way))));
+            }
+        }
+        // Blocked client traffic does not prove that a partition between nodes had an effect.
+        let is_between_nodes = |(way, ..): &(DirectedLink, Rule, TrafficCounters)| {
+            matches!(way, (Endpoint::Node(_), Endpoint::Node(_)))
+        };
+        if ways.iter().any(is_between_nodes) {
+            ways.retain(is_between_nodes);
+        }
+        Self { ways, first_ns: None }
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.ways.is_empty()
+    }
+
+    pub(super) fn poll(&mut self, backend: &dyn FaultBackend) {
+        if self.first_ns.is_some() {
+            return;
+        }
+        let touched = self.ways.iter().filter_map(|(way, rule, before)| {
+            let now = backend.link_counters(*way);
+            let affected = affected(*rule, now, *before);
+            affected.iter().any(|count| *count > 0).then_some(now.last_ns)
+        });
+        self.first_ns = touched.min();
+    }
+
+    /// Describes the affected traffic so far. Returns `None` if there was none.
+    pub(super) fn report(&self, backend: &dyn FaultBackend) -> Option<String> {
+        let mut sum = [0; 6];
+        let mut directions = 0;
+        for (way, rule, before) in &self.ways {
+            let done = affected(*rule, backend.link_counters(*way), *before);
+            directions += usize::from(done.iter().any(|count| *count > 0));
+            sum.iter_mut().zip(done).for_each(|(sum, count)| *sum += count);
+        }
+        let unit = backend.unit();
+        let label = [
+            format!("{unit} blocked"),
+            "connections blocked".into(),
+            format!("{unit} delayed"),
+            if unit == "messages" { "messages lost" } else { "connections reset" }.into(),
+            format!("{unit} lost"),
+            if unit == "packets" { "packets duplicated" } else { "messages duplicated" }.into(),
+        ];
+        let facts = sum.iter().zip(label).filter(|(count, _)| **count > 0);
+        let facts: Vec<String> = facts.map(|(count, label)| format!("{count} {label}")).collect();
+        let all = self.ways.len();
+        (directions > 0)
+            .then(|| format!("{} in {directions} of {all} directions", facts.join(", ")))
+    }
+}
+
+/// The traffic that this kind of rule affected between two readings. Several rules can be active on
+/// one link, so only the rule's own counters are used.
+fn affected(rule: Rule, now: TrafficCounters, before: TrafficCounters) -> [u64; 6] {
+    let blocked =
+        [now.blocked - before.blocked, now.connections_blocked - before.connections_blocked];
+    match rule {
+        Rule::Pass => [0; 6],
+        Rule::Block => [blocked[0], blocked[1], 0, 0, 0, 0],
+        Rule::Slow { .. } => [0, 0, now.slowed - before.slowed, 0, 0, 0],
+        Rule::Reset => [0, 0, 0, now.reset - before.reset, 0, 0],
+        Rule::Unreliable { .. } => [0, 0, 0, 0, blocked[0], now.duplicated - before.duplicated],
+    }
+}

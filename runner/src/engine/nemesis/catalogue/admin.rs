@@ -1,0 +1,207 @@
+//! Faults that are requests to the server: membership changes, leadership transfers, and the faults
+//! that a target file defines.
+
+use whitewater_target::CustomFaultNodes;
+
+use super::*;
+use crate::engine::nemesis::act::AdminOperation;
+
+/// Membership changes, as when a machine is repaired or replaced. Every fault restores the original
+/// membership: the removed node is added as a learner and then promoted.
+pub(crate) static MEMBERSHIP: Family = Family {
+    name: "membership",
+    is_default: false,
+    scope: Scope::Members,
+    needs: Requirement::Requests,
+    faults: &[
+        Fault { slug: "membership-remove-follower", victims: FOLLOWER, effect: REMOVED },
+        Fault { slug: "membership-remove-leader", victims: LEADER, effect: REMOVED },
+        Fault {
+            slug: "membership-replace-follower",
+            victims: FOLLOWER,
+            effect: whole(3, "replace {} with an empty node", |roster, nodes, _| {
+                removal(roster, nodes, |node| Act::Admin(AdminOperation::Replace(node)))
+            }),
+        },
+        Fault {
+            slug: "membership-cut-off-leader",
+            victims: LEADER,
+            effect: whole(
+                3,
+                "isolate {}, and ask it to remove a follower",
+                |roster, nodes, rng| {
+                    let (leader, node) = (nodes[0], roster.followers(1, rng)?[0]);
+                    let ask = Act::Admin(AdminOperation::RemoveUncommitted { leader, node });
+                    let resolved = removal(roster, nodes, |_| ask.clone())?;
+                    let detail = format!("{} to remove n{node}", resolved.detail);
+                    Ok(ResolvedFault {
+                        detail,
+                        acts: vec![roster.isolate(leader), ask],
+                        ..resolved
+                    })
+                },
+            ),
+        },
+    ],
+};
+
+const REMOVED: Effect = whole(3, "remove {}, and add it again", |roster, nodes, _| {
+    removal(roster, nodes, |node| Act::Admin(AdminOperation::Remove(node)))
+});
+
+/// A fault that removes nodes. It needs at least three voters.
+fn removal(
+    roster: &Roster,
+    nodes: Vec<u32>,
+    act: impl Fn(u32) -> Act,
+) -> Result<ResolvedFault, String> {
+    match roster.nodes.len() {
+        few @ 0..3 => Err(format!("there are only {few} voters")),
+        _ => Ok(roster.resolved_each(nodes, act)),
+    }
+}
+
+/// Leadership transfers, as before maintenance.
+///
+/// A successful transfer changes the leader of a healthy cluster while requests are in flight. The
+/// other transfers must fail, because the new leader is isolated or paused. The old leader must
+/// then give up and serve again, and the chosen node may act on the transfer much later.
+pub(crate) static TRANSFER: Family = Family {
+    name: "transfer",
+    is_default: false,
+    scope: Scope::Leadership,
+    needs: Requirement::Requests,
+    faults: &[
+        Fault {
+            slug: "transfer-any",
+            victims: LEADER,
+            effect: whole(2, "{} transfers leadership", |roster, nodes, _| {
+                let acts = vec![Act::Admin(AdminOperation::Transfer(None))];
+                Ok(transfer(roster, nodes, "any node", acts))
+            }),
+        },
+        Fault {
+            slug: "transfer-follower",
+            victims: LEADER,
+            effect: whole(
+                2,
+                "{} transfers leadership to a chosen follower",
+                |roster, nodes, rng| {
+                    let to = roster.followers(1, rng)?[0];
+                    let acts = vec![Act::Admin(AdminOperation::Transfer(Some(to)))];
+                    Ok(transfer(roster, nodes, &format!("n{to}"), acts))
+                },
+            ),
+        },
+        Fault {
+            slug: "transfer-paused",
+            victims: FOLLOWER,
+            effect: whole(
+                3,
+                "leadership transfer to a paused follower, which must fail",
+                |roster, nodes, _| Ok(failing_transfer(roster, nodes[0], Act::Pause(nodes[0]))),
+            ),
+        },
+        Fault {
+            slug: "transfer-cut-off",
+            victims: FOLLOWER,
+            effect: whole(
+                3,
+                "leadership transfer to an isolated follower, which must fail",
+                |roster, nodes, _| Ok(failing_transfer(roster, nodes[0], roster.isolate(nodes[0]))),
+            ),
+        },
+    ],
+};
+
+fn transfer(roster: &Roster, nodes: Vec<u32>, to: &str, acts: Vec<Act>) -> ResolvedFault {
+    let leader = roster.leader.map_or_else(String::new, |(leader, _)| roster.describe(leader));
+    ResolvedFault { detail: format!("{leader} to {to}"), ..roster.resolved(nodes, acts) }
+}
+
+/// A transfer that must fail. `keeps` runs first and prevents the follower from taking over.
+fn failing_transfer(roster: &Roster, to: u32, keeps: Act) -> ResolvedFault {
+    let acts = vec![keeps, Act::Admin(AdminOperation::FailTransfer(to))];
+    transfer(roster, vec![to], &format!("n{to}"), acts)
+}
+
+/// The faults that the target file defines, such as failpoints and compaction. The planned fault
+/// names which one.
+pub(crate) static CUSTOM: Family = Family {
+    name: "custom",
+    is_default: false,
+    scope: Scope::Other,
+    needs: Requirement::Requests,
+    faults: &[
+        Fault {
+            slug: "custom-by-role",
+            victims: NodeSelector {
+                label: "a node in the role that it asks for",
+                has_leader: None,
+                choose: |roster, rng| match roster.custom.as_ref().map(|it| it.nodes) {
+                    Some(CustomFaultNodes::Leader) => Ok(vec![roster.leader()?]),
+                    Some(CustomFaultNodes::Follower) => roster.followers(1, rng),
+                    _ => roster.leader().map(|_| roster.random_nodes(1, rng)),
+                },
+                ..LEADER
+            },
+            effect: FROM_TARGET_FILE,
+        },
+        Fault { slug: "custom-random", victims: ANYBODY, effect: FROM_TARGET_FILE },
+    ],
+};
+
+const FROM_TARGET_FILE: Effect =
+    whole(1, "a fault from the target file, on {}", |roster, nodes, _| {
+        let fault = roster.custom.as_ref().ok_or("the target file does not define this fault")?;
+        Ok(roster.resolved_each(nodes, |node| Act::Custom(node, fault.clone())))
+    });
+
+/// The properties of a target's admin API that decide which of these faults it can have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct AdminSupport {
+    /// Whether a leader's status shows a transfer in progress and an uncommitted membership.
+    pub(crate) reports_progress: bool,
+    /// Whether a transfer may leave the choice of the new leader to the server.
+    pub(crate) transfers_to_any: bool,
+    pub(crate) rejoin: Rejoin,
+}
+
+impl Default for AdminSupport {
+    fn default() -> Self {
+        Self { reports_progress: true, transfers_to_any: true, rejoin: Rejoin::WithData }
+    }
+}
+
+impl AdminSupport {
+    pub(crate) fn for_target(target: &dyn Target) -> Self {
+        let Some(admin) = target.operator(BTreeMap::new()) else { return Self::default() };
+        Self {
+            reports_progress: target.profile().traces,
+            transfers_to_any: admin.supports(AdminRequest::Transfer(None)),
+            rejoin: admin.rejoin(),
+        }
+    }
+
+    /// Whether this fault can be injected, and its effect observed.
+    pub(crate) fn allows(self, fault: &Fault) -> bool {
+        match fault.slug {
+            "transfer-paused" | "transfer-cut-off" | "membership-cut-off-leader" => {
+                self.reports_progress
+            }
+            "transfer-any" => self.transfers_to_any,
+            _ => true,
+        }
+    }
+}
+
+/// Whether the target has every request that this family needs.
+pub(super) fn has_requests_for(family: &Family, target: &dyn Target) -> bool {
+    let needed: &[AdminRequest] = match family.scope {
+        Scope::Members => &[AdminRequest::Remove(1), AdminRequest::AddLearner(1)],
+        Scope::Leadership => &[AdminRequest::Transfer(Some(1))],
+        _ => return !target.custom_faults().is_empty(),
+    };
+    let admin = target.operator(BTreeMap::new());
+    admin.is_some_and(|admin| needed.iter().all(|request| admin.supports(*request)))
+}

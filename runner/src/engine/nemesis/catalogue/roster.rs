@@ -1,0 +1,121 @@
+//! The cluster state from which a fault selects its nodes, and the resulting resolved fault.
+
+use whitewater_target::CustomFault;
+
+use super::super::act::{Act, DirectedLink};
+use crate::engine::proxy::Endpoint;
+use crate::engine::rng::SeededRng;
+
+/// The known state of the cluster when a fault is injected.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Roster {
+    /// The voters' numbers.
+    pub(crate) nodes: Vec<u32>,
+    /// The number of nodes, including non-voters. Clients are pinned to all of them.
+    pub(crate) size: u32,
+    pub(crate) clients: u32,
+    /// The leader and its term, if there is one.
+    pub(crate) leader: Option<(u32, u64)>,
+    /// The preferred node: the one that the trigger concerns, or the one that the previous fault
+    /// hit.
+    pub(crate) subject: Option<u32>,
+    pub(crate) faulted: Vec<u32>,
+    /// If there are two server builds, the next node to switch.
+    pub(crate) next_swap: Option<u32>,
+    /// The definition of the fault, if it comes from the target file.
+    pub(crate) custom: Option<CustomFault>,
+}
+
+/// A fault resolved to specific nodes and acts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ResolvedFault {
+    pub(crate) nodes: Vec<u32>,
+    /// A description of the affected nodes.
+    pub(crate) detail: String,
+    /// Whether the leader is affected. `None` if there is no leader.
+    pub(crate) leader_hit: Option<bool>,
+    pub(crate) acts: Vec<Act>,
+}
+
+impl Roster {
+    /// The leader, or the reason for skipping the fault.
+    pub(super) fn leader(&self) -> Result<u32, String> {
+        self.leader.map(|(node, _)| node).ok_or_else(|| "there was no leader".to_owned())
+    }
+
+    pub(super) fn followers(&self, count: usize, rng: &mut SeededRng) -> Result<Vec<u32>, String> {
+        let leader = self.leader()?;
+        let mut nodes = self.random_nodes(self.nodes.len(), rng);
+        nodes.retain(|node| *node != leader);
+        if nodes.is_empty() {
+            return Err("there is no follower".into());
+        }
+        nodes.truncate(count);
+        Ok(nodes)
+    }
+
+    /// The followers that no active fault affects, in random order. If there are none, any one
+    /// follower.
+    pub(super) fn healthy_followers(&self, rng: &mut SeededRng) -> Result<Vec<u32>, String> {
+        let mut followers = self.followers(self.nodes.len(), rng)?;
+        followers.sort_by_key(|node| self.faulted.contains(node));
+        let healthy = followers.iter().filter(|node| !self.faulted.contains(node)).count();
+        followers.truncate(healthy.max(1));
+        Ok(followers)
+    }
+
+    /// Picks `count` random nodes. The preferred node comes first. Nodes that already have a fault
+    /// come last, as long as a majority can be kept fault-free.
+    pub(super) fn random_nodes(&self, count: usize, rng: &mut SeededRng) -> Vec<u32> {
+        let mut nodes = self.nodes.clone();
+        rng.shuffle(&mut nodes);
+        if self.faulted.len() < self.minority() {
+            nodes.sort_by_key(|node| self.faulted.contains(node));
+        }
+        if let Some(index) = nodes.iter().position(|node| Some(*node) == self.subject) {
+            nodes.swap(0, index);
+        }
+        nodes.truncate(count);
+        nodes
+    }
+
+    /// The size of the largest minority, but at least 1, because membership changes can temporarily
+    /// leave two voters.
+    pub(super) fn minority(&self) -> usize {
+        (self.nodes.len().saturating_sub(1) / 2).max(1)
+    }
+
+    /// Formats a node, as in `n3 (leader, term 7)`.
+    pub(super) fn describe(&self, node: u32) -> String {
+        match self.leader {
+            Some((leader, term)) if leader == node => format!("n{node} (leader, term {term})"),
+            _ => format!("n{node}"),
+        }
+    }
+
+    pub(super) fn resolved(&self, nodes: Vec<u32>, acts: Vec<Act>) -> ResolvedFault {
+        let names: Vec<String> = nodes.iter().map(|node| self.describe(*node)).collect();
+        let leader_hit = self.leader.map(|(leader, _)| nodes.contains(&leader));
+        ResolvedFault { detail: names.join(", "), leader_hit, acts, nodes }
+    }
+
+    pub(super) fn resolved_each(&self, nodes: Vec<u32>, act: impl Fn(u32) -> Act) -> ResolvedFault {
+        let acts = nodes.iter().copied().map(act).collect();
+        self.resolved(nodes, acts)
+    }
+
+    /// Cuts all links between a node and its peers.
+    pub(super) fn isolate(&self, node: u32) -> Act {
+        Act::block(self.links(node))
+    }
+
+    pub(super) fn links(&self, node: u32) -> Vec<DirectedLink> {
+        both_ways(node, self.nodes.iter().copied().filter(|other| *other != node))
+    }
+}
+
+/// The links in both directions between `node` and each of `others`.
+pub(crate) fn both_ways(node: u32, others: impl Iterator<Item = u32>) -> Vec<DirectedLink> {
+    let own = Endpoint::Node(node);
+    others.map(Endpoint::Node).flat_map(|other| [(own, other), (other, own)]).collect()
+}

@@ -1,0 +1,424 @@
+//! Injects each fault of a plan at its time or trigger, and records the observed effects. This
+//! module only makes decisions; a [`FaultBackend`] applies them.
+
+use std::mem;
+
+use whitewater_checker::MILLISECOND;
+use whitewater_checker::fault::{FaultRecord, FaultStatus, OUT_OF_TIME};
+
+use super::act::{ActiveActs, ProcessState};
+use super::active_fault::{ActiveFault, FaultUpdate, sooner};
+use super::backend::FaultBackend;
+use super::catalogue::{Fault, ResolvedFault, Roster, Targeting, find};
+use super::trigger::{PlannedFault, TriggerKind};
+use super::trigger_event::{TriggerEvent, TriggerEventKind};
+use crate::engine::cluster::node_name;
+use crate::engine::plan::timing::Samples;
+use crate::engine::rng::SeededRng;
+
+const LEADER_POLL_NS: u64 = 10 * MILLISECOND;
+/// Optional faults may end this much later than planned, plus 1/n of the planned time.
+const OVERTIME_MS: u64 = 2_000;
+const OVERTIME_SHARE: u64 = 30;
+
+#[derive(Debug, Default)]
+pub(crate) struct Injector {
+    origin_ns: u64,
+    clients: u32,
+    waiting: Vec<PendingFault>,
+    live: Vec<ActiveFault>,
+    /// When the most recent fault ended. `over_by_plan_ms` is its planned end.
+    over_ns: u64,
+    over_by_plan_ms: Option<u64>,
+    /// The number of faults injected so far, which gives each one a sequence number.
+    injected: u32,
+    /// The first node that the most recent fault hit.
+    last_hit: Option<u32>,
+    /// Nodes that did not recover from a fault, each with the time when the wait ended.
+    given_up: Vec<(u32, u64)>,
+    notes: Vec<FaultUpdate>,
+    /// The planned end of the last optional fault, until the optional faults have been cancelled.
+    optional_end_ms: Option<u64>,
+    is_stopped: bool,
+    /// The election and restart times seen so far.
+    pub(crate) samples: Samples,
+    /// The finished faults, with the start times and durations that they really had.
+    pub(crate) executed: Vec<PlannedFault>,
+}
+
+/// A planned fault that has not been injected yet.
+#[derive(Debug)]
+struct PendingFault {
+    planned: PlannedFault,
+    /// When the wait for the trigger began.
+    armed_ns: Option<u64>,
+    /// When the trigger fired, and the event that fired it.
+    fired: Option<(u64, TriggerEvent)>,
+    leaderless_since_ns: Option<u64>,
+}
+
+impl Injector {
+    /// Creates an injector for faults whose times are relative to `origin_ns`.
+    pub(crate) fn new(faults: &[PlannedFault], clients: u32, origin_ns: u64) -> Self {
+        let mut injector = Self { origin_ns, clients, ..Self::default() };
+        injector.add(faults);
+        injector
+    }
+
+    /// Adds faults that follow the finished ones. Does nothing after [`Self::stop`].
+    pub(crate) fn add(&mut self, faults: &[PlannedFault]) {
+        let waiting = |planned: &PlannedFault| PendingFault {
+            planned: planned.clone(),
+            armed_ns: None,
+            fired: None,
+            leaderless_since_ns: None,
+        };
+        self.waiting.extend(faults.iter().filter(|_| !self.is_stopped).map(waiting));
+        self.over_by_plan_ms = None;
+        self.optional_end_ms = faults.iter().filter(|it| it.optional).map(|it| it.end_ms()).max();
+    }
+
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.is_stopped
+    }
+
+    pub(crate) fn is_over(&self) -> bool {
+        self.waiting.is_empty() && self.live.is_empty()
+    }
+
+    /// The triggers that are currently armed.
+    pub(crate) fn awaited(&self) -> impl Iterator<Item = TriggerKind> {
+        let armed = self.waiting.iter().filter(|it| it.is_armed());
+        armed.filter_map(|it| Some(it.planned.trigger?.on))
+    }
+
+    pub(crate) fn take_updates(&mut self) -> Vec<FaultUpdate> {
+        mem::take(&mut self.notes)
+    }
+
+    /// Handles a cluster event. Returns true if it fired a trigger, in which case the next step is
+    /// due.
+    pub(crate) fn on_event(&mut self, now_ns: u64, moment: &TriggerEvent) -> bool {
+        let over_ns = self.over_ns;
+        let is_met = |it: &&mut PendingFault| {
+            let trigger = it.planned.trigger.filter(|_| it.is_armed());
+            // Clients succeed all the time. Only the first success after a fault that ended during
+            // the wait counts.
+            let is_again = || it.armed_ns < Some(over_ns) && over_ns < moment.at_ns;
+            trigger.is_some_and(|trigger| trigger.is_fired_by(moment))
+                && (moment.kind != TriggerEventKind::Served || is_again())
+        };
+        let met = self.waiting.iter_mut().find(is_met);
+        met.map(|it| it.fired = Some((now_ns, moment.clone()))).is_some()
+    }
+
+    /// Cancels the remaining faults. Active ones are healed in the next step.
+    pub(crate) fn stop(&mut self) {
+        self.is_stopped = true;
+        self.waiting.clear();
+        self.live.iter_mut().for_each(ActiveFault::cut_short);
+    }
+
+    /// Cancels the optional faults once their time is up, so that slow elections and restarts do not
+    /// prolong the run.
+    fn keep_to_time(&mut self, now_ns: u64) {
+        let is_up = |end_ms: &mut u64| {
+            let limit_ms = *end_ms + OVERTIME_MS + *end_ms / OVERTIME_SHARE;
+            now_ns >= self.origin_ns + limit_ms * MILLISECOND
+        };
+        let Some(end_ms) = self.optional_end_ms.take_if(is_up) else { return };
+        let cancelled: Vec<_> = self.waiting.extract_if(.., |it| it.planned.optional).collect();
+        for waiting in cancelled {
+            self.notes.push(FaultUpdate::Over(self.skipped(&waiting, OUT_OF_TIME.into())));
+        }
+        // The remaining faults follow as if the optional ones had ended now.
+        (self.over_ns, self.over_by_plan_ms) = (now_ns, Some(end_ms));
+        for live in self.live.iter_mut().filter(|live| live.planned.optional) {
+            live.plan_end_ms = end_ms;
+            live.end_soon();
+        }
+    }
+
+    /// Does the work that is due. Returns the time of the next step, or `None` if nothing is
+    /// pending.
+    pub(crate) fn step(
+        &mut self,
+        backend: &mut dyn FaultBackend,
+        in_force: &mut ActiveActs,
+    ) -> Option<u64> {
+        self.keep_to_time(backend.now_ns());
+        let mut again_ns = self.advance(backend, in_force);
+        // A fault that just ended may have been blocking the next one.
+        let mut index = 0;
+        while index < self.waiting.len() {
+            match self.when(&self.waiting[index], backend) {
+                When::Never => {
+                    let waiting = self.waiting.remove(index);
+                    let missed = waiting.planned.trigger.map(|it| it.timeout_message());
+                    let reason =
+                        format!("the trigger did not fire: {}", missed.unwrap_or_default());
+                    let record = self.skipped(&waiting, reason);
+                    self.notes.push(FaultUpdate::Over(record));
+                    again_ns = Some(backend.now_ns());
+                }
+                When::Now => {
+                    let waiting = self.waiting.remove(index);
+                    self.inject(&waiting, backend);
+                    let then_ns = self.advance(backend, in_force);
+                    again_ns = sooner(again_ns, then_ns);
+                }
+                // Evaluate this fault again, now that its wait has a deadline.
+                When::Armed => self.waiting[index].armed_ns = Some(backend.now_ns()),
+                When::Leaderless => {
+                    self.waiting[index].leaderless_since_ns.get_or_insert(backend.now_ns());
+                    again_ns = sooner(again_ns, Some(backend.now_ns() + LEADER_POLL_NS));
+                    index += 1;
+                }
+                When::At(at_ns) => {
+                    again_ns = sooner(again_ns, Some(at_ns));
+                    index += 1;
+                }
+                When::Blocked => index += 1,
+            }
+        }
+        again_ns
+    }
+
+    fn advance(
+        &mut self,
+        backend: &mut dyn FaultBackend,
+        in_force: &mut ActiveActs,
+    ) -> Option<u64> {
+        let mut again_ns = None;
+        for live in &mut self.live {
+            again_ns = sooner(again_ns, live.step(backend, in_force, &mut self.notes));
+        }
+        for over in self.live.extract_if(.., |live| live.is_over()) {
+            over.add_samples(&mut self.samples, backend);
+            let started_ns = over.record.started_at_ns.unwrap_or(self.origin_ns);
+            self.executed.push(PlannedFault {
+                at_ms: (started_ns - self.origin_ns) / MILLISECOND,
+                duration_ms: over.until_ns.saturating_sub(started_ns) / MILLISECOND,
+                ..over.planned
+            });
+            (self.over_ns, self.over_by_plan_ms) = (backend.now_ns(), Some(over.plan_end_ms));
+            if over.record.healed_at_ns.is_none() {
+                let restart_ns = backend.timing().restart_ms * MILLISECOND;
+                let silent_ns = self.over_ns.saturating_sub(restart_ns);
+                let answers = backend.view().answers;
+                let is_silent = |node: &u32| answers.get(node).is_none_or(|it| it.0 <= silent_ns);
+                let silent = over.nodes.into_iter().filter(is_silent);
+                self.given_up.extend(silent.map(|node| (node, self.over_ns)));
+            }
+        }
+        for (at_ns, node) in mem::take(&mut in_force.started) {
+            let now_ns = backend.now_ns();
+            if self.on_event(now_ns, &TriggerEvent::new(at_ns, node, TriggerEventKind::Restarted)) {
+                again_ns = Some(now_ns);
+            }
+        }
+        again_ns
+    }
+
+    /// The leader, if it is known. With slow polling, a status from before the end of the last
+    /// fault may be stale and is ignored.
+    fn leader(&self, backend: &dyn FaultBackend) -> Option<(u32, u64)> {
+        let view = backend.view();
+        let leader = view.leader(backend.now_ns())?;
+        let polled_ns = view.answers.get(&leader.0).map_or(0, |(time_ns, _)| *time_ns);
+        (!view.pace.is_slow() || polled_ns >= self.over_ns).then_some(leader)
+    }
+
+    /// Decides when a planned fault can be injected.
+    fn when(&self, it: &PendingFault, backend: &dyn FaultBackend) -> When {
+        let now_ns = backend.now_ns();
+        let planned = &it.planned;
+        let mut at_ns = it.at_ns(self.origin_ns);
+        if now_ns < at_ns {
+            return When::At(at_ns);
+        }
+        if self.is_blocked(it) {
+            return When::Blocked;
+        }
+        // If a server recovered later than planned, still keep the planned gap after it.
+        let pause_ms = self.over_by_plan_ms.and_then(|end_ms| planned.at_ms.checked_sub(end_ms));
+        if self.over_ns > at_ns {
+            at_ns = self.over_ns + pause_ms.unwrap_or(0) * MILLISECOND;
+        }
+        if let Some(trigger) = planned.trigger {
+            let end_ns = |armed_ns| armed_ns + trigger.within_ms * MILLISECOND;
+            match (&it.fired, it.armed_ns.map(end_ns)) {
+                (Some((seen_ns, _)), _) => at_ns = seen_ns + trigger.after_ms * MILLISECOND,
+                (None, Some(end_ns)) if now_ns < end_ns => return When::At(end_ns),
+                (None, Some(_)) if !trigger.strikes_anyway => return When::Never,
+                (None, Some(end_ns)) => at_ns = end_ns,
+                (None, None) if now_ns >= at_ns => return When::Armed,
+                (None, None) => return When::At(at_ns),
+            }
+        }
+        let is_aimed =
+            find(&planned.fault).is_none_or(|(_, fault)| fault.victims.aim == Targeting::ByRole);
+        let is_led = || !is_aimed || self.leader(backend).is_some();
+        // Wait for a leader, because a skipped fault prevents a pass.
+        let leaderless_ns = now_ns - it.leaderless_since_ns.unwrap_or(now_ns);
+        let patience_ns = backend.timing().recovers_within_ms() * MILLISECOND;
+        match now_ns >= at_ns {
+            false => When::At(at_ns),
+            true if is_led() || leaderless_ns >= patience_ns => When::Now,
+            true => When::Leaderless,
+        }
+    }
+
+    /// Whether a fault that was planned to end before this one starts is still pending or active.
+    fn is_blocked(&self, it: &PendingFault) -> bool {
+        let begins_ms = it.planned.at_ms;
+        let mut waiting = self.waiting.iter().map(|other| other.planned.end_ms());
+        let mut live = self.live.iter().map(|live| live.plan_end_ms);
+        waiting.any(|end_ms| end_ms <= begins_ms) || live.any(|end_ms| end_ms <= begins_ms)
+    }
+
+    fn inject(&mut self, waiting: &PendingFault, backend: &dyn FaultBackend) {
+        let planned = &waiting.planned;
+        let Some((_, fault)) = find(&planned.fault) else {
+            let record = self.skipped(waiting, "unknown fault".into());
+            return self.notes.push(FaultUpdate::Over(record));
+        };
+        let moment = waiting.fired.as_ref().map(|(_, moment)| moment);
+        let mut roster = self.roster(moment, backend);
+        if planned.strikes_again {
+            roster.subject = self.last_hit.or(roster.subject);
+        }
+        roster.custom = planned.name.as_ref().and_then(|name| backend.custom_fault(name));
+        let resolved = fault.resolve(&roster, &mut SeededRng::new(planned.pick, 0));
+        let resolved = match resolved.and_then(|resolved| self.if_recoverable(resolved, backend)) {
+            Ok(resolved) => resolved,
+            Err(reason) => {
+                let record = self.skipped(waiting, reason);
+                return self.notes.push(FaultUpdate::Over(record));
+            }
+        };
+        self.last_hit = resolved.nodes.first().copied();
+        let now_ns = backend.now_ns();
+        let record = FaultRecord {
+            nodes: resolved.nodes.iter().copied().map(node_name).collect(),
+            detail: resolved.detail.clone(),
+            leader_hit: resolved.leader_hit,
+            started_at_ns: Some(now_ns),
+            effects: waiting.trigger_description(now_ns).into_iter().collect(),
+            ..self.record(waiting)
+        };
+        self.notes.push(FaultUpdate::Begins(record.clone()));
+        self.injected += 1;
+        let mut active = ActiveFault::new(self.injected, planned, resolved, record, backend);
+        // The node is already writing its files.
+        active.at_once =
+            moment.is_some_and(|moment| matches!(moment.kind, TriggerEventKind::FileChanged(..)));
+        self.live.push(active);
+    }
+
+    /// Skips a fault if all its nodes have twice failed to recover, because it would only wait for
+    /// the same timeout again.
+    fn if_recoverable(
+        &self,
+        resolved: ResolvedFault,
+        backend: &dyn FaultBackend,
+    ) -> Result<ResolvedFault, String> {
+        let answers = backend.view().answers;
+        let is_missing = |node: &u32| {
+            let answered_ns = answers.get(node).map_or(0, |(time_ns, _)| *time_ns);
+            let since = self.given_up.iter().filter(|it| it.0 == *node && it.1 > answered_ns);
+            // A node that exited on its own is restarted by the next fault.
+            matches!(backend.process(*node), ProcessState::Runs(_)) && since.count() > 1
+        };
+        match resolved.nodes.iter().all(is_missing) {
+            true => Err(format!("{} did not recover from earlier faults", resolved.detail)),
+            false => Ok(resolved),
+        }
+    }
+
+    fn roster(&self, moment: Option<&TriggerEvent>, backend: &dyn FaultBackend) -> Roster {
+        let view = backend.view();
+        // A leader that was just elected may not appear in the polled status yet.
+        let new_leader = moment.and_then(|moment| match moment.kind {
+            TriggerEventKind::Led { term } => Some((moment.node, term)),
+            _ => None,
+        });
+        let leader = self.leader(backend).into_iter().chain(new_leader).max_by_key(|it| it.1);
+        let led = leader.and_then(|(leader, _)| view.answers.get(&leader));
+        // Only voters are worth hitting. If the target does not report its voters, all nodes count.
+        let nodes = match led.map(|(_, status)| &status.members.voters) {
+            Some(voters) if !voters.is_empty() => voters.iter().copied().collect(),
+            _ => backend.nodes(),
+        };
+        let is_faulted = |node: &u32| self.live.iter().any(|live| live.nodes.contains(node));
+        let struck = nodes.iter().copied().filter(is_faulted).collect();
+        let subject = moment.map(|moment| moment.node);
+        let (size, clients) = (backend.nodes().len() as u32, self.clients);
+        Roster {
+            nodes,
+            size,
+            clients,
+            leader,
+            subject,
+            faulted: struck,
+            next_swap: backend.next_swap(),
+            custom: None,
+        }
+    }
+
+    fn record(&self, waiting: &PendingFault) -> FaultRecord {
+        let (family, fault) = find(&waiting.planned.fault).unzip();
+        FaultRecord {
+            id: waiting.planned.id,
+            kind: family.map_or("unknown", |family| family.name).into(),
+            scope: family.map(|family| family.scope),
+            name: (waiting.planned.name.clone().or(fault.map(Fault::name)))
+                .unwrap_or_else(|| waiting.planned.fault.clone()),
+            target: fault.map_or("", |fault| fault.victims.label).into(),
+            planned_at_ns: waiting.at_ns(self.origin_ns),
+            ..FaultRecord::default()
+        }
+    }
+
+    fn skipped(&self, waiting: &PendingFault, reason: String) -> FaultRecord {
+        FaultRecord { status: FaultStatus::Skipped { reason }, ..self.record(waiting) }
+    }
+}
+
+/// When a planned fault can be injected.
+enum When {
+    Now,
+    At(u64),
+    /// As soon as there is a leader.
+    Leaderless,
+    /// When another fault has ended.
+    Blocked,
+    /// When its trigger fires. The wait starts now.
+    Armed,
+    /// Never, because its trigger did not fire.
+    Never,
+}
+
+impl PendingFault {
+    fn at_ns(&self, origin_ns: u64) -> u64 {
+        origin_ns + self.planned.at_ms * MILLISECOND
+    }
+
+    /// Whether the fault is currently waiting for its trigger.
+    fn is_armed(&self) -> bool {
+        self.armed_ns.is_some() && self.fired.is_none()
+    }
+
+    /// For a triggered fault that is being injected, describes the delay since the trigger, or says
+    /// that it did not fire.
+    fn trigger_description(&self, now_ns: u64) -> Option<String> {
+        let trigger = self.planned.trigger?;
+        Some(match &self.fired {
+            None => format!("injected without its trigger: {}", trigger.timeout_message()),
+            Some((_, moment)) => {
+                let late_ms = now_ns.saturating_sub(moment.at_ns) as f64 / MILLISECOND as f64;
+                format!("injected {late_ms:.1} ms after {}", moment.describe())
+            }
+        })
+    }
+}

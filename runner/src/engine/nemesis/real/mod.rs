@@ -1,0 +1,390 @@
+//! The nemesis for real runs: the backend that uses signals, proxies and admin requests, and the
+//! loop that drives the injector.
+
+mod sources;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use serde_json::json;
+use tokio::sync::{Notify, mpsc, oneshot};
+use whitewater_checker::MILLISECOND;
+use whitewater_disk::LossKind;
+use whitewater_processes::monotonic_ns;
+
+use super::act::{ActiveActs, DesiredState, DirectedLink, DiskFault, ProcessState};
+use super::action::Healer;
+use super::active_fault::FaultUpdate;
+use super::backend::FaultBackend;
+use super::injector::Injector;
+use super::supervisor::Supervisor;
+use super::trigger::TriggerKind;
+use super::trigger_event::TriggerEvent;
+use crate::engine::cluster::{Cluster, FileEvent, node_name};
+use crate::engine::observe::{ClusterView, LeaderChange, Observer};
+use crate::engine::plan::timing::Timing;
+use crate::engine::proxy::{Network, Rule, TrafficCounters};
+use crate::engine::record::{HistoryWriter, Recorder};
+use sources::{TriggerSources, next_file_event};
+use whitewater_processes::{Child, ClockChange, ClockReading};
+use whitewater_target::{AdminClient, AdminRequest, CustomFault, Rejoin};
+
+const SLEEP_MIN: Duration = Duration::from_millis(1);
+/// How often to poll for events while a trigger is armed.
+const WATCH_NS: u64 = 2_000_000;
+/// How often to poll if nothing is scheduled.
+const IDLE_NS: u64 = 1_000_000_000;
+/// How often to look for nodes that have failed.
+const SUPERVISE_EVERY: Duration = Duration::from_millis(50);
+
+/// The real cluster and its active faults. Dropping it heals everything that can be healed without
+/// waiting.
+pub(crate) struct RealBackend {
+    cluster: Arc<Cluster>,
+    network: Arc<Network>,
+    operator: Option<Arc<dyn AdminClient>>,
+    observer: Arc<Observer>,
+    timing: Mutex<Timing>,
+    in_force: Mutex<ActiveActs>,
+    /// Signals the nemesis to heal its faults and stop.
+    stop_requested: Notify,
+}
+
+impl RealBackend {
+    pub(crate) fn new(
+        cluster: Arc<Cluster>,
+        network: Arc<Network>,
+        operator: Option<Arc<dyn AdminClient>>,
+        observer: Arc<Observer>,
+        timing: Timing,
+    ) -> Self {
+        let (in_force, stop_requested) = (Mutex::default(), Notify::new());
+        let timing = Mutex::new(timing);
+        Self { cluster, network, operator, observer, timing, in_force, stop_requested }
+    }
+
+    /// Replaces the timing from which time limits are derived.
+    pub(crate) fn set_timing(&self, timing: Timing) {
+        *self.timing.lock().unwrap_or_else(PoisonError::into_inner) = timing;
+    }
+
+    /// Restarts nodes that crash or panic, until it is cancelled.
+    pub(crate) async fn supervise(&self, mut recorder: Recorder) {
+        let (mut supervisor, mut backend) = (Supervisor::default(), self);
+        loop {
+            let restarted = supervisor.step(&mut backend, &mut self.in_force());
+            for (node, reason) in restarted {
+                recorder.nemesis("restart", json!({ "node": node_name(node), "reason": reason }));
+            }
+            tokio::time::sleep(SUPERVISE_EVERY).await;
+        }
+    }
+
+    /// Makes a node the leader, and returns whether that worked.
+    pub(crate) async fn transfer_to(&self, node: u32) -> bool {
+        let mut backend = self;
+        let timing = backend.timing();
+        let end_ns = monotonic_ns() + 2 * timing.admin_answers_within_ms() * MILLISECOND;
+        let mut asked = None;
+        while monotonic_ns() < end_ns {
+            match backend.view().leader(monotonic_ns()) {
+                Some((leader, _)) if leader == node => return true,
+                Some((leader, _)) if asked.replace(leader) != Some(leader) => {
+                    // The status shows the result.
+                    drop(backend.send_admin_request(leader, AdminRequest::Transfer(Some(node))));
+                }
+                _ => {}
+            }
+            sleep_until(monotonic_ns() + WATCH_NS).await;
+        }
+        false
+    }
+
+    /// Runs the nemesis until the plan is finished. If this is cancelled, faults stay active until
+    /// [`RealBackend::heal`] is called or the value is dropped.
+    pub(crate) async fn run(
+        &self,
+        injector: &mut Injector,
+        recorder: &Recorder,
+        traces: &Path,
+        news: &mpsc::UnboundedSender<FaultUpdate>,
+    ) {
+        let mut backend = self;
+        let mut sources: Option<TriggerSources<'_>> = None;
+        let mut files: Option<mpsc::UnboundedReceiver<FileEvent>> = None;
+        let mut file_event: Option<TriggerEvent> = None;
+        while !injector.is_over() {
+            // Handle a file event immediately, without polling the other sources first.
+            let moments = match file_event.take() {
+                Some(moment) => vec![moment],
+                None => sources.as_mut().map_or_else(Vec::new, TriggerSources::news),
+            };
+            for moment in moments {
+                injector.on_event(monotonic_ns(), &moment);
+            }
+            let step_ns = injector.step(&mut backend, &mut self.in_force());
+            let mut again_ns = IDLE_NS + monotonic_ns();
+            let awaited: Vec<TriggerKind> = injector.awaited().collect();
+            if awaited.is_empty() {
+                (sources, files) = (None, None);
+            } else {
+                sources.get_or_insert_with(|| {
+                    TriggerSources::from_now(&self.observer, &self.network, recorder, traces)
+                });
+                if files.is_none() && awaited.iter().any(|on| on.is_file_event()) {
+                    files = self.cluster.watch_files().ok();
+                }
+                again_ns = monotonic_ns() + WATCH_NS;
+            }
+            for note in injector.take_updates() {
+                if let Some(event) = note.event() {
+                    recorder.event(event);
+                }
+                if let FaultUpdate::Over(record) = &note {
+                    recorder.fault(record);
+                }
+                // The receiver may be gone.
+                let _ = news.send(note);
+            }
+            again_ns = step_ns.map_or(again_ns, |step_ns| step_ns.min(again_ns));
+            tokio::select! {
+                () = sleep_until(again_ns) => {}
+                () = self.stop_requested.notified() => injector.stop(),
+                moment = next_file_event(&mut files) => file_event = Some(moment),
+            }
+        }
+    }
+
+    /// Makes [`RealBackend::run`] heal and record its active faults, and return.
+    pub(crate) fn stop(&self) {
+        self.stop_requested.notify_one();
+    }
+
+    /// Undoes all active faults, starts every node that is down, and makes every node whose
+    /// membership changed a voter again. Returns descriptions of anything that could not be undone.
+    pub(crate) async fn heal(&self) -> Vec<String> {
+        let mut backend = self;
+        let mut healer = Healer::new(&mut backend, &mut self.in_force());
+        // Unblock and resume everything, even if it is not tracked as an active fault.
+        self.heal_now();
+        loop {
+            let again_ns = healer.step(&mut backend, &mut self.in_force());
+            let Some(again_ns) = again_ns else { return healer.failures };
+            sleep_until(again_ns).await;
+        }
+    }
+
+    /// Whether so many servers have failed for good that no majority is left. Nodes that a fault or
+    /// the supervisor will restart do not count.
+    pub(crate) fn has_lost_majority(&self) -> bool {
+        let in_force = self.in_force();
+        let has_ended = |node: &u32| {
+            let child = self.cluster.child(*node);
+            let is_restart_pending =
+                in_force.deferred_restarts.contains(node) || self.cluster.failure(*node).is_some();
+            let is_abandoned = in_force.desired_state(*node) == DesiredState::Up
+                && !is_restart_pending
+                && child.is_some_and(|child| !child.is_alive());
+            is_abandoned || in_force.given_up.contains(node)
+        };
+        let ended = self.cluster.numbers().filter(has_ended).count();
+        ended * 2 >= self.cluster.numbers().count()
+    }
+
+    /// Heals everything that can be healed without waiting.
+    pub(crate) fn heal_now(&self) {
+        self.network.heal();
+        self.cluster.resume_all_now();
+    }
+
+    fn in_force(&self) -> MutexGuard<'_, ActiveActs> {
+        self.in_force.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for RealBackend {
+    fn drop(&mut self) {
+        self.heal_now();
+    }
+}
+
+async fn sleep_until(time_ns: u64) {
+    let left = Duration::from_nanos(time_ns.saturating_sub(monotonic_ns()));
+    tokio::time::sleep(left.max(SLEEP_MIN)).await;
+}
+
+impl FaultBackend for &RealBackend {
+    fn now_ns(&self) -> u64 {
+        monotonic_ns()
+    }
+
+    fn nodes(&self) -> Vec<u32> {
+        self.cluster.numbers().collect()
+    }
+
+    fn view(&self) -> ClusterView {
+        self.observer.view()
+    }
+
+    fn leaders_since(&self, since_ns: u64) -> Vec<LeaderChange> {
+        self.observer.leaders_since(since_ns)
+    }
+
+    fn acknowledged_writes(&self) -> BTreeMap<u32, u64> {
+        self.cluster.recorder().acknowledged_writes()
+    }
+
+    fn process(&self, node: u32) -> ProcessState {
+        self.cluster.process(node)
+    }
+
+    fn failure(&self, node: u32) -> Option<String> {
+        self.cluster.failure(node)
+    }
+
+    fn expect_exit(&mut self, node: u32) {
+        self.cluster.child(node).iter().for_each(Child::expect_exit);
+    }
+
+    fn kill(&mut self, node: u32, at_once: bool) -> Result<(), String> {
+        match at_once {
+            true => self.cluster.kill_at_once(node),
+            false => self.cluster.kill(node),
+        }
+    }
+
+    fn cut_power(&mut self, node: u32, left: LossKind) -> Result<(), String> {
+        self.cluster.cut_power(node, left)
+    }
+
+    fn start(&mut self, node: u32) -> Result<(), String> {
+        self.cluster.start(node).map_err(|error| error.to_string())
+    }
+
+    fn timing(&self) -> Timing {
+        *self.timing.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn pause(&mut self, node: u32) -> Result<(), String> {
+        self.cluster.pause(node)
+    }
+
+    fn resume(&mut self, node: u32) -> Result<(), String> {
+        self.cluster.resume(node)
+    }
+
+    fn warp(&mut self, node: u32, warp: ClockChange) -> Result<Option<ClockReading>, String> {
+        self.cluster.skew_clock(node, warp)
+    }
+
+    fn wipe(&mut self, node: u32) -> Result<(), String> {
+        self.cluster.wipe(node)
+    }
+
+    fn swap(&mut self, node: u32) -> Result<(), String> {
+        self.cluster.swap(node)
+    }
+
+    fn next_swap(&self) -> Option<u32> {
+        self.cluster.next_to_swap()
+    }
+
+    fn build(&self, node: u32) -> Option<String> {
+        self.cluster.build(node)
+    }
+
+    fn fail_disk(&mut self, node: u32, fault: DiskFault) -> Result<(), String> {
+        self.cluster.fail_disk(node, fault)
+    }
+
+    fn heal_disk(&mut self, node: u32) -> bool {
+        self.cluster.disk(node).heal()
+    }
+
+    fn restore_disk(&mut self, node: u32) -> bool {
+        self.cluster.disk(node).restore()
+    }
+
+    fn accepts_disk(&mut self, node: u32, has_read: bool) -> bool {
+        self.cluster.disk(node).is_accepted(has_read)
+    }
+
+    fn disk_effect(&self, node: u32) -> Result<(u64, String), String> {
+        self.cluster.disk(node).effects()
+    }
+
+    fn set_rule(&mut self, (from, to): DirectedLink, rule: Rule) {
+        if let Some(direction) = self.network.direction(from, to) {
+            direction.set(rule);
+        }
+    }
+
+    fn link_counters(&self, (from, to): DirectedLink) -> TrafficCounters {
+        let direction = self.network.direction(from, to);
+        direction.map_or_else(TrafficCounters::default, |it| it.counters())
+    }
+
+    fn unit(&self) -> &'static str {
+        self.network.unit()
+    }
+
+    fn send_admin_request(
+        &mut self,
+        node: u32,
+        request: AdminRequest,
+    ) -> oneshot::Receiver<Result<(), String>> {
+        let (waiting, answer) = oneshot::channel();
+        let operator = self.operator.clone();
+        let deadline = Duration::from_millis(self.timing().admin_answers_within_ms());
+        tokio::spawn(async move {
+            // The caller may have stopped waiting.
+            let _ = waiting.send(match operator {
+                Some(operator) => operator.ask(node, request, deadline).await,
+                None => Err("this target does not support admin requests".into()),
+            });
+        });
+        answer
+    }
+
+    fn rejoin(&self) -> Rejoin {
+        self.operator.as_ref().map_or(Rejoin::WithData, |operator| operator.rejoin())
+    }
+
+    fn custom_fault(&self, name: &str) -> Option<CustomFault> {
+        self.cluster.target().custom_faults().into_iter().find(|fault| fault.name == name)
+    }
+
+    fn switch_custom_fault(
+        &mut self,
+        node: u32,
+        fault: &CustomFault,
+        is_start: bool,
+    ) -> oneshot::Receiver<Result<String, String>> {
+        let (waiting, answer) = oneshot::channel();
+        let Some(operator) = self.operator.clone() else { return answer };
+        let (cluster, fault) = (self.cluster.clone(), fault.clone());
+        let deadline = Duration::from_millis(self.timing().settles_within_ms());
+        if is_start && fault.may_exit {
+            cluster.allow_exit(node, &fault.name);
+        }
+        tokio::spawn(async move {
+            let response = match (is_start, fault.has_stop) {
+                (true, _) => operator.start_fault(&fault.name, node, deadline).await,
+                (false, true) => operator.stop_fault(&fault.name, node, deadline).await,
+                (false, false) => Ok(String::new()),
+            };
+            // A failpoint that could not be switched off stays armed until the next restart.
+            if !is_start && fault.may_exit && fault.has_stop && response.is_ok() {
+                cluster.forbid_exit(node);
+            }
+            // The caller may have stopped waiting.
+            let _ = waiting.send(response);
+        });
+        answer
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,500 @@
+//! Tests of the injector against a fake backend, in which commands take effect immediately and the
+//! test controls time.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+use whitewater_checker::fault::{FaultRecord, FaultStatus, OUT_OF_TIME};
+
+use super::trigger::{Trigger, TriggerKind};
+use super::*;
+use crate::engine::observe::{ClusterView, LeaderChange, PollInterval};
+use crate::engine::proxy::{Endpoint, Rule, TrafficCounters};
+use whitewater_processes::{ClockChange, ClockReading};
+use whitewater_target::{AdminRequest, NodeStatus};
+
+const MS: u64 = 1_000_000;
+
+/// Three nodes. Node 1 is the leader whenever it is running.
+#[derive(Default)]
+struct FakeBackend {
+    now_ns: u64,
+    /// The status poll interval, or 0 for continuous polling.
+    asked_every_ms: u64,
+    /// How long a node takes to respond after it is started.
+    starts_ms: u64,
+    down: BTreeMap<u32, String>,
+    stopped: BTreeMap<u32, ()>,
+    rules: BTreeMap<DirectedLink, Rule>,
+    starts: Vec<(u64, u32)>,
+    warps: Vec<(u32, ClockChange)>,
+    /// The time from which each node acknowledges writes.
+    writes_from_ms: BTreeMap<u32, u64>,
+    /// The nodes that have panicked, each with the number of restarts after which it panics again.
+    broken_starts: BTreeMap<u32, usize>,
+}
+
+impl FakeBackend {
+    fn is_up(&self, node: u32) -> bool {
+        !self.down.contains_key(&node) && !self.stopped.contains_key(&node)
+    }
+}
+
+impl FaultBackend for FakeBackend {
+    fn now_ns(&self) -> u64 {
+        self.now_ns
+    }
+
+    fn nodes(&self) -> Vec<u32> {
+        vec![1, 2, 3]
+    }
+
+    fn view(&self) -> ClusterView {
+        let answer = |node: &u32| {
+            let role = if *node == 1 { "leader" } else { "follower" };
+            let status = NodeStatus { role: role.into(), term: 1, ..NodeStatus::default() };
+            let every_ns = self.asked_every_ms.max(1) * MS;
+            (*node, (self.now_ns / every_ns * every_ns, status))
+        };
+        // A paused node's last status stays valid for a while.
+        let is_starting = |node: &u32| {
+            let ends_ms = |(at_ms, it): &(u64, u32)| (it == node).then_some(at_ms + self.starts_ms);
+            self.starts.iter().filter_map(ends_ms).any(|ends_ms| self.now_ns < ends_ms * MS)
+        };
+        let is_up = |node: &u32| !self.down.contains_key(node) && !is_starting(node);
+        let reported = [1, 2, 3].into_iter().filter(is_up);
+        let pace = match self.asked_every_ms {
+            0 => PollInterval::default(),
+            every_ms => PollInterval::every(Duration::from_millis(every_ms)),
+        };
+        ClusterView { answers: reported.map(|node| answer(&node)).collect(), pace }
+    }
+
+    fn leaders_since(&self, _since_ns: u64) -> Vec<LeaderChange> {
+        Vec::new()
+    }
+
+    fn acknowledged_writes(&self) -> BTreeMap<u32, u64> {
+        let since = self.writes_from_ms.iter().filter(|(_, at_ms)| **at_ms * MS <= self.now_ns);
+        since.map(|(node, _)| (*node, self.now_ns)).collect()
+    }
+
+    fn failure(&self, node: u32) -> Option<String> {
+        let starts = self.starts.iter().filter(|(_, it)| *it == node).count();
+        self.broken_starts.get(&node).filter(|broken| starts <= **broken).map(|_| "panicked".into())
+    }
+
+    fn process(&self, node: u32) -> ProcessState {
+        match self.down.get(&node) {
+            Some(how) => ProcessState::Down(how.clone()),
+            None if self.stopped.contains_key(&node) => ProcessState::Stopped,
+            None => ProcessState::Runs('S'),
+        }
+    }
+
+    fn kill(&mut self, node: u32, _at_once: bool) -> Result<(), String> {
+        self.stopped.remove(&node);
+        self.down.insert(node, "signal 9".into());
+        Ok(())
+    }
+
+    fn start(&mut self, node: u32) -> Result<(), String> {
+        if self.down.remove(&node).is_some() {
+            self.starts.push((self.now_ns / MS, node));
+        }
+        Ok(())
+    }
+
+    fn pause(&mut self, node: u32) -> Result<(), String> {
+        self.stopped.insert(node, ());
+        Ok(())
+    }
+
+    fn resume(&mut self, node: u32) -> Result<(), String> {
+        self.stopped.remove(&node);
+        Ok(())
+    }
+
+    fn warp(&mut self, node: u32, warp: ClockChange) -> Result<Option<ClockReading>, String> {
+        self.warps.push((node, warp));
+        Ok(Some(ClockReading { ahead_ns: 0, after_ns: 0 }))
+    }
+
+    fn wipe(&mut self, _node: u32) -> Result<(), String> {
+        Ok(())
+    }
+
+    fn set_rule(&mut self, way: DirectedLink, rule: Rule) {
+        self.rules.insert(way, rule);
+    }
+
+    fn link_counters(&self, way: DirectedLink) -> TrafficCounters {
+        // Every link that ever had a rule blocks one message per millisecond.
+        let blocked = if self.rules.contains_key(&way) { self.now_ns / MS } else { 0 };
+        TrafficCounters { blocked, last_ns: self.now_ns, ..TrafficCounters::default() }
+    }
+
+    fn unit(&self) -> &'static str {
+        "messages"
+    }
+
+    fn send_admin_request(
+        &mut self,
+        _node: u32,
+        _request: AdminRequest,
+    ) -> oneshot::Receiver<Result<(), String>> {
+        oneshot::channel().1
+    }
+}
+
+fn planned(id: u32, fault: &str, (at_ms, duration_ms): (u64, u64)) -> PlannedFault {
+    let fault = fault.into();
+    PlannedFault { id, fault, at_ms, duration_ms, pick: 7, ..PlannedFault::default() }
+}
+
+fn waits_for(on: TriggerKind, within_ms: u64) -> Trigger {
+    Trigger { on, entries: None, after_ms: 0, within_ms, strikes_anyway: false }
+}
+
+/// Executes a plan and delivers each event at its time.
+fn execute(
+    faults: &[PlannedFault],
+    moments: &[(u64, TriggerEvent)],
+) -> (FakeBackend, Vec<FaultRecord>) {
+    execute_on(FakeBackend::default(), faults, moments)
+}
+
+fn execute_on(
+    mut backend: FakeBackend,
+    faults: &[PlannedFault],
+    moments: &[(u64, TriggerEvent)],
+) -> (FakeBackend, Vec<FaultRecord>) {
+    let mut in_force = ActiveActs::default();
+    let mut injector = Injector::new(faults, 4, 0);
+    let mut records = Vec::new();
+    while !injector.is_over() {
+        for (_, moment) in moments.iter().filter(|(at_ms, _)| at_ms * MS == backend.now_ns) {
+            injector.on_event(backend.now_ns, moment);
+        }
+        injector.step(&mut backend, &mut in_force);
+        records.extend(injector.take_updates().into_iter().filter_map(|note| match note {
+            FaultUpdate::Over(record) => Some(record),
+            _ => None,
+        }));
+        backend.now_ns += MS;
+        assert!(backend.now_ns < 60_000 * MS, "the plan never finishes");
+    }
+    (backend, records)
+}
+
+/// The start and end of a fault, in milliseconds.
+fn times(record: &FaultRecord) -> (u64, u64) {
+    let ms = |at_ns: Option<u64>| at_ns.unwrap_or(0) / MS;
+    (ms(record.started_at_ns), ms(record.healed_at_ns))
+}
+
+#[test]
+fn a_node_that_was_killed_while_it_was_paused_stays_down_until_both_faults_are_over() {
+    let faults = [planned(1, "pause-leader", (0, 500)), planned(2, "kill-leader", (0, 300))];
+    let (backend, records) = execute(&faults, &[]);
+    assert_eq!(backend.starts, [(500, 1)], "the pause deferred the restart");
+    assert!(records.iter().all(|record| record.effective && record.healed_at_ns.is_some()));
+    let kill = records.iter().find(|record| record.id == 2).unwrap();
+    assert!(kill.effects.contains(&"n1: another fault keeps it down".to_owned()), "{kill:?}");
+    assert!(records.iter().all(|record| record.status == FaultStatus::Installed), "{records:?}");
+}
+
+#[test]
+fn a_node_that_two_faults_hold_down_is_started_by_the_second_that_ends() {
+    let mut both = [planned(1, "kill-follower", (0, 500)), planned(2, "kill-minority", (100, 200))];
+    both[1].fault = "kill-follower".into();
+    let (backend, records) = execute(&both, &[]);
+    assert_eq!(backend.starts.len(), 1);
+    assert_eq!(backend.starts[0].0, 500);
+    // The second fault found the node already down, and its record says so.
+    let late = records.iter().find(|record| record.id == 2).unwrap();
+    assert!(
+        !late.effective && matches!(late.status, FaultStatus::Indeterminate { .. }),
+        "{late:?}"
+    );
+}
+
+#[test]
+fn two_blocks_on_one_way_are_lifted_when_the_last_one_ends() {
+    let faults = [
+        planned(1, "partition-isolate-leader", (0, 200)),
+        planned(2, "partition-leader-deaf", (100, 300)),
+    ];
+    let (mut backend, mut in_force) = (FakeBackend::default(), ActiveActs::default());
+    let mut injector = Injector::new(&faults, 4, 0);
+    let (to, from) =
+        ((Endpoint::Node(2), Endpoint::Node(1)), (Endpoint::Node(1), Endpoint::Node(2)));
+    let mut seen = Vec::new();
+    for at_ms in 0..=450 {
+        backend.now_ns = at_ms * MS;
+        injector.step(&mut backend, &mut in_force);
+        if [50, 150, 250, 450].contains(&at_ms) {
+            let rule = |way| *backend.rules.get(&way).unwrap_or(&Rule::Pass) == Rule::Block;
+            seen.push((rule(to), rule(from)));
+        }
+    }
+    assert_eq!(seen, [(true, true), (true, true), (true, false), (false, false)]);
+    assert!(injector.is_over());
+}
+
+#[test]
+fn a_stale_status_does_not_identify_the_leader() {
+    let faults = [planned(1, "pause-leader", (0, 1_300)), planned(2, "kill-leader", (1_400, 100))];
+    for (asked_every_ms, injected_ms) in [(0, 1_400), (1_000, 2_000)] {
+        let backend = FakeBackend { asked_every_ms, ..FakeBackend::default() };
+        let (_, records) = execute_on(backend, &faults, &[]);
+        let kill = records.iter().find(|record| record.id == 2).unwrap();
+        let late_ms = times(kill).0 - injected_ms;
+        assert!(late_ms < 100, "{asked_every_ms}: {kill:?}");
+    }
+}
+
+#[test]
+fn a_pause_that_was_resumed_externally_had_no_effect() {
+    for continued in [false, true] {
+        let (mut backend, mut in_force) = (FakeBackend::default(), ActiveActs::default());
+        let mut injector = Injector::new(&[planned(1, "pause-leader", (0, 200))], 4, 0);
+        let mut records = Vec::new();
+        for at_ms in 0..=300 {
+            backend.now_ns = at_ms * MS;
+            injector.step(&mut backend, &mut in_force);
+            records.extend(injector.take_updates().into_iter().filter_map(|note| match note {
+                FaultUpdate::Over(record) => Some(record),
+                _ => None,
+            }));
+            if continued && at_ms == 100 {
+                backend.resume(1).unwrap();
+            }
+        }
+        let [record] = &records[..] else { panic!("{records:?}") };
+        assert_eq!(record.effective, !continued, "{record:?}");
+        let reason = "n1 was in state S instead of stopped when the pause ended".to_owned();
+        let doubted = record.status == FaultStatus::Indeterminate { reason };
+        assert_eq!(doubted, continued, "{record:?}");
+    }
+}
+
+#[test]
+fn clocks_are_restored_except_after_a_leap() {
+    for (fault, warps, is_undone) in [("clock-jump-leader", 2, true), ("clock-leap-all", 3, false)]
+    {
+        let (backend, records) = execute(&[planned(1, fault, (0, 200))], &[]);
+        assert_eq!(times(&records[0]), (0, 200));
+        assert_eq!(
+            records[0].effects[0],
+            format!("n1: {}", ClockReading { ahead_ns: 0, after_ns: 0 })
+        );
+        assert_eq!(backend.warps.len(), warps);
+        assert_eq!(backend.warps.last() == Some(&(1, ClockChange::Right)), is_undone);
+    }
+}
+
+#[test]
+fn a_fault_waits_only_for_those_planned_to_end_before_it() {
+    // A restart is observed one poll later, so the first fault ends late.
+    let faults = [
+        planned(1, "kill-follower", (0, 100)),
+        planned(2, "pause-follower", (100, 100)),
+        planned(3, "partition-isolate-leader", (150, 100)),
+    ];
+    let (_, records) = execute(&faults, &[]);
+    let [one, two, three] =
+        [1, 2, 3].map(|id| times(records.iter().find(|record| record.id == id).unwrap()));
+    assert!(one.1 > 100 && two.0 == one.1, "{one:?} {two:?}");
+    assert_eq!(three.0, 150, "the third fault is meant to overlap the second");
+    assert!(two.1 > 150);
+}
+
+#[test]
+fn the_planned_gap_follows_a_slow_recovery() {
+    let faults = [planned(1, "kill-leader", (0, 100)), planned(2, "pause-follower", (350, 100))];
+    for (starts_ms, injected_ms) in [(200, 350), (5_000, 5_350)] {
+        let (_, records) =
+            execute_on(FakeBackend { starts_ms, ..FakeBackend::default() }, &faults, &[]);
+        let (back, hit) = (times(&records[0]).1, times(&records[1]).0);
+        assert!((injected_ms..injected_ms + 10).contains(&hit), "{back}, {hit}");
+    }
+}
+
+#[test]
+fn a_server_that_does_not_come_back_is_waited_for_twice() {
+    let fault = |id| planned(id, "kill-all", (u64::from(id) * 500, 100));
+    let faults: Vec<PlannedFault> = (1..=5).map(fault).collect();
+    let backend = FakeBackend { starts_ms: 40_000, ..FakeBackend::default() };
+    let (backend, records) = execute_on(backend, &faults, &[]);
+    let reason = "n1, n2, n3 did not recover from earlier faults";
+    let is_skipped =
+        |record: &&FaultRecord| record.status == FaultStatus::Skipped { reason: reason.to_owned() };
+    assert_eq!((records[1].healed_at_ns, backend.starts.len()), (None, 6), "{records:?}");
+    assert_eq!(records.iter().filter(is_skipped).count(), 3, "{records:?}");
+}
+
+#[test]
+fn a_triggered_fault_hits_the_events_node_after_its_delay() {
+    let trigger =
+        Some(Trigger { entries: Some(9), after_ms: 5, ..waits_for(TriggerKind::Behind, 900) });
+    let fault = PlannedFault { trigger, ..planned(1, "kill-follower", (100, 50)) };
+    let behind = |node, entries| TriggerEvent::new(0, node, TriggerEventKind::Behind { entries });
+    let moments =
+        [(50, behind(2, 99)), (150, behind(2, 8)), (200, behind(3, 9)), (210, behind(2, 9))];
+    let (backend, records) = execute(&[fault], &moments);
+    assert_eq!(times(&records[0]).0, 205, "armed at 100, fired at 200");
+    assert_eq!(records[0].nodes, ["n3"]);
+    assert!(records[0].effects[0].ends_with("ms after n3 was 9 entries behind"));
+    assert_eq!(backend.starts.len(), 1);
+}
+
+#[test]
+fn a_fault_with_an_optional_trigger_records_whether_it_fired() {
+    let trigger = Trigger { strikes_anyway: true, ..waits_for(TriggerKind::NewLeader, 400) };
+    // The first fault overruns, which delays the start of the second one's wait.
+    let fault = PlannedFault { trigger: Some(trigger), ..planned(2, "kill-leader", (200, 50)) };
+    let faults = [planned(1, "kill-follower", (0, 100)), fault];
+    let led = TriggerEvent {
+        is_polled: true,
+        ..TriggerEvent::new(999 * MS, 1, TriggerEventKind::Led { term: 7 })
+    };
+    for (moments, injected_ms, reported) in [
+        (vec![], 1_100 + 400, "injected without its trigger: no new leader was seen within 0.4 s"),
+        (
+            vec![(500, led.clone()), (1_200, led)],
+            1_200,
+            "injected 201.0 ms after a status poll showed that n1 led term 7",
+        ),
+    ] {
+        let (_, records) =
+            execute_on(FakeBackend { starts_ms: 900, ..FakeBackend::default() }, &faults, &moments);
+        let hit = records.iter().find(|record| record.id == 2).unwrap();
+        assert!((injected_ms..injected_ms + 10).contains(&times(hit).0), "{hit:?}");
+        assert_eq!((hit.effects[0].as_str(), &hit.status), (reported, &FaultStatus::Installed));
+    }
+}
+
+#[test]
+fn a_fault_can_hit_the_same_node_as_the_previous_one() {
+    let hits_same_node = |strikes_again, pick| {
+        let first = PlannedFault { pick, ..planned(1, "pause-follower", (0, 100)) };
+        let then = PlannedFault { strikes_again, ..planned(2, "kill-follower", (110, 50)) };
+        let (_, records) = execute(&[first, then], &[]);
+        records[0].nodes == records[1].nodes
+    };
+    assert!((0..10).all(|pick| hits_same_node(true, pick)));
+    assert!(!(0..10).all(|pick| hits_same_node(false, pick)));
+}
+
+#[test]
+fn a_new_leader_event_overrides_older_statuses() {
+    let fault = PlannedFault {
+        trigger: Some(waits_for(TriggerKind::NewLeader, 400)),
+        ..planned(1, "kill-leader", (0, 50))
+    };
+    for (term, hit) in [(2, "n3"), (0, "n1")] {
+        let led = TriggerEvent::new(100 * MS, 3, TriggerEventKind::Led { term });
+        let (_, records) = execute(std::slice::from_ref(&fault), &[(100, led)]);
+        assert_eq!(records[0].nodes, [hit], "n1 claims to be the leader of term 1");
+    }
+}
+
+#[test]
+fn a_fault_is_skipped_if_its_trigger_never_fires() {
+    let trigger = Some(waits_for(TriggerKind::NewLeader, 400));
+    let fault = PlannedFault { trigger, ..planned(1, "kill-leader", (100, 50)) };
+    let (backend, records) = execute(&[fault, planned(2, "pause-leader", (550, 10))], &[]);
+    let reason = "the trigger did not fire: no new leader was seen within 0.4 s".to_owned();
+    assert_eq!(records[0].status, FaultStatus::Skipped { reason });
+    assert!(backend.starts.is_empty());
+    assert_eq!(times(&records[1]).0, 550);
+}
+
+#[test]
+fn stopping_heals_and_records_active_faults() {
+    let (mut backend, mut in_force) = (FakeBackend::default(), ActiveActs::default());
+    let faults = [planned(1, "pause-leader", (0, 9_000)), planned(2, "kill-leader", (9_500, 10))];
+    let mut injector = Injector::new(&faults, 4, 0);
+    injector.step(&mut backend, &mut in_force);
+    assert!(!backend.is_up(1));
+    injector.stop();
+    injector.step(&mut backend, &mut in_force);
+    assert!(backend.is_up(1) && injector.is_over());
+    let over =
+        injector.take_updates().into_iter().filter(|note| matches!(note, FaultUpdate::Over(_)));
+    assert_eq!(over.count(), 1);
+}
+
+#[test]
+fn the_healer_undoes_all_active_faults() {
+    let (mut backend, mut in_force) = (FakeBackend::default(), ActiveActs::default());
+    let faults = [
+        planned(1, "pause-follower", (0, 9_000)),
+        planned(2, "kill-leader", (0, 9_000)),
+        planned(3, "partition-halves", (0, 9_000)),
+    ];
+    let mut injector = Injector::new(&faults, 4, 0);
+    injector.step(&mut backend, &mut in_force);
+    drop(injector);
+    let mut healer = Healer::new(&mut backend, &mut in_force);
+    while healer.step(&mut backend, &mut in_force).is_some() {
+        backend.now_ns += MS;
+    }
+    assert_eq!(healer.failures, [""; 0]);
+    assert!([1, 2, 3].iter().all(|node| backend.is_up(*node)));
+    assert!(backend.rules.values().all(|rule| *rule == Rule::Pass));
+}
+
+#[test]
+fn a_fault_lasts_until_another_node_acknowledges_a_write() {
+    let until_failover = Some(UntilFailover { after_ms: 100, within_ms: 5_000 });
+    let fault = PlannedFault { until_failover, ..planned(1, "pause-leader", (0, 300)) };
+    for (writer, from_ms, healed_ms) in [(2, 1_000, 1_100), (2, 50, 300), (1, 1_000, 5_000)] {
+        let backend =
+            FakeBackend { writes_from_ms: [(writer, from_ms)].into(), ..FakeBackend::default() };
+        let (_, records) = execute_on(backend, std::slice::from_ref(&fault), &[]);
+        assert_eq!(times(&records[0]), (0, healed_ms), "{:?}", records[0]);
+    }
+}
+
+#[test]
+fn optional_faults_are_left_out_when_slow_restarts_have_used_up_their_time() {
+    let kill = |id: u32| PlannedFault {
+        optional: true,
+        ..planned(id, "kill-follower", (u64::from(id) * 500, 100))
+    };
+    let faults: Vec<_> =
+        (1..=20).map(kill).chain([planned(21, "pause-leader", (10_500, 100))]).collect();
+    let (backend, records) =
+        execute_on(FakeBackend { starts_ms: 2_000, ..FakeBackend::default() }, &faults, &[]);
+    let out_of_time = FaultStatus::Skipped { reason: OUT_OF_TIME.into() };
+    assert_eq!(records.iter().filter(|it| it.status == out_of_time).count(), 15, "{records:?}");
+    let last = records.last().unwrap();
+    assert!(last.id == 21 && last.effective && backend.now_ns < 15_000 * MS, "{last:?}");
+}
+
+#[test]
+fn a_panicked_node_is_restarted_with_growing_pauses_until_it_is_hopeless() {
+    for (broken_starts, restarts_ms) in [(1, &[401, 1_203][..]), (9, &[401, 1_203, 2_805, 6_007])] {
+        let mut backend =
+            FakeBackend { broken_starts: [(2, broken_starts)].into(), ..FakeBackend::default() };
+        let (mut supervisor, mut active) =
+            (supervisor::Supervisor::default(), ActiveActs::default());
+        for at_ms in 0..20_000 {
+            backend.now_ns = at_ms * MS;
+            supervisor.step(&mut backend, &mut active);
+        }
+        assert_eq!(backend.starts.iter().map(|(at_ms, _)| *at_ms).collect::<Vec<_>>(), restarts_ms);
+        assert_eq!(active.given_up.contains(&2), broken_starts > 1);
+    }
+}
+
+#[test]
+fn a_node_that_has_failed_is_not_recorded_as_answering() {
+    let backend = FakeBackend { broken_starts: [(1, 9)].into(), ..FakeBackend::default() };
+    let (_, records) = execute_on(backend, &[planned(1, "kill-leader", (0, 100))], &[]);
+    assert!(!records[0].effects.concat().contains("answered"), "{:?}", records[0]);
+    assert_eq!(records[0].healed_at_ns, None);
+}

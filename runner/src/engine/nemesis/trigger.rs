@@ -1,0 +1,225 @@
+//! A fault as it appears in a plan, and the trigger that it can wait for instead of a fixed time.
+
+use serde::{Deserialize, Serialize};
+
+use super::trigger_event::{TriggerEvent, TriggerEventKind};
+use crate::engine::cluster::FileChange;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct PlannedFault {
+    /// The fault's number, starting at 1.
+    pub(crate) id: u32,
+    /// The slug in the catalogue, such as `kill-leader`.
+    pub(crate) fault: String,
+    /// The injection time, relative to the start of the fault phase. With a trigger, the time at
+    /// which the wait starts.
+    pub(crate) at_ms: u64,
+    pub(crate) duration_ms: u64,
+    /// The seed for choices that the role leaves open, such as which follower to hit.
+    pub(crate) pick: u64,
+    /// The event to wait for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) trigger: Option<Trigger>,
+    /// Hit the same node as the previous fault, if the role allows it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) strikes_again: bool,
+    /// Makes the fault last beyond `duration_ms` until the cluster has failed over.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) until_failover: Option<UntilFailover>,
+    /// The fault is left out if the schedule is running late and its time is up.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) optional: bool,
+    /// For the `custom` family: the fault's name in the target file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) name: Option<String>,
+}
+
+/// Ends a fault once a node that it does not affect has acknowledged a new write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct UntilFailover {
+    /// How long the fault continues after that write, so that clients can read from both sides.
+    #[serde(default)]
+    pub(crate) after_ms: u64,
+    /// How long to wait for the write, from the start of the fault.
+    pub(crate) within_ms: u64,
+}
+
+impl PlannedFault {
+    /// The latest end according to the plan. Faults that start later wait for this one; earlier
+    /// ones are meant to overlap it.
+    pub(crate) fn end_ms(&self) -> u64 {
+        let waits_ms = self.trigger.map_or(0, |it| it.within_ms.saturating_add(it.after_ms));
+        self.at_ms.saturating_add(waits_ms).saturating_add(self.duration_ms.max(1))
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Trigger {
+    pub(crate) on: TriggerKind,
+    /// For `behind`: the minimum lag in entries.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) entries: Option<u64>,
+    /// The delay between the event and the injection.
+    #[serde(default)]
+    pub(crate) after_ms: u64,
+    /// How long to wait for the event, from the fault's `at_ms`.
+    pub(crate) within_ms: u64,
+    /// Inject the fault even if the event does not occur in time. Otherwise it is skipped, which
+    /// prevents a pass.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) strikes_anyway: bool,
+}
+
+/// The kinds of trigger event. Each concerns one node, which the fault hits if its role allows.
+///
+/// A fault that selects by role waits until there is a leader. For `election` and `restart`, use a
+/// random fault such as `kill-random`, which then hits the event's node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum TriggerKind {
+    /// A node becomes leader.
+    NewLeader,
+    /// A snapshot is being sent to a follower.
+    SnapshotSent,
+    /// A follower lags behind the leader.
+    Behind,
+    /// A leader appends entries to its log.
+    Append,
+    /// A node starts an election or loses its leader.
+    Election,
+    /// A node votes, for itself or another node.
+    Vote,
+    /// A node is restarting at the end of another fault, and is not serving yet. That fault must
+    /// overlap this one.
+    Restart,
+    /// A node receives a burst of traffic: missed entries or a snapshot.
+    CatchUp,
+    /// The first client operation succeeds after another fault ends. That fault must overlap this
+    /// one.
+    ServedAgain,
+    /// A node creates a file, such as a log segment, a snapshot or a temporary file.
+    NewFile,
+    /// A node renames a file, typically to commit a write.
+    RenamedFile,
+    /// A node removes a file, typically after a snapshot.
+    RemovedFile,
+}
+
+impl TriggerKind {
+    /// Whether this event is detected by watching the nodes' data folders.
+    pub(super) fn is_file_event(self) -> bool {
+        matches!(self, TriggerKind::NewFile | TriggerKind::RenamedFile | TriggerKind::RemovedFile)
+    }
+}
+
+impl Trigger {
+    /// Checks that the fields are consistent.
+    pub(crate) fn validate(&self) -> Result<(), String> {
+        match (self.on, self.entries) {
+            (TriggerKind::Behind, None | Some(0)) => {
+                Err("a `behind` trigger needs `entries`, the minimum lag (1 or more)".into())
+            }
+            (TriggerKind::Behind, Some(_)) | (_, None) => {
+                if self.within_ms == 0 {
+                    return Err("within_ms must be greater than 0".into());
+                }
+                Ok(())
+            }
+            (_, Some(_)) => Err("`entries` is only valid for a `behind` trigger".into()),
+        }
+    }
+
+    /// Whether this event fires the trigger.
+    pub(super) fn is_fired_by(&self, moment: &TriggerEvent) -> bool {
+        match &moment.kind {
+            TriggerEventKind::Led { .. } => self.on == TriggerKind::NewLeader,
+            TriggerEventKind::SnapshotSent { .. } | TriggerEventKind::SnapshotInstalled => {
+                self.on == TriggerKind::SnapshotSent
+            }
+            TriggerEventKind::Appended => self.on == TriggerKind::Append,
+            TriggerEventKind::Behind { entries } => {
+                self.on == TriggerKind::Behind
+                    && self.entries.is_some_and(|least| *entries >= least)
+            }
+            TriggerEventKind::Campaigned | TriggerEventKind::LostLeader => {
+                self.on == TriggerKind::Election
+            }
+            TriggerEventKind::Voted => self.on == TriggerKind::Vote,
+            TriggerEventKind::Restarted => self.on == TriggerKind::Restart,
+            TriggerEventKind::Burst { .. } => self.on == TriggerKind::CatchUp,
+            TriggerEventKind::Served => self.on == TriggerKind::ServedAgain,
+            TriggerEventKind::FileChanged(FileChange::Created, _) => {
+                self.on == TriggerKind::NewFile
+            }
+            TriggerEventKind::FileChanged(FileChange::Renamed, _) => {
+                self.on == TriggerKind::RenamedFile
+            }
+            TriggerEventKind::FileChanged(FileChange::Removed, _) => {
+                self.on == TriggerKind::RemovedFile
+            }
+        }
+    }
+
+    /// Describes a timeout, as in `no new leader was seen within 3 s`.
+    pub(super) fn timeout_message(&self) -> String {
+        let absence = match self.on {
+            TriggerKind::NewLeader => "no new leader was seen",
+            TriggerKind::SnapshotSent => "no snapshot transfer was seen",
+            TriggerKind::Append => "no append by a leader was seen",
+            TriggerKind::Behind => {
+                &format!("no follower was seen {} entries behind", self.entries.unwrap_or(0))
+            }
+            TriggerKind::Election => "no election was seen",
+            TriggerKind::Vote => "no vote was seen",
+            TriggerKind::Restart => "no node was restarted",
+            TriggerKind::CatchUp => "no catch-up traffic was seen",
+            TriggerKind::ServedAgain => "no client operation succeeded after another fault",
+            TriggerKind::NewFile => "no node created a file",
+            TriggerKind::RenamedFile => "no node renamed a file",
+            TriggerKind::RemovedFile => "no node removed a file",
+        };
+        format!("{absence} within {} s", self.within_ms as f64 / 1000.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_trigger_fires_only_for_its_own_event() {
+        let trigger = Trigger {
+            on: TriggerKind::Behind,
+            entries: Some(20),
+            after_ms: 0,
+            within_ms: 500,
+            strikes_anyway: false,
+        };
+        let behind = |entries| TriggerEvent::new(5, 3, TriggerEventKind::Behind { entries });
+        assert!(trigger.is_fired_by(&behind(20)) && !trigger.is_fired_by(&behind(19)));
+        let led = TriggerEvent::new(5, 3, TriggerEventKind::Led { term: 7 });
+        assert!(!trigger.is_fired_by(&led));
+        assert_eq!(
+            trigger.timeout_message(),
+            "no follower was seen 20 entries behind within 0.5 s"
+        );
+    }
+
+    #[test]
+    fn inconsistent_triggers_are_rejected() {
+        let of = |text: &str| serde_json::from_str::<Trigger>(text).map_err(|it| it.to_string());
+        let checked = |text| of(text).and_then(|trigger| trigger.validate());
+        assert_eq!(checked(r#"{"on":"append","within_ms":900}"#), Ok(()));
+        assert!(checked(r#"{"on":"behind","within_ms":900}"#).unwrap_err().contains("`entries`"));
+        let message = checked(r#"{"on":"append","entries":3,"within_ms":900}"#).unwrap_err();
+        assert_eq!(message, "`entries` is only valid for a `behind` trigger");
+        assert!(
+            checked(r#"{"on":"append","within_ms":0}"#).unwrap_err().contains("greater than 0")
+        );
+        assert!(checked(r#"{"on":"full-moon","within_ms":9}"#).unwrap_err().contains("new-leader"));
+        assert!(checked(r#"{"on":"append","within_ms":9,"of":1}"#).unwrap_err().contains("`of`"));
+    }
+}

@@ -1,0 +1,413 @@
+//! Polls the status of every node, bypassing the proxies, and tracks leader changes.
+//!
+//! The latest responses form a [`ClusterView`]. Code that waits for a healthy cluster, a leader or
+//! converged states watches this view.
+
+pub(crate) mod replicas;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use whitewater_checker::observation::{GroupPoll, ProcessChange, StatusPoll};
+use whitewater_checker::raft_event::{EventRecord, RaftEvent, Source};
+
+use crate::engine::cluster::{Cluster, node_name};
+use crate::engine::observe::replicas::Replicas;
+use crate::engine::record::Recorder;
+use whitewater_processes::monotonic_ns;
+use whitewater_target::{LeaderHint, NodeStatus, Probe, StateHash, StatusFields};
+
+/// A node that does not respond within this time is paused, dead or overloaded.
+const POLL_DEADLINE: Duration = Duration::from_millis(300);
+/// The timeout for a poll after the workload has stopped.
+const FINAL_DEADLINE: Duration = Duration::from_secs(1);
+/// How long an idle cluster may take to converge. The states after this time count as final.
+const CONVERGE_WITHIN: Duration = Duration::from_secs(5);
+
+/// How often nodes are polled.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PollInterval {
+    /// The interval between two polls of one node.
+    every: Duration,
+}
+
+impl PollInterval {
+    pub(crate) fn every(every: Duration) -> Self {
+        Self { every }
+    }
+
+    /// Whether an election could fit between two polls, while the next poll is still soon enough to
+    /// wait for.
+    pub(crate) fn is_slow(self) -> bool {
+        (POLL_DEADLINE..=Duration::from_secs(2)).contains(&self.every)
+    }
+}
+
+impl Default for PollInterval {
+    /// The bundled server's elections take at least 300 ms, so this interval misses none.
+    fn default() -> Self {
+        Self::every(Duration::from_millis(75))
+    }
+}
+
+/// The latest status of each node.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ClusterView {
+    pub(crate) pace: PollInterval,
+    /// The time and content of each node's latest response.
+    pub(crate) answers: BTreeMap<u32, (u64, NodeStatus)>,
+}
+
+impl ClusterView {
+    /// The leader and its term. If several nodes claim to be leader, the highest term wins.
+    pub(crate) fn leader(&self, now_ns: u64) -> Option<(u32, u64)> {
+        self.fresh(now_ns)
+            .filter(|(_, status)| status.is_leader())
+            .max_by_key(|(_, status)| status.term)
+            .map(|(node, status)| (node, status.term))
+    }
+
+    /// The responses from the last two polls. Older ones are stale.
+    pub(crate) fn fresh(&self, now_ns: u64) -> impl Iterator<Item = (u32, &NodeStatus)> {
+        let oldest = now_ns.saturating_sub((2 * self.pace.every + POLL_DEADLINE).as_nanos() as u64);
+        self.answers
+            .iter()
+            .filter(move |(_, (time_ns, _))| *time_ns >= oldest)
+            .map(|(node, (_, status))| (*node, status))
+    }
+
+    /// Whether all `nodes` respond and agree on the leader and term, as far as the target reports
+    /// those.
+    pub(crate) fn is_healthy(&self, nodes: usize, tells: StatusFields, now_ns: u64) -> bool {
+        let Some((leader, term)) = self.leader(now_ns) else { return false };
+        let follow = |status: &NodeStatus| {
+            // If the status is parsed from logs, a follower may not have logged its term.
+            let is_unnamed = tells.in_log && status.term == 0;
+            (!tells.term || status.term == term || is_unnamed)
+                && (!tells.leader || status.leader == Some(leader))
+        };
+        self.fresh(now_ns).filter(|(_, status)| follow(status)).count() == nodes
+    }
+
+    /// The given nodes that are cluster members according to the leader, or all of them if
+    /// membership is unknown. A removed node receives no entries, so its state cannot be compared.
+    pub(crate) fn members(&self, nodes: impl Iterator<Item = u32>, now_ns: u64) -> Vec<u32> {
+        let led = self.leader(now_ns).and_then(|(leader, _)| self.answers.get(&leader));
+        let members = led.map(|(_, status)| &status.members).filter(|it| !it.voters.is_empty());
+        nodes.filter(|node| members.is_none_or(|members| members.contains(*node))).collect()
+    }
+
+    /// Whether all `nodes` respond, have applied every committed entry, and are at the same index.
+    pub(crate) fn is_settled(&self, nodes: usize, now_ns: u64) -> bool {
+        let mut applied: Vec<u64> = Vec::new();
+        for (_, status) in self.fresh(now_ns) {
+            if status.applied < status.commit {
+                return false;
+            }
+            applied.push(status.applied);
+        }
+        applied.len() == nodes && applied.windows(2).all(|pair| pair[0] == pair[1])
+    }
+}
+
+/// Converts a node's status to the form in which it is recorded.
+pub(crate) fn to_status_poll(
+    node: u32,
+    time_ns: u64,
+    status: &NodeStatus,
+    is_final: bool,
+) -> StatusPoll {
+    StatusPoll {
+        node: node_name(node),
+        time_ns,
+        role: status.role.clone(),
+        term: status.term,
+        leader: status.leader.map(node_name),
+        commit: status.commit,
+        applied: status.applied,
+        state_hash: status.state_hash.clone(),
+        chain: status.chain.clone(),
+        groups: status
+            .groups
+            .iter()
+            .map(|(name, own)| (name.clone(), GroupPoll { term: own.term, leads: own.leads }))
+            .collect(),
+        is_final,
+    }
+}
+
+/// An observed leader change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LeaderChange {
+    pub(crate) at_ns: u64,
+    pub(crate) node: u32,
+    pub(crate) term: u64,
+}
+
+/// Polls all nodes until it is dropped.
+pub(crate) struct Observer {
+    shared: Arc<Shared>,
+    tasks: Vec<JoinHandle<()>>,
+}
+
+pub(crate) struct ObserverConfig {
+    /// Fetches a node's status. `None` if the target does not report one.
+    pub(crate) probe: Option<Arc<dyn Probe>>,
+    pub(crate) pace: PollInterval,
+    /// Receives each new leader.
+    pub(crate) leader: LeaderHint,
+}
+
+struct Shared {
+    cluster: Arc<Cluster>,
+    watch: ObserverConfig,
+    recorder: Recorder,
+    /// The numeric fields that the nodes respond with. Empty if the status comes from their logs.
+    status_fields: Vec<&'static str>,
+    view: watch::Sender<ClusterView>,
+    leaders: Mutex<Vec<LeaderChange>>,
+}
+
+impl Observer {
+    pub(crate) fn start(cluster: Arc<Cluster>, watch: ObserverConfig, recorder: Recorder) -> Self {
+        let view = ClusterView { pace: watch.pace, ..ClusterView::default() };
+        let mut status_fields = cluster.target().status_fields();
+        status_fields.retain(|_| !cluster.target().profile().tells.in_log);
+        let shared = Arc::new(Shared {
+            status_fields,
+            cluster,
+            watch,
+            recorder,
+            view: watch::Sender::new(view),
+            leaders: Mutex::default(),
+        });
+        let watch = |node| tokio::spawn(watch_node(shared.clone(), node));
+        let tasks = shared.cluster.numbers().map(watch).collect();
+        Self { shared, tasks }
+    }
+
+    pub(crate) fn view(&self) -> ClusterView {
+        self.shared.view.borrow().clone()
+    }
+
+    /// The leader changes observed since `since_ns`.
+    pub(crate) fn leaders_since(&self, since_ns: u64) -> Vec<LeaderChange> {
+        let leaders = self.shared.leaders.lock().unwrap_or_else(PoisonError::into_inner);
+        leaders.iter().copied().filter(|led| led.at_ns >= since_ns).collect()
+    }
+
+    /// Polls every member once more and records the responses as final. If the target has no state
+    /// hash, the nodes' states are compared by reading `keys` locally, for up to `within`.
+    pub(crate) async fn final_poll(
+        &self,
+        keys: &[String],
+        within: Duration,
+    ) -> BTreeMap<u32, NodeStatus> {
+        let mut answers = BTreeMap::new();
+        for node in self.view().members(self.shared.cluster.numbers(), monotonic_ns()) {
+            if let Ok(status) = self.shared.status(node, FINAL_DEADLINE).await {
+                answers.insert(node, status);
+            }
+        }
+        let nodes: Vec<u32> = answers.keys().copied().collect();
+        for (node, state) in self.states(&nodes).await {
+            if let Some(status) = answers.get_mut(&node) {
+                (status.applied, status.state_hash) = (state.at, Some(state.hash));
+            }
+        }
+        let cluster = &self.shared.cluster;
+        let reader = cluster.target().local_reader(&cluster.setups()).filter(|_| !keys.is_empty());
+        let reader = reader.filter(|_| answers.values().all(|it| it.state_hash.is_none()));
+        if let Some(reader) = &reader {
+            let replicas = Replicas::read(&**reader, &nodes, keys, within).await;
+            replicas.record(&mut answers, &mut self.shared.recorder.clone());
+        }
+        if self.shared.watch.probe.is_some() || reader.is_some() {
+            let poll = |(node, status)| to_status_poll(node, monotonic_ns(), status, true);
+            let polls = answers.iter().map(|(node, status)| poll((*node, status)));
+            polls.for_each(|poll| self.shared.recorder.status(&poll));
+        }
+        answers
+    }
+
+    /// Fetches the nodes' states, for targets whose status does not include them. Retries until all
+    /// states match or time runs out, because a follower may lag briefly.
+    pub(crate) async fn states(&self, nodes: &[u32]) -> BTreeMap<u32, StateHash> {
+        let Some(probe) = &self.shared.watch.probe else { return BTreeMap::new() };
+        let end = tokio::time::Instant::now() + CONVERGE_WITHIN;
+        loop {
+            let mut seen = BTreeMap::new();
+            for node in nodes {
+                if let Ok(Some(state)) = probe.state(*node, FINAL_DEADLINE).await {
+                    seen.insert(*node, state);
+                }
+            }
+            let is_same = seen.len() == nodes.len()
+                && seen.values().zip(seen.values().skip(1)).all(|(one, other)| one == other);
+            if is_same || seen.is_empty() || tokio::time::Instant::now() >= end {
+                return seen;
+            }
+            tokio::time::sleep(self.shared.watch.pace.every).await;
+        }
+    }
+}
+
+impl Drop for Observer {
+    fn drop(&mut self) {
+        for task in &self.tasks {
+            task.abort();
+        }
+    }
+}
+
+async fn watch_node(shared: Arc<Shared>, node: u32) {
+    let (mut ready_pid, mut ghost_pid, mut stopped_pid) = (None, None, None);
+    loop {
+        note_stop(&shared, node, &mut stopped_pid);
+        let (boot, sent_ns) = (shared.cluster.boots(node), monotonic_ns());
+        // A process that exited before the poll cannot have sent the response.
+        let ended = shared.cluster.child(node).filter(|child| !child.is_alive());
+        // If the status is inferred from earlier output, ignore it once the process has exited.
+        let is_silent = ended.is_some() && shared.is_overheard();
+        let status = shared.status(node, POLL_DEADLINE).await;
+        if let Ok(status) = status
+            && !is_silent
+            // The response may be from the previous process.
+            && boot == shared.cluster.boots(node)
+        {
+            let pid = shared.cluster.child(node).map(|child| child.pid());
+            let ended = ended.map(|child| child.pid()).filter(|ended| pid == Some(*ended));
+            if let Some(ended) = ended {
+                if ghost_pid.replace(ended) != Some(ended) {
+                    let change = ProcessChange::AnsweredWhileDown;
+                    shared.recorder.process(&node_name(node), ended, change);
+                }
+            } else if let Some(pid) = pid.filter(|pid| Some(*pid) != ready_pid) {
+                shared.recorder.process(&node_name(node), pid, ProcessChange::Ready);
+                ready_pid = Some(pid);
+            }
+            shared.record(node, &status);
+            shared.record_event((node, boot), sent_ns, &status);
+            shared.note_leader(node, &status);
+            shared.view.send_modify(|view| {
+                view.answers.insert(node, (monotonic_ns(), status));
+            });
+        }
+        tokio::time::sleep(shared.watch.pace.every).await;
+    }
+}
+
+/// Records when something outside the runner stops or resumes the node's process.
+fn note_stop(shared: &Shared, node: u32, stopped_pid: &mut Option<u32>) {
+    let Some(child) = shared.cluster.child(node) else { return };
+    let Some(is_stopped) = shared.cluster.is_stopped_from_outside(node) else { return };
+    let record_change = |change| shared.recorder.process(&node_name(node), child.pid(), change);
+    let was_stopped = *stopped_pid == Some(child.pid());
+    match (was_stopped, is_stopped) {
+        (false, true) => {
+            *stopped_pid = Some(child.pid());
+            record_change(ProcessChange::StoppedFromOutside);
+        }
+        (true, false) => {
+            *stopped_pid = None;
+            // A process that was killed while stopped has not been resumed.
+            if child.is_alive() {
+                record_change(ProcessChange::ContinuedFromOutside);
+            }
+        }
+        (true, true) | (false, false) => {}
+    }
+}
+
+impl Shared {
+    async fn status(&self, node: u32, deadline: Duration) -> Result<NodeStatus, String> {
+        self.cluster.status(node, self.watch.probe.as_deref(), deadline).await
+    }
+
+    /// Whether a status may be left over from an earlier process of the node.
+    fn is_overheard(&self) -> bool {
+        self.watch.probe.as_ref().is_none_or(|probe| probe.is_overheard())
+    }
+
+    fn record(&self, node: u32, status: &NodeStatus) {
+        if self.watch.probe.is_none() {
+            return;
+        }
+        self.recorder.status(&to_status_poll(node, monotonic_ns(), status, false));
+    }
+
+    /// Records a third-party server's status as a Raft event, with the fields that it really reports.
+    fn record_event(&self, (node, boot): (u32, u64), sent_ns: u64, status: &NodeStatus) {
+        let (fields, now_ns) = (&self.status_fields, monotonic_ns());
+        let poll = (!fields.is_empty()).then(|| to_status_poll(node, now_ns, status, false));
+        let Some(mut event) = poll.as_ref().and_then(RaftEvent::from_status) else { return };
+        let reported = |field, value: u64| fields.contains(&field).then_some(value);
+        event.vote = reported("vote", status.voted_for);
+        event.last_index = reported("last_index", status.last_index);
+        event.last_term = reported("last_term", status.last_term);
+        event.snapshot_index = reported("snapshot_index", status.snapshot_index);
+        let (process, origin) = ((node.into(), boot), (Source::Status, 0));
+        self.recorder.raft_event(EventRecord::new(process, origin, (sent_ns, now_ns), event));
+    }
+
+    fn note_leader(&self, node: u32, status: &NodeStatus) {
+        if !status.is_leader() {
+            return;
+        }
+        // Targets that do not report a term always have the same one.
+        let is_other = |last: &LeaderChange| {
+            status.term > last.term || status.term == last.term && node != last.node
+        };
+        let mut leaders = self.leaders.lock().unwrap_or_else(PoisonError::into_inner);
+        if leaders.last().is_none_or(is_other) {
+            self.watch.leader.set(node);
+            leaders.push(LeaderChange { at_ns: monotonic_ns(), node, term: status.term });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn view(answers: &[(u32, u64, &str, u64, Option<u32>)]) -> ClusterView {
+        let answer = |&(node, at_ns, role, term, leader): &(u32, u64, &str, u64, Option<u32>)| {
+            (node, (at_ns, NodeStatus { role: role.into(), term, leader, ..Default::default() }))
+        };
+        ClusterView { answers: answers.iter().map(answer).collect(), ..ClusterView::default() }
+    }
+
+    const NOW: u64 = 10_000_000_000;
+
+    #[test]
+    fn a_deposed_or_unresponsive_leader_is_ignored() {
+        let two = view(&[(1, NOW, "leader", 7, Some(1)), (2, NOW, "leader", 8, Some(2))]);
+        assert_eq!(two.leader(NOW), Some((2, 8)));
+        let silent = view(&[(1, NOW - 2_000_000_000, "leader", 7, Some(1))]);
+        assert_eq!(silent.leader(NOW), None);
+    }
+
+    #[test]
+    fn health_needs_every_node_behind_one_leader() {
+        let mut healthy = view(&[(1, NOW, "leader", 7, Some(1)), (2, NOW, "follower", 7, Some(1))]);
+        assert!(healthy.is_healthy(2, StatusFields::ALL, NOW));
+        assert!(!healthy.is_healthy(3, StatusFields::ALL, NOW), "one node does not respond");
+        healthy.answers.get_mut(&2).unwrap().1.leader = None;
+        let leads = StatusFields { leads: true, ..StatusFields::default() };
+        assert!(healthy.is_healthy(2, leads, NOW), "the target does not report the leader");
+        assert!(!healthy.is_healthy(2, StatusFields::ALL, NOW));
+    }
+
+    #[test]
+    fn a_cluster_is_settled_when_all_nodes_applied_everything() {
+        let mut view = view(&[(1, NOW, "leader", 7, Some(1)), (2, NOW, "follower", 7, Some(1))]);
+        assert!(view.is_settled(2, NOW));
+        view.answers.get_mut(&2).unwrap().1.commit = 5;
+        assert!(!view.is_settled(2, NOW));
+        view.answers.get_mut(&2).unwrap().1.applied = 5;
+        assert!(!view.is_settled(2, NOW));
+    }
+}

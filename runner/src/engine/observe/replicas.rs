@@ -1,0 +1,177 @@
+//! Compares the nodes' states at the end of a run by reading every key from each node's own state.
+//! This replaces a state hash, which many servers do not have.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+use whitewater_target::{NodeStatus, Probe};
+
+use crate::engine::cluster::node_name;
+use crate::engine::record::HistoryWriter;
+
+/// Only the newest keys are compared, so that a long run does not end with a long wait.
+const KEYS_MAX: usize = 2_000;
+/// The most differing keys that are named in the report.
+const KEYS_SHOWN_MAX: usize = 3;
+/// The most characters of a value that are quoted.
+const VALUE_CHARS_MAX: usize = 80;
+const READ_WITHIN: Duration = Duration::from_secs(1);
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// A key's value on each node. `None` means that it is absent there.
+type Copies = BTreeMap<u32, Option<Vec<u8>>>;
+
+/// The keys on the nodes that answered every read.
+#[derive(Debug, Default)]
+pub(crate) struct Replicas {
+    nodes: Vec<u32>,
+    keys: BTreeMap<String, Copies>,
+}
+
+impl Replicas {
+    /// Reads the keys from all nodes. Keys that differ are read again until `within` has passed,
+    /// because a follower may lag.
+    pub(crate) async fn read(
+        reader: &dyn Probe,
+        nodes: &[u32],
+        keys: &[String],
+        within: Duration,
+    ) -> Self {
+        let newest = &keys[keys.len().saturating_sub(KEYS_MAX)..];
+        let keys = newest.iter().map(|key| (key.clone(), Copies::new())).collect();
+        let (mut replicas, mut end) = (Self { nodes: nodes.to_vec(), keys }, None);
+        loop {
+            let failed = replicas.read_open_keys(reader).await;
+            let is_late = Instant::now() >= *end.get_or_insert(Instant::now() + within);
+            if is_late || failed.is_empty() && replicas.keys.values().all(are_equal) {
+                replicas.nodes.retain(|node| !failed.contains(node));
+                replicas
+                    .keys
+                    .values_mut()
+                    .for_each(|it| it.retain(|node, _| !failed.contains(node)));
+                return replicas;
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Reads the keys that are not known to be equal everywhere. Returns the nodes on which a read
+    /// failed.
+    async fn read_open_keys(&mut self, reader: &dyn Probe) -> Vec<u32> {
+        let mut failed = Vec::new();
+        let is_open = |copies: &Copies| copies.len() < self.nodes.len() || !are_equal(copies);
+        for (key, copies) in self.keys.iter_mut().filter(|(_, copies)| is_open(copies)) {
+            for node in &self.nodes {
+                if failed.contains(node) {
+                    continue;
+                }
+                match reader.read_local(*node, key, READ_WITHIN).await {
+                    Ok(value) => drop(copies.insert(*node, value)),
+                    Err(_) => failed.push(*node),
+                }
+            }
+        }
+        failed
+    }
+
+    /// Gives each node's final status a hash of its keys, and records the first keys that differ.
+    pub(crate) fn record(
+        &self,
+        statuses: &mut BTreeMap<u32, NodeStatus>,
+        history: &mut impl HistoryWriter,
+    ) {
+        let differing = self.keys.iter().filter(|(_, copies)| !are_equal(copies));
+        let is_equal = differing.clone().next().is_none();
+        for (key, copies) in differing.take(KEYS_SHOWN_MAX) {
+            let shown = |bytes: &Vec<u8>| {
+                String::from_utf8_lossy(bytes).chars().take(VALUE_CHARS_MAX).collect::<String>()
+            };
+            let values =
+                copies.iter().map(|(node, it)| (node_name(*node), json!(it.as_ref().map(shown))));
+            history.nemesis(
+                "replicas-differ",
+                json!({ "key": key, "values": values.collect::<Value>() }),
+            );
+        }
+        let index =
+            |status: &NodeStatus| if status.applied > 0 { status.applied } else { status.commit };
+        let highest = statuses.values().map(index).max().unwrap_or(0);
+        for (node, status) in statuses.iter_mut().filter(|(node, _)| self.nodes.contains(node)) {
+            let mut hasher = DefaultHasher::new();
+            self.keys.iter().for_each(|(key, copies)| (key, copies.get(node)).hash(&mut hasher));
+            status.state_hash = Some(format!("{:016x}", hasher.finish()));
+            // Background writes move the index without changing any key. If keys differ, a lower
+            // index means that the node is only behind.
+            status.applied = if is_equal { highest } else { index(status) };
+        }
+    }
+}
+
+fn are_equal(copies: &Copies) -> bool {
+    copies.values().zip(copies.values().skip(1)).all(|(one, other)| one == other)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU32, Ordering};
+
+    use whitewater_checker::event::Event;
+    use whitewater_target::BoxFuture;
+
+    use super::*;
+
+    /// Node 2 has an old value of `k2` for this many reads, and node 4 never responds.
+    struct Lagging(AtomicU32);
+
+    impl Probe for Lagging {
+        fn status(&self, _: u32, _: Duration) -> BoxFuture<'_, Result<NodeStatus, String>> {
+            unreachable!("no status is polled")
+        }
+
+        fn read_local(
+            &self,
+            node: u32,
+            key: &str,
+            _: Duration,
+        ) -> BoxFuture<'_, Result<Option<Vec<u8>>, String>> {
+            let lags =
+                || self.0.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |it| it.checked_sub(1));
+            Box::pin(std::future::ready(match (node, key) {
+                (4, _) => Err("no response".into()),
+                (2, "k2") if lags().is_ok() => Ok(None),
+                _ => Ok(Some(b"7".to_vec())),
+            }))
+        }
+    }
+
+    async fn compared(
+        stale_reads: u32,
+        nodes: &[u32],
+        within: Duration,
+    ) -> (Vec<Option<String>>, Vec<Event>) {
+        let keys = ["k1".to_owned(), "k2".to_owned()];
+        let replicas = Replicas::read(&Lagging(stale_reads.into()), nodes, &keys, within).await;
+        let mut statuses = nodes.iter().map(|node| (*node, NodeStatus::default())).collect();
+        let mut history = Vec::new();
+        replicas.record(&mut statuses, &mut history);
+        (statuses.into_values().map(|it| it.state_hash).collect(), history)
+    }
+
+    #[tokio::test]
+    async fn a_node_that_catches_up_ends_with_the_same_hash() {
+        let (hashes, history) = compared(1, &[1, 2, 3], Duration::from_secs(600)).await;
+        assert!(hashes.iter().all(|hash| hash.is_some() && *hash == hashes[0]), "{hashes:?}");
+        assert!(history.is_empty());
+    }
+
+    #[tokio::test]
+    async fn a_lasting_difference_is_named_and_a_silent_node_gets_no_hash() {
+        let (hashes, history) = compared(u32::MAX, &[1, 2, 3, 4], Duration::ZERO).await;
+        assert!(hashes[0] == hashes[2] && hashes[0] != hashes[1] && hashes[3].is_none());
+        let values = json!({ "n1": "7", "n2": null, "n3": "7" });
+        assert_eq!(history[0].value, json!({ "key": "k2", "values": values }));
+    }
+}

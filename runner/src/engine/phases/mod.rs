@@ -1,0 +1,653 @@
+//! The phases of a run as a state machine: the current phase, the condition it waits for, its
+//! deadline, and the notes recorded on a timeout.
+//!
+//! It has no clock, socket or task. A driver passes in observations ([`PhaseInput`]) and executes the
+//! returned [`Step`]. The driver is [`crate::engine::run`] for a real cluster, or the simulator's event
+//! queue.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use whitewater_checker::MILLISECOND;
+use whitewater_checker::fact::Fact;
+use whitewater_checker::strength::PhaseMinimum;
+
+use crate::console::exit::Exit;
+use crate::engine::observe::ClusterView;
+use crate::engine::plan::Plan;
+use crate::engine::plan::timing::Timing;
+use crate::engine::record::HistoryWriter;
+use crate::engine::workload::{Operation, SharedWorkload, Tally, Work, kinds};
+use whitewater_target::{NodeStatus, StatusFields};
+
+const SECOND: u64 = 1_000 * MILLISECOND;
+/// The timeout for each final operation. It can be longer than usual, because no more faults are
+/// injected.
+const FINAL_OPERATION_DEADLINE_NS: u64 = 3 * SECOND;
+/// The time allowed for healing when a run ends early. After that, the servers are stopped in any
+/// state.
+const EARLY_HEAL_DEADLINE_NS: u64 = 5 * SECOND;
+/// Clients must stop within one operation timeout plus this margin.
+const STOP_LOAD_GRACE_NS: u64 = 2 * SECOND;
+
+/// How the execution of a run ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Ending {
+    Complete,
+    /// The run stopped early, because a violation with this signature was certain.
+    Certain(String),
+    /// A signal interrupted the run.
+    Interrupted(Exit),
+    /// The machine failed, or the cluster never worked.
+    Environment(String),
+}
+
+impl Ending {
+    pub(crate) fn signal(&self) -> Option<&'static str> {
+        match self {
+            Ending::Interrupted(Exit::Terminated) => Some("SIGTERM"),
+            Ending::Interrupted(_) => Some("SIGINT"),
+            Ending::Complete | Ending::Certain(_) | Ending::Environment(_) => None,
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct PhaseLog {
+    /// Each phase and its start time.
+    pub(crate) phases: Vec<(String, u64)>,
+    pub(crate) final_status: BTreeMap<u32, NodeStatus>,
+    pub(crate) server_version: String,
+    /// Descriptions of faults that could not be undone.
+    pub(crate) unhealed: Vec<String>,
+    /// Descriptions of parts of the plan that were not executed.
+    pub(crate) incomplete: Vec<String>,
+    /// Descriptions of other problems.
+    pub(crate) notes: Vec<String>,
+}
+
+impl PhaseLog {
+    /// Records the start of a phase, here and in the history.
+    pub(crate) fn begin(
+        &mut self,
+        phase: &str,
+        deadline_ns: Option<u64>,
+        history: &mut impl HistoryWriter,
+    ) {
+        let at_ns = history.phase(phase, deadline_ns.map(|it| it / MILLISECOND));
+        self.phases.push((phase.to_owned(), at_ns));
+    }
+
+    /// Writes the log and an end marker to the history, where the checker reads them.
+    pub(crate) fn note(&self, ending: &Ending, history: &mut impl HistoryWriter) {
+        let unhealed = self.unhealed.iter().map(|text| Fact::Unhealed { trouble: text.clone() });
+        let incomplete = self.incomplete.iter();
+        let incomplete = incomplete.map(|text| Fact::Incomplete { reason: text.clone() });
+        let notes = self.notes.iter().map(|text| Fact::Note { text: text.clone() });
+        let cut_short = ending.signal().map(|signal| Fact::Interrupted { signal: signal.into() });
+        let other = match ending {
+            Ending::Environment(reason) => Some(Fact::Environment { reason: reason.clone() }),
+            Ending::Certain(signature) => Some(Fact::Certain { signature: signature.clone() }),
+            Ending::Complete | Ending::Interrupted(_) => None,
+        };
+        let facts = unhealed.chain(incomplete).chain(notes).chain(cut_short).chain(other);
+        for fact in facts.chain([Fact::End {}]) {
+            history.fact(&fact);
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct PhaseInput {
+    pub(crate) now_ns: u64,
+    pub(crate) nodes: Vec<u32>,
+    pub(crate) view: ClusterView,
+    /// Describes a node that exited on its own, if any.
+    pub(crate) unexpected_exit: Option<String>,
+    /// Whether so many nodes have exited that no majority is left.
+    pub(crate) has_lost_majority: bool,
+    /// Whether all clients have run out of work.
+    pub(crate) is_idle: bool,
+    /// Whether every planned fault is over.
+    pub(crate) are_faults_over: bool,
+    /// Set once healing has finished. Lists the faults that could not be undone.
+    pub(crate) unhealed: Option<Vec<String>>,
+    /// The signature of a certain violation that should end the run early.
+    pub(crate) certain: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PhaseCommand {
+    Start,
+    /// Idle clients start on the current work. The value is a new operation timeout, if it changes.
+    Work(Option<u64>),
+    /// The nemesis starts executing the plan, with times relative to now.
+    StartFaults,
+    /// Stop the nemesis and heal everything.
+    Heal,
+    /// The nemesis heals its active faults and injects no more.
+    StopFaults,
+    /// Abort the clients that are still busy. Their operations get no completion, so the outcomes
+    /// are unknown.
+    AbortClients,
+    /// Try to make this node the leader.
+    Lead(u32),
+    /// Poll every member once more for its final status.
+    Poll,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    /// Execute this command, then call `step` again.
+    Do(PhaseCommand),
+    /// Call `step` again when something changes, or at this time at the latest.
+    Wait {
+        until_ns: u64,
+    },
+    Over(Ending),
+}
+
+#[derive(Debug)]
+pub(crate) struct Phases<'a> {
+    plan: &'a Plan,
+    /// The folder with the nodes' logs, for error messages.
+    logs: PathBuf,
+    /// The status fields that the target reports. Conditions on other fields are skipped.
+    reported: StatusFields,
+    /// The source of the timeouts.
+    pub(crate) timing: Timing,
+    /// The quiet period between the final writes and the final reads. It lets delayed updates
+    /// arrive, so that nodes that still differ have really diverged.
+    pub(crate) rest_ns: u64,
+    /// Whether each node is made the leader before the final reads through it.
+    pub(crate) rotates_leader: bool,
+    /// The number of final reads that have failed.
+    unread: usize,
+    /// The number of successful operations, and the time of the latest one.
+    served: (u64, u64),
+    is_cut_short: bool,
+    awaited: Awaited,
+    until_ns: u64,
+    /// The violation that ends the run early.
+    certain: Option<String>,
+    /// The operation counts at the time when all faults were healed.
+    since: Tally,
+    /// The highest commit index at that time.
+    committed: Option<u64>,
+    /// The final reads, until they start.
+    reads: Vec<Operation>,
+    pub(crate) log: PhaseLog,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Awaited {
+    Beginning,
+    Started,
+    Health,
+    Service,
+    /// Waiting for the plan to finish. Its times are relative to this timestamp.
+    Plan(u64),
+    Healing,
+    /// Waiting for the cluster to become healthy and to serve enough operations.
+    Recovery {
+        was_healthy: bool,
+    },
+    EndOfLoad,
+    LoadEnded,
+    /// Waiting for nodes to reach the commit index from the start of recovery. A lagging node may
+    /// serve nothing, but the final reads query it.
+    CatchingUp,
+    Changes,
+    /// The quiet period. The value is the number of final writes that failed.
+    Rest(usize),
+    /// The final reads. The value is the number of final writes that failed.
+    Reads(usize),
+    Agreement,
+    FinalPoll,
+    /// Waiting for active faults to be healed, so that every injected fault is recorded.
+    Calm,
+}
+
+impl<'a> Phases<'a> {
+    pub(crate) fn new(plan: &'a Plan, logs: PathBuf, tells: StatusFields, timing: Timing) -> Self {
+        Self {
+            plan,
+            logs,
+            reported: tells,
+            timing,
+            rest_ns: 0,
+            rotates_leader: false,
+            unread: 0,
+            served: (0, 0),
+            is_cut_short: false,
+            awaited: Awaited::Beginning,
+            until_ns: 0,
+            certain: None,
+            since: Tally::default(),
+            committed: None,
+            reads: Vec::new(),
+            log: PhaseLog::default(),
+        }
+    }
+
+    /// Whether the current phase waits for the nodes. The driver must supply their statuses and
+    /// exits only then.
+    pub(crate) fn awaits_nodes(&self) -> bool {
+        use Awaited::{Agreement, CatchingUp, Health, LoadEnded, Recovery};
+        matches!(self.awaited, Health | Recovery { .. } | LoadEnded | CatchingUp | Agreement)
+    }
+
+    /// The time elapsed in the fault phase, or `None` in any other phase.
+    pub(crate) fn faults_for_ns(&self, now_ns: u64) -> Option<u64> {
+        match self.awaited {
+            Awaited::Plan(origin_ns) => Some((now_ns - origin_ns).min(self.faults_ns())),
+            _ => None,
+        }
+    }
+
+    /// Processes an observation and returns the next step.
+    pub(crate) fn step(
+        &mut self,
+        sight: PhaseInput,
+        shared: &mut SharedWorkload,
+        history: &mut impl HistoryWriter,
+    ) -> Step {
+        let now_ns = sight.now_ns;
+        self.note_served(shared.tally.total().ok, now_ns);
+        if self.certain.is_none() && sight.certain.is_some() {
+            self.certain = sight.certain;
+            shared.work = Work::Nothing;
+            let until_ns = now_ns + EARLY_HEAL_DEADLINE_NS;
+            return self.order(PhaseCommand::StopFaults, Awaited::Calm, until_ns);
+        }
+        let is_late = now_ns >= self.until_ns;
+        let next = match self.awaited {
+            Awaited::Beginning => {
+                self.log.begin("start", None, history);
+                Some(self.order(PhaseCommand::Start, Awaited::Started, 0))
+            }
+            // Starting the nodes has its own timeouts.
+            Awaited::Started => {
+                let until_ns = now_ns + self.timing.starts_within_ms() * MILLISECOND;
+                (self.awaited, self.until_ns) = (Awaited::Health, until_ns);
+                self.warm_up(&sight, false, shared, history)
+            }
+            Awaited::Health => self.warm_up(&sight, is_late, shared, history),
+            Awaited::Service => self.faults(now_ns, is_late, shared, history),
+            Awaited::Plan(origin_ns) => self.heal_when_done(&sight, origin_ns, is_late),
+            Awaited::Healing => self.recover(sight, shared, history),
+            Awaited::Recovery { was_healthy } => {
+                self.end_load(was_healthy, &sight, is_late, shared)
+            }
+            Awaited::EndOfLoad => (is_late || sight.is_idle)
+                .then(|| self.order(PhaseCommand::AbortClients, Awaited::LoadEnded, 0)),
+            Awaited::LoadEnded => {
+                self.log.begin("final", None, history);
+                let until_ns = now_ns + self.timing.recovers_within_ms() * MILLISECOND;
+                (self.awaited, self.until_ns) = (Awaited::CatchingUp, until_ns);
+                self.final_writes(&sight, false, shared)
+            }
+            Awaited::CatchingUp => self.final_writes(&sight, is_late, shared),
+            Awaited::Changes | Awaited::Reads(_) if is_late => {
+                let seconds = self.plan.final_ms() / 1_000;
+                let slow = format!("the final writes and reads took longer than {seconds} s");
+                self.log.incomplete.push(slow);
+                Some(self.quiesce(now_ns, shared, history))
+            }
+            Awaited::Changes | Awaited::Reads(_) if !sight.is_idle => {
+                self.give_up_reason(&sight).map(|reason| {
+                    self.log.incomplete.push(format!("in the final phase, {reason}"));
+                    self.quiesce(now_ns, shared, history)
+                })
+            }
+            Awaited::Changes => {
+                self.next_reader(unanswered(shared), now_ns + self.rest_ns, now_ns, shared)
+            }
+            Awaited::Rest(unchanged) => self.final_reads(unchanged, now_ns, shared),
+            Awaited::Reads(unchanged) => self.after_reads(unchanged, now_ns, shared, history),
+            Awaited::Agreement => {
+                let is_settled = sight.view.is_settled(sight.nodes.len(), now_ns);
+                self.poll(is_settled || !self.reported.applied, is_late)
+            }
+            Awaited::FinalPoll => Some(Step::Over(Ending::Complete)),
+            Awaited::Calm => {
+                let signature = self.certain.clone().unwrap_or_default();
+                (is_late || sight.are_faults_over).then_some(Step::Over(Ending::Certain(signature)))
+            }
+        };
+        next.unwrap_or(Step::Wait { until_ns: self.until_ns })
+    }
+
+    fn note_served(&mut self, ok: u64, now_ns: u64) {
+        if ok > self.served.0 {
+            self.served = (ok, now_ns);
+        }
+    }
+
+    fn order(&mut self, order: PhaseCommand, awaited: Awaited, until_ns: u64) -> Step {
+        (self.awaited, self.until_ns) = (awaited, until_ns);
+        Step::Do(order)
+    }
+
+    fn warm_up(
+        &mut self,
+        sight: &PhaseInput,
+        is_late: bool,
+        shared: &mut SharedWorkload,
+        history: &mut impl HistoryWriter,
+    ) -> Option<Step> {
+        let is_healthy = self.is_healthy(sight);
+        if !is_healthy && !is_late && sight.unexpected_exit.is_none() {
+            return None;
+        }
+        let first = sight.view.answers.values().next();
+        self.log.server_version =
+            first.map(|(_, status)| status.version.clone()).unwrap_or_default();
+        if !is_healthy {
+            let trouble =
+                sight.unexpected_exit.clone().unwrap_or_else(|| self.describe_unhealthy(sight));
+            return Some(Step::Over(Ending::Environment(trouble)));
+        }
+        self.log.begin("warm-up", None, history);
+        shared.work = Work::Load;
+        let until_ns = sight.now_ns + self.timing.starts_within_ms() * MILLISECOND;
+        Some(self.order(PhaseCommand::Work(None), Awaited::Service, until_ns))
+    }
+
+    fn faults(
+        &mut self,
+        now_ns: u64,
+        is_late: bool,
+        shared: &SharedWorkload,
+        history: &mut impl HistoryWriter,
+    ) -> Option<Step> {
+        if self.has_served(shared, |minimum| minimum.before) {
+            self.log.begin("faults", None, history);
+            self.served.1 = now_ns;
+            let overrun_ns = self.plan.overrun_ms(self.timing) * MILLISECOND;
+            let until_ns = now_ns + self.faults_ns() + overrun_ns;
+            return Some(self.order(PhaseCommand::StartFaults, Awaited::Plan(now_ns), until_ns));
+        }
+        let within_s = self.timing.starts_within_ms() / 1_000;
+        is_late.then(|| Step::Over(Ending::Environment(warm_up_error(&shared.tally, within_s))))
+    }
+
+    fn heal_when_done(
+        &mut self,
+        sight: &PhaseInput,
+        origin_ns: u64,
+        is_late: bool,
+    ) -> Option<Step> {
+        if !self.is_cut_short
+            && let Some(reason) = self.give_up_reason(sight)
+        {
+            self.is_cut_short = true;
+            self.log.incomplete.push(format!("{reason}, so the remaining faults were skipped"));
+            return Some(self.order(
+                PhaseCommand::StopFaults,
+                Awaited::Plan(origin_ns),
+                self.until_ns,
+            ));
+        }
+        if is_late && !sight.are_faults_over {
+            let cut = "the faults took too long and were stopped early";
+            self.log.incomplete.push(cut.into());
+        } else if !sight.are_faults_over {
+            return None;
+        }
+        let end_ns = origin_ns + self.faults_ns();
+        if sight.now_ns < end_ns && !self.is_cut_short {
+            return Some(Step::Wait { until_ns: end_ns });
+        }
+        // Healing has its own timeouts.
+        Some(self.order(PhaseCommand::Heal, Awaited::Healing, u64::MAX))
+    }
+
+    /// Starts the recovery phase once healing has finished. Healing can take longer than the
+    /// recovery timeout, which applies only from the point when no fault is active.
+    fn recover(
+        &mut self,
+        sight: PhaseInput,
+        shared: &SharedWorkload,
+        history: &mut impl HistoryWriter,
+    ) -> Option<Step> {
+        self.log.unhealed.extend(sight.unhealed?);
+        let within_ns = self.timing.recovers_within_ms() * MILLISECOND;
+        self.log.begin("recovery", Some(within_ns), history);
+        self.since = shared.tally.clone();
+        self.awaited = Awaited::Recovery { was_healthy: false };
+        self.until_ns = sight.now_ns + within_ns;
+        None
+    }
+
+    fn end_load(
+        &mut self,
+        was_healthy: bool,
+        sight: &PhaseInput,
+        is_late: bool,
+        shared: &mut SharedWorkload,
+    ) -> Option<Step> {
+        let (now_ns, is_healthy) = (sight.now_ns, was_healthy || self.is_healthy(sight));
+        let commits = sight.view.fresh(now_ns).map(|(_, status)| status.commit);
+        self.committed = self.committed.or(commits.max());
+        let has_served = self.has_served(shared, |minimum| minimum.after);
+        if !(is_late || is_healthy && has_served) {
+            self.awaited = Awaited::Recovery { was_healthy: is_healthy };
+            return None;
+        }
+        let notes = &mut self.log.notes;
+        if !is_healthy {
+            notes.push("the nodes did not agree on a leader after the last fault".into());
+        }
+        if !has_served {
+            notes.push("too few operations succeeded after the last fault".into());
+        }
+        shared.work = Work::Nothing;
+        let deadline_ns = self.plan.workload.operation_deadline_ms * MILLISECOND;
+        let until_ns = now_ns + deadline_ns + STOP_LOAD_GRACE_NS;
+        Some(self.order(PhaseCommand::Work(None), Awaited::EndOfLoad, until_ns))
+    }
+
+    fn final_writes(
+        &mut self,
+        sight: &PhaseInput,
+        is_late: bool,
+        shared: &mut SharedWorkload,
+    ) -> Option<Step> {
+        let (view, now_ns, committed) = (&sight.view, sight.now_ns, self.committed.unwrap_or(0));
+        let members = view.members(sight.nodes.iter().copied(), now_ns);
+        // A commit index of 0 means that the target does not report it. Without a leader, no node
+        // can catch up.
+        let behind = view.fresh(now_ns).filter(|(node, status)| {
+            let is_led = members.contains(node) && view.leader(now_ns).is_some();
+            is_led && (1..committed).contains(&status.commit)
+        });
+        let within_s = self.timing.recovers_within_ms() / 1_000;
+        let behind = behind.map(|(node, NodeStatus { commit, .. })| {
+            format!(
+                "{within_s} s after the workload stopped, n{node} had committed only {commit} of \
+                 {committed} entries"
+            )
+        });
+        let behind: Vec<String> = behind.collect();
+        if !behind.is_empty() && !is_late {
+            return None;
+        }
+        self.log.notes.extend(behind);
+        let changes;
+        (changes, self.reads) = shared.generator.final_operations();
+        Some(self.sweep(changes, Awaited::Changes, now_ns, shared))
+    }
+
+    /// Shares a list of operations among all clients.
+    fn sweep(
+        &mut self,
+        list: Vec<Operation>,
+        next: Awaited,
+        now_ns: u64,
+        shared: &mut SharedWorkload,
+    ) -> Step {
+        shared.unanswered = 0;
+        shared.work = Work::list(list);
+        self.served.1 = now_ns;
+        let until_ns = now_ns + self.plan.final_ms() * MILLISECOND;
+        self.order(PhaseCommand::Work(Some(FINAL_OPERATION_DEADLINE_NS)), next, until_ns)
+    }
+
+    /// Prepares the next final reads, which start at `from_ns`.
+    fn next_reader(
+        &mut self,
+        unchanged: usize,
+        from_ns: u64,
+        now_ns: u64,
+        shared: &mut SharedWorkload,
+    ) -> Option<Step> {
+        (self.awaited, self.until_ns) = (Awaited::Rest(unchanged), from_ns);
+        match self.reads.first().and_then(|read| read.node).filter(|_| self.rotates_leader) {
+            Some(node) => Some(Step::Do(PhaseCommand::Lead(node))),
+            None => self.final_reads(unchanged, now_ns, shared),
+        }
+    }
+
+    fn after_reads(
+        &mut self,
+        unchanged: usize,
+        now_ns: u64,
+        shared: &mut SharedWorkload,
+        history: &mut impl HistoryWriter,
+    ) -> Option<Step> {
+        self.unread += unanswered(shared);
+        if !self.reads.is_empty() {
+            return self.next_reader(unchanged, now_ns, now_ns, shared);
+        }
+        self.note_missing(unchanged, self.unread);
+        Some(self.quiesce(now_ns, shared, history))
+    }
+
+    fn final_reads(
+        &mut self,
+        unchanged: usize,
+        now_ns: u64,
+        shared: &mut SharedWorkload,
+    ) -> Option<Step> {
+        if now_ns < self.until_ns {
+            return None;
+        }
+        let node = self.reads.first().and_then(|read| read.node);
+        let reads =
+            self.reads.extract_if(.., |it| !self.rotates_leader || it.node == node).collect();
+        Some(self.sweep(reads, Awaited::Reads(unchanged), now_ns, shared))
+    }
+
+    fn note_missing(&mut self, unchanged: usize, unread: usize) {
+        match (unchanged, unread) {
+            (0, 0) => {}
+            (_, 0) => {
+                let note = format!("the final write failed for {unchanged} keys");
+                self.log.notes.push(note);
+            }
+            (0, _) => {
+                self.log.incomplete.push(format!("the final read failed for {unread} keys"));
+            }
+            _ => self.log.incomplete.push(format!(
+                "the final write failed for {unchanged} keys, and the final read for {unread}"
+            )),
+        }
+    }
+
+    fn quiesce(
+        &mut self,
+        now_ns: u64,
+        shared: &mut SharedWorkload,
+        history: &mut impl HistoryWriter,
+    ) -> Step {
+        shared.work = Work::Nothing;
+        self.log.begin("quiesce", None, history);
+        self.order(PhaseCommand::AbortClients, Awaited::Agreement, now_ns + self.quiesce_ns())
+    }
+
+    fn poll(&mut self, is_settled: bool, is_late: bool) -> Option<Step> {
+        if is_late && !is_settled {
+            self.log.notes.push(format!(
+                "the nodes had not reached the same applied index {} s after the last operation",
+                self.quiesce_ns() / SECOND
+            ));
+        }
+        (is_late || is_settled).then(|| self.order(PhaseCommand::Poll, Awaited::FinalPoll, 0))
+    }
+
+    /// Whether all nodes follow one leader, as far as the target reports it.
+    fn is_healthy(&self, sight: &PhaseInput) -> bool {
+        !self.reported.leads
+            || sight.view.is_healthy(sight.nodes.len(), self.reported, sight.now_ns)
+    }
+
+    /// Long enough to distinguish a stuck follower from a slow one.
+    fn quiesce_ns(&self) -> u64 {
+        let within_ms = self.plan.bounds.and_then(|bounds| bounds.leader_within_ms);
+        let stuck_ns = within_ms.map_or(0, |within_ms| within_ms * MILLISECOND + SECOND);
+        stuck_ns.max(self.timing.settles_within_ms() * MILLISECOND)
+    }
+
+    /// The reason to give up, if any: no majority is running, or nothing has succeeded for longer
+    /// than a recovery can take.
+    fn give_up_reason(&self, sight: &PhaseInput) -> Option<String> {
+        if sight.has_lost_majority {
+            return Some(
+                "so many servers failed and did not recover that no majority was left".into(),
+            );
+        }
+        let patience_ms = if matches!(self.awaited, Awaited::Plan(_)) {
+            let longest_ms = self.plan.faults.iter().map(|fault| fault.duration_ms).max();
+            longest_ms.unwrap_or(0) + 2 * self.timing.recovers_within_ms()
+        } else {
+            // All faults are healed, and the recovery time has already passed.
+            self.timing.settles_within_ms()
+        };
+        let silent_ms = (sight.now_ns - self.served.1) / MILLISECOND;
+        (silent_ms >= patience_ms)
+            .then(|| format!("no operation succeeded for {} s", silent_ms / 1_000))
+    }
+
+    fn faults_ns(&self) -> u64 {
+        self.plan.time_ms * MILLISECOND
+    }
+
+    /// Whether every kind of operation has succeeded as often in this phase as the plan requires.
+    fn has_served(&self, shared: &SharedWorkload, minimum: impl Fn(&PhaseMinimum) -> u64) -> bool {
+        let least = self.plan.requirements.operations_ok_min.values().map(minimum).max();
+        shared.tally.has_served(&kinds(&self.plan.workload), &self.since, least.unwrap_or(0))
+    }
+
+    fn describe_unhealthy(&self, sight: &PhaseInput) -> String {
+        let states = sight.nodes.iter().map(|node| match sight.view.answers.get(node) {
+            None => format!("n{node} never responded"),
+            Some((_, status)) => format!("n{node} is {} in term {}", status.role, status.term),
+        });
+        format!(
+            "the cluster did not become healthy within {} s: {}; see the node logs in {}",
+            self.timing.starts_within_ms() / 1_000,
+            states.collect::<Vec<_>>().join(", "),
+            self.logs.display()
+        )
+    }
+}
+
+/// The error for a cluster that served too few operations during warm-up.
+fn warm_up_error(tally: &Tally, within_s: u64) -> String {
+    let counts = tally.counts.iter().map(|(kind, counts)| format!("{} ok {kind}", counts.ok));
+    format!(
+        "too few operations succeeded in the {within_s} s before the first fault ({}); check the \
+         node logs, and the client section of the target file",
+        counts.collect::<Vec<_>>().join(", ")
+    )
+}
+
+/// The number of listed operations that failed or were never started.
+fn unanswered(shared: &SharedWorkload) -> usize {
+    let left = if let Work::List(list) = &shared.work { list.len() } else { 0 };
+    shared.unanswered + left
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,591 @@
+//! The plan: every random choice of a run, derived from its seed before the run starts and saved as
+//! `plan.json`.
+//!
+//! With the same build, the same seed and settings give the same plan on any machine, except that a
+//! server of unknown speed gets the durations that the [`opening`] measures. Later builds can still
+//! execute a saved plan. Real processes are not deterministic, so two runs of one plan
+//! get the same faults at the same times but interleave differently.
+//!
+//! This module is pure: it uses no clock, file or process.
+
+mod opening;
+mod pools;
+pub(crate) mod requirements;
+mod schedule;
+mod sequences;
+mod server_settings;
+#[cfg(test)]
+mod tests;
+pub(crate) mod timing;
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use whitewater_checker::LivenessBounds;
+use whitewater_checker::fault::Scope;
+use whitewater_checker::objectives::Objective;
+use whitewater_checker::ranking::KnownFinding;
+use whitewater_checker::run_folder::plan::SCHEMA_VERSION;
+use whitewater_checker::target::TargetOutline;
+use whitewater_checker::version::Newer;
+
+use crate::engine::nemesis::{
+    AdminSupport, CUSTOM, Family, PlannedFault, Requirement, SWAP, SWAP_NEXT, family, find,
+};
+use crate::engine::plan::timing::Timing;
+pub(crate) use crate::engine::workload::WorkloadPlan;
+use pools::ClusterTraits;
+use requirements::PassCriteria;
+use schedule::Schedule;
+pub(crate) use server_settings::{
+    ELECTIONS, Elections, SEGMENT_BYTES, ServerSettings, snapshot_interval,
+};
+
+/// How long a node is down during a rolling upgrade. Like a real restart, it is shorter than an
+/// election.
+const SWAP_DOWN_MS: u64 = 300;
+/// The time for a node to restart and catch up before the next step of the upgrade.
+const SWAPS_APART_MS: u64 = 1_500;
+
+/// The complete specification of a run.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Plan {
+    /// [`SCHEMA_VERSION`], or 0 for a plan that predates versioning.
+    #[serde(default)]
+    pub(crate) schema_version: u32,
+    /// The seed for all random choices.
+    pub(crate) seed: u64,
+    pub(crate) nodes: u32,
+    /// The length of the fault phase.
+    pub(crate) time_ms: u64,
+    pub(crate) workload: WorkloadPlan,
+    /// The requested fault families.
+    pub(crate) families: Vec<String>,
+    /// Extra families, injected if the user requested none. A pass does not depend on them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) extras: Vec<String>,
+    /// The faults, in time order.
+    pub(crate) faults: Vec<PlannedFault>,
+    /// The criteria that the run must meet to pass.
+    pub(crate) requirements: PassCriteria,
+    /// The number of entries between snapshots, or `None` for the server's default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) snapshot_entries: Option<u64>,
+    /// The randomized settings of the bundled server, or `None` for its defaults.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) server_settings: Option<ServerSettings>,
+    /// The server under test, or `None` for the bundled one. This does not affect the faults or the
+    /// workload.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) target: Option<TargetOutline>,
+    /// The target's timing guarantees. If `None`, they are not checked.
+    #[serde(default, skip_serializing_if = "Option::is_none", alias = "promises")]
+    pub(crate) bounds: Option<LivenessBounds>,
+    /// The service-level objectives that the run must meet.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) objectives: Vec<Objective>,
+    /// The findings that the run looks past.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) known: Vec<KnownFinding>,
+    /// Disables the simulator's background faults. This has no effect on real runs.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_calm: bool,
+    /// Set while the faults after the opening are only an estimate, because the server's speed has
+    /// not been measured yet. A plan from a file is always final.
+    #[serde(skip)]
+    pub(crate) provisional: Option<Provisional>,
+}
+
+/// The data with which a plan is completed once the opening has measured the server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Provisional {
+    /// The number of opening faults.
+    opening: usize,
+    features: TargetFeatures,
+}
+
+/// The optional features of a target that planning depends on. The default is the bundled server.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct TargetFeatures {
+    pub(crate) admin: AdminSupport,
+    /// The names of the faults that its target file defines.
+    pub(crate) custom_faults: Vec<String>,
+    /// Whether its timing is only an estimate, which the run must measure.
+    pub(crate) is_timing_estimated: bool,
+}
+
+/// The inputs from which a plan is generated.
+#[derive(Clone, Debug)]
+pub(crate) struct PlanSettings {
+    /// The seed for all random choices.
+    pub(crate) seed: u64,
+    pub(crate) nodes: u32,
+    /// The length of the fault phase.
+    pub(crate) time_ms: u64,
+    pub(crate) workload: WorkloadPlan,
+    /// The requested fault families.
+    pub(crate) families: Vec<String>,
+    /// Extra families to inject, if the cluster supports them.
+    pub(crate) extras: Vec<String>,
+    /// The number of entries between snapshots, or `None` for the server's default.
+    pub(crate) snapshot_entries: Option<u64>,
+    /// Whether the target reports its leader, so that faults can hit or spare it.
+    pub(crate) reports_leader: bool,
+    /// The speed of the server.
+    pub(crate) timing: Timing,
+    pub(crate) features: TargetFeatures,
+}
+
+impl Plan {
+    /// How much longer than planned the faults may take. This allows for a loaded machine, waiting
+    /// for a leader, and slow restarts.
+    pub(crate) fn overrun_ms(&self, timing: Timing) -> u64 {
+        let is_down =
+            |scope: Scope| matches!(scope, Scope::ProcessDown | Scope::Members | Scope::Disk);
+        let scope = |fault: &PlannedFault| find(&fault.fault).map(|(family, _)| family.scope);
+        let restarts = self.faults.iter().filter_map(scope).filter(|scope| is_down(*scope)).count();
+        let failovers = self.faults.iter().filter_map(|it| it.until_failover);
+        let failovers_ms: u64 = failovers.map(|it| it.within_ms + it.after_ms).sum();
+        let elections_ms = timing.election_ms * self.faults.len() as u64;
+        20_000 + failovers_ms + elections_ms + timing.restart_ms * restarts as u64
+    }
+
+    /// The time allowed for the final reads. A longer run has more keys to read.
+    pub(crate) fn final_ms(&self) -> u64 {
+        60_000 + self.time_ms / 10
+    }
+
+    /// Adds a fault-free period of `calm_ms` at the start of the plan.
+    pub(crate) fn with_quiet_start(mut self, calm_ms: u64) -> Self {
+        self.time_ms += calm_ms;
+        self.faults.iter_mut().for_each(|fault| fault.at_ms += calm_ms);
+        self
+    }
+
+    /// Generates a plan. Fails if the run could never pass: the time is too short for the requested
+    /// families, or the workload is too small for the required operations.
+    pub(crate) fn new(settings: PlanSettings) -> Result<Self, String> {
+        let PlanSettings { seed, nodes, time_ms, workload, families, timing, features, .. } =
+            settings;
+        workload.validate()?;
+        let (clients, reports_leader) = (workload.clients, settings.reports_leader);
+        let cluster =
+            ClusterTraits { nodes, clients, reports_leader, admin: features.admin, timing };
+        let pools = cluster.pools(&families)?;
+        let least_ms = opening::least_ms(cluster, &pools);
+        if time_ms < least_ms {
+            return Err(too_short(time_ms, least_ms, cluster, &families));
+        }
+        let requirements = requirements::for_families(&families, cluster, &workload, time_ms)?;
+        requirements::reachable(&requirements, &workload, time_ms, timing)?;
+        // A fault waits for the previous one, so on a slow server the opening takes longer by itself.
+        let expected = if features.is_timing_estimated { timing.fastest() } else { timing };
+        // Without a known leader no failover is required, and the server may not even have one.
+        let within_ms =
+            if reports_leader { timing.fails_over_within_ms() } else { timing.isolation_ms };
+        let (faults, from_ms) =
+            opening::faults(seed, ClusterTraits { timing: expected, ..cluster }, &pools, within_ms);
+        let provisional = Provisional { opening: faults.len(), features };
+        let mut plan = Self {
+            schema_version: SCHEMA_VERSION,
+            seed,
+            nodes,
+            time_ms,
+            workload,
+            families,
+            extras: settings.extras,
+            faults,
+            requirements,
+            snapshot_entries: settings.snapshot_entries,
+            server_settings: None,
+            target: None,
+            bounds: None,
+            objectives: Vec::new(),
+            known: Vec::new(),
+            is_calm: false,
+            provisional: None,
+        };
+        plan.extras.retain(|name| !pools.is_empty() && cluster.usable(name).is_ok());
+        plan.schedule_from(from_ms, cluster, &provisional.features.custom_faults);
+        match provisional.features.is_timing_estimated && provisional.opening > 0 {
+            true => plan.provisional = Some(provisional),
+            false => plan.drop_unused_extras(),
+        }
+        plan.validate()?;
+        Ok(plan)
+    }
+
+    /// Adds the faults that follow the opening, from `from_ms` on, and numbers all faults.
+    fn schedule_from(&mut self, from_ms: u64, cluster: ClusterTraits, custom_faults: &[String]) {
+        let names = self.families.iter().chain(&self.extras);
+        let pools: Vec<_> = names.filter_map(|name| cluster.usable(name).ok()).collect();
+        let mut new_families = Vec::new();
+        for pool in &pools {
+            let name = pool[0].0.name;
+            let wanted = if name == CUSTOM.name { custom_faults.len() } else { 1 };
+            let in_opening = usize::from(self.families.iter().any(|it| it == name));
+            new_families.extend(std::iter::repeat_n(&pool[..], wanted.saturating_sub(in_opening)));
+        }
+        let schedule = Schedule::new(self.seed, cluster, &pools);
+        self.faults.extend(schedule.fill((from_ms, self.time_ms), new_families));
+        self.faults.iter_mut().zip(1..).for_each(|(fault, id)| fault.id = id);
+        schedule::name_custom_faults(&mut self.faults, custom_faults, self.seed);
+    }
+
+    fn drop_unused_extras(&mut self) {
+        let used: Vec<_> = self.faults.iter().filter_map(|it| find(&it.fault)).collect();
+        self.extras.retain(|name| used.iter().any(|(family, _)| family.name == name));
+    }
+
+    /// The faults that do not depend on a measurement: all of them, unless the plan is provisional.
+    pub(crate) fn settled_faults(&self) -> &[PlannedFault] {
+        &self.faults[..self.provisional.as_ref().map_or(self.faults.len(), |it| it.opening)]
+    }
+
+    /// Completes a provisional plan. `executed` are the opening faults with their real times, and
+    /// `now_ms` is the time into the fault phase.
+    pub(crate) fn completed(
+        mut self,
+        executed: &[PlannedFault],
+        now_ms: u64,
+        timing: Timing,
+    ) -> Self {
+        let Some(Provisional { opening, features }) = self.provisional.take() else { return self };
+        self.faults.truncate(opening);
+        let mut earliest_ms = 0;
+        for fault in &mut self.faults {
+            match executed.iter().find(|it| it.id == fault.id) {
+                Some(real) => fault.clone_from(real),
+                // The fault was skipped.
+                None => fault.at_ms = earliest_ms,
+            }
+            earliest_ms = fault.end_ms();
+        }
+        let cluster = ClusterTraits { admin: features.admin, timing, ..self.cluster() };
+        // The opening usually ends with the restart of a majority, which then needs an election.
+        self.schedule_from(
+            now_ms + timing.election_ms + cluster.gap_ms(),
+            cluster,
+            &features.custom_faults,
+        );
+        self.drop_unused_extras();
+        self
+    }
+
+    /// Whether the plan has, or may still get, a fault with this requirement.
+    pub(crate) fn needs(&self, needs: Requirement) -> bool {
+        self.may_have(|family| family.needs == needs)
+    }
+
+    /// Whether the plan has, or may still get, a fault of such a family.
+    pub(crate) fn may_have(&self, is_it: impl Fn(&Family) -> bool) -> bool {
+        let planned = self.faults.iter().filter_map(|it| Some(find(&it.fault)?.0));
+        let possible = self.extras.iter().filter(|_| self.provisional.is_some());
+        planned.chain(possible.filter_map(|name| family(name))).any(is_it)
+    }
+
+    fn cluster(&self) -> ClusterTraits {
+        ClusterTraits {
+            nodes: self.nodes,
+            clients: self.workload.clients,
+            reports_leader: self.reports_leader(),
+            admin: AdminSupport::default(),
+            timing: Timing::default(),
+        }
+    }
+
+    /// Adds the requirements of the plan's families, unless the plan file already specifies them.
+    pub(crate) fn with_family_requirements(mut self) -> Result<Self, String> {
+        let cluster = self.cluster();
+        requirements::complete(&mut self.requirements, &self.families, cluster)?;
+        Ok(self)
+    }
+
+    /// Lowers the requirements to those that this plan's faults and clients can meet, so that a
+    /// shrunk plan passes on a correct server.
+    pub(crate) fn with_attainable_requirements(mut self) -> Self {
+        self.faults.iter_mut().for_each(|fault| fault.optional = false);
+        let requirements = requirements::attainable(&self);
+        Self { requirements, ..self }
+    }
+
+    /// Removes the extra families that the target does not support, and their faults.
+    pub(crate) fn without_extras(mut self, is_lacking: impl Fn(&str) -> bool) -> Self {
+        let dropped: Vec<String> = self.extras.extract_if(.., |name| is_lacking(name)).collect();
+        let is_of = |fault: &PlannedFault, name: &String| {
+            find(&fault.fault).is_some_and(|(family, _)| family.name == name)
+        };
+        self.faults.retain(|fault| !dropped.iter().any(|name| is_of(fault, name)));
+        self
+    }
+
+    /// Sets the timing guarantees to check.
+    pub(crate) fn with_bounds(self, bounds: Option<LivenessBounds>) -> Self {
+        Self { bounds, ..self }
+    }
+
+    /// Adjusts the server's default timing guarantees for this plan's server settings.
+    pub(crate) fn adjust_bounds(&self, usual: LivenessBounds) -> LivenessBounds {
+        self.server_settings.map_or(usual, |own| own.adjust_bounds(usual))
+    }
+
+    /// Sets the target.
+    pub(crate) fn with_target(self, target: TargetOutline) -> Self {
+        Self { target: Some(target), ..self }
+    }
+
+    /// Turns the plan into a rolling upgrade. Each node in turn switches builds `times` times, with
+    /// the plan's own faults in between. The plan's length becomes the time that this takes.
+    pub(crate) fn rolling(mut self, times: u32) -> Self {
+        let own = std::mem::take(&mut self.faults);
+        let swaps = u64::from(self.nodes * times);
+        let swap = PlannedFault {
+            fault: SWAP_NEXT.to_owned(),
+            duration_ms: SWAP_DOWN_MS,
+            ..Default::default()
+        };
+        let mut swaps = (0..swaps).map(|_| swap.clone());
+        let mut own = own.into_iter();
+        let mut at_ms = SWAPS_APART_MS / 2;
+        loop {
+            let next: Vec<_> = swaps.next().into_iter().chain(own.next()).collect();
+            if next.is_empty() {
+                break;
+            }
+            for fault in next {
+                let id = u32::try_from(self.faults.len() + 1).unwrap_or(u32::MAX);
+                let lasts_ms = fault.duration_ms;
+                self.faults.push(PlannedFault {
+                    id,
+                    at_ms,
+                    trigger: None,
+                    strikes_again: false,
+                    ..fault
+                });
+                at_ms += lasts_ms + SWAPS_APART_MS;
+            }
+        }
+        self.time_ms = at_ms;
+        self.families.push(SWAP.name.to_owned());
+        self.with_attainable_requirements()
+    }
+
+    pub(crate) fn size(&self) -> Size {
+        Size {
+            faults: self.faults.len(),
+            nodes: self.nodes,
+            clients: self.workload.clients,
+            keys: self.workload.keys,
+            time_ms: self.time_ms,
+        }
+    }
+
+    /// Whether the target reports its leader.
+    pub(crate) fn reports_leader(&self) -> bool {
+        self.target.as_ref().is_none_or(|target| target.tells_leader)
+    }
+
+    /// Adds service-level objectives.
+    pub(crate) fn with_objectives(mut self, objectives: &[Objective]) -> Self {
+        for objective in objectives {
+            if !self.objectives.contains(objective) {
+                self.objectives.push(objective.clone());
+            }
+        }
+        self
+    }
+
+    /// Adds findings that the run looks past.
+    pub(crate) fn with_known(mut self, known: impl Iterator<Item = KnownFinding>) -> Self {
+        for finding in known {
+            if !self.known.iter().any(|it| it.signature == finding.signature) {
+                self.known.push(finding);
+            }
+        }
+        self
+    }
+
+    /// Parses a plan file.
+    ///
+    /// # Errors
+    /// Returns a message that describes the problem.
+    pub(crate) fn from_json(bytes: &[u8]) -> Result<Self, String> {
+        if bytes.iter().all(u8::is_ascii_whitespace) {
+            return Err("the file is empty".into());
+        }
+        let text = str::from_utf8(bytes).map_err(|_| "not valid UTF-8".to_owned())?;
+        let text = text.trim_start_matches('\u{feff}');
+        let json: Value = serde_json::from_str(text).map_err(|error| {
+            let label = if error.is_eof() { "unexpected end of file" } else { "invalid JSON" };
+            format!("{label} at line {} column {}", error.line(), error.column())
+        })?;
+        if !json.is_object() {
+            return Err("expected a single JSON object".into());
+        }
+        // Check the version first, because this build may be unable to parse a newer format.
+        if let Some(newer) = Newer::in_json(SCHEMA_VERSION, text.as_bytes()) {
+            return Err(newer.to_string());
+        }
+        check_numbers("", &json)?;
+        let plan: Self =
+            serde_json::from_str(text).map_err(|error| reword_type_error(&error.to_string()))?;
+        // Missing fields of older plans have defaults, so the result is a plan of the current
+        // version.
+        Ok(Self { schema_version: SCHEMA_VERSION, ..plan })
+    }
+
+    /// Checks that the plan can be executed. The error names the invalid field.
+    pub(crate) fn validate(&self) -> Result<(), String> {
+        let limits = [
+            ("nodes", u64::from(self.nodes), 1, NODES_MAX),
+            ("workload.clients", u64::from(self.workload.clients), 1, CLIENTS_MAX),
+            ("workload.keys", u64::from(self.workload.keys), 1, KEYS_MAX),
+            ("workload.scrutiny.watchers", self.workload.scrutiny.watchers.into(), 0, CLIENTS_MAX),
+        ];
+        for (field, value, least, most) in limits {
+            if !(least..=most).contains(&value) {
+                return Err(format!("{field} is {value}, but must be from {least} to {most}"));
+            }
+        }
+        self.workload.validate()?;
+        self.server_settings.map_or(Ok(()), ServerSettings::validate)?;
+        self.faults.iter().enumerate().try_for_each(|(at, planned)| {
+            let (family, fault) = find(&planned.fault).ok_or_else(|| {
+                format!(
+                    "faults[{at}].fault `{}` is unknown; `whitewater faults` lists the valid \
+                     names",
+                    planned.fault
+                )
+            })?;
+            if fault.nodes_min() > self.nodes {
+                return Err(format!(
+                    "faults[{at}] `{}` needs {} nodes, but the plan has {}",
+                    planned.fault,
+                    fault.nodes_min(),
+                    self.nodes
+                ));
+            }
+            if let Some(trigger) = &planned.trigger {
+                trigger.validate().map_err(|wrong| format!("faults[{at}].trigger: {wrong}"))?;
+            }
+            if family.name == CUSTOM.name && planned.name.is_none() {
+                return Err(format!(
+                    "faults[{at}] `{}` needs `name`, the name of a fault in the target file",
+                    planned.fault
+                ));
+            }
+            let mut named = self.families.iter().chain(&self.extras);
+            if !named.any(|name| name == family.name) {
+                return Err(format!(
+                    "faults[{at}] `{}` belongs to the family `{}`; add that to `families`",
+                    planned.fault, family.name
+                ));
+            }
+            Ok(())
+        })
+    }
+}
+
+/// The size of a plan, displayed as `12 faults, 5 nodes, 10 clients, 20 keys, 20 s`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct Size {
+    pub(crate) faults: usize,
+    pub(crate) nodes: u32,
+    pub(crate) clients: u32,
+    pub(crate) keys: u32,
+    /// The length of the fault phase.
+    pub(crate) time_ms: u64,
+}
+
+impl fmt::Display for Size {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let counts = [
+            (self.faults as u64, "fault"),
+            (self.nodes.into(), "node"),
+            (self.clients.into(), "client"),
+            (self.keys.into(), "key"),
+        ];
+        for (count, label) in counts {
+            let plural = if count == 1 { "" } else { "s" };
+            write!(f, "{count} {label}{plural}, ")?;
+        }
+        write!(f, "{} s", self.time_ms.div_ceil(100) as f64 / 10.0)
+    }
+}
+
+/// Rejects numbers that are out of range. The error names the field, such as
+/// `faults[0].duration_ms`.
+fn check_numbers(name: &str, value: &Value) -> Result<(), String> {
+    match value {
+        Value::Object(fields) => fields.iter().try_for_each(|(field, value)| {
+            let dot = if name.is_empty() { "" } else { "." };
+            check_numbers(&format!("{name}{dot}{field}"), value)
+        }),
+        Value::Array(values) => {
+            let mut values = values.iter().enumerate();
+            values.try_for_each(|(at, value)| check_numbers(&format!("{name}[{at}]"), value))
+        }
+        Value::Number(number) => {
+            let most = match name.rsplit(['.', '_']).next() {
+                Some("seed" | "pick" | "entries") => u64::MAX,
+                Some("ms") => MS_MAX,
+                _ => COUNT_MAX,
+            };
+            match number.as_u64().filter(|it| *it <= most) {
+                Some(_) => Ok(()),
+                None => Err(format!("{name} is {number}, but must be a whole number up to {most}")),
+            }
+        }
+        Value::Null | Value::Bool(_) | Value::String(_) => Ok(()),
+    }
+}
+
+/// Rewords serde's type errors in JSON terms.
+fn reword_type_error(error: &str) -> String {
+    let names = [
+        ("expected struct ", "expected an object: "),
+        ("expected u32", "expected a whole number"),
+        ("expected u64", "expected a whole number"),
+        ("expected a sequence", "expected an array"),
+        ("expected a map", "expected an object"),
+        ("invalid type: map", "found an object"),
+        ("invalid type: sequence", "found an array"),
+        ("invalid type: ", "found "),
+    ];
+    names.into_iter().fold(error.to_owned(), |text, (theirs, ours)| text.replace(theirs, ours))
+}
+
+/// The error for a fault phase that is too short. It gives the minimum, rounded up to 10 ms.
+fn too_short(time_ms: u64, least_ms: u64, cluster: ClusterTraits, families: &[String]) -> String {
+    let shown = |ms: u64| format!("{}", ms as f64 / 1000.0);
+    let election = match cluster.timing == Timing::default() {
+        true => String::new(),
+        false => {
+            format!(
+                ", and one fault must outlast an election ({}s)",
+                shown(cluster.timing.election_ms)
+            )
+        }
+    };
+    format!(
+        "--time {}s is too short for {} on {} nodes: each family must both hit and spare the \
+         leader, if possible{election}; use at least --time {}s",
+        shown(time_ms),
+        families.join(", "),
+        cluster.nodes,
+        shown(least_ms.next_multiple_of(10)),
+    )
+}
+
+/// More nodes than anyone needs on one machine, and few enough for the proxies.
+pub(crate) const NODES_MAX: u64 = 15;
+/// Each pair of client and node has its own proxy, so there are up to 15 times this many listeners.
+pub(crate) const CLIENTS_MAX: u64 = 200;
+/// About thirty years: longer than any run, yet a sum of several still fits in a nanosecond clock.
+const MS_MAX: u64 = 1_000_000_000_000;
+/// Higher than any count that a run can reach.
+const COUNT_MAX: u64 = 4_000_000_000;
+/// The maximum number of keys in use at a time.
+pub(crate) const KEYS_MAX: u64 = 100_000;

@@ -1,0 +1,99 @@
+//! Selects the faults of the catalogue that a cluster can have, and the durations that suit it.
+
+use whitewater_checker::fault::Scope;
+
+use crate::engine::nemesis::{AdminSupport, Family, Fault, Targeting, family};
+use crate::engine::plan::timing::Timing;
+
+// These durations suit an election time of 700 ms. They shrink for faster servers, but do not grow
+// for slower ones, because they do not involve an election.
+/// The minimum duration of a required fault, so that its effect can be observed.
+const LEAST_MS: u64 = 700;
+/// The minimum fault-free time between faults.
+const WORK_MS: u64 = 500;
+
+/// A fault and its family.
+pub(super) type CatalogueEntry = (&'static Family, &'static Fault);
+
+/// The properties of a cluster that planning depends on.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ClusterTraits {
+    pub(super) nodes: u32,
+    pub(super) clients: u32,
+    /// Whether the target reports its leader.
+    pub(super) reports_leader: bool,
+    pub(super) admin: AdminSupport,
+    pub(super) timing: Timing,
+}
+
+impl ClusterTraits {
+    /// Scales down a duration chosen for an election time of 700 ms, if elections are faster.
+    pub(super) fn scaled_ms(self, usual_ms: u64) -> u64 {
+        let usual = Timing::default().election_ms;
+        usual_ms * self.timing.election_ms.min(usual) / usual
+    }
+
+    /// The shortest duration in which a fault has an observable effect.
+    pub(super) fn observable_ms(self) -> u64 {
+        self.scaled_ms(LEAST_MS)
+    }
+
+    /// The shortest fault-free time between two faults.
+    pub(super) fn gap_ms(self) -> u64 {
+        self.scaled_ms(WORK_MS)
+    }
+
+    /// Whether the fault can take the leader away while the others are still able to elect a new
+    /// one.
+    pub(super) fn may_depose(self, entry @ (_, fault): CatalogueEntry) -> bool {
+        let may_hit_leader = fault.victims.has_leader != Some(false);
+        takes_nodes_away(entry) && may_hit_leader && fault.victims.keeps_quorum && self.nodes >= 3
+    }
+
+    /// The usable faults of each family.
+    pub(super) fn pools(self, families: &[String]) -> Result<Vec<Vec<CatalogueEntry>>, String> {
+        families.iter().map(|family| self.usable(family)).collect()
+    }
+
+    /// The faults of a family that can be used in this cluster.
+    pub(super) fn usable(self, name: &str) -> Result<Vec<CatalogueEntry>, String> {
+        let aim = if self.reports_leader { Targeting::ByRole } else { Targeting::Random };
+        let entries = |family: &'static Family| family.faults.iter().map(move |it| (family, it));
+        let mut usable: Vec<CatalogueEntry> = family(name).into_iter().flat_map(entries).collect();
+        usable.retain(|(_, fault)| fault.victims.aim == aim && self.admin.allows(fault));
+        if usable.is_empty() && !self.reports_leader {
+            return Err(format!(
+                "the fault family `{name}` needs to know the leader, but the target does not \
+                 report it; remove `{name}` from --faults, or add a status section to the target \
+                 file"
+            ));
+        }
+        usable.retain(|(_, fault)| fault.nodes_min() <= self.nodes);
+        if usable.is_empty() {
+            return Err(format!(
+                "the fault family `{name}` needs more nodes than {}; remove it from --faults, or \
+                 increase --nodes",
+                self.nodes
+            ));
+        }
+        Ok(usable)
+    }
+}
+
+/// The faults that are certain to hit (or to spare) the leader while keeping a majority.
+pub(super) fn with_role(pool: &[CatalogueEntry], hits_leader: bool) -> Vec<CatalogueEntry> {
+    let has_role = |(_, fault): &CatalogueEntry| {
+        fault.victims.has_leader == Some(hits_leader) && fault.victims.keeps_quorum
+    };
+    pool.iter().copied().filter(has_role).collect()
+}
+
+/// Whether the fault makes its nodes unavailable to the others.
+pub(super) fn takes_nodes_away((family, _): CatalogueEntry) -> bool {
+    matches!(family.scope, Scope::ProcessDown | Scope::ProcessPaused | Scope::LinksCut)
+}
+
+/// Looks up a usable fault by its slug.
+pub(super) fn named(pools: &[Vec<CatalogueEntry>], slug: &str) -> Option<CatalogueEntry> {
+    pools.iter().flatten().copied().find(|(_, fault)| fault.slug == slug)
+}

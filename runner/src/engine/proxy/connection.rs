@@ -1,0 +1,315 @@
+//! One proxied TCP connection: a pump for each direction, which follows that direction's rule.
+//!
+//! A blocked connection never resumes with bytes missing, because no real network leaves a gap in a
+//! TCP stream. It stalls during the block, and is reset when the block ends.
+
+use std::collections::VecDeque;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Buf, Bytes, BytesMut};
+use tokio::net::{TcpSocket, TcpStream};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::rule::{Direction, Rule, Schedule};
+use crate::engine::rng::SeededRng;
+
+/// The size of a read: enough for an HTTP/2 frame of the default maximum size, with its header.
+const READ_BYTES: usize = 32 * 1024;
+/// The number of bytes that a delayed direction buffers before it stops reading. This is enough for
+/// a second of replication. Beyond it the sender gets back-pressure, as from a congested router.
+const QUEUE_BYTES: usize = 4 * 1024 * 1024;
+/// The kernel accepts connections even for a paused server, so connecting is only slow if the
+/// backlog is full.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The destination of a link and its two directions, from the point of view of the connecting side.
+#[derive(Clone, Debug)]
+pub(super) struct Path {
+    /// The server's real address.
+    pub(super) target: SocketAddr,
+    /// The source address that the server sees, so that it can distinguish its callers. `None`
+    /// means any address.
+    pub(super) source: Option<IpAddr>,
+    pub(super) forward: Arc<Direction>,
+    pub(super) backward: Arc<Direction>,
+}
+
+impl Path {
+    /// Returns a blocked direction, if there is one. The forward direction comes first.
+    pub(super) fn blocking(&self) -> Option<&Direction> {
+        let directions = [&self.forward, &self.backward].into_iter();
+        directions.map(AsRef::as_ref).find(|direction| direction.current() == Rule::Block)
+    }
+
+    fn is_blocked(&self) -> bool {
+        self.blocking().is_some()
+    }
+
+    pub(super) async fn blocked(&self) {
+        tokio::select! {
+            () = self.forward.wait_for_rule(|rule| rule == Rule::Block) => {}
+            () = self.backward.wait_for_rule(|rule| rule == Rule::Block) => {}
+        }
+    }
+
+    fn is_reset(&self) -> bool {
+        self.forward.current() == Rule::Reset || self.backward.current() == Rule::Reset
+    }
+
+    /// Waits until neither direction is blocked.
+    pub(super) async fn healed(&self) {
+        while self.is_blocked() {
+            self.forward.wait_for_rule(|rule| rule != Rule::Block).await;
+            self.backward.wait_for_rule(|rule| rule != Rule::Block).await;
+        }
+    }
+
+    async fn connect(&self) -> io::Result<TcpStream> {
+        let Some(source) = self.source else { return TcpStream::connect(self.target).await };
+        let socket = if source.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+        socket.bind(SocketAddr::new(source, 0))?;
+        socket.connect(self.target).await
+    }
+
+    fn count_reset(&self) {
+        let resetting =
+            if self.backward.current() == Rule::Reset { &self.backward } else { &self.forward };
+        resetting.count(|it| it.reset += 1);
+    }
+}
+
+/// Proxies an accepted connection until it ends. Unless the caller closed it, returns the caller's
+/// socket: the caller only sees the end when that is dropped.
+pub(super) async fn proxy_connection(
+    near: TcpStream,
+    path: Path,
+    mut dice: SeededRng,
+) -> Option<TcpStream> {
+    if path.is_reset() {
+        path.count_reset();
+        return Some(to_reset(near));
+    }
+    if path.is_blocked() {
+        // The connection was accepted just before the listener started dropping SYNs.
+        hold_new(&near, &path).await;
+        return Some(to_reset(near));
+    }
+    let far = match tokio::time::timeout(CONNECT_TIMEOUT, path.connect()).await {
+        Ok(Ok(far)) => far,
+        // The server has only just gone down.
+        Ok(Err(_)) | Err(_) => return Some(to_reset(near)),
+    };
+    let _ = near.set_nodelay(true);
+    let _ = far.set_nodelay(true);
+    let (end, is_by_caller) = {
+        let mut forward = Pump::new(&near, &far, &path.forward, dice.next_u64());
+        let mut backward = Pump::new(&far, &near, &path.backward, dice.next_u64());
+        tokio::select! {
+            end = forward.run() => (end, true),
+            end = backward.run() => (end, false),
+        }
+    };
+    if path.is_blocked() {
+        // One side has closed the connection, but the other must not see that during the block.
+        path.healed().await;
+        drop(to_reset(far));
+        return Some(to_reset(near));
+    }
+    match end {
+        End::Reset => {
+            path.count_reset();
+            drop(to_reset(far));
+            Some(to_reset(near))
+        }
+        End::Closed => (!is_by_caller).then_some(near),
+    }
+}
+
+/// Stalls a connection that was accepted during a block, until the block ends.
+async fn hold_new(near: &TcpStream, path: &Path) {
+    let Some(blocked) = path.blocking() else { return };
+    blocked.count(|it| it.connections_blocked += 1);
+    tokio::select! {
+        () = path.healed() => {}
+        () = discard(near, blocked) => path.healed().await,
+    }
+}
+
+/// Reads and discards data until the connection ends.
+async fn discard(from: &TcpStream, direction: &Direction) {
+    let mut buffer = BytesMut::with_capacity(READ_BYTES);
+    while let Ok(length @ 1..) = read(from, &mut buffer).await {
+        direction.count(|it| it.blocked += length as u64);
+        buffer.clear();
+    }
+}
+
+/// Makes a socket send RST instead of FIN when it is dropped, so that its peer sees an error and
+/// not a clean close.
+pub(super) fn to_reset(stream: TcpStream) -> TcpStream {
+    let _ = stream.set_zero_linger();
+    stream
+}
+
+async fn read(from: &TcpStream, buffer: &mut BytesMut) -> io::Result<usize> {
+    buffer.reserve(READ_BYTES);
+    loop {
+        from.readable().await?;
+        match from.try_read_buf(buffer) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            result => return result,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum End {
+    /// One side closed the connection, and all its data has been forwarded.
+    Closed,
+    /// A rule or an error on one side broke the connection.
+    Reset,
+}
+
+struct Pump<'a> {
+    from: &'a TcpStream,
+    to: &'a TcpStream,
+    direction: &'a Direction,
+    rules: watch::Receiver<Rule>,
+    schedule: Schedule,
+    queue: VecDeque<(Instant, Bytes)>,
+    queued_bytes: usize,
+    is_ended: bool,
+    buffer: BytesMut,
+}
+
+impl<'a> Pump<'a> {
+    fn new(from: &'a TcpStream, to: &'a TcpStream, direction: &'a Direction, seed: u64) -> Self {
+        Self {
+            from,
+            to,
+            direction,
+            rules: direction.rule.subscribe(),
+            schedule: Schedule::new(Instant::now(), SeededRng::new(seed, 0)),
+            queue: VecDeque::new(),
+            queued_bytes: 0,
+            is_ended: false,
+            buffer: BytesMut::new(),
+        }
+    }
+
+    async fn run(&mut self) -> End {
+        loop {
+            let rule = *self.rules.borrow_and_update();
+            match rule {
+                Rule::Reset => return End::Reset,
+                Rule::Block => {
+                    self.stall().await;
+                    return End::Reset;
+                }
+                Rule::Pass | Rule::Slow { .. } | Rule::Unreliable { .. } => {}
+            }
+            if let Some(end) = self.step(rule).await {
+                return end;
+            }
+        }
+    }
+
+    /// Performs one read or one round of writes. Returns `Some` if the connection has ended.
+    async fn step(&mut self, rule: Rule) -> Option<End> {
+        if self.is_ended && self.queue.is_empty() {
+            return Some(End::Closed);
+        }
+        let due = self.queue.front().map(|(due, _)| *due);
+        let can_read = !self.is_ended && self.queued_bytes < QUEUE_BYTES;
+        tokio::select! {
+            biased;
+            changed = self.rules.changed() => changed.is_err().then_some(End::Reset),
+            () = sleep_until(due), if due.is_some() => self.write_due().await.err(),
+            result = read(self.from, &mut self.buffer), if can_read => match result {
+                Ok(0) => { self.is_ended = true; None }
+                Ok(length) => {
+                    let now = Instant::now();
+                    let due = self.schedule.due(rule, now, length);
+                    self.queue.push_back((due, self.buffer.split().freeze()));
+                    self.queued_bytes += length;
+                    if matches!(rule, Rule::Slow { .. }) {
+                        self.direction.count(|it| it.slowed += length as u64);
+                    }
+                    if due <= now { self.write_due().await.err() } else { None }
+                }
+                Err(_) => Some(End::Reset),
+            },
+        }
+    }
+
+    /// Writes the data that is due, and stops early if the rule changes.
+    async fn write_due(&mut self) -> Result<(), End> {
+        while self.queue.front().is_some_and(|(due, _)| *due <= Instant::now()) {
+            match self.try_write() {
+                Ok(Some(0)) => return Err(End::Reset),
+                Ok(Some(_)) => {}
+                // The rule has changed, so `run` has to look at it again.
+                Ok(None) => return Ok(()),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    tokio::select! {
+                        _ = self.rules.changed() => return Ok(()),
+                        writable = self.to.writable() => writable.map_err(|_| End::Reset)?,
+                    }
+                }
+                Err(_) => return Err(End::Reset),
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes the first queued piece, or returns `None` if the rule forbids it. The rule stays
+    /// borrowed during the write, which keeps a block from leaking (see [`Direction`]).
+    fn try_write(&mut self) -> io::Result<Option<usize>> {
+        let Some((_, piece)) = self.queue.front_mut() else { return Ok(None) };
+        let rule = self.rules.borrow();
+        if matches!(*rule, Rule::Block | Rule::Reset) {
+            return Ok(None);
+        }
+        let written = self.to.try_write(piece)?;
+        drop(rule);
+        piece.advance(written);
+        let is_done = piece.is_empty();
+        self.direction.count_passed(written);
+        self.queued_bytes -= written;
+        if is_done {
+            self.queue.pop_front();
+        }
+        Ok(Some(written))
+    }
+
+    /// Stalls the connection during a block. Buffered data and newly sent data are discarded.
+    async fn stall(&mut self) {
+        self.direction.count(|it| {
+            it.connections_blocked += 1;
+            it.blocked += self.queued_bytes as u64;
+        });
+        self.queue.clear();
+        self.queued_bytes = 0;
+        let mut rules = self.rules.clone();
+        let healed = rules.wait_for(|rule| *rule != Rule::Block);
+        tokio::pin!(healed);
+        tokio::select! {
+            _ = &mut healed => return,
+            () = discard(self.from, self.direction) => {}
+        }
+        let _ = healed.await;
+    }
+}
+
+/// Sleeps until `due`, or forever if it is `None`.
+async fn sleep_until(due: Option<Instant>) {
+    match due {
+        Some(due) if due <= Instant::now() => {}
+        Some(due) => tokio::time::sleep_until(due).await,
+        None => std::future::pending().await,
+    }
+}

@@ -1,0 +1,285 @@
+//! Records the history and the other JSON Lines files of a run.
+//!
+//! An event is timestamped and written under one lock, so lines are in time order. An invocation is
+//! timestamped before the request is sent, and a completion after the reply arrives. The recorded
+//! interval therefore contains the real one: it can hide a violation, but never create a false one.
+//!
+//! Lines reach the file within [`FLUSH_EVERY`]. If the runner is killed, the file is a valid prefix
+//! of the history.
+
+pub(crate) mod acknowledged;
+pub(crate) mod builder;
+pub(crate) mod tail;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::thread;
+use std::time::Duration;
+
+use serde::Serialize;
+use serde_json::{Value, json};
+use tokio::sync::{broadcast, watch};
+use whitewater_checker::event::{Event, EventType, Process};
+use whitewater_checker::fact::Fact;
+use whitewater_checker::fault::FaultRecord;
+use whitewater_checker::observation::{ProcessChange, ProcessEvent, StatusPoll};
+use whitewater_checker::raft_event::{EventRecord, EventSources, Source};
+use whitewater_checker::run_folder::{
+    EVENT_SOURCES, EVENTS, FAULTS, HISTORY, Lines, PROCESSES, STATUS, write_json,
+};
+use whitewater_processes::monotonic_ns;
+
+use crate::engine::record::acknowledged::AcknowledgedWrites;
+
+/// At most this much is lost if the runner is killed with SIGKILL.
+const FLUSH_EVERY: Duration = Duration::from_millis(50);
+/// A subscriber that is this many Raft events behind misses the oldest ones.
+const SUBSCRIBER_LAG_MAX: usize = 1_024;
+
+/// The destination of a history: a file for a real run, memory for a simulated one.
+pub(crate) trait HistoryWriter {
+    /// Timestamps and writes an event, and returns the timestamp.
+    fn event(&mut self, event: Event) -> u64;
+
+    fn nemesis(&mut self, f: &str, value: Value) -> u64 {
+        self.event(Event::new(Process::Nemesis, EventType::Info, f, value))
+    }
+
+    /// Records a fact about the run that only the runner knows.
+    fn fact(&mut self, fact: &Fact) -> u64 {
+        self.event(fact.event())
+    }
+
+    fn phase(&mut self, name: &str, deadline_ms: Option<u64>) -> u64 {
+        let mut value = json!({ "name": name });
+        if let Some(deadline_ms) = deadline_ms {
+            value["deadline_ms"] = deadline_ms.into();
+        }
+        self.nemesis("phase", value)
+    }
+}
+
+impl HistoryWriter for Recorder {
+    fn event(&mut self, event: Event) -> u64 {
+        Recorder::event(self, event)
+    }
+}
+
+/// The open files of a run. Clones share them.
+#[derive(Clone, Debug)]
+pub(crate) struct Recorder {
+    files: Arc<Files>,
+}
+
+#[derive(Debug)]
+struct Files {
+    history: Mutex<Lines<Event>>,
+    status: Mutex<Lines<StatusPoll>>,
+    processes: Mutex<Lines<ProcessEvent>>,
+    faults: Mutex<Lines<FaultRecord>>,
+    /// Only third-party servers have this file.
+    raft_events: OnceLock<Mutex<Lines<EventRecord>>>,
+    subscribers: broadcast::Sender<EventRecord>,
+    /// The first successful client operation since the last call to `take_served`.
+    served: Mutex<Option<Event>>,
+    writes: Mutex<AcknowledgedWrites>,
+    failure: watch::Sender<Option<String>>,
+}
+
+impl Recorder {
+    pub(crate) fn create(folder: &Path) -> io::Result<Self> {
+        let files = Arc::new(Files {
+            history: Mutex::new(HISTORY.create(folder)?),
+            status: Mutex::new(STATUS.create(folder)?),
+            processes: Mutex::new(PROCESSES.create(folder)?),
+            faults: Mutex::new(FAULTS.create(folder)?),
+            raft_events: OnceLock::new(),
+            subscribers: broadcast::Sender::new(SUBSCRIBER_LAG_MAX),
+            served: Mutex::default(),
+            writes: Mutex::default(),
+            failure: watch::Sender::new(None),
+        });
+        let weak = Arc::downgrade(&files);
+        thread::Builder::new().name("recorder".into()).spawn(move || keep_flushed(&weak))?;
+        Ok(Self { files })
+    }
+
+    /// Timestamps and writes a history event, and returns the timestamp.
+    pub(crate) fn event(&self, mut event: Event) -> u64 {
+        let mut lines = self.files.history.lock().unwrap_or_else(PoisonError::into_inner);
+        event.time_ns = monotonic_ns();
+        let time_ns = event.time_ns;
+        let result = lines.write(&event);
+        drop(lines);
+        self.note(result);
+        self.files.writes.lock().unwrap_or_else(PoisonError::into_inner).observe(&event);
+        if event.kind == EventType::Ok {
+            self.served().get_or_insert(event);
+        }
+        time_ns
+    }
+
+    /// Returns the first successful client operation since the last call.
+    pub(crate) fn take_served(&self) -> Option<Event> {
+        self.served().take()
+    }
+
+    /// For each node, when the latest write that it acknowledged was invoked.
+    pub(crate) fn acknowledged_writes(&self) -> BTreeMap<u32, u64> {
+        self.files.writes.lock().unwrap_or_else(PoisonError::into_inner).latest.clone()
+    }
+
+    fn served(&self) -> MutexGuard<'_, Option<Event>> {
+        self.files.served.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Starts recording the Raft events of a target with these sources.
+    pub(crate) fn record_raft_events(
+        &self,
+        folder: &Path,
+        sources: &EventSources,
+    ) -> io::Result<()> {
+        write_json(&folder.join(EVENT_SOURCES), sources)?;
+        let lines = Mutex::new(EVENTS.create(folder)?);
+        self.files.raft_events.get_or_init(|| lines);
+        Ok(())
+    }
+
+    pub(crate) fn raft_event(&self, record: EventRecord) {
+        let Some(lines) = self.files.raft_events.get() else { return };
+        self.append(lines, &record);
+        if record.source != Source::Status {
+            // There may be no subscriber.
+            let _ = self.files.subscribers.send(record);
+        }
+    }
+
+    /// Returns the Raft events from logs and traces, from now on.
+    pub(crate) fn subscribe(&self) -> broadcast::Receiver<EventRecord> {
+        self.files.subscribers.subscribe()
+    }
+
+    pub(crate) fn status(&self, poll: &StatusPoll) {
+        self.append(&self.files.status, poll);
+    }
+
+    pub(crate) fn process(&self, node: &str, pid: u32, change: ProcessChange) {
+        let time_ns = monotonic_ns();
+        let event = ProcessEvent { node: node.to_owned(), time_ns, pid, change };
+        self.append(&self.files.processes, &event);
+    }
+
+    pub(crate) fn fault(&self, record: &FaultRecord) {
+        self.append(&self.files.faults, record);
+    }
+
+    pub(crate) fn flush(&self) -> io::Result<()> {
+        self.files.flush()
+    }
+
+    /// Waits until a write fails, for example on a full disk, and returns the error.
+    pub(crate) async fn failed(&self) -> String {
+        let mut failure = self.files.failure.subscribe();
+        match failure.wait_for(Option::is_some).await {
+            Ok(failure) => failure.clone().unwrap_or_default(),
+            Err(_) => "the recorder has stopped".into(),
+        }
+    }
+
+    fn append<T: Serialize>(&self, lines: &Mutex<Lines<T>>, line: &T) {
+        let mut lines = lines.lock().unwrap_or_else(PoisonError::into_inner);
+        let result = lines.write(line);
+        drop(lines);
+        self.note(result);
+    }
+
+    fn note(&self, result: io::Result<()>) {
+        if let Err(error) = result {
+            self.files.fail(&error);
+        }
+    }
+}
+
+impl Files {
+    fn flush(&self) -> io::Result<()> {
+        flush(&self.history)?;
+        flush(&self.status)?;
+        flush(&self.processes)?;
+        self.raft_events.get().map_or(Ok(()), flush)?;
+        flush(&self.faults)
+    }
+
+    fn fail(&self, error: &io::Error) {
+        self.failure.send_if_modified(|failure| {
+            let is_first = failure.is_none();
+            failure.get_or_insert_with(|| error.to_string());
+            is_first
+        });
+    }
+}
+
+fn keep_flushed(files: &Weak<Files>) {
+    loop {
+        thread::sleep(FLUSH_EVERY);
+        let Some(files) = files.upgrade() else { return };
+        if let Err(error) = files.flush() {
+            files.fail(&error);
+            return;
+        }
+    }
+}
+
+fn flush<T: Serialize>(lines: &Mutex<Lines<T>>) -> io::Result<()> {
+    lines.lock().unwrap_or_else(PoisonError::into_inner).flush()
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+
+    fn event(process: u64) -> Event {
+        let write = EventType::Invoke;
+        let event = Event::new(Process::Client(process), write, "write", json!(1));
+        Event { key: Some("k1".into()), ..event }
+    }
+
+    #[test]
+    fn lines_of_many_threads_are_in_order_of_time() {
+        let folder = tempfile::tempdir().unwrap();
+        let recorder = Recorder::create(folder.path()).unwrap();
+        let writers: Vec<_> = (0..4)
+            .map(|process| {
+                let recorder = recorder.clone();
+                thread::spawn(move || {
+                    for _ in 0..500 {
+                        recorder.event(event(process));
+                    }
+                })
+            })
+            .collect();
+        for writer in writers {
+            writer.join().unwrap();
+        }
+        recorder.flush().unwrap();
+        let text = std::fs::read_to_string(folder.path().join("history.jsonl")).unwrap();
+        let times: Vec<u64> =
+            text.lines().map(|line| serde_json::from_str::<Event>(line).unwrap().time_ns).collect();
+        assert_eq!(times.len(), 2000);
+        assert!(times.is_sorted());
+    }
+
+    #[tokio::test]
+    async fn a_full_disk_is_reported_with_the_file_name() {
+        let folder = tempfile::tempdir().unwrap();
+        // Every write to /dev/full fails with ENOSPC.
+        std::os::unix::fs::symlink("/dev/full", folder.path().join("history.jsonl")).unwrap();
+        let recorder = Recorder::create(folder.path()).unwrap();
+        recorder.event(event(1));
+        let failed = tokio::time::timeout(Duration::from_secs(5), recorder.failed()).await;
+        let text = failed.expect("the write error is reported");
+        assert!(text.contains("history.jsonl") && text.contains("No space left"), "{text}");
+    }
+}

@@ -1,0 +1,115 @@
+//! Drives the nemesis of a real run. If the server's speed is only an estimate, the opening faults
+//! measure it, and the rest of the schedule is planned from the result.
+
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+
+use tokio::sync::mpsc;
+use whitewater_checker::MILLISECOND;
+use whitewater_checker::fact::Fact;
+use whitewater_checker::run_folder::{PLAN, TRACES, write_json};
+use whitewater_processes::monotonic_ns;
+use whitewater_target::Target;
+
+use super::setup::{Measured, RunContext};
+use crate::engine::nemesis::{FaultUpdate, Injector, RealBackend};
+use crate::engine::plan::Plan;
+use crate::engine::plan::timing::{Samples, Timing};
+use crate::engine::record::Recorder;
+
+pub(super) struct FaultPhase {
+    plan: Plan,
+    target: Arc<dyn Target>,
+    backend: Arc<RealBackend>,
+    recorder: Recorder,
+    folder: PathBuf,
+    updates: mpsc::UnboundedSender<FaultUpdate>,
+    measured: Arc<OnceLock<Measured>>,
+    origin_ns: u64,
+}
+
+impl FaultPhase {
+    /// Creates a fault phase that starts now.
+    pub(super) fn new(
+        plan: &Plan,
+        context: &RunContext,
+        updates: mpsc::UnboundedSender<FaultUpdate>,
+    ) -> Self {
+        Self {
+            plan: plan.clone(),
+            target: context.target.clone(),
+            backend: context.field.clone(),
+            recorder: context.recorder.clone(),
+            folder: context.folder.path.clone(),
+            updates,
+            measured: context.measured.clone(),
+            origin_ns: monotonic_ns(),
+        }
+    }
+
+    pub(super) async fn run(self) {
+        let (settled, traces) = (self.plan.settled_faults(), self.folder.join(TRACES));
+        let mut injector = Injector::new(settled, self.plan.workload.clients, self.origin_ns);
+        self.backend.run(&mut injector, &self.recorder, &traces, &self.updates).await;
+        if self.plan.provisional.is_none() || injector.is_stopped() {
+            return;
+        }
+        let measured = self.complete_plan(&injector);
+        if let Err(error) = write_json(&self.folder.join(PLAN), &measured.plan) {
+            let reason = format!("could not save the plan for the measured timing: {error}");
+            self.recorder.event(Fact::Incomplete { reason }.event());
+            return;
+        }
+        self.backend.set_timing(measured.limits);
+        injector.add(&measured.plan.faults[settled.len()..]);
+        self.measured.get_or_init(|| measured);
+        self.backend.run(&mut injector, &self.recorder, &traces, &self.updates).await;
+    }
+
+    fn complete_plan(&self, injector: &Injector) -> Measured {
+        let declared = Timing::for_target(&*self.target);
+        let timing = declared.measured(&injector.samples);
+        let limits = timing.at_least(declared);
+        let now_ms = (monotonic_ns() - self.origin_ns) / MILLISECOND;
+        let mut plan = self.plan.clone().completed(&injector.executed, now_ms, timing);
+        if plan.target.is_some() {
+            plan.bounds = Some(limits.liveness_bounds(self.target.liveness_limit()));
+        }
+        let summary = describe(&injector.samples, timing, now_ms, plan.time_ms);
+        Measured { plan, limits, summary }
+    }
+}
+
+/// Says what was measured, and whether the required faults needed more time than was given.
+fn describe(samples: &Samples, timing: Timing, took_ms: u64, time_ms: u64) -> String {
+    let seconds = |ms: u64| format!("{} s", ms as f64 / 1000.0);
+    let mut text = format!("the schedule assumes {} for an election", seconds(timing.election_ms));
+    text += if samples.elections_ms.is_empty() { " (not measured)" } else { " (measured)" };
+    if !samples.restarts_ms.is_empty() {
+        text += &format!(" and {} for a restart (measured)", seconds(timing.boot_ms));
+    }
+    if took_ms > time_ms {
+        let needed_s = took_ms.div_ceil(1_000);
+        text += &format!(
+            "; the faults that a pass requires took {needed_s} s, so the run was extended beyond \
+             --time, and had no others; use at least --time {}s",
+            2 * needed_s
+        );
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_run_that_was_extended_says_how_long_it_needs() {
+        let samples = Samples { elections_ms: vec![4_000], restarts_ms: vec![950] };
+        let described =
+            |took_ms| describe(&samples, Timing::default().measured(&samples), took_ms, 20_000);
+        let measured = "the schedule assumes 4 s for an election (measured) and 0.95 s for a restart (measured)";
+        assert_eq!(described(19_000), measured);
+        assert!(described(24_100).ends_with("took 25 s, so the run was extended beyond --time, and had no others; use at least --time 50s"));
+    }
+}

@@ -1,0 +1,472 @@
+//! Creates everything that a run needs, in dependency order.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+
+use anyhow::Context;
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use whitewater_checker::fact::Fact;
+use whitewater_checker::run_folder::{
+    Environment, JOURNALS, PLAN, SCHEMA_VERSION, data, log, trace,
+};
+use whitewater_server::journal::EXTENSION;
+
+use super::{CURRENT_RUN, RunConfig};
+use crate::console::exit::SetupError;
+use crate::engine::cluster::{Cluster, mount_disks, node_name, trace_link};
+use crate::engine::machine::environment;
+use crate::engine::machine::self_test::SelfTest;
+use crate::engine::machine::starvation::StarvationMonitor;
+use crate::engine::machine::tier::{self, Tier};
+use crate::engine::nemesis::{
+    FAMILIES, POWER_STRICT, RealBackend, Requirement, signal_only_argument,
+};
+use crate::engine::observe::{Observer, ObserverConfig, PollInterval};
+use crate::engine::plan::Plan;
+use crate::engine::plan::timing::Timing;
+use crate::engine::proxy::{DialStats, Endpoint, Network, Router};
+use crate::engine::record::Recorder;
+use crate::engine::rng::SeededRng;
+use crate::engine::store::RunFolder;
+use crate::engine::workload::{Client, ClientPool, ClientSetup, Routing, SharedWorkload, Worker};
+use whitewater_disk::{Disks, MetadataRules};
+use whitewater_processes::monotonic_ns;
+use whitewater_processes::{Reservation, Spawner, create_networks};
+use whitewater_target::{BUNDLED, LeaderHint, NodeAddress, NodeSetup, Probe, Profile, Target};
+
+/// Keeps the proxies' random stream separate from the plan's.
+const PROXY_PURPOSE: u64 = 2;
+
+/// A run that is ready to start. Dropping it heals all faults; the servers die with this process.
+pub(super) struct RunContext {
+    pub(super) folder: RunFolder,
+    pub(super) started: jiff::Timestamp,
+    pub(super) origin_ns: u64,
+    pub(super) environment: Environment,
+    pub(super) recorder: Recorder,
+    pub(super) cluster: Arc<Cluster>,
+    pub(super) network: Arc<Network>,
+    pub(super) field: Arc<RealBackend>,
+    pub(super) observer: Arc<Observer>,
+    pub(super) target: Arc<dyn Target>,
+    pub(super) profile: Profile,
+    /// Routes messages for nodes that communicate over stdin and stdout.
+    pub(super) router: Option<Arc<Router>>,
+    /// The connections between nodes, if they are redirected.
+    pub(super) dialled: Option<Arc<DialStats>>,
+    /// Detects when an overloaded machine delays the run.
+    pub(super) lookout: StarvationMonitor,
+    leader: LeaderHint,
+    nodes: Vec<u32>,
+    /// The families that were dropped from the plan because of this machine, with the reasons.
+    pub(super) dropped: BTreeMap<&'static str, String>,
+    /// Set once the opening faults have measured a server of unknown speed.
+    pub(super) measured: Arc<OnceLock<Measured>>,
+    _reservation: Reservation,
+    /// A lock that shows other processes that the run is in progress.
+    _held: Option<File>,
+}
+
+/// The result of measuring a server's speed.
+pub(super) struct Measured {
+    /// The plan for that speed.
+    pub(super) plan: Plan,
+    /// The timing from which time limits are derived.
+    pub(super) limits: Timing,
+    /// A sentence for the user.
+    pub(super) summary: String,
+}
+
+/// Starts recording the history and monitoring the machine's load.
+fn recording(folder: &RunFolder, canary: bool) -> anyhow::Result<(Recorder, StarvationMonitor)> {
+    let recorder = Recorder::create(&folder.path).context("create the history")?;
+    recorder.event(Fact::Recording { schema_version: SCHEMA_VERSION, canary }.event());
+    let lookout = StarvationMonitor::start(recorder.clone()).context("start a thread")?;
+    Ok((recorder, lookout))
+}
+
+/// Describes the machine and the server build for the run's record.
+fn describe_environment(
+    order: &RunConfig,
+    node: &NodeSetup,
+    folder: &RunFolder,
+    fault_tier: String,
+) -> Environment {
+    let launch = order.target.launch(node);
+    let files = environment::server_files(&launch, order.build.other.as_deref(), &folder.path);
+    Environment { fault_tier, ..environment::collect(&folder.path, files) }
+}
+
+/// Rejects network faults that would have no effect. A target file cannot refer to proxy addresses,
+/// so its nodes can be partitioned only if their connections are intercepted.
+fn require_interception(
+    order: &RunConfig,
+    (tier, description): &SelectedTier,
+) -> Result<(), SetupError> {
+    let name = order.target.name();
+    if *tier != Tier::Proxy || name == BUNDLED || !order.plan.needs(Requirement::Proxies) {
+        return Ok(());
+    }
+    Err(SetupError::Environment(format!(
+        "network faults would have no effect on {name}, because its connections are not \
+         intercepted; remove partition and link, for example with --faults {} ({})",
+        signal_only_argument(&*order.target),
+        description
+    )))
+}
+
+/// Checks that the plan's disk, clock and power faults work on this machine. If a family does not,
+/// fails if the user requested it. Otherwise drops it from the plan, and returns the reason.
+async fn check_optional_faults(
+    plan: &mut Plan,
+    bench: &SelfTest<'_>,
+) -> Result<BTreeMap<&'static str, String>, SetupError> {
+    let mut dropped = BTreeMap::new();
+    for family in FAMILIES
+        .into_iter()
+        .filter(|family| plan.may_have(|it| it.name == family.name))
+        .collect::<Vec<_>>()
+    {
+        let (name, mut advice) = (family.name, "");
+        let tested = match family.needs {
+            Requirement::Syncs => bench.syncs().await,
+            Requirement::Clocks => bench.clocks().await,
+            Requirement::Disks => {
+                advice =
+                    ", or run with access to /dev/fuse, as root or with user namespaces enabled";
+                bench.power().await
+            }
+            _ => continue,
+        };
+        let Err(why) = tested else { continue };
+        let why = format!("{name} faults do not work on this machine: {why}");
+        if plan.families.iter().any(|requested| requested == name) {
+            return Err(SetupError::Environment(format!(
+                "{why}; remove {name} from --faults{advice}"
+            )));
+        }
+        *plan = plan.clone().without_extras(|extra| extra == name);
+        dropped.insert(name, why);
+    }
+    Ok(dropped)
+}
+
+/// The selected tier, never `auto`, and a text that describes it, its limits, and the reason for
+/// any fallback.
+type SelectedTier = (Tier, String);
+
+/// Selects the tier. Returns `None` for nodes that do not use the network.
+async fn tier(order: &RunConfig, bench: &SelfTest<'_>) -> anyhow::Result<Option<SelectedTier>> {
+    if order.target.profile().manner.is_wired {
+        return Ok(None);
+    }
+    let asked = order.arguments.tier;
+    let tried = match asked {
+        Tier::Proxy | Tier::Namespaces => None,
+        Tier::Auto | Tier::Redirect => Some(bench.redirect().await),
+    };
+    let (tier, why) = match (tried, asked) {
+        (None, _) => (asked, String::new()),
+        (Some(Ok(_)), _) => (Tier::Redirect, String::new()),
+        (Some(Err(why)), Tier::Auto) => {
+            (Tier::Proxy, format!(" (redirect does not work on this machine: {why})"))
+        }
+        (Some(Err(why)), _) => {
+            return Err(SetupError::Environment(format!(
+                "--tier redirect does not work on this machine: {why}; use --tier proxy, which \
+                 needs no kernel support"
+            ))
+            .into());
+        }
+    };
+    let chosen = (tier, tier.description().to_owned() + &why);
+    require_interception(order, &chosen)?;
+    Ok(Some(chosen))
+}
+
+/// Tests the machine's capabilities before the run folder is created. Returns the families that were
+/// dropped, each with the reason, and the selected tier.
+async fn check_machine(
+    order: &mut RunConfig,
+) -> anyhow::Result<(BTreeMap<&'static str, String>, Option<SelectedTier>)> {
+    let scratch = tempfile::tempdir().context("create a temporary folder")?;
+    let bench = SelfTest::new(scratch.path()).map_err(SetupError::Environment)?;
+    let dropped = check_optional_faults(&mut order.plan, &bench).await?;
+    Ok((dropped, tier(order, &bench).await?))
+}
+
+/// Mounts emulated disks for the nodes' data under `folder`, if the plan has power faults.
+fn power(order: &RunConfig, folder: &Path) -> Result<Option<Disks>, SetupError> {
+    let plan = &order.plan;
+    if !plan.needs(Requirement::Disks) {
+        return Ok(None);
+    }
+    let folders = (1..=plan.nodes).map(|node| (node, folder.join(data(&node_name(node)))));
+    let is_strict = plan.faults.iter().any(|it| it.fault == POWER_STRICT);
+    let names = if is_strict { MetadataRules::Strict } else { MetadataRules::Journaled };
+    mount_disks(&folders.collect(), names).map(Some).map_err(|error| {
+        SetupError::Environment(format!(
+            "the disks for power faults could not be mounted: {error}; use another --runs-dir, or \
+             list the other families with --faults"
+        ))
+    })
+}
+
+/// Prepares the cluster for the plan's faults, and starts following its output.
+fn configure_cluster(
+    mut cluster: Cluster,
+    order: &RunConfig,
+    folder: &RunFolder,
+) -> anyhow::Result<Arc<Cluster>> {
+    if !order.target.profile().traces {
+        let recorded =
+            cluster.recorder().record_raft_events(&folder.path, &order.target.event_sources());
+        recorded.context("create the file for Raft events")?;
+        cluster.folder = Some(folder.path.clone());
+    }
+    // Intercepting syncs slows each of them down, so do it only if needed.
+    cluster.intercepts_syncs = order.plan.needs(Requirement::Syncs);
+    if let Some(other) = &order.build.other {
+        cluster.set_other_build(other.clone()).map_err(SetupError::Usage)?;
+    }
+    if let Some(power) = power(order, &folder.path)? {
+        order.target.use_namespaces(power.namespaces().collect());
+        cluster.set_disks(power);
+    }
+    let cluster = Arc::new(cluster);
+    cluster.follow_output().context("start a thread")?;
+    Ok(cluster)
+}
+
+fn journals(order: &RunConfig, folder: &RunFolder) -> anyhow::Result<Option<PathBuf>> {
+    let journals = order.arguments.journal.then(|| folder.join(JOURNALS));
+    if let Some(journals) = &journals {
+        std::fs::create_dir(journals).context("create the journal folder")?;
+    }
+    Ok(journals)
+}
+
+impl RunContext {
+    pub(super) async fn create(order: &mut RunConfig) -> anyhow::Result<Self> {
+        let (dropped, tier) = check_machine(order).await?;
+        let (order, plan) = (&*order, &order.plan);
+        raise_file_limit();
+        let (started, origin_ns) = (jiff::Timestamp::now(), monotonic_ns());
+        let target = order.target.clone();
+        let profile = target.profile();
+        let reservation = reserve(order, &profile)?;
+        let folder = order.arguments.store.open().create(started, plan.nodes)?;
+        let (held, _) = (folder.lock_running(), CURRENT_RUN.set(folder.path.clone()));
+        folder.write_json(PLAN, plan)?;
+        let (recorder, lookout) = recording(&folder, order.arguments.is_canary())?;
+        let nodes: Vec<u32> = (1..=plan.nodes).collect();
+        let addresses: BTreeMap<u32, SocketAddr> =
+            nodes.iter().map(|node| (*node, reservation.node(*node))).collect();
+        let active = tier.as_ref().map_or(Tier::Proxy, |(tier, _)| *tier);
+        let (network, router, networks, description) =
+            create_network(order, tier, &reservation, &nodes).await?;
+        let place = |node: &u32| (*node, profile.node_address(&reservation, *node));
+        let places = Arc::new(nodes.iter().map(place).collect());
+        let journals = journals(order, &folder)?;
+        let setups = nodes.iter().map(|node| NodeSetup {
+            journal: journals.as_ref().map(|it| it.join(format!("n{node}.{EXTENSION}"))),
+            peers: peers(*node, &addresses, (active == Tier::Proxy).then_some(&*network)),
+            ..node_setup(*node, &folder, &places, profile.traces)
+        });
+        let setups: Vec<NodeSetup> = setups.collect();
+        let environment = describe_environment(order, &setups[0], &folder, description);
+        let dialled = (active == Tier::Redirect).then(Arc::<DialStats>::default);
+        let spawner = Spawner::new().context("start the spawning thread")?;
+        let mut cluster = Cluster::new(spawner, setups, target.clone(), recorder.clone());
+        cluster.isolate(networks).context("start the nodes in their network namespaces")?;
+        if let Some(dialled) = &dialled {
+            cluster.dials =
+                nodes.iter().map(|node| (*node, dialled.handler_for(*node, &network))).collect();
+        }
+        cluster.router.clone_from(&router);
+        let cluster = configure_cluster(cluster, order, &folder)?;
+        let operator = target.operator(addresses.clone());
+        let probe = probe(&*target, &cluster, router.as_deref());
+        let leader = LeaderHint::default();
+        let pace = PollInterval::every(profile.manner.poll_every);
+        let watch = ObserverConfig { probe, pace, leader: leader.clone() };
+        let observer = Arc::new(Observer::start(cluster.clone(), watch, recorder.clone()));
+        let timing = Timing::for_target(&*target);
+        let field =
+            RealBackend::new(cluster.clone(), network.clone(), operator, observer.clone(), timing);
+        Ok(Self {
+            folder,
+            started,
+            origin_ns,
+            environment,
+            recorder,
+            cluster,
+            network,
+            field: Arc::new(field),
+            observer,
+            router,
+            dialled,
+            target,
+            profile,
+            lookout,
+            leader,
+            nodes,
+            dropped,
+            measured: Arc::default(),
+            _reservation: reservation,
+            _held: held,
+        })
+    }
+
+    /// Whether the nodes cannot be partitioned on this machine.
+    pub(super) fn cannot_partition(&self) -> bool {
+        let is_carried =
+            self.dialled.is_some() || self.router.is_some() || self.network.has_packets;
+        !is_carried && self.target.name() != BUNDLED
+    }
+
+    /// Creates the connections of client `number`, which are subject to that client's network
+    /// faults.
+    pub(super) fn connections(&self, number: u32) -> Box<dyn whitewater_target::Client> {
+        self.connections_by(number, |_| number)
+    }
+
+    /// Like `connections`, but `client` selects whose proxy to use for each node.
+    fn connections_by(
+        &self,
+        number: u32,
+        client: impl Fn(u32) -> u32,
+    ) -> Box<dyn whitewater_target::Client> {
+        let wired = self.router.as_ref().and_then(|router| {
+            self.target.wired_client(router.caller(number), self.leader.clone())
+        });
+        wired.unwrap_or_else(|| {
+            let reach = |node: &u32| {
+                Some((*node, self.network.address(Endpoint::Client(client(*node)), *node)?))
+            };
+            let reached = self.nodes.iter().filter_map(reach).collect();
+            self.target.client(reached, self.leader.clone())
+        })
+    }
+
+    pub(super) fn crew(&self, plan: &Plan) -> ClientPool {
+        let clients = plan.workload.clients;
+        // With stdin/stdout nodes, every caller needs its own client name and only regular clients
+        // have one, so there are no watchers.
+        let watchers = if self.router.is_some() { 0 } else { plan.workload.scrutiny.watchers };
+        let workers = (0..clients + watchers).map(|number| Worker {
+            client: Client::new(ClientSetup::from_plan(plan, number)),
+            connections: match number < clients {
+                true => self.connections(number),
+                false => self.connections_by(number, |node| Routing::watcher_host(node, clients)),
+            },
+            recorder: self.recorder.clone(),
+        });
+        ClientPool::new(workers.collect(), SharedWorkload::new(&plan.workload, plan.nodes))
+    }
+}
+
+/// The source of node status: the message listener if there is one, and otherwise the target's
+/// probe.
+fn probe(
+    target: &dyn Target,
+    cluster: &Cluster,
+    router: Option<&Router>,
+) -> Option<Arc<dyn Probe>> {
+    match router.and_then(Router::listener) {
+        Some(listener) => Some(listener.clone()),
+        None => target.probe(&cluster.setups()),
+    }
+}
+
+/// Creates the network for the selected tier. Also returns the message router and the nodes'
+/// network namespaces, if any, and a description of the tier.
+async fn create_network(
+    order: &RunConfig,
+    tier: Option<SelectedTier>,
+    reservation: &Reservation,
+    nodes: &[u32],
+) -> anyhow::Result<(Arc<Network>, Option<Arc<Router>>, BTreeMap<u32, File>, String)> {
+    let (plan, clients) = (&order.plan, order.plan.workload.clients);
+    let (rng, block) = (SeededRng::new(plan.seed, PROXY_PURPOSE), reservation.block);
+    let mut networks = BTreeMap::new();
+    let Some((tier, description)) = tier else {
+        let description = tier::router(order.arguments.tier)?.to_owned();
+        let network = Arc::new(Network::for_messages(plan.nodes, clients));
+        let listener = order.target.listener();
+        let router = Some(Arc::new(Router::new(network.clone(), plan.nodes, rng, listener)));
+        return Ok((network, router, networks, description));
+    };
+    let addresses = addresses(reservation, nodes);
+    let network = if tier == Tier::Namespaces {
+        let own = nodes.iter().map(|node| block.node(*node));
+        let hosts: Vec<_> = [block.proxies()].into_iter().chain(own).collect();
+        let wired = create_networks(&hosts).context("create network namespaces for the nodes")?;
+        networks = nodes.iter().copied().zip(wired.networks.into_iter().skip(1)).collect();
+        Network::for_packets(addresses, clients, wired.wires, rng)
+            .context("start forwarding packets between the nodes")?
+    } else {
+        let opened = Network::open(block.proxies(), &addresses, clients, rng).await;
+        opened.context("open the proxies")?
+    };
+    Ok((Arc::new(network), None, networks, description))
+}
+
+fn addresses(reservation: &Reservation, nodes: &[u32]) -> BTreeMap<u32, Vec<SocketAddr>> {
+    let all = |node: u32| {
+        let ports = reservation.ports(node).into_iter();
+        ports.map(|port| SocketAddr::new(reservation.block.node(node), port)).collect()
+    };
+    nodes.iter().map(|node| (*node, all(*node))).collect()
+}
+
+/// The peer addresses to give to a node: the real ones, or those of its proxies if connections are
+/// not redirected.
+fn peers(
+    number: u32,
+    addresses: &BTreeMap<u32, SocketAddr>,
+    proxies: Option<&Network>,
+) -> BTreeMap<u32, SocketAddr> {
+    let others = addresses.iter().filter(|(peer, _)| **peer != number);
+    let reachable = others.filter_map(|(peer, address)| match proxies {
+        Some(network) => Some((*peer, network.address(Endpoint::Node(number), *peer)?)),
+        None => Some((*peer, *address)),
+    });
+    reachable.collect()
+}
+
+fn node_setup(
+    number: u32,
+    folder: &RunFolder,
+    places: &Arc<BTreeMap<u32, NodeAddress>>,
+    is_instrumented: bool,
+) -> NodeSetup {
+    let name = node_name(number);
+    let data_dir = folder.join(data(&name));
+    let trace = match is_instrumented {
+        true => trace(&name).path(&folder.path),
+        false => trace_link(&folder.path, number),
+    };
+    let first = NodeSetup::first(number, &folder.id, places, data_dir, folder.join(log(&name)));
+    NodeSetup { trace: Some(trace), ..first }
+}
+
+fn reserve(order: &RunConfig, profile: &Profile) -> Result<Reservation, SetupError> {
+    let ports = profile.ports_from(order.arguments.port);
+    if order.arguments.tier == Tier::Namespaces {
+        ports.check_derived(1).map_err(SetupError::Usage)?;
+        return Ok(Reservation::alone(ports));
+    }
+    let start = std::process::id().wrapping_mul(7);
+    Reservation::take(order.arguments.address_block, start, ports, order.plan.nodes)
+}
+
+/// Each proxied connection needs two file descriptors. A failure to raise the limit is ignored.
+fn raise_file_limit() {
+    if let Ok((_, hard)) = getrlimit(Resource::RLIMIT_NOFILE) {
+        let _ = setrlimit(Resource::RLIMIT_NOFILE, hard, hard);
+    }
+}

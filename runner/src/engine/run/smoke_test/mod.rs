@@ -1,0 +1,156 @@
+//! The smoke test behind `whitewater try`: starts a cluster once and tests each part of its target
+//! file.
+//!
+//! This file has the sequence of tests. The tests themselves are in `operations`, `status`,
+//! `faults`, `network`, `events` and `processes`. The sequence stops after the first group with a failure,
+//! because later tests would only wait for their timeouts.
+
+use tokio::time::Instant;
+use whitewater_target::Client;
+
+use super::RunConfig;
+use super::live::{bring_up, early_end, tear_down};
+use super::setup::RunContext;
+use crate::engine::cluster;
+use crate::engine::phases::PhaseLog;
+use processes::{report_panics, report_shutdown, unexpected_exit};
+pub(crate) use results::TestResults;
+use waiting::Wait;
+
+mod events;
+mod faults;
+mod network;
+mod operations;
+mod processes;
+mod requests;
+mod responses;
+mod results;
+mod status;
+mod waiting;
+
+/// Smoke-tests the target without executing the plan, and adds to `results`. Returns them and, if
+/// the cluster failed to start, the reason.
+pub(crate) async fn smoke_test(
+    order: &mut RunConfig,
+    results: TestResults,
+) -> anyhow::Result<(TestResults, Option<String>)> {
+    let stage = RunContext::create(order).await?;
+    let mut test = SmokeTest::new(&stage, results);
+    test.report_commands();
+    let tried = test.run().await;
+    let mut facts = test.facts;
+    let processes = stage.cluster.numbers().filter_map(|node| stage.cluster.child(node));
+    let pids: Vec<u32> = processes.map(|child| child.pid()).collect();
+    let mut log = PhaseLog::default();
+    let wait = Wait::new("the nodes to stop".to_owned(), stage.profile.manner.stop_within);
+    let complaints = wait.during(tear_down(&stage, &mut log)).await;
+    if tried.is_ok() {
+        report_shutdown(&mut facts, &log.notes, &pids);
+        report_panics(&mut facts, &complaints);
+    }
+    Ok((facts, tried.err()))
+}
+
+struct SmokeTest<'a> {
+    stage: &'a RunContext,
+    nodes: Vec<u32>,
+    client: Box<dyn Client>,
+    /// The client's session ID and last sequence number.
+    session: Option<(u64, u64)>,
+    keys: u32,
+    /// The node that alone stores all data, if no write succeeds without it.
+    keeper: Option<u32>,
+    /// Whether any write has been acknowledged.
+    has_written: bool,
+    facts: TestResults,
+}
+
+impl<'a> SmokeTest<'a> {
+    fn new(stage: &'a RunContext, facts: TestResults) -> Self {
+        let nodes: Vec<u32> = stage.cluster.numbers().collect();
+        let client = stage.connections(0);
+        Self {
+            stage,
+            nodes,
+            client,
+            session: None,
+            keys: 0,
+            keeper: None,
+            has_written: false,
+            facts,
+        }
+    }
+
+    fn report_commands(&mut self) {
+        for (node, setup) in self.stage.cluster.setups() {
+            let command = cluster::command_line(&self.stage.target.launch(&setup));
+            self.facts.good(format!("command of n{node}"), command);
+        }
+    }
+
+    /// Starts the cluster and runs the tests. Fails if the cluster does not start.
+    async fn run(&mut self) -> Result<(), String> {
+        let stage = self.stage;
+        tokio::select! {
+            started = self.start() => started?,
+            exit = early_end(&stage.cluster) => return Err(exit),
+        }
+        if !self.has_written {
+            return Ok(());
+        }
+        let exit = tokio::select! {
+            tried = self.tests() => return tried,
+            exit = unexpected_exit(&stage.folder.path) => exit,
+        };
+        let advice = "command: if the log line names a setting or a path, fix it; otherwise this is \
+                      a bug in the server";
+        self.facts.wrong("the nodes stay up", exit, advice);
+        // A paused node would not react to the stop signal.
+        self.nodes.iter().for_each(|node| drop(stage.cluster.resume(*node)));
+        Ok(())
+    }
+
+    /// Starts the nodes and waits for a first acknowledged write.
+    async fn start(&mut self) -> Result<(), String> {
+        let (stage, start) = (self.stage, Instant::now());
+        let within = stage.profile.manner.ready_within;
+        match Wait::new("the nodes to start".to_owned(), within).during(bring_up(stage)).await {
+            Ok(()) => self.first_write(start).await,
+            // After a timeout, describe the node that is not ready.
+            Err(reason) if start.elapsed() >= within => {
+                return Err(stage.cluster.explain_not_ready().await.unwrap_or(reason));
+            }
+            Err(reason) => return Err(reason),
+        }
+        Ok(())
+    }
+
+    async fn tests(&mut self) -> Result<(), String> {
+        self.through_each_node().await;
+        if !self.may_go_on("reads and writes must work first") {
+            return Ok(());
+        }
+        self.absent_key().await;
+        self.cas().await;
+        self.report_status().await;
+        self.report_states().await;
+        if !self.may_go_on("they need a target file that works without faults") {
+            return Ok(());
+        }
+        self.faults().await?;
+        if self.may_go_on("the cluster may no longer be healthy") {
+            self.report_network();
+        }
+        self.report_events();
+        Ok(())
+    }
+
+    /// Whether all tests so far have passed. If not, reports that the rest is skipped, and why.
+    fn may_go_on(&mut self, why: &str) -> bool {
+        if !self.facts.passed() {
+            let advice = "fix the problems above, then run `whitewater try` again";
+            self.facts.limited("remaining tests", format!("skipped, because {why}"), advice);
+        }
+        self.facts.passed()
+    }
+}

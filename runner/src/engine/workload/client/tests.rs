@@ -1,0 +1,376 @@
+//! Golden scripts for a single client: the requests it sends, its waits and the events it records.
+//!
+//! A script starts with `client NUMBER`, in a three-node cluster by default. Each command prints
+//! the recorded events and the client's next step. Set `UPDATE_GOLDENFILES=1` to regenerate the
+//! expected output for review.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::error::Error;
+use std::time::Duration;
+
+use super::*;
+use crate::engine::plan::WorkloadPlan;
+use crate::engine::workload::Probing;
+use crate::engine::workload::catalogue::bytes;
+
+/// The script commands. Times are in milliseconds.
+#[derive(Debug, goldenscript::Command)]
+enum Line {
+    /// Creates a new client.
+    Client {
+        number: u32,
+        #[arg(key)]
+        nodes: Option<u32>,
+        #[arg(key)]
+        pause: Option<u64>,
+        #[arg(key)]
+        doze: Option<u64>,
+        #[arg(key)]
+        reads_back: Option<u32>,
+        #[arg(key)]
+        trusting: Option<u32>,
+        #[arg(key)]
+        repeats: Option<u32>,
+        #[arg(key)]
+        sessionless: Option<u32>,
+    },
+    /// A node acknowledged another client's write to the second key.
+    Acknowledged(u32),
+    /// Starts the generated workload.
+    Load,
+    /// Stops all work.
+    Stop,
+    /// Adds a read to the final operations.
+    Read(String),
+    /// Adds a write to the final operations.
+    Write { key: String, value: u64 },
+    /// Adds a CAS to the final operations.
+    Cas { key: String, from: u64, to: u64 },
+    /// Adds a set insertion, emulated with a CAS loop, to the final operations.
+    Add { key: String, element: u64 },
+    /// Prints the number of final operations that failed.
+    Unanswered,
+    /// Advances the clock.
+    Pass(u64),
+    /// Ends the current wait.
+    Wake,
+    /// Response: a session was opened.
+    Opened(u64),
+    /// Response: the write succeeded.
+    Written,
+    /// Response: the value that was read.
+    Value(#[arg(optional)] String),
+    /// Response: the CAS found this value instead.
+    Mismatch(String),
+    /// Response: the CAS found another value, without saying which.
+    Another,
+    /// Response: another node is the leader.
+    Redirect(u32),
+    /// Response: there is no leader.
+    Later,
+    /// The connection is refused.
+    Refused,
+    /// The connection is reset.
+    Reset,
+    /// The request times out.
+    Silent,
+    /// Response: the session is unknown.
+    Lost,
+    /// Response: the request is invalid.
+    Wrong,
+}
+
+/// Runs one script.
+struct Script {
+    client: Client,
+    shared: SharedWorkload,
+    now_ns: u64,
+    /// The client's current step.
+    step: Step,
+}
+
+impl HistoryWriter for Vec<Event> {
+    fn event(&mut self, event: Event) -> u64 {
+        self.push(event);
+        0
+    }
+}
+
+impl goldenscript::Runner for Script {
+    type Command = Line;
+
+    fn run(
+        &mut self,
+        line: &Line,
+        _context: &goldenscript::Context,
+    ) -> Result<String, Box<dyn Error>> {
+        let input = match line {
+            Line::Wake => {
+                let Step::Wait { until_ns } = self.step else { return Ok(self.step(Input::Woken)) };
+                self.now_ns = self.now_ns.max(until_ns);
+                Input::Woken
+            }
+            Line::Opened(id) => self.answer(Answered::Opened(*id)),
+            Line::Written => self.answer(Answered::Written),
+            Line::Value(value) if value.is_empty() => self.answer(Answered::Value(None)),
+            Line::Value(value) => self.answer(Answered::Value(Some(value.clone().into()))),
+            Line::Mismatch(value) => self.answer(Answered::Mismatch(Some(value.clone().into()))),
+            Line::Redirect(node) => {
+                no(Next::Leader { node: *node, address: String::new() }, "not leader")
+            }
+            Line::Another => no(Next::Reread, "it holds another value"),
+            Line::Later => no(Next::Later, "no leader"),
+            Line::Refused => no(Next::Elsewhere, "connection refused"),
+            Line::Lost => no(Next::NewSession, "unknown session"),
+            Line::Wrong => no(Next::GiveUp, "invalid"),
+            Line::Reset => Input::Response(Err(ClientError::unreachable(true, "connection reset"))),
+            Line::Silent => {
+                let Step::Send { deadline_ns, .. } = self.step else {
+                    return Err("no request is pending")?;
+                };
+                let patience = Duration::from_nanos(deadline_ns - self.now_ns);
+                self.now_ns = deadline_ns;
+                Input::Response(Err(ClientError::silence(true, patience)))
+            }
+            other => return Ok(self.arrange(other)),
+        };
+        Ok(self.step(input))
+    }
+}
+
+fn no(next: Next, reason: &str) -> Input {
+    Input::Response(Err(ClientError { is_indefinite: false, next, reason: reason.into() }))
+}
+
+impl Script {
+    fn new() -> Self {
+        let scrutiny = Probing { reads_back_once_in: 1, ..Probing::default() };
+        let plan = WorkloadPlan { keys: 2, rate: 0, scrutiny, ..WorkloadPlan::for_tests() };
+        let shared = SharedWorkload::new(&plan, 3);
+        Self { client: client(0, 3), shared, now_ns: 0, step: Step::Idle }
+    }
+
+    /// Handles the commands that are not inputs to the client.
+    fn arrange(&mut self, line: &Line) -> String {
+        match line {
+            Line::Client {
+                number,
+                nodes,
+                pause,
+                doze,
+                reads_back,
+                trusting,
+                repeats,
+                sessionless,
+            } => {
+                let nodes = nodes.unwrap_or(3);
+                let for_ns = doze.unwrap_or_default() * MILLISECOND;
+                self.client = Client::new(ClientSetup {
+                    pause_ns: pause.unwrap_or_default() * MILLISECOND,
+                    idle: doze.map(|_| IdlePeriod { in_a_million: 1_000_000, for_ns }),
+                    probing: Probing {
+                        reads_back_once_in: reads_back.unwrap_or_default(),
+                        trusting: trusting.unwrap_or_default(),
+                        repeats_once_in: repeats.unwrap_or_default(),
+                        sessionless: sessionless.unwrap_or_default(),
+                        ..Probing::default()
+                    },
+                    ..setup(*number, nodes)
+                });
+                return self.step(Input::Woken);
+            }
+            Line::Acknowledged(node) => {
+                let (key, action, way) = ("k2".into(), Action::Read, Method::Native);
+                let operation = Operation { key, slot: 1, action, method: way, node: None };
+                self.shared.generator.acknowledged(&operation, *node);
+            }
+            Line::Load => self.shared.work = Work::Load,
+            Line::Stop => self.shared.work = Work::Nothing,
+            Line::Read(key) => self.list(key, Action::Read),
+            Line::Write { key, value } => self.change(key, Change::Put(bytes(*value))),
+            Line::Cas { key, from, to } => {
+                self.change(key, Change::Cas { expected: Some(bytes(*from)), new: bytes(*to) });
+            }
+            Line::Add { key, element } => self.change(key, Change::Add(bytes(*element))),
+            Line::Unanswered => return self.shared.unanswered.to_string(),
+            Line::Pass(time) => self.now_ns += time * MILLISECOND,
+            other => unreachable!("{other:?} is an input"),
+        }
+        String::new()
+    }
+
+    fn change(&mut self, key: &str, change: Change) {
+        self.list(key, Action::Change(change));
+    }
+
+    fn list(&mut self, key: &str, action: Action) {
+        let is_loop = matches!(action, Action::Change(Change::Add(_)));
+        let way = if is_loop { Method::ByCas } else { Method::Native };
+        let task = Task {
+            operation: Operation { key: key.into(), slot: 0, action, method: way, node: None },
+            tried: 0,
+        };
+        match &mut self.shared.work {
+            Work::List(list) => list.push_back(task),
+            work => *work = Work::List(VecDeque::from([task])),
+        }
+    }
+
+    /// A response from the requested node, in term 7.
+    fn answer(&self, result: Answered) -> Input {
+        let Step::Send { node, .. } = self.step else { panic!("no request is pending") };
+        Input::Response(Ok(Answer { result, node, term: Some(7) }))
+    }
+
+    fn step(&mut self, input: Input) -> String {
+        let mut history = Vec::new();
+        self.step = self.client.step(self.now_ns, input, &mut self.shared, &mut history);
+        let lines = history.iter().map(recorded).chain([self.next()]);
+        lines.collect::<Vec<_>>().join("\n")
+    }
+
+    fn next(&self) -> String {
+        let now = self.now_ns / MILLISECOND;
+        match &self.step {
+            Step::Idle => format!("{now}: rest"),
+            Step::Wait { until_ns } => format!("{now}: wait until {}", until_ns / MILLISECOND),
+            Step::Send { node, request, deadline_ns } => {
+                let request = match request {
+                    Request::OpenSession => "a session".into(),
+                    Request::Get { key, leader_only: true } => format!("{key}, as a leader"),
+                    Request::Get { key, .. } => key.clone(),
+                    Request::Write { key, change, command } => {
+                        format!("{change:?} of {key} as {command:?}")
+                    }
+                };
+                format!("{now}: ask n{node} for {request} until {}", deadline_ns / MILLISECOND)
+            }
+        }
+    }
+}
+
+fn recorded(event: &Event) -> String {
+    let Event { process: Process::Client(process), kind, f, key, value, .. } = event else {
+        panic!("{event:?} is not a client event")
+    };
+    let mut line = format!("  {process} {kind:?} {f} {} {value}", key.as_deref().unwrap_or("-"));
+    let mut add = |name: &str, text: Option<String>| {
+        line.extend(text.map(|text| format!(" {name} {text}")));
+    };
+    add("at", event.node.clone());
+    add("term", event.term.map(|term| term.to_string()));
+    add("as", event.command.map(|command| format!("{command:?}")));
+    add("saw", event.saw.as_ref().map(|saw| saw.is.to_string()));
+    add("error:", event.error.clone());
+    line
+}
+
+fn setup(number: u32, nodes: u32) -> ClientSetup {
+    ClientSetup {
+        number,
+        clients: 10,
+        nodes,
+        seed: 1,
+        deadline_ns: 1_000 * MILLISECOND,
+        pause_ns: 0,
+        probing: Probing::default(),
+        idle: None,
+    }
+}
+
+fn client(number: u32, nodes: u32) -> Client {
+    Client::new(setup(number, nodes))
+}
+
+#[test]
+fn pinned_clients_cover_every_node() {
+    let homes: BTreeSet<u32> = (0..10)
+        .filter_map(|client| match Routing::for_client(client, 5) {
+            Routing::Pinned(home) => Some(home),
+            Routing::Roaming => None,
+        })
+        .collect();
+    assert_eq!(homes, (1..=5).collect());
+}
+
+/// Defines one test per script, and the list used to check that none is missing.
+macro_rules! scripts {
+    ($($name:ident)*) => {
+        const LISTED: &[&str] = &[$(stringify!($name)),*];
+        $(
+            #[test]
+            fn $name() {
+                let path = std::path::Path::new(FOLDER).join(stringify!($name));
+                goldenscript::run(&mut Script::new(), path).unwrap();
+            }
+        )*
+    };
+}
+
+const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/engine/workload/client/scripts");
+
+#[test]
+fn every_script_in_the_folder_is_run() {
+    let names = std::fs::read_dir(FOLDER).unwrap().map(|file| file.unwrap().file_name());
+    let mut names: Vec<String> = names.map(|name| name.into_string().unwrap()).collect();
+    names.sort();
+    assert_eq!(names, LISTED, "the list is in alphabetical order");
+}
+
+scripts! {
+    a_cas_loop_is_one_operation_decided_by_its_last_cas
+    a_client_keeps_its_rate_and_does_not_make_up_for_a_long_wait
+    a_failed_session_is_not_retried_immediately
+    a_final_operation_is_tried_three_times
+    a_final_write_is_never_sent_without_a_session
+    a_pinned_client_only_reads_and_waits_for_its_node
+    a_pinned_client_returns_to_its_node
+    a_refused_write_fails_with_its_reason
+    a_rejected_cas_records_the_value_it_saw
+    a_roaming_client_stays_with_the_leader
+    a_sessionless_client_opens_none_and_sends_nothing_twice
+    a_trusting_client_does_not_retry_after_an_error
+    a_watcher_reads_from_the_current_and_previous_leader
+    a_write_follows_a_redirect_with_the_same_command
+    a_write_is_read_back_from_the_previous_leader
+    an_acknowledged_write_is_resent_and_recorded_once
+    an_idle_client_outlasts_its_session
+    an_unanswered_read_fails_and_keeps_the_process
+    an_unanswered_write_is_unknown_and_retires_process_and_session
+    an_unknown_write_is_not_resent_without_sessions
+    an_unknown_write_stays_unknown_after_definite_refusals
+}
+
+#[test]
+fn a_cas_loop_retries_until_there_is_no_conflict() {
+    let add = Action::Change(Change::Add("7".into()));
+    let cas = |expected: Option<&str>, new: &str| {
+        let expected = expected.map(|it| Bytes::from(it.to_owned()));
+        Ok(Some(Change::Cas { expected, new: new.to_owned().into() }))
+    };
+    let course = OperationProgress::new(&add, Method::ByCas);
+    assert_eq!(course.change(&add), Ok(None));
+    let course = course.after(&Answered::Value(Some("3;".into()))).unwrap();
+    assert_eq!(course.change(&add), cas(Some("3;"), "3;7;"));
+    let course = course.after(&Answered::Mismatch(Some("3;5;".into()))).unwrap();
+    assert_eq!(course.change(&add), cas(Some("3;5;"), "3;5;7;"));
+    assert_eq!(course.after(&Answered::Written), None);
+    let lost = course.after(&Answered::Mismatch(None)).unwrap();
+    assert_eq!(lost.change(&add), cas(None, "7;"));
+}
+
+#[test]
+fn the_first_update_of_a_key_is_a_plain_write() {
+    let first = |change| {
+        let action = Action::Change(change);
+        OperationProgress::new(&action, Method::FirstWrite).change(&action)
+    };
+    assert_eq!(first(Change::Append("4;".into())), Ok(Some(Change::Put("4;".into()))));
+    assert_eq!(first(Change::Increment("1".into())), Ok(Some(Change::Put("1".into()))));
+}
+
+#[test]
+fn a_non_numeric_value_is_not_incremented() {
+    let count = Action::Change(Change::Increment("1".into()));
+    assert!(OperationProgress::Swapping(Some("x".into())).change(&count).is_err());
+}

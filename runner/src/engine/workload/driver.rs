@@ -1,0 +1,90 @@
+//! Drives clients against a real cluster: sends their requests, sleeps, and passes back the
+//! results.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+use whitewater_processes::monotonic_ns;
+
+use super::{Client, Input, SharedWorkload, Step};
+use crate::engine::record::Recorder;
+
+/// A client with its connections and recorder.
+pub(crate) struct Worker {
+    pub(crate) client: Client,
+    pub(crate) connections: Box<dyn whitewater_target::Client>,
+    pub(crate) recorder: Recorder,
+}
+
+/// The clients of a run and their shared state. Dropping this aborts the busy ones.
+pub(crate) struct ClientPool {
+    shared: Arc<Mutex<SharedWorkload>>,
+    idle: Vec<Worker>,
+    busy: JoinSet<Worker>,
+}
+
+impl ClientPool {
+    pub(crate) fn new(workers: Vec<Worker>, shared: SharedWorkload) -> Self {
+        Self { shared: Arc::new(Mutex::new(shared)), idle: workers, busy: JoinSet::new() }
+    }
+
+    /// Gives `decide` exclusive access to the shared state, for example to set the next work.
+    pub(crate) fn with_shared<R>(&self, decide: impl FnOnce(&mut SharedWorkload) -> R) -> R {
+        decide(&mut locked(&self.shared))
+    }
+
+    /// Whether all clients have run out of work.
+    pub(crate) fn is_idle(&mut self) -> bool {
+        while let Some(worker) = self.busy.try_join_next() {
+            // A client that panicked is reported by the panic hook and is not used again.
+            self.idle.extend(worker.ok());
+        }
+        self.busy.is_empty()
+    }
+
+    /// Starts all idle clients on the current work. `each_ns` sets a new operation timeout.
+    pub(crate) fn work(&mut self, each_ns: Option<u64>) {
+        for mut worker in self.idle.drain(..) {
+            each_ns.into_iter().for_each(|each_ns| worker.client.setup.deadline_ns = each_ns);
+            self.busy.spawn(drive(worker, self.shared.clone()));
+        }
+    }
+
+    pub(crate) async fn abort(&mut self) {
+        self.is_idle();
+        self.busy.shutdown().await;
+    }
+}
+
+fn locked(shared: &Mutex<SharedWorkload>) -> MutexGuard<'_, SharedWorkload> {
+    shared.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Drives a client until it runs out of work.
+async fn drive(mut worker: Worker, shared: Arc<Mutex<SharedWorkload>>) -> Worker {
+    let mut input = Input::Woken;
+    loop {
+        let Worker { client, recorder, .. } = &mut worker;
+        let step = client.step(monotonic_ns(), input, &mut locked(&shared), recorder);
+        input = match step {
+            Step::Idle => return worker,
+            Step::Wait { until_ns } => {
+                match time_until(until_ns) {
+                    Duration::ZERO => tokio::task::yield_now().await,
+                    time => sleep(time).await,
+                }
+                Input::Woken
+            }
+            Step::Send { node, request, deadline_ns } => {
+                let ask = worker.connections.ask(node, request, time_until(deadline_ns));
+                Input::Response(ask.await)
+            }
+        };
+    }
+}
+
+fn time_until(at_ns: u64) -> Duration {
+    Duration::from_nanos(at_ns.saturating_sub(monotonic_ns()))
+}

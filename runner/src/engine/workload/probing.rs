@@ -1,0 +1,66 @@
+//! Extra client behaviours that expose wrong responses. A stale read is only found by reading the
+//! right key from the right node at the right time.
+
+use serde::{Deserialize, Serialize};
+
+use crate::engine::rng::SeededRng;
+
+/// The RNG stream for these settings.
+const PURPOSE: u64 = 3;
+
+/// Client behaviours in addition to the plain load. The default disables all of them, as in older
+/// plans.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Probing {
+    /// The number of hot keys, which get half of all operations. 0 means a uniform distribution.
+    pub(crate) hot_keys: u32,
+    /// The number of extra readers that query the node that last acknowledged a write, and its
+    /// predecessor.
+    pub(crate) watchers: u32,
+    /// One acknowledged write in this many is immediately read back from another node, and
+    /// read-only clients prefer the most recently written key. 0 disables both.
+    pub(crate) reads_back_once_in: u32,
+    /// The number of clients that wait for a response and do not retry after a definite error. The
+    /// history then states that the write never took effect.
+    pub(crate) trusting: u32,
+    /// One acknowledged write in this many is resent later with the same session and sequence
+    /// number. 0 disables this.
+    pub(crate) repeats_once_in: u32,
+    /// The number of clients without a session. The server's deduplication cannot hide it if their
+    /// writes are applied twice.
+    pub(crate) sessionless: u32,
+    /// One in this many reads of a read-only client goes to a retired key, in turn. A lost write then
+    /// shows before a snapshot or another leader repairs it. 0 disables this.
+    pub(crate) audits_once_in: u32,
+    /// Clients without a session abandon a write that takes far longer than usual, so that some of
+    /// them reach a new leader at once.
+    pub(crate) impatient: bool,
+    /// Every second register that is not hot is only changed by compare-and-set once it has a value.
+    /// A replica that misses one change then fails all later ones, and so stays different. A plain
+    /// write would repair it before anyone looks.
+    pub(crate) cas_chains: bool,
+}
+
+impl Probing {
+    /// Generates the settings from a seed. A run with few clients also gets few watchers.
+    pub(crate) fn from_seed(seed: u64, clients: u32) -> Self {
+        let mut rng = SeededRng::new(seed, PURPOSE);
+        let mut between = |from, to| u32::try_from(rng.between(from, to)).unwrap_or(u32::MAX);
+        Self {
+            hot_keys: between(1, 4),
+            watchers: between(3, 5).min(clients / 2),
+            reads_back_once_in: between(4, 12),
+            trusting: between(1, 2),
+            repeats_once_in: between(10, 50),
+            sessionless: between(0, 1),
+            audits_once_in: 6,
+            impatient: false,
+            cas_chains: true,
+        }
+    }
+
+    pub(crate) fn is_none(&self) -> bool {
+        *self == Self::default()
+    }
+}
