@@ -444,6 +444,18 @@ pub struct Slot {
     pub reason: String,
 }
 
+impl Slot {
+    /// Names the position between two labels.
+    pub(crate) fn place_between(before: Option<String>, after: Option<String>) -> String {
+        match (before, after) {
+            (None, None) => "alone".to_owned(),
+            (None, Some(after)) => format!("before {after}"),
+            (Some(before), None) => format!("after {before}"),
+            (Some(before), Some(after)) => format!("between {before} and {after}"),
+        }
+    }
+}
+
 /// A real-time ordering between two operations that the proof relies on.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Gap {

@@ -46,6 +46,7 @@
 //! - [`history`] reads histories, and [`run_folder`] defines the files of a run.
 //! - [`raft_event`] defines the Raft events that nodes provide, and parses them.
 //! - [`linear`] decides linearizability and explains violations. [`object`] has the data types.
+//! - [`custom`] checks a run against a model and checks that a user defines.
 //! - [`analysis`] has the results, and [`verdict`] defines how verdicts combine.
 //! - [`generate`] creates histories for tests and benchmarks.
 
@@ -53,6 +54,7 @@ pub mod analysis;
 pub mod certainty;
 pub mod comparison;
 pub mod conformance;
+pub mod custom;
 mod error;
 pub mod event;
 pub mod fact;

@@ -22,11 +22,11 @@ use crate::verdict::Verdict;
 
 /// The step limit of each search in the quick pass. Almost all keys need fewer steps, and hard keys
 /// must not delay the others.
-const QUICK_PASS_STEPS: u64 = 100_000;
+pub(crate) const QUICK_PASS_STEPS: u64 = 100_000;
 
 /// How many violations are shrunk and explained. One is enough to act on, and a few show whether
 /// they are all of the same kind.
-const EXPLAINED_MAX: usize = 5;
+pub(crate) const EXPLAINED_MAX: usize = 5;
 
 /// The anomaly name for violations that there was no time to explain.
 pub(crate) const UNEXPLAINED: &str = "unexplained";
@@ -37,7 +37,7 @@ const KINDS_TIME: Duration = Duration::from_secs(2);
 
 /// The time limit for all explanations together, once the verdict is known. A witness from a direct
 /// algorithm takes microseconds, but shrinking one from a search takes hundreds of checks.
-const EXPLAIN_TIME: Duration = Duration::from_secs(8);
+pub(crate) const EXPLAIN_TIME: Duration = Duration::from_secs(8);
 
 /// The time limit for the whole check, including explanations, as a multiple of the budget.
 const BEYOND_BUDGET: f64 = 1.06;
@@ -52,7 +52,7 @@ const PROGRAM_BYTES: u64 = 16 << 20;
 ///
 /// The program takes at most a quarter. A quarter of the rest is left for the allocator, which
 /// keeps freed tables for a few tenths of a second.
-fn search_memory(memory_bytes: u64) -> u64 {
+pub(crate) fn search_memory(memory_bytes: u64) -> u64 {
     (memory_bytes - PROGRAM_BYTES.min(memory_bytes / 4)) / 4 * 3
 }
 

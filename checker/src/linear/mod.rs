@@ -24,7 +24,7 @@ use crate::history::NEVER;
 use crate::model::Model;
 use crate::options::Options;
 use crate::verdict::Verdict;
-pub(crate) use check::{Linearizability, UNEXPLAINED, check};
+pub(crate) use check::{EXPLAIN_TIME, EXPLAINED_MAX, Linearizability, QUICK_PASS_STEPS, UNEXPLAINED, check, search_memory};
 pub(crate) use context::{Effect, Traces};
 use machine::{Interned, Problem};
 use search::{Budget, search};
@@ -72,18 +72,7 @@ pub fn check_calls<M: Model>(
     calls: &[Interval<M::Operation>],
     options: &Options,
 ) -> CallsResult {
-    // Intervals are closed, so at equal times invocations sort before returns.
-    let mut points: Vec<(u64, bool, usize)> = Vec::with_capacity(2 * calls.len());
-    for (number, call) in calls.iter().enumerate() {
-        points.push((call.invoked, false, number));
-        points.extend(call.returned.map(|returned| (returned.max(call.invoked), true, number)));
-    }
-    points.sort_unstable();
-    let mut positions = vec![(0, NEVER); calls.len()];
-    for (place, &(_, is_return, number)) in points.iter().enumerate() {
-        let position = place as u32 + 1;
-        if is_return { positions[number].1 = position } else { positions[number].0 = position }
-    }
+    let positions = positions(calls.iter().map(|call| (call.invoked, call.returned)));
     let mut order: Vec<usize> = (0..calls.len()).collect();
     order.sort_unstable_by_key(|&number| positions[number].0);
     let numbered = order.iter().map(|&number| {
@@ -98,6 +87,23 @@ pub fn check_calls<M: Model>(
         failed: found.failed.map(|call| problem.operations[call as usize] as usize),
         configurations: found.steps,
     }
+}
+
+/// Numbers the ends of time spans from 1, in time order. Spans are closed, so at equal times
+/// invocations come before returns. A span without an end gets [`NEVER`].
+pub(crate) fn positions(spans: impl ExactSizeIterator<Item = (u64, Option<u64>)>) -> Vec<(u32, u32)> {
+    let mut positions = vec![(0, NEVER); spans.len()];
+    let mut points: Vec<(u64, bool, usize)> = Vec::with_capacity(2 * spans.len());
+    for (number, (invoked, returned)) in spans.enumerate() {
+        points.push((invoked, false, number));
+        points.extend(returned.map(|returned| (returned.max(invoked), true, number)));
+    }
+    points.sort_unstable();
+    for (place, &(_, is_return, number)) in points.iter().enumerate() {
+        let position = place as u32 + 1;
+        if is_return { positions[number].1 = position } else { positions[number].0 = position }
+    }
+    positions
 }
 
 /// The former name of [`CallsResult`].

@@ -75,6 +75,8 @@ pub const WITNESS: Stream<Event> = Stream::named("witness/history.jsonl");
 pub const PLAN: &str = "plan.json";
 /// The [`crate::raft_event::EventSources`] that the target declared.
 pub const EVENT_SOURCES: &str = "event-sources.json";
+/// The [`crate::custom::Test`] that made the run, and the results of its own model and checks.
+pub const TEST: &str = "test.json";
 /// The background faults that a simulated run derived from its seed. For information only.
 pub const BACKGROUND_FAULTS: &str = "weather.json";
 /// The [`RunRecord`]. It is written last, so a run without it did not finish.
@@ -188,8 +190,15 @@ pub fn traces(folder: &Path) -> io::Result<Vec<Stream<Record>>> {
 
 /// Reads the target's declaration of its events. Returns `None` if the run has none.
 pub(crate) fn event_sources(folder: &Path) -> Result<Option<EventSources>, CheckError> {
-    let expected = Some("expected the sources of events");
-    if_exists(read_versioned(&folder.join(EVENT_SOURCES), SCHEMA_VERSION, expected))
+    read_optional(&folder.join(EVENT_SOURCES), "expected the sources of events")
+}
+
+/// Reads a file with one JSON object of this [`SCHEMA_VERSION`]. Returns `None` if it is missing.
+pub(crate) fn read_optional<T: DeserializeOwned>(
+    path: &Path,
+    expected: &str,
+) -> Result<Option<T>, CheckError> {
+    if_exists(read_versioned(path, SCHEMA_VERSION, Some(expected)))
 }
 
 /// Reads a file with one versioned JSON object. `known` is the newest supported version, and

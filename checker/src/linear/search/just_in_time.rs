@@ -15,7 +15,7 @@
 
 use super::budget::{Halt, Meter, Search};
 use super::fingerprint::{Fingerprints, constant};
-use super::walk::{Config, Event, Walker};
+use super::walk::{Config, Event, Multisets, Walker};
 use crate::linear::machine::Machine;
 
 /// Up to this many configurations with the same state are compared pairwise.
@@ -52,6 +52,31 @@ impl<'a, M: Machine> JustInTime<'a, M> {
             visited: Fingerprints::default(),
             farthest: 0,
         }
+    }
+
+    /// Processes the next event. Returns false if no configuration is left.
+    #[inline]
+    pub(super) fn advance(&mut self, event: Event, meter: &mut Meter<'_>) -> Result<bool, Halt> {
+            meter.step()?;
+            meter.work(self.configs.len() - 1)?;
+            if let Event::Return { slot, is_seen_later, .. } = event {
+                self.farthest = self.farthest.max(self.at);
+                self.close((slot, is_seen_later), meter)?;
+                self.walker.open.forward(&self.walker.machine, event);
+            } else {
+                self.walker.pass(&mut self.configs, event);
+            }
+            self.at += 1;
+        Ok(!self.configs.is_empty() || self.go_back())
+    }
+
+    /// In breadth-first mode, all current configurations, and the multisets that they refer to.
+    pub(super) fn frontier(&self) -> (&[Config], &Multisets) {
+        (&self.configs, &self.walker.multisets)
+    }
+
+    pub(super) fn into_machine(self) -> M {
+        self.walker.machine
     }
 
     /// Processes the return of a call. If the meter interrupts this, it restarts from the beginning
@@ -169,17 +194,7 @@ impl<'a, M: Machine> JustInTime<'a, M> {
 impl<M: Machine> Search for JustInTime<'_, M> {
     fn run(&mut self, meter: &mut Meter<'_>) -> Result<bool, Halt> {
         while let Some(&event) = self.events.get(self.at) {
-            meter.step()?;
-            meter.work(self.configs.len() - 1)?;
-            if let Event::Return { slot, is_seen_later, .. } = event {
-                self.farthest = self.farthest.max(self.at);
-                self.close((slot, is_seen_later), meter)?;
-                self.walker.open.forward(&self.walker.machine, event);
-            } else {
-                self.walker.pass(&mut self.configs, event);
-            }
-            self.at += 1;
-            if self.configs.is_empty() && !self.go_back() {
+            if !self.advance(event, meter)? {
                 return Ok(false);
             }
         }

@@ -10,6 +10,7 @@
 //!   calls, such as clients waiting for a lock.
 
 pub(super) mod budget;
+mod cuts;
 mod fingerprint;
 mod headroom;
 mod just_in_time;
@@ -22,6 +23,7 @@ use crate::history::NEVER;
 pub(crate) use budget::CountingClock;
 pub(crate) use budget::{Budget, Halt};
 use budget::{Meter, Search};
+pub(crate) use cuts::{Cut, cuts};
 use just_in_time::JustInTime;
 use wgl::Wgl;
 

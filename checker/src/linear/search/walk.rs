@@ -172,6 +172,10 @@ impl Multisets {
         number
     }
 
+    pub(super) fn members(&self, multiset: u32) -> &[(u32, u32)] {
+        &self.all[multiset as usize]
+    }
+
     pub(super) fn count(&self, multiset: u32, operation: u32) -> u32 {
         let members = &self.all[multiset as usize];
         members
@@ -279,7 +283,7 @@ impl Open {
     }
 }
 
-fn slots(mut mask: u64) -> impl Iterator<Item = u8> {
+pub(super) fn slots(mut mask: u64) -> impl Iterator<Item = u8> {
     std::iter::from_fn(move || {
         let slot = mask.trailing_zeros() as u8;
         mask &= mask.wrapping_sub(1);

@@ -149,7 +149,7 @@ fn last_returned(history: &History, operations: &[u32]) -> u32 {
 }
 
 /// The label of the operation at this position: `A`, `B`, …, `Z`, `A1`, and so on.
-fn label(place: usize) -> String {
+pub(crate) fn label(place: usize) -> String {
     let letter = char::from(b'A' + (place % 26) as u8);
     if place < 26 { letter.to_string() } else { format!("{letter}{}", place / 26) }
 }
@@ -259,12 +259,7 @@ impl<O: Object> Replay<'_, O> {
     fn place(&self, place: usize) -> String {
         let before = place.checked_sub(1).map(|place| self.shown.label(self.order[place]));
         let after = self.order.get(place).map(|&operation| self.shown.label(operation));
-        match (before, after) {
-            (None, None) => "alone".to_owned(),
-            (None, Some(after)) => format!("before {after}"),
-            (Some(before), None) => format!("after {before}"),
-            (Some(before), Some(after)) => format!("between {before} and {after}"),
-        }
+        Slot::place_between(before, after)
     }
 
     /// Checks whether placing the blocked operation before `order[place]` breaks real-time order.

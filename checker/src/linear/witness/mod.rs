@@ -18,13 +18,14 @@ use super::search::{Budget, search};
 use crate::analysis::Finding;
 use crate::history::{History, Operation, Value};
 pub(crate) use explain::{Explanation, Wording, labelled, named};
+pub(crate) use finding::label;
 
 /// The extra time for confirming a witness after shrinking has stopped.
 const CONFIRM_TIME: Duration = Duration::from_secs(2);
 
 /// The most operations to display. A witness usually has a handful, and a much longer one is
 /// unreadable anyway.
-const SHOWN_MAX: usize = 40;
+pub(crate) const SHOWN_MAX: usize = 40;
 
 pub(crate) enum Confirmed {
     Finding(Box<Finding>),
@@ -226,7 +227,7 @@ impl<O: Object> Confirmer<'_, O> {
 
 /// Delta debugging: tries to remove smaller and smaller chunks. `reduced` receives the remainder
 /// and the chunk size, and returns the new set if the removal is acceptable.
-fn delta_debug<T: Clone>(
+pub(crate) fn delta_debug<T: Clone>(
     mut kept: Vec<T>,
     budget: &Budget,
     mut reduced: impl FnMut(Vec<T>, usize) -> Option<Vec<T>>,
