@@ -7,10 +7,11 @@ use whitewater_raft::event::Record;
 
 use crate::analysis::{Analysis, CheckResult, CheckState, Finding, OperationId};
 use crate::conformance::{self, JournalReplay, Journals};
+use crate::custom::StoredResults;
 use crate::error::CheckError;
 use crate::event::Event;
 use crate::fault::{FaultRecord, Scope, add_unrecorded};
-use crate::history::{self, History, Outcome};
+use crate::history::{self, History, OperationKind, Outcome};
 use crate::history_check::{HistoryReport, canary, check_guarantee, in_pool};
 use crate::linear::Effect;
 use crate::objectives::Outcomes;
@@ -33,6 +34,7 @@ use crate::run_folder::{
 use crate::starvation::Starvation;
 use crate::statistics::Statistics;
 use crate::strength::Requirements;
+use crate::txn;
 use crate::version::Newer;
 
 /// Checks a run folder. A check whose files are missing is reported as not exercised. An incomplete
@@ -167,6 +169,8 @@ fn read(folder: &Path, options: &Options) -> Result<Observed, CheckError> {
         required_faults: crate::run_folder::plan::read_part(folder)?.unwrap_or_default(),
         bounds: plan.bounds,
         target: plan.target,
+        consistency: crate::run_folder::plan::consistency(folder)?,
+        stored: StoredResults::read(folder)?,
         known: KnownFinding::read_all(folder)?,
         // The record supplies facts but no verdict. Ignore it if it was written afterwards for a
         // killed run.
@@ -336,16 +340,7 @@ fn check_all(
         raft.polls(&observed.reliable_polls().unwrap_or_default(), files);
     }
     raft.end(history.into_iter().flat_map(|history| answered(history, files + 1)));
-    let (mut checks, mut report) = (Vec::new(), None);
-    if let Some(source) = &observed.history {
-        // The explanation of a violation uses the traces to say what happened to an operation.
-        let traces = |operation| effect(&source.history, &raft.nodes, operation);
-        let promised = observed.target.as_ref().map(|target| target.promises).unwrap_or_default();
-        let (check, of_history) =
-            check_guarantee(promised, &observed.name, source, Some(&traces), options)?;
-        checks.push(check);
-        report = Some(of_history);
-    }
+    let (mut checks, report) = client_checks(&observed, &raft.nodes, options)?;
     let lines = fetch(&raft.evidence_locations())?;
     let operations =
         history.map_or_else(BTreeMap::new, |it| operations(it, &raft.commands_found()));
@@ -373,6 +368,29 @@ fn check_all(
     Ok((Analysis::from_checks(checks), report))
 }
 
+/// Checks what the clients saw: linearizability, isolation, and the checks that a test stored.
+fn client_checks(
+    observed: &Observed,
+    nodes: &Nodes,
+    options: &Options,
+) -> Result<(Vec<CheckResult>, Option<HistoryReport>), CheckError> {
+    let Some(source) = &observed.history else { return Ok((observed.stored.checks(false), None)) };
+    let (name, history) = (&observed.name, &source.history);
+    // The explanation of a violation uses the traces to say what happened to an operation.
+    let traces = |operation| effect(history, nodes, operation);
+    let promised = observed.target.as_ref().map(|target| target.promises).unwrap_or_default();
+    let (single_key, mut report) = check_guarantee(promised, name, source, Some(&traces), options)?;
+    let mut checks = Vec::new();
+    if history.is_single_key() || single_key.state != CheckState::NotExercised {
+        checks.push(single_key);
+    }
+    checks.extend(txn::check(name, history, observed.consistency, options)?);
+    checks.extend(observed.stored.checks(history.has(OperationKind::Custom)));
+    (report.operations, report.keys) = (history.operations.len() as u64, history.keys() as u64);
+    report.notes.extend(observed.stored.note());
+    Ok((checks, Some(report)))
+}
+
 /// Whether the analysis is based on an incomplete recording, because the runner was killed or files
 /// are missing. A violation that was found earlier may be in the missing part.
 pub fn is_partial(analysis: &Analysis) -> bool {
@@ -387,8 +405,8 @@ pub fn check_names() -> Vec<String> {
     let options = Options { canary: true, ..Options::default() };
     let checked = check_all(Observed::default(), events, 0, |_| Ok(BTreeMap::new()), &options);
     let checks = checked.map(|(analysis, _)| analysis.checks).unwrap_or_default();
-    let of_history = crate::history_check::HEADING.name.to_owned();
-    std::iter::once(of_history).chain(checks.into_iter().map(|check| check.name)).collect()
+    let of_history = [crate::history_check::HEADING.name, txn::CHECK_NAME].map(str::to_owned);
+    of_history.into_iter().chain(checks.into_iter().map(|check| check.name)).collect()
 }
 
 /// The anomaly for a run whose files are partly missing.

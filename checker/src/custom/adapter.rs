@@ -222,7 +222,8 @@ impl<'a, M: Model> Object<'a, M> {
         states: &States<M::State>,
         operation: u32,
     ) -> Result<(States<M::State>, bool), Failure> {
-        let Decoded { operation, output, is_read_only, call } = &self.operations[operation as usize];
+        let Decoded { operation, output, is_read_only, call } =
+            &self.operations[operation as usize];
         let (mut all, mut has_changed) = (Vec::new(), false);
         for state in states.iter() {
             let from = all.len();

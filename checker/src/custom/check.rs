@@ -97,7 +97,12 @@ pub fn check_model<M: Model>(model: &M, calls: &[Call], options: &Options) -> Ch
     let of_state = results.into_iter().filter(|it| it.0 == state).filter_map(|it| it.1);
     let findings: Vec<Finding> = of_state.take(EXPLAINED_MAX).collect();
     let unlisted = total - findings.len() as u64;
-    CheckResult { unlisted, state, verdict: state.verdict(), ..HEADING.result(state, summary, findings) }
+    CheckResult {
+        unlisted,
+        state,
+        verdict: state.verdict(),
+        ..HEADING.result(state, summary, findings)
+    }
 }
 
 /// Gives every key a short search, and then shares the remaining time among the open ones.
@@ -180,7 +185,9 @@ fn violation<M: Model>(
 
 fn out_of_budget(found: &SearchResult) -> (CheckState, Finding) {
     let (headline, limit) = match found.halt {
-        Halt::Round | Halt::Time => ("The search ran out of time before it found an answer.", "time"),
+        Halt::Round | Halt::Time => {
+            ("The search ran out of time before it found an answer.", "time")
+        }
         Halt::Memory | Halt::SystemMemory => {
             ("The search reached its memory limit before it found an answer.", "memory")
         }

@@ -155,7 +155,10 @@ impl<M: Model> Picture<'_, M> {
             });
             let reason = match (&gap, &illegal) {
                 (Some(Gap { before, after, gap_ns }), _) => {
-                    format!("real time: {before} had ended {} before {after} began", duration(*gap_ns))
+                    format!(
+                        "real time: {before} had ended {} before {after} began",
+                        duration(*gap_ns)
+                    )
                 }
                 (None, illegal) => illegal.clone().unwrap_or_default(),
             };
@@ -206,7 +209,9 @@ impl<M: Model> Picture<'_, M> {
                 ", but{} the model was in state {state}, which does not allow that.",
                 last.map(|&last| format!(" after {}", self.named(last))).unwrap_or_default()
             ),
-            None => ", but the model does not allow that after the operations before it.".to_owned(),
+            None => {
+                ", but the model does not allow that after the operations before it.".to_owned()
+            }
         };
         if let Some(Gap { before, after, gap_ns }) = &witness.gap {
             let gap = duration(*gap_ns);

@@ -54,7 +54,12 @@ impl Test {
     ///
     /// # Errors
     /// Fails if the file cannot be written.
-    pub fn finish(&self, folder: &Path, calls: &[Call], checks: Vec<CheckResult>) -> io::Result<()> {
+    pub fn finish(
+        &self,
+        folder: &Path,
+        calls: &[Call],
+        checks: Vec<CheckResult>,
+    ) -> io::Result<()> {
         self.write(folder, Some(checksum(calls)), checks)
     }
 
@@ -159,8 +164,7 @@ fn unchecked(heading: Heading, test: Option<&Test>, reason: &str) -> CheckResult
         Some(Test { name, command }) => format!("Run the test {name} again: {command}"),
         None => "Run the test that made this run again.".to_owned(),
     };
-    let explanation =
-        format!("Only the test has the code for this check, and {reason}. {advice}");
+    let explanation = format!("Only the test has the code for this check, and {reason}. {advice}");
     let headline = "The history was not checked against the test's own model and checks.";
     let finding = Finding::new("not-checked", headline, explanation);
     heading.result(CheckState::Undecided, reason.to_owned(), vec![finding])

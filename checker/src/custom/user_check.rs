@@ -45,7 +45,10 @@ impl Violation {
         let nodes: BTreeSet<&String> = calls.iter().flat_map(|call| &call.node).collect();
         let headline = format!("The test's check “{check}” failed.");
         Finding {
-            key: keys.first().filter(|key| keys.len() == 1 && !key.is_empty()).map(|it| it.to_string()),
+            key: keys
+                .first()
+                .filter(|key| keys.len() == 1 && !key.is_empty())
+                .map(|it| it.to_string()),
             at_ns: calls.iter().map(|it| it.completed_at_ns.unwrap_or(it.invoked_at_ns)).max(),
             nodes: nodes.into_iter().cloned().collect(),
             witness: (!calls.is_empty()).then_some(witness),

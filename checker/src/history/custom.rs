@@ -10,6 +10,7 @@ use serde_json::Value as Json;
 
 use super::History;
 use super::operation::{Operation, OperationKind};
+use super::value::{Value, Values};
 
 /// The `f` of a custom operation.
 pub(super) const NAME: &str = "custom";
@@ -33,13 +34,20 @@ pub struct CustomOperation {
     pub output: Json,
 }
 
+impl CustomOperation {
+    /// Decodes the `value` of a custom operation.
+    pub(crate) fn stored(values: &Values, value: Value) -> Option<CustomOperation> {
+        // The text is stored as a string, so that its numbers are not normalised.
+        serde_json::from_str(values.json(value).as_str()?).ok()
+    }
+}
+
 impl History {
     /// The details of a custom operation. `None` for any other operation.
     pub fn custom(&self, operation: &Operation) -> Option<CustomOperation> {
         if operation.kind() != OperationKind::Custom {
             return None;
         }
-        // The text is stored as a string, so that its numbers are not normalised.
-        serde_json::from_str(self.values.json(operation.value).as_str()?).ok()
+        CustomOperation::stored(&self.values, operation.value)
     }
 }

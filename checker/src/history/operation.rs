@@ -132,7 +132,7 @@ impl OperationKind {
     }
 
     #[inline]
-    pub(super) fn from_marker(function: Function, saw: Value) -> OperationKind {
+    pub(crate) fn from_marker(function: Function, saw: Value) -> OperationKind {
         match function {
             Function::Read | Function::Write if saw != Value::UNTOLD => {
                 match saw == OperationKind::Transaction.marker() {

@@ -24,7 +24,10 @@ use crate::history::NEVER;
 use crate::model::Model;
 use crate::options::Options;
 use crate::verdict::Verdict;
-pub(crate) use check::{EXPLAIN_TIME, EXPLAINED_MAX, Linearizability, QUICK_PASS_STEPS, UNEXPLAINED, check, search_memory};
+pub(crate) use check::{
+    EXPLAIN_TIME, EXPLAINED_MAX, Linearizability, QUICK_PASS_STEPS, UNEXPLAINED, check,
+    search_memory,
+};
 pub(crate) use context::{Effect, Traces};
 use machine::{Interned, Problem};
 use search::{Budget, search};
@@ -91,7 +94,9 @@ pub fn check_calls<M: Model>(
 
 /// Numbers the ends of time spans from 1, in time order. Spans are closed, so at equal times
 /// invocations come before returns. A span without an end gets [`NEVER`].
-pub(crate) fn positions(spans: impl ExactSizeIterator<Item = (u64, Option<u64>)>) -> Vec<(u32, u32)> {
+pub(crate) fn positions(
+    spans: impl ExactSizeIterator<Item = (u64, Option<u64>)>,
+) -> Vec<(u32, u32)> {
     let mut positions = vec![(0, NEVER); spans.len()];
     let mut points: Vec<(u64, bool, usize)> = Vec::with_capacity(2 * spans.len());
     for (number, (invoked, returned)) in spans.enumerate() {

@@ -12,6 +12,9 @@
 //! **Agreement:** all nodes return the same value for a key. This detects divergence even if
 //! clients of the leader never see it. A key is skipped if a write with an unknown outcome produced
 //! one of the values read, because that write may take effect between two reads.
+//!
+//! Transactions are split into their operations on each key first. If their isolation level allows
+//! stale reads, neither check can prove a violation (see [`FinalReads::MayBeStale`]).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -26,6 +29,22 @@ use crate::run_folder::HISTORY;
 
 const DURABILITY: Heading = Heading::new("durability", "no acknowledged write lost");
 const AGREEMENT: Heading = Heading::new("agreement", "all nodes return the same values at the end");
+
+/// What the final reads of a run can show.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FinalReads {
+    /// They must include every acknowledged write.
+    Current,
+    /// They may miss recent writes. A write that any of them includes has survived. One that all of
+    /// them miss makes durability undecided, and keys whose reads differ are not compared.
+    MayBeStale,
+    /// The operations belong to a user's model, so only that model can interpret them.
+    Custom,
+}
+
+/// The reason why a run of a user's model does not exercise these checks, and a run that would.
+const CUSTOM: (&str, &str) =
+    ("only the test's model can interpret its operations", "a built-in workload, such as register");
 
 /// The history and the start time of its final reads, or the reason why there are none.
 fn at_the_end(history: Option<&History>) -> Result<(&History, u64), String> {
@@ -59,7 +78,10 @@ fn of_key(history: &History, key: u32, final_ns: u64) -> (Vec<&Operation>, Vec<&
 }
 
 /// Checks that no acknowledged write was lost.
-pub(crate) fn durability(history: Option<&History>) -> CheckResult {
+pub(crate) fn durability(history: Option<&History>, final_reads: FinalReads) -> CheckResult {
+    if final_reads == FinalReads::Custom {
+        return DURABILITY.not_exercised(CUSTOM.0, CUSTOM.1);
+    }
     let (history, final_ns) = match at_the_end(history) {
         Ok(found) => found,
         Err(why) => return DURABILITY.not_exercised(&why, run_with_final_reads(history)),
@@ -82,7 +104,11 @@ pub(crate) fn durability(history: Option<&History>) -> CheckResult {
         keys += 1;
         writes += acknowledged_before(&operations, read).len() as u64;
         let mut lacking = reads.iter().map(|read| (*read, kind.lost(history, &operations, read)));
-        if let Some((read, gone)) = lacking.find(|(_, gone)| !gone.is_empty()) {
+        let worst = match final_reads {
+            FinalReads::MayBeStale => lacking.min_by_key(|(_, gone)| gone.len()),
+            _ => lacking.find(|(_, gone)| !gone.is_empty()),
+        };
+        if let Some((read, gone)) = worst {
             lost.extend(gone.into_iter().map(|write| (write, read)));
         }
     }
@@ -92,6 +118,14 @@ pub(crate) fn durability(history: Option<&History>) -> CheckResult {
         grouped(history.keys() as u64),
         grouped(writes)
     );
+    if let (FinalReads::MayBeStale, Some(first)) = (final_reads, lost.first()) {
+        summary.push_str(&format!(", {} of them not visible", grouped(lost.len() as u64)));
+        return DURABILITY.result(
+            CheckState::Undecided,
+            summary,
+            vec![not_visible(history, *first)],
+        );
+    }
     if !lost.is_empty() {
         summary.push_str(&format!(", {} of them lost", grouped(lost.len() as u64)));
         return DURABILITY.broken(summary, lost.iter().map(|it| is_lost(history, *it)));
@@ -110,6 +144,18 @@ pub(crate) fn durability(history: Option<&History>) -> CheckResult {
         return DURABILITY.not_exercised(why, "a run in which clients write");
     }
     DURABILITY.result(CheckState::Holds, summary, Vec::new())
+}
+
+/// The undecided finding for a write that is missing from final reads that may be stale.
+fn not_visible(history: &History, write_and_read: (&Operation, &Operation)) -> Finding {
+    let lost = is_lost(history, write_and_read);
+    let explanation = format!(
+        "{} The target allows stale reads, so the write may be lost or only delayed. If the \
+         target's reads are current, declare a `strong-` or `strict-` level for it.",
+        lost.explanation
+    );
+    let headline = "An acknowledged write is not visible at the end of the run.".to_owned();
+    Finding { anomaly: "not-visible".to_owned(), headline, explanation, ..lost }
 }
 
 /// The undecided finding for keys without a successful final read.
@@ -251,7 +297,14 @@ fn is_lost(history: &History, (write, read): (&Operation, &Operation)) -> Findin
 
 /// Checks that all nodes return the same values. `nodes` are the cluster members at the end of the
 /// run.
-pub(crate) fn agreement(history: Option<&History>, nodes: &BTreeSet<String>) -> CheckResult {
+pub(crate) fn agreement(
+    history: Option<&History>,
+    nodes: &BTreeSet<String>,
+    final_reads: FinalReads,
+) -> CheckResult {
+    if final_reads == FinalReads::Custom {
+        return AGREEMENT.not_exercised(CUSTOM.0, CUSTOM.1);
+    }
     let exercise = "a target whose followers serve reads themselves";
     let (history, final_ns) = match at_the_end(history) {
         Ok(found) => found,
@@ -275,6 +328,10 @@ pub(crate) fn agreement(history: Option<&History>, nodes: &BTreeSet<String>) -> 
         if values.any(|value| Some(value) != first) {
             findings.push(differ(history, key, &seen));
         }
+    }
+    if final_reads == FinalReads::MayBeStale && !findings.is_empty() {
+        let why = "the final reads differ, which the target's isolation level allows";
+        return AGREEMENT.not_exercised(why, "a target that guarantees strict-serializable");
     }
     if compared == 0 && open > 0 {
         let why = "every key had a write with an unknown outcome";
@@ -365,7 +422,7 @@ mod tests {
     use crate::history::written;
 
     fn check(script: &str) -> CheckResult {
-        durability(Some(&written::script(script).history))
+        durability(Some(&written::script(script).history), FinalReads::Current)
     }
 
     fn lost(script: &str) -> usize {
@@ -445,7 +502,7 @@ mod tests {
 
     fn compare(script: &str, nodes: &[&str]) -> CheckResult {
         let nodes = nodes.iter().map(|node| (*node).to_owned()).collect();
-        agreement(Some(&written::script(script).history), &nodes)
+        agreement(Some(&written::script(script).history), &nodes, FinalReads::Current)
     }
 
     #[test]

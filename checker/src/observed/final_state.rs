@@ -95,6 +95,16 @@ pub(crate) fn final_state(
     HEADING.result(CheckState::Undecided, summary, findings)
 }
 
+/// The nodes with a final poll, if they all report the same state, and otherwise none. Without
+/// current reads, that is the only evidence that a node without an applied index is up to date.
+pub(crate) fn nodes_if_equal(polls: &[(u32, StatusPoll)]) -> BTreeSet<String> {
+    let finals = polls.iter().map(|(_, poll)| poll).filter(|poll| poll.is_final);
+    let last: BTreeMap<&String, _> =
+        finals.map(|poll| (&poll.node, (&poll.state_hash, &poll.chain))).collect();
+    let is_equal = last.values().all(|state| Some(state) == last.values().next());
+    last.keys().filter(|_| is_equal).map(|node| (*node).clone()).collect()
+}
+
 /// Adds the keys whose values differ to a finding, if the states were compared with local reads.
 pub(crate) fn with_differing_keys(
     mut check: CheckResult,

@@ -6,6 +6,7 @@
 #[cfg(test)]
 mod advice_tests;
 pub(crate) mod availability;
+mod contention;
 mod ending;
 mod final_reads;
 mod final_state;
@@ -17,24 +18,29 @@ mod required_faults;
 pub mod strength;
 mod stuck;
 mod terms;
+#[cfg(test)]
+mod transaction_tests;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use crate::analysis::CheckResult;
 use crate::conformance::{Journals, conformance};
+use crate::custom::StoredResults;
 use crate::event::Event;
 use crate::fact::Fact;
 use crate::fault::{FaultRecord, FaultStatus, Scope};
-use crate::history::{History, Source};
+use crate::history::{History, OperationKind, Source};
 use crate::observation::{ProcessEvent, StatusPoll};
 use crate::promises::LivenessBounds;
 use crate::raft::Nodes;
 use crate::ranking::KnownFinding;
 use crate::run_folder::Numbered;
 use crate::starvation::Starvation;
-use crate::target::TargetOutline;
+use crate::target::{Reads, TargetOutline};
+use crate::txn::Level;
 pub(crate) use ending::{CUT_OFF, Ending, facts_of_record, has_found};
+use final_reads::FinalReads;
 pub(crate) use processes::link_consequences;
 use required_faults::RequiredFaults;
 pub(crate) use strength::RunRequirements;
@@ -54,6 +60,10 @@ pub(crate) struct Observed {
     pub(crate) bounds: Option<LivenessBounds>,
     /// The target's declared properties. `None` for the bundled server.
     pub(crate) target: Option<TargetOutline>,
+    /// The isolation level that the target guarantees for transactions.
+    pub(crate) consistency: Level,
+    /// The results of the checks that only the test that made the run can compute.
+    pub(crate) stored: StoredResults,
     pub(crate) journals: Journals,
     /// The violations that the plan marks as known.
     pub(crate) known: Vec<KnownFinding>,
@@ -96,10 +106,16 @@ impl Observed {
         let outside = outside::outside(processes.as_deref());
         let exits = processes::processes(processes.as_deref(), history);
         let nodes = self.nodes_at_the_end();
-        let readers = final_reads::readers(history);
+        let final_ns = history.and_then(|history| began_ns(history, "final"));
+        let per_key = history.map(|history| history.per_key(final_ns.unwrap_or(u64::MAX)));
+        let (per_key, reads) = (per_key.as_deref(), self.final_reads());
+        let readers = match reads {
+            FinalReads::Current => final_reads::readers(per_key),
+            _ => final_state::nodes_if_equal(self.status.as_deref().unwrap_or_default()),
+        };
         let catching_up = self.catching_up();
         vec![
-            final_reads::durability(history),
+            final_reads::durability(per_key, reads),
             outside::excuse(exits, &outside),
             outside::excuse(recovery::recovery(history, &self.faults), &outside),
             liveness::liveness(self),
@@ -107,13 +123,27 @@ impl Observed {
                 final_state::final_state(self.status.as_deref(), &nodes, &readers, catching_up),
                 history,
             ),
-            final_reads::agreement(history, &nodes),
+            final_reads::agreement(per_key, &nodes, reads),
             terms::terms(self.reliable_polls().as_deref(), &self.faults, self.target.as_ref()),
             outside,
             strength::strength(self),
             strength::failover(self),
             conformance(&self.journals),
         ]
+    }
+
+    /// What the final reads of this run can show.
+    fn final_reads(&self) -> FinalReads {
+        let has = |kind| self.history().is_some_and(|history| history.has(kind));
+        let is_current = self.consistency.implies(Level::StrongSnapshotIsolation)
+            && self.target.as_ref().is_none_or(|it| it.promises.reads == Reads::Linearizable);
+        if has(OperationKind::Custom) {
+            FinalReads::Custom
+        } else if has(OperationKind::Transaction) && !is_current {
+            FinalReads::MayBeStale
+        } else {
+            FinalReads::Current
+        }
     }
 
     /// The time bound for followers to catch up at the end of the run. It starts after the last

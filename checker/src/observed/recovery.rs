@@ -56,7 +56,7 @@ fn served_again(history: Option<&History>, faults: &[FaultRecord]) -> CheckResul
             format!("first success {} after the heal, {} allowed", ms(after_ns), ms(allowed_ns));
         let healed = faults.iter().map(|fault| fault.healed_at_ns.unwrap_or(began_ns)).max();
         let healed_ns = healed.map_or(began_ns, |at_ns| at_ns.min(began_ns));
-        let (state, finding) = stuck(history, healed_ns).unzip();
+        let (state, finding) = stuck(&history.per_key(u64::MAX), healed_ns).unzip();
         let state = state.unwrap_or(CheckState::Holds);
         return HEADING.result(state, summary, finding.into_iter().collect());
     }

@@ -3,18 +3,20 @@
 //! The plan states the requirements, and these checks compare them with the recording. A shortfall
 //! makes the run undecided. It is never a violation.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 use super::availability::Availability;
+use super::contention::{CONTENDED_MIN, contended};
 pub use super::required_faults::RequiredFault;
 use super::required_faults::shortfalls;
 use super::{Observed, began_ns, facts, phases};
 use crate::analysis::{CheckResult, CheckState, Finding, Heading};
 use crate::fact::Fact;
 use crate::fault::{FaultRecord, FaultStatus, OUT_OF_TIME, Scope};
-use crate::history::{History, Outcome};
+use crate::history::{History, OperationKind, Outcome};
 use crate::numbers::{grouped, times};
 use crate::observation::StatusPoll;
 use crate::run_folder::PLAN;
@@ -34,7 +36,7 @@ const DURING_LEAST: u64 = 50;
 #[serde(default)]
 pub struct Requirements {
     /// The minimum number of successful operations of each kind (`read`, `write`, `cas`, …) before,
-    /// during and after the faults.
+    /// during and after the faults. The kind `custom` counts all operations of a user's model.
     pub operations_ok_min: BTreeMap<String, PhaseMinimum>,
     /// The requested fault families. Each must have an observed effect at least once.
     pub fault_kinds: Vec<String>,
@@ -108,6 +110,7 @@ pub(crate) fn strength(observed: &Observed) -> CheckResult {
     };
     let counts = Counts::of(observed.history());
     let mut reasons = too_few(required, &counts);
+    reasons.extend(too_little_contention(required, &counts));
     reasons.extend(without_effect(required, observed));
     reasons.extend(leader_spared_or_hit(required, &observed.faults));
     reasons.extend(shortfalls(&observed.required_faults, &observed.faults, observed.history()));
@@ -187,7 +190,9 @@ fn finding(explanation: String) -> Finding {
 /// The successful operations of each kind before, during and after the faults.
 #[derive(Debug, Default)]
 struct Counts {
-    by_kind: BTreeMap<&'static str, [u64; 3]>,
+    by_kind: BTreeMap<Cow<'static, str>, [u64; 3]>,
+    /// The number of contended transactions, if the history has transactions.
+    contended: Option<u64>,
     /// The duration of the fault phase divided by that of the warm-up, if both are known.
     faults_per_warm_up: Option<f64>,
 }
@@ -205,6 +210,7 @@ impl Counts {
         counts.faults_per_warm_up = from_to_ns("faults", "recovery")
             .zip(from_to_ns("warm-up", "faults"))
             .map(|(faults_ns, warm_up_ns)| faults_ns / warm_up_ns);
+        counts.contended = history.has(OperationKind::Transaction).then(|| contended(history));
         for operation in &history.operations {
             if operation.outcome != Outcome::Ok {
                 continue;
@@ -215,7 +221,11 @@ impl Counts {
                 Some(("faults", _)) => 1,
                 Some(_) => 2,
             };
-            counts.by_kind.entry(operation.function.word()).or_default()[part] += 1;
+            let kind = match operation.kind() {
+                OperationKind::Custom => crate::custom::F.into(),
+                _ => history.operation_name(operation),
+            };
+            counts.by_kind.entry(kind).or_default()[part] += 1;
         }
         counts
     }
@@ -257,6 +267,18 @@ fn too_few(required: &Requirements, counts: &Counts) -> Vec<String> {
         }
     }
     reasons
+}
+
+/// A plan that asks for very few transactions does not have to contend more than those.
+fn too_little_contention(required: &Requirements, counts: &Counts) -> Option<String> {
+    let asked = required.operations_ok_min.get("txn").map(|it| it.before + it.during + it.after);
+    let least = asked.map_or(CONTENDED_MIN, |asked| asked.clamp(1, CONTENDED_MIN));
+    let count = counts.contended.filter(|count| *count < least)?;
+    Some(format!(
+        "Too few committed transactions overlapped in time with another one and conflicted with \
+         it on a key: {count} of the required {least}. Only those can show an isolation anomaly. \
+         Raise --rate or --clients, or lower --keys."
+    ))
 }
 
 fn without_effect(required: &Requirements, observed: &Observed) -> Vec<String> {
@@ -381,6 +403,9 @@ fn summary(
         *effective.entry(&fault.kind).or_default() += u64::from(fault.effective);
     }
     let mut summary = format!("{} ok operations", grouped(counts.total()));
+    if let Some(count) = counts.contended {
+        summary.push_str(&format!(", {} contended transactions", grouped(count)));
+    }
     for (kind, count) in effective {
         summary.push_str(&format!(", {kind} effective {}", times(count)));
     }
@@ -469,7 +494,8 @@ mod tests {
     #[test]
     fn the_minimum_is_reduced_for_a_slow_server() {
         let of = |before, faults_per_warm_up| Counts {
-            by_kind: BTreeMap::from([("cas", [before, 0, 0])]),
+            by_kind: BTreeMap::from([("cas".into(), [before, 0, 0])]),
+            contended: None,
             faults_per_warm_up,
         };
         let needed = |before, times| of(before, times).needed_during("cas", 500);

@@ -44,8 +44,9 @@ pub enum CheckLevel {
 
 /// The checks whose findings are timed by when the problem was noticed, with their level. Within a
 /// level, this order breaks ties. All other checks are server-side.
-const LATE: [(&str, CheckLevel); 14] = [
+const LATE: [(&str, CheckLevel); 15] = [
     ("linearizability", CheckLevel::Clients),
+    (crate::txn::CHECK_NAME, CheckLevel::Clients),
     ("agreement", CheckLevel::Clients),
     ("durability", CheckLevel::Clients),
     ("liveness", CheckLevel::Service),
@@ -240,6 +241,9 @@ pub fn signatures(analysis: &Analysis) -> Vec<String> {
 
 /// The level at which the named check observes the system.
 pub fn check_level(check: &str) -> CheckLevel {
+    if check.starts_with(crate::custom::CHECK_PREFIX) {
+        return CheckLevel::Clients;
+    }
     let late = LATE.iter().find(|(name, _)| *name == check);
     late.map_or(CheckLevel::Servers, |(_, standing)| *standing)
 }

@@ -11,6 +11,7 @@ use crate::objectives::Objective;
 use crate::promises::LivenessBounds;
 use crate::strength::Requirements;
 use crate::target::TargetOutline;
+use crate::txn::level::Level;
 
 /// The version of the plan format. A plan without a version is read as version 1.
 pub const SCHEMA_VERSION: u32 = 2;
@@ -60,6 +61,20 @@ pub struct WorkloadOutline {
 /// Reads the fields of a run's plan that `T` has. Returns `None` if there is no plan.
 pub(crate) fn read_part<T: DeserializeOwned>(folder: &Path) -> Result<Option<T>, CheckError> {
     if_exists(read_versioned(&folder.join(PLAN), SCHEMA_VERSION, Some("a plan was expected")))
+}
+
+/// Reads `workload.consistency`: the isolation level that the target guarantees.
+pub(crate) fn consistency(folder: &Path) -> Result<Level, CheckError> {
+    #[derive(Deserialize)]
+    struct Plan {
+        workload: Option<Workload>,
+    }
+    #[derive(Deserialize)]
+    struct Workload {
+        consistency: Option<Level>,
+    }
+    let plan: Option<Plan> = read_part(folder)?;
+    Ok(plan.and_then(|plan| plan.workload?.consistency).unwrap_or_default())
 }
 
 impl PlanOutline {

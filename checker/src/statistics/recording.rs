@@ -5,9 +5,11 @@
 //! unreadable lines and reports them in [`Recording::remarks`]. It does not keep the values of
 //! operations.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::io;
 use std::path::Path;
+use std::sync::LazyLock;
 
 use memchr::memmem;
 use whitewater_raft::event::{Event as TraceEvent, Record};
@@ -16,7 +18,7 @@ use super::turns;
 use crate::event::EventType;
 use crate::fault::{FaultRecord, add_unrecorded};
 use crate::history::operation::NO_NODE;
-use crate::history::{Chunk, CompactEvent, Function, NONE};
+use crate::history::{Chunk, CompactEvent, CustomOperation, KeyLayout, NONE, OperationKind};
 use crate::observation::{ProcessEvent, StatusPoll};
 use crate::run_folder::{FAULTS, HISTORY, PROCESSES, PlanOutline, STATUS, traces};
 use crate::starvation::Starvation;
@@ -187,6 +189,10 @@ impl Recording {
     }
 }
 
+/// Finds the `f` of a transaction. No other line of a run has this string outside its values.
+static TRANSACTION: LazyLock<memmem::Finder<'static>> =
+    LazyLock::new(|| memmem::Finder::new(b"\"txn\""));
+
 /// Pairs invocations with their outcomes.
 #[derive(Default)]
 struct HistoryReader {
@@ -194,7 +200,7 @@ struct HistoryReader {
     chunk: Chunk,
     operations: Vec<Operation>,
     open: HashMap<u64, usize>,
-    functions: Vec<Function>,
+    functions: Vec<Cow<'static, str>>,
     times: Option<(u64, u64)>,
 }
 
@@ -202,11 +208,13 @@ impl HistoryReader {
     /// Returns false if the line could not be read.
     fn line(&mut self, line: &[u8]) -> bool {
         let known_events = self.chunk.nemesis.len();
+        // Statistics need none of these beyond one line.
+        (self.chunk.values, self.chunk.commands, self.chunk.steps) = Default::default();
+        let is_transaction = TRANSACTION.find(line).is_some();
+        self.chunk.key_layout = if is_transaction { KeyLayout::InSteps } else { KeyLayout::Unsure };
         if self.chunk.line(line).is_err() {
             return false;
         }
-        // Statistics need neither of these.
-        (self.chunk.values, self.chunk.commands) = Default::default();
         let event = self.chunk.events.pop();
         let of_nemesis = self.chunk.nemesis.get(known_events).map(|(_, event)| event.time_ns);
         let time_ns = event.map(|event| event.time_ns).or(of_nemesis);
@@ -220,10 +228,11 @@ impl HistoryReader {
         let node = (event.node != NO_NODE).then_some(event.node);
         let outcome = match event.kind {
             EventType::Invoke => {
-                let known = self.functions.iter().position(|known| *known == event.function);
+                let name = self.name(event);
+                let known = self.functions.iter().position(|known| *known == name);
                 let function = known.unwrap_or(self.functions.len());
                 if known.is_none() {
-                    self.functions.push(event.function);
+                    self.functions.push(name);
                 }
                 self.open.insert(event.process, self.operations.len());
                 self.operations.push(Operation {
@@ -252,9 +261,20 @@ impl HistoryReader {
         true
     }
 
+    fn name(&self, event: &CompactEvent) -> Cow<'static, str> {
+        match OperationKind::from_marker(event.function, event.saw) {
+            OperationKind::SingleKey => event.function.word().into(),
+            OperationKind::Transaction => "txn".into(),
+            OperationKind::Custom => {
+                let custom = CustomOperation::stored(&self.chunk.values, event.value);
+                custom.map(|custom| custom.name).unwrap_or_default().into()
+            }
+        }
+    }
+
     fn finish(&mut self, recording: &mut Recording) {
         recording.operations = std::mem::take(&mut self.operations);
-        recording.functions = self.functions.iter().map(|it| it.word().to_owned()).collect();
+        recording.functions = self.functions.iter().map(|it| it.to_string()).collect();
         recording.keys = self.chunk.keys.texts().map(str::to_owned).collect();
         recording.nodes = self.chunk.nodes.texts().map(str::to_owned).collect();
         (recording.first_ns, recording.last_ns) = self.times.unwrap_or_default();

@@ -215,7 +215,8 @@ fn signature(text: &str) -> Result<String, String> {
 
 fn known_signature(text: &str) -> Result<String, String> {
     let check = text.split('/').next().unwrap_or_default();
-    match whitewater_checker::check_names().iter().any(|name| name == check) {
+    let is_users = check.starts_with(whitewater_checker::custom::CHECK_PREFIX);
+    match is_users || whitewater_checker::check_names().iter().any(|name| name == check) {
         true => Ok(text.to_owned()),
         false => Err(format!(
             "there is no check `{check}`; expected a violation signature, such as vote-once/two-votes"

@@ -57,16 +57,16 @@ impl<'a, M: Machine> JustInTime<'a, M> {
     /// Processes the next event. Returns false if no configuration is left.
     #[inline]
     pub(super) fn advance(&mut self, event: Event, meter: &mut Meter<'_>) -> Result<bool, Halt> {
-            meter.step()?;
-            meter.work(self.configs.len() - 1)?;
-            if let Event::Return { slot, is_seen_later, .. } = event {
-                self.farthest = self.farthest.max(self.at);
-                self.close((slot, is_seen_later), meter)?;
-                self.walker.open.forward(&self.walker.machine, event);
-            } else {
-                self.walker.pass(&mut self.configs, event);
-            }
-            self.at += 1;
+        meter.step()?;
+        meter.work(self.configs.len() - 1)?;
+        if let Event::Return { slot, is_seen_later, .. } = event {
+            self.farthest = self.farthest.max(self.at);
+            self.close((slot, is_seen_later), meter)?;
+            self.walker.open.forward(&self.walker.machine, event);
+        } else {
+            self.walker.pass(&mut self.configs, event);
+        }
+        self.at += 1;
         Ok(!self.configs.is_empty() || self.go_back())
     }
 
