@@ -292,8 +292,12 @@ pub fn write_whole(path: &Path, content: &[u8]) -> io::Result<()> {
 /// Like [`write_whole`], but `content` streams the data into the file.
 fn write_by(path: &Path, content: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    // The process ID separates concurrent writers, such as two runs that both update the index.
-    let fresh = path.with_file_name(format!("{name}.{}.partial", std::process::id()));
+    // The thread ID separates concurrent writers, such as two runs that both update the index. They
+    // may be tests in one process.
+    let thread = fs::read_link("/proc/thread-self").ok();
+    let thread = thread.as_deref().and_then(Path::file_name).map(|id| id.display().to_string());
+    let writer = thread.unwrap_or_else(|| std::process::id().to_string());
+    let fresh = path.with_file_name(format!("{name}.{writer}.partial"));
     let write = || {
         let mut file = File::create(&fresh)?;
         content(&mut file)?;

@@ -44,8 +44,8 @@ const STOP_GRACE: Duration = Duration::from_secs(3);
 
 /// How long the waiter thread backs off while a traced child is stopped.
 const TRACER_TURN: Duration = Duration::from_millis(1);
-/// The name that `ps` shows for helper processes.
-const NAME: &str = "whitewater";
+/// The `argv[0]` of helper processes, by which they recognize themselves and which `ps` shows.
+pub const HELPER_NAME: &str = "whitewater";
 
 /// A command to start.
 #[derive(Clone, Debug, Default)]
@@ -131,9 +131,14 @@ pub fn tie(command: &mut Command) -> io::Result<()> {
     Ok(())
 }
 
+/// The command that starts this executable as the helper process `role`, such as `exec-node`.
+pub fn helper_command(role: &str) -> Command {
+    own_command(&[OWN_PROGRAM.into(), role.into()])
+}
+
 fn own_command(own: &[OsString]) -> Command {
     let mut command = Command::new(&own[0]);
-    command.arg0(NAME).args(&own[1..]);
+    command.arg0(HELPER_NAME).args(&own[1..]);
     command
 }
 

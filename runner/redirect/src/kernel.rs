@@ -28,6 +28,24 @@ const F_SETSIG: c_int = 10;
 /// The receive buffer size of a packet socket. The kernel caps it at its own limit.
 const FRAMES_BYTES: usize = 4 << 20;
 
+/// Calls a `fn()` before `main` in every executable that links the calling crate. The process is
+/// still single-threaded then. The function must not unwind; a panic aborts the process.
+#[macro_export]
+macro_rules! call_before_main {
+    ($function:path) => {
+        const _: () = {
+            extern "C" fn call() {
+                $function()
+            }
+            // SAFETY: the loader calls each entry of this section once, with the C calling
+            // convention. A C function may ignore the arguments that it is given.
+            #[used]
+            #[unsafe(link_section = ".init_array")]
+            static ENTRY: extern "C" fn() = call;
+        };
+    };
+}
+
 /// An intercepted system call that is waiting for a response.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Notification {

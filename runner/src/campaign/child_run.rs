@@ -18,7 +18,7 @@ use serde_json::Value;
 use tokio::process::Command;
 use whitewater_checker::run_folder::{LATEST, PLAN, Part, RunRecord};
 use whitewater_checker::{Verdict, text_of};
-use whitewater_processes::OWN_PROGRAM;
+use whitewater_processes::{OWN_PROGRAM, helper_command};
 
 use crate::console::exit::{Exit, SetupError};
 use crate::console::flags::{self, Flag, PLAN_FLAGS, SERVER_FLAGS};
@@ -123,9 +123,9 @@ pub(crate) async fn execute(wanted: &RunRequest) -> anyhow::Result<RunResult> {
 /// The kernel sends that signal when the spawning thread exits, so callers must use a single
 /// thread.
 fn command(wanted: &RunRequest) -> Command {
-    let mut command = Command::new(OWN_PROGRAM);
+    let mut command = Command::from(helper_command("exec-node"));
     let parent = std::process::id().to_string();
-    command.args(["exec-node", "--gently", "--parent", &parent, "--", OWN_PROGRAM]);
+    command.args(["--gently", "--parent", &parent, "--", OWN_PROGRAM]);
     command.args(["run", "--json", "--quiet", "--runs-dir"]);
     command.arg(&wanted.runs_dir).args(&wanted.arguments);
     if let Some(part) = &wanted.part {

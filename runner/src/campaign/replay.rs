@@ -30,10 +30,11 @@ use crate::console::exit::{Exit, SetupError, usage};
 use crate::console::flags::StoreArguments;
 use crate::console::invocation;
 use crate::console::progress::Verbosity;
+use crate::console::stored_runs::record_or_reconstruction;
 use crate::engine::machine::environment;
 use crate::engine::plan::Plan;
 use crate::engine::run::relative_to_cwd;
-use crate::engine::store::{RunFolder, Store, record_or_reconstruction};
+use crate::engine::store::{RunFolder, Store};
 use crate::sim::{self, SeedOutcome};
 
 #[derive(Debug, Args)]

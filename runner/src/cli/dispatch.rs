@@ -5,13 +5,12 @@ use std::process::ExitCode;
 
 use super::bundled::{bench, cluster, kv, replay_journal, server, sim};
 use super::stored::{self, export, prune, report, serve};
-use super::{Command, check, doctor, exec_node, init, try_target};
+use super::{Command, check, doctor, init, run, try_target};
 use crate::campaign::nightly::config;
 use crate::campaign::{compare, mutation_test, nightly, replay, shrink};
 use crate::console::exit::Exit;
 use crate::console::progress::{self, print_error};
-use crate::console::{invocation, run_options};
-use crate::engine::{error, run};
+use crate::engine::error;
 
 /// Runs the `whitewater` command line.
 pub fn main() -> ExitCode {
@@ -31,19 +30,12 @@ pub fn main() -> ExitCode {
             Exit::Internal
         }
     };
-    if exit == Exit::Internal
-        && let Some(folder) = run::CURRENT_RUN.get()
-    {
-        let folder = folder.display().to_string();
-        let check = invocation::command(["check", &folder]);
-        print_error(&format!("the data recorded so far is in {folder}; run `{check}` to check it"));
-    }
     ExitCode::from(progress::check_stdout(exit).code())
 }
 
 fn dispatch(command: Command) -> anyhow::Result<Exit> {
     match command {
-        Command::Run(arguments) => run_options::run(*arguments),
+        Command::Run(arguments) => run::run(&arguments),
         Command::Compare(arguments) => compare::run(*arguments),
         Command::Check(arguments) => check::run(&arguments),
         Command::Replay(arguments) => replay::run(&arguments),
@@ -70,8 +62,5 @@ fn dispatch(command: Command) -> anyhow::Result<Exit> {
         Command::Mutants(arguments) => mutation_test::mutants(&arguments),
         Command::Power(arguments) => mutation_test::run(&arguments),
         Command::Bench(arguments) => bench::run(arguments),
-        Command::Guard(arguments) => exec_node::guard(&arguments),
-        Command::Mount(arguments) => exec_node::mount(&arguments),
-        Command::ExecNode(arguments) => exec_node::run(&arguments),
     }
 }

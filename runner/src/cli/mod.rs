@@ -11,8 +11,8 @@ pub(crate) mod bundled;
 mod check;
 mod dispatch;
 mod doctor;
-mod exec_node;
 mod init;
+mod run;
 mod stored;
 mod try_target;
 
@@ -29,7 +29,6 @@ use clap_complete::Shell;
 use crate::campaign::nightly::config;
 use crate::campaign::{compare, mutation_test, nightly, replay, shrink};
 use crate::cli::bundled::{bench, cluster, kv, replay_journal, server, sim};
-use crate::cli::exec_node::{ExecNodeArguments, GuardArguments, MountArguments};
 use crate::cli::stored::{export, prune, report, serve};
 use crate::console::exit::Exit;
 use crate::console::flags::{RunArguments, reword_parse_error};
@@ -145,15 +144,6 @@ pub(crate) enum Command {
     Power(mutation_test::MutationTestArguments),
     /// Benchmark throughput, latency and failover time
     Bench(bench::BenchArguments),
-    /// Execute a program that is killed when its parent exits
-    #[command(hide = true)]
-    ExecNode(ExecNodeArguments),
-    /// Wait for the parent to exit, then kill any processes its children started
-    #[command(hide = true)]
-    Guard(GuardArguments),
-    /// Mount folders that lose unsynced writes, in a private namespace
-    #[command(hide = true)]
-    Mount(MountArguments),
 }
 
 #[derive(Debug, Args)]

@@ -19,7 +19,7 @@ use crate::console::progress::{print, print_error, print_json};
 use crate::console::scratch::Scratch;
 use crate::engine::machine::tier::Tier;
 use crate::engine::plan::NODES_MAX;
-use crate::engine::run::{RunConfig, TestResults, smoke_test};
+use crate::engine::run::{RunConfig, RunEvent, TestResults, smoke_test};
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -59,10 +59,11 @@ pub(crate) fn run(arguments: &TryArguments) -> anyhow::Result<Exit> {
     arguments.tier.acquire_privileges()?;
     let folder = Scratch::new("try")?;
     let mut order = order(arguments, folder.path())?;
-    order.arguments.tier.leave_host_network()?;
+    arguments.tier.leave_host_network()?;
     let runtime = tokio::runtime::Runtime::new()?;
     let results = printed_results(order.target.clone(), arguments.json);
-    let trial = runtime.block_on(smoke_test(&mut order, results));
+    let sink = Arc::new(|event: &RunEvent<'_>| event.line().iter().for_each(|it| print_error(it)));
+    let trial = runtime.block_on(smoke_test(&mut order, sink, results));
     runtime.shutdown_background();
     let (facts, trouble) = trial?;
     print_conclusion(arguments, &facts, &*order.target, trouble.as_deref());
@@ -87,7 +88,7 @@ fn order(arguments: &TryArguments, folder: &Path) -> anyhow::Result<RunConfig> {
         [("time", "1s"), ("faults", NO_FAULTS), ("clients", "1"), ("keys", "1"), ("rate", "0")];
     calm.iter().for_each(|(key, text)| given.set(key, text));
     let run = flags::arguments(&given.to_args(&flags::RUN, |key| key != "json"))?;
-    crate::console::run_options::order_unchecked(run)
+    crate::console::run_options::unchecked_run_config(&run)
 }
 
 /// Results that are printed as they arrive, so that an interrupt loses nothing.

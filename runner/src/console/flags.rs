@@ -27,7 +27,11 @@ use crate::console::invocation::quoted;
 use crate::console::progress::Verbosity;
 use crate::engine::machine::tier::Tier;
 use crate::engine::nemesis;
+pub(crate) use crate::engine::plan::for_target::NO_FAULTS;
+use crate::engine::plan::for_target::PlanOptions;
 use crate::engine::plan::{CLIENTS_MAX, KEYS_MAX, NODES_MAX};
+pub(crate) use crate::engine::run::{ANY, CANARY};
+use crate::engine::run::{KeepData, RunOptions};
 use crate::engine::store::Store;
 use crate::engine::workload;
 
@@ -184,26 +188,39 @@ impl RunArguments {
         Verbosity { json: self.json, quiet: self.quiet }
     }
 
-    pub(crate) fn is_canary(&self) -> bool {
-        self.mutant.as_deref() == Some(CANARY)
+    pub(crate) fn plan_options(&self) -> PlanOptions {
+        PlanOptions {
+            nodes: self.nodes,
+            time: self.time,
+            workload: self.workload.join(","),
+            faults: self.faults.clone(),
+            clients: self.clients,
+            keys: self.keys,
+            rate: self.rate,
+            snapshot_entries: self.snapshot_entries,
+            operation_deadline: self.operation_deadline,
+            tier: self.tier,
+            has_server_arguments: !self.server_arg.is_empty(),
+            objectives: self.slo.clone(),
+            known: self.known.clone(),
+        }
+    }
+
+    pub(crate) fn run_options(&self) -> RunOptions {
+        RunOptions {
+            runs_dir: self.store.runs_dir.clone(),
+            keep_data: self.keep_data,
+            tier: self.tier,
+            address_block: self.address_block,
+            port: self.port,
+            check_budget: self.check_budget,
+            fail_fast: self.fail_fast.clone(),
+            mutant: self.mutant.clone(),
+            journal_extension: self.journal.then_some(whitewater_server::journal::EXTENSION),
+            part: self.part.clone(),
+        }
     }
 }
-
-/// A pseudo-mutant that leaves the server unchanged and makes the checker report a violation.
-pub(crate) const CANARY: &str = "canary";
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum KeepData {
-    /// Keep the newest 64 MiB if the run did not pass
-    Failed,
-    /// Keep everything
-    Always,
-    /// Keep nothing
-    Never,
-}
-
-/// The value of a bare `--fail-fast`: stop at any violation.
-pub(crate) const ANY: &str = "any";
 
 fn signature(text: &str) -> Result<String, String> {
     let is_signature = |(check, anomaly): (&str, &str)| !check.is_empty() && !anomaly.is_empty();
@@ -518,8 +535,6 @@ impl ExplicitFlags {
         words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ")
     }
 }
-
-pub(crate) const NO_FAULTS: &str = "none";
 
 /// The location of stored runs.
 #[derive(Clone, Debug, Args)]

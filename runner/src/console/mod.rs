@@ -8,5 +8,6 @@ pub(crate) mod progress;
 pub(crate) mod run_options;
 pub(crate) mod scratch;
 pub(crate) mod signals;
+pub(crate) mod stored_runs;
 pub(crate) mod task_progress;
 pub(crate) mod terminal;

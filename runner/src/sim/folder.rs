@@ -13,6 +13,7 @@ use whitewater_server::log::line;
 use super::Simulated;
 use super::conditions::Conditions;
 use crate::console::progress::Verbosity;
+use crate::console::progress::print_error;
 use crate::console::task_progress::TaskProgress;
 use crate::engine::cluster::node_name;
 use crate::engine::machine::environment;
@@ -104,6 +105,6 @@ pub(crate) fn save(
     let record = account.into_record(analysis);
     store.complete(&folder, &record)?;
     whitewater_reports::write_all(&folder.path).context("write the report")?;
-    retention::compress_run(&folder);
+    retention::compress_run(&folder, print_error);
     Ok(folder)
 }

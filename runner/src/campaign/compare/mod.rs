@@ -259,7 +259,7 @@ fn begin(arguments: CompareArguments) -> anyhow::Result<Comparison> {
     };
     let (a, described_a) = build(a, &arguments.a, &arguments.a_server_arg)?;
     let (b, described_b) = build(b, &arguments.b, &arguments.b_server_arg)?;
-    let seed = arguments.seed.unwrap_or_else(crate::console::run_options::random_seed);
+    let seed = arguments.seed.unwrap_or_else(crate::engine::plan::for_target::random_seed);
     let server = a.program.clone();
     let plans = match &arguments.plan {
         Some(_) => Plans::One(Box::new(plan_of(given.clone(), &server)?)),

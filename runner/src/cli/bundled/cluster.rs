@@ -23,7 +23,7 @@ use crate::console::exit::{Exit, usage};
 use crate::console::invocation::program;
 use crate::console::signals::Signals;
 use crate::engine::cluster::node_name;
-use whitewater_processes::{OWN_PROGRAM, server_arguments};
+use whitewater_processes::{OWN_PROGRAM, helper_command, server_arguments};
 
 /// The largest cluster. Nine nodes tolerate four failures, and more are of little use on one
 /// machine.
@@ -144,8 +144,8 @@ fn start(
     is_colored: bool,
 ) -> std::io::Result<Child> {
     let own = std::process::id().to_string();
-    let mut command = Command::new(OWN_PROGRAM);
-    command.args(["exec-node", "--parent", &own, "--", OWN_PROGRAM]);
+    let mut command = Command::from(helper_command("exec-node"));
+    command.args(["--parent", &own, "--", OWN_PROGRAM]);
     let addresses = ports.iter().map(|(node, port)| (*node, ([127, 0, 0, 1], *port).into()));
     let data_dir = data_dir.join(node_name(node));
     command.args(server_arguments(node, "playground", &addresses.collect(), &data_dir));

@@ -20,11 +20,12 @@ use crate::console::exit::{Exit, Expectation, SetupError, expected, usage};
 use crate::console::flags::{ExplicitFlags, Flag, StoreArguments};
 use crate::console::invocation::program;
 use crate::console::progress::{Verbosity, print, print_error, print_json};
-use crate::console::run_options::{load_target, restrict_workload};
+use crate::console::run_options::load_target;
 use crate::console::task_progress::TaskProgress;
 use crate::engine::machine::environment::cores;
 use crate::engine::nemesis::{Requirement, default_argument, family, family_names};
 use crate::engine::plan::WorkloadPlan;
+use crate::engine::plan::for_target::restrict_workload;
 use crate::engine::workload;
 use crate::sim::{
     Batch, MainFinding, Origin, SeedOutcome, Summary, save, simulate, simulate_with_journals,

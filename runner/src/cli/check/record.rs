@@ -8,6 +8,7 @@ use whitewater_checker::objectives::Outcomes;
 use whitewater_checker::run_folder::{CheckedBy, INDEX, RUN, RunRecord};
 use whitewater_checker::{Verdict, is_partial};
 
+use crate::console::progress::print_error;
 use crate::engine::store::{RunFolder, Store, retention};
 use crate::sim::conformance;
 
@@ -59,7 +60,7 @@ pub(super) fn write(
     };
     folder.write_json(RUN, &record)?;
     whitewater_reports::write_all(&folder.path).context("write the reports")?;
-    retention::compress_run(folder);
+    retention::compress_run(folder, print_error);
     let runs = folder.path.parent().unwrap_or(store.root());
     Store::new(runs.to_owned()).update_last_failed(folder, &record)?;
     if runs.join(INDEX).exists() {

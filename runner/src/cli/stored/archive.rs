@@ -23,7 +23,8 @@ use whitewater_checker::run_folder::{
 
 use crate::console::exit::SetupError;
 use crate::console::scratch::Scratch;
-use crate::engine::store::{RunFolder, Store, run_at};
+use crate::console::stored_runs::run_at;
+use crate::engine::store::{RunFolder, Store};
 
 const BYTES_MAX: u64 = 4 << 30;
 /// The most files in an archive. A run has a few, plus two per node.

@@ -18,9 +18,10 @@ use crate::cli::check::checks;
 use crate::console::exit::Exit;
 use crate::console::flags::StoreArguments;
 use crate::console::progress::{print, print_error, print_json};
+use crate::console::stored_runs::{read_record, record_or_reconstruction};
 use crate::console::terminal;
 use crate::engine::run::footer;
-use crate::engine::store::{RunFolder, read_record, record_or_reconstruction};
+use crate::engine::store::RunFolder;
 
 #[derive(Debug, Args)]
 #[command(after_help = LS_EXAMPLES)]

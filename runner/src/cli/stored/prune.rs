@@ -21,7 +21,8 @@ use crate::campaign::configuration::{Configuration, FILE};
 use crate::console::exit::Exit;
 use crate::console::flags::StoreArguments;
 use crate::console::progress::{print, print_error};
-use crate::engine::store::{RunFolder, read_record};
+use crate::console::stored_runs::read_record;
+use crate::engine::store::RunFolder;
 
 #[derive(Debug, Args)]
 #[command(after_help = RULES)]

@@ -13,10 +13,12 @@ use crate::campaign::nightly::report_campaign;
 use crate::campaign::nightly::{plan::campaign_exit, shard};
 use crate::console::exit::Exit;
 use crate::console::flags::StoreArguments;
+use crate::console::progress::print_error;
 use crate::console::progress::{Verbosity, print};
+use crate::console::stored_runs::read_record;
 use crate::console::task_progress::TaskProgress;
+use crate::engine::store::Store;
 use crate::engine::store::retention;
-use crate::engine::store::{Store, read_record};
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -53,7 +55,7 @@ pub(crate) fn run(arguments: &ReportArguments) -> anyhow::Result<Exit> {
     drop(work);
     // A run without a record may still be in progress.
     if read_record(&folder)?.is_some() {
-        retention::compress_run(&folder);
+        retention::compress_run(&folder, print_error);
     }
     print(&format!("{}\n", folder.join(REPORT).display()));
     Ok(Exit::Pass)

@@ -11,6 +11,7 @@ mod last_words;
 mod output;
 mod power;
 mod preparation;
+mod subprocess;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -81,6 +82,8 @@ pub(crate) struct Cluster {
     recorder: Recorder,
     /// Whether the initial cluster setup has finished.
     is_formed: AtomicBool,
+    /// Whether the run is over, so that no node may start again.
+    is_aborted: AtomicBool,
     /// The number of kills so far, used to rotate through the crash points.
     kills: AtomicUsize,
 }
@@ -168,6 +171,7 @@ impl Cluster {
             kills: AtomicUsize::default(),
             recorder,
             is_formed: AtomicBool::default(),
+            is_aborted: AtomicBool::default(),
         }
     }
 
@@ -306,7 +310,7 @@ impl Cluster {
     pub(crate) fn start(&self, number: u32) -> io::Result<()> {
         let node = self.node(number);
         let mut child = node.child();
-        if child.as_ref().is_some_and(Child::is_alive) {
+        if child.as_ref().is_some_and(Child::is_alive) || self.is_aborted.load(Ordering::SeqCst) {
             return Ok(());
         }
         let setup = node.setup();
@@ -456,6 +460,17 @@ impl Cluster {
                 // reported.
                 ProcessState::Runs(state.unwrap_or('Z'))
             }
+        }
+    }
+
+    /// Kills all nodes for good, and blocks until they have exited. This needs no async runtime.
+    pub(crate) fn abort(&self) {
+        const WITHIN: Duration = Duration::from_secs(10);
+        self.is_aborted.store(true, Ordering::SeqCst);
+        self.numbers().for_each(|number| drop(self.kill_at_once(number)));
+        let start = std::time::Instant::now();
+        while self.numbers().any(|it| self.running(it).is_ok()) && start.elapsed() < WITHIN {
+            std::thread::sleep(Duration::from_millis(2));
         }
     }
 

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use whitewater_disk::{Disks, MetadataRules};
-use whitewater_processes::OWN_PROGRAM;
+use whitewater_processes::helper_command;
 
 /// Mounts an emulated disk over each node's data folder.
 pub(crate) fn mount_disks(
@@ -15,9 +14,7 @@ pub(crate) fn mount_disks(
     names: MetadataRules,
 ) -> io::Result<Disks> {
     folders.values().try_for_each(fs::create_dir_all)?;
-    let mut mounter = Command::new(OWN_PROGRAM);
-    mounter.arg("mount");
-    Disks::mount(mounter, folders, names)
+    Disks::mount(helper_command("mount"), folders, names)
 }
 
 /// Removes the contents of a folder but keeps the folder, which may be a mount point.

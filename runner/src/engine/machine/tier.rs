@@ -6,12 +6,12 @@
 use std::fmt;
 use std::io;
 
-use clap::ValueEnum;
 use whitewater_processes::{ensure_namespace_rights, enter_new_network};
 
-use crate::console::exit::SetupError;
+use whitewater_processes::SetupError;
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
 pub(crate) enum Tier {
     /// Use `redirect` if it works, otherwise `proxy`
     #[default]

@@ -12,7 +12,6 @@ use whitewater_checker::MILLISECOND;
 use whitewater_checker::fact::Fact;
 use whitewater_checker::strength::PhaseMinimum;
 
-use crate::console::exit::Exit;
 use crate::engine::observe::ClusterView;
 use crate::engine::plan::Plan;
 use crate::engine::plan::timing::Timing;
@@ -36,17 +35,29 @@ pub(crate) enum Ending {
     Complete,
     /// The run stopped early, because a violation with this signature was certain.
     Certain(String),
-    /// A signal interrupted the run.
-    Interrupted(Exit),
+    /// The caller cancelled the run.
+    Interrupted(CancelReason),
     /// The machine failed, or the cluster never worked.
     Environment(String),
+}
+
+/// Why a run was cancelled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CancelReason {
+    /// SIGINT.
+    Interrupted,
+    /// SIGTERM.
+    Terminated,
+    /// The test that started the run has failed or stopped waiting.
+    Test,
 }
 
 impl Ending {
     pub(crate) fn signal(&self) -> Option<&'static str> {
         match self {
-            Ending::Interrupted(Exit::Terminated) => Some("SIGTERM"),
-            Ending::Interrupted(_) => Some("SIGINT"),
+            Ending::Interrupted(CancelReason::Terminated) => Some("SIGTERM"),
+            Ending::Interrupted(CancelReason::Interrupted) => Some("SIGINT"),
+            Ending::Interrupted(CancelReason::Test) => Some("its test"),
             Ending::Complete | Ending::Certain(_) | Ending::Environment(_) => None,
         }
     }

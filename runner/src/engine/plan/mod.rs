@@ -8,6 +8,7 @@
 //!
 //! This module is pure: it uses no clock, file or process.
 
+pub(crate) mod for_target;
 mod opening;
 mod pools;
 pub(crate) mod requirements;

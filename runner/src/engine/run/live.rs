@@ -1,27 +1,21 @@
 //! Drives a run on real processes: observes the cluster and executes the steps that the phases
 //! request.
 
-use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
-use std::thread;
 use std::time::Duration;
 
-use anyhow::Context;
 use serde_json::json;
-use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
-use whitewater_checker::certainty::{Certainty, Look};
+use whitewater_checker::certainty::Certainty;
 use whitewater_checker::fault::Scope;
-use whitewater_checker::{Options, check_run};
 use whitewater_processes::monotonic_ns;
 
+use super::fail_fast::check_continuously;
 use super::fault_phase::FaultPhase;
+use super::progress::{HEARTBEAT_EVERY, Progress, ProgressSnapshot, RunEvent};
 use super::setup::RunContext;
-use crate::console::exit::Exit;
-use crate::console::flags::ANY;
-use crate::console::progress::{Progress, ProgressSnapshot};
 use crate::engine::cluster::{Cluster, node_name};
 use crate::engine::error::{failed, target_file_hint};
 use crate::engine::nemesis::FaultUpdate;
@@ -43,7 +37,6 @@ pub(super) async fn live(
     plan: &Plan,
     stage: &RunContext,
     enough: Option<&str>,
-    progress: &mut Progress,
     phases: &mut Phases<'_>,
 ) -> Ending {
     let (news, inbox) = mpsc::unbounded_channel();
@@ -54,11 +47,11 @@ pub(super) async fn live(
         let (folder, enough) = (stage.folder.path.clone(), enough.to_owned());
         sentinel.spawn(check_continuously(folder, enough, certainty, certain.clone()));
     }
-    let (healed, supervisor) = (None, JoinSet::new());
+    let (healed, supervisor, progress) = (None, JoinSet::new(), &stage.progress);
     let mut run =
         Run { plan, stage, progress, crew, nemesis, supervisor, healed, certain, news, inbox };
     let mut recorder = stage.recorder.clone();
-    let mut last_tick = Instant::now();
+    let (mut last_tick, mut last_heartbeat) = (Instant::now(), Instant::now());
     loop {
         run.poll_nemesis(&mut phases.log);
         if let Some(measured) = stage.measured.get() {
@@ -67,7 +60,7 @@ pub(super) async fn live(
         let (sight, begun) = (run.observe(phases.awaits_nodes()), phases.log.phases.len());
         let step = run.crew.with_shared(|shared| phases.step(sight, shared, &mut recorder));
         if let Some((phase, _)) = phases.log.phases.get(begun) {
-            run.progress.phase(phase);
+            progress.report(RunEvent::Phase(phase));
         }
         match step {
             Step::Do(order) => {
@@ -78,7 +71,12 @@ pub(super) async fn live(
             Step::Wait { until_ns } => {
                 if last_tick.elapsed() >= TICK {
                     last_tick = Instant::now();
-                    run.tick(phases.faults_for_ns(monotonic_ns()));
+                    let snapshot = run.snapshot(phases.faults_for_ns(monotonic_ns()));
+                    progress.report(RunEvent::Tick(snapshot));
+                    if last_heartbeat.elapsed() >= HEARTBEAT_EVERY {
+                        last_heartbeat = last_tick;
+                        progress.report(RunEvent::Heartbeat(snapshot));
+                    }
                 }
                 let left = Duration::from_nanos(until_ns.saturating_sub(monotonic_ns()));
                 sleep(left.min(POLL)).await;
@@ -158,7 +156,7 @@ pub(super) async fn early_end(cluster: &Cluster) -> String {
 struct Run<'a> {
     plan: &'a Plan,
     stage: &'a RunContext,
-    progress: &'a mut Progress,
+    progress: &'a Progress,
     crew: ClientPool,
     /// The nemesis runs in its own task, so that a panic in it cannot prevent healing. Dropping the
     /// set cancels it.
@@ -250,189 +248,11 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn tick(&mut self, faults_for_ns: Option<u64>) {
-        let leader = self.stage.observer.view().leader(monotonic_ns());
-        let moment = ProgressSnapshot {
+    fn snapshot(&self, faults_for_ns: Option<u64>) -> ProgressSnapshot {
+        ProgressSnapshot {
             counts: self.crew.with_shared(|shared| shared.tally.total()),
-            leader,
-        };
-        self.progress.tick(moment, faults_for_ns.map(Duration::from_nanos));
-    }
-}
-
-// For `--fail-fast`, the run is checked while it is in progress.
-//
-// The check reads the run folder, and [`Certainty`] decides what a partial history proves. The
-// final verdict still comes from the complete history.
-
-/// The minimum time between two checks, which lets the nodes' traces catch up with each other.
-const PAUSE_LEAST: Duration = Duration::from_secs(1);
-/// The pause after a check, as a multiple of its duration, so that most CPU time goes to the
-/// cluster.
-const PAUSE_TIMES: u32 = 9;
-/// An interim check has a smaller budget than the final one, which decides anything left open.
-const SEARCH: Duration = Duration::from_secs(2);
-const MEMORY_BYTES: u64 = 512 << 20;
-
-/// Checks the run folder repeatedly until a violation with the signature `enough` (or [`ANY`]) is
-/// certain, and stores its signature. Stops if a check panics.
-async fn check_continuously(
-    folder: PathBuf,
-    enough: String,
-    mut certainty: Certainty,
-    certain: Arc<OnceLock<String>>,
-) {
-    let mut pause = PAUSE_LEAST;
-    loop {
-        tokio::time::sleep(pause).await;
-        let begun = Instant::now();
-        let options = Options {
-            budget: SEARCH,
-            memory_bytes: MEMORY_BYTES,
-            threads: 1,
-            ..Options::default()
-        };
-        let path = folder.clone();
-        let judged = tokio::task::spawn_blocking(move || check_run(&path, &options)).await;
-        let Ok(judged) = judged else { return };
-        // A file that is just being created may be unreadable; the next check will read it.
-        let look = judged.map_or(Look::Nothing, |analysis| certainty.look(&analysis));
-        pause = pause_after(&look, begun.elapsed());
-        if let Look::Certain(signature) = look
-            && (enough == ANY || enough == signature)
-        {
-            return drop(certain.set(signature));
+            leader: self.stage.observer.view().leader(monotonic_ns()),
+            faults_for: faults_for_ns.map(Duration::from_nanos),
         }
-    }
-}
-
-/// The pause after a check that lasted `took`.
-fn pause_after(look: &Look, took: Duration) -> Duration {
-    match look {
-        // A violation is likely, so confirm it soon.
-        Look::Perhaps => PAUSE_LEAST,
-        Look::Nothing | Look::Certain(_) => PAUSE_LEAST.max(took * PAUSE_TIMES),
-    }
-}
-
-// A run can be ended from outside by SIGINT, SIGTERM or its time limit.
-//
-// The first signal starts an orderly shutdown, and a later one exits at once. Signals within one
-// second count as one: `timeout` signals both the process and its group, and a terminal and a
-// supervisor may each forward a signal. The listener has its own thread, so it works even if
-// everything else hangs.
-
-/// Signals within this interval count as one.
-const ONE_REQUEST: Duration = Duration::from_secs(1);
-
-pub(super) struct Interrupt {
-    seen: watch::Receiver<Option<Exit>>,
-}
-
-impl Interrupt {
-    /// Installs the signal handlers. From now on, the signals no longer kill the process.
-    pub(super) fn listen(limit: Duration) -> anyhow::Result<Self> {
-        let (sender, seen) = watch::channel(None);
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let listen = move || {
-            if let Err(error) = runtime.block_on(relay(&sender, limit)) {
-                anstream::eprintln!(
-                    "error: {error:#}; an interrupt will not shut the run down cleanly"
-                );
-            }
-        };
-        thread::Builder::new().name("interrupt".into()).spawn(listen)?;
-        Ok(Self { seen })
-    }
-
-    pub(super) async fn wait(&self) -> Exit {
-        let mut seen = self.seen.clone();
-        match seen.wait_for(Option::is_some).await.map(|exit| *exit) {
-            Ok(Some(exit)) => exit,
-            // The listener has failed and has already reported that.
-            Ok(None) | Err(_) => std::future::pending().await,
-        }
-    }
-}
-
-async fn relay(seen: &watch::Sender<Option<Exit>>, limit: Duration) -> anyhow::Result<()> {
-    let mut interrupts = signal(SignalKind::interrupt()).context("listen for SIGINT")?;
-    let mut terminations = signal(SignalKind::terminate()).context("listen for SIGTERM")?;
-    let limit_reached = tokio::time::sleep(limit);
-    tokio::pin!(limit_reached);
-    let mut first: Option<Instant> = None;
-    loop {
-        let exit = tokio::select! {
-            // The run is over. Any later work in this process has its own handlers and no time
-            // limit.
-            () = seen.closed() => return Ok(()),
-            _ = interrupts.recv() => Exit::Interrupted,
-            _ = terminations.recv() => Exit::Terminated,
-            () = &mut limit_reached => {
-                anstream::eprintln!("error: the run is stuck and was aborted; this is a bug in whitewater, \
-                     please report it");
-                Exit::Internal
-            }
-        };
-        let since_first = first.map(|first| first.elapsed());
-        match (exit, answer(since_first)) {
-            // Exit immediately. The servers die with this process.
-            (Exit::Internal, _) | (_, SignalReaction::EndAtOnce) => {
-                std::process::exit(exit.code().into())
-            }
-            (_, SignalReaction::EndInOrder) => {
-                first = Some(Instant::now());
-                seen.send_replace(Some(exit));
-            }
-            (_, SignalReaction::Ignore) => {}
-        }
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum SignalReaction {
-    EndInOrder,
-    /// A duplicate of the previous signal.
-    Ignore,
-    EndAtOnce,
-}
-
-/// The reaction to a signal that arrives this long after the first; `None` for the first signal.
-fn answer(since_first: Option<Duration>) -> SignalReaction {
-    match since_first {
-        None => SignalReaction::EndInOrder,
-        Some(since) if since < ONE_REQUEST => SignalReaction::Ignore,
-        Some(_) => SignalReaction::EndAtOnce,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn interim_checks_use_a_tenth_of_the_time_until_a_violation_is_likely() {
-        let second = Duration::from_secs(1);
-        assert_eq!(pause_after(&Look::Nothing, Duration::from_millis(20)), second);
-        assert_eq!(pause_after(&Look::Nothing, second), 9 * second);
-        assert_eq!(pause_after(&Look::Perhaps, second), second);
-    }
-
-    #[test]
-    fn the_time_limit_does_not_apply_after_the_run() {
-        let (sender, seen) = watch::channel(None);
-        drop(seen);
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        // If the relay kept running, it would end this process when the limit expires.
-        let relayed = relay(&sender, Duration::from_secs(600));
-        runtime.block_on(relayed).unwrap();
-    }
-
-    #[test]
-    fn signals_within_a_second_are_one_request_and_a_later_one_ends_at_once() {
-        assert_eq!(answer(None), SignalReaction::EndInOrder);
-        assert_eq!(answer(Some(Duration::ZERO)), SignalReaction::Ignore);
-        assert_eq!(answer(Some(Duration::from_millis(999))), SignalReaction::Ignore);
-        assert_eq!(answer(Some(Duration::from_secs(1))), SignalReaction::EndAtOnce);
     }
 }

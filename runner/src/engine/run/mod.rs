@@ -2,57 +2,65 @@
 //! report.
 //!
 //! [`setup`] creates the folder, addresses, proxies and cluster. [`live`] drives the run.
-//! [`conclude`] checks it and writes the reports. A signal, a full disk or a deadline ends only
+//! [`conclude`] checks it and writes the reports. A cancellation, a full disk or a deadline ends only
 //! [`live`]: faults are still healed, servers are stopped, and the recorded part is checked.
 
 mod conclude;
+mod fail_fast;
 mod fault_phase;
 mod live;
+mod options;
+mod progress;
 mod setup;
+#[cfg(feature = "cli")]
 mod smoke_test;
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak, mpsc};
+use std::thread;
 use std::time::Duration;
 
 use anyhow::Context;
-use serde_json::json;
-
-use crate::console::exit::Exit;
-use crate::console::flags::RunArguments;
-use crate::console::progress::Progress;
-use crate::engine::nemesis::{Requirement, TRANSFER};
-use crate::engine::phases::{Ending, Phases};
-use crate::engine::plan::Plan;
-use crate::engine::plan::timing::Timing;
-use crate::engine::workload;
-pub(crate) use conclude::footer;
-use live::Interrupt;
-use setup::RunContext;
-pub(crate) use smoke_test::{TestResults, smoke_test};
+use tokio::sync::watch;
 use whitewater_checker::MILLISECOND;
 use whitewater_checker::run_folder::{LOGS, RUNNER_LOG};
 use whitewater_checker::starvation::Starvation;
 use whitewater_processes::monotonic_ns;
-use whitewater_target::{Reads, ServerBuild, Target};
+use whitewater_target::Reads;
+
+use crate::engine::cluster::Cluster;
+use crate::engine::nemesis::{Requirement, TRANSFER};
+use crate::engine::phases::{CancelReason, Ending, Phases};
+use crate::engine::plan::Plan;
+use crate::engine::plan::timing::Timing;
+use crate::engine::workload;
+pub(crate) use conclude::{FinishedRun, footer};
+pub(crate) use options::*;
+pub(crate) use progress::{ProgressSink, RunEvent};
+use setup::RunContext;
+#[cfg(feature = "cli")]
+pub(crate) use smoke_test::{TestResults, smoke_test};
 
 /// The maximum number of connections to undeclared ports that a message lists.
 const UNDECLARED_SHOWN_MAX: usize = 3;
 
-/// The folder of the current run, for the panic message.
-pub(crate) static CURRENT_RUN: OnceLock<PathBuf> = OnceLock::new();
+/// The stack size of a main thread. The futures of a run are large in debug builds.
+const STACK_BYTES: usize = 8 << 20;
 
-pub(crate) struct RunConfig {
-    /// The command-line options. The other fields take precedence.
-    pub(crate) arguments: RunArguments,
-    pub(crate) plan: Plan,
-    pub(crate) target: Arc<dyn Target>,
-    /// The build of the target, and extra settings for its nodes.
-    pub(crate) build: ServerBuild,
-    /// The command line that repeats the run.
-    pub(crate) command: String,
-    /// The flags of that command that select and configure the server.
-    pub(crate) setup: Vec<String>,
+/// Ends a run early, from any thread. Clones control the same run.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Cancellation(watch::Sender<Option<CancelReason>>);
+
+impl Cancellation {
+    pub(crate) fn cancel(&self, reason: CancelReason) {
+        self.0.send_replace(Some(reason));
+    }
+
+    async fn wait(&self) -> CancelReason {
+        let reason = self.0.subscribe().wait_for(Option::is_some).await.map(|reason| *reason);
+        reason.ok().flatten().expect("the sender is alive, and holds a reason")
+    }
 }
 
 /// Makes a path relative to the current directory if it is inside it.
@@ -61,16 +69,51 @@ pub(crate) fn relative_to_cwd(path: &Path) -> PathBuf {
     path.strip_prefix(&here).unwrap_or(path).to_owned()
 }
 
-/// Executes a run and returns its exit status.
-pub(crate) async fn execute(mut order: RunConfig) -> anyhow::Result<Exit> {
-    let interrupt = Interrupt::listen(limit(&order))?;
-    let time = Duration::from_millis(order.plan.time_ms);
-    let mut progress = Progress::new(order.arguments.verbosity(), time);
-    let mut stage = RunContext::create(&mut order).await?;
+/// Executes a run, and blocks until it is checked. The run has its own threads and async runtime, so
+/// the caller may be inside another runtime. No server is running when this returns, even after a
+/// panic or a hang.
+pub(crate) fn execute(
+    order: RunConfig,
+    sink: ProgressSink,
+    cancellation: Cancellation,
+) -> anyhow::Result<FinishedRun> {
+    let (limit, cluster) = (limit(&order), Arc::<OnceLock<Weak<Cluster>>>::default());
+    let (finished, result) = mpsc::channel();
+    let runtime = tokio::runtime::Runtime::new().context("start the runtime")?;
+    let shared = cluster.clone();
+    let run = move || {
+        let run = run_phases(order, sink, &cancellation, &shared);
+        let result = catch_unwind(AssertUnwindSafe(|| runtime.block_on(run)));
+        // Dropping the tasks kills the clients' programs. Do not wait for a task that hangs.
+        runtime.shutdown_timeout(Duration::from_secs(1));
+        let _ =
+            finished.send(result.unwrap_or_else(|_| Err(anyhow::anyhow!("whitewater panicked"))));
+    };
+    thread::Builder::new()
+        .name("run".into())
+        .stack_size(STACK_BYTES)
+        .spawn(run)
+        .context("start a thread")?;
+    result.recv_timeout(limit).unwrap_or_else(|_| {
+        cluster.get().and_then(Weak::upgrade).iter().for_each(|cluster| cluster.abort());
+        Err(anyhow::anyhow!("the run is stuck and was aborted"))
+    })
+}
+
+/// `cluster` is set as soon as there is one, so that a run that hangs can be aborted.
+async fn run_phases(
+    mut order: RunConfig,
+    sink: ProgressSink,
+    cancellation: &Cancellation,
+    cluster: &OnceLock<Weak<Cluster>>,
+) -> anyhow::Result<FinishedRun> {
+    let mut stage = RunContext::create(&mut order, sink).await?;
+    cluster.get_or_init(|| Arc::downgrade(&stage.cluster));
+    let progress = &stage.progress;
     progress
         .log_to(&stage.folder.join(RUNNER_LOG))
         .with_context(|| format!("create {RUNNER_LOG}"))?;
-    announce(&order.plan, &stage, &mut progress);
+    announce(&order.plan, &stage);
     let timing = Timing::for_target(&*order.target);
     let rest_ms = match stage.profile.promised.reads {
         Reads::Stale => timing.settles_within_ms(),
@@ -80,10 +123,10 @@ pub(crate) async fn execute(mut order: RunConfig) -> anyhow::Result<Exit> {
     let mut phases = Phases::new(&order.plan, logs, tells, timing);
     phases.rest_ns = rest_ms * MILLISECOND;
     phases.rotates_leader = order.plan.may_have(|family| family.name == TRANSFER.name);
-    let enough = order.arguments.fail_fast.as_deref();
+    let enough = order.options.fail_fast.as_deref();
     let ending = tokio::select! {
-        ending = live::live(&order.plan, &stage, enough, &mut progress, &mut phases) => ending,
-        signal = interrupt.wait() => Ending::Interrupted(signal),
+        ending = live::live(&order.plan, &stage, enough, &mut phases) => ending,
+        reason = cancellation.wait() => Ending::Interrupted(reason),
         failure = stage.recorder.failed() => Ending::Environment(failure),
     };
     let mut log = phases.log;
@@ -111,12 +154,14 @@ pub(crate) async fn execute(mut order: RunConfig) -> anyhow::Result<Exit> {
     log.note(&ending, &mut stage.recorder.clone());
     let noted = stage.recorder.flush();
     weakness.iter().for_each(|weakness| progress.info(weakness));
-    progress.finish();
-    conclude::conclude(&order, &stage, ending, log, noted).await
+    progress.report(RunEvent::Checking);
+    conclude::conclude(order, &stage, ending, log, noted).await
 }
 
-/// Prints the settings of a run that is about to start.
-fn announce(plan: &Plan, stage: &RunContext, progress: &mut Progress) {
+/// Reports the settings of a run that is about to start.
+fn announce(plan: &Plan, stage: &RunContext) {
+    let progress = &stage.progress;
+    progress.report(RunEvent::Started { folder: &stage.folder.path, plan });
     let (nodes, clients, seed, faults) =
         (plan.nodes, plan.workload.clients, plan.seed, plan.faults.len());
     let about = if plan.provisional.is_some() { "about " } else { "" };
@@ -127,10 +172,6 @@ fn announce(plan: &Plan, stage: &RunContext, progress: &mut Progress) {
     ));
     progress.info(&stage.environment.fault_tier);
     workload::adaptation_note(&plan.workload).iter().for_each(|note| progress.info(note));
-    progress.event(&json!({
-        "event": "start", "run": stage.folder.path, "seed": seed,
-        "nodes": nodes, "faults_planned": faults,
-    }));
 }
 
 /// Explains why a run with partitions is incomplete, if some traffic between nodes bypassed the
@@ -153,7 +194,7 @@ fn unblocked_traffic(plan: &Plan, undeclared: &[String], unread: &[String]) -> O
 }
 
 /// The hard time limit of a run. Every phase has its own deadline, so only a bug reaches it. It
-/// allows for starting and stopping the nodes one by one.
+/// allows for starting and stopping the nodes one by one, and for an extra check.
 fn limit(order: &RunConfig) -> Duration {
     const PHASES: Duration = Duration::from_secs(300);
     let manner = order.target.profile().manner;
@@ -163,5 +204,5 @@ fn limit(order: &RunConfig) -> Duration {
     // Four waits: for the first leader, the first operations, nodes still down after the faults,
     // and recovery.
     let phases = PHASES + Duration::from_millis(4 * timing.starts_within_ms());
-    own + order.arguments.check_budget + phases + nodes
+    own + 2 * order.options.check_budget + phases + nodes
 }

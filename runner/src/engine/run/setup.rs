@@ -12,10 +12,9 @@ use whitewater_checker::fact::Fact;
 use whitewater_checker::run_folder::{
     Environment, JOURNALS, PLAN, SCHEMA_VERSION, data, log, trace,
 };
-use whitewater_server::journal::EXTENSION;
 
-use super::{CURRENT_RUN, RunConfig};
-use crate::console::exit::SetupError;
+use super::options::RunConfig;
+use super::progress::{Progress, ProgressSink};
 use crate::engine::cluster::{Cluster, mount_disks, node_name, trace_link};
 use crate::engine::machine::environment;
 use crate::engine::machine::self_test::SelfTest;
@@ -30,9 +29,10 @@ use crate::engine::plan::timing::Timing;
 use crate::engine::proxy::{DialStats, Endpoint, Network, Router};
 use crate::engine::record::Recorder;
 use crate::engine::rng::SeededRng;
-use crate::engine::store::RunFolder;
+use crate::engine::store::{RunFolder, Store};
 use crate::engine::workload::{Client, ClientPool, ClientSetup, Routing, SharedWorkload, Worker};
 use whitewater_disk::{Disks, MetadataRules};
+use whitewater_processes::SetupError;
 use whitewater_processes::monotonic_ns;
 use whitewater_processes::{Reservation, Spawner, create_networks};
 use whitewater_target::{BUNDLED, LeaderHint, NodeAddress, NodeSetup, Probe, Profile, Target};
@@ -40,8 +40,9 @@ use whitewater_target::{BUNDLED, LeaderHint, NodeAddress, NodeSetup, Probe, Prof
 /// Keeps the proxies' random stream separate from the plan's.
 const PROXY_PURPOSE: u64 = 2;
 
-/// A run that is ready to start. Dropping it heals all faults; the servers die with this process.
+/// A run that is ready to start. Dropping it heals all faults and kills any server that still runs.
 pub(super) struct RunContext {
+    pub(super) progress: Progress,
     pub(super) folder: RunFolder,
     pub(super) started: jiff::Timestamp,
     pub(super) origin_ns: u64,
@@ -163,7 +164,7 @@ async fn tier(order: &RunConfig, bench: &SelfTest<'_>) -> anyhow::Result<Option<
     if order.target.profile().manner.is_wired {
         return Ok(None);
     }
-    let asked = order.arguments.tier;
+    let asked = order.options.tier;
     let tried = match asked {
         Tier::Proxy | Tier::Namespaces => None,
         Tier::Auto | Tier::Redirect => Some(bench.redirect().await),
@@ -241,16 +242,23 @@ fn configure_cluster(
     Ok(cluster)
 }
 
-fn journals(order: &RunConfig, folder: &RunFolder) -> anyhow::Result<Option<PathBuf>> {
-    let journals = order.arguments.journal.then(|| folder.join(JOURNALS));
-    if let Some(journals) = &journals {
-        std::fs::create_dir(journals).context("create the journal folder")?;
+/// The path of each node's journal, if the nodes write any.
+fn journals(order: &RunConfig, folder: &RunFolder) -> anyhow::Result<BTreeMap<u32, PathBuf>> {
+    let Some(extension) = order.options.journal_extension else { return Ok(BTreeMap::new()) };
+    let journals = folder.join(JOURNALS);
+    std::fs::create_dir(&journals).context("create the journal folder")?;
+    let path = |node| (node, journals.join(format!("n{node}.{extension}")));
+    Ok((1..=order.plan.nodes).map(path).collect())
+}
+
+impl Drop for RunContext {
+    fn drop(&mut self) {
+        self.cluster.abort();
     }
-    Ok(journals)
 }
 
 impl RunContext {
-    pub(super) async fn create(order: &mut RunConfig) -> anyhow::Result<Self> {
+    pub(super) async fn create(order: &mut RunConfig, sink: ProgressSink) -> anyhow::Result<Self> {
         let (dropped, tier) = check_machine(order).await?;
         let (order, plan) = (&*order, &order.plan);
         raise_file_limit();
@@ -258,10 +266,10 @@ impl RunContext {
         let target = order.target.clone();
         let profile = target.profile();
         let reservation = reserve(order, &profile)?;
-        let folder = order.arguments.store.open().create(started, plan.nodes)?;
-        let (held, _) = (folder.lock_running(), CURRENT_RUN.set(folder.path.clone()));
+        let folder = Store::new(order.options.runs_dir.clone()).create(started, plan.nodes)?;
+        let held = folder.lock_running();
         folder.write_json(PLAN, plan)?;
-        let (recorder, lookout) = recording(&folder, order.arguments.is_canary())?;
+        let (recorder, lookout) = recording(&folder, order.options.is_canary())?;
         let nodes: Vec<u32> = (1..=plan.nodes).collect();
         let addresses: BTreeMap<u32, SocketAddr> =
             nodes.iter().map(|node| (*node, reservation.node(*node))).collect();
@@ -272,7 +280,7 @@ impl RunContext {
         let places = Arc::new(nodes.iter().map(place).collect());
         let journals = journals(order, &folder)?;
         let setups = nodes.iter().map(|node| NodeSetup {
-            journal: journals.as_ref().map(|it| it.join(format!("n{node}.{EXTENSION}"))),
+            journal: journals.get(node).cloned(),
             peers: peers(*node, &addresses, (active == Tier::Proxy).then_some(&*network)),
             ..node_setup(*node, &folder, &places, profile.traces)
         });
@@ -298,6 +306,7 @@ impl RunContext {
         let field =
             RealBackend::new(cluster.clone(), network.clone(), operator, observer.clone(), timing);
         Ok(Self {
+            progress: Progress::new(sink),
             folder,
             started,
             origin_ns,
@@ -394,7 +403,7 @@ async fn create_network(
     let (rng, block) = (SeededRng::new(plan.seed, PROXY_PURPOSE), reservation.block);
     let mut networks = BTreeMap::new();
     let Some((tier, description)) = tier else {
-        let description = tier::router(order.arguments.tier)?.to_owned();
+        let description = tier::router(order.options.tier)?.to_owned();
         let network = Arc::new(Network::for_messages(plan.nodes, clients));
         let listener = order.target.listener();
         let router = Some(Arc::new(Router::new(network.clone(), plan.nodes, rng, listener)));
@@ -455,13 +464,13 @@ fn node_setup(
 }
 
 fn reserve(order: &RunConfig, profile: &Profile) -> Result<Reservation, SetupError> {
-    let ports = profile.ports_from(order.arguments.port);
-    if order.arguments.tier == Tier::Namespaces {
+    let ports = profile.ports_from(order.options.port);
+    if order.options.tier == Tier::Namespaces {
         ports.check_derived(1).map_err(SetupError::Usage)?;
         return Ok(Reservation::alone(ports));
     }
     let start = std::process::id().wrapping_mul(7);
-    Reservation::take(order.arguments.address_block, start, ports, order.plan.nodes)
+    Reservation::take(order.options.address_block, start, ports, order.plan.nodes)
 }
 
 /// Each proxied connection needs two file descriptors. A failure to raise the limit is ignored.

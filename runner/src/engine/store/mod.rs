@@ -17,15 +17,14 @@ use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 use serde::Serialize;
+use whitewater_checker::Verdict;
 use whitewater_checker::run_folder::{
-    HISTORY, LAST_FAILED, LATEST, LOGS, PLAN, PROCESSES, Part, RUN, RunRecord, TRACES, data,
-    is_run, write_json,
+    LAST_FAILED, LATEST, LOGS, PLAN, PROCESSES, Part, RUN, RunRecord, TRACES, data, is_run,
+    write_json,
 };
-use whitewater_checker::{CheckError, Verdict};
 
-use crate::console::exit::SetupError;
-use crate::console::invocation;
 use crate::engine::cluster::node_name;
+use whitewater_processes::SetupError;
 
 /// The suffix of a run folder that is being removed.
 const REMOVED: &str = "-removed";
@@ -185,48 +184,11 @@ impl Store {
         }
     }
 
-    /// Finds a run by its folder, `latest`, `last-failed`, or a prefix of its id or of the id's
-    /// last part.
-    pub(crate) fn find(&self, name: &str) -> anyhow::Result<RunFolder> {
-        let as_folder = Path::new(name);
-        if as_folder.is_dir() {
-            return run_at(as_folder);
-        }
-        if name == LATEST || name == LAST_FAILED {
-            let link = self.root.join(name);
-            if link.is_dir() {
-                return run_at(&link);
-            }
-            let none = format!("there is no {name} run in {} yet", self.root.display());
-            return Err(SetupError::Usage(none).into());
-        }
-        let matches = |run: &RunFolder| {
-            let suffix = run.id.rsplit('-').next().unwrap_or_default();
-            run.id.starts_with(name) || suffix.starts_with(name)
-        };
-        let mut found: Vec<RunFolder> = self.list()?.into_iter().filter(matches).collect();
-        match (found.len(), name.is_empty()) {
-            (1, false) => Ok(found.remove(0)),
-            (0, _) | (_, true) => Err(SetupError::Usage(format!(
-                "no run `{name}` in {}; pass a folder, an id prefix (see `{}`), {LATEST} or \
-                 {LAST_FAILED}",
-                self.root.display(),
-                invocation::command(["ls"])
-            ))
-            .into()),
-            _ => {
-                let ids: Vec<&str> = found.iter().map(|run| run.id.as_str()).collect();
-                let many = format!("`{name}` matches several runs: {}", ids.join(", "));
-                Err(SetupError::Usage(many).into())
-            }
-        }
-    }
-
     /// Atomically points `latest` or `last-failed` at a run.
     fn link(&self, name: &str, folder: &RunFolder) -> anyhow::Result<()> {
         let link_path = self.root.join(name);
         self.clear_link_path(&link_path)?;
-        let fresh = self.root.join(format!(".{name}-{}", std::process::id()));
+        let fresh = self.root.join(format!(".{name}-{}", folder.id));
         let _ = fs::remove_file(&fresh);
         symlink(&folder.id, &fresh)
             .and_then(|()| fs::rename(&fresh, &link_path))
@@ -288,60 +250,14 @@ impl Store {
         if linked.as_ref() != Some(&folder.id) {
             return Ok(());
         }
-        let has_failed =
-            |run: &RunFolder| read_record(run).ok().flatten().is_some_and(|it| is_failure(&it));
+        let has_failed = |run: &RunFolder| {
+            RunRecord::read(&run.path).ok().flatten().is_some_and(|it| is_failure(&it))
+        };
         match self.list()?.into_iter().rev().find(has_failed) {
             Some(run) => self.link(LAST_FAILED, &run),
             None => fs::remove_file(&link_path)
                 .with_context(|| format!("remove the link {}", link_path.display())),
         }
-    }
-}
-
-/// Opens the run at `path`. Any other folder is rejected, so that nothing is written into it.
-pub(crate) fn run_at(path: &Path) -> anyhow::Result<RunFolder> {
-    if is_run(path) {
-        return folder_of(path);
-    }
-    let inside = Store::new(path.to_owned()).list().unwrap_or_default();
-    let reason = match inside.iter().rev().find(|run| is_run(&run.path)) {
-        Some(run) => format!(
-            "it is a folder of several runs; pass one of them, such as the newest, {}, or use \
-             --runs-dir {}",
-            run.path.display(),
-            invocation::quoted(&path.display().to_string())
-        ),
-        None => format!(
-            "it has none of {RUN}, {PLAN}, {HISTORY} and {TRACES}/; `{}` lists the runs",
-            invocation::command(["ls"])
-        ),
-    };
-    Err(SetupError::Usage(format!("{} is not a run: {reason}", path.display())).into())
-}
-
-fn folder_of(path: &Path) -> anyhow::Result<RunFolder> {
-    let path = path.canonicalize().with_context(|| format!("resolve {}", path.display()))?;
-    let id = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    Ok(RunFolder { id, path })
-}
-
-/// Reads a run's record. Returns `None` if the run is incomplete.
-pub(crate) fn read_record(folder: &RunFolder) -> anyhow::Result<Option<RunRecord>> {
-    RunRecord::read(&folder.path).map_err(|error| refused(folder, error))
-}
-
-/// Reads a run's record, or reconstructs one from the files of an incomplete run.
-pub(crate) fn record_or_reconstruction(folder: &RunFolder) -> anyhow::Result<RunRecord> {
-    whitewater_reports::record(&folder.path).map_err(|error| refused(folder, error))
-}
-
-fn refused(folder: &RunFolder, error: CheckError) -> anyhow::Error {
-    match error {
-        CheckError::Malformed { .. } => {
-            let again = invocation::command(["check", &folder.id]);
-            SetupError::Usage(format!("{error}; run `{again}` to check the run again")).into()
-        }
-        other => other.into(),
     }
 }
 
@@ -369,6 +285,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+    use crate::console::stored_runs::read_record;
 
     /// A store in a temporary folder.
     pub(super) fn store() -> (Store, tempfile::TempDir) {

@@ -15,7 +15,6 @@ use std::time::SystemTime;
 use nix::fcntl::{FallocateFlags, fallocate};
 use whitewater_checker::run_folder::{DATA, DATA_LEFT_OUT, compress, write_whole};
 
-use crate::console::progress::print_error;
 use crate::engine::store::RunFolder;
 
 const DATA_BYTES_MAX: u64 = 64 << 20;
@@ -29,16 +28,16 @@ static ZEROS: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
 
 /// Compresses a checked run's streams. A failure is only a warning, because the results have
 /// already been reported.
-pub(crate) fn compress_run(folder: &RunFolder) {
+pub(crate) fn compress_run(folder: &RunFolder, warn: impl Fn(&str)) {
     if let Err(error) = compress(&folder.path) {
-        print_error(&format!("warning: could not compress this run's files: {error}"));
+        warn(&format!("warning: could not compress this run's files: {error}"));
     }
 }
 
 /// Reduces the size of the nodes' data. All servers must have stopped.
-pub(crate) fn trim_data(folder: &RunFolder) {
+pub(crate) fn trim_data(folder: &RunFolder, warn: impl Fn(&str)) {
     if let Err(error) = shrink_data(folder, DATA_BYTES_MAX) {
-        print_error(&format!("warning: could not reduce the size of the nodes' data: {error}"));
+        warn(&format!("warning: could not reduce the size of the nodes' data: {error}"));
     }
 }
 

@@ -8,8 +8,9 @@ use whitewater_checker::fault::Scope;
 use whitewater_checker::observation::{ProcessChange, ProcessEvent, StatusPoll};
 use whitewater_checker::run_folder::{HISTORY, PROCESSES, PlanOutline, STATUS};
 
+use crate::console::stored_runs::read_record;
 use crate::engine::record::tail::Tail;
-use crate::engine::store::{RunFolder, read_record};
+use crate::engine::store::RunFolder;
 
 #[derive(Debug)]
 pub(super) struct Follower {

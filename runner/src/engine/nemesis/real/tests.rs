@@ -93,8 +93,7 @@ impl Fixture {
             NodeSetup { is_first_start: false, ..first }
         };
         let setups = (1..=3).map(setup).collect();
-        // The test binary has no `exec-node` command, so a shell takes its place.
-        let spawner = Spawner::through(&["sh", "-c", "shift 3; exec \"$@\""]).unwrap();
+        let spawner = Spawner::new().unwrap();
         let cluster = Cluster::new(spawner, setups, target.clone(), recorder.clone());
         let cluster = Arc::new(cluster);
         (1..=3).for_each(|node| cluster.start(node).unwrap());

@@ -148,8 +148,11 @@ impl SmokeTest<'_> {
             cluster.start(*node).map_err(|error| error.to_string())?;
         }
         for node in nodes {
-            let wait =
-                Wait::new(format!("n{node} to start"), self.stage.profile.manner.ready_within);
+            let wait = Wait::new(
+                self.stage,
+                format!("n{node} to start"),
+                self.stage.profile.manner.ready_within,
+            );
             if let Err(reason) = wait.during(cluster.finish_after_start(*node)).await {
                 let advice = "after_start: the command must succeed once the node is ready; increase \
                      [times] restart if that takes longer";

@@ -8,8 +8,9 @@
 use tokio::time::Instant;
 use whitewater_target::Client;
 
-use super::RunConfig;
 use super::live::{bring_up, early_end, tear_down};
+use super::options::RunConfig;
+use super::progress::ProgressSink;
 use super::setup::RunContext;
 use crate::engine::cluster;
 use crate::engine::phases::PhaseLog;
@@ -32,9 +33,10 @@ mod waiting;
 /// the cluster failed to start, the reason.
 pub(crate) async fn smoke_test(
     order: &mut RunConfig,
+    sink: ProgressSink,
     results: TestResults,
 ) -> anyhow::Result<(TestResults, Option<String>)> {
-    let stage = RunContext::create(order).await?;
+    let stage = RunContext::create(order, sink).await?;
     let mut test = SmokeTest::new(&stage, results);
     test.report_commands();
     let tried = test.run().await;
@@ -42,7 +44,7 @@ pub(crate) async fn smoke_test(
     let processes = stage.cluster.numbers().filter_map(|node| stage.cluster.child(node));
     let pids: Vec<u32> = processes.map(|child| child.pid()).collect();
     let mut log = PhaseLog::default();
-    let wait = Wait::new("the nodes to stop".to_owned(), stage.profile.manner.stop_within);
+    let wait = Wait::new(&stage, "the nodes to stop".to_owned(), stage.profile.manner.stop_within);
     let complaints = wait.during(tear_down(&stage, &mut log)).await;
     if tried.is_ok() {
         report_shutdown(&mut facts, &log.notes, &pids);
@@ -114,7 +116,10 @@ impl<'a> SmokeTest<'a> {
     async fn start(&mut self) -> Result<(), String> {
         let (stage, start) = (self.stage, Instant::now());
         let within = stage.profile.manner.ready_within;
-        match Wait::new("the nodes to start".to_owned(), within).during(bring_up(stage)).await {
+        match Wait::new(stage, "the nodes to start".to_owned(), within)
+            .during(bring_up(stage))
+            .await
+        {
             Ok(()) => self.first_write(start).await,
             // After a timeout, describe the node that is not ready.
             Err(reason) if start.elapsed() >= within => {

@@ -90,7 +90,7 @@ impl SmokeTest<'_> {
     ) -> RequestResult {
         let kind = if matches!(request, Request::Get { .. }) { "read" } else { "write" };
         let through = node.map(|node| format!(" through n{node}")).unwrap_or_default();
-        let mut wait = Wait::new(format!("a {kind}{through} to succeed"), within);
+        let mut wait = Wait::new(self.stage, format!("a {kind}{through} to succeed"), within);
         let mut definite_since = None;
         loop {
             let mut last = Err(ClientError::unreachable(false, "there is no node"));
@@ -249,7 +249,7 @@ impl SmokeTest<'_> {
 
     /// Waits until a condition holds or time runs out.
     pub(super) async fn wait(&self, what: &str, within: Duration, is_seen: impl Fn(&Self) -> bool) {
-        let mut wait = Wait::new(what.to_owned(), within);
+        let mut wait = Wait::new(self.stage, what.to_owned(), within);
         while !is_seen(self) && !wait.is_over() {
             wait.show(String::new);
             sleep(AGAIN).await;

@@ -1,46 +1,45 @@
-//! Says on stderr what the smoke test is waiting for, if the wait is long enough to notice.
+//! Reports what the smoke test is waiting for, if the wait is long enough to notice.
 
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
-use crate::console::progress::print_error;
+use crate::engine::run::progress::{Progress, RunEvent};
+use crate::engine::run::setup::RunContext;
 
 /// The time until a wait is first shown, and between repetitions.
 const FIRST: Duration = Duration::from_secs(2);
 const EVERY: Duration = Duration::from_secs(10);
 
 /// A wait with a time limit.
-pub(super) struct Wait {
+pub(super) struct Wait<'a> {
+    progress: &'a Progress,
     what: String,
     start: Instant,
     within: Duration,
     show_at: Instant,
 }
 
-impl Wait {
+impl<'a> Wait<'a> {
     /// `what` completes the phrase "waiting for".
-    pub(super) fn new(what: String, within: Duration) -> Self {
+    pub(super) fn new(stage: &'a RunContext, what: String, within: Duration) -> Self {
         let start = Instant::now();
-        Self { what, start, within, show_at: start + FIRST }
+        Self { progress: &stage.progress, what, start, within, show_at: start + FIRST }
     }
 
     pub(super) fn is_over(&self) -> bool {
         self.start.elapsed() >= self.within
     }
 
-    /// Prints a line if one is due. `detail` is appended to it.
+    /// Reports a line if one is due. `detail` is appended to it.
     pub(super) fn show(&mut self, detail: impl FnOnce() -> String) {
         if Instant::now() < self.show_at {
             return;
         }
         self.show_at = Instant::now() + EVERY;
         let (waited, limit) = (self.start.elapsed().as_secs(), self.within.as_secs_f64());
-        print_error(&format!(
-            "waiting  for {} ({waited} s of {limit:.0} s){}",
-            self.what,
-            detail()
-        ));
+        let line = format!("waiting  for {} ({waited} s of {limit:.0} s){}", self.what, detail());
+        self.progress.report(RunEvent::Notice(&line));
     }
 
     /// Runs `work`, which must enforce its own time limit, and shows the wait meanwhile.

@@ -4,6 +4,9 @@
 //! `doctor` does not infer anything from settings: each line is the result of a small real test. It
 //! exits with 0 if everything works, possibly with limits, and with 4 otherwise.
 
+mod admin;
+mod network;
+
 use std::fs;
 use std::process::{Command, Output};
 use std::time::Instant;
@@ -22,12 +25,12 @@ use crate::console::progress::{print, print_json};
 use crate::console::run_options::load_target;
 use crate::console::scratch::Scratch;
 use crate::engine::machine::environment;
-use crate::engine::machine::self_test::{
-    EchoServer, SelfTest, SelfTestResult, TestCluster, link, partition,
-};
+use crate::engine::machine::self_test::{SelfTest, SelfTestResult};
 use crate::engine::machine::tier::Tier;
 use crate::engine::nemesis::{FAMILIES, Family, Requirement, Targeting, unsupported_reason};
 use crate::engine::plan::NODES_MAX;
+use admin::TestCluster;
+use network::{EchoServer, link, partition};
 
 /// The file descriptors that a default run needs, with some margin.
 const FILES_NEEDED: u64 = 1024;

@@ -1,0 +1,131 @@
+//! `whitewater run`: executes one run, shows its progress and prints its verdict.
+
+mod display;
+mod interrupt;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use serde_json::json;
+use whitewater_checker::run_folder::REPORT;
+use whitewater_checker::{Options, Verdict};
+
+use crate::campaign::{child_run, shrink};
+use crate::console::ci::Github;
+use crate::console::exit::{Exit, expected};
+use crate::console::flags::RunArguments;
+use crate::console::progress::{self, Verbosity, print_error};
+use crate::console::run_options::run_config;
+use crate::console::{invocation, terminal};
+use crate::engine::phases::{CancelReason, Ending};
+use crate::engine::run::{self, Cancellation, FinishedRun, RunEvent, relative_to_cwd};
+use crate::sim::conformance;
+use display::Display;
+use interrupt::Interrupt;
+
+pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Exit> {
+    let finished = execute(arguments)?;
+    print_verdict(&finished, arguments.verbosity());
+    report_to_ci(&finished, arguments.json);
+    let FinishedRun { folder, record, ending, reports, .. } = finished;
+    let has_failed = record.verdict == Verdict::Violation;
+    match reports {
+        // This error must not replace the exit code of a violation.
+        Err(error) if has_failed => print_error(&format!("error: {error:#}")),
+        reports => reports?,
+    }
+    match ending {
+        Ending::Interrupted(CancelReason::Terminated) => return Ok(Exit::Terminated),
+        Ending::Interrupted(_) => return Ok(Exit::Interrupted),
+        Ending::Complete | Ending::Certain(_) | Ending::Environment(_) => {}
+    }
+    let (expect, broken) = (arguments.expect.as_ref(), record.analysis.broken());
+    let (exit, line) = expected(expect, record.verdict, &broken, &record.objectives);
+    line.iter().for_each(|line| print_error(line));
+    let Some(budget) = arguments.shrink.filter(|_| has_failed) else { return Ok(exit) };
+    // Shrinking does not change the run's exit status.
+    let shrinking = shrink::after_run(&folder.path, budget, Verbosity::new(arguments.json));
+    Ok(child_run::block_on(shrinking)?.interrupted().unwrap_or(exit))
+}
+
+fn execute(arguments: &RunArguments) -> anyhow::Result<FinishedRun> {
+    arguments.tier.acquire_privileges()?;
+    let mut config = run_config(arguments)?;
+    arguments.tier.leave_host_network()?;
+    let display = Arc::new(Mutex::new(Display::new(arguments.verbosity())));
+    if arguments.journal {
+        let display = display.clone();
+        config.extra_check = Some(Box::new(move |folder: &Path, _: &Options| {
+            let display = locked(&display);
+            let work = display.checking.as_ref().expect("the check has begun");
+            Ok(conformance::write(folder, &conformance::replay_all(folder, work))?)
+        }));
+    }
+    let (shown, cancellation) = (display.clone(), Cancellation::default());
+    let _interrupt = Interrupt::listen(cancellation.clone())?;
+    let sink = Arc::new(move |event: &RunEvent<'_>| locked(&shown).show(event));
+    let result = run::execute(config, sink, cancellation);
+    // After a hang, another thread may still hold the lock.
+    let Ok(mut display) = display.try_lock() else { return result };
+    display.finish();
+    if let (Err(error), Some(folder)) = (&result, &display.folder)
+        && Exit::from_error(error) == Exit::Internal
+    {
+        let folder = folder.display().to_string();
+        let check = invocation::command(["check", &folder]);
+        print_error(&format!("the data recorded so far is in {folder}; run `{check}` to check it"));
+    }
+    result
+}
+
+fn locked(display: &Mutex<Display>) -> MutexGuard<'_, Display> {
+    display.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn print_verdict(run: &FinishedRun, verbosity: Verbosity) {
+    // With --json, the text for people goes to stderr.
+    let text = run.summary(terminal::style(verbosity.json));
+    if verbosity.json {
+        if !verbosity.quiet {
+            print_error(text.trim_end());
+        }
+        progress::print_json(&verdict_event(run));
+    } else {
+        progress::print(&text);
+    }
+}
+
+/// Writes the GitHub Actions summary and annotation. A failure here does not change the exit code.
+fn report_to_ci(run: &FinishedRun, is_json: bool) {
+    let github = Github::from_environment();
+    if let Err(error) = github.summarise(&run.folder.path) {
+        print_error(&format!("warning: the step summary could not be written: {error}"));
+    }
+    let report = relative_to_cwd(&run.folder.join(REPORT));
+    match github.annotation(&run.record, &report) {
+        Some(line) if is_json => anstream::eprint!("{line}"),
+        Some(line) => progress::print_raw(&line),
+        None => {}
+    }
+}
+
+/// The last line of `--json` output.
+fn verdict_event(run: &FinishedRun) -> serde_json::Value {
+    let FinishedRun { record, statistics, .. } = run;
+    let mut effective: BTreeMap<String, u64> =
+        record.settings.faults.iter().map(|family| (family.clone(), 0)).collect();
+    for fault in &statistics.faults {
+        let fault = &fault.record;
+        *effective.entry(fault.kind.clone()).or_default() += u64::from(fault.effective);
+    }
+    json!({
+        "event": "verdict",
+        "verdict": record.verdict,
+        "run": run.folder.path,
+        "seed": record.seed,
+        "operations_ok": statistics.operations.ok,
+        "faults_effective": effective,
+        "objectives": record.objectives,
+    })
+}

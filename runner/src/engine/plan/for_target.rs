@@ -1,0 +1,205 @@
+//! Generates a plan from a user's options and a target's features, or adapts a stored plan to a
+//! target.
+
+use std::hash::{BuildHasher, RandomState};
+use std::time::Duration;
+
+use whitewater_checker::LivenessBounds;
+use whitewater_checker::objectives::Objective;
+use whitewater_checker::ranking::KnownFinding;
+use whitewater_checker::target::TargetOutline;
+use whitewater_processes::SetupError;
+use whitewater_target::{BUNDLED, Target};
+
+use super::timing::Timing;
+use super::{Plan, PlanSettings, ServerSettings, TargetFeatures, WorkloadPlan};
+use crate::engine::machine::tier::Tier;
+use crate::engine::nemesis::{self, AdminSupport, family};
+use crate::engine::workload;
+
+/// The name that selects no fault family.
+pub(crate) const NO_FAULTS: &str = "none";
+
+/// The choices that shape a plan. Each corresponds to a flag of `run`.
+#[derive(Clone, Debug)]
+pub(crate) struct PlanOptions {
+    pub(crate) nodes: u32,
+    pub(crate) time: Duration,
+    /// One workload, or several separated by commas.
+    pub(crate) workload: String,
+    /// The fault families, or nothing for the target's default.
+    pub(crate) faults: Vec<String>,
+    pub(crate) clients: u32,
+    pub(crate) keys: u32,
+    pub(crate) rate: u32,
+    pub(crate) snapshot_entries: Option<u64>,
+    pub(crate) operation_deadline: Duration,
+    pub(crate) tier: Tier,
+    pub(crate) has_server_arguments: bool,
+    pub(crate) objectives: Vec<Objective>,
+    /// The signatures of known violations.
+    pub(crate) known: Vec<String>,
+}
+
+/// Completes a generated or stored plan: adapts it to the target, and adds the objectives and the
+/// known violations.
+pub(crate) fn complete_plan(
+    plan: Plan,
+    options: &PlanOptions,
+    target: &dyn Target,
+) -> Result<Plan, SetupError> {
+    let plan = adapt_to_target(plan, options, target)?.with_objectives(&options.objectives);
+    let given = options.known.iter().map(|signature| (signature.clone(), String::new()));
+    let known = target.known_findings().into_iter().chain(given);
+    Ok(plan.with_known(known.map(|(signature, reason)| KnownFinding::new(signature, reason))))
+}
+
+/// Generates the plan for a seed.
+pub(crate) fn generate_plan(
+    options: &PlanOptions,
+    target: &dyn Target,
+    seed: u64,
+) -> Result<Plan, SetupError> {
+    let profile = target.profile();
+    let mut families: Vec<String> =
+        options.faults.iter().filter(|family| *family != NO_FAULTS).cloned().collect();
+    let mut extras = Vec::new();
+    if options.faults.is_empty() {
+        extras = nemesis::families_by_default(target, options.tier);
+        families =
+            extras.extract_if(.., |name| family(name).is_some_and(|it| it.is_default)).collect();
+    }
+    families.sort_unstable();
+    families.dedup();
+    if families.len() < options.faults.len()
+        && options.faults.iter().any(|name| name == NO_FAULTS)
+        && !families.is_empty()
+    {
+        return Err(SetupError::Usage(format!(
+            "--faults {NO_FAULTS} cannot be combined with other fault families"
+        )));
+    }
+    let workload = WorkloadPlan {
+        clients: options.clients,
+        keys: options.keys,
+        rate: options.rate,
+        operation_deadline_ms: options.operation_deadline.as_millis() as u64,
+        // Traces already show every entry on every node.
+        reads_at_every_node: !profile.traces,
+        scrutiny: workload::Probing {
+            // A shim that does not respond in time has to be restarted.
+            impatient: target.place_of("shim").is_none(),
+            ..workload::Probing::from_seed(seed, options.clients)
+        },
+        ..WorkloadPlan::named(&options.workload)
+    };
+    // Randomize the server's settings only if the user specified neither faults nor server options.
+    let is_open = options.faults.is_empty() && options.snapshot_entries.is_none();
+    let is_ours = target.name() == BUNDLED && !options.has_server_arguments;
+    let server_settings = (is_open && is_ours).then(|| ServerSettings::from_seed(seed));
+    let usual = Timing::for_target(target);
+    let plan = Plan::new(PlanSettings {
+        seed,
+        nodes: options.nodes,
+        time_ms: options.time.as_millis() as u64,
+        workload: workload::adapt_to_target(workload, &profile.offers)
+            .map_err(SetupError::Usage)?,
+        families,
+        extras,
+        snapshot_entries: options.snapshot_entries,
+        reports_leader: profile.tells.leads,
+        timing: server_settings.map_or(usual, |own| own.adjust_timing(usual)),
+        features: TargetFeatures {
+            admin: AdminSupport::for_target(target),
+            custom_faults: target.custom_faults().into_iter().map(|fault| fault.name).collect(),
+            is_timing_estimated: !is_ours,
+        },
+    });
+    let plan = Plan { server_settings, ..plan.map_err(SetupError::Usage)? };
+    let bounds = bounds(target, options).map(|usual| plan.adjust_bounds(usual));
+    Ok(plan.with_bounds(bounds))
+}
+
+/// The target's timing guarantees. Returns `None` if there are server arguments, which may change
+/// them.
+fn bounds(target: &dyn Target, options: &PlanOptions) -> Option<LivenessBounds> {
+    let promises = whitewater_target::promises(target.name(), options.nodes);
+    promises.filter(|_| !options.has_server_arguments)
+}
+
+/// Adapts a plan to a target's features and guarantees. The plan may have been written for another
+/// target.
+pub(crate) fn adapt_to_target(
+    plan: Plan,
+    options: &PlanOptions,
+    target: &dyn Target,
+) -> Result<Plan, SetupError> {
+    let (profile, name) = (target.profile(), target.name().to_owned());
+    // A plan must not bring in a fault that the target never claimed to survive.
+    let is_lacking = |name: &str| {
+        nemesis::unsupported_reason(name, target, options.tier).is_some()
+            || family(name).is_some_and(|it| it.omitted_reason(target).is_some())
+    };
+    let mut plan = restrict_workload(plan, target)?.without_extras(is_lacking);
+    if name == BUNDLED {
+        let is_for_other_target = plan.target.take().is_some();
+        return Ok(match is_for_other_target || options.has_server_arguments {
+            true => plan.with_bounds(bounds(target, options)),
+            // The plan already has the bundled server's bounds.
+            false => plan,
+        });
+    }
+    plan.server_settings = None;
+    plan.workload.reads_at_every_node |= !profile.traces;
+    let without = &plan.workload.without;
+    plan.requirements.operations_ok_min.retain(|kind, _| !without.contains(kind));
+    // A plan that was completed for this target already has bounds from its measured speed.
+    let own = plan.bounds.filter(|_| plan.target.as_ref().is_some_and(|it| it.name == name));
+    let own = own.filter(|_| target.liveness_limit().is_none());
+    let bounds = own.unwrap_or(Timing::for_target(target).liveness_bounds(target.liveness_limit()));
+    Ok(plan.with_bounds(Some(bounds)).with_target(TargetOutline {
+        name,
+        promises: profile.promised,
+        tells_leader: profile.tells.leads,
+        tells_term: profile.tells.term || profile.tells.groups,
+        logs_term: profile.tells.in_log,
+    }))
+}
+
+pub(crate) fn restrict_workload(plan: Plan, target: &dyn Target) -> Result<Plan, SetupError> {
+    let workload = workload::adapt_to_target(plan.workload.clone(), &target.profile().offers);
+    Ok(Plan { workload: workload.map_err(SetupError::Usage)?, ..plan })
+}
+
+/// Rejects a plan that needs something which the target does not have.
+pub(crate) fn check_fits(plan: &Plan, target: &dyn Target, tier: Tier) -> Result<(), SetupError> {
+    let name = target.name();
+    let cannot = plan
+        .families
+        .iter()
+        .find_map(|it| Some((it, nemesis::unsupported_reason(it, target, tier)?)));
+    if let Some((family, why)) = cannot {
+        return Err(SetupError::Usage(format!("--faults {family}: `{name}` {why}")));
+    }
+    let defined = target.custom_faults();
+    let mut named = plan.faults.iter().filter_map(|fault| fault.name.as_ref());
+    if let Some(unknown) = named.find(|it| defined.iter().all(|fault| fault.name != **it)) {
+        return Err(SetupError::Usage(format!(
+            "the plan has the fault `{unknown}`, which `{name}` does not define; add [faults.{unknown}] \
+             to the target file, or remove the fault from the plan"
+        )));
+    }
+    let is_settable = |entries| {
+        target.snapshot_arguments(entries).is_some() || target.set_snapshot_entries(entries)
+    };
+    if plan.snapshot_entries.is_some_and(|entries| !is_settable(entries)) {
+        let text = format!("--snapshot-entries: `{name}` has no such setting");
+        return Err(SetupError::Usage(text));
+    }
+    Ok(())
+}
+
+/// A random seed that is short enough to type.
+pub(crate) fn random_seed() -> u64 {
+    RandomState::new().hash_one(std::process::id()) % 1_000_000
+}

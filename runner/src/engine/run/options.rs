@@ -1,0 +1,74 @@
+//! The inputs of a run.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use whitewater_checker::Options;
+use whitewater_checker::run_folder::Part;
+use whitewater_processes::Block;
+use whitewater_target::{ServerBuild, Target};
+
+use crate::engine::machine::tier::Tier;
+use crate::engine::plan::Plan;
+
+/// Everything that defines a run.
+pub(crate) struct RunConfig {
+    pub(crate) options: RunOptions,
+    pub(crate) plan: Plan,
+    pub(crate) target: Arc<dyn Target>,
+    /// The build of the target, and extra settings for its nodes.
+    pub(crate) build: ServerBuild,
+    /// The command line that repeats the run.
+    pub(crate) command: String,
+    /// The flags of that command that select and configure the server.
+    pub(crate) setup: Vec<String>,
+    pub(crate) extra_check: Option<ExtraCheck>,
+}
+
+/// A check that needs code which the checker does not have, such as a user's model. It is called
+/// with the run folder before the checker is, and stores its result there.
+pub(crate) type ExtraCheck = Box<dyn FnOnce(&Path, &Options) -> anyhow::Result<()> + Send + Sync>;
+
+/// The settings of a run that are not part of its plan.
+#[derive(Clone, Debug)]
+pub(crate) struct RunOptions {
+    pub(crate) runs_dir: PathBuf,
+    pub(crate) keep_data: KeepData,
+    pub(crate) tier: Tier,
+    /// The nodes' addresses, or `None` for any free block.
+    pub(crate) address_block: Option<Block>,
+    pub(crate) port: u16,
+    pub(crate) check_budget: Duration,
+    /// End the run as soon as a violation with this signature, or [`ANY`], is certain.
+    pub(crate) fail_fast: Option<String>,
+    /// The name of the mutant, or [`CANARY`].
+    pub(crate) mutant: Option<String>,
+    /// The extension of the nodes' journal files, if they are to write any.
+    pub(crate) journal_extension: Option<&'static str>,
+    /// The campaign, comparison or replay that the run belongs to.
+    pub(crate) part: Option<Part>,
+}
+
+impl RunOptions {
+    pub(crate) fn is_canary(&self) -> bool {
+        self.mutant.as_deref() == Some(CANARY)
+    }
+}
+
+/// A pseudo-mutant that leaves the server unchanged and makes the checker report a violation.
+pub(crate) const CANARY: &str = "canary";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
+pub(crate) enum KeepData {
+    /// Keep the newest 64 MiB if the run did not pass
+    Failed,
+    /// Keep everything
+    Always,
+    /// Keep nothing
+    Never,
+}
+
+/// Stands for any signature.
+pub(crate) const ANY: &str = "any";
