@@ -51,6 +51,7 @@ pub(crate) fn of_finding(statistics: &Statistics, clock: Clock, finding: &Findin
         sentences.extend(answered_by(&statistics.nodes, clock, operation, span));
     } else {
         sentences.extend(leaders_then(&statistics.nodes, at_ns));
+        sentences.extend(by_stale_leader(&statistics.nodes, clock, finding));
     }
     // Do not repeat a fault that the explanation already names, as an outage's does.
     let is_named = |(fault, _): &InForce<'_>| {
@@ -134,6 +135,15 @@ fn answered_by(
             format!("{label} was answered by {node}, {own}; {}.", led(other, there))
         }
         None => format!("{label} was answered by {node}, {own}."),
+    })
+}
+
+/// Describes the first operation of a witness that a deposed leader answered.
+fn by_stale_leader(nodes: &[NodeRoles], clock: Clock, finding: &Finding) -> Option<String> {
+    finding.witness.as_ref()?.operations.iter().find_map(|operation| {
+        let span = answering(nodes, operation).filter(|span| span.role == Role::Leader)?;
+        leaders_at(nodes, operation.invoked_at_ns).find(|(_, other)| other.term > span.term)?;
+        answered_by(nodes, clock, operation, Some(span))
     })
 }
 

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use whitewater_checker::analysis::{Analysis, CheckState, Finding, Witness, WitnessOperation};
-use whitewater_checker::history::{History, NEVER, NEVER_NS, Operation, Outcome};
+use whitewater_checker::history::{History, NEVER, NEVER_NS, Operation, OperationKind, Outcome};
 use whitewater_checker::linear::operation_words;
 use whitewater_checker::run_folder::RunRecord;
 use whitewater_checker::statistics::{self, Recording, Statistics};
@@ -60,8 +60,11 @@ pub(crate) fn story_of<'a>(run: &'a Run, command: &str) -> Story<'a> {
 }
 
 /// The sections specific to a history: a picture of one key if there is no finding, and the
-/// verdicts of all keys.
+/// verdicts of all keys. Transactions span keys, so a history with them has neither.
 pub(crate) fn sections(run: &Run, history: &History) -> Html {
+    if history.has(OperationKind::Transaction) {
+        return Html::default();
+    }
     [picture(run, history).unwrap_or_default(), keys(&run.record.analysis, history)].into()
 }
 
@@ -82,7 +85,7 @@ fn recording(history: &History) -> Recording {
             invoked_at_ns: one.invoked_at_ns,
             completed_at_ns: end(one),
             key: Some(one.key),
-            function: number(&mut functions, 'f', one.function.word()),
+            function: number(&mut functions, 'f', &history.operation_name(one)),
             node: history.node(one).map(|node| number(&mut nodes, 'n', node)),
             outcome: match one.outcome {
                 Outcome::Ok => statistics::Outcome::Ok,

@@ -19,6 +19,7 @@ use whitewater_checker::ranking;
 use whitewater_checker::run_folder::REPORT;
 
 use crate::html::escape;
+use crate::isolation::evidence;
 use crate::load::Run;
 use crate::story::{Story, scenario, sorted};
 
@@ -222,7 +223,7 @@ fn of_check(check: &CheckResult, analysis: &Analysis) -> Option<Ending> {
         return ending(element, &check.name, &check.summary, "");
     };
     let described =
-        |it: &Finding| [&[it.explanation.clone()][..], &it.evidence].concat().join("\n");
+        |it: &Finding| [&[it.explanation.clone()][..], &evidence(it)].concat().join("\n");
     let texts: Vec<String> = check.findings.iter().map(described).collect();
     let message = match ranking::cause(analysis, first) {
         Some(cause) => {

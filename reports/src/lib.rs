@@ -28,6 +28,7 @@ mod correlation;
 mod history_page;
 mod html;
 mod index;
+mod isolation;
 mod junit;
 mod load;
 mod night;
@@ -45,6 +46,7 @@ pub use comparison::{comparison_headline, comparison_line, comparison_text, writ
 use html::Html;
 pub use html::live_page;
 pub use index::{Headlines, run_lines, write_index};
+pub use isolation::{evidence, isolation_lines};
 use load::Run;
 pub use load::{record, record_with_analysis, verdict_without_record};
 pub use night::Night;

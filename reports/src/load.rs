@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use memchr::memmem;
 use serde_json::Value;
 use whitewater_checker::analysis::{Analysis, Finding, OperationId, WitnessOperation};
+use whitewater_checker::custom::{self, Test};
 use whitewater_checker::event::{Event, EventType, Process};
 use whitewater_checker::ranking;
 use whitewater_checker::rate::Rate;
@@ -29,6 +30,8 @@ pub(crate) struct Run {
     pub(crate) replays: Option<Rate>,
     /// The smallest plan that fails in the same way, if it was shrunk.
     pub(crate) shrunk: Option<Shrunk>,
+    /// The Rust test that made the run, if one did.
+    pub(crate) test: Option<Test>,
 }
 
 impl Run {
@@ -42,7 +45,8 @@ impl Run {
             record.phases.clone_from(&recording.phases);
         }
         let (folder, replays, shrunk) = (folder.to_owned(), replays(folder), Shrunk::read(folder));
-        Ok(Run { folder, record, recording, statistics, replays, shrunk })
+        let test = Test::read(&folder).ok().flatten();
+        Ok(Run { folder, record, recording, statistics, replays, shrunk, test })
     }
 
     /// Whether this is a standalone history, with no data on nodes, faults or seed.
@@ -215,6 +219,8 @@ pub(crate) fn event_words(event: &Event) -> String {
             Some([from, to]) => format!("cas {key} {} → {}", value(from), value(to)),
             _ => format!("cas {key} {}", value(&event.value)),
         },
+        (_, custom::F) => format!("{key}: {}", event.value["text"].as_str().unwrap_or(custom::F)),
+        (_, "txn") => format!("txn {}", event.value),
         (_, f) => format!("{f} {key} {}", value(&event.value)),
     };
     let outcome = match event.kind {

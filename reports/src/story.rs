@@ -5,9 +5,10 @@ use std::cmp::Reverse;
 use whitewater_checker::Verdict;
 use whitewater_checker::analysis::{Analysis, CheckResult, CheckState, Finding};
 use whitewater_checker::fault::{FaultRecord, FaultStatus};
-use whitewater_checker::ranking;
 use whitewater_checker::run_folder::{Figures, PLAN, RunRecord, Settings, Shrunk, WITNESS};
 use whitewater_checker::statistics::Statistics;
+use whitewater_checker::txn::Level;
+use whitewater_checker::{custom, ranking};
 
 use crate::causes::{Causes, known_in_words};
 use crate::correlation::{self, Correlation};
@@ -74,7 +75,7 @@ pub(crate) type Command = (&'static str, String);
 impl<'a> Story<'a> {
     pub(crate) fn from_run(run: &'a Run) -> Story<'a> {
         Story {
-            commands: commands(&run.record, &run.path_shown(), run.shrunk.as_ref()),
+            commands: commands(run),
             weaknesses: weaknesses(run),
             ..Story::from_record(&run.record, &run.statistics)
         }
@@ -141,14 +142,18 @@ pub(crate) fn lasted(record: &RunRecord) -> String {
     }
 }
 
-/// Turns a slug into words: `stale-read` becomes `stale read`.
+/// Turns a slug into words: `stale-read` becomes `stale read`. A name such as `G-single` is kept.
 pub(crate) fn words(slug: &str) -> String {
-    slug.replace('-', " ")
+    if slug.starts_with(char::is_uppercase) { slug.to_owned() } else { slug.replace('-', " ") }
 }
 
-/// A short name of a check for chips and taglines: its title if that fits, or else its slug.
+/// A short name of a check for chips and taglines: its title if that fits, or else its slug. The
+/// isolation check is named after the required level.
 pub(crate) fn short_title(check: &CheckResult) -> String {
     const FITS: usize = 34;
+    if let Some(levels) = check.levels() {
+        return levels.required.to_string();
+    }
     if check.title.chars().count() <= FITS { check.title.clone() } else { words(&check.name) }
 }
 
@@ -256,9 +261,29 @@ pub(crate) fn busy_machine(run: &Run) -> Option<String> {
     recorded.or_else(|| recording.starvation.weakness((recording.first_ns, recording.last_ns)))
 }
 
-fn commands(record: &RunRecord, path: &str, shrunk: Option<&Shrunk>) -> Vec<Command> {
+fn commands(run: &Run) -> Vec<Command> {
+    let (record, path) = (&run.record, quoted(&run.path_shown()));
+    let program = if run.test.is_some() { "whitewater" } else { program(&record.settings.command) };
+    let mut list = match &run.test {
+        Some(test) => vec![("Run the test again", test.command.clone())],
+        None => commands_to_repeat(record, (program, &path), run.shrunk.as_ref()),
+    };
+    if let Some(arguments) = witness_arguments(&record.analysis, &path) {
+        list.push(("Check only the smallest failing set", format!("{program} check {arguments}")));
+    }
+    let check = "Check the recorded history again, without a cluster";
+    list.push((check, format!("{program} check {path}")));
+    list.push(("Regenerate this report", format!("{program} report {path}")));
+    list
+}
+
+/// The commands that start a cluster to repeat or reduce a run of the command line.
+fn commands_to_repeat(
+    record: &RunRecord,
+    (program, path): (&str, &str),
+    shrunk: Option<&Shrunk>,
+) -> Vec<Command> {
     let settings = &record.settings;
-    let (path, program) = (quoted(path), program(&settings.command));
     let mut plan = format!("{program} run --plan {path}/{PLAN}");
     settings.server_flags().iter().for_each(|flag| plan.push_str(&format!(" {}", quoted(flag))));
     let mut list = match settings.command.as_str() {
@@ -276,15 +301,17 @@ fn commands(record: &RunRecord, path: &str, shrunk: Option<&Shrunk>) -> Vec<Comm
             list.push((title, format!("{program} shrink {path}")));
         }
     }
-    let shown = [ranking::leading(&record.analysis), ranking::seen_by_clients(&record.analysis)];
-    if shown.into_iter().flatten().any(|(_, finding)| finding.witness.is_some()) {
-        let line = format!("{program} check {path}/{WITNESS}");
-        list.push(("Check only the smallest failing set", line));
-    }
-    let check = "Check the recorded history again, without a cluster";
-    list.push((check, format!("{program} check {path}")));
-    list.push(("Regenerate this report", format!("{program} report {path}")));
     list
+}
+
+/// The arguments of the `check` command for a run's witness file. `None` if there is no witness, or
+/// if only a test has the code to check it.
+fn witness_arguments(analysis: &Analysis, path: &str) -> Option<String> {
+    let shown = [ranking::leading(analysis), ranking::seen_by_clients(analysis)];
+    let (check, _) = shown.into_iter().flatten().find(|(_, finding)| finding.witness.is_some())?;
+    let level = check.levels().map(|levels| levels.required).filter(|it| *it != Level::default());
+    let level = level.map(|level| format!("--consistency {level} ")).unwrap_or_default();
+    (!custom::is_stored(check)).then(|| format!("{level}{path}/{WITNESS}"))
 }
 
 /// The part of a run's command line that starts whitewater. Suggested commands use the same prefix,

@@ -1,6 +1,7 @@
 //! Renders summary.md, a self-contained CI step summary of at most 64 KiB without images.
 
 use crate::causes::known_in_words;
+use crate::isolation::{isolation_lines, recorded_lines};
 use crate::load::Run;
 use crate::palette::{state_style, verdict_style};
 use crate::picture::characters;
@@ -103,8 +104,15 @@ fn proof(run: &Run, story: &Story<'_>) -> String {
         format!("| Position of {blocked} | state there | ruled out because |\n|---|---|---|");
     let slots = witness.iter().flat_map(|witness| &witness.slots);
     let slots = table(&head, slots.map(|slot| row([&slot.place, &slot.state, &slot.reason])));
-    let evidence = &leading.evidence[..leading.evidence.len().min(EVIDENCE_MAX)];
-    [block("", &picture), slots, block("Evidence:\n\n", evidence)].concat()
+    let evidence = recorded_lines(leading);
+    let evidence = &evidence[..evidence.len().min(EVIDENCE_MAX)];
+    [
+        block("", &picture),
+        block("", &isolation_lines(finding)),
+        slots,
+        block("Evidence:\n\n", evidence),
+    ]
+    .concat()
 }
 
 fn checks(run: &Run) -> String {

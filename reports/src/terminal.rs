@@ -13,6 +13,7 @@ use whitewater_checker::statistics::Statistics;
 
 use crate::TerminalStyle;
 use crate::causes::known_in_words;
+use crate::isolation::{self, isolation_lines, recorded_lines};
 use crate::load::Run;
 use crate::palette::verdict_style;
 use crate::picture::characters;
@@ -36,6 +37,7 @@ pub fn terminal(record: &RunRecord, statistics: &Statistics, style: TerminalStyl
         notes.push(checks_in_words(&record.analysis));
         notes.extend(families_untested_briefly(record, statistics));
     }
+    notes.extend(isolation::levels(&record.analysis).as_ref().and_then(isolation::satisfied));
     notes.extend(record.analysis.busy_machine().map(|note| format!("warning: {note}")));
     notes.extend(story.causes.absent.iter().map(|note| format!("note: {note}")));
     let notes = notes.iter().flat_map(|text| wrapped(&plain(text, style.unicode), style.width - 2));
@@ -114,8 +116,10 @@ fn details(
     let picture = story.witnessed().map(|finding| {
         characters::draw(finding, statistics, Clock(record.origin_ns), width, style.unicode)
     });
+    let edges = story.witnessed().into_iter().flat_map(isolation_lines);
+    let edges = edges.flat_map(|line| paragraph(&line)).collect();
     // Show server log lines, but leave raw JSON records to the report.
-    let log_lines = story.finding.iter().flat_map(|finding| &finding.evidence);
+    let log_lines = story.finding.iter().flat_map(|finding| recorded_lines(finding));
     let log_lines =
         log_lines.filter(|line| !line.contains(".jsonl:")).take(EVIDENCE_MAX).map(|line| {
             // In ASCII, the ellipsis of a truncated line takes three columns.
@@ -140,6 +144,7 @@ fn details(
         lost,
         clients,
         picture,
+        Some(edges),
         Some(log_lines.collect()),
         follow,
         clues,
@@ -230,9 +235,9 @@ pub(crate) fn explanation(run: &Run, story: &Story<'_>) -> Option<String> {
         operations(&mut text, Clock(run.record.origin_ns), witness);
         order(&mut text, witness);
     }
-    if !leading.evidence.is_empty() {
+    if !recorded_lines(leading).is_empty() {
         text.push_str("\nEvidence\n");
-        for line in &leading.evidence {
+        for line in recorded_lines(leading) {
             let _ = writeln!(text, "  {}", clean(line));
         }
     }

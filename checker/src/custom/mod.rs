@@ -25,5 +25,5 @@ pub use call::{Call, EventValue, F, calls, read_calls};
 pub use check::check_model;
 pub use model::Model;
 pub(crate) use stored::StoredResults;
-pub use stored::Test;
+pub use stored::{Test, is_stored};
 pub use user_check::{CHECK_PREFIX, Violation, check_with};

@@ -13,6 +13,14 @@ use crate::run_folder::{HISTORY, SCHEMA_VERSION, TEST, read_optional, write_json
 
 const OWN_CHECKS: Heading = Heading::new("custom-checks", "the test's own checks ran");
 
+/// In the summary of a stored result, this precedes the name of the test.
+const STORED_BY: &str = "; stored by the test ";
+
+/// Whether a result of [`crate::check_run`] was computed by a test and only read from the folder.
+pub fn is_stored(check: &CheckResult) -> bool {
+    check.summary.contains(STORED_BY)
+}
+
 /// The Rust test that made a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -133,7 +141,7 @@ impl StoredResults {
             StoredResults::Results(test, stored) => (test, stored),
         };
         let mark = |check: &CheckResult| CheckResult {
-            summary: format!("{}; stored by the test {}", check.summary, test.name),
+            summary: format!("{}{STORED_BY}{}", check.summary, test.name),
             ..check.clone()
         };
         let (mut checks, own): (Vec<_>, Vec<_>) =

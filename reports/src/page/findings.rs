@@ -5,6 +5,7 @@ use whitewater_checker::analysis::{CheckResult, Finding};
 use whitewater_checker::ranking;
 
 use crate::html::{Html, code, each, section, some, tag, text};
+use crate::isolation;
 use crate::load::Run;
 use crate::palette::state_style;
 use crate::story::{Story, finding_headline, short_title};
@@ -22,7 +23,7 @@ pub(super) fn consequences(cause: &Finding, story: &Story<'_>) -> Html {
 pub(super) fn known(story: &Story<'_>) -> Html {
     let occurred = story.causes.known.iter().map(|it| {
         let summary = tag("summary", [text(format!("{} ", it.headline)), code(&it.anomaly)]);
-        let lines = (!it.evidence.is_empty()).then(|| recorded(&it.evidence));
+        let lines = (!it.evidence.is_empty()).then(|| recorded(&isolation::evidence(it)));
         let parts = [summary, tag("p", &it.explanation), consequences(it, story), lines.into()];
         tag("details", parts).with("open", "open")
     });
@@ -32,7 +33,7 @@ pub(super) fn known(story: &Story<'_>) -> Html {
 }
 
 pub(super) fn evidence(story: &Story<'_>) -> Option<Html> {
-    let lines = &story.finding.filter(|finding| !finding.evidence.is_empty())?.evidence;
+    let lines = story.finding.map(isolation::recorded_lines).filter(|lines| !lines.is_empty())?;
     let inside = tag("div.card.scroll", recorded(lines));
     Some(section("evidence", "Evidence", "the recorded lines that support the finding", inside))
 }
@@ -83,7 +84,7 @@ fn alike(index: usize, kind: &[(&CheckResult, &Finding)], story: &Story<'_>, clo
         at.into(),
     ];
     let explained = kind.iter().take(EXPLAINED_MAX).map(|one| tag("p", &one.1.explanation));
-    let lines = (!first.evidence.is_empty()).then(|| recorded(&first.evidence));
+    let lines = (!first.evidence.is_empty()).then(|| recorded(&isolation::evidence(first)));
     tag(
         "details",
         [tag("summary", summary), explained.collect(), consequences(first, story), lines.into()],

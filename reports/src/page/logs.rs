@@ -152,17 +152,20 @@ fn row(time_ns: u64, who: &str, kind: Kind, text: &str, kept: bool) -> Row {
     Row { time_ns, who: who.to_owned(), kind, text: shortened(text, TEXT_MAX), kept }
 }
 
-/// Adds the client operations on the violating key and all nemesis events.
+/// Adds the witness's operations, the others on the violating key, and all nemesis events.
 fn history_rows(run: &Run, finding: Option<&Finding>, window: (u64, u64), rows: &mut Vec<Row>) {
     let key = finding.and_then(|finding| finding.key.as_ref());
     read_events(&run.folder, window, |event, _| match (event.process, finding) {
         (Process::Nemesis, _) => {
             rows.push(row(event.time_ns, "nemesis", FAULT, &nemesis_words(run, &event), true));
         }
-        (Process::Client(process), Some(finding)) if key.is_some() && event.key.as_ref() == key => {
-            let own = operations(finding).iter().find(|one| {
+        (Process::Client(process), Some(finding)) => {
+            let own = operations(finding).iter().filter(|one| one.process == process).find(|one| {
                 event.time_ns == one.invoked_at_ns || Some(event.time_ns) == one.completed_at_ns
             });
+            if own.is_none() && (key.is_none() || event.key.as_ref() != key) {
+                return;
+            }
             let label = own.map(|operation| format!("{} ", operation.label)).unwrap_or_default();
             let node = event.node.as_deref().map(|node| format!(" ({node})")).unwrap_or_default();
             let is_stuck =

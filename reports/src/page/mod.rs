@@ -4,6 +4,7 @@
 //! interactive charts of the whole run. Each section is a function that returns nothing if it does
 //! not apply, and [`sections`] puts them in order.
 
+mod cycle;
 mod findings;
 mod logs;
 mod run;
@@ -78,13 +79,15 @@ fn sections(
     let (first, later) =
         if is_pass { (whole_run, None) } else { (Html::default(), Some(whole_run)) };
     // Put the proof directly below the picture that shows its operations.
-    let (why, picture) = (story.witnessed().and_then(why), picture(run, story));
+    let why = story.witnessed().and_then(|finding| cycle::why(finding).or_else(|| why(finding)));
+    let picture = picture(run, story);
     let shown = if story.client_impact.is_some() { [why, picture] } else { [picture, why] };
     let parts = [
         Some(first),
         clients(run, story),
         shown.into_iter().flatten().collect::<Html>().into(),
         findings::evidence(story),
+        cycle::levels(&run.record.analysis),
         findings::others(run, story),
         Some(findings::known(story)),
         Some(of_history),
@@ -291,10 +294,18 @@ fn picture(run: &Run, story: &Story<'_>) -> Option<Html> {
 fn note(run: &Run, finding: &Finding) -> String {
     let Some(witness) = &finding.witness else { return "node roles around that time".to_owned() };
     let context = witness.operations.iter().filter(|operation| !operation.essential).count();
-    let essential = counted((witness.operations.len() - context) as u64, "operation");
+    let cycle = finding.cycle();
+    let noun = if cycle.is_some() { "transaction" } else { "operation" };
+    let essential = counted((witness.operations.len() - context) as u64, noun);
     let context = if context > 0 { format!(" + {context} for context") } else { String::new() };
     let all = thousands(run.statistics.operations.total());
-    format!("smallest failing set: {essential}{context}, of {all}")
+    let what = match cycle {
+        Some(cycle) if cycle.is_closed() => "dependency cycle",
+        // Only the witness of a user's check has no initial state, and it is not minimized.
+        None if witness.initial.is_empty() => "named by the check",
+        _ => "smallest failing set",
+    };
+    format!("{what}: {essential}{context}, of {all}")
 }
 
 fn why(finding: &Finding) -> Option<Html> {

@@ -7,6 +7,7 @@
 use whitewater_checker::analysis::{Finding, WitnessOperation};
 use whitewater_checker::statistics::{InForce, NodeRoles, Operation, Outcome, Span, State};
 
+use super::arrows::{self, Outline};
 use super::ruler::Ruler;
 use super::{
     Bar, Claim, Client, Picture, Placed, Side, is_blocked, kind, operations, place, with_claims,
@@ -31,6 +32,8 @@ const FAULT: f64 = 19.0;
 const FAULT_ROWS_MAX: usize = 4;
 /// The height of a row of operations. `BAR` is the height of the bar in it.
 const ROW: f64 = 50.0;
+/// The height of a row of transactions, with room for the arrows between them.
+const ROW_WITH_ARROWS: f64 = 78.0;
 const BAR: f64 = 26.0;
 const NODE: f64 = 26.0;
 /// The maximum numbers of faults and nodes. More would clutter the picture and make it taller than
@@ -140,19 +143,24 @@ impl<'a> Drawing<'a> {
     }
 
     fn clients(&mut self, picture: &Picture<'_>, finding: &Finding) {
+        let edges = finding.cycle().map(|cycle| cycle.edges).unwrap_or_default();
+        let row = if edges.is_empty() { ROW } else { ROW_WITH_ARROWS };
         let mut places = Vec::new();
         for client in &picture.clients {
             let asked = client.node.map(|node| format!("→ {}", shortened(node, 14)));
             self.name(&format!("client {}", client.process), &asked.unwrap_or_default());
-            places.extend(self.client(client, finding));
-            self.y += ROW * client.lanes.len() as f64;
+            places.extend(self.client(client, finding, row));
+            self.y += row * client.lanes.len() as f64;
             self.svg.line("grid", (LEFT, self.y - 6.0), (RIGHT, self.y - 6.0));
         }
-        let place = |of: &WitnessOperation| {
-            places.iter().find(|(label, _)| *label == of.label).map(|(_, place)| *place)
-        };
+        let place = |of: &str| places.iter().find(|(label, _)| *label == of).map(|(_, it)| *it);
+        for (number, edge) in (1..).zip(&edges) {
+            if let Some(ends) = place(&edge.from).zip(place(&edge.to)) {
+                arrows::draw(&mut self.svg, number, edge, ends);
+            }
+        }
         if let Some((before, after, gap_ns)) = picture.gap
-            && let (Some(from), Some(to)) = (place(before), place(after))
+            && let (Some(from), Some(to)) = (place(&before.label), place(&after.label))
         {
             let (before, after) = (&before.label, &after.label);
             let text = format!("{before} ended {} before {after} began", duration(gap_ns));
@@ -160,15 +168,16 @@ impl<'a> Drawing<'a> {
         }
     }
 
-    /// Draws a client's operations and returns the left, right and top of each.
+    /// Draws a client's operations and returns the outline of each. `row` is the height of a row.
     fn client<'b>(
         &mut self,
         client: &'b Client<'_>,
         finding: &Finding,
-    ) -> Vec<(&'b str, (f64, f64, f64))> {
+        row: f64,
+    ) -> Vec<(&'b str, Outline)> {
         let mut places = Vec::new();
         for (operation, placed) in &client.operations {
-            let (left, top) = (self.x(operation.invoked_at_ns), self.y + ROW * placed.row as f64);
+            let (left, top) = (self.x(operation.invoked_at_ns), self.y + row * placed.row as f64);
             let right = operation.completed_at_ns.map_or(RIGHT, |time| self.x(time));
             let right = right.max(left + BAR_WIDTH_MIN);
             let outcome = match operation.outcome.as_str() {
@@ -183,7 +192,8 @@ impl<'a> Drawing<'a> {
                 svg.rect("bar", left, top, right - left, BAR);
                 caption(svg, "caption", (left, right), top + 18.0, placed);
             });
-            places.push((operation.label.as_str(), (left, right, top)));
+            places
+                .push((operation.label.as_str(), Outline { left, right, top, bottom: top + BAR }));
         }
         places
     }
@@ -205,8 +215,8 @@ impl<'a> Drawing<'a> {
     }
 
     /// Draws the decisive real-time ordering as a labelled arrow in the space between the rows.
-    fn gap(&mut self, before: (f64, f64, f64), after: (f64, f64, f64), text: &str) {
-        let ((_, x1, from), (x2, _, to)) = (before, after);
+    fn gap(&mut self, before: Outline, after: Outline, text: &str) {
+        let (x1, from, x2, to) = (before.right, before.top, after.left, after.top);
         let (y1, way, words) = match to < from {
             true => (from, from - 15.0, from - 3.0),
             false => (from + BAR, from + BAR + 15.0, from + BAR + 12.0),

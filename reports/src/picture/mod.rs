@@ -3,6 +3,7 @@
 //! This module selects the elements and positions their labels. [`drawing`] renders the layout as
 //! SVG, and [`characters`] renders it as text.
 
+mod arrows;
 pub(crate) mod characters;
 pub(crate) mod drawing;
 pub(crate) mod ruler;

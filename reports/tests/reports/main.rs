@@ -5,6 +5,7 @@
 mod browser;
 mod causes;
 mod comparison;
+mod custom;
 mod history;
 mod hostile;
 mod index;
@@ -15,6 +16,7 @@ mod page;
 mod sample;
 mod seen;
 mod texts;
+mod transactions;
 
 use std::path::{Path, PathBuf};
 
