@@ -9,7 +9,7 @@ use anstream::ColorChoice;
 use whitewater_raft::{NodeId, ReadMode};
 
 use crate::ServeError;
-use crate::mutants::Mutant;
+use crate::mutants::{AnyMutant, Mutant};
 use crate::node::SnapshotPolicy;
 use crate::slowness::Slowness;
 
@@ -81,8 +81,8 @@ pub struct Config {
 
 impl Config {
     /// The deliberate defects of this server, for its status reply. Empty if there are none.
-    pub(crate) fn deliberate_defects(&self) -> String {
-        let mutant = self.mutant.map(|mutant| mutant.to_string());
+    pub(crate) fn deliberate_defects(&self, mutant: Option<AnyMutant>) -> String {
+        let mutant = mutant.map(|mutant| mutant.to_string());
         let slow = self.slow.map(|slowness| format!("slow={slowness}"));
         mutant.into_iter().chain(slow).collect::<Vec<_>>().join(", ")
     }

@@ -9,6 +9,7 @@ use whitewater_raft::{Chain, MembershipChange, Message, NodeId, Status};
 
 use crate::answer::Answer;
 use crate::command::Command;
+use crate::transaction::Transaction;
 
 /// The timeout for a status request.
 const VIEW_TIME: Duration = Duration::from_secs(5);
@@ -23,6 +24,7 @@ pub(crate) struct Client {
 #[derive(Debug)]
 pub(crate) enum ClientRequest {
     Write { command: Command, client: Client },
+    Transact { transaction: Transaction, client: Client },
     Read { key: String, leader_only: bool, client: Client },
     Transfer { target: Option<NodeId>, client: Client },
     Membership { change: MembershipChange, address: Option<String>, client: Client },

@@ -6,7 +6,7 @@
 //!   is the only module that uses generated types.
 //! - `event_loop` batches inputs, generates ticks, and connects a node to sockets, disk and trace.
 //! - [`node`] is the node without I/O: the Raft core ([`whitewater_raft`]), the state machine
-//!   ([`machine`], built on [`kv`] and [`session`]) and the pending requests.
+//!   ([`machine`], built on [`kv`], [`transaction`] and [`session`]) and the pending requests.
 //! - [`journal`] records and replays the core's inputs and outputs.
 //! - [`storage`] persists the term, vote, log and snapshots on a separate thread.
 //! - [`mutants`] contains deliberate bugs, each of which breaks one rule.
@@ -37,13 +37,14 @@ pub mod session;
 mod slowness;
 pub mod storage;
 pub mod trace;
+pub mod transaction;
 
 use std::future::Future;
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 
 pub use config::{Config, TlsFiles};
-pub use mutants::Mutant;
+pub use mutants::{AnyMutant, Mutant, TransactionMutant};
 pub use rpc::Tls;
 pub use slowness::Slowness;
 
@@ -86,10 +87,22 @@ impl ServeError {
 
 /// Runs a server until `stop` completes. A leader transfers its leadership before it stops.
 pub async fn serve(config: Config, stop: impl Future<Output = ()>) -> Result<(), ServeError> {
+    serve_as(config, None, stop).await
+}
+
+/// Like [`serve`], but runs as `mutant` if there is one. It replaces [`Config::mutant`].
+pub async fn serve_as(
+    mut config: Config,
+    mutant: Option<AnyMutant>,
+    stop: impl Future<Output = ()>,
+) -> Result<(), ServeError> {
     let address = config.listen;
     let listener =
         TcpListener::bind(address).map_err(|source| ServeError::Listen { address, source })?;
-    serve_on(config, listener, stop).await
+    let mutant = mutant.or(config.mutant.map(AnyMutant::from));
+    config.mutant = mutant.and_then(AnyMutant::general);
+    config.check()?;
+    event_loop::serve(config, mutant, listener, stop).await
 }
 
 /// Runs a server on a listener that is already bound.
@@ -99,5 +112,6 @@ pub async fn serve_on(
     stop: impl Future<Output = ()>,
 ) -> Result<(), ServeError> {
     config.check()?;
-    event_loop::serve(config, listener, stop).await
+    let mutant = config.mutant.map(AnyMutant::from);
+    event_loop::serve(config, mutant, listener, stop).await
 }

@@ -13,6 +13,7 @@ use whitewater_raft::{Chain, Index, NodeId};
 use crate::command::{Command, DecodeError, SessionId, decode};
 use crate::kv::{Effect, Kv};
 use crate::session::{CommandStatus, CorrectSessions, Session, SessionTable, Sessions};
+use crate::transaction::{self, Executor, Serial, Step, Transaction};
 
 /// The snapshot encoding this build writes and reads.
 const SNAPSHOT_VERSION: u8 = 1;
@@ -45,6 +46,7 @@ pub struct Machine {
     kv: Kv,
     table: SessionTable,
     sessions: Box<dyn Sessions>,
+    executor: Box<dyn Executor>,
     addresses: BTreeMap<NodeId, String>,
     /// The log time: the highest timestamp in any applied entry. It never decreases, even if
     /// leaders' clocks do.
@@ -72,7 +74,20 @@ impl Machine {
     /// Creates an empty machine that accesses its session table through `sessions`.
     pub fn new(sessions: Box<dyn Sessions>) -> Machine {
         let (kv, table, addresses) = (Kv::default(), SessionTable::default(), BTreeMap::new());
-        Machine { kv, table, sessions, addresses, time_ms: 0, applied: 0 }
+        Machine {
+            kv,
+            table,
+            sessions,
+            executor: Box::new(Serial),
+            addresses,
+            time_ms: 0,
+            applied: 0,
+        }
+    }
+
+    /// Replaces the code that executes transactions.
+    pub(crate) fn with_executor(self, executor: Box<dyn Executor>) -> Machine {
+        Machine { executor, ..self }
     }
 
     pub fn applied(&self) -> Index {
@@ -81,6 +96,16 @@ impl Machine {
 
     pub fn get(&self, key: &str) -> Option<&Bytes> {
         self.kv.get(key)
+    }
+
+    /// Evaluates the steps of a read-only transaction.
+    pub(crate) fn read(&self, steps: &[Step]) -> Effect {
+        transaction::evaluate(steps, transaction::values_of(steps, &self.kv))
+    }
+
+    /// Prepares a transaction for the log.
+    pub(crate) fn prepare(&self, transaction: &mut Transaction) {
+        self.executor.prepare(transaction, &self.kv);
     }
 
     /// The member addresses announced in the log.
@@ -96,12 +121,50 @@ impl Machine {
     /// Applies the command at `index`. Use [`Machine::skip`] for entries without a command.
     pub fn apply(&mut self, index: Index, payload: &[u8]) -> Applied {
         self.skip(index);
-        let command = match Command::decode(payload) {
-            Ok(command) => command,
-            Err(error) => {
-                return Applied { reply: Reply::Unreadable(error.to_string()), command: None };
+        let applied = match payload.first() {
+            Some(&transaction::VERSION) => {
+                Transaction::decode(payload).map(|it| self.transact(&it))
             }
+            _ => Command::decode(payload).map(|command| self.apply_command(index, command)),
         };
+        applied.unwrap_or_else(|error| Applied {
+            reply: Reply::Unreadable(error.to_string()),
+            command: None,
+        })
+    }
+
+    fn transact(&mut self, transaction: &Transaction) -> Applied {
+        let Transaction { time_ms, session, sequence, .. } = *transaction;
+        self.apply_once(time_ms, (session, sequence), |machine| {
+            machine.executor.execute(transaction, &mut machine.kv)
+        })
+    }
+
+    /// Calls `change`, unless the session shows that this command must not be applied.
+    fn apply_once(
+        &mut self,
+        time_ms: u64,
+        (session, sequence): (SessionId, u64),
+        change: impl FnOnce(&mut Machine) -> Effect,
+    ) -> Applied {
+        self.advance_time(time_ms);
+        if session == 0 {
+            return Applied { reply: Reply::Effect(change(self)), command: None };
+        }
+        let seen = self.sessions.seen(&self.table, session, sequence);
+        let fresh = seen == CommandStatus::Fresh;
+        let reply = match seen {
+            CommandStatus::Fresh => {
+                let effect = change(self);
+                self.table.record(session, sequence, &effect, self.time_ms);
+                Reply::Effect(effect)
+            }
+            other => reply_without_applying(other),
+        };
+        Applied { reply, command: Some((session, sequence, fresh)) }
+    }
+
+    fn apply_command(&mut self, index: Index, command: Command) -> Applied {
         match command {
             Command::OpenSession { time_ms, expiry_ms } => {
                 self.advance_time(time_ms);
@@ -111,22 +174,7 @@ impl Machine {
                 Applied { reply: Reply::Opened(index), command: None }
             }
             Command::Write { time_ms, session, sequence, key, operation } => {
-                self.advance_time(time_ms);
-                if session == 0 {
-                    let effect = self.kv.apply(&key, &operation);
-                    return Applied { reply: Reply::Effect(effect), command: None };
-                }
-                let seen = self.sessions.seen(&self.table, session, sequence);
-                let fresh = seen == CommandStatus::Fresh;
-                let reply = match seen {
-                    CommandStatus::Fresh => {
-                        let effect = self.kv.apply(&key, &operation);
-                        self.table.record(session, sequence, &effect, self.time_ms);
-                        Reply::Effect(effect)
-                    }
-                    other => reply_without_applying(other),
-                };
-                Applied { reply, command: Some((session, sequence, fresh)) }
+                self.apply_once(time_ms, (session, sequence), |it| it.kv.apply(&key, &operation))
             }
             Command::Address { node, address } => {
                 self.addresses.insert(node, address);

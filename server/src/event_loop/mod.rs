@@ -28,9 +28,8 @@ use crate::config::Config;
 use crate::inbox::{Client, ClientRequest, NodeView, PeerInput};
 use crate::journal::{Recorder, path_of_boot};
 use crate::log::Log;
-use crate::machine::Machine;
 use crate::metrics::{self, Metrics, TimedDisk};
-use crate::mutants::Mutant;
+use crate::mutants::{AnyMutant, Mutant};
 use crate::node::{Effects, Node, Setup};
 use crate::rpc::{self, Addresses, Link, LinkSettings, ServiceContext, Tls};
 use crate::slowness::Pauses;
@@ -59,6 +58,7 @@ const PAUSE_LOGGED: Duration = Duration::from_millis(250);
 /// Starts the server and runs it until `stop` completes or an error occurs.
 pub(crate) async fn serve(
     config: Config,
+    mutant: Option<AnyMutant>,
     listener: TcpListener,
     stop: impl Future<Output = ()>,
 ) -> Result<(), ServeError> {
@@ -74,7 +74,7 @@ pub(crate) async fn serve(
     let writer = Writer::start(disk, reports)
         .map_err(|error| ServeError::Internal(format!("start the disk thread: {error}")))?;
     let addresses = Addresses::new(Arc::clone(&config));
-    let doors = ServiceContext { config: Arc::clone(&config), addresses, clients, peers };
+    let doors = ServiceContext { config: Arc::clone(&config), mutant, addresses, clients, peers };
     let _metrics_server = match config.metrics {
         None => None,
         Some(address) => {
@@ -83,9 +83,9 @@ pub(crate) async fn serve(
     };
     let effects = RealEffects::new(doors.clone(), writer, tls.clone(), metrics, log.clone())?;
     let journal = open_journal(&config, directory.boot)?;
-    let node = Node::new(setup(&config, &directory, journal), recovered, effects)?;
-    if let Some(mutant) = config.mutant {
-        log.warn(format_args!("running as the mutant {mutant}: {}", mutant.spec().broken));
+    let node = Node::new(setup(&config, mutant, &directory, journal), recovered, effects)?;
+    if let Some(mutant) = mutant {
+        log.warn(format_args!("running as the mutant {mutant}: {}", mutant.broken()));
     }
     if let Some(slowness) = config.slow {
         log.warn(format_args!("deliberately slowed down: the same work takes {slowness} longer"));
@@ -168,7 +168,12 @@ fn voters_named(config: &Config) -> BTreeSet<u64> {
     }
 }
 
-fn setup(config: &Config, directory: &DataDirectory, journal: Option<Recorder>) -> Setup {
+fn setup(
+    config: &Config,
+    any_mutant: Option<AnyMutant>,
+    directory: &DataDirectory,
+    journal: Option<Recorder>,
+) -> Setup {
     let voters = directory.bootstrap.clone();
     let boot = directory.boot;
     let mutant = config.mutant;
@@ -189,9 +194,9 @@ fn setup(config: &Config, directory: &DataDirectory, journal: Option<Recorder>) 
             rules: Mutant::rules(mutant),
         },
         boot,
-        mutant: mutant.map(|mutant| mutant.to_string()),
+        mutant: any_mutant.map(|mutant| mutant.to_string()),
         bootstrap: Membership { voters, ..Membership::default() },
-        machine: Machine::new(Mutant::sessions(mutant)),
+        machine: AnyMutant::machine(any_mutant),
         intake: Mutant::intake(mutant),
         snapshots: config.snapshots,
         waiting_max: config.waiting_max,
@@ -343,6 +348,11 @@ impl Loop {
             ClientRequest::Write { command, client } => {
                 if let Some(client) = in_time(client) {
                     self.node.write(command, client);
+                }
+            }
+            ClientRequest::Transact { transaction, client } => {
+                if let Some(client) = in_time(client) {
+                    self.node.transact(transaction, client);
                 }
             }
             ClientRequest::Read { key, leader_only, client } => {
@@ -632,7 +642,7 @@ mod tests {
         let writer = Writer::start(disk, reports).unwrap();
         let log = Log::new(1, 0, config.color);
         let addresses = Addresses::new(Arc::clone(&config));
-        let doors = ServiceContext { config, addresses, clients, peers };
+        let doors = ServiceContext { mutant: None, config, addresses, clients, peers };
         (RealEffects::new(doors, writer, None, Metrics::new(), log).unwrap(), inputs, folder)
     }
 

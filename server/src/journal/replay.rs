@@ -15,7 +15,7 @@ use super::describe;
 use super::step::{Outline, Output};
 use super::{Header, JournalError};
 use super::{Reader, Torn};
-use crate::mutants::Mutant;
+use crate::mutants::{AnyMutant, Mutant};
 
 /// The maximum number of inputs shown with a divergence.
 const INPUTS_SHOWN_MAX: usize = 8;
@@ -73,9 +73,12 @@ fn run<R: Read>(
     let mutant = match (rules, &header.mutant) {
         (UnderRules::Of(mutant), _) => mutant,
         (UnderRules::Recorded, None) => None,
-        (UnderRules::Recorded, Some(name)) => Some(name.parse().map_err(|_| {
-            JournalError::UnknownMutant { path: reader.path.clone(), name: name.clone() }
-        })?),
+        (UnderRules::Recorded, Some(name)) => {
+            name.parse().map(AnyMutant::general).map_err(|_| JournalError::UnknownMutant {
+                path: reader.path.clone(),
+                name: name.clone(),
+            })?
+        }
     };
     let config = Config { rules: Mutant::rules(mutant), ..header.settings.clone() };
     let restored = header.restored.clone();

@@ -7,8 +7,10 @@
 //! of its trace.
 //!
 //! Each mutant has a [`MutantSpec`] that describes it. To add one, write an entry in `catalogue`.
+//! Bugs in transactions are listed separately, in [`TransactionMutant`].
 
 mod catalogue;
+mod transactions;
 
 use std::fmt;
 use std::str::FromStr;
@@ -17,10 +19,12 @@ use std::sync::Arc;
 use whitewater_raft::{Paper, ReadMode, Rules};
 
 use crate::intake::{Direct, Intake};
+use crate::machine::Machine;
 use crate::session::{CorrectSessions, Sessions};
 use crate::storage::{Disk, FileDisk};
 
 pub use catalogue::{CATALOGUE, Mutant};
+pub use transactions::TransactionMutant;
 
 /// Describes a mutant and holds its bug.
 #[derive(Clone, Copy, Debug)]
@@ -201,7 +205,76 @@ impl FromStr for Mutant {
 }
 
 fn known_names() -> String {
-    CATALOGUE.map(|card| card.name).join(", ")
+    AnyMutant::all().map(AnyMutant::name).collect::<Vec<_>>().join(", ")
+}
+
+/// A mutant from either list. This is what `--mutant` names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum AnyMutant {
+    /// A bug that single-key workloads can expose.
+    General(Mutant),
+    Transaction(TransactionMutant),
+}
+
+impl AnyMutant {
+    pub fn all() -> impl Iterator<Item = AnyMutant> {
+        let transactions = TransactionMutant::ALL.iter().copied().map(Self::Transaction);
+        CATALOGUE.map(|spec| Self::General(spec.mutant)).into_iter().chain(transactions)
+    }
+
+    /// The name used on the command line.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::General(mutant) => mutant.spec().name,
+            Self::Transaction(mutant) => mutant.name(),
+        }
+    }
+
+    /// A description of the bug.
+    pub fn broken(self) -> &'static str {
+        match self {
+            Self::General(mutant) => mutant.spec().broken,
+            Self::Transaction(mutant) => mutant.broken(),
+        }
+    }
+
+    pub fn general(self) -> Option<Mutant> {
+        match self {
+            Self::General(mutant) => Some(mutant),
+            Self::Transaction(_) => None,
+        }
+    }
+
+    /// Returns an empty state machine, with the mutant's bug if it is in that layer.
+    pub fn machine(mutant: Option<AnyMutant>) -> Machine {
+        let machine = Machine::new(Mutant::sessions(mutant.and_then(Self::general)));
+        match mutant {
+            Some(Self::Transaction(mutant)) => machine.with_executor(mutant.executor()),
+            _ => machine,
+        }
+    }
+}
+
+impl From<Mutant> for AnyMutant {
+    fn from(mutant: Mutant) -> Self {
+        Self::General(mutant)
+    }
+}
+
+impl fmt::Display for AnyMutant {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.name())
+    }
+}
+
+impl FromStr for AnyMutant {
+    type Err = UnknownMutant;
+
+    fn from_str(name: &str) -> Result<Self, Self::Err> {
+        let found = Self::all().find(|mutant| mutant.name() == name);
+        found.ok_or_else(|| UnknownMutant { name: name.to_owned() })
+    }
 }
 
 /// The former name of [`MutantSpec`].
@@ -220,6 +293,9 @@ mod tests {
     fn every_mutant_name_parses_back() {
         for card in &CATALOGUE {
             assert_eq!(card.mutant.to_string().parse::<Mutant>().unwrap(), card.mutant);
+        }
+        for mutant in AnyMutant::all() {
+            assert_eq!(mutant.to_string().parse::<AnyMutant>().unwrap(), mutant);
         }
     }
 

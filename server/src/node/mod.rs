@@ -25,6 +25,7 @@ use crate::kv::{self, Effect, VALUE_BYTES_MAX};
 use crate::lease_clock::LeaseClock;
 use crate::machine::{Machine, Reply};
 use crate::storage::Recovered;
+use crate::transaction::{Step, Transaction};
 
 /// The term and vote to start with. A leader's snapshot is persisted before that leader's term, so
 /// a crash can leave a snapshot from a higher term. If the node stayed in its old term, it would
@@ -79,8 +80,15 @@ struct Pending<C> {
 
 #[derive(Debug)]
 struct PendingRead<C> {
-    key: String,
+    query: Query,
     client: C,
+}
+
+#[derive(Debug)]
+enum Query {
+    Key(String),
+    /// The steps of a read-only transaction.
+    Steps(Vec<Step>),
 }
 
 /// Actions deferred until a persist is durable.
@@ -452,17 +460,7 @@ impl<E: Effects> Node<E> {
             Ok(command) => command,
             Err(reply) => return self.reply(client, Outcome::Reply(reply), 0),
         };
-        let payload = command.encode();
-        let (bytes, raft) = (payload.len() as u64, &self.raft);
-        let leads = raft.leader() == Some(self.id);
-        if leads && !self.uncommitted.admits(bytes, |index| raft.term_at(index)) {
-            return self.fail(client, uncommitted());
-        }
-        let position = match self.raft.propose(payload) {
-            Ok(position) => position,
-            Err(refused) => return self.refuse(client, refused),
-        };
-        self.uncommitted.proposed(position, bytes);
+        let Some((position, client)) = self.propose(command.encode(), client) else { return };
         if self.raft.acknowledges(position.index) {
             // Only a mutant gets here. Acknowledge only a success early: any other reply depends on
             // earlier entries, and would add further bugs to the mutant.
@@ -474,7 +472,46 @@ impl<E: Effects> Node<E> {
         self.wait(position, client);
     }
 
+    /// Executes a transaction. If it only reads, it is served like any other read. The reply has an
+    /// effect for [`crate::transaction::Verdict::from_effect`].
+    pub fn transact(&mut self, mut transaction: Transaction, client: E::Client) {
+        if transaction.is_read_only() {
+            return self.query(Query::Steps(transaction.steps), false, client);
+        }
+        if self.pending.len() >= self.waiting_max {
+            return self.fail(client, overloaded());
+        }
+        self.machine.prepare(&mut transaction);
+        if let Some((position, client)) = self.propose(transaction.encode(), client) {
+            self.wait(position, client);
+        }
+    }
+
+    /// Appends an entry to the log. If that is refused, answers the client and returns `None`.
+    fn propose(&mut self, payload: Arc<[u8]>, client: E::Client) -> Option<(Position, E::Client)> {
+        let (bytes, raft) = (payload.len() as u64, &self.raft);
+        let leads = raft.leader() == Some(self.id);
+        if leads && !self.uncommitted.admits(bytes, |index| raft.term_at(index)) {
+            self.fail(client, uncommitted());
+            return None;
+        }
+        match self.raft.propose(payload) {
+            Ok(position) => {
+                self.uncommitted.proposed(position, bytes);
+                Some((position, client))
+            }
+            Err(refused) => {
+                self.refuse(client, refused);
+                None
+            }
+        }
+    }
+
     pub fn read(&mut self, key: String, leader_only: bool, client: E::Client) {
+        self.query(Query::Key(key), leader_only, client);
+    }
+
+    fn query(&mut self, query: Query, leader_only: bool, client: E::Client) {
         if self.reads.len() >= self.waiting_max {
             return self.fail(client, overloaded());
         }
@@ -483,7 +520,7 @@ impl<E: Effects> Node<E> {
             return self.refuse(client, Refused::NotLeader(leader));
         }
         self.next_read += 1;
-        self.reads.insert(self.next_read, PendingRead { key, client });
+        self.reads.insert(self.next_read, PendingRead { query, client });
         self.raft.take(Input::Read(self.next_read));
     }
 
@@ -544,12 +581,13 @@ impl<E: Effects> Node<E> {
             let Some(read) = self.reads.remove(&outcome.context) else { continue };
             match outcome.index {
                 Some(index) => {
-                    let value = self.machine.get(&read.key).cloned();
-                    self.reply(
-                        read.client,
-                        Outcome::Value(value),
-                        index.max(self.machine.applied()),
-                    );
+                    let outcome = match &read.query {
+                        Query::Key(key) => Outcome::Value(self.machine.get(key).cloned()),
+                        Query::Steps(steps) => {
+                            Outcome::Reply(Reply::Effect(self.machine.read(steps)))
+                        }
+                    };
+                    self.reply(read.client, outcome, index.max(self.machine.applied()));
                 }
                 None => self.refuse(read.client, Refused::NotLeader(self.raft.leader())),
             }
@@ -582,9 +620,9 @@ impl<E: Effects> Node<E> {
             }
             Outcome::Reply(Reply::Effect(Effect::TooLong { bytes })) => {
                 let text = format!(
-                    "the append would make the value {bytes} bytes long, but the limit is \
-                     {VALUE_BYTES_MAX} (4 MiB): nothing was changed; put a shorter value first, \
-                     or append to another key"
+                    "the value, or the total that a transaction reads, would be {bytes} bytes long, \
+                     but the limit is {VALUE_BYTES_MAX} (4 MiB): nothing was changed; put a \
+                     shorter value first, or use another key"
                 );
                 Outcome::Failure(Failure::definite(FailureKind::Invalid, text))
             }

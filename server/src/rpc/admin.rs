@@ -97,7 +97,7 @@ impl AdminService {
             snapshot_index: status.snapshot.index,
             state_hash: state_hash.0,
             chain: chain.0,
-            mutant: config.deliberate_defects(),
+            mutant: config.deliberate_defects(self.0.mutant),
             boot,
             version: env!("CARGO_PKG_VERSION").into(),
             peers: status.peers.into_iter().map(peer_to_wire).collect(),

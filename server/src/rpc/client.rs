@@ -15,6 +15,7 @@ use crate::command::{Command, Operation};
 use crate::inbox::{Client, ClientRequest};
 use crate::kv::{Effect, VALUE_BYTES_MAX};
 use crate::machine::Reply;
+use crate::transaction::{STEPS_MAX, Step, Transaction, Verdict};
 
 /// The longest deadline that a request may specify.
 const DEADLINE_MAX: Duration = Duration::from_secs(60);
@@ -135,6 +136,60 @@ impl wire::kv_server::Kv for KvService {
     }
 }
 
+#[tonic::async_trait]
+impl wire::transactions_server::Transactions for KvService {
+    async fn transact(
+        &self,
+        request: Request<wire::TransactRequest>,
+    ) -> Result<Response<wire::TransactReply>, Status> {
+        use wire::transact_reply::Outcome as Wire;
+        let request = request.into_inner();
+        let deadline_ms = request.deadline_ms;
+        let transaction = match transaction(request) {
+            Ok(transaction) => transaction,
+            Err(why) => {
+                let outcome = Some(Wire::Failure(self.invalid(why)));
+                return Ok(Response::new(wire::TransactReply { outcome, origin: None }));
+            }
+        };
+        let is_write = !transaction.is_read_only();
+        let request = |client| ClientRequest::Transact { transaction, client };
+        let answer = self.ask(deadline_ms, is_write, request).await;
+        let origin = self.origin(&answer);
+        let outcome = match answer.outcome {
+            Outcome::Reply(Reply::Effect(ref effect)) => match Verdict::from_effect(effect) {
+                Some(Verdict::Committed(reads)) => {
+                    let reads = reads.into_iter().map(|data| wire::Value { data }).collect();
+                    Wire::Committed(wire::Committed { reads })
+                }
+                Some(Verdict::Aborted) => Wire::Aborted(wire::Aborted {}),
+                None => return Err(odd(&answer.outcome)),
+            },
+            Outcome::Failure(failure) => Wire::Failure(self.failure(failure, answer.term)),
+            other => return Err(odd(&other)),
+        };
+        Ok(Response::new(wire::TransactReply { outcome: Some(outcome), origin }))
+    }
+}
+
+/// Validates a transaction request and converts it.
+fn transaction(request: wire::TransactRequest) -> Result<Transaction, &'static str> {
+    let wire::TransactRequest { steps, session_id: session, sequence, .. } = request;
+    if !(1..=STEPS_MAX).contains(&steps.len()) {
+        return Err("a transaction must have 1 to 128 steps");
+    }
+    steps.iter().try_for_each(|step| check_key(&step.key))?;
+    if session != 0 && sequence == 0 {
+        return Err("a session's sequence numbers begin at 1");
+    }
+    let suffixes = steps.iter().filter_map(|step| step.suffix.as_ref());
+    if suffixes.map(|suffix| suffix.len()).sum::<usize>() > VALUE_BYTES_MAX {
+        return Err("the transaction appends more than 4 MiB");
+    }
+    let steps = steps.into_iter().map(|step| Step::new(step.key, step.suffix)).collect();
+    Ok(Transaction::new(clock::wall_ms(), (session, sequence), steps))
+}
+
 fn odd(outcome: &Outcome) -> Status {
     Status::internal(format!("unexpected outcome from the node: {outcome:?}"))
 }
@@ -170,6 +225,21 @@ fn check_key(key: &str) -> Result<(), &'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn wrong_transactions_are_named() {
+        let check = |key: &str, steps: usize, bytes: usize, session_id| {
+            let step = wire::Step { key: key.into(), suffix: Some(vec![0; bytes].into()) };
+            let steps = vec![step; steps];
+            transaction(wire::TransactRequest { steps, session_id, ..Default::default() })
+        };
+        assert!(check("k", STEPS_MAX, 1, 0).is_ok());
+        assert!(check("k", STEPS_MAX + 1, 1, 0).unwrap_err().contains(&STEPS_MAX.to_string()));
+        assert!(check("k", 0, 1, 0).unwrap_err().contains("steps"));
+        assert!(check("", 1, 1, 0).unwrap_err().contains("empty"));
+        assert!(check("k", 1, 1, 7).unwrap_err().contains("begin at 1"));
+        assert!(check("k", 2, VALUE_BYTES_MAX, 0).unwrap_err().contains("4 MiB"));
+    }
 
     #[test]
     fn wrong_requests_are_named() {

@@ -25,6 +25,7 @@ use crate::ServeError;
 use crate::answer::{Answer, Failure, FailureKind, Outcome};
 use crate::config::{Config, TlsFiles};
 use crate::inbox::{Client, ClientRequest, PeerInput};
+use crate::mutants::AnyMutant;
 
 mod admin;
 mod client;
@@ -43,6 +44,7 @@ pub(crate) const KEY_BYTES_MAX: usize = 4 << 10;
 #[derive(Clone, Debug)]
 pub(crate) struct ServiceContext {
     pub(crate) config: Arc<Config>,
+    pub(crate) mutant: Option<AnyMutant>,
     pub(crate) addresses: Addresses,
     pub(crate) clients: mpsc::Sender<ClientRequest>,
     pub(crate) peers: mpsc::Sender<PeerInput>,
@@ -107,7 +109,7 @@ impl Addresses {
     }
 }
 
-/// Serves all three services until `stop` completes, then shuts down gracefully.
+/// Serves all services until `stop` completes, then shuts down gracefully.
 pub(crate) async fn serve(
     doors: ServiceContext,
     tls: Option<Arc<Tls>>,
@@ -121,6 +123,9 @@ pub(crate) async fn serve(
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
     let kv = kv_proto::kv_server::KvServer::new(client::KvService(doors.clone()))
         .max_decoding_message_size(MESSAGE_BYTES_MAX);
+    let transactions =
+        kv_proto::transactions_server::TransactionsServer::new(client::KvService(doors.clone()))
+            .max_decoding_message_size(MESSAGE_BYTES_MAX);
     let raft = raft_proto::raft_server::RaftServer::new(peer::RaftService::new(doors.clone()))
         .max_decoding_message_size(MESSAGE_BYTES_MAX);
     let admin = admin_proto::admin_server::AdminServer::new(admin::AdminService(doors));
@@ -134,6 +139,7 @@ pub(crate) async fn serve(
         .http2_keepalive_interval(Some(Duration::from_secs(5)))
         .http2_keepalive_timeout(Some(Duration::from_secs(5)))
         .add_service(kv)
+        .add_service(transactions)
         .add_service(raft)
         .add_service(admin)
         .serve_with_incoming_shutdown(incoming, stop)
