@@ -12,6 +12,7 @@ use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 use tonic::transport::{Channel, Endpoint};
 
+use crate::transaction::{ListValue, Transaction, TransactionStep};
 use crate::{AdminRequest, Answer, Answered, Change, ClientError, Next, Node, NodeStatus, Request};
 
 /// The timeout for connecting and for each attempt.
@@ -97,14 +98,34 @@ impl ClusterClient {
     /// # Errors
     /// Fails if the write is rejected or no node responds in time.
     pub async fn write(&mut self, key: &str, change: Change) -> Result<Written, CallError> {
-        let session = match self.ask(Request::OpenSession).await?.result {
-            Answered::Opened(session) => session,
-            other => return Err(odd(&other)),
-        };
+        let session = self.open_session().await?;
         let request = Request::Write { key: key.to_owned(), change, command: (session, 1) };
         match self.ask(request).await?.result {
             Answered::Written => Ok(Written::Done),
             Answered::Mismatch(seen) => Ok(Written::Mismatch(seen)),
+            other => Err(odd(&other)),
+        }
+    }
+
+    /// Executes a transaction at most once. Returns the result of each read step.
+    ///
+    /// # Errors
+    /// Fails if the transaction is rejected or no node responds in time.
+    pub async fn transact(
+        &mut self,
+        steps: Vec<TransactionStep>,
+    ) -> Result<Vec<ListValue>, CallError> {
+        let mut transaction = Transaction::new(steps);
+        if !transaction.is_read_only() {
+            transaction.command = (self.open_session().await?, 1);
+        }
+        let sent = self.retry(async |mut node, time| node.transact(&transaction, Some(time)).await);
+        Ok(sent.await?.reads)
+    }
+
+    async fn open_session(&mut self) -> Result<u64, CallError> {
+        match self.ask(Request::OpenSession).await?.result {
+            Answered::Opened(session) => Ok(session),
             other => Err(odd(&other)),
         }
     }

@@ -13,6 +13,7 @@ mod member;
 mod node;
 mod request;
 mod status;
+mod transaction;
 
 #[cfg(feature = "grpc")]
 pub use caller::{CallError, ClusterClient, Connect, Written};
@@ -24,6 +25,7 @@ pub use request::{
     ANSWER_GRACE, AdminRequest, Answer, Answered, Change, ClientError, Next, Request,
 };
 pub use status::{GroupStatus, Members, NodeStatus, Peer};
+pub use transaction::{Committed, ListValue, Transaction, TransactionStep};
 
 /// The former name of [`ClientError`].
 #[deprecated(note = "renamed to `ClientError`")]

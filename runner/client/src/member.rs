@@ -2,6 +2,7 @@
 //!
 //! It does not retry or redirect, because an etcd member forwards requests to the leader itself.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,11 +11,12 @@ use tonic::{Code, Status};
 use whitewater_proto::etcd::compare::{CompareResult, CompareTarget, TargetUnion};
 use whitewater_proto::etcd::kv_client::KvClient;
 use whitewater_proto::etcd::{
-    Compare, PutRequest, RangeRequest, RequestOp, ResponseHeader, TxnRequest, request_op,
-    response_op,
+    Compare, KeyValue, PutRequest, RangeRequest, RequestOp, ResponseHeader, TxnRequest,
+    TxnResponse, request_op, response_op,
 };
 
 use crate::node::{has_connect_error, in_time};
+use crate::transaction::{Committed, ListValue, Transaction};
 use crate::{Answer, Answered, Change, ClientError, Next, Request, Transport};
 
 /// A connection to a member. Clones share it.
@@ -46,6 +48,59 @@ impl<T: Transport> EtcdMember<T> {
         let is_change = matches!(request, Request::Write { .. });
         let result = in_time(time, is_change, self.call(request, serializable)).await?;
         result.map_err(|status| lost(&status, is_change))
+    }
+
+    /// Executes a transaction, and waits like [`Self::ask`].
+    ///
+    /// etcd cannot append. So the keys to append to are read first, and one `Txn` then does all
+    /// reads and puts, on the condition that those keys have not changed. Otherwise it aborts.
+    ///
+    /// # Errors
+    /// Fails unless the transaction has committed.
+    pub async fn transact(
+        &mut self,
+        transaction: &Transaction,
+        serializable: bool,
+        time: Option<Duration>,
+    ) -> Result<Committed, ClientError> {
+        let start = tokio::time::Instant::now();
+        let (suffixes, own_appends) = suffixes(transaction);
+        let mut request = reads(transaction.read_keys(), serializable);
+        if !suffixes.is_empty() {
+            let before =
+                self.txn(reads(suffixes.keys().copied(), serializable), false, time).await?;
+            let before = pairs(before);
+            if before.len() != suffixes.len() {
+                return Err(ClientError::unreachable(false, "etcd did not answer every read"));
+            }
+            for ((key, suffix), held) in suffixes.iter().zip(before) {
+                append_unless_changed(&mut request, key, suffix, &held.unwrap_or_default());
+            }
+        }
+        let time = time.map(|time| time.saturating_sub(start.elapsed()));
+        let reply = self.txn(request, !suffixes.is_empty(), time).await?;
+        if !reply.succeeded {
+            return Err(ClientError::aborted("another transaction changed a key"));
+        }
+        let term = answer(Answered::Written, reply.header.as_ref()).term;
+        let reads = pairs(reply).into_iter().zip(own_appends).map(|(held, own)| match held {
+            None if own.is_empty() => ListValue::Absent,
+            held => {
+                let held = held.unwrap_or_default().value;
+                ListValue::from_stored(Some(&[&held, own.as_bytes()].concat()))
+            }
+        });
+        Ok(Committed::new(reads.collect()).at(0, term))
+    }
+
+    async fn txn(
+        &mut self,
+        request: TxnRequest,
+        is_change: bool,
+        time: Option<Duration>,
+    ) -> Result<TxnResponse, ClientError> {
+        let result = in_time(time, is_change, self.0.txn(request)).await?;
+        result.map(tonic::Response::into_inner).map_err(|status| lost(&status, is_change))
     }
 
     async fn call(&mut self, request: Request, serializable: bool) -> Result<Answer, Status> {
@@ -101,14 +156,55 @@ impl<T: Transport> EtcdMember<T> {
         if reply.succeeded {
             return Ok(answer(Answered::Written, reply.header.as_ref()));
         }
-        let seen = reply.responses.into_iter().find_map(|it| match it.response {
-            Some(response_op::Response::ResponseRange(range)) => {
-                range.kvs.into_iter().next().map(|pair| pair.value)
-            }
-            _ => None,
-        });
-        Ok(answer(Answered::Mismatch(seen), reply.header.as_ref()))
+        let header = reply.header;
+        let seen = pairs(reply).into_iter().flatten().next().map(|pair| pair.value);
+        Ok(answer(Answered::Mismatch(seen), header.as_ref()))
     }
+}
+
+/// The text that a transaction appends to each key, and for each read step, the text that earlier
+/// steps have appended to its key. etcd allows only one put for each key in a `Txn`.
+fn suffixes(transaction: &Transaction) -> (BTreeMap<&str, String>, Vec<String>) {
+    let (mut suffixes, mut own_appends) = (BTreeMap::<_, String>::new(), Vec::new());
+    for step in &transaction.steps {
+        match step.element().map(ListValue::stored_element) {
+            Some(text) => suffixes.entry(step.key()).or_default().push_str(&text),
+            None => own_appends.push(suffixes.get(step.key()).cloned().unwrap_or_default()),
+        }
+    }
+    (suffixes, own_appends)
+}
+
+/// An unconditional `Txn` that reads these keys.
+fn reads<'a>(keys: impl Iterator<Item = &'a str>, serializable: bool) -> TxnRequest {
+    let read = |key: &str| {
+        let range = RangeRequest { key: key.to_owned().into(), limit: 0, serializable };
+        RequestOp { request: Some(request_op::Request::RequestRange(range)) }
+    };
+    TxnRequest { success: keys.map(read).collect(), ..TxnRequest::default() }
+}
+
+/// Adds a put, and the condition that the key still is as in `held`. An absent key has revision 0.
+fn append_unless_changed(request: &mut TxnRequest, key: &str, suffix: &str, held: &KeyValue) {
+    let key = Bytes::from(key.to_owned());
+    request.compare.push(Compare {
+        result: CompareResult::Equal.into(),
+        target: CompareTarget::Mod.into(),
+        key: key.clone(),
+        target_union: Some(TargetUnion::ModRevision(held.mod_revision)),
+    });
+    let put =
+        PutRequest { key, value: [&held.value, suffix.as_bytes()].concat().into(), prev_kv: false };
+    request.success.push(RequestOp { request: Some(request_op::Request::RequestPut(put)) });
+}
+
+/// The result of each read in a `Txn`.
+fn pairs(reply: TxnResponse) -> Vec<Option<KeyValue>> {
+    let pairs = reply.responses.into_iter().filter_map(|it| match it.response {
+        Some(response_op::Response::ResponseRange(range)) => Some(range.kvs.into_iter().next()),
+        _ => None,
+    });
+    pairs.collect()
 }
 
 fn answer(result: Answered, header: Option<&ResponseHeader>) -> Answer {
@@ -141,6 +237,18 @@ fn lost(status: &Status, is_change: bool) -> ClientError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn appends_to_one_key_become_one_put_and_a_read_sees_only_the_earlier_ones() {
+        use crate::TransactionStep::{Append, Read};
+        let read = || Read { key: "a".into() };
+        let append = |key: &str, element| Append { key: key.into(), element };
+        let steps = vec![read(), append("a", 1), append("b", 2), read(), append("a", 3)];
+        let transaction = Transaction::new(steps);
+        let (suffixes, own_appends) = suffixes(&transaction);
+        assert_eq!(suffixes, BTreeMap::from([("a", "1;3;".into()), ("b", "2;".into())]));
+        assert_eq!(own_appends, ["", "1;"]);
+    }
 
     /// Covers the errors that etcd 3.4 to 3.6 return for a put or a transaction.
     #[test]

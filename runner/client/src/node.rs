@@ -16,11 +16,15 @@ use whitewater_proto::admin::{
     ChangeMembershipRequest, ChangeReply, StatusReply, StatusRequest, TransferLeadershipRequest,
 };
 use whitewater_proto::kv::kv_client::KvClient;
-use whitewater_proto::kv::{self, get_reply, open_session_reply, write_reply, write_request};
+use whitewater_proto::kv::transactions_client::TransactionsClient;
+use whitewater_proto::kv::{
+    self, get_reply, open_session_reply, transact_reply, write_reply, write_request,
+};
 
 use crate::request::{
     ANSWER_GRACE, AdminRequest, Answer, Answered, Change, ClientError, Next, Request,
 };
+use crate::transaction::{Committed, ListValue, Transaction, TransactionStep};
 use crate::{Members, NodeStatus, Peer};
 
 /// The largest response. A value has at most 4 MiB, and the rest is headroom.
@@ -51,6 +55,7 @@ impl<T> Transport for T where
 #[derive(Clone, Debug)]
 pub struct Node<T> {
     kv: KvClient<T>,
+    transactions: TransactionsClient<T>,
     admin: AdminClient<T>,
 }
 
@@ -63,7 +68,9 @@ impl<T: Transport> Node<T> {
     /// Creates a client on a transport that needs an explicit scheme and authority.
     pub fn with_origin(transport: T, origin: Uri) -> Self {
         let kv = KvClient::with_origin(transport.clone(), origin.clone());
+        let transactions = TransactionsClient::with_origin(transport.clone(), origin.clone());
         Self {
+            transactions: transactions.max_decoding_message_size(REPLY_BYTES_MAX),
             kv: kv.max_decoding_message_size(REPLY_BYTES_MAX),
             admin: AdminClient::with_origin(transport, origin),
         }
@@ -122,6 +129,39 @@ impl<T: Transport> Node<T> {
             }
         };
         Err(failed.map_or_else(|| empty(is_change), |failure| client_error(failure, is_change)))
+    }
+
+    /// Sends a transaction, and waits like [`Self::ask`].
+    ///
+    /// # Errors
+    /// Fails unless the node confirms that the transaction has committed.
+    pub async fn transact(
+        &mut self,
+        transaction: &Transaction,
+        time: Option<Duration>,
+    ) -> Result<Committed, ClientError> {
+        let is_change = !transaction.is_read_only();
+        let step = |step: &TransactionStep| kv::Step {
+            key: step.key().to_owned(),
+            suffix: step.element().map(|element| ListValue::stored_element(element).into()),
+        };
+        let steps = transaction.steps.iter().map(step).collect();
+        let ((session_id, sequence), deadline_ms) = (transaction.command, time.map_or(0, millis));
+        let request = kv::TransactRequest { steps, session_id, sequence, deadline_ms };
+        let patience = time.map(|time| time + ANSWER_GRACE);
+        let reply = within(patience, is_change, self.transactions.transact(request)).await?;
+        match reply.outcome {
+            Some(transact_reply::Outcome::Committed(kv::Committed { reads })) => {
+                let reads = reads.iter().map(|it| ListValue::from_stored(it.data.as_deref()));
+                let Answer { node, term, .. } = answer(Answered::Written, reply.origin);
+                Ok(Committed::new(reads.collect()).at(node, term))
+            }
+            Some(transact_reply::Outcome::Aborted(_)) => Err(ClientError::aborted("a conflict")),
+            Some(transact_reply::Outcome::Failure(failure)) => {
+                Err(client_error(failure, is_change))
+            }
+            None => Err(empty(is_change)),
+        }
     }
 
     /// Sends a leadership or membership request. `address` is the address of a node being added,

@@ -154,6 +154,11 @@ impl ClientError {
         Self { is_indefinite, next: Next::Elsewhere, reason: reason.into() }
     }
 
+    /// The server aborted a transaction, which therefore had no effect.
+    pub fn aborted(reason: impl std::fmt::Display) -> Self {
+        Self { is_indefinite: false, next: Next::GiveUp, reason: format!("aborted: {reason}") }
+    }
+
     /// The request timed out after `time`.
     pub fn silence(is_indefinite: bool, time: Duration) -> Self {
         Self::unreachable(is_indefinite, format!("no answer within {} ms", time.as_millis()))

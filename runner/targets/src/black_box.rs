@@ -17,8 +17,9 @@ use whitewater_processes::Launch;
 
 use crate::bundled::Bundled;
 use crate::{
-    AdminClient, Answer, Answered, BoxFuture, Client, ClientError, FaultPolicy, LeaderHint,
-    NodeSetup, NodeStatus, Probe, Profile, Request, ServerBuild, Target,
+    AdminClient, Answer, Answered, BoxFuture, Client, ClientError, Committed, FaultPolicy,
+    LeaderHint, Level, NodeSetup, NodeStatus, Probe, Profile, Request, ServerBuild, Target,
+    Transaction,
 };
 
 /// Test settings, such as a user would put into a target file's `command`.
@@ -49,6 +50,10 @@ impl Target for BlackBox {
 
     fn profile(&self) -> Profile {
         Profile { traces: false, panics: vec!["panicked at ".into()], ..self.server.profile() }
+    }
+
+    fn consistency(&self) -> Option<Level> {
+        self.server.consistency()
     }
 
     fn launch(&self, node: &NodeSetup) -> Launch {
@@ -124,6 +129,17 @@ impl Client for PlainClient {
             let answer = self.0.ask(node, request, deadline).await?;
             Ok(Answer { result: answer.result, node, term: None })
         })
+    }
+
+    fn transact(
+        &mut self,
+        node: u32,
+        transaction: Transaction,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Result<Committed, ClientError>> {
+        Box::pin(
+            async move { Ok(self.0.transact(node, transaction, deadline).await?.at(node, None)) },
+        )
     }
 }
 

@@ -12,9 +12,9 @@ use whitewater_checker::promises::ElectionSettings;
 use whitewater_client::Node;
 
 use super::{
-    AdminClient, AdminRequest, Answer, BUNDLED, BoxFuture, Client, ClientError, FaultPolicy,
-    Guarantees, LeaderHint, Lifecycle, Next, NodeSetup, NodeStatus, OperationKind, Probe, Profile,
-    Request, ServerBuild, StatusFields, Target,
+    AdminClient, AdminRequest, Answer, BUNDLED, BoxFuture, Client, ClientError, Committed,
+    FaultPolicy, Guarantees, LeaderHint, Level, Lifecycle, Next, NodeSetup, NodeStatus,
+    OperationKind, Probe, Profile, Request, ServerBuild, StatusFields, Target, Transaction,
 };
 use crate::grpc::lazy_channel;
 use whitewater_processes::{Launch, OWN_PROGRAM, server_arguments};
@@ -79,6 +79,10 @@ impl Target for Bundled {
         }
     }
 
+    fn consistency(&self) -> Option<Level> {
+        Some(Level::StrictSerializable)
+    }
+
     fn launch(&self, node: &NodeSetup) -> Launch {
         let mut addresses = node.peers.clone();
         addresses.insert(node.number, node.address().client_address());
@@ -134,6 +138,23 @@ struct BundledClient {
     nodes: BTreeMap<u32, Node<Channel>>,
 }
 
+impl BundledClient {
+    fn connection(&mut self, node: u32) -> Result<&mut Node<Channel>, ClientError> {
+        let Some(address) = self.addresses.get(&node) else {
+            let reason = format!("n{node} is not part of this cluster");
+            return Err(ClientError { is_indefinite: false, next: Next::Later, reason });
+        };
+        Ok(self.nodes.entry(node).or_insert_with(|| Node::new(lazy_channel(*address))))
+    }
+
+    /// Reconnects after a timeout, because a connection can stay stalled after the fault has ended.
+    fn on_error(&mut self, node: u32, error: &ClientError) {
+        if error.next == Next::Elsewhere {
+            self.nodes.remove(&node);
+        }
+    }
+}
+
 impl Client for BundledClient {
     fn ask(
         &mut self,
@@ -142,21 +163,21 @@ impl Client for BundledClient {
         deadline: Duration,
     ) -> BoxFuture<'_, Result<Answer, ClientError>> {
         Box::pin(async move {
-            let Some(address) = self.addresses.get(&node) else {
-                let reason = format!("n{node} is not part of this cluster");
-                return Err(ClientError { is_indefinite: false, next: Next::Later, reason });
-            };
-            let connection =
-                self.nodes.entry(node).or_insert_with(|| Node::new(lazy_channel(*address)));
-            let result = connection.ask(request, Some(deadline)).await;
-            if let Err(ClientError { next: Next::Elsewhere, .. }) = &result {
-                // Reconnect, because a connection can stay stalled after the fault has ended.
-                self.nodes.remove(&node);
-            }
-            result.map(|answer| Answer {
-                node: if answer.node == 0 { node } else { answer.node },
-                ..answer
-            })
+            let result = self.connection(node)?.ask(request, Some(deadline)).await;
+            let answer = result.inspect_err(|error| self.on_error(node, error))?;
+            Ok(Answer { node: if answer.node == 0 { node } else { answer.node }, ..answer })
+        })
+    }
+
+    fn transact(
+        &mut self,
+        node: u32,
+        transaction: Transaction,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Result<Committed, ClientError>> {
+        Box::pin(async move {
+            let result = self.connection(node)?.transact(&transaction, Some(deadline)).await;
+            result.inspect_err(|error| self.on_error(node, error))
         })
     }
 }

@@ -35,10 +35,12 @@ use whitewater_checker::raft_event::{EventSources, RaftEvent};
 /// The name of the bundled server, the only target that writes journals.
 pub use whitewater_checker::target::BUNDLED;
 pub use whitewater_checker::target::{Guarantees, Reads};
+pub use whitewater_checker::txn::Level;
 pub use whitewater_client::{
     ANSWER_GRACE, AdminRequest, Answer, Answered, Change, ClientError, GroupStatus, Members, Next,
     NodeStatus, Request,
 };
+pub use whitewater_client::{Committed, ListValue, Transaction, TransactionStep};
 
 #[cfg(feature = "bundled")]
 use black_box::BlackBox;
@@ -122,6 +124,12 @@ pub trait Target: Send + Sync {
 
     /// Its capabilities and guarantees.
     fn profile(&self) -> Profile;
+
+    /// The isolation level that its transactions guarantee. Returns `None` if its clients do not
+    /// support [`Client::transact`].
+    fn consistency(&self) -> Option<Level> {
+        None
+    }
 
     /// The location of a key in the target file, such as `store.toml, line 3`. Returns `None` if
     /// the key is not set or the target has no file.
@@ -286,6 +294,20 @@ pub trait Client: Send {
         request: Request,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<Answer, ClientError>>;
+
+    /// Executes a transaction on a node and waits up to `deadline` for the result. It must not be
+    /// retried. An abort is [`ClientError::aborted`]. If the transaction has appends and may have
+    /// committed, the error must be indefinite.
+    fn transact(
+        &mut self,
+        _node: u32,
+        _transaction: Transaction,
+        _deadline: Duration,
+    ) -> BoxFuture<'_, Result<Committed, ClientError>> {
+        let reason = "the target has no transactions".into();
+        let error = ClientError { is_indefinite: false, next: Next::GiveUp, reason };
+        Box::pin(std::future::ready(Err(error)))
+    }
 }
 
 /// Carries Maelstrom message bodies between a client and nodes that communicate over stdin and

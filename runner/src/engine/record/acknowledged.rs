@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use serde_json::Value;
 use whitewater_checker::event::{Event, EventType, Process};
 
 #[derive(Debug, Default)]
@@ -15,7 +16,8 @@ pub(crate) struct AcknowledgedWrites {
 impl AcknowledgedWrites {
     pub(crate) fn observe(&mut self, event: &Event) {
         let Process::Client(process) = event.process else { return };
-        if event.f == "read" {
+        let only_reads = |steps: &Vec<Value>| steps.iter().all(|step| step[0] == "r");
+        if event.f == "read" || event.f == "txn" && event.value.as_array().is_some_and(only_reads) {
             return;
         }
         if event.kind == EventType::Invoke {

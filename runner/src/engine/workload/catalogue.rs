@@ -57,12 +57,19 @@ pub(crate) enum Need {
     OrCas(OperationKind),
     /// Required.
     Required(OperationKind),
+    /// The target must support transactions.
+    Transactions,
 }
 
 impl WorkloadSpec {
     /// Whether the workload has a read-only operation.
     pub(crate) fn has_reads(&self) -> bool {
         self.final_read == Some(Action::Read)
+    }
+
+    /// Whether its operations are transactions over several keys.
+    pub(crate) fn is_transactional(&self) -> bool {
+        self.name == TXN
     }
 }
 
@@ -236,11 +243,32 @@ static LOCK: WorkloadSpec = WorkloadSpec {
     tolerates_contention: false,
 };
 
+/// The name of the transaction workload, and of its operations in the history.
+pub(crate) const TXN: &str = "txn";
+
+/// `txn`: transactions that read lists and append unique elements to them.
+///
+/// The generator combines several keys into each transaction, so it does not use `next` and
+/// `final_write`.
+static TRANSACTIONS: WorkloadSpec = WorkloadSpec {
+    name: TXN,
+    kinds: &[WeightedOperation { function: TXN, percent: 100, needs: Need::Transactions }],
+    // Every read records a whole list, so a history grows with the square of this limit.
+    operations_per_key: 128,
+    next: |_, _, _, _| Action::Read,
+    final_write: None,
+    final_read: Some(Action::Read),
+    to_history: number,
+    unknown_per_key: 20,
+    tolerates_contention: true,
+};
+
 /// The default workload.
 pub(crate) const DEFAULT: &str = "register";
 
 /// All workloads. The default is first.
-static WORKLOADS: [&WorkloadSpec; 6] = [&REGISTER, &APPEND, &SET, &COUNTER, &QUEUE, &LOCK];
+static WORKLOADS: [&WorkloadSpec; 7] =
+    [&REGISTER, &APPEND, &SET, &COUNTER, &QUEUE, &LOCK, &TRANSACTIONS];
 
 pub(crate) fn names() -> Vec<&'static str> {
     WORKLOADS.iter().map(|spec| spec.name).collect()

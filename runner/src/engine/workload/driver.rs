@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use whitewater_processes::monotonic_ns;
 
-use super::{Client, Input, SharedWorkload, Step};
+use super::{Call, Client, Input, Reply, SharedWorkload, Step};
 use crate::engine::record::Recorder;
 
 /// A client with its connections and recorder.
@@ -78,8 +78,13 @@ async fn drive(mut worker: Worker, shared: Arc<Mutex<SharedWorkload>>) -> Worker
                 Input::Woken
             }
             Step::Send { node, request, deadline_ns } => {
-                let ask = worker.connections.ask(node, request, time_until(deadline_ns));
-                Input::Response(ask.await)
+                let (connections, time) = (&mut worker.connections, time_until(deadline_ns));
+                Input::Response(match request {
+                    Call::Single(it) => connections.ask(node, it, time).await.map(Reply::Single),
+                    Call::Transaction(it) => {
+                        connections.transact(node, it, time).await.map(Reply::Committed)
+                    }
+                })
             }
         };
     }

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::mem;
 
 use bytes::Bytes;
-use whitewater_target::Change;
+use whitewater_target::{Change, TransactionStep};
 
 use super::catalogue::{self, WorkloadSpec};
-use super::{Action, Method, Operation, Outcome, Probing, WorkloadPlan};
+use super::{Action, Method, Operation, Outcome, Probing, WorkloadPlan, transactions};
 use crate::engine::rng::SeededRng;
 
 /// The clients' shared state. The driver must give it to one client at a time.
@@ -62,6 +62,13 @@ const REFUSALS_SUSPECT: u32 = 4;
 
 /// Audits cycle through this many of the newest keys.
 const AUDITED_KEYS: usize = 400;
+
+/// Most steps of a transaction use one of this many keys, so that concurrent transactions meet.
+const HOT_TRANSACTION_KEYS: usize = 4;
+/// One step in this many may use any key.
+const COLD_STEP_ONCE_IN: u64 = 4;
+/// The number of keys in each final transaction.
+const FINAL_TRANSACTION_KEYS: usize = 4;
 
 /// Generates operations and learns from their outcomes. It is pure, so the simulator uses it too.
 #[derive(Clone, Debug)]
@@ -124,6 +131,9 @@ impl Generator {
     /// Generates the next operation. `may_change` is false for pinned clients, and for clients
     /// without a session, whose retried writes could not be deduplicated.
     pub(crate) fn next(&mut self, may_change: bool, rng: &mut SeededRng) -> Operation {
+        if self.is_transactional() {
+            return self.next_transaction(may_change, rng);
+        }
         let slot_index = self.choose_slot(may_change, rng);
         let fresh = self.values + 1;
         let spec = self.keys.spec(slot_index);
@@ -154,6 +164,54 @@ impl Generator {
         operation
     }
 
+    fn is_transactional(&self) -> bool {
+        self.keys.specs[0].is_transactional()
+    }
+
+    fn next_transaction(&mut self, may_append: bool, rng: &mut SeededRng) -> Operation {
+        // Until a read shows the order of a key's last appends, the checker must search for it.
+        if let Some(key) = self.keys.unread.pop_front() {
+            return transaction(transactions::reads_of([key.as_str()]), 0);
+        }
+        let (mut steps, mut written_slot) = (Vec::new(), None);
+        for appends in transactions::shape(may_append, rng) {
+            let all = self.keys.slots.len();
+            let slot_index = match !may_append && steps.is_empty() {
+                true => self.choose_slot(false, rng),
+                false if rng.one_in(COLD_STEP_ONCE_IN) => rng.index(all),
+                false => rng.index(all.min(HOT_TRANSACTION_KEYS)),
+            };
+            let key = self.keys.take(slot_index).key.clone();
+            written_slot = written_slot.or(appends.then_some(slot_index));
+            steps.push(if appends { self.append(key) } else { TransactionStep::Read { key } });
+        }
+        transaction(steps, written_slot.unwrap_or(0))
+    }
+
+    /// An append of an element that has never been used.
+    fn append(&mut self, key: String) -> TransactionStep {
+        self.values += 1;
+        TransactionStep::Append { key, element: self.values }
+    }
+
+    /// Gives a transaction new elements, so that it can be tried again as a new operation.
+    pub(super) fn renew(&mut self, action: &mut Action) {
+        let Action::Transaction(steps) = action else { return };
+        for step in steps.iter_mut().filter(|step| step.element().is_some()) {
+            *step = self.append(step.key().to_owned());
+        }
+    }
+
+    /// A read of one key.
+    fn read(&self, key: String) -> Operation {
+        match self.is_transactional() {
+            true => transaction(transactions::reads_of([key.as_str()]), 0),
+            false => {
+                Operation { key, slot: 0, action: Action::Read, method: Method::Native, node: None }
+            }
+        }
+    }
+
     fn is_cas_chain(&self, slot_index: usize) -> bool {
         let Probing { cas_chains, hot_keys, .. } = self.probing;
         let turn = slot_index / self.keys.specs.len();
@@ -169,12 +227,16 @@ impl Generator {
         self.audits += 1;
         let used = &self.keys.used;
         let key = used[used.len() - 1 - self.audits % used.len().min(AUDITED_KEYS)].clone();
-        Some(Operation { key, slot: 0, action: Action::Read, method: Method::Native, node: None })
+        Some(self.read(key))
     }
 
     /// Every key that has been used and can be read, oldest first.
     pub(crate) fn readable_keys(&self) -> Vec<String> {
-        if self.has_reads() { self.keys.used.clone() } else { Vec::new() }
+        // A target may keep its lists where a single-key read does not look.
+        match self.has_reads() && !self.is_transactional() {
+            true => self.keys.used.clone(),
+            false => Vec::new(),
+        }
     }
 
     fn choose_slot(&self, may_change: bool, rng: &mut SeededRng) -> usize {
@@ -218,6 +280,15 @@ impl Generator {
     }
 
     pub(crate) fn learn(&mut self, operation: &Operation, outcome: &Outcome) {
+        if let Action::Transaction(steps) = &operation.action {
+            let is_unknown =
+                |step: &&TransactionStep| *outcome == Outcome::Info && step.element().is_some();
+            for step in steps.iter().filter(is_unknown) {
+                let slots = self.keys.slots.iter_mut().filter(|slot| slot.key == step.key());
+                slots.for_each(|slot| slot.unknown = slot.unknown.saturating_add(1));
+            }
+            return;
+        }
         let Some(slot) = self.keys.holding(operation.slot, &operation.key) else { return };
         match outcome {
             _ if operation.action == Action::Read => {}
@@ -259,6 +330,9 @@ impl Generator {
     /// writes kept failing. Then every key ever used is read, or drained if it is a queue, so that a lost write
     /// has a witness.
     pub(crate) fn final_operations(&mut self) -> (Vec<Operation>, Vec<Operation>) {
+        if self.is_transactional() {
+            return self.final_transactions();
+        }
         let (mut changes, mut looks) = (Vec::new(), Vec::new());
         for slot in self.keys.slots.iter().chain(&self.keys.suspects) {
             let spec = self.spec(&slot.key);
@@ -270,17 +344,42 @@ impl Generator {
         }
         // All workloads that can share a run use the same final read.
         let Some(look) = &self.keys.specs[0].final_read else { return (changes, looks) };
-        let nodes: Vec<Option<u32>> = match self.read_at.is_empty() || !self.has_reads() {
-            true => vec![None],
-            false => self.read_at.iter().copied().map(Some).collect(),
-        };
-        for node in nodes {
+        for node in self.final_readers() {
             let (action, way) = (look.clone(), Method::Native);
             let look = |key| Operation { key, slot: 0, action: action.clone(), method: way, node };
             looks.extend(self.keys.used.iter().cloned().map(look));
         }
         (changes, looks)
     }
+
+    /// The nodes through which the final reads go. `None` means any node.
+    fn final_readers(&self) -> Vec<Option<u32>> {
+        match self.read_at.is_empty() || !self.has_reads() {
+            true => vec![None],
+            false => self.read_at.iter().copied().map(Some).collect(),
+        }
+    }
+
+    /// The final operations as transactions. No two appends share a key, so they cannot conflict.
+    fn final_transactions(&mut self) -> (Vec<Operation>, Vec<Operation>) {
+        let keys: Vec<String> = self.keys.slots.iter().map(|slot| slot.key.clone()).collect();
+        let appends = keys.into_iter().map(|key| transaction(vec![self.append(key)], 0)).collect();
+        let mut reads = Vec::new();
+        for node in self.final_readers() {
+            reads.extend(self.keys.used.chunks(FINAL_TRANSACTION_KEYS).map(|keys| {
+                let steps = transactions::reads_of(keys.iter().map(String::as_str));
+                Operation { node, ..transaction(steps, 0) }
+            }));
+        }
+        (appends, reads)
+    }
+}
+
+/// The operation that executes these steps. `slot` is that of the first append.
+fn transaction(steps: Vec<TransactionStep>, slot: usize) -> Operation {
+    let first = steps.iter().find(|step| step.element().is_some()).or(steps.first());
+    let key = first.map(|step| step.key().to_owned()).unwrap_or_default();
+    Operation { key, slot, action: Action::Transaction(steps), method: Method::Native, node: None }
 }
 
 /// How to update a key with an emulated operation. Returns `None` while its first write is pending.
@@ -328,6 +427,8 @@ struct Keys {
     used: Vec<String>,
     /// Retired keys that may be stuck, up to the number of slots.
     suspects: Vec<Slot>,
+    /// Retired lists that no transaction has been sent to read yet.
+    unread: VecDeque<String>,
     operations_max: u32,
     unknown_max: u32,
 }
@@ -339,6 +440,7 @@ impl Keys {
             slots: Vec::new(),
             used: Vec::new(),
             suspects: Vec::new(),
+            unread: VecDeque::new(),
             operations_max: plan.operations_per_key,
             unknown_max: plan.unknown_per_key,
         };
@@ -374,6 +476,9 @@ impl Keys {
         if is_worn {
             let fresh = self.fresh(slot);
             let worn = mem::replace(&mut self.slots[slot], fresh);
+            if self.spec(slot).is_transactional() {
+                self.unread.push_back(worn.key.clone());
+            }
             if worn.refusals >= REFUSALS_SUSPECT && self.suspects.len() < self.slots.len() {
                 self.suspects.push(worn);
             }
@@ -487,6 +592,35 @@ mod tests {
             }
         }
         assert!((900..1100).contains(&reads), "{reads} of 2000 are reads");
+    }
+
+    #[test]
+    fn transactions_use_unique_elements_and_read_each_key_when_it_is_retired() {
+        let (mut generator, mut rng) = (generator("txn"), SeededRng::new(1, 0));
+        let (mut elements, mut read_alone) = (BTreeSet::new(), BTreeSet::new());
+        for number in 0..1_000 {
+            let may_append = number % 2 == 0;
+            let action = generator.next(may_append, &mut rng).action;
+            assert!(may_append || action.is_read_only());
+            let Action::Transaction(steps) = action else { panic!("{action:?}") };
+            assert!(steps.iter().filter_map(|it| it.element()).all(|it| elements.insert(it)));
+            if let [TransactionStep::Read { key }] = &steps[..] {
+                assert!(generator.keys.slots.iter().all(|slot| slot.key != *key));
+                read_alone.insert(key.clone());
+            }
+        }
+        let Keys { used, slots, unread, .. } = generator.keys.clone();
+        assert!(used.len() > 20 && elements.len() > 500);
+        assert_eq!(read_alone.len() + unread.len() + slots.len(), used.len());
+        let (appends, reads) = generator.final_operations();
+        let read_keys = reads.iter().flat_map(|read| match &read.action {
+            Action::Transaction(steps) => steps.iter().map(TransactionStep::key),
+            other => panic!("{other:?}"),
+        });
+        assert_eq!(
+            (appends.len(), read_keys.collect::<Vec<_>>()),
+            (3, used.iter().map(|it| &**it).collect())
+        );
     }
 
     #[test]

@@ -9,6 +9,7 @@ mod client;
 mod driver;
 mod generator;
 mod probing;
+mod transactions;
 
 use std::collections::BTreeSet;
 
@@ -17,10 +18,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use whitewater_reports::group_by_key;
-use whitewater_target::{Change, OperationKind, SupportedOperations};
+use whitewater_target::{Change, Level, OperationKind, SupportedOperations, TransactionStep};
 
 use catalogue::{Need, WeightedOperation, WorkloadSpec, number};
-pub(crate) use client::{Client, ClientSetup, IdlePeriod, Input, Step};
+pub(crate) use client::{Call, Client, ClientSetup, IdlePeriod, Input, Reply, Step};
 pub(crate) use driver::{ClientPool, Worker};
 pub(crate) use generator::{Counts, SharedWorkload, Tally, Task, Work};
 pub(crate) use probing::Probing;
@@ -55,6 +56,9 @@ pub(crate) struct WorkloadPlan {
     /// Extra client behaviours that expose wrong responses.
     #[serde(default, skip_serializing_if = "Probing::is_none")]
     pub(crate) scrutiny: Probing,
+    /// The isolation level that transactions are checked against. Other workloads have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) consistency: Option<Level>,
 }
 
 impl WorkloadPlan {
@@ -73,7 +77,12 @@ impl WorkloadPlan {
             by_cas: Vec::new(),
             reads_at_every_node: false,
             scrutiny: Probing::default(),
+            consistency: specs.iter().any(|spec| spec.is_transactional()).then(Level::default),
         }
+    }
+
+    pub(crate) fn is_transactional(&self) -> bool {
+        self.name == catalogue::TXN
     }
 
     /// Rejects unknown workloads and invalid combinations.
@@ -91,6 +100,9 @@ impl WorkloadPlan {
             _ if distinct.len() < count => {
                 Err(format!("--workload {name}: list each workload only once"))
             }
+            _ if distinct.contains(catalogue::TXN) => Err(format!(
+                "--workload {name}: `txn` cannot be combined with other workloads; run it separately"
+            )),
             Some(WorkloadSpec { name: alone, .. }) => Err(format!(
                 "--workload {name}: `{alone}` cannot be combined with other workloads, because \
                  it has no reads and half of the clients only read; run it separately"
@@ -136,7 +148,7 @@ pub(crate) fn adapt_to_target(
     let (mut without, mut by_cas) = (Vec::new(), Vec::new());
     for kind in catalogue::specs(&workload.name).iter().flat_map(|spec| spec.kinds) {
         match kind.needs {
-            Need::Nothing => {}
+            Need::Nothing | Need::Transactions => {}
             Need::Optional(offer) | Need::OrCas(offer) | Need::Required(offer)
                 if offers.has(offer) => {}
             Need::Optional(_) => without.push(kind.function.to_owned()),
@@ -176,6 +188,7 @@ pub(crate) fn adaptation_note(workload: &WorkloadPlan) -> Option<String> {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Operation {
+    /// For a transaction, the key of its first append, or else of its first step.
     pub(crate) key: String,
     /// The key's slot among the keys in use.
     pub(crate) slot: usize,
@@ -201,12 +214,38 @@ pub(crate) enum Method {
 pub(crate) enum Action {
     Read,
     Change(Change),
+    /// Several steps, each with its own key.
+    Transaction(Vec<TransactionStep>),
 }
 
 impl Action {
+    /// Whether the operation changes nothing, so that it needs no session and can be retried freely.
+    pub(crate) fn is_read_only(&self) -> bool {
+        match self {
+            Action::Read => true,
+            Action::Change(_) => false,
+            Action::Transaction(steps) => steps.iter().all(|step| step.element().is_none()),
+        }
+    }
+
+    /// The number of keys in a final operation.
+    fn key_count(&self) -> usize {
+        if let Action::Transaction(steps) = self { steps.len() } else { 1 }
+    }
+
+    /// The name under which outcomes are counted. A read-only transaction counts as a read, because
+    /// it does not show that the cluster can commit.
+    fn tally_name(&self) -> &'static str {
+        if self.is_read_only() { "read" } else { self.f() }
+    }
+
     /// The operation's name in the history.
     pub(crate) fn f(&self) -> &'static str {
-        let Action::Change(change) = self else { return "read" };
+        let change = match self {
+            Action::Read => return "read",
+            Action::Transaction(_) => return catalogue::TXN,
+            Action::Change(change) => change,
+        };
         match change {
             Change::Put(_) => "write",
             Change::Delete => "delete",
@@ -222,7 +261,11 @@ impl Action {
 
     /// The value of the invocation in the history.
     pub(crate) fn value(&self) -> Value {
-        let Action::Change(change) = self else { return Value::Null };
+        let change = match self {
+            Action::Read => return Value::Null,
+            Action::Transaction(steps) => return transactions::to_history(steps, &[]),
+            Action::Change(change) => change,
+        };
         match change {
             Change::Cas { expected, new } => {
                 vec![number(expected.as_ref()), number(Some(new))].into()

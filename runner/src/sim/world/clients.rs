@@ -9,14 +9,18 @@ use whitewater_server::answer::{self, Failure, FailureKind, Outcome};
 use whitewater_server::command::{Command, Operation};
 use whitewater_server::kv::Effect;
 use whitewater_server::machine::Reply;
+use whitewater_server::transaction::{self, Verdict};
 
 use super::{Arrival, OPERATOR, SimEvent, World};
 use crate::engine::plan::Plan;
 use crate::engine::proxy::Endpoint;
-use crate::engine::workload::{Client, ClientSetup, IdlePeriod, Input, Routing, Step};
+use crate::engine::workload::{self, Client, ClientSetup, IdlePeriod, Input, Routing, Step};
 use crate::sim::conditions::Conditions;
 use crate::sim::host::{Call, Process, host_of};
-use whitewater_target::{ANSWER_GRACE, Answer, Answered, Change, ClientError, Next, Request};
+use whitewater_target::{
+    ANSWER_GRACE, Answer, Answered, Change, ClientError, Committed, ListValue, Next, Request,
+    TransactionStep,
+};
 
 /// The time until a client notices a broken connection.
 const BREAK_NS: u64 = 200_000;
@@ -28,6 +32,8 @@ pub(super) struct Worker {
     turn: u64,
     /// The node whose reply the client is waiting for.
     asked: Option<u32>,
+    /// That request is a transaction.
+    is_transacting: bool,
     /// The client has no work left.
     is_idle: bool,
     /// The client was stopped in the middle of an operation.
@@ -42,7 +48,14 @@ pub(super) fn workers(plan: &Plan, weather: &Conditions) -> Vec<Worker> {
     let worker = |number| {
         let client =
             Client::new(ClientSetup { idle: doze, ..ClientSetup::from_plan(plan, number) });
-        Worker { client, turn: 0, asked: None, is_idle: true, is_gone: false }
+        Worker {
+            client,
+            turn: 0,
+            asked: None,
+            is_transacting: false,
+            is_idle: true,
+            is_gone: false,
+        }
     };
     (0..plan.workload.clients + plan.workload.scrutiny.watchers).map(worker).collect()
 }
@@ -97,11 +110,11 @@ impl World<'_> {
         }
     }
 
-    fn ask(&mut self, client: usize, node: u32, request: Request, deadline_ns: u64) {
+    fn ask(&mut self, client: usize, node: u32, request: workload::Call, deadline_ns: u64) {
+        self.clients[client].is_transacting = matches!(request, workload::Call::Transaction(_));
         self.clients[client].asked = Some(node);
         let timeout = Duration::from_nanos(deadline_ns.saturating_sub(self.now_ns));
-        let is_write = matches!(request, Request::Write { .. });
-        let silence = Input::Response(Err(ClientError::silence(is_write, timeout)));
+        let silence = Input::Response(Err(ClientError::silence(request.is_write(), timeout)));
         self.later(client, deadline_ns + grace_ns(), silence);
         let number = self.clients[client].turn;
         let call = Call { client, number, deadline_ns };
@@ -124,10 +137,15 @@ impl World<'_> {
         if call.client == OPERATOR {
             return self.nemesis.answered(call.number, &answer);
         }
-        self.reply(node, call, convert_reply(node, answer));
+        // The reply to an earlier request is discarded, so its kind does not matter.
+        let result = match self.clients[call.client].is_transacting {
+            true => convert_verdict(node, answer).map(workload::Reply::Committed),
+            false => convert_reply(node, answer).map(workload::Reply::Single),
+        };
+        self.reply(node, call, result);
     }
 
-    fn reply(&mut self, node: u32, call: Call, result: Result<Answer, ClientError>) {
+    fn reply(&mut self, node: u32, call: Call, result: Result<workload::Reply, ClientError>) {
         let Call { client, number: turn, .. } = call;
         if let Some(at_ns) =
             self.network.client(self.now_ns, Endpoint::Node(node), self.party(client, node))
@@ -165,10 +183,22 @@ fn grace_ns() -> u64 {
 pub(super) fn submit(
     process: &mut Process,
     call: Call,
-    request: Request,
+    request: workload::Call,
     time_ms: u64,
     expiry_ms: u64,
 ) {
+    let request = match request {
+        workload::Call::Single(request) => request,
+        workload::Call::Transaction(sent) => {
+            let step = |step: &TransactionStep| {
+                let suffix = step.element().map(|it| ListValue::stored_element(it).into());
+                transaction::Step::new(step.key().to_owned(), suffix)
+            };
+            let steps = sent.steps.iter().map(step).collect();
+            let transaction = transaction::Transaction::new(time_ms, sent.command, steps);
+            return process.node.transact(transaction, call);
+        }
+    };
     let command = match request {
         Request::Get { key, leader_only } => return process.node.read(key, leader_only, call),
         Request::OpenSession => Command::OpenSession { time_ms, expiry_ms },
@@ -195,6 +225,22 @@ fn convert_reply(node: u32, answer: answer::Answer) -> Result<Answer, ClientErro
         Outcome::Failure(failure) => return Err(client_error(failure)),
     };
     Ok(Answer { result, node, term: (answer.term > 0).then_some(answer.term) })
+}
+
+fn convert_verdict(node: u32, answer: answer::Answer) -> Result<Committed, ClientError> {
+    let verdict = match answer.outcome {
+        Outcome::Failure(failure) => return Err(client_error(failure)),
+        Outcome::Reply(Reply::Effect(effect)) => Verdict::from_effect(&effect),
+        _ => None,
+    };
+    match verdict {
+        Some(Verdict::Committed(reads)) => {
+            let reads = reads.iter().map(|read| ListValue::from_stored(read.as_deref()));
+            Ok(Committed::new(reads.collect()).at(node, (answer.term > 0).then_some(answer.term)))
+        }
+        Some(Verdict::Aborted) => Err(ClientError::aborted("a conflict")),
+        _ => Err(ClientError::unreachable(true, "the reply is not that of a transaction")),
+    }
 }
 
 fn client_error(failure: Failure) -> ClientError {

@@ -37,7 +37,7 @@ use crate::engine::record::HistoryWriter;
 use crate::engine::workload::{Input, SharedWorkload};
 use clients::{Worker, submit, workers};
 use nemesis::Nemesis;
-use whitewater_target::{AdminRequest, Request, StatusFields};
+use whitewater_target::{AdminRequest, StatusFields};
 
 /// The timeout for a snapshot chunk's acknowledgement. For the last chunk, it includes writing the
 /// snapshot to disk.
@@ -92,7 +92,7 @@ enum Arrival {
     },
     Request {
         call: Call,
-        request: Request,
+        request: crate::engine::workload::Call,
     },
     /// A batch of disk jobs has finished.
     Disk(Vec<Report>),

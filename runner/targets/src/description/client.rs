@@ -23,20 +23,23 @@ pub(crate) enum ClientSection {
 /// The name of the read that a node answers from its own state.
 pub(crate) const READ_LOCAL: &str = "read_local";
 
+/// The name of the transaction request, and of the placeholder for its steps.
+pub(crate) const TXN: &str = "txn";
+
 impl ClientSection {
     /// Whether it has the operation with this name. Read and write need not be listed.
     pub(crate) fn has(&self, operation: &str) -> bool {
         match self {
             ClientSection::Requests(requests) => requests.contains_key(operation),
             ClientSection::Shim(_, operations) => operations.contains(&operation),
-            ClientSection::Etcd(_) => ["cas", READ_LOCAL].contains(&operation),
+            ClientSection::Etcd(_) => ["cas", READ_LOCAL, TXN].contains(&operation),
         }
     }
 }
 
 /// The operations that a client section can define, each with the kind that it is read as.
 fn operations() -> impl Iterator<Item = (&'static str, OperationKind)> {
-    OperationKind::ALL.into_iter().chain([(READ_LOCAL, OperationKind::Read)])
+    OperationKind::ALL.into_iter().chain([READ_LOCAL, TXN].map(|name| (name, OperationKind::Read)))
 }
 
 /// The consistency of etcd reads.
@@ -66,8 +69,9 @@ const HTTP_KEYS: &str = "get put post delete patch body headers value absent ok 
 const COMMAND_KEYS: &str = "run value absent ok swapped before";
 
 /// The placeholders that are available in a request.
-fn placeholders_for(offer: OperationKind) -> &'static [&'static str] {
+fn placeholders_for(name: &str, offer: OperationKind) -> &'static [&'static str] {
     match offer {
+        _ if name == TXN => &[TXN, "here"],
         OperationKind::Read | OperationKind::Dequeue => &["key", "here"],
         OperationKind::Cas => &["key", "old", "new", "here"],
         _ => &["key", "value", "here"],
@@ -151,9 +155,13 @@ impl Reader<'_> {
         let mut requests = BTreeMap::new();
         for (name, offer) in operations() {
             let Some((key, request)) = table.get_key_value(name) else { continue };
-            let known = self.request_names(placeholders_for(offer));
+            let known = self.request_names(placeholders_for(name, offer));
             let mut exchange = self.exchange((name, key.span()), request, run, keys, &known)?;
             self.check_complete(offer, &exchange, tells_misses)?;
+            if let Some(before) = exchange.before.as_ref().filter(|_| name == TXN) {
+                let error = self.error(before.exchange.span.clone(), "`txn` cannot have `before`");
+                return Err(error.with_help("use a shim if a transaction needs several requests"));
+            }
             let before = exchange.before.as_mut().map(|before| &mut before.exchange.request);
             for request in before.into_iter().chain([&mut exchange.request]) {
                 let RequestTemplate::Http { headers, .. } = request else { continue };
@@ -187,7 +195,8 @@ impl Reader<'_> {
                 || word == "value"
                     && matches!(offer, OperationKind::Acquire | OperationKind::Release)
         };
-        let mut words = placeholders_for(offer).iter().filter(|word| !is_free(word));
+        let mut words =
+            placeholders_for(&exchange.name, offer).iter().filter(|word| !is_free(word));
         if let Some(word) = words.find(|word| !exchange.request.names(word)) {
             let says = format!("`{}` does not use the placeholder {{{word}}}", exchange.name);
             return Err(self.error(exchange.span.clone(), says).with_help(match *word {

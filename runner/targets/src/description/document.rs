@@ -7,9 +7,10 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use toml::de::{DeTable, DeValue};
 use whitewater_checker::target::{Guarantees, Reads};
+use whitewater_checker::txn::Level;
 
 use super::admin::AdminSection;
-use super::client::ClientSection;
+use super::client::{ClientSection, TXN};
 use super::error::FileError;
 use super::events::EventsSection;
 use super::notation::{Arguments, READINESS, SIGNAL, TIME, readiness, signal, time};
@@ -71,6 +72,8 @@ pub struct TargetFile {
     pub(crate) lists: BTreeMap<String, List>,
     pub(crate) env: Vec<(String, Template)>,
     pub(crate) client: Option<ClientSection>,
+    /// The isolation level, or `None` if the client has no transactions.
+    pub(crate) consistency: Option<Level>,
     /// Send requests only to the leader, because a follower's response would look like a lost
     /// write.
     pub(crate) to_leader: bool,
@@ -288,6 +291,7 @@ impl Reader<'_> {
         let commands = |key: &str| optional(table, key, |it| self.commands(it, &known));
         let profile = self.profile(table, is_wired, client.as_ref(), tells)?;
         let is_stale = profile.promised.reads == Reads::Stale;
+        let consistency = self.consistency(table, client.as_ref(), is_stale)?;
         let state = |state| self.state(state, status.is_some(), is_stale);
         let state = optional(table, "state", state)?.flatten();
         let others = commands("prepare")?.unwrap_or_default();
@@ -319,6 +323,7 @@ impl Reader<'_> {
             lists: optional(table, "lists", |lists| self.parse_lists(lists))?.unwrap_or_default(),
             env: env.collect::<Result<_, _>>()?,
             client,
+            consistency,
             to_leader: to_leader.unwrap_or(false),
             errors,
             status,
@@ -331,6 +336,30 @@ impl Reader<'_> {
             return Err(error.with_help("use {trace} in `command`, `env` or [files]"));
         }
         self.check_client(table, &description).map(|()| description)
+    }
+
+    /// Parses `consistency` in `[promises]`. Maelstrom nodes have no client section, and have
+    /// transactions only if they declare a level.
+    fn consistency(
+        &self,
+        table: &DeTable<'_>,
+        client: Option<&ClientSection>,
+        is_stale: bool,
+    ) -> Result<Option<Level>, FileError> {
+        let has_transactions = client.map(|client| client.has(TXN));
+        let declared = table.get("promises").and_then(|it| it.get_ref().get("consistency"));
+        let Some(declared) = declared else {
+            let default = if is_stale { Level::Serializable } else { Level::default() };
+            return Ok((has_transactions == Some(true)).then_some(default));
+        };
+        let levels: Vec<_> = Level::ALL.iter().map(|level| (level.name(), *level)).collect();
+        let level = self.choice(declared, &levels)?;
+        if has_transactions == Some(false) {
+            let says = "`consistency` is about transactions, but the client has none";
+            let help = "add a `txn` request, or list \"txn\" in the shim's `operations`";
+            return Err(self.error(declared.span(), says).with_help(help));
+        }
+        Ok(Some(level))
     }
 
     fn check_client(&self, table: &DeTable<'_>, description: &TargetFile) -> Result<(), FileError> {
@@ -364,7 +393,7 @@ impl Reader<'_> {
     ) -> Result<Profile, FileError> {
         let part = |key, keys| optional(table, key, |part| self.table(part, keys));
         let (promises, times) = (
-            part("promises", "reads persistent survives")?,
+            part("promises", "reads persistent survives consistency")?,
             part("times", "election restart liveness")?,
         );
         let lasts = |table: Option<&DeTable<'_>>, key: &str, usual: Duration| {
@@ -396,13 +425,16 @@ impl Reader<'_> {
             optional(table, "panics", |panics| self.list(panics, panic))?.unwrap_or_default();
         let panics = panics.iter().filter_map(|it| it.compile(&Scope::EMPTY).ok());
         let panics = panics.map(|pattern| pattern.as_str().to_owned());
+        let is_lin_kv = promises.is_none_or(|promises| !promises.contains_key("consistency"));
         Ok(Profile {
             ports: self.ports.clone(),
             ports_apart: !is_wired,
-            // Maelstrom's lin-kv has a cas.
+            // Maelstrom's lin-kv has a cas, but its txn-list-append does not.
             offers: OperationKind::ALL
                 .into_iter()
-                .filter(|(name, _)| client.map_or(*name == "cas", |client| client.has(name)))
+                .filter(|(name, _)| {
+                    client.map_or(*name == "cas" && is_lin_kv, |client| client.has(name))
+                })
                 .map(|(_, operation)| operation)
                 .collect(),
             tells,

@@ -15,12 +15,15 @@ use bytes::Bytes;
 use whitewater_checker::MILLISECOND;
 use whitewater_checker::event::{Event, EventType, ObservedValue, Process};
 
+use super::transactions;
 use super::{Action, Method, Operation, Outcome, Probing, Routing, SharedWorkload, Task, Work};
 use crate::engine::cluster::node_name;
 use crate::engine::plan::Plan;
 use crate::engine::record::HistoryWriter;
 use crate::engine::rng::SeededRng;
-use whitewater_target::{Answer, Answered, Change, ClientError, Next, Request};
+use whitewater_target::{
+    Answer, Answered, Change, ClientError, Committed, Next, Request, Transaction,
+};
 
 /// How long an unpinned client waits for a node before it tries another. It is shorter than an
 /// election, so that clients reach the new leader while the old one still considers itself leader.
@@ -104,19 +107,44 @@ impl ClientSetup {
     }
 }
 
+/// What a client sends to a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Call {
+    /// A request for a session or about one key.
+    Single(Request),
+    Transaction(Transaction),
+}
+
+impl Call {
+    /// Whether it may change data. If so, its outcome is unknown without a response.
+    pub(crate) fn is_write(&self) -> bool {
+        match self {
+            Call::Single(request) => matches!(request, Request::Write { .. }),
+            Call::Transaction(transaction) => !transaction.is_read_only(),
+        }
+    }
+}
+
+/// The successful response to a [`Call`] of the same kind.
+#[derive(Debug)]
+pub(crate) enum Reply {
+    Single(Answer),
+    Committed(Committed),
+}
+
 /// The event that ended a wait.
 #[derive(Debug)]
 pub(crate) enum Input {
     /// A [`Step::Wait`] has elapsed.
     Woken,
     /// The result of a [`Step::Send`].
-    Response(Result<Answer, ClientError>),
+    Response(Result<Reply, ClientError>),
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     /// Send a request to a node, with this deadline.
-    Send { node: u32, request: Request, deadline_ns: u64 },
+    Send { node: u32, request: Call, deadline_ns: u64 },
     /// Wait until this time.
     Wait { until_ns: u64 },
     /// There is no work. The client looks for new work when it is woken.
@@ -132,6 +160,8 @@ enum State {
     Opening(Opening),
     /// Waiting to retry an operation.
     Pausing(Attempt),
+    /// Waiting to invoke a failed transaction again, with new elements.
+    Renewing(Attempt),
     Trying(Attempt),
     /// Waiting for the response to a resent write that was already acknowledged. The response is
     /// ignored.
@@ -151,7 +181,7 @@ struct Opening {
 struct Attempt {
     operation: Operation,
     course: OperationProgress,
-    /// The write to send, or `None` for a read.
+    /// The write to send, or `None` for a read or a transaction.
     change: Option<Change>,
     leader_only: bool,
     /// The operation is sent once to one specific node, because only that node's response matters.
@@ -174,6 +204,25 @@ impl Attempt {
     /// applied.
     fn has_one_try(&self) -> bool {
         self.command.is_some_and(|(session, _)| session == NO_SESSION)
+    }
+
+    /// Whether this is a transaction that must not be sent again even after a definite failure. If
+    /// the server had applied it anyway, a retry would hide that.
+    fn needs_new_elements(&self) -> bool {
+        self.has_one_try() && matches!(self.operation.action, Action::Transaction(_))
+    }
+
+    fn call(&self) -> Call {
+        let key = || self.operation.key.clone();
+        match (&self.operation.action, self.change.clone(), self.command) {
+            (Action::Transaction(steps), _, command) => Call::Transaction(
+                Transaction::new(steps.clone()).in_session(command.unwrap_or_default()),
+            ),
+            (_, Some(change), Some(command)) => {
+                Call::Single(Request::Write { key: key(), change, command })
+            }
+            _ => Call::Single(Request::Get { key: key(), leader_only: self.leader_only }),
+        }
     }
 }
 
@@ -204,7 +253,7 @@ pub(crate) struct Client {
     /// A lock release that must come before any other operation.
     pending_release: Option<Operation>,
     /// An acknowledged write to resend with its original sequence number.
-    past: Option<Request>,
+    past: Option<Call>,
     /// The node that acknowledged this client's last write.
     served_by: Option<u32>,
     /// When the latest request was sent.
@@ -278,6 +327,11 @@ impl Client {
                 self.opened(&mut turn, opening, result)
             }
             (State::Pausing(attempt), Input::Woken) => self.attempt(now_ns, attempt),
+            (State::Renewing(mut attempt), Input::Woken) => {
+                turn.shared.generator.renew(&mut attempt.operation.action);
+                turn.history.event(self.event(&attempt, EventType::Invoke));
+                self.attempt(now_ns, attempt)
+            }
             (State::Trying(attempt), Input::Response(result)) => {
                 self.settle(&mut turn, attempt, result)
             }
@@ -313,7 +367,7 @@ impl Client {
             },
             Work::Nothing => Step::Idle,
             Work::List(list) => match list.pop_front() {
-                Some(task) if task.operation.action == Action::Read => {
+                Some(task) if task.operation.action.is_read_only() => {
                     self.invoke(turn, task.operation, Some(task.tried))
                 }
                 Some(task) => self.with_session(turn, Some(task)),
@@ -339,17 +393,17 @@ impl Client {
     fn open(&mut self, opening: Opening) -> Step {
         let (node, deadline_ns) = (opening.node, opening.end_ns);
         self.state = State::Opening(Opening { attempts: opening.attempts + 1, ..opening });
-        Step::Send { node, request: Request::OpenSession, deadline_ns }
+        Step::Send { node, request: Call::Single(Request::OpenSession), deadline_ns }
     }
 
     fn opened(
         &mut self,
         turn: &mut StepContext<'_>,
         opening: Opening,
-        result: Result<Answer, ClientError>,
+        result: Result<Reply, ClientError>,
     ) -> Step {
         let node = match result {
-            Ok(Answer { result: Answered::Opened(id), .. }) => {
+            Ok(Reply::Single(Answer { result: Answered::Opened(id), .. })) => {
                 self.session = Some((id, 0));
                 return self.choose(turn, opening.task);
             }
@@ -391,8 +445,8 @@ impl Client {
         operation: Operation,
         tried: Option<u32>,
     ) -> Step {
-        let is_read = operation.action == Action::Read;
-        let leader_only = is_read && self.rng.one_in(LEADER_ONLY_ONCE_IN);
+        let is_read = operation.action.is_read_only();
+        let leader_only = operation.action == Action::Read && self.rng.one_in(LEADER_ONLY_ONCE_IN);
         let is_aimed = operation.node.is_some() && tried.is_none();
         let leader_only = leader_only && operation.node.is_none();
         // Ordinary clients do not wait long for a node that may be paused. Half of the watchers'
@@ -401,7 +455,7 @@ impl Client {
         let patience_ns = if is_impatient { PATIENCE_NS } else { u64::MAX };
         let course = OperationProgress::new(&operation.action, operation.method);
         let change = course.change(&operation.action).unwrap_or_default();
-        let command = change.as_ref().and_then(|_| self.next_command());
+        let command = if is_read || course.is_loop() { None } else { self.next_command() };
         let attempt = Attempt {
             course,
             change,
@@ -460,11 +514,7 @@ impl Client {
         self.sent_ns = now_ns;
         let patience_ns = self.patience_ns(&attempt);
         let deadline_ns = attempt.end_ns.min(now_ns.saturating_add(patience_ns));
-        let key = attempt.operation.key.clone();
-        let request = match (attempt.change.clone(), attempt.command) {
-            (Some(change), Some(command)) => Request::Write { key, change, command },
-            _ => Request::Get { key, leader_only: attempt.leader_only },
-        };
+        let request = attempt.call();
         self.state = State::Trying(attempt);
         Step::Send { node, request, deadline_ns }
     }
@@ -488,18 +538,21 @@ impl Client {
         &mut self,
         turn: &mut StepContext<'_>,
         mut attempt: Attempt,
-        result: Result<Answer, ClientError>,
+        result: Result<Reply, ClientError>,
     ) -> Step {
         let client_error = match result {
-            Ok(answer) => {
+            Ok(reply) => {
                 if attempt.command.is_some() {
                     let took_ns = turn.now_ns - self.sent_ns;
                     self.latency_ns = Some((7 * self.latency_ns.unwrap_or(took_ns) + took_ns) / 8);
                 }
                 self.stay_at(&attempt, attempt.node);
-                return match attempt.course.after(&answer.result) {
-                    Some(course) => self.go_on(turn, attempt, course),
-                    None => self.answered(turn, attempt, answer),
+                return match reply {
+                    Reply::Single(answer) => match attempt.course.after(&answer.result) {
+                        Some(course) => self.go_on(turn, attempt, course),
+                        None => self.answered(turn, attempt, answer),
+                    },
+                    Reply::Committed(committed) => self.committed(turn, attempt, &committed),
                 };
             }
             Err(ClientError { next: Next::Reread, .. }) if attempt.course.is_loop() => {
@@ -525,6 +578,13 @@ impl Client {
                 self.due_ns = self.due_ns.max(turn.now_ns + RETRY_PAUSE_NS);
             }
             return self.unanswered(turn, attempt, client_error);
+        }
+        if attempt.needs_new_elements() {
+            let error = Some(client_error.reason);
+            turn.history.event(Event { error, ..self.event(&attempt, EventType::Fail) });
+            turn.shared.tally.count(attempt.operation.action.tally_name(), &Outcome::Fail);
+            self.state = State::Renewing(Attempt { node: next, ..attempt });
+            return Step::Wait { until_ns: turn.now_ns + pause_ns };
         }
         attempt.node = next;
         if attempt.leader_only && matches!(self.habit, Routing::Pinned(_)) {
@@ -587,6 +647,32 @@ impl Client {
         self.conclude(turn, attempt, &outcome)
     }
 
+    fn committed(
+        &mut self,
+        turn: &mut StepContext<'_>,
+        attempt: Attempt,
+        committed: &Committed,
+    ) -> Step {
+        let Action::Transaction(steps) = &attempt.operation.action else {
+            unreachable!("only a transaction commits")
+        };
+        let expected = steps.iter().filter(|step| step.element().is_none()).count();
+        if committed.reads.len() != expected {
+            let count = committed.reads.len();
+            let reason = format!("the response has {count} results for {expected} reads");
+            let attempt = Attempt { is_unknown: true, ..attempt };
+            return self.unanswered(turn, attempt, ClientError::unreachable(true, reason));
+        }
+        let node = if committed.node == 0 { attempt.node } else { committed.node };
+        turn.history.event(Event {
+            value: transactions::to_history(steps, &committed.reads),
+            node: Some(node_name(node)),
+            term: committed.term,
+            ..self.event(&attempt, EventType::Ok)
+        });
+        self.conclude(turn, attempt, &Outcome::Ok(None))
+    }
+
     fn unanswered(
         &mut self,
         turn: &mut StepContext<'_>,
@@ -594,7 +680,7 @@ impl Client {
         client_error: ClientError,
     ) -> Step {
         // A read without a response had no effect and observed nothing, so it counts as failed.
-        let is_info = attempt.is_unknown && attempt.operation.action != Action::Read;
+        let is_info = attempt.is_unknown && !attempt.operation.action.is_read_only();
         let (kind, outcome) = match is_info {
             true => (EventType::Info, Outcome::Info),
             false => (EventType::Fail, Outcome::Fail),
@@ -616,15 +702,17 @@ impl Client {
         attempt: Attempt,
         outcome: &Outcome,
     ) -> Step {
-        let Attempt { operation, tried, node, change, command, .. } = attempt;
-        turn.shared.tally.count(operation.action.f(), outcome);
+        if attempt.tried.is_none() && matches!(outcome, Outcome::Ok(_)) {
+            self.keep(&attempt);
+        }
+        let Attempt { mut operation, tried, node, .. } = attempt;
+        turn.shared.tally.count(operation.action.tally_name(), outcome);
         let Some(tried) = tried else {
             turn.shared.generator.learn(&operation, outcome);
-            if operation.action != Action::Read && matches!(outcome, Outcome::Ok(_)) {
+            if !operation.action.is_read_only() && matches!(outcome, Outcome::Ok(_)) {
                 turn.shared.generator.acknowledged(&operation, node);
-                self.keep(&operation, change, command);
                 if let Some(node) = self.read_back_at(turn, node) {
-                    let (action, way) = (Action::Read, Method::Native);
+                    let (action, way) = (read_back(&operation.action), Method::Native);
                     let read = Operation { action, method: way, node: Some(node), ..operation };
                     self.due_ns += self.setup.pause_ns;
                     return self.invoke(turn, read, None);
@@ -645,6 +733,7 @@ impl Client {
             // unique.
             Outcome::Info => turn.shared.unanswered += 1,
             Outcome::Fail | Outcome::Mismatch(_) => {
+                turn.shared.generator.renew(&mut operation.action);
                 return self.put_back(turn, Task { operation, tried }, RETRY_PAUSE_NS);
             }
         }
@@ -652,16 +741,14 @@ impl Client {
     }
 
     /// Occasionally saves an acknowledged write, to resend it later.
-    fn keep(&mut self, operation: &Operation, change: Option<Change>, command: Option<(u64, u64)>) {
-        let command = command.filter(|(session, _)| *session != NO_SESSION);
+    fn keep(&mut self, attempt: &Attempt) {
         let once_in = u64::from(self.setup.probing.repeats_once_in);
-        if let Some((change, command)) = change.zip(command)
+        if attempt.command.is_some_and(|(session, _)| session != NO_SESSION)
             && self.past.is_none()
             && once_in > 0
             && self.rng.one_in(once_in)
         {
-            let key = operation.key.clone();
-            self.past = Some(Request::Write { key, change, command });
+            self.past = Some(attempt.call());
         }
     }
 
@@ -686,7 +773,7 @@ impl Client {
         let tried = task.tried + 1;
         match &mut turn.shared.work {
             Work::List(list) if tried < FINAL_ATTEMPTS => list.push_back(Task { tried, ..task }),
-            _ => turn.shared.unanswered += 1,
+            _ => turn.shared.unanswered += task.operation.action.key_count(),
         }
         Step::Wait { until_ns: turn.now_ns + pause_ns }
     }
@@ -714,12 +801,19 @@ impl Client {
         // In a CAS loop, only the last command performs the operation.
         let is_own = |_: &(u64, u64)| !attempt.course.is_loop() || kind == EventType::Ok;
         Event {
-            key: Some(attempt.operation.key.clone()),
+            key: (!matches!(action, Action::Transaction(_))).then(|| attempt.operation.key.clone()),
             node: Some(node_name(attempt.node)),
             command: attempt.command.filter(|(session, _)| *session != NO_SESSION).filter(is_own),
             ..Event::new(Process::Client(self.process), kind, action.f(), action.value())
         }
     }
+}
+
+/// The read that shows whether this write is visible.
+fn read_back(write: &Action) -> Action {
+    let Action::Transaction(steps) = write else { return Action::Read };
+    let appends = steps.iter().filter(|step| step.element().is_some());
+    Action::Transaction(transactions::reads_of(appends.map(|step| step.key())))
 }
 
 /// The lock release that must follow this operation, if the client now holds the lock.
@@ -752,7 +846,7 @@ impl OperationProgress {
     fn new(action: &Action, way: Method) -> Self {
         match way {
             Method::Native => OperationProgress::Single(match action {
-                Action::Read => None,
+                Action::Read | Action::Transaction(_) => None,
                 Action::Change(change) => Some(change.clone()),
             }),
             Method::FirstWrite => {

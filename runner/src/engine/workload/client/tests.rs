@@ -8,6 +8,8 @@ use std::collections::{BTreeSet, VecDeque};
 use std::error::Error;
 use std::time::Duration;
 
+use whitewater_target::{ListValue, TransactionStep};
+
 use super::*;
 use crate::engine::plan::WorkloadPlan;
 use crate::engine::workload::Probing;
@@ -48,6 +50,13 @@ enum Line {
     Cas { key: String, from: u64, to: u64 },
     /// Adds a set insertion, emulated with a CAS loop, to the final operations.
     Add { key: String, element: u64 },
+    /// Adds a transaction to the final operations. It reads the first key and appends 99 to the
+    /// second.
+    Txn { read: String, append: String },
+    /// Response: the transaction committed, and its reads returned these stored values.
+    Committed(Vec<String>),
+    /// Response: the transaction was aborted.
+    Aborted,
     /// Prints the number of final operations that failed.
     Unanswered,
     /// Advances the clock.
@@ -111,6 +120,11 @@ impl goldenscript::Runner for Script {
                 Input::Woken
             }
             Line::Opened(id) => self.answer(Answered::Opened(*id)),
+            Line::Committed(reads) => {
+                let reads = reads.iter().map(|it| ListValue::from_stored(Some(it.as_bytes())));
+                Input::Response(Ok(Reply::Committed(Committed::new(reads.collect()))))
+            }
+            Line::Aborted => Input::Response(Err(ClientError::aborted("a conflict"))),
             Line::Written => self.answer(Answered::Written),
             Line::Value(value) if value.is_empty() => self.answer(Answered::Value(None)),
             Line::Value(value) => self.answer(Answered::Value(Some(value.clone().into()))),
@@ -192,6 +206,13 @@ impl Script {
                 self.change(key, Change::Cas { expected: Some(bytes(*from)), new: bytes(*to) });
             }
             Line::Add { key, element } => self.change(key, Change::Add(bytes(*element))),
+            Line::Txn { read, append } => {
+                let steps = vec![
+                    TransactionStep::Read { key: read.clone() },
+                    TransactionStep::Append { key: append.clone(), element: 99 },
+                ];
+                self.list(append, Action::Transaction(steps));
+            }
             Line::Unanswered => return self.shared.unanswered.to_string(),
             Line::Pass(time) => self.now_ns += time * MILLISECOND,
             other => unreachable!("{other:?} is an input"),
@@ -219,7 +240,7 @@ impl Script {
     /// A response from the requested node, in term 7.
     fn answer(&self, result: Answered) -> Input {
         let Step::Send { node, .. } = self.step else { panic!("no request is pending") };
-        Input::Response(Ok(Answer { result, node, term: Some(7) }))
+        Input::Response(Ok(Reply::Single(Answer { result, node, term: Some(7) })))
     }
 
     fn step(&mut self, input: Input) -> String {
@@ -236,10 +257,15 @@ impl Script {
             Step::Wait { until_ns } => format!("{now}: wait until {}", until_ns / MILLISECOND),
             Step::Send { node, request, deadline_ns } => {
                 let request = match request {
-                    Request::OpenSession => "a session".into(),
-                    Request::Get { key, leader_only: true } => format!("{key}, as a leader"),
-                    Request::Get { key, .. } => key.clone(),
-                    Request::Write { key, change, command } => {
+                    Call::Transaction(Transaction { steps, command, .. }) => {
+                        format!("{} as {command:?}", transactions::to_history(steps, &[]))
+                    }
+                    Call::Single(Request::OpenSession) => "a session".into(),
+                    Call::Single(Request::Get { key, leader_only: true }) => {
+                        format!("{key}, as a leader")
+                    }
+                    Call::Single(Request::Get { key, .. }) => key.clone(),
+                    Call::Single(Request::Write { key, change, command }) => {
                         format!("{change:?} of {key} as {command:?}")
                     }
                 };
@@ -329,6 +355,8 @@ scripts! {
     a_rejected_cas_records_the_value_it_saw
     a_roaming_client_stays_with_the_leader
     a_sessionless_client_opens_none_and_sends_nothing_twice
+    a_transaction_in_a_session_is_resent_unchanged
+    a_transaction_without_a_session_is_never_sent_twice
     a_trusting_client_does_not_retry_after_an_error
     a_watcher_reads_from_the_current_and_previous_leader
     a_write_follows_a_redirect_with_the_same_command
