@@ -94,8 +94,8 @@ pub(crate) struct RunArguments {
     #[arg(long, value_name = "ARGUMENT", allow_hyphen_values = true, help_heading = "Cluster")]
     pub(crate) server_arg: Vec<String>,
     /// Server to test: bundled, black-box (the bundled server without its instrumentation), etcd,
-    /// consul, zookeeper, nats, pysyncobj, ovsdb, redis, minimal, or the path of a target file
-    /// (FILE.toml)
+    /// consul, zookeeper, nats, pysyncobj, ovsdb, redis, postgres, mariadb, minimal, or the path of
+    /// a target file (FILE.toml)
     #[arg(long, env = "WHITEWATER_TARGET", default_value = BUNDLED, value_name = "NAME", help_heading = "Cluster")]
     pub(crate) target: String,
     /// Read mode of the etcd client, overriding the target file. `serializable` allows stale reads,

@@ -18,7 +18,7 @@ struct BuiltIn {
     programs: &'static [(&'static str, &'static str)],
 }
 
-const BUILT_IN: [BuiltIn; 8] = [
+const BUILT_IN: [BuiltIn; 10] = [
     BuiltIn { name: "etcd", text: include_str!("../builtin/etcd.toml"), programs: &[] },
     BuiltIn { name: "consul", text: include_str!("../builtin/consul.toml"), programs: &[] },
     BuiltIn {
@@ -46,6 +46,19 @@ const BUILT_IN: [BuiltIn; 8] = [
     },
     BuiltIn { name: "redis", text: include_str!("../builtin/redis.toml"), programs: &[] },
     BuiltIn {
+        name: "postgres",
+        text: include_str!("../builtin/postgres.toml"),
+        programs: &[("postgres.sh", include_str!("../builtin/postgres.sh"))],
+    },
+    BuiltIn {
+        name: "mariadb",
+        text: include_str!("../builtin/mariadb.toml"),
+        programs: &[
+            ("mariadb.sh", include_str!("../builtin/mariadb.sh")),
+            ("mariadb_shim.py", include_str!("../builtin/mariadb_shim.py")),
+        ],
+    },
+    BuiltIn {
         name: "minimal",
         text: include_str!("../builtin/minimal.toml"),
         programs: &[("minimal.py", include_str!("../builtin/minimal.py"))],
@@ -57,12 +70,13 @@ pub(super) fn names() -> impl Iterator<Item = &'static str> {
 }
 
 /// The commented template for each kind of client.
-const TEMPLATES: [(&str, &str); 6] = [
+const TEMPLATES: [(&str, &str); 7] = [
     ("http", include_str!("../kinds/http.toml")),
     ("resp", include_str!("../kinds/resp.toml")),
     ("shim", include_str!("../kinds/shim.toml")),
     ("command", include_str!("../kinds/command.toml")),
     ("etcd", include_str!("../kinds/etcd.toml")),
+    ("postgres", include_str!("../kinds/postgres.toml")),
     ("maelstrom", include_str!("../kinds/maelstrom.toml")),
 ];
 

@@ -172,6 +172,12 @@ pub trait Target: Send + Sync {
     /// they see the same data folders as the nodes.
     fn use_namespaces(&self, _namespaces: Vec<PathBuf>) {}
 
+    /// A mistake in the target file that only the running server can show, such as invalid SQL,
+    /// with its location. Waiting for the cluster to serve requests is then pointless.
+    fn file_error(&self) -> Option<String> {
+        None
+    }
+
     /// Assumptions that its clients made and responses that they ignored, to be shown with the verdict.
     fn warnings(&self) -> Vec<String> {
         Vec::new()

@@ -6,7 +6,7 @@ use std::process::Command;
 #[test]
 fn the_python_programs_interpret_server_responses() {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    for name in ["nats.py", "pysyncobj.py"] {
+    for name in ["mariadb.py", "nats.py", "pysyncobj.py"] {
         let mut python = Command::new("python3");
         python.env("PYTHONPATH", here.join("builtin")).env("PYTHONDONTWRITEBYTECODE", "1");
         let Ok(output) = python.arg(here.join("tests/shims").join(name)).output() else {

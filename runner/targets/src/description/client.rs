@@ -18,6 +18,9 @@ pub(crate) enum ClientSection {
     Shim(Arguments, Vec<&'static str>),
     /// The etcd v3 gRPC API.
     Etcd(EtcdReads),
+    /// SQL statements, sent over the PostgreSQL protocol.
+#[cfg(feature = "postgres")]
+Postgres(Box<super::postgres::PostgresSection>),
 }
 
 /// The name of the read that a node answers from its own state.
@@ -30,6 +33,8 @@ impl ClientSection {
             ClientSection::Requests(requests) => requests.contains_key(operation),
             ClientSection::Shim(_, operations) => operations.contains(&operation),
             ClientSection::Etcd(_) => ["cas", READ_LOCAL].contains(&operation),
+#[cfg(feature = "postgres")]
+ClientSection::Postgres(section) => section.has(operation),
         }
     }
 }
@@ -61,7 +66,7 @@ impl EtcdReads {
     }
 }
 
-const KINDS: [&str; 5] = ["http", "resp", "shim", "command", "etcd"];
+const KINDS: [&str; 6] = ["http", "resp", "shim", "command", "etcd", "postgres"];
 const HTTP_KEYS: &str = "get put post delete patch body headers value absent ok swapped before";
 const COMMAND_KEYS: &str = "run value absent ok swapped before";
 
@@ -124,6 +129,16 @@ impl Reader<'_> {
                     self.choice(reads, &EtcdReads::ALL)
                 })?;
                 (ClientSection::Etcd(reads.unwrap_or_default()), place)
+            }
+            #[cfg(not(feature = "postgres"))]
+            "postgres" => {
+                let message = crate::missing_feature("[client.postgres]", "postgres");
+                return Err(self.error(place, message));
+            }
+            #[cfg(feature = "postgres")]
+            "postgres" => {
+                let all: Vec<_> = operations().map(|(name, it)| (name, placeholders_for(it))).collect();
+                (ClientSection::Postgres(self.postgres(own, &all)?.into()), place)
             }
             other => return Err(self.unknown_value(other, place, &KINDS)),
         };

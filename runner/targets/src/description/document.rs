@@ -336,8 +336,8 @@ impl Reader<'_> {
     fn check_client(&self, table: &DeTable<'_>, description: &TargetFile) -> Result<(), FileError> {
         match (&description.client, &description.errors[..], table.get("errors")) {
             (None, ..) if !description.profile.manner.is_wired => {
-                let help = "add one of [client.http], [client.resp], [client.shim], [client.command] or \
-                     [client.etcd]";
+                let help = "add one of [client.http], [client.resp], [client.shim], [client.command], \
+                     [client.etcd] or [client.postgres]";
                 Err(FileError::whole(
                     self.file,
                     "a `[client.*]` section is missing",

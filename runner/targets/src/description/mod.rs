@@ -14,6 +14,8 @@ mod events;
 mod exchange;
 mod notation;
 mod policy;
+#[cfg(feature = "postgres")]
+mod postgres;
 mod reader;
 mod request;
 mod status;
@@ -27,6 +29,8 @@ pub use error::{FileError, suggest_names};
 pub(crate) use events::LinePattern;
 pub(crate) use exchange::NUMBER_FIELDS;
 pub(crate) use notation::{Arguments, Pattern};
+#[cfg(feature = "postgres")]
+pub(crate) use postgres::{PostgresSection, Statement};
 pub(crate) use request::{
     Before, Capture, ErrorClass, ErrorRule, Exchange, Extractor, RequestTemplate, Rule,
 };

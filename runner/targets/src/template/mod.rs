@@ -17,6 +17,9 @@
 //! | `{env.VAR}`, `{env.VAR:-text}` | an environment variable, with an optional default |
 //! | `{key}`, `{value}`, `{old}`, `{new}` | the arguments of a request |
 
+#[cfg(feature = "postgres")]
+mod parameters;
+
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
