@@ -21,6 +21,7 @@ mod playground;
 mod power;
 mod run;
 mod sim;
+mod sql;
 mod stores;
 mod two_worlds;
 mod wrapper;
