@@ -42,13 +42,6 @@ pub(crate) struct Statement {
     pub(crate) parameters: Vec<Template>,
 }
 
-impl PostgresSection {
-    /// Whether it has the operation with this name.
-    pub(super) fn has(&self, operation: &str) -> bool {
-        self.operations.contains_key(operation) || operation == "txn" && self.begin.is_some()
-    }
-}
-
 impl Reader<'_> {
     /// `operations` lists each operation that may be defined, with its placeholders.
     pub(super) fn postgres(
@@ -61,18 +54,23 @@ impl Reader<'_> {
         let mut statements = BTreeMap::new();
         for (name, placeholders) in operations {
             // The server cannot use the target file's folder.
-            let words: Vec<&str> = placeholders.iter().copied().filter(|it| *it != "here").collect();
+            let words: Vec<&str> =
+                placeholders.iter().copied().filter(|it| *it != "here").collect();
             let statement = optional(table, name, |sql| self.statement(name, sql, &words))?;
             statements.extend(statement.map(|statement| (*name, statement)));
         }
-        let (setup, session) = (self.statements(table, "setup")?, self.statements(table, "session")?);
+        let (setup, session) =
+            (self.statements(table, "setup")?, self.statements(table, "session")?);
         let begin = optional(table, "begin", |sql| self.statement("begin", sql, &[]))?;
         let text = |key| optional(table, key, |it| Ok(self.sql_text(it, &[])?.0));
         let user = text("user")?.unwrap_or_else(|| "postgres".to_owned());
         let (password, database) = (text("password")?, text("database")?);
         for (key, example) in [
             ("read", "SELECT v FROM kv WHERE k = {key}"),
-            ("write", "INSERT INTO kv VALUES ({key}, {value}) ON CONFLICT (k) DO UPDATE SET v = {value}"),
+            (
+                "write",
+                "INSERT INTO kv VALUES ({key}, {value}) ON CONFLICT (k) DO UPDATE SET v = {value}",
+            ),
         ] {
             let help = format!("add its statement: {key} = \"{example}\"");
             self.required(table, key, value.span()).map_err(|error| error.with_help(help))?;
@@ -82,11 +80,24 @@ impl Reader<'_> {
             return Err(error.with_help("add `append`, or remove `begin`"));
         }
         let database = database.unwrap_or_else(|| user.clone());
-        Ok(PostgresSection { location: self.location(value), user, password, database, setup, session, begin, operations: statements })
+        Ok(PostgresSection {
+            location: self.location(value),
+            user,
+            password,
+            database,
+            setup,
+            session,
+            begin,
+            operations: statements,
+        })
     }
 
     /// Parses an optional array of statements without placeholders.
-    fn statements(&self, table: &DeTable<'_>, key: &'static str) -> Result<Vec<Statement>, FileError> {
+    fn statements(
+        &self,
+        table: &DeTable<'_>,
+        key: &'static str,
+    ) -> Result<Vec<Statement>, FileError> {
         let all = optional(table, key, |all| self.list(all, |sql| self.statement(key, sql, &[])))?;
         Ok(all.unwrap_or_default())
     }
@@ -105,7 +116,9 @@ impl Reader<'_> {
         for word in placeholders {
             if source.contains(&format!("'{{{word}}}'")) {
                 let message = format!("{{{word}}} is sent as a parameter, so it cannot be quoted");
-                return Err(self.error(value.span(), message).with_help("remove the quotes around it"));
+                return Err(self
+                    .error(value.span(), message)
+                    .with_help("remove the quotes around it"));
             }
             // Some locks do not record their holder.
             let is_optional = *word == "value" && ["acquire", "release"].contains(&name);
@@ -129,9 +142,12 @@ impl Reader<'_> {
         value: &Value<'_>,
         words: &[&str],
     ) -> Result<(String, Vec<Template>), FileError> {
-        let parsed = self.text(value, &AllowedNames { words, ..AllowedNames::NONE })?.to_parameters();
+        let parsed =
+            self.text(value, &AllowedNames { words, ..AllowedNames::NONE })?.to_parameters();
         match parsed.0.contains('\0') {
-            true => Err(self.error(value.span(), "the PostgreSQL protocol cannot send a NUL character")),
+            true => {
+                Err(self.error(value.span(), "the PostgreSQL protocol cannot send a NUL character"))
+            }
             false => Ok(parsed),
         }
     }
