@@ -47,7 +47,8 @@ fn invalid_sql_ends_a_run_with_its_location() {
     }
     let (bench, _turn) = (Bench::new(), turn());
     fs::write(bench.path("postgres.sh"), SCRIPT).unwrap();
-    fs::write(bench.path("bad.toml"), TARGET.replace("UPDATE kv SET v =", "UPDATE kv SET w =")).unwrap();
+    fs::write(bench.path("bad.toml"), TARGET.replace("UPDATE kv SET v =", "UPDATE kv SET w ="))
+        .unwrap();
     let line = TARGET.lines().position(|line| line.starts_with("cas =")).unwrap() + 1;
     let outcome = bench.call(&format!("run --target {} {RUN}", bench.path("bad.toml").display()));
     let output = outcome.expect(4);
