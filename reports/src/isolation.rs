@@ -2,18 +2,22 @@
 //! violates.
 
 use whitewater_checker::analysis::{Analysis, Finding};
-use whitewater_checker::txn::{Cycle, CycleTransaction, Level, Levels};
+use whitewater_checker::txn::{Cycle, CycleTransaction, Edge, Level, Levels};
 
 use crate::words::listed;
 
-/// For an isolation anomaly, one line for each dependency and one for the levels that it violates.
-/// Empty for any other finding.
+/// For a dependency cycle, one line with the reason for each edge. Empty for any other finding, and
+/// if the explanation already gives every reason, as it does for a short cycle.
 pub fn isolation_lines(finding: &Finding) -> Vec<String> {
-    let Some(cycle) = finding.cycle() else { return Vec::new() };
-    let edges = cycle.edges.iter().map(|edge| {
+    let Some(cycle) = finding.cycle().filter(Cycle::is_closed) else { return Vec::new() };
+    let explanation = finding.explanation.to_lowercase();
+    if cycle.edges.iter().all(|edge| explanation.contains(&edge.reason.to_lowercase())) {
+        return Vec::new();
+    }
+    let line = |edge: &Edge| {
         format!("{} → {} ({}): {}.", edge.from, edge.to, edge.kind.word(), edge.reason)
-    });
-    edges.chain(violates(&cycle)).collect()
+    };
+    cycle.edges.iter().map(line).collect()
 }
 
 /// A finding's evidence for display. For an isolation anomaly, that is its transactions followed by

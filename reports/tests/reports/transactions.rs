@@ -36,15 +36,14 @@ fn write_run(folder: &Path, level: &str, transactions: &[(&str, Value)]) {
     whitewater_reports::write_all(folder).unwrap();
 }
 
-fn write_skew() -> [(&'static str, Value); 2] {
-    [
-        ("ok", json!([["r", KEY, []], ["append", "y", 1]])),
-        ("ok", json!([["r", "y", []], ["append", KEY, 2]])),
-    ]
+/// Each transaction reads a key without the append of the next one.
+fn write_skew(count: usize) -> Vec<(&'static str, Value)> {
+    let key = |number: usize| format!("{KEY}{}", number % count);
+    (0..count).map(|at| ("ok", json!([["r", key(at + 1), []], ["append", key(at), at]]))).collect()
 }
 
-fn aborted_read() -> [(&'static str, Value); 2] {
-    [
+fn aborted_read() -> Vec<(&'static str, Value)> {
+    vec![
         ("fail", json!([["append", KEY, 1], ["append", "y", 2]])),
         ("ok", json!([["r", KEY, [1]], ["r", "z", []]])),
     ]
@@ -61,9 +60,11 @@ fn one_line(text: &str) -> String {
 
 #[test]
 fn all_outputs_and_the_witness_give_the_same_anomaly_and_reasons() {
-    for (transactions, signature) in
-        [(write_skew(), "isolation/G2-item"), (aborted_read(), "isolation/G1a")]
-    {
+    for (transactions, signature, edges) in [
+        (write_skew(2), "isolation/G2-item", 2),
+        (write_skew(5), "isolation/G2-item", 5),
+        (aborted_read(), "isolation/G1a", 1),
+    ] {
         let root = tempfile::tempdir().unwrap();
         let folder = root.path();
         write_run(folder, "serializable", &transactions);
@@ -73,13 +74,20 @@ fn all_outputs_and_the_witness_give_the_same_anomaly_and_reasons() {
         let [html, junit, text, summary] =
             [REPORT, JUNIT, EXPLANATION, SUMMARY].map(|name| read(&folder.join(name)));
         assert_balanced(&html);
-        for edge in finding.cycle().unwrap().edges {
-            assert!(html.contains(&escaped(&edge.reason)), "{}", edge.reason);
+        let cycle = finding.cycle().unwrap();
+        assert_eq!(cycle.edges.len(), edges);
+        for reason in cycle.edges.iter().map(|edge| &edge.reason) {
+            assert!(html.contains(&escaped(reason)), "{reason}");
+            if cycle.is_closed() {
+                assert!(
+                    junit.contains(&escaped(reason)) && one_line(&text).contains(reason),
+                    "{reason}"
+                );
+            }
         }
-        for line in isolation_lines(finding) {
-            assert!(junit.contains(&escaped(&line)), "{line}");
-            assert!(one_line(&text).contains(&line) && summary.contains(&line), "{line}");
-        }
+        assert!(junit.contains(&escaped(&finding.explanation)));
+        assert!(one_line(&text).contains(&finding.explanation));
+        assert!(isolation_lines(finding).iter().all(|line| summary.contains(line)));
         for output in [&markup(&html), &junit, &text, &summary] {
             assert!(!output.contains("cycle: {"), "{output}");
         }
@@ -93,7 +101,7 @@ fn all_outputs_and_the_witness_give_the_same_anomaly_and_reasons() {
 #[test]
 fn the_plan_sets_the_level_and_the_table_shows_every_level() {
     let root = tempfile::tempdir().unwrap();
-    write_run(root.path(), "snapshot-isolation", &write_skew());
+    write_run(root.path(), "snapshot-isolation", &write_skew(2));
     let record = whitewater_reports::record(root.path()).unwrap();
     assert_eq!(record.analysis.broken(), [""; 0], "snapshot isolation allows write skew");
     let html = read(&root.path().join(REPORT));
@@ -113,7 +121,7 @@ fn the_plan_sets_the_level_and_the_table_shows_every_level() {
 #[test]
 fn a_history_alone_gets_the_cycle_and_no_verdicts_for_keys() {
     let root = tempfile::tempdir().unwrap();
-    write_run(root.path(), "serializable", &write_skew());
+    write_run(root.path(), "serializable", &write_skew(2));
     let (options, page) = (Options::default(), root.path().join("alone.html"));
     let source = history::read(&HISTORY.path(root.path()), &options).unwrap();
     let (analysis, _) = check_source("h", &source, &options).unwrap();
