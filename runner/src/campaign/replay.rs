@@ -22,7 +22,7 @@ use whitewater_checker::run_folder::{
 };
 use whitewater_checker::{Verdict, ranking};
 use whitewater_processes::OWN_PROGRAM;
-use whitewater_server::Mutant;
+use whitewater_server::AnyMutant;
 
 use crate::campaign::child_run::{self, FollowUp, RunRequest, RunResult, read_plan};
 use crate::campaign::shrink::search::from_witness;
@@ -316,7 +316,7 @@ impl OriginalRun {
         self.record.settings.server_flags()
     }
 
-    pub(crate) fn mutant(&self) -> Result<Option<Mutant>, SetupError> {
+    pub(crate) fn mutant(&self) -> Result<Option<AnyMutant>, SetupError> {
         let name = self.record.settings.mutant.as_deref();
         let mutant = name.map(str::parse).transpose();
         mutant.map_err(|error| SetupError::Usage(format!("{}: {error}", self.folder.id)))

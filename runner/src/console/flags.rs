@@ -17,8 +17,9 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use toml::Value;
 use whitewater_checker::objectives::Objective;
 use whitewater_checker::run_folder::Part;
+use whitewater_checker::txn::Level;
 use whitewater_processes::{Block, PORT_DEFAULT};
-use whitewater_server::mutants::CATALOGUE;
+use whitewater_server::AnyMutant;
 use whitewater_target::description::suggest_names;
 use whitewater_target::{BUNDLED, EtcdReads};
 
@@ -56,6 +57,10 @@ pub(crate) struct RunArguments {
     /// Client workload. Several workloads, separated by commas, divide the keys among them
     #[arg(long, env = "WHITEWATER_WORKLOAD", value_delimiter = ',', default_value = workload::catalogue::DEFAULT, value_parser = PossibleValuesParser::new(workload::catalogue::names()), help_heading = "Workload")]
     pub(crate) workload: Vec<String>,
+    /// Isolation level to check for with --workload txn, such as serializable or snapshot-isolation
+    /// [default: the level that the target guarantees]
+    #[arg(long, value_parser = PossibleValuesParser::new(Level::ALL.iter().map(|it| it.name())), hide_possible_values = true, value_name = "LEVEL", help_heading = "Workload")]
+    pub(crate) consistency: Option<String>,
     /// Fault families to inject, separated by commas, or `none`. `membership`, `transfer` and `custom`
     /// need requests in the target file [default: kill,pause,partition plus every extra family that
     /// the target supports and claims to survive]
@@ -193,6 +198,7 @@ impl RunArguments {
             nodes: self.nodes,
             time: self.time,
             workload: self.workload.join(","),
+            consistency: self.consistency.as_deref().and_then(|name| name.parse().ok()),
             faults: self.faults.clone(),
             clients: self.clients,
             keys: self.keys,
@@ -257,7 +263,7 @@ fn fault_names() -> Vec<PossibleValue> {
 }
 
 fn mutant_names() -> Vec<PossibleValue> {
-    let of_server = CATALOGUE.iter().map(|spec| PossibleValue::new(spec.name).help(spec.broken));
+    let of_server = AnyMutant::all().map(|it| PossibleValue::new(it.name()).help(it.broken()));
     let canary = PossibleValue::new(CANARY).help("the checker is forced to report a violation");
     of_server.chain([canary]).collect()
 }

@@ -164,7 +164,7 @@ fn command_line(arguments: &RunArguments, plan: &Plan) -> String {
         }
     }
     let is_repeated = |key: &str| {
-        let others = ["plan", "slo", "known", "fail_fast", "expect"];
+        let others = ["plan", "consistency", "slo", "known", "fail_fast", "expect"];
         PLAN_FLAGS.contains(&key) || SERVER_FLAGS.contains(&key) || others.contains(&key)
     };
     format!("run {}", given.to_shell_line(&flags::RUN, is_repeated))

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use whitewater_checker::Verdict;
 use whitewater_checker::analysis::Analysis;
 use whitewater_checker::ranking;
-use whitewater_server::Mutant;
+use whitewater_server::AnyMutant;
 
 use super::conditions::Conditions;
 use super::{check, simulate, triggered};
@@ -33,7 +33,7 @@ pub(crate) struct Batch {
     pub(crate) fixed_plan: Option<Plan>,
     /// Injects only the faults in the plan, without random background faults.
     pub(crate) is_calm: bool,
-    pub(crate) mutant: Option<Mutant>,
+    pub(crate) mutant: Option<AnyMutant>,
     pub(crate) threads: usize,
 }
 
@@ -73,7 +73,7 @@ pub(crate) struct Summary {
 
 impl Batch {
     /// A batch that executes this plan with a single seed.
-    fn from_plan(plan: &Plan, seed: u64, mutant: Option<Mutant>) -> Self {
+    fn from_plan(plan: &Plan, seed: u64, mutant: Option<AnyMutant>) -> Self {
         Self {
             seeds: seed..=seed,
             nodes: None,
@@ -197,7 +197,7 @@ fn extra_families(families: &[String]) -> Vec<String> {
 pub(crate) fn outcome(
     plan: &Plan,
     seed: u64,
-    mutant: Option<Mutant>,
+    mutant: Option<AnyMutant>,
 ) -> Result<SeedOutcome, String> {
     let batch = Batch::from_plan(plan, seed, mutant);
     batch.plan(seed)?;

@@ -17,14 +17,13 @@ use whitewater_raft::event::{Record, Traced};
 use whitewater_raft::{
     Body, Config, Index, Membership, Message, NodeId, Persist, ReadMode, SnapshotMeta,
 };
-use whitewater_server::Mutant;
 use whitewater_server::answer::Answer;
 use whitewater_server::chunks::{Chunk, Incoming, Outgoing};
-use whitewater_server::machine::Machine;
 use whitewater_server::node::{Effects, Node, Setup, SnapshotPolicy};
 use whitewater_server::storage::{
     Disk, FileDisk, Job, Recovered, Report, StorageError, WalOptions, execute_batch,
 };
+use whitewater_server::{AnyMutant, Mutant};
 
 use super::conditions::Conditions;
 use super::record::Journals;
@@ -34,7 +33,7 @@ use crate::engine::plan::Plan;
 /// The settings with which every process of a run is started.
 pub(super) struct ServerSetup<'a> {
     pub(super) plan: &'a Plan,
-    pub(super) mutant: Option<Mutant>,
+    pub(super) mutant: Option<AnyMutant>,
     pub(super) weather: Conditions,
     /// The destination of the journals, if they are recorded.
     pub(super) journals: Option<Journals>,
@@ -121,7 +120,7 @@ impl Host {
         self.volume.begin(now_ns);
         let options = WalOptions::new(self.node.into(), build.weather.segment_bytes, true);
         let disk = FileDisk::on(Arc::new(self.volume.clone()), options);
-        let mut disk = Mutant::disk(build.mutant, disk);
+        let mut disk = Mutant::disk(build.mutant.and_then(AnyMutant::general), disk);
         let recovered = disk.recover();
         self.recovery = Some(recovered.map(|recovered| (recovered, disk)));
         self.volume.now_ns()
@@ -153,13 +152,13 @@ impl Host {
         let node = node.map_err(|error| StartError::Refused(error.to_string()))?;
         let queued = VecDeque::new();
         let (is_writing, is_paused, requests) = (false, false, None);
-        let transfers = Transfers::new(self.boot, build.mutant);
+        let transfers = Transfers::new(self.boot, build.mutant.and_then(AnyMutant::general));
         Ok(Process { node, disk, queued, is_writing, is_paused, requests, transfers })
     }
 
     fn setup(&self, build: &ServerSetup<'_>) -> Setup {
         let ServerSetup { plan, mutant, weather, journals } = build;
-        let (id, mutant) = (NodeId::from(self.node), *mutant);
+        let (id, mutant) = (NodeId::from(self.node), mutant.and_then(AnyMutant::general));
         let voters = if self.joins { [].into() } else { (1..=u64::from(plan.nodes)).collect() };
         let entries = plan.server_settings.map(|it| it.snapshot_entries(self.node));
         Setup {
@@ -181,9 +180,9 @@ impl Host {
                 rules: Mutant::rules(mutant),
             },
             boot: self.boot,
-            mutant: mutant.map(|mutant| mutant.to_string()),
+            mutant: build.mutant.map(|mutant| mutant.to_string()),
             bootstrap: Membership { voters, ..Membership::default() },
-            machine: Machine::new(Mutant::sessions(mutant)),
+            machine: AnyMutant::machine(build.mutant),
             intake: Mutant::intake(mutant),
             snapshots: SnapshotPolicy {
                 entries: entries.unwrap_or(weather.snapshot_entries),

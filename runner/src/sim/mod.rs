@@ -26,7 +26,7 @@ use std::collections::BTreeSet;
 use whitewater_checker::analysis::Analysis;
 use whitewater_checker::statistics::{Recording as Cluster, StateCoverage, Statistics};
 use whitewater_checker::{Options, Recorded, check_recorded};
-use whitewater_server::Mutant;
+use whitewater_server::AnyMutant;
 
 use crate::engine::phases::{Ending, PhaseLog};
 use crate::engine::plan::Plan;
@@ -62,16 +62,16 @@ impl Simulated {
     }
 }
 
-pub(crate) fn simulate(plan: &Plan, mutant: Option<Mutant>) -> Simulated {
+pub(crate) fn simulate(plan: &Plan, mutant: Option<AnyMutant>) -> Simulated {
     run_world(plan, mutant, None)
 }
 
 /// Simulates a plan and records the journal of every Raft core.
-pub(crate) fn simulate_with_journals(plan: &Plan, mutant: Option<Mutant>) -> Simulated {
+pub(crate) fn simulate_with_journals(plan: &Plan, mutant: Option<AnyMutant>) -> Simulated {
     run_world(plan, mutant, Some(Journals::default()))
 }
 
-fn run_world(plan: &Plan, mutant: Option<Mutant>, journals: Option<Journals>) -> Simulated {
+fn run_world(plan: &Plan, mutant: Option<AnyMutant>, journals: Option<Journals>) -> Simulated {
     let weather = Conditions::for_plan(plan);
     let mut world = World::new(ServerSetup { plan, mutant, weather, journals: journals.clone() });
     let (ending, log) = world.run_to_end();

@@ -12,14 +12,14 @@ use whitewater_checker::{Options, Verdict, check_history, check_run, ranking};
 use whitewater_raft::event::{Event, Record};
 use whitewater_server::Mutant;
 use whitewater_server::journal::{Divergence, UnderRules, replay_bytes};
-use whitewater_server::mutants::{CATALOGUE, MutantSpec};
+use whitewater_server::mutants::{CATALOGUE, MutantSpec, TransactionMutant};
 
 use super::*;
 use crate::engine::nemesis::{Fault, Targeting};
 use crate::engine::plan::WorkloadPlan;
 use crate::engine::store::Store;
 
-fn batch(mutant: Option<Mutant>, workload: &str, time_ms: u64) -> Batch {
+fn batch(mutant: Option<AnyMutant>, workload: &str, time_ms: u64) -> Batch {
     Batch {
         seeds: 1..=3,
         nodes: Some(5),
@@ -71,7 +71,7 @@ fn several_workloads_share_a_run_and_each_shows_a_bug_on_its_own_keys() {
         check(&plan, &simulate(&plan, mutant))
     };
     assert_eq!(checked(None, "register,append").verdict, Verdict::Pass);
-    let broken = checked(Some(Mutant::NoDedupe), "register,append");
+    let broken = checked(Some(Mutant::NoDedupe.into()), "register,append");
     let check = broken.checks.iter().find(|it| it.name == "linearizability").unwrap();
     let keys = check.findings.iter().filter_map(|it| it.key.as_deref()?.split('-').next());
     assert_eq!(keys.collect::<BTreeSet<_>>(), ["append", "register"].into());
@@ -80,6 +80,20 @@ fn several_workloads_share_a_run_and_each_shows_a_bug_on_its_own_keys() {
     {
         let refused = batch(None, workloads, 10_000).plan(1).unwrap_err();
         assert!(refused.contains(why), "{refused}");
+    }
+}
+
+#[test]
+fn only_the_isolation_check_finds_the_mutants_of_transactions() {
+    let checked = |mutant| {
+        let plan = Batch { is_calm: true, ..batch(mutant, "txn", 8_000) }.plan(1).unwrap();
+        check(&plan, &simulate(&plan, mutant))
+    };
+    assert_eq!(checked(None).verdict, Verdict::Pass);
+    for mutant in TransactionMutant::ALL {
+        let analysis = checked(Some(AnyMutant::Transaction(*mutant)));
+        let failed = analysis.checks.iter().filter(|it| it.verdict == Verdict::Violation);
+        assert_eq!(failed.map(|it| &*it.name).collect::<Vec<_>>(), ["isolation"], "{mutant:?}");
     }
 }
 
@@ -141,7 +155,7 @@ fn every_injected_fault_is_in_the_plan() {
 /// majorities of a joint configuration.
 #[test]
 fn default_seeds_change_membership_and_check_joint_majorities() {
-    let batch = batch(Some(Mutant::JointOneMajority), "register", 20_000);
+    let batch = batch(Some(Mutant::JointOneMajority.into()), "register", 20_000);
     let leaves = |seed: &u64| {
         let run = simulate(&batch.plan(*seed).unwrap(), None);
         run.recording.faults.iter().any(|fault| fault.kind == "membership" && fault.effective)
@@ -186,7 +200,7 @@ fn snapshots_are_installed_from_chunks() {
 #[test]
 fn a_server_that_panics_ends_and_the_run_goes_on() {
     let plan = batch(None, "register", 20_000).plan(3).unwrap();
-    let run = simulate(&plan, Some(Mutant::SnapshotInPlace));
+    let run = simulate(&plan, Some(Mutant::SnapshotInPlace.into()));
     let exits = run.recording.processes.iter().filter(|event| {
         use whitewater_checker::observation::ProcessChange::Exited;
         matches!(&event.change, Exited { expected: false, .. })
@@ -199,7 +213,7 @@ fn a_server_that_panics_ends_and_the_run_goes_on() {
 fn a_saved_run_gets_the_same_verdicts_from_its_folder() {
     let runs = tempfile::tempdir().unwrap();
     let plan = batch(None, "register", 8_000).plan(2).unwrap();
-    let mutant = Some(Mutant::AckOnAppend);
+    let mutant = Some(Mutant::AckOnAppend.into());
     let run = simulate(&plan, mutant);
     let analysis = check(&plan, &run);
     let origin = Origin { command: "whitewater sim --seeds 2..2".into(), mutant: None };
@@ -266,8 +280,8 @@ fn a_mutants_journals_diverge_at_the_rule_that_it_breaks() {
         // A broken rule only makes a difference in runs that exercise it, so several seeds are
         // tried.
         let is_reported = |seed: u64| {
-            let plan = batch(Some(mutant), "register", 20_000).plan(seed).unwrap();
-            let run = simulate_with_journals(&plan, Some(mutant));
+            let plan = batch(Some(mutant.into()), "register", 20_000).plan(seed).unwrap();
+            let run = simulate_with_journals(&plan, Some(mutant.into()));
             let journals = run.journals.as_ref().unwrap();
             let (_, found) = replayed(journals, UnderRules::Recorded);
             assert_eq!(
@@ -296,7 +310,7 @@ fn a_mutants_journals_diverge_at_the_rule_that_it_breaks() {
 #[test]
 fn a_bug_outside_the_core_leaves_journals_that_replay_alike() {
     let plan = batch(None, "append", 8_000).plan(1).unwrap();
-    let run = simulate_with_journals(&plan, Some(Mutant::NoDedupe));
+    let run = simulate_with_journals(&plan, Some(Mutant::NoDedupe.into()));
     let (steps, found) = replayed(run.journals.as_ref().unwrap(), UnderRules::Of(None));
     assert!(steps > 10_000, "only {steps} steps");
     assert_eq!(found, [], "sessions are outside the Raft core");
@@ -428,8 +442,8 @@ fn the_saved_witness_gives_the_same_finding_as_the_report() {
     let store = Store::new(runs.path().to_owned());
     for mutant in [Mutant::NoLogCheck, Mutant::QuorumOffByOne, Mutant::LeaderLocalRead] {
         let is_reported = |seed: u64| {
-            let plan = batch(Some(mutant), "register", 30_000).plan(seed).unwrap();
-            let run = simulate(&plan, Some(mutant));
+            let plan = batch(Some(mutant.into()), "register", 30_000).plan(seed).unwrap();
+            let run = simulate(&plan, Some(mutant.into()));
             let origin = Origin { command: "whitewater sim".into(), mutant: None };
             let folder = save(&store, &plan, &run, &origin).unwrap();
             let analysis = check_run(&folder.path, &Options::default()).unwrap();
@@ -502,7 +516,7 @@ fn reports_contain_no_debug_output_and_list_faults_in_time_order() {
 /// Finds the first seed that exposes a mutant, and checks that the report starts with one of the
 /// checks in the mutant's spec.
 fn check_main_finding(spec: &MutantSpec, seeds: RangeInclusive<u64>) -> Option<Result<(), String>> {
-    let batch = batch(Some(spec.mutant), "register", 30_000);
+    let batch = batch(Some(spec.mutant.into()), "register", 30_000);
     for seed in seeds {
         let plan = batch.plan(seed).unwrap();
         let analysis = check(&plan, &simulate(&plan, batch.mutant));

@@ -72,6 +72,23 @@ fn two_leaders_in_one_term_are_detected_from_messages() {
 }
 
 #[test]
+fn a_node_with_transactions_is_checked_at_its_level_or_the_one_on_the_command_line() {
+    let Some((bench, file)) = described("") else { return };
+    let line = format!("--target {file} --nodes 3 --time 2s --faults none --workload txn");
+    let refused = bench.call(&format!("run {line}")).expect(2);
+    assert!(refused.stderr.contains("needs a target with transactions"), "{}", refused.stderr);
+    let text = fs::read_to_string(&file).unwrap();
+    fs::write(&file, text + "[promises]\nconsistency = \"snapshot-isolation\"\n").unwrap();
+    for (flag, level) in
+        [("", "snapshot-isolation"), ("--consistency serializable", "serializable")]
+    {
+        bench.run_decided(&format!("{line} --rate 0 {flag}")).expect(0);
+        let plan: serde_json::Value = serde_json::from_str(&bench.read("plan.json")).unwrap();
+        assert_eq!(plan["workload"]["consistency"], level);
+    }
+}
+
+#[test]
 fn try_reports_the_traffic_and_stray_output() {
     let Some((bench, file)) = described("--rude") else { return };
     let _turn = turn();

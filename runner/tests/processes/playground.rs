@@ -47,6 +47,9 @@ fn a_person_starts_a_cluster_talks_to_it_and_leaves_nothing() {
     playground.kv("cas greeting bye --expect hello").expect(0);
     playground.kv("append greeting !").expect(0);
     assert_eq!(playground.kv("get greeting").expect(0).stdout, "bye!\n");
+    let reads = playground.kv("txn get a append a 1 append a 2 get a get greeting").expect(0);
+    assert_eq!(reads.stdout, "a null\na [1, 2]\ngreeting \"bye!\"\n");
+    assert!(playground.kv("txn get a append b").expect(2).stderr.contains("at `append b`"));
     playground.kv("delete greeting").expect(0);
     assert!(playground.kv("get greeting").expect(1).stderr.contains("not found"));
     playground.kv("cas other 1 --expect-absent").expect(0);

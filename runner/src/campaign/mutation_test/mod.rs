@@ -19,8 +19,8 @@ use whitewater_checker::Verdict;
 use whitewater_checker::run_folder::{PLAN, POWER, POWER_PAGE, PowerRun, write_json};
 use whitewater_processes::OWN_PROGRAM;
 use whitewater_reports::{Power, PowerRow, write_power};
-use whitewater_server::Mutant;
-use whitewater_server::mutants::{CATALOGUE, MutantSpec, RunSettings};
+use whitewater_server::mutants::{MutantSpec, RunSettings};
+use whitewater_server::{AnyMutant, Mutant};
 use whitewater_target::{BLACK_BOX, BUNDLED};
 
 use crate::campaign::child_run::{self, RunRequest};
@@ -35,7 +35,7 @@ use crate::console::task_progress::TaskProgress;
 use crate::engine::machine::environment::digest;
 use crate::engine::plan::Plan;
 use crate::engine::run::relative_to_cwd;
-use crate::engine::workload::catalogue::DEFAULT;
+use crate::engine::workload::catalogue::{DEFAULT, TXN};
 use crate::sim::Batch;
 
 #[derive(Debug, Args)]
@@ -123,7 +123,7 @@ const NONE: &str = "none";
 const GOOD: &str = "good";
 
 fn mutant(name: &str) -> Result<String, String> {
-    match name.parse::<Mutant>() {
+    match name.parse::<AnyMutant>() {
         Err(error) if ![ALL, NONE, CANARY].contains(&name) => {
             Err(format!("{error}; also accepted: {ALL}, {NONE}, {CANARY}"))
         }
@@ -177,7 +177,7 @@ pub(crate) struct MutantsArguments {
     real_time: Duration,
     /// Only these mutants, separated by commas
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
-    only: Vec<Mutant>,
+    only: Vec<AnyMutant>,
     #[command(flatten, next_help_heading = "Output")]
     store: StoreArguments,
     /// Number of worker threads, or 0 for one per core
@@ -210,8 +210,8 @@ pub(crate) fn mutants(arguments: &MutantsArguments) -> anyhow::Result<Exit> {
         runs_dir: arguments.store.runs_dir.clone(),
         threads: arguments.threads,
     };
-    let specs = CATALOGUE.iter().filter(|spec| only.is_empty() || only.contains(&spec.mutant));
-    measurement.measure(&specs.map(Subject::from_spec).collect::<Vec<_>>(), arguments.output)
+    let mutants = AnyMutant::all().filter(|mutant| only.is_empty() || only.contains(mutant));
+    measurement.measure(&mutants.map(Subject::from_mutant).collect::<Vec<_>>(), arguments.output)
 }
 
 impl MutationTestArguments {
@@ -227,9 +227,9 @@ impl MutationTestArguments {
             ),
         ];
         // Only the bundled server has mutants.
-        let specs =
-            CATALOGUE.iter().filter(|_| !is_all || [BUNDLED, BLACK_BOX].contains(&&*self.target));
-        let all = specs.map(Subject::from_spec).chain(controls.clone());
+        let mutants =
+            AnyMutant::all().filter(|_| !is_all || [BUNDLED, BLACK_BOX].contains(&&*self.target));
+        let all = mutants.map(Subject::from_mutant).chain(controls.clone());
         let named = all.filter(|it| is_all || self.mutants.contains(&it.name));
         let builds = self.builds.iter().map(|(name, path)| {
             let subject = match name == GOOD {
@@ -248,7 +248,7 @@ struct Subject {
     name: String,
     /// A description of the bug.
     broken: &'static str,
-    spec: Option<&'static MutantSpec>,
+    mutant: Option<AnyMutant>,
     /// Another build of the server.
     program: Option<PathBuf>,
     /// For a control: `true` if every run must find a violation, `false` if none may.
@@ -257,11 +257,20 @@ struct Subject {
 
 impl Subject {
     fn new(name: &str, broken: &'static str, has_to_find: Option<bool>) -> Self {
-        Self { name: name.to_owned(), broken, spec: None, program: None, has_to_find }
+        Self { name: name.to_owned(), broken, mutant: None, program: None, has_to_find }
     }
 
-    fn from_spec(spec: &'static MutantSpec) -> Self {
-        Self { spec: Some(spec), ..Self::new(spec.name, spec.broken, None) }
+    fn from_mutant(mutant: AnyMutant) -> Self {
+        Self { mutant: Some(mutant), ..Self::new(mutant.name(), mutant.broken(), None) }
+    }
+
+    fn spec(&self) -> Option<&'static MutantSpec> {
+        self.mutant?.general().map(Mutant::spec)
+    }
+
+    /// Whether the bug is in transactions, so that no other workload can expose it.
+    fn needs_transactions(&self) -> bool {
+        matches!(self.mutant, Some(AnyMutant::Transaction(_)))
     }
 }
 
@@ -387,11 +396,15 @@ impl Measurement {
             seeds: seeds.clone(),
             nodes: Some(5),
             time_ms: time.as_millis() as u64,
-            workload: workload_of(DEFAULT, 10, 200)?,
+            workload: workload_of(
+                if subject.needs_transactions() { TXN } else { DEFAULT },
+                10,
+                200,
+            )?,
             families: crate::engine::nemesis::default_families(),
             fixed_plan: None,
             is_calm: false,
-            mutant: subject.spec.map(|spec| spec.mutant),
+            mutant: subject.mutant,
             threads: threads(self.threads),
         };
         let summary = batch.run(|_| work.step(&subject.name)).map_err(SetupError::Usage)?;
@@ -456,7 +469,7 @@ impl Measurement {
 
     /// The path and content of the subject's fixed plan, if it has one.
     fn plan(&self, subject: &Subject, seed: u64) -> Option<(PathBuf, &'static str)> {
-        let spec = subject.spec.filter(|_| self.is_aimed)?;
+        let spec = subject.spec().filter(|_| self.is_aimed)?;
         let (_, text) = PLANS.iter().find(|(mutant, _)| *mutant == spec.mutant)?;
         Some((self.runs_dir.join(format!("{}-{seed}.{PLAN}", spec.name)), text))
     }
@@ -475,7 +488,10 @@ impl Measurement {
             None if subject.has_to_find == Some(false) => {}
             None => words.push(format!("--mutant={}", subject.name)),
         }
-        if let Some(spec) = subject.spec.filter(|_| self.is_aimed && plan.is_none()) {
+        if subject.needs_transactions() {
+            words.push(format!("--workload={TXN}"));
+        }
+        if let Some(spec) = subject.spec().filter(|_| self.is_aimed && plan.is_none()) {
             let RunSettings { workload, faults, rate, snapshot_entries } = spec.real;
             words.extend([
                 format!("--workload={workload}"),
@@ -531,7 +547,7 @@ impl Measured<'_> {
 
     fn row_markdown(&self) -> String {
         let Subject { name, .. } = self.subject;
-        let spec = self.subject.spec;
+        let spec = self.subject.spec();
         let cell = |detection: &Option<Detection>| {
             detection.as_ref().map_or("not run".to_owned(), Detection::cell)
         };
@@ -561,7 +577,7 @@ impl Measured<'_> {
         json!({
             "mutant": self.subject.name,
             "broken": self.subject.broken,
-            "rule": self.subject.spec.map(|spec| spec.rule),
+            "rule": self.subject.spec().map(|spec| spec.rule),
             "seeds": simulated.map(|it| it.0.len()),
             "found": simulated.map(|it| it.found().hits),
             "interval": simulated.map(|it| it.found().interval()),
@@ -579,7 +595,7 @@ impl Measured<'_> {
                 "seed": run.seed, "run": run.run, "verdict": run.verdict, "check": run.check,
                 "after_s": run.after_s, "failed": run.failed,
             })).collect::<Vec<_>>()),
-            "model_checked": self.subject.spec.is_some_and(|spec| spec.is_model_checked),
+            "model_checked": self.subject.spec().is_some_and(|spec| spec.is_model_checked),
         })
     }
 
@@ -606,11 +622,14 @@ impl Measured<'_> {
 
 /// Summarizes each layer, as in `real runs: 33 of 35 bugs found, 30 of them in most runs`.
 fn summary(all: &[Measured<'_>]) -> String {
-    let mut bugs: BTreeMap<&str, Vec<&Detection>> = BTreeMap::new();
+    let mut bugs: BTreeMap<String, Vec<&Detection>> = BTreeMap::new();
     for measured in all.iter().filter(|it| it.subject.has_to_find.is_none()) {
-        measured.layers().for_each(|(layer, runs)| bugs.entry(layer).or_default().push(runs));
+        let workload = if measured.subject.needs_transactions() { " (--workload txn)" } else { "" };
+        for (layer, runs) in measured.layers() {
+            bugs.entry(format!("{layer}{workload}")).or_default().push(runs);
+        }
     }
-    let line = |(layer, bugs): (&str, Vec<&Detection>)| {
+    let line = |(layer, bugs): (String, Vec<&Detection>)| {
         let rates: Vec<_> = bugs.iter().map(|runs| runs.found()).collect();
         let found = rates.iter().filter(|rate| rate.hits > 0).count();
         let mostly = rates.iter().filter(|rate| 2 * rate.hits > rate.runs).count();
@@ -680,7 +699,7 @@ mod tests {
     fn subjects_are_all_mutants_or_the_named_ones() {
         let names =
             |line: &str| subjects(line).into_iter().map(|it| it.name).collect::<Vec<_>>().join(" ");
-        assert_eq!(subjects("").len(), CATALOGUE.len() + 2);
+        assert_eq!(subjects("").len(), AnyMutant::all().count() + 2);
         assert_eq!(names("--mutants canary,no-dedupe,none"), "no-dedupe none canary");
         assert_eq!(names("--target etcd"), "none canary");
         assert_eq!(names("--target etcd --builds good=a,3.5.1=b"), "good 3.5.1");
@@ -704,7 +723,7 @@ mod tests {
         measurement.is_aimed = true;
         assert!(measurement.arguments(subject, 2).contains(&"--workload=append".to_owned()));
         for (mutant, _) in PLANS {
-            let words = measurement.arguments(&Subject::from_spec(mutant.spec()), 2);
+            let words = measurement.arguments(&Subject::from_mutant(AnyMutant::General(mutant)), 2);
             let plan = crate::console::flags::arguments(&words).unwrap().plan.unwrap();
             assert_eq!(plan, Path::new(&format!("runs/{mutant}-2.plan.json")));
         }
@@ -796,16 +815,16 @@ mod tests {
     #[test]
     fn the_page_names_every_mutant() {
         let page = include_str!("../../../../docs/mutants.md");
-        for spec in &CATALOGUE {
-            let cell = format!("| `{}` | {} |", spec.name, spec.broken);
+        for mutant in AnyMutant::all() {
+            let cell = format!("| `{mutant}` | {} |", mutant.broken());
             let hint = "run: whitewater mutation-test --mutants NAME --layer both --markdown";
-            assert!(page.contains(&cell), "{} is not in docs/mutants.md; {hint}", spec.name);
+            assert!(page.contains(&cell), "{mutant} is not in docs/mutants.md; {hint}");
         }
     }
 
     #[test]
     fn every_mutant_names_a_valid_workload_and_faults() {
-        for spec in &CATALOGUE {
+        for spec in &whitewater_server::mutants::CATALOGUE {
             let real = spec.real;
             assert!(
                 workload::catalogue::names().contains(&real.workload),

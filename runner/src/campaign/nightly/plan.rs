@@ -80,7 +80,7 @@ pub(crate) fn controls(like: &Scenario) -> [Scenario; 3] {
     let calm = |name: &str, expect: &str| {
         let mut scenario = like.clone();
         // Settings meant for runs with faults do not apply to a short fault-free run.
-        for key in ["slo", "mutant", "workload", "snapshot_entries"] {
+        for key in ["slo", "mutant", "workload", "consistency", "snapshot_entries"] {
             scenario.settings.remove(key);
         }
         scenario.name = name.to_owned();

@@ -20,7 +20,7 @@ use whitewater_checker::run_folder::{
     LAST_FAILED, Part, REPORT, RunRecord, SHRINK_CANDIDATE, SHRINK_RUNS, SHRINK_STEPS, SHRUNK,
     SHRUNK_PLAN, Shrunk,
 };
-use whitewater_server::Mutant;
+use whitewater_server::AnyMutant;
 
 use crate::campaign::child_run::{self, FollowUp};
 use crate::campaign::replay::{OriginalRun, Reproduction};
@@ -248,7 +248,7 @@ impl Search<'_> {
 
     /// Searches in the simulator, with one plan per core. Each plan assumes that those before it do
     /// not reproduce the violation, so results after the first reproduction are discarded.
-    fn in_simulator(&mut self, mutant: Option<Mutant>) -> anyhow::Result<()> {
+    fn in_simulator(&mut self, mutant: Option<AnyMutant>) -> anyhow::Result<()> {
         let cores = cores() as usize;
         while self.has_time() {
             let plans = self.steps.shrink.upcoming_runs(cores);
@@ -356,7 +356,7 @@ impl Search<'_> {
         Ok(Plan { seed: seed.unwrap_or(plan.seed), ..plan })
     }
 
-    fn keep_simulated(&self, plan: &Plan, mutant: Option<Mutant>) -> anyhow::Result<PathBuf> {
+    fn keep_simulated(&self, plan: &Plan, mutant: Option<AnyMutant>) -> anyhow::Result<PathBuf> {
         let mutant = mutant.map(|mutant| mutant.to_string());
         let origin = Origin { command: self.again(), mutant };
         let carried_out = sim::effective_plan(plan, plan.seed).map_err(SetupError::Usage)?;

@@ -15,7 +15,7 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use whitewater_server::Mutant;
+use whitewater_server::AnyMutant;
 
 use crate::campaign::child_run;
 use crate::cli::bundled::server::Color;
@@ -46,7 +46,7 @@ pub(crate) struct ClusterArguments {
     data_dir: Option<PathBuf>,
     /// Run every node with a deliberate bug; see `whitewater mutants`
     #[arg(long, value_name = "NAME")]
-    mutant: Option<Mutant>,
+    mutant: Option<AnyMutant>,
     /// When to colour the logs
     #[arg(long, value_enum, default_value_t = Color::Auto)]
     color: Color,

@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
-use whitewater_client::{AdminRequest, CallError, Change, ClusterClient, NodeStatus, Written};
+use whitewater_client::{
+    AdminRequest, CallError, Change, ClusterClient, NodeStatus, TransactionStep, Written,
+};
 use whitewater_server::Tls;
 
 use crate::campaign::child_run;
@@ -52,7 +54,8 @@ const EXAMPLES: &str = "\
 Examples:
   whitewater kv put colour blue
   whitewater kv get colour
-  whitewater kv cas colour green --expect blue";
+  whitewater kv cas colour green --expect blue
+  whitewater kv txn get a append b 5 get b";
 
 #[derive(Debug, clap::Subcommand)]
 enum Request {
@@ -93,6 +96,12 @@ enum Request {
         key: String,
         /// The text to append
         suffix: String,
+    },
+    /// Read and append to several lists of numbers in one transaction, and print each read
+    Txn {
+        /// The steps in order, each `get KEY` or `append KEY NUMBER`
+        #[arg(required = true, value_name = "STEP")]
+        steps: Vec<String>,
     },
     /// Show the status of each node
     Status {
@@ -143,6 +152,31 @@ fn parse_endpoint(text: &str) -> Result<String, String> {
     }
 }
 
+fn parse_steps(mut words: &[String]) -> Result<Vec<TransactionStep>, String> {
+    let mut steps = Vec::new();
+    while !words.is_empty() {
+        words = match words {
+            [get, key, rest @ ..] if get == "get" => {
+                steps.push(TransactionStep::Read { key: key.clone() });
+                rest
+            }
+            [append, key, element, rest @ ..] if append == "append" => {
+                let wrong = |_| format!("kv txn: cannot append `{element}`; use a whole number");
+                let element = element.parse().map_err(wrong)?;
+                steps.push(TransactionStep::Append { key: key.clone(), element });
+                rest
+            }
+            _ => {
+                let found = words.join(" ");
+                return Err(format!(
+                    "kv txn: expected `get KEY` or `append KEY NUMBER` at `{found}`"
+                ));
+            }
+        };
+    }
+    Ok(steps)
+}
+
 /// Sends one request and prints the response.
 pub(crate) fn run(arguments: KvArguments) -> Result<Exit> {
     let mut caller = ClusterClient::new(arguments.endpoints, arguments.timeout);
@@ -187,6 +221,15 @@ async fn execute(caller: &mut ClusterClient, request: Request) -> Result<Exit> {
         Request::Cas { key, value, expect, expect_absent: _ } => {
             let change = Change::Cas { expected: expect.map(Bytes::from), new: value.into() };
             write(caller, &key, change).await
+        }
+        Request::Txn { steps } => {
+            let steps = parse_steps(&steps).map_err(SetupError::Usage)?;
+            let reads = caller.transact(steps.clone()).await?;
+            for (step, list) in steps.iter().filter(|it| it.element().is_none()).zip(reads) {
+                print(&format!("{} {list}\n", step.key()));
+            }
+            print_error("committed");
+            Ok(Exit::Pass)
         }
         Request::Status { json } => status(caller, json).await,
         Request::WatchLeader => watch_leader(caller).await,

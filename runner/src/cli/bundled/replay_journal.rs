@@ -51,7 +51,8 @@ fn rules(name: &str) -> Result<UnderRules, String> {
     if name == "none" {
         return Ok(UnderRules::Of(None));
     }
-    name.parse().map(|it| UnderRules::Of(Some(it))).map_err(|error| format!("{error}, none"))
+    let mutant = name.parse().map(whitewater_server::AnyMutant::general);
+    mutant.map(UnderRules::Of).map_err(|error| format!("{error}, none"))
 }
 
 pub(crate) fn run(arguments: &ReplayJournalArguments) -> anyhow::Result<Exit> {

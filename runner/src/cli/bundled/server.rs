@@ -12,9 +12,8 @@ use anyhow::{Context, Result};
 use clap::ValueEnum;
 use clap::builder::RangedU64ValueParser;
 use whitewater_raft::{NodeId, ReadMode};
-use whitewater_server::mutants::CATALOGUE;
 use whitewater_server::node::SnapshotPolicy;
-use whitewater_server::{Config, Mutant, ServeError, Slowness, TlsFiles};
+use whitewater_server::{AnyMutant, Config, ServeError, Slowness, TlsFiles};
 
 use crate::campaign::child_run;
 use crate::console::exit::Exit;
@@ -103,7 +102,7 @@ pub(crate) struct ServerArguments {
     join: bool,
     /// Run with a deliberate bug, to test a checker. --help lists the mutants
     #[arg(long, value_name = "NAME", help_heading = "Testing")]
-    mutant: Option<Mutant>,
+    mutant: Option<AnyMutant>,
     /// Slow the server down by this much, to test `compare`
     #[arg(long, value_name = "PERCENT", hide = true)]
     slow: Option<Slowness>,
@@ -188,7 +187,7 @@ impl ServerArguments {
                 Reads::Log => ReadMode::Log,
                 Reads::Lease => ReadMode::Lease,
             },
-            mutant: self.mutant,
+            mutant: self.mutant.and_then(AnyMutant::general),
             slow: self.slow,
             appends_in_flight: self.appends_in_flight,
             append_entries_min: self.append_entries_min,
@@ -220,13 +219,14 @@ pub(crate) fn run(arguments: ServerArguments) -> Result<Exit> {
         let stop = async move {
             signals.next().await;
         };
+        let mutant = arguments.mutant;
         let config = match arguments.config() {
             Ok(config) => config,
             Err(error) => return anyhow::Ok(Err(error)),
         };
         // Spawn a task, because waking the future in `block_on` costs an eventfd write and an epoll
         // call every time, even from the runtime's own thread.
-        let node = tokio::spawn(whitewater_server::serve(config, stop));
+        let node = tokio::spawn(whitewater_server::serve_as(config, mutant, stop));
         node.await.context("run the node")
     })?;
     let Err(error) = served else { return Ok(Exit::Pass) };
@@ -268,7 +268,7 @@ Examples:
   whitewater server --node-id 1 --listen 127.0.0.1:7101 --peer 2=127.0.0.1:7102 --peer 3=127.0.0.1:7103 --data-dir n1";
 
 fn mutants_help() -> String {
-    let lines = CATALOGUE.iter().map(|spec| format!("  {:<25} {}\n", spec.name, spec.broken));
+    let lines = AnyMutant::all().map(|it| format!("  {it:<25} {}\n", it.broken()));
     format!("{EXAMPLE}\n\nMutants, each of which breaks one rule:\n{}", lines.collect::<String>())
 }
 
@@ -325,7 +325,10 @@ mod tests {
         config.check().unwrap();
         assert_eq!(config.peers.len(), 2);
         assert_eq!(config.election_timeout_max, Duration::from_secs(1));
-        assert_eq!((config.mutant, config.verbosity), (Some(Mutant::NoDedupe), 2));
+        assert_eq!(
+            (config.mutant, config.verbosity),
+            (Some(whitewater_server::Mutant::NoDedupe), 2)
+        );
     }
 
     #[test]

@@ -11,7 +11,7 @@ use serde_json::json;
 use whitewater_checker::Verdict;
 use whitewater_checker::objectives::Outcomes;
 use whitewater_checker::run_folder::REPORT;
-use whitewater_server::Mutant;
+use whitewater_server::AnyMutant;
 use whitewater_target::{BUNDLED, ServerBuild};
 
 use crate::campaign::child_run::read_plan;
@@ -50,7 +50,7 @@ pub(crate) struct SimArguments {
     pub(crate) calm: bool,
     /// Simulate a mutant (the server with a deliberate bug) as a positive control
     #[arg(long, value_name = "NAME", help_heading = "Simulation")]
-    pub(crate) mutant: Option<Mutant>,
+    pub(crate) mutant: Option<AnyMutant>,
     /// Length of each seed's fault phase, in simulated time
     #[arg(long, default_value = "60s", value_parser = crate::console::flags::duration, value_name = "DURATION", help_heading = "Faults")]
     pub(crate) time: Duration,

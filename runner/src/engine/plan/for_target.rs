@@ -9,7 +9,7 @@ use whitewater_checker::objectives::Objective;
 use whitewater_checker::ranking::KnownFinding;
 use whitewater_checker::target::TargetOutline;
 use whitewater_processes::SetupError;
-use whitewater_target::{BUNDLED, Target};
+use whitewater_target::{BUNDLED, Level, Target};
 
 use super::timing::Timing;
 use super::{Plan, PlanSettings, ServerSettings, TargetFeatures, WorkloadPlan};
@@ -27,6 +27,8 @@ pub(crate) struct PlanOptions {
     pub(crate) time: Duration,
     /// One workload, or several separated by commas.
     pub(crate) workload: String,
+    /// The isolation level for transactions, or `None` for the one that the target guarantees.
+    pub(crate) consistency: Option<Level>,
     /// The fault families, or nothing for the target's default.
     pub(crate) faults: Vec<String>,
     pub(crate) clients: u32,
@@ -91,6 +93,8 @@ pub(crate) fn generate_plan(
             impatient: target.place_of("shim").is_none(),
             ..workload::Probing::from_seed(seed, options.clients)
         },
+        // The level is set when the plan is adapted to its target.
+        consistency: None,
         ..WorkloadPlan::named(&options.workload)
     };
     // Randomize the server's settings only if the user specified neither faults nor server options.
@@ -140,7 +144,14 @@ pub(crate) fn adapt_to_target(
         nemesis::unsupported_reason(name, target, options.tier).is_some()
             || family(name).is_some_and(|it| it.omitted_reason(target).is_some())
     };
+    let is_for_this_target = plan.target.as_ref().map_or(BUNDLED, |it| &it.name) == name;
+    let level = options.consistency.or(plan.workload.consistency.filter(|_| is_for_this_target));
+    if options.consistency.is_some() && !plan.workload.is_transactional() {
+        let text = "--consistency is the isolation level of transactions; add --workload txn";
+        return Err(SetupError::Usage(text.into()));
+    }
     let mut plan = restrict_workload(plan, target)?.without_extras(is_lacking);
+    plan.workload.consistency = plan.workload.consistency.map(|own| level.unwrap_or(own));
     if name == BUNDLED {
         let is_for_other_target = plan.target.take().is_some();
         return Ok(match is_for_other_target || options.has_server_arguments {
@@ -166,7 +177,16 @@ pub(crate) fn adapt_to_target(
     }))
 }
 
-pub(crate) fn restrict_workload(plan: Plan, target: &dyn Target) -> Result<Plan, SetupError> {
+/// Adapts a plan's workload to the operations and the isolation level of a target.
+pub(crate) fn restrict_workload(mut plan: Plan, target: &dyn Target) -> Result<Plan, SetupError> {
+    plan.workload.consistency = target.consistency().filter(|_| plan.workload.is_transactional());
+    if plan.workload.is_transactional() && plan.workload.consistency.is_none() {
+        return Err(SetupError::Usage(format!(
+            "--workload txn needs a target with transactions, but `{}` has none; define them in \
+             its target file (see \"Transactions\" in docs/targets.md), or use --workload register",
+            target.name()
+        )));
+    }
     let workload = workload::adapt_to_target(plan.workload.clone(), &target.profile().offers);
     Ok(Plan { workload: workload.map_err(SetupError::Usage)?, ..plan })
 }

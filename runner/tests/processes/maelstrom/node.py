@@ -1,4 +1,4 @@
-"""A lin-kv node of Maelstrom's protocol without elections: n1 leads for ever, and everybody else forwards to it.
+"""A lin-kv and txn-list-append node of Maelstrom's protocol without elections: n1 leads for ever, and everybody else forwards to it.
 
 n1 puts every request into its log, reads as well, answers it once a majority has it, and sends on what is missing for as
 long as it is missing. It keeps nothing. With --stale other nodes answer reads from their own copy, which is the bug.
@@ -11,6 +11,7 @@ import os
 import select
 import sys
 import time
+from typing import Any
 
 IS_STALE = "--stale" in sys.argv
 IS_RUDE = "--rude" in sys.argv
@@ -24,6 +25,7 @@ applied, copy = 0, {}  # What is answered, or, elsewhere, known to be committed.
 known = {}  # Of n1: how much of the log each node has.
 entries = []  # Elsewhere: the log as far as it was told.
 heard = 0.0
+lists: dict[int, list[int]] = {}
 
 
 def send(dest, body):
@@ -31,7 +33,18 @@ def send(dest, body):
     os.write(1, line.encode())
 
 
+def transact(steps: list[list[Any]]) -> dict[str, Any]:
+    results = []
+    for function, key, element in steps:
+        if function == "append":
+            lists[key] = lists.get(key, []) + [element]
+        results.append([function, key, element if function == "append" else lists.get(key)])
+    return {"type": "txn_ok", "txn": results}
+
+
 def apply(request):
+    if request["type"] == "txn":
+        return transact(request["txn"])
     key = str(request["key"])
     if request["type"] == "read":
         if key not in copy:
@@ -107,7 +120,7 @@ def handle(message):
         if IS_RUDE:
             os.write(1, b"hello from a node\n" + b'{"dest":"lin-kv","body":{}}\n')
         send(source, {"type": "init_ok", "in_reply_to": body["msg_id"]})
-    elif kind in ("read", "write", "cas"):
+    elif kind in ("read", "write", "cas", "txn"):
         request(source, body)
     elif kind == "append":
         follow(body)

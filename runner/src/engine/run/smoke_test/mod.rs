@@ -1,9 +1,9 @@
 //! The smoke test behind `whitewater try`: starts a cluster once and tests each part of its target
 //! file.
 //!
-//! This file has the sequence of tests. The tests themselves are in `operations`, `status`,
-//! `faults`, `network`, `events` and `processes`. The sequence stops after the first group with a failure,
-//! because later tests would only wait for their timeouts.
+//! This file has the sequence of tests. The tests themselves are in `operations`, `transactions`,
+//! `status`, `faults`, `network`, `events` and `processes`. The sequence stops after the first group with
+//! a failure, because later tests would only wait for their timeouts.
 
 use tokio::time::Instant;
 use whitewater_target::Client;
@@ -27,6 +27,7 @@ mod requests;
 mod responses;
 mod results;
 mod status;
+mod transactions;
 mod waiting;
 
 /// Smoke-tests the target without executing the plan, and adds to `results`. Returns them and, if
@@ -137,6 +138,7 @@ impl<'a> SmokeTest<'a> {
         }
         self.absent_key().await;
         self.cas().await;
+        self.transactions().await;
         self.report_status().await;
         self.report_states().await;
         if !self.may_go_on("they need a target file that works without faults") {

@@ -14,11 +14,11 @@ use super::waiting::{Wait, seconds_waited};
 use crate::engine::nemesis::ProcessState;
 
 /// The deadline for one request, the same as in a run.
-const REQUEST: Duration = Duration::from_secs(1);
+pub(super) const REQUEST: Duration = Duration::from_secs(1);
 /// How many typical election times to wait before giving up.
 const ELECTIONS_MAX: u32 = 10;
 /// The pause between retries.
-const AGAIN: Duration = Duration::from_millis(50);
+pub(super) const AGAIN: Duration = Duration::from_millis(50);
 /// The time that a busy machine may need to show a change that has already happened.
 const SETTLE_MIN: Duration = Duration::from_secs(5);
 /// The time limit for a signal to take effect.
