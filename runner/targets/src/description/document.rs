@@ -356,7 +356,7 @@ impl Reader<'_> {
         let level = self.choice(declared, &levels)?;
         if has_transactions == Some(false) {
             let says = "`consistency` is about transactions, but the client has none";
-            let help = "add a `txn` request, or list \"txn\" in the shim's `operations`";
+            let help = "add a `txn` request or a `begin` statement, or list \"txn\" in the shim's `operations`";
             return Err(self.error(declared.span(), says).with_help(help));
         }
         Ok(Some(level))
@@ -365,8 +365,8 @@ impl Reader<'_> {
     fn check_client(&self, table: &DeTable<'_>, description: &TargetFile) -> Result<(), FileError> {
         match (&description.client, &description.errors[..], table.get("errors")) {
             (None, ..) if !description.profile.manner.is_wired => {
-                let help = "add one of [client.http], [client.resp], [client.shim], [client.command] or \
-                     [client.etcd]";
+                let help = "add one of [client.http], [client.resp], [client.shim], [client.command], \
+                     [client.etcd] or [client.postgres]";
                 Err(FileError::whole(
                     self.file,
                     "a `[client.*]` section is missing",
