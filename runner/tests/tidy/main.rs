@@ -206,7 +206,8 @@ const SPECS: [&str; 5] = [
     "runner/src/sim/triggered.rs",
 ];
 /// Places where such a name has another meaning.
-const OTHER_MEANINGS: [(&str, &str); 4] = [
+const OTHER_MEANINGS: [(&str, &str); 5] = [
+    ("runner/src/cli/bundled/kv.rs", "append"),
     // The alias of the `mutation-test` command.
     ("runner/src/cli/mod.rs", "power"),
     // A benchmark event.
