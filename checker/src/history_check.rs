@@ -62,7 +62,7 @@ pub fn check_history(
 ) -> Result<(Analysis, HistoryReport), CheckError> {
     in_pool(options, || {
         let source = history::read(path, options)?;
-        analyze_history(&path.display().to_string(), &source, options)
+        analyze_history(&path.display().to_string(), &source, None, options)
     })
 }
 
@@ -74,7 +74,7 @@ pub fn check_reader(
 ) -> Result<(Analysis, HistoryReport), CheckError> {
     in_pool(options, || {
         let source = history::read_from(name, input, options)?;
-        analyze_history(name, &source, options)
+        analyze_history(name, &source, None, options)
     })
 }
 
@@ -84,7 +84,18 @@ pub fn check_source(
     source: &Source,
     options: &Options,
 ) -> Result<(Analysis, HistoryReport), CheckError> {
-    in_pool(options, || analyze_history(name, source, options))
+    in_pool(options, || analyze_history(name, source, None, options))
+}
+
+/// Like [`check_source`], but requires an isolation level other than the default, which is strict
+/// serializability. If the history has no transactions, each operation counts as one.
+pub fn check_source_at(
+    name: &str,
+    source: &Source,
+    level: Level,
+    options: &Options,
+) -> Result<(Analysis, HistoryReport), CheckError> {
+    in_pool(options, || analyze_history(name, source, Some(level), options))
 }
 
 /// Checks a history against the guarantees of a target.
@@ -95,21 +106,94 @@ pub(crate) fn check_with_guarantees(
     options: &Options,
 ) -> Result<Analysis, CheckError> {
     let (check, _) = check_guarantee(promised, "test", source, None, options)?;
-    Ok(Analysis::from_checks(vec![check, acknowledged(&source.history)]))
+    Ok(Analysis::from_checks(vec![
+        check,
+        acknowledged(&source.history, source.history.census().observations),
+    ]))
 }
 
+/// Without a `level`, transactions are checked at the level of a witness file, or at the default.
 fn analyze_history(
     name: &str,
     source: &Source,
+    level: Option<Level>,
     options: &Options,
 ) -> Result<(Analysis, HistoryReport), CheckError> {
-    refuse_custom_operations(name, &source.history)?;
-    let (check, report) = check_guarantee(Guarantees::default(), name, source, None, options)?;
-    let mut checks = vec![check, acknowledged(&source.history)];
-    checks.extend(txn::check(name, &source.history, Level::default(), options)?);
-    checks.extend(version_check::check(&source.history));
+    let history = &source.history;
+    refuse_custom_operations(name, history)?;
+    let (mut checks, report) = if level.is_some() || history.has(OperationKind::Transaction) {
+        isolation(name, source, level, options)?
+    } else {
+        let (check, report) = linearizability(name, source, None, options)?;
+        (vec![check, acknowledged(history, history.census().observations)], report)
+    };
+    checks.extend(version_check::check(history));
     checks.extend(options.canary.then(canary));
     Ok((Analysis::from_checks(checks), report))
+}
+
+/// Checks a history that has transactions, or for which a level was chosen. In the first case, keys
+/// that no transaction uses are checked for linearizability.
+fn isolation(
+    name: &str,
+    source: &Source,
+    level: Option<Level>,
+    options: &Options,
+) -> Result<(Vec<CheckResult>, HistoryReport), CheckError> {
+    let (history, begun) = (&source.history, Instant::now());
+    let is_selected = match history.has(OperationKind::Transaction) {
+        true => history.transaction_keys(),
+        false => refuse_string_appends(name, history).map(|()| vec![true; history.keys()])?,
+    };
+    let wrapped = history.with_transactions(name, &is_selected)?;
+    let noted = linear::context::note(history)
+        .and_then(|note| Some((note.model.as_ref()?.parse::<Level>().ok()?, note)));
+    let (noted_level, note) = noted.unzip();
+    let level = level.or(noted_level).unwrap_or_default();
+    let txn::Checked { result, models, readers } =
+        txn::check_transactions(name, &wrapped, level, note.as_ref(), options)?;
+    let (mut checks, mut report) = (vec![result], HistoryReport::default());
+    if wrapped.has(OperationKind::SingleKey) {
+        let options =
+            Options { budget: options.budget.saturating_sub(begun.elapsed()), ..options.clone() };
+        let (check, own) = check_guarantee(Guarantees::default(), name, source, None, &options)?;
+        checks.push(check);
+        report = own;
+    } else {
+        report.notes.clone_from(&history.notes);
+    }
+    checks.push(acknowledged(history, readers + wrapped.census().observations));
+    let models = models.into_iter().chain((!report.model.is_empty()).then_some(&*report.model));
+    let report = HistoryReport {
+        operations: history.operations.len() as u64,
+        keys: history.keys() as u64,
+        format: source.format.word().to_owned(),
+        model: models.collect::<Vec<_>>().join(","),
+        bytes: source.bytes,
+        parse_ms: source.parse_ms,
+        check_ms: begun.elapsed().as_secs_f64() * 1e3,
+        ..report
+    };
+    Ok((checks, report))
+}
+
+/// The append model also accepts strings that grow, but the isolation check needs lists.
+fn refuse_string_appends(name: &str, history: &History) -> Result<(), CheckError> {
+    let has_append = |key: u32| {
+        let mut own = history.by_key().operations(key).iter();
+        own.any(|&index| history[index].function == Function::Append)
+    };
+    let is_string = |index: &&u32| {
+        history[**index].read_result().is_some_and(|it| history.values.json(it).is_string())
+    };
+    let lists = (0..history.keys() as u32).filter(|&key| has_append(key));
+    let Some(&read) = lists.flat_map(|key| history.by_key().operations(key)).find(is_string) else {
+        return Ok(());
+    };
+    let message = "this read returns a string, but an isolation level can only be checked on lists \
+                   and registers; remove --consistency to check linearizability";
+    let line = history.line(history[read].completed);
+    Err(CheckError::Model { file: name.to_owned(), line, message: message.to_owned() })
 }
 
 fn refuse_custom_operations(name: &str, history: &History) -> Result<(), CheckError> {
@@ -128,13 +212,12 @@ fn refuse_custom_operations(name: &str, history: &History) -> Result<(), CheckEr
 
 /// Requires at least one operation that observed the state. Without one, every order is valid and a
 /// pass would be meaningless.
-fn acknowledged(history: &History) -> CheckResult {
+fn acknowledged(history: &History, observations: u64) -> CheckResult {
     let operations = history.operations.len() as u64;
-    let telling = history.census().observations;
     const HEADING: Heading =
         Heading::new("acknowledged", "at least one operation observed a value");
-    let summary = format!("{} of {} operations", grouped(telling), grouped(operations));
-    if telling > 0 {
+    let summary = format!("{} of {} operations", grouped(observations), grouped(operations));
+    if observations > 0 {
         return HEADING.result(CheckState::Undecided, summary, Vec::new());
     }
     let explanation = match operations {

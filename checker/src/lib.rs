@@ -37,6 +37,7 @@
 //! - [`check_history`] and [`check_reader`] check a history in JSON, Jepsen's EDN or log format, or
 //!   Porcupine's record form. Show [`HistoryReport::notes`] to the user: they say if the verdict
 //!   depends on an ambiguity, which [`history::History::assume`] can resolve.
+//! - [`check_source_at`] checks transactions at an isolation level; see [`txn`].
 //! - [`check_run`] checks a run folder: linearizability, Raft's invariants in the nodes' traces,
 //!   process exits, recovery, final states, and whether the run did enough to count as a pass.
 //! - [`linear::check_calls`] checks operations in memory against your own [`model::Model`].
@@ -89,7 +90,9 @@ mod version_check;
 pub use analysis::KeyReport;
 pub use error::CheckError;
 pub use file::text_of;
-pub use history_check::{HistoryReport, check_history, check_reader, check_source};
+pub use history_check::{
+    HistoryReport, check_history, check_reader, check_source, check_source_at,
+};
 pub use numbers::{MILLISECOND, grouped};
 pub use observed::strength;
 pub use options::Options;

@@ -134,10 +134,11 @@ fn keys_in_values_are_detected_without_reads() {
 }
 
 #[test]
-fn operations_on_several_keys_are_refused_whatever_they_are_called() {
+fn steps_are_a_transaction_whatever_it_is_called_and_maps_of_keys_are_refused() {
     let write = r#"5 write [["w",70,1]]"#;
     let several = r#"6 read [["r",70,null],["r",71,null]] [["r",70,1],["r",71,null]]"#;
-    refused(&format!("{write}, {several}"), 3, "this read has 2 operations");
+    all(&format!("{write}, {several}"), Pass, &[]);
+    all(&format!("{write}, {}", several.replace("70,1", "70,null")), Violation, &[]);
     all(&format!(r#"{write}, 6 read [["r",70,null]] [["r",70,1]]"#), Pass, &[]);
     all(&format!(r#"{write}, 6 read [["read",70,null]] [["read",70,2]]"#), Violation, &[]);
     let accounts = r#"3 read null {"7":25,"8":40}"#;

@@ -5,7 +5,7 @@
 //!     {"name":"acquire","text":"acquire by 3 → token 7","read_only":false,"operation":…,"output":…}}
 //! ```
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 use super::History;
@@ -15,7 +15,7 @@ use super::operation::{Operation, OperationKind};
 pub(super) const NAME: &str = "custom";
 
 /// The recorded details of an operation of a user's own model.
-#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(expecting = "an object with name, text, read_only and operation")]
 #[non_exhaustive]
 pub struct CustomOperation {

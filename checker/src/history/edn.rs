@@ -16,6 +16,7 @@ use serde_json::{Value as Json, json};
 use super::detect::{Notation, utf8};
 use super::entry::{Entry, KeyLayout, word};
 use super::line::{Chunk, ParseError};
+use super::steps;
 
 /// The maximum nesting depth, so that a file full of brackets cannot overflow the stack.
 const DEPTH_MAX: usize = 64;
@@ -175,6 +176,9 @@ impl<'a> Reader<'a> {
         self.at += 1;
         while self.has_next(close, opened_at)? {
             members.push(self.value()?);
+            if members.len() > steps::STEPS_MAX && steps::parts(&members[0]).is_some() {
+                return Err((opened_at, steps::too_many_steps()));
+            }
         }
         Ok(members)
     }
@@ -349,7 +353,7 @@ mod tests {
     fn lines_and_whole_texts_hold_the_same_events() {
         let lines = "{:process 0, :type :invoke, :f :read, :value [7 nil], :time 5}\n\
                      {:process :nemesis, :type :info, :f :start}\n\
-                     #some.Record{:process 0, :type :ok, :f :read, :value [7 3], :time 9, :saw nil}\n";
+                     #some.Record{:process 0, :type :ok, :f :read, :value [7 3], :time 9, :term 4}\n";
         assert_eq!(read(lines).key_evidence.with_key, 1);
         let tagged = lines.replace("[7", "#jepsen.independent/tuple [7");
         for (text, keys) in [(lines, KeyLayout::InValues), (&tagged, KeyLayout::Apart)] {
@@ -364,10 +368,16 @@ mod tests {
                 assert_eq!((chunk.events.len(), chunk.nemesis.len()), (2, 1));
                 assert_eq!(chunk.keys.text(0), "7");
                 let last = chunk.events[1];
-                assert_eq!((last.value.number(), last.saw), (Some(3), Value::NIL));
+                assert_eq!((last.value.number(), last.term), (Some(3), 4));
                 assert_eq!((last.position, last.time_ns), (3, 9));
             }
         }
+    }
+
+    #[test]
+    fn a_cas_that_saw_nil_differs_from_one_that_saw_nothing() {
+        let saw = |more| read(&format!("{{:process 0 :type :fail :f :cas {more}}}")).events[0].saw;
+        assert_eq!((saw(":saw nil"), saw("")), (Value::NIL, Value::UNTOLD));
     }
 
     #[test]

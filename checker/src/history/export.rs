@@ -1,7 +1,7 @@
 //! Writes a history as Jepsen's `history.edn`, for use with Knossos or another checker.
 //!
 //! Keys become `[key value]` tuples as in `jepsen.independent`, unless there is only one unnamed
-//! object. A rejected cas keeps the value that it saw in `:saw`. The nemesis's events are omitted.
+//! object. Transactions are written as Elle expects them. A rejected cas keeps the value that it saw in `:saw`. The nemesis's events are omitted.
 //! If equal timestamps make operations concurrent, no `:index` is written, because it would order
 //! them.
 
@@ -9,7 +9,7 @@ use std::io::{self, Write};
 
 use serde_json::Value as Json;
 
-use super::{Function, History, NEVER, Operation, Outcome, Value};
+use super::{Function, History, NEVER, Operation, OperationKind, Outcome, Step, Value};
 
 /// Writes all client operations, one map per line, in real-time order.
 pub fn edn(history: &History, out: &mut dyn Write) -> io::Result<()> {
@@ -26,9 +26,12 @@ pub fn edn(history: &History, out: &mut dyn Write) -> io::Result<()> {
         events.push((operation.invoked, index as u32, true));
         if operation.completed != NEVER {
             events.push((operation.completed, index as u32, false));
+        } else if operation.kind() == OperationKind::Transaction {
+            // Its process may go on, so write the `info`. Its position does not matter.
+            events.push((operation.invoked, index as u32, false));
         }
     }
-    events.sort_unstable();
+    events.sort_unstable_by_key(|&(position, index, is_call)| (position, index, !is_call));
     let one_object = history.keys() == 1 && history.key(0).is_empty();
     let mut out = io::BufWriter::new(out);
     for key in 0..history.keys() as u32 {
@@ -44,20 +47,30 @@ pub fn edn(history: &History, out: &mut dyn Write) -> io::Result<()> {
     }
     for (number, (_, index, is_invocation)) in events.into_iter().enumerate() {
         let operation = &history[index];
-        let value = value(history, index, is_invocation);
-        let value = if one_object {
-            value
-        } else {
-            format!("[{} {value}]", text(&Json::from(history.key(operation.key))))
+        let key = text(&Json::from(history.key(operation.key)));
+        let value = || value(history, index, is_invocation);
+        let (f, value) = match operation.kind() {
+            OperationKind::Transaction => ("txn", steps(history, operation, is_invocation)),
+            OperationKind::Custom => {
+                ("custom", format!("{}, :key {key}", custom(history, operation)))
+            }
+            OperationKind::SingleKey => (
+                operation.new_sum().map_or(operation.function.word(), |_| "add-and-get"),
+                match history.is_single_key() {
+                    true if one_object => value(),
+                    true => format!("[{key} {}]", value()),
+                    false => format!("{}, :key {key}", value()),
+                },
+            ),
         };
         let (kind, time) = match (is_invocation, operation.outcome) {
             (true, _) => ("invoke", operation.invoked_at_ns),
+            (false, Outcome::Info) => ("info", operation.invoked_at_ns),
             (false, outcome) => (outcome.word(), operation.completed_at_ns),
         };
         let mut fields: Vec<String> = Vec::new();
         fields.extend((!history.has_ties).then(|| format!(":index {number}")));
         fields.extend(history.has_times.then(|| format!(":time {time}")));
-        let f = operation.new_sum().map_or(operation.function.word(), |_| "add-and-get");
         let process = operation.process;
         fields.push(format!(":type :{kind}, :process {process}, :f :{f}, :value {value}"));
         fields.extend(match (operation.outcome, operation.saw) {
@@ -66,12 +79,35 @@ pub fn edn(history: &History, out: &mut dyn Write) -> io::Result<()> {
             (Outcome::Fail, _) => Some(":error :no-effect".to_owned()),
             // Jepsen's `fail` says nothing about the value, so mark the mismatch explicitly.
             (Outcome::Rejected, Value::UNTOLD) => Some(":rejected true".to_owned()),
-            (_, Value::UNTOLD) => None,
-            (_, saw) => Some(format!(":saw {}", text(&history.values.json(saw)))),
+            (Outcome::Rejected, saw) => Some(format!(":saw {}", text(&history.values.json(saw)))),
+            _ => None,
         });
         writeln!(out, "{{{}}}", fields.join(", "))?;
     }
     out.flush()
+}
+
+fn steps(history: &History, operation: &Operation, is_invocation: bool) -> String {
+    let show = |value: Value| text(&history.values.json(value));
+    let has_results = !is_invocation && operation.outcome == Outcome::Ok;
+    let step = |step: &Step| {
+        let (f, value) = match (step.function, history.list(step)) {
+            (Function::Read, _) if !has_results => ("r", "nil".to_owned()),
+            (Function::Read, Some(list)) => {
+                let elements: Vec<String> = list.iter().map(|&element| show(element)).collect();
+                ("r", format!("[{}]", elements.join(" ")))
+            }
+            (Function::Read, None) => ("r", show(step.value)),
+            (Function::Append, _) => ("append", show(step.value)),
+            _ => ("w", show(step.value)),
+        };
+        format!("[:{f} {} {value}]", Json::from(history.key(step.key)))
+    };
+    format!("[{}]", history.steps(operation).iter().map(step).collect::<Vec<_>>().join(" "))
+}
+
+fn custom(history: &History, operation: &Operation) -> String {
+    text(&serde_json::to_value(history.custom(operation)).unwrap_or_default())
 }
 
 fn value(history: &History, index: u32, is_invocation: bool) -> String {

@@ -141,6 +141,9 @@ impl Chunk {
     }
 
     pub(crate) fn line(&mut self, line: &[u8]) -> Result<(), ParseError> {
+        if steps::has_too_many_steps(line) {
+            return Err((place_of(line, "value"), steps::too_many_steps()));
+        }
         let mut fields = Fields::default();
         if scan(line, &mut fields).and_then(|()| self.add_scanned(&fields)).is_some()
             || line.trim_ascii().is_empty()

@@ -65,11 +65,10 @@ fn event_in(line: &[u8]) -> Option<LogEvent<'_>> {
     let place = (0..words.len()).find(|&place| kind(place).is_some())?;
     let name = text(place.checked_sub(1)?)?;
     let function = text(place + 1)?.strip_prefix(':')?;
+    let is_known = function == "txn" || Function::from_name(function.as_bytes()).is_some();
     let process = match name.parse::<u64>() {
         Ok(number) => number.into(),
-        Err(_) if name == ":nemesis" || Function::from_name(function.as_bytes()).is_none() => {
-            return None;
-        }
+        Err(_) if name == ":nemesis" || !is_known => return None,
         Err(_) => name.into(),
     };
     let rest = words.get(place + 2).map_or(line.len(), |word| word.start);

@@ -2,12 +2,19 @@
 //!
 //! An [`Operation`] has a fixed size, so it only holds the number of its list in the [`StepTable`].
 
+use std::borrow::Cow;
+
 use serde_json::Value as Json;
 
 use super::History;
 use super::entry::word;
 use super::operation::{Function, Operation, OperationKind, Outcome};
 use super::value::{Interner, Value, Values, shortened};
+use crate::error::CheckError;
+use crate::numbers::grouped;
+
+/// The most steps in one transaction. Parsing takes about 200 bytes for each.
+pub(super) const STEPS_MAX: usize = 1_000_000;
 
 /// The forms of a step, for error messages.
 const FORMS: &str = r#"["r", key, result], ["append", key, element] or ["w", key, value]"#;
@@ -137,6 +144,19 @@ impl StepTable {
     }
 }
 
+pub(super) fn too_many_steps() -> String {
+    format!("this transaction has more than {} steps; split it", grouped(STEPS_MAX as u64))
+}
+
+/// Whether JSON text has more than [`STEPS_MAX`] steps. This needs no memory, unlike parsing it.
+pub(super) fn has_too_many_steps(text: &[u8]) -> bool {
+    let is_step = |at: &usize| {
+        let name = text[at + 1..].trim_ascii_start().strip_prefix(b"\"").unwrap_or_default();
+        name.split(|&byte| byte == b'"').next().and_then(function).is_some()
+    };
+    text.len() > STEPS_MAX && memchr::memchr_iter(b'[', text).filter(is_step).count() > STEPS_MAX
+}
+
 /// Splits a step into its function, key and value.
 pub(super) fn parts(step: &Json) -> Option<(Function, &Json, &Json)> {
     match step.as_array()?.as_slice() {
@@ -169,6 +189,82 @@ impl History {
     pub fn list(&self, step: &Step) -> Option<&[Value]> {
         let (start, end) = (step.list.0 as usize, step.list.1 as usize);
         (step.value == Value::UNTOLD).then(|| &self.steps.elements[start..end])
+    }
+
+    /// The value that a read of a register returned, even if it is a list. [`Value::UNTOLD`] if it
+    /// is a list that nobody wrote.
+    pub(crate) fn register_value(&self, step: &Step) -> Value {
+        let Some(list) = self.list(step) else { return step.value };
+        let json: Json = list.iter().map(|&element| self.values.json(element)).collect();
+        self.values.find_text(&json.to_string()).unwrap_or(Value::UNTOLD)
+    }
+
+    /// The start and the end of a transaction. One precedes another in real time if its end is less
+    /// than the other's start.
+    pub(crate) fn interval(&self, operation: &Operation) -> (u64, u64) {
+        // With equal timestamps, positions would invent an order.
+        match self.has_ties {
+            true => (operation.invoked_at_ns, operation.completed_at_ns),
+            false => (operation.invoked.into(), operation.completed.into()),
+        }
+    }
+
+    /// Turns the single-key operations on the selected keys into transactions with one step. Error
+    /// messages use `file` as the file name.
+    pub(crate) fn with_transactions(
+        &self,
+        file: &str,
+        is_selected: &[bool],
+    ) -> Result<Cow<'_, History>, CheckError> {
+        let mut history = Cow::Borrowed(self);
+        for key in (0..self.keys() as u32).filter(|&key| is_selected[key as usize]) {
+            if self.initial(key) != Value::NIL {
+                let message = "the keys of transactions must start absent. If this value stands \
+                               for an absent key, use --absent instead";
+                let (file, key) = (file.to_owned(), self.key(key).to_owned());
+                return Err(CheckError::Initial { file, key, message: message.to_owned() });
+            }
+            for &index in self.by_key().operations(key) {
+                history.to_mut().wrap_in_transaction(index).map_err(|message| {
+                    let line = self.line(self[index].invoked);
+                    CheckError::Model { file: file.to_owned(), line, message }
+                })?;
+            }
+        }
+        if let Cow::Owned(history) = &mut history {
+            history.reindex();
+        }
+        Ok(history)
+    }
+
+    fn wrap_in_transaction(&mut self, index: u32) -> Result<(), String> {
+        let Operation { function, key, mut value, outcome, .. } = self[index];
+        let name = function.word();
+        match function {
+            Function::Read if outcome != Outcome::Ok => value = Value::NIL,
+            Function::Read if self.values.is_list(value) => {
+                for element in self.values.list(value).unwrap_or_default() {
+                    self.steps.push_element(self.values.intern(&element));
+                }
+                value = Value::UNTOLD;
+            }
+            Function::Read => {}
+            Function::Append | Function::Write if value != Value::UNTOLD => {}
+            Function::Append | Function::Write => return Err(format!("this {name} needs a value")),
+            _ => {
+                return Err(format!(
+                    "key {:?} is checked for isolation, which supports read, write and append, but \
+                     not {name}",
+                    self.key(key)
+                ));
+            }
+        }
+        self.steps.push_step(function, key, value);
+        let operation = &mut self.operations[index as usize];
+        operation.function = if function == Function::Read { function } else { Function::Write };
+        (operation.value, operation.second) = (Value::UNTOLD, self.steps.close());
+        operation.saw = OperationKind::Transaction.marker();
+        Ok(())
     }
 
     /// Formats a step of `operation`: `read x → [1, 2]`, `append 5 to x` or `write 5 to x`.

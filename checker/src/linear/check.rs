@@ -37,13 +37,13 @@ const KINDS_TIME: Duration = Duration::from_secs(2);
 
 /// The time limit for all explanations together, once the verdict is known. A witness from a direct
 /// algorithm takes microseconds, but shrinking one from a search takes hundreds of checks.
-const EXPLAIN_TIME: Duration = Duration::from_secs(8);
+pub(crate) const EXPLAIN_TIME: Duration = Duration::from_secs(8);
 
 /// The time limit for the whole check, including explanations, as a multiple of the budget.
-const BEYOND_BUDGET: f64 = 1.06;
+pub(crate) const BEYOND_BUDGET: f64 = 1.06;
 
 /// The minimum time for each explanation.
-const EXPLAIN_TIME_MIN: Duration = Duration::from_secs(1);
+pub(crate) const EXPLAIN_TIME_MIN: Duration = Duration::from_secs(1);
 
 /// The part of the memory limit that is set aside for the program's code, threads and allocator.
 const PROGRAM_BYTES: u64 = 16 << 20;
@@ -52,7 +52,7 @@ const PROGRAM_BYTES: u64 = 16 << 20;
 ///
 /// The program takes at most a quarter. A quarter of the rest is left for the allocator, which
 /// keeps freed tables for a few tenths of a second.
-fn search_memory(memory_bytes: u64) -> u64 {
+pub(crate) fn search_memory(memory_bytes: u64) -> u64 {
     (memory_bytes - PROGRAM_BYTES.min(memory_bytes / 4)) / 4 * 3
 }
 

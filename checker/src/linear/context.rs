@@ -99,7 +99,7 @@ pub(crate) type Effect = Option<(String, u64)>;
 /// about it.
 pub(crate) type Traces<'a> = dyn Fn(u32) -> Option<Effect> + Sync + 'a;
 
-fn note(history: &History) -> Option<WitnessNote> {
+pub(crate) fn note(history: &History) -> Option<WitnessNote> {
     let note = history.nemesis.iter().find(|(_, event)| event.f == NOTE);
     note.and_then(|(_, event)| serde_json::from_value(event.value.clone()).ok())
 }

@@ -24,6 +24,7 @@ use crate::history::NEVER;
 use crate::model::Model;
 use crate::options::Options;
 use crate::verdict::Verdict;
+pub(crate) use check::{BEYOND_BUDGET, EXPLAIN_TIME, EXPLAIN_TIME_MIN, search_memory};
 pub(crate) use check::{Linearizability, UNEXPLAINED, check};
 pub(crate) use context::{Effect, Traces};
 use machine::{Interned, Problem};

@@ -1,9 +1,18 @@
-//! Runs the isolation check and builds its result.
+//! Runs the isolation check at every level, within the budget, and builds its result.
 
+use std::time::{Duration, Instant};
+
+use super::decide::{Decider, Decision, Violation};
+use super::input::{Refusal, Transactions};
 use super::level::{Level, Levels};
-use crate::analysis::{CheckResult, CheckState, Finding, Heading};
+use super::replay::{Rejection, replay};
+use super::{explain, witness};
+use crate::analysis::{CheckResult, CheckState, Finding, Heading, WitnessNote};
 use crate::error::CheckError;
-use crate::history::{History, OperationKind};
+use crate::history::{Function, History, OperationKind, Outcome};
+use crate::linear::search::{Budget, Halt, Meter};
+use crate::linear::{BEYOND_BUDGET, EXPLAIN_TIME, EXPLAIN_TIME_MIN, search_memory};
+use crate::numbers::grouped;
 use crate::options::Options;
 
 /// The name of the isolation check in an [`Analysis`](crate::analysis::Analysis).
@@ -11,19 +20,309 @@ pub const CHECK_NAME: &str = "isolation";
 
 const HEADING: Heading = Heading::new(CHECK_NAME, "transactions keep the required isolation level");
 
-/// Checks the transactions of a history at every level. The result's state is about `required`.
-/// Returns `None` if the history has no transactions. Error messages use `name` as the file name.
+/// The memory that the indices, the graph and the replay need together, rounded up.
+const BYTES_PER_TRANSACTION: usize = 128;
+const BYTES_PER_STEP: usize = 96;
+const BYTES_PER_KEY: usize = 192;
+
+/// The time for the first search at each level, in addition to a share for each transaction. Only
+/// the required level gets a second search, with the rest of the budget.
+const FIRST_SEARCH_TIME: Duration = Duration::from_millis(500);
+const FIRST_SEARCH_TIME_PER_TRANSACTION: Duration = Duration::from_micros(5);
+
+/// Checks the transactions of a history at every level. The result's state is about `required`, and
+/// [`CheckResult::levels`] has the others. Returns `None` if the history has no transactions. Error
+/// messages use `name` as the file name.
+///
+/// A single-key read, write or append counts as a transaction if a transaction uses its key.
 ///
 /// # Errors
 /// Fails if the transactions cannot be checked, for example if an element is appended twice.
 pub fn check(
-    _name: &str,
+    name: &str,
     history: &History,
     required: Level,
-    _options: &Options,
+    options: &Options,
 ) -> Result<Option<CheckResult>, CheckError> {
-    let finding = Finding::new("undecided", "No order was searched for.", String::new());
-    let summary = Levels::new(required, &[], &[]).summary();
-    let result = HEADING.result(CheckState::Undecided, summary, vec![finding]);
-    Ok(history.has(OperationKind::Transaction).then_some(result))
+    if !history.has(OperationKind::Transaction) {
+        return Ok(None);
+    }
+    let history = history.with_transactions(name, &history.transaction_keys())?;
+    check_transactions(name, &history, required, None, options).map(|checked| Some(checked.result))
+}
+
+/// The result of the isolation check, with figures for the history's report.
+pub(crate) struct Checked {
+    pub(crate) result: CheckResult,
+    /// `list-append`, `rw-register`, or both.
+    pub(crate) models: Vec<&'static str>,
+    /// The number of `ok` transactions that read something.
+    pub(crate) readers: u64,
+}
+
+/// Checks the operations that are transactions. `note` is the note of a witness file.
+pub(crate) fn check_transactions(
+    name: &str,
+    history: &History,
+    required: Level,
+    note: Option<&WitnessNote>,
+    options: &Options,
+) -> Result<Checked, CheckError> {
+    let begun = Instant::now();
+    let budget = Budget::new(begun + options.budget, search_memory(options.memory_bytes));
+    let counts = Counts::new(history);
+    let is_partial = note.is_some();
+    let complete = note.filter(|note| !note.is_start_open).map_or(&[][..], |note| &note.proof);
+    let mut meter = Meter::new(&budget);
+    let decider = meter.hold(counts.bytes(history)).map_err(Refusal::from).and_then(|()| {
+        let all = Transactions::new(history, counts.operations.clone(), is_partial, &mut meter)?;
+        Ok(Decider::new(all.with_sources_of(complete), &mut meter)?)
+    });
+    let mut results = Results { required, is_partial, ..Results::default() };
+    let (findings, unlisted) = match decider {
+        Ok(decider) => {
+            results.decide_all(&decider, &budget);
+            results.findings(&decider, begun + options.budget.mul_f64(BEYOND_BUDGET), options)
+        }
+        Err(Refusal::Halted(halt)) => (vec![out_of_budget(halt, required, false)], 0),
+        Err(Refusal::Invalid(index, message)) => {
+            let line = history.line(history[index].invoked);
+            return Err(CheckError::Model { file: name.to_owned(), line, message });
+        }
+    };
+    let levels = results.levels();
+    let summary = format!(
+        "{} of {} transactions committed, {:.0} ms; {}",
+        grouped(counts.committed),
+        grouped(counts.operations.len() as u64),
+        begun.elapsed().as_secs_f64() * 1e3,
+        levels.summary(),
+    );
+    let state = match results.rejection {
+        _ if levels.violated.contains(&required) => CheckState::Broken,
+        Some(_) => CheckState::Error,
+        None => CheckState::Undecided,
+    };
+    let result = match findings.is_empty() && counts.readers == 0 {
+        true => HEADING.not_exercised(
+            "no committed transaction read a key",
+            "a history with a committed transaction that reads",
+        ),
+        false => CheckResult { unlisted, ..HEADING.result(state, summary, findings) },
+    };
+    Ok(Checked { result, models: counts.models, readers: counts.readers })
+}
+
+#[derive(Default)]
+struct Counts {
+    /// The indices of the transactions.
+    operations: Vec<u32>,
+    steps: usize,
+    committed: u64,
+    readers: u64,
+    models: Vec<&'static str>,
+}
+
+impl Counts {
+    fn new(history: &History) -> Counts {
+        let mut counts = Counts::default();
+        let mut models = [None; 2];
+        for (operation, index) in history.operations.iter().zip(0..) {
+            if operation.kind() != OperationKind::Transaction {
+                continue;
+            }
+            let (steps, is_ok) = (history.steps(operation), operation.outcome == Outcome::Ok);
+            let has = |function: Function| steps.iter().any(|step| step.function == function);
+            counts.operations.push(index);
+            counts.steps += steps.len();
+            counts.committed += u64::from(is_ok);
+            counts.readers += u64::from(is_ok && has(Function::Read));
+            models[0] = models[0].or_else(|| has(Function::Append).then_some("list-append"));
+            models[1] = models[1].or_else(|| has(Function::Write).then_some("rw-register"));
+        }
+        Counts { models: models.into_iter().flatten().collect(), ..counts }
+    }
+
+    fn bytes(&self, history: &History) -> usize {
+        self.operations.len() * BYTES_PER_TRANSACTION
+            + self.steps * BYTES_PER_STEP
+            + history.keys() * BYTES_PER_KEY
+    }
+}
+
+/// What is known about the levels so far.
+#[derive(Default)]
+struct Results {
+    required: Level,
+    is_partial: bool,
+    holds: Vec<Level>,
+    violated: Vec<(Level, Violation)>,
+    /// The limit that last stopped the required level.
+    halt: Option<Halt>,
+    /// The replay rejected an order. This is a bug in the checker.
+    rejection: Option<Rejection>,
+}
+
+impl Results {
+    fn is_violated(&self, level: Level) -> bool {
+        self.violated.iter().any(|(weaker, _)| level.covers(*weaker))
+    }
+
+    fn is_holding(&self, level: Level) -> bool {
+        self.holds.iter().any(|stronger| stronger.covers(level))
+    }
+
+    fn levels(&self) -> Levels {
+        let all = || Level::ALL.iter().copied();
+        // Part of a history cannot prove that a level holds.
+        let holds: Vec<Level> =
+            all().filter(|&it| self.is_holding(it) && !self.is_partial).collect();
+        let violated: Vec<Level> = all().filter(|&it| self.is_violated(it)).collect();
+        Levels::new(self.required, &holds, &violated)
+    }
+
+    fn decide_all(&mut self, decider: &Decider<'_>, budget: &Budget) {
+        let direct = decider.anomalies().into_iter();
+        self.violated.extend(direct.map(|found| (found.level, Violation::Direct(found))));
+        let time = FIRST_SEARCH_TIME + FIRST_SEARCH_TIME_PER_TRANSACTION * decider.all.len();
+        self.decide(decider, self.required, budget, Some(time));
+        let mut tried = vec![self.required];
+        for &level in &SEARCH_ORDER {
+            if !tried.iter().any(|other| other.covers(level) && level.covers(*other)) {
+                self.decide(decider, level, budget, Some(time));
+                tried.push(level);
+            }
+        }
+        self.decide(decider, self.required, budget, None);
+    }
+
+    /// Decides a level, unless its result already follows from others.
+    fn decide(
+        &mut self,
+        decider: &Decider<'_>,
+        level: Level,
+        budget: &Budget,
+        time: Option<Duration>,
+    ) {
+        if self.is_holding(level) || self.is_violated(level) {
+            return;
+        }
+        let search_budget = || budget.until(time.map_or(budget.deadline, |it| Instant::now() + it));
+        match decider.decide(level, &mut Meter::new(budget), search_budget) {
+            Ok(Decision::Violated(violation)) => self.violated.push((level, violation)),
+            Ok(Decision::Order(_)) if self.is_partial => self.holds.push(level),
+            Ok(Decision::Order(order)) => match replay(decider.all.history, &order, level) {
+                Ok(()) => self.holds.push(level),
+                Err(rejection) => self.rejection = Some(rejection),
+            },
+            Err(halt) if level == self.required => self.halt = Some(halt),
+            Err(_) => {}
+        }
+    }
+
+    /// The findings for the required level, and the number of further occurrences. Explanations
+    /// should be finished by `end`.
+    fn findings(
+        &self,
+        decider: &Decider<'_>,
+        end: Instant,
+        options: &Options,
+    ) -> (Vec<Finding>, u64) {
+        let required = self.required;
+        if !self.is_violated(required) {
+            let finding = match (self.rejection, self.halt) {
+                (Some(rejection), _) => Some(rejected(decider.all.history, rejection)),
+                _ if self.is_holding(required) => self.is_partial.then(partial),
+                (_, halt) => Some(out_of_budget(halt.unwrap_or(Halt::Time), required, true)),
+            };
+            return (finding.into_iter().collect(), 0);
+        }
+        let (mut findings, mut unlisted) = (Vec::new(), 0);
+        for found in decider.anomalies().into_iter().filter(|it| required.covers(it.level)) {
+            findings.push((found.level, explain::direct(&decider.all, found.example, found.level)));
+            unlisted += found.count - 1;
+        }
+        let end = end.min(Instant::now() + EXPLAIN_TIME);
+        for (level, violation) in &self.violated {
+            let is_implied = |(weaker, _): &(Level, _)| weaker != level && level.covers(*weaker);
+            if matches!(violation, Violation::Direct(_))
+                || !required.covers(*level)
+                || self.violated.iter().any(is_implied)
+            {
+                continue;
+            }
+            let now = Instant::now();
+            let end = end.max(now + EXPLAIN_TIME_MIN);
+            let budget = Budget::new(end, search_memory(options.memory_bytes));
+            let shrinking = budget.until(now + (end - now) / 2);
+            let finding = witness::finding(decider, *level, violation, [&shrinking, &budget]);
+            findings.push((*level, finding.unwrap_or_else(|_| unexplained(*level))));
+        }
+        // Anomalies that need no clock come first, because they hold whatever the target promises
+        // about time.
+        findings.sort_by_key(|(level, _)| (level.timing(), level.isolation()));
+        (findings.into_iter().map(|(_, finding)| finding).collect(), unlisted)
+    }
+}
+
+/// The order in which the levels are tried. Most results settle several other levels, and this
+/// order needs few passes for the common ones.
+const SEARCH_ORDER: [Level; 12] = [
+    Level::StrictSerializable,
+    Level::Serializable,
+    Level::StrongSessionSerializable,
+    Level::StrongSnapshotIsolation,
+    Level::SnapshotIsolation,
+    Level::StrongSessionSnapshotIsolation,
+    Level::StrongReadCommitted,
+    Level::ReadCommitted,
+    Level::StrongSessionReadCommitted,
+    Level::StrongReadUncommitted,
+    Level::ReadUncommitted,
+    Level::StrongSessionReadUncommitted,
+];
+
+fn out_of_budget(halt: Halt, level: Level, has_started: bool) -> Finding {
+    let (headline, advice) = match halt {
+        Halt::Round | Halt::Time => {
+            ("The check ran out of time before it found an answer.", "A larger --budget")
+        }
+        Halt::Memory => {
+            ("The check reached its memory limit before it found an answer.", "A larger --memory")
+        }
+        Halt::SystemMemory => (
+            "The check needs more memory than is available to this process.",
+            "A higher memory limit (ulimit or cgroup), or a machine with more free memory,",
+        ),
+    };
+    let mut explanation =
+        format!("Neither an order nor an anomaly was found for {level}. {advice} may decide it.");
+    if has_started {
+        explanation += " Append lists that are read at the end of the test need no search.";
+    }
+    Finding::new("budget", headline, explanation)
+}
+
+fn partial() -> Finding {
+    let explanation = "Its note says that transactions were left out, so it can show a violation \
+                       but cannot pass. Check the whole history instead.";
+    let headline = "This witness file does not violate the required level.";
+    Finding::new("partial-history", headline, explanation.to_owned())
+}
+
+fn rejected(history: &History, (index, reason): Rejection) -> Finding {
+    let line = history.line(history[index].invoked);
+    let explanation = format!(
+        "The order fails at the transaction from line {line}: {reason}. Please report this history \
+         as a bug in Whitewater."
+    );
+    Finding::new("checker-bug", "The checker found an order that its replay rejects.", explanation)
+}
+
+fn unexplained(level: Level) -> Finding {
+    let explanation = format!(
+        "The dependencies between the transactions have a cycle that {level} forbids, but the time \
+         ran out before it was reduced to a witness. A larger --budget may show it."
+    );
+    Finding::new("cycle", "No order of the transactions is valid.", explanation)
 }

@@ -20,8 +20,8 @@ use super::machine::{Machine, Problem};
 use crate::history::NEVER;
 #[cfg(test)]
 pub(crate) use budget::CountingClock;
-pub(crate) use budget::{Budget, Halt};
-use budget::{Meter, Search};
+use budget::Search;
+pub(crate) use budget::{Budget, Halt, Meter, vector_bytes};
 use just_in_time::JustInTime;
 use wgl::Wgl;
 

@@ -226,7 +226,7 @@ impl<O: Object> Confirmer<'_, O> {
 
 /// Delta debugging: tries to remove smaller and smaller chunks. `reduced` receives the remainder
 /// and the chunk size, and returns the new set if the removal is acceptable.
-fn delta_debug<T: Clone>(
+pub(crate) fn delta_debug<T: Clone>(
     mut kept: Vec<T>,
     budget: &Budget,
     mut reduced: impl FnMut(Vec<T>, usize) -> Option<Vec<T>>,
