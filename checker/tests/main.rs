@@ -18,6 +18,7 @@ mod public_histories;
 mod raft;
 mod records;
 mod sense;
+mod transactions;
 mod values;
 mod written;
 

@@ -22,11 +22,11 @@ use crate::verdict::Verdict;
 
 /// The step limit of each search in the quick pass. Almost all keys need fewer steps, and hard keys
 /// must not delay the others.
-const QUICK_PASS_STEPS: u64 = 100_000;
+pub(crate) const QUICK_PASS_STEPS: u64 = 100_000;
 
 /// How many violations are shrunk and explained. One is enough to act on, and a few show whether
 /// they are all of the same kind.
-const EXPLAINED_MAX: usize = 5;
+pub(crate) const EXPLAINED_MAX: usize = 5;
 
 /// The anomaly name for violations that there was no time to explain.
 pub(crate) const UNEXPLAINED: &str = "unexplained";
