@@ -65,7 +65,9 @@ def single_key(cursor: Any, request: Message) -> Message:
     if request["op"] == "read":
         return {"value": read(cursor, request["key"])}
     matched = cursor.execute(SQL[request["op"]], request)
-    return {"error": MISMATCH} if request["op"] == "cas" and not matched else {"ok": True}
+    if request["op"] == "cas" and not matched:
+        return {"error": MISMATCH, "text": "no row has the old value"}
+    return {"ok": True}
 
 
 def run_steps(cursor: Any, request: Message) -> Message:
