@@ -230,6 +230,15 @@ pub(crate) mod tests {
         assert_eq!(machine.state_hash(), hash);
     }
 
+    /// Both are stored in data folders.
+    #[test]
+    fn the_encodings_are_pinned() {
+        let entry = transaction((3, 4), "a b+x").encode();
+        assert_eq!(*entry, *b"\x02\x00\x03\x04\x02\x01a\x00\x01b\x01\x01x\x00");
+        let result = Verdict::Committed(vec![None, Some("x".into())]).to_effect();
+        assert_eq!(result, Effect::Written { previous: Some("\x02\x00\x01\x01x".into()) });
+    }
+
     #[test]
     fn the_decoder_of_earlier_builds_rejects_a_transaction() {
         let error = Command::decode(&transaction((0, 0), "a+1").encode()).unwrap_err();
