@@ -145,7 +145,8 @@ fn levels() -> impl TypedValueParser<Value = Level> {
         Level::StrictSerializable => PossibleValue::new(level.name()).alias("strong-serializable"),
         _ => PossibleValue::new(level.name()),
     };
-    PossibleValuesParser::new(Level::ALL.iter().rev().map(value)).try_map(|name| name.parse::<Level>())
+    PossibleValuesParser::new(Level::ALL.iter().rev().map(value))
+        .try_map(|name| name.parse::<Level>())
 }
 
 /// Reads an amount of memory: `512MiB`, `4GiB`, or plain bytes.

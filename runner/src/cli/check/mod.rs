@@ -18,8 +18,8 @@ use whitewater_checker::history::History;
 use whitewater_checker::options::{Progress, ProgressSink};
 use whitewater_checker::run_folder::{HISTORY, RUN};
 use whitewater_checker::{
-    CheckError, Options, Verdict, check_run_reduced, check_run_with_report, check_source, check_source_at, history,
-    objectives_of_run,
+    CheckError, Options, Verdict, check_run_reduced, check_run_with_report, check_source,
+    check_source_at, history, objectives_of_run,
 };
 use whitewater_processes::OWN_PROGRAM;
 use whitewater_reports::{write_checked, write_history};
