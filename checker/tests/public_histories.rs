@@ -1,6 +1,6 @@
 //! Every public history with a known verdict gets that verdict.
 //!
-//! The histories belong to Porcupine and Knossos and are not in this repository. The tests look for
+//! The histories belong to Porcupine, Knossos and Elle and are not in this repository. The tests look for
 //! them in `../shared/histories` next to the workspace, and are skipped with a message if they are
 //! missing.
 
@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use whitewater_checker::history::{self, export};
 use whitewater_checker::options::FailedCas;
-use whitewater_checker::{Options, Verdict, check_history, check_reader};
+use whitewater_checker::txn::Level;
+use whitewater_checker::{Options, Verdict, check_history, check_reader, check_source_at};
 
 /// Far more than any of them needs.
 const BUDGET: Duration = Duration::from_secs(10);
@@ -103,4 +104,32 @@ fn good_histories_of_knossos_stay_good_without_errors() {
     say(&format!(
         "{good} good histories stay good, {differing} of them only as Jepsen means `fail`"
     ));
+}
+
+/// The histories of Elle and elle-cli. `true_answer` corrects a published verdict.
+#[test]
+fn every_public_history_of_transactions_is_decided_as_known() {
+    let Some(folder) = folder().map(|folder| folder.join("transactions")) else { return };
+    let Ok(expected) = std::fs::read_to_string(folder.join("expected.jsonl")) else {
+        return say(&format!("skipped: no public histories in {}", folder.display()));
+    };
+    let options = Options::default();
+    for line in expected.lines() {
+        let line: serde_json::Value = serde_json::from_str(line).unwrap();
+        let file = line["file"].as_str().unwrap();
+        let is_valid = line["true_answer"].as_bool().or(line["valid"].as_bool()).unwrap();
+        let level = line["consistency"].as_str().unwrap().parse().unwrap();
+        let source = history::read(&folder.join(file), &options).unwrap();
+        let (analysis, _) = check_source_at(file, &source, level, &options).unwrap();
+        let known = if is_valid { Verdict::Pass } else { Verdict::Violation };
+        assert_eq!(analysis.verdict, known, "{file} at {level}: {analysis:#?}");
+        let findings = &analysis.checks[0].findings;
+        assert!(findings.iter().all(|finding| finding.cycle().is_some()), "{file}");
+        let names: Vec<&str> = findings.iter().map(|finding| &*finding.anomaly).collect();
+        say(&format!("{file} at {level}: {names:?}, published {}", line["anomalies"]));
+        if level == Level::default() {
+            let (by_default, _) = check_history(&folder.join(file), &options).unwrap();
+            assert_eq!(by_default.verdict, known, "{file} without a level");
+        }
+    }
 }

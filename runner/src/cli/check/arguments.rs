@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::builder::{PossibleValue, PossibleValuesParser};
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
 use serde_json::Value;
 use whitewater_checker::Options;
@@ -12,6 +12,7 @@ use whitewater_checker::history::Assumption;
 use whitewater_checker::object::ModelKind;
 use whitewater_checker::options::{FailedCas, Format, Initial, MEMORY_BYTES_DEFAULT};
 use whitewater_checker::raft_event::Reduction;
+use whitewater_checker::txn::Level;
 use whitewater_reports::Outputs;
 
 use crate::console::exit::Expectation;
@@ -43,6 +44,10 @@ pub(crate) struct CheckArguments {
     format: Option<String>,
     #[arg(long, help_heading = HISTORY, value_name = "MODEL", help = model_help())]
     model: Option<ModelKind>,
+    /// The isolation level that transactions must keep. In a history without transactions, each
+    /// operation counts as one [default: strict-serializable]
+    #[arg(long, help_heading = HISTORY, value_name = "LEVEL", value_parser = levels(), conflicts_with = "model")]
+    pub(super) consistency: Option<Level>,
     /// The value of every key, or of one key, before the history begins. VALUE is JSON or a plain
     /// string. Can be repeated [default: null]
     #[arg(long, help_heading = HISTORY, value_name = "VALUE|KEY=VALUE", allow_negative_numbers = true)]
@@ -64,7 +69,7 @@ pub(crate) struct CheckArguments {
     #[arg(long, help_heading = HISTORY, value_name = "EVENTS", conflicts_with = "write")]
     pub(super) events: Option<EventSubset>,
 
-    /// The time limit for the linearizability search
+    /// The time limit for checking linearizability or isolation
     #[arg(long, help_heading = LIMITS, env = "WHITEWATER_CHECK_BUDGET", default_value = "60s", value_parser = duration, value_name = "DURATION")]
     budget: Duration,
     /// The memory limit for the search, for example 4GiB. It is lowered if the process has less
@@ -121,6 +126,7 @@ Examples:
   whitewater check last-failed -v                  show every check and finding
   whitewater check history.edn                     check a history from Jepsen or your own test
   whitewater check history.edn --report page.html  also write an HTML report
+  whitewater check txn.edn --consistency LEVEL     check transactions at this level
   whitewater check register.jsonl --absent '\"\"'    treat an empty string as a missing key
 
 Exit codes: 0 pass, 1 violation, 2 invalid input, 3 undecided.";
@@ -132,6 +138,15 @@ fn model_help() -> String {
 fn assumption_names() -> PossibleValuesParser {
     let value = |it: &Assumption| PossibleValue::new(it.name()).help(it.description());
     PossibleValuesParser::new(Assumption::NAMED.iter().map(value))
+}
+
+fn levels() -> impl TypedValueParser<Value = Level> {
+    let value = |level: &Level| match level {
+        Level::StrictSerializable => PossibleValue::new(level.name()).alias("strong-serializable"),
+        _ => PossibleValue::new(level.name()),
+    };
+    PossibleValuesParser::new(Level::ALL.iter().rev().map(value))
+        .try_map(|name| name.parse::<Level>())
 }
 
 /// Reads an amount of memory: `512MiB`, `4GiB`, or plain bytes.
