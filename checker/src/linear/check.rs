@@ -40,10 +40,10 @@ const KINDS_TIME: Duration = Duration::from_secs(2);
 pub(crate) const EXPLAIN_TIME: Duration = Duration::from_secs(8);
 
 /// The time limit for the whole check, including explanations, as a multiple of the budget.
-const BEYOND_BUDGET: f64 = 1.06;
+pub(crate) const BEYOND_BUDGET: f64 = 1.06;
 
 /// The minimum time for each explanation.
-const EXPLAIN_TIME_MIN: Duration = Duration::from_secs(1);
+pub(crate) const EXPLAIN_TIME_MIN: Duration = Duration::from_secs(1);
 
 /// The part of the memory limit that is set aside for the program's code, threads and allocator.
 const PROGRAM_BYTES: u64 = 16 << 20;
