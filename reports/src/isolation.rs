@@ -36,6 +36,24 @@ pub(crate) fn recorded_lines(finding: &Finding) -> &[String] {
     if finding.cycle().is_some() { &[] } else { &finding.evidence }
 }
 
+/// The indices of a transaction's steps at which an edge starts or ends.
+pub(crate) fn steps_with_edges(cycle: &Cycle, label: &str) -> Vec<usize> {
+    let ends = cycle.edges.iter().flat_map(|it| [(&it.from, it.from_step), (&it.to, it.to_step)]);
+    ends.filter_map(|(own, step)| step.filter(|_| own == label)).collect()
+}
+
+/// The text for a transaction's bar in the picture of a cycle: only the steps that have an edge.
+pub(crate) fn caption(cycle: &Cycle, label: &str) -> Option<String> {
+    let transaction = cycle.transactions.iter().find(|it| it.label == label)?;
+    let used = steps_with_edges(cycle, label);
+    let steps = transaction.steps.iter().enumerate();
+    let mut texts: Vec<&str> =
+        steps.map(|(at, step)| if used.contains(&at) { &*step.text } else { "…" }).collect();
+    texts.dedup_by(|one, other| [*one, *other] == ["…"; 2]);
+    let is_plain = cycle.is_closed() && transaction.outcome == "ok" && !used.is_empty();
+    is_plain.then(|| texts.join("; "))
+}
+
 /// Who ran a transaction and how it ended, as in `client 3 on n1, committed`.
 pub(crate) fn origin(transaction: &CycleTransaction) -> String {
     let node = transaction.node.as_ref().map(|node| format!(" on {node}")).unwrap_or_default();
@@ -61,8 +79,8 @@ pub(crate) fn levels(analysis: &Analysis) -> Option<Levels> {
 }
 
 /// The sentence on the strongest levels that the whole history satisfies.
-pub(crate) fn satisfied(levels: &Levels) -> Option<String> {
-    let strongest = levels.strongest_holding();
+pub(crate) fn satisfied(analysis: &Analysis) -> Option<String> {
+    let strongest = levels(analysis)?.strongest_holding();
     (!strongest.is_empty()).then(|| format!("The history satisfies {}.", names(&strongest)))
 }
 

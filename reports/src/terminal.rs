@@ -35,9 +35,9 @@ pub fn terminal(record: &RunRecord, statistics: &Statistics, style: TerminalStyl
     let mut notes = record.objectives.lines();
     if record.verdict == Verdict::Pass && !record.analysis.checks.is_empty() {
         notes.push(checks_in_words(&record.analysis));
+        notes.extend(isolation::satisfied(&record.analysis));
         notes.extend(families_untested_briefly(record, statistics));
     }
-    notes.extend(isolation::levels(&record.analysis).as_ref().and_then(isolation::satisfied));
     notes.extend(record.analysis.busy_machine().map(|note| format!("warning: {note}")));
     notes.extend(story.causes.absent.iter().map(|note| format!("note: {note}")));
     let notes = notes.iter().flat_map(|text| wrapped(&plain(text, style.unicode), style.width - 2));
@@ -117,6 +117,7 @@ fn details(
         characters::draw(finding, statistics, Clock(record.origin_ns), width, style.unicode)
     });
     let edges = story.witnessed().into_iter().flat_map(isolation_lines);
+    let edges = edges.chain(isolation::satisfied(&record.analysis));
     let edges = edges.flat_map(|line| paragraph(&line)).collect();
     // Show server log lines, but leave raw JSON records to the report.
     let log_lines = story.finding.iter().flat_map(|finding| recorded_lines(finding));

@@ -223,10 +223,10 @@ impl<M: Model> Picture<'_, M> {
         text += &match window.earlier {
             _ if order.is_some_and(<[u32]>::is_empty) && window.earlier == 0 => String::new(),
             0 => format!(" The key starts in state {}.", witness.initial),
-            1 => format!(" One earlier operation leads to state {}.", witness.initial),
+            1 => format!(" The operation before these leads to state {}.", witness.initial),
             count => {
                 let count = grouped(count as u64);
-                format!(" The {count} earlier operations lead to state {}.", witness.initial)
+                format!(" The {count} operations before these lead to state {}.", witness.initial)
             }
         };
         match window.calls.len() - self.shown.len() {

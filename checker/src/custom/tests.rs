@@ -188,7 +188,7 @@ fn a_long_history_is_reduced_to_the_last_update_and_the_illegal_call() {
         finding.explanation,
         "Client 1050 completed B (Read → 3), but after A (Next → 3) the model was in state 0, \
          which does not allow that. B would fit before A, but began 2003 ms after it ended. The \
-         999 earlier operations lead to state 3."
+         999 operations before these lead to state 3."
     );
     assert_eq!(finding.witness.as_ref().unwrap().operations.len(), 2);
 }

@@ -55,9 +55,7 @@ pub(super) fn why(finding: &Finding) -> Option<Html> {
 
 /// A transaction with its steps. Those at which an edge starts or ends are highlighted.
 fn transaction(cycle: &Cycle, transaction: &CycleTransaction) -> Html {
-    let ends = cycle.edges.iter().flat_map(|it| [(&it.from, it.from_step), (&it.to, it.to_step)]);
-    let used: Vec<usize> =
-        ends.filter_map(|(label, step)| step.filter(|_| *label == transaction.label)).collect();
+    let used = isolation::steps_with_edges(cycle, &transaction.label);
     let steps = transaction.steps.iter().enumerate().map(|(index, step)| {
         let step = if used.contains(&index) { tag("mark", &step.text) } else { text(&step.text) };
         Html::from([tag("code", step), text(" ")])

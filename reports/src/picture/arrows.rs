@@ -21,48 +21,64 @@ const BEND: f64 = 34.0;
 
 type Point = (f64, f64);
 
-/// Draws the edge with this number.
-pub(super) fn draw(svg: &mut Svg, number: usize, edge: &Edge, (from, to): (Outline, Outline)) {
-    let [start, first, second, end] = curve(edge.kind, from, to);
-    let middle =
-        |of: fn(Point) -> f64| (of(start) + 3.0 * (of(first) + of(second)) + of(end)) / 8.0;
-    let (x, y) = (middle(|point| point.0), middle(|point| point.1));
-    let [start, first, second, end] =
-        [start, first, second, end].map(|(x, y)| format!("{x:.1} {y:.1}"));
-    let name = format!("{number} · {}", edge.kind.word());
-    let width = 7.0 * name.chars().count() as f64 + 6.0;
-    let class = if is_order(edge.kind) { "dependency timed" } else { "dependency" };
-    svg.group(class, &edge.reason, true, |svg| {
-        svg.path("arrow", &format!("M{start}C{first} {second} {end}"));
-        svg.rect("plate", x - width / 2.0, y - 8.0, width, 16.0);
-        svg.text("kind", x, y + 4.0, "middle", &name);
-    });
+/// The positions along an arrow at which its label is tried.
+const LABEL_SHARES: [f64; 5] = [0.5, 0.35, 0.65, 0.2, 0.8];
+const LABEL_HEIGHT: f64 = 16.0;
+
+/// Draws the edges whose transactions have an outline.
+pub(super) fn draw(svg: &mut Svg, edges: &[Edge], outline: impl Fn(&str) -> Option<Outline>) {
+    let mut labels: Vec<(Point, f64)> = Vec::new();
+    for (number, edge) in (1..).zip(edges) {
+        let Some((from, to)) = outline(&edge.from).zip(outline(&edge.to)) else { continue };
+        let (curve, name) = (curve(from, to), format!("{number} · {}", edge.kind.word()));
+        let width = 7.0 * name.chars().count() as f64 + 6.0;
+        let is_free = |(x, y): &Point| {
+            labels.iter().all(|((other_x, other_y), other_width)| {
+                (x - other_x).abs() > (width + other_width) / 2.0
+                    || (y - other_y).abs() > LABEL_HEIGHT
+            })
+        };
+        let places = LABEL_SHARES.map(|share| point_on(curve, share));
+        let (x, y) = places.into_iter().find(is_free).unwrap_or(places[0]);
+        labels.push(((x, y), width));
+        let [start, first, second, end] = curve.map(|(x, y)| format!("{x:.1} {y:.1}"));
+        let is_timed = matches!(edge.kind, EdgeKind::Process | EdgeKind::RealTime);
+        let class = if is_timed { "dependency timed" } else { "dependency" };
+        svg.group(class, &edge.reason, true, |svg| {
+            svg.path("arrow", &format!("M{start}C{first} {second} {end}"));
+            svg.rect("plate", x - width / 2.0, y - LABEL_HEIGHT / 2.0, width, LABEL_HEIGHT);
+            svg.text("kind", x, y + 4.0, "middle", &name);
+        });
+    }
 }
 
-fn is_order(kind: EdgeKind) -> bool {
-    matches!(kind, EdgeKind::Process | EdgeKind::RealTime)
+fn point_on(curve: [Point; 4], share: f64) -> Point {
+    let rest = 1.0 - share;
+    let weights =
+        [rest.powi(3), 3.0 * rest * rest * share, 3.0 * rest * share * share, share.powi(3)];
+    let add =
+        |(x, y): Point, (point, weight): (Point, f64)| (x + weight * point.0, y + weight * point.1);
+    curve.into_iter().zip(weights).fold((0.0, 0.0), add)
 }
 
 /// The points of a cubic Bézier curve. Arrows that go down keep to the left and those that go up to
 /// the right, so that the two arrows of a short cycle do not overlap.
-fn curve(kind: EdgeKind, from: Outline, to: Outline) -> [Point; 4] {
+fn curve(from: Outline, to: Outline) -> [Point; 4] {
     let at = |bar: Outline, share: f64| bar.left + share * (bar.right - bar.left).min(REACH);
-    let (is_down, is_level) = (to.top > from.top, to.top == from.top);
-    let share = if is_down { 0.25 } else { 0.75 };
-    let (x1, x2) = match is_order(kind) {
-        true => (from.right - 2.0, to.left + 2.0),
-        false => (at(from, share), at(to, share)),
-    };
-    if is_level {
+    if to.top == from.top {
         // Pass below the row, and further below on the way back.
-        let (y, depth) = (from.bottom, if x2 > x1 { 0.6 * BEND } else { 1.5 * BEND });
+        let (x1, x2, y) = (at(from, 0.75), at(to, 0.25), from.bottom);
+        let depth = if x2 > x1 { 0.9 * BEND } else { 1.7 * BEND };
         return [(x1, y), (x1, y + depth), (x2, y + depth), (x2, y + 2.0)];
     }
+    let is_down = to.top > from.top;
+    let share = if is_down { 0.25 } else { 0.75 };
+    let (x1, x2) = (at(from, share), at(to, share));
     let (y1, y2) = if is_down { (from.bottom, to.top - 2.0) } else { (from.top, to.bottom + 2.0) };
     // Bow the arrow to its right-hand side, so that the arrow back bows the other way.
     let (dx, dy) = (x2 - x1, y2 - y1);
     let scale = BEND / dx.hypot(dy).max(1.0);
-    let (bow_x, bow_y) = (-dy * scale, dx * scale / 2.0);
+    let (bow_x, bow_y) = (-1.5 * dy * scale, dx * scale / 2.0);
     let point = |share: f64| (x1 + share * dx + bow_x, y1 + share * dy + bow_y);
     [(x1, y1), point(1.0 / 3.0), point(2.0 / 3.0), (x2, y2)]
 }

@@ -154,11 +154,7 @@ impl<'a> Drawing<'a> {
             self.svg.line("grid", (LEFT, self.y - 6.0), (RIGHT, self.y - 6.0));
         }
         let place = |of: &str| places.iter().find(|(label, _)| *label == of).map(|(_, it)| *it);
-        for (number, edge) in (1..).zip(&edges) {
-            if let Some(ends) = place(&edge.from).zip(place(&edge.to)) {
-                arrows::draw(&mut self.svg, number, edge, ends);
-            }
-        }
+        arrows::draw(&mut self.svg, &edges, place);
         if let Some((before, after, gap_ns)) = picture.gap
             && let (Some(from), Some(to)) = (place(&before.label), place(&after.label))
         {

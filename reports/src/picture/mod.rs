@@ -13,6 +13,7 @@ use whitewater_checker::statistics::{InForce, NodeRoles, Span, State, Statistics
 use whitewater_raft::event::Role;
 
 use crate::correlation::leads;
+use crate::isolation;
 use crate::words::{cut, group_by_key, plain};
 use ruler::Ruler;
 
@@ -63,14 +64,19 @@ pub(crate) fn operations(finding: &Finding) -> &[WitnessOperation] {
 
 fn clients<'a>(finding: &'a Finding, ruler: &Ruler, unicode: bool) -> Vec<Client<'a>> {
     let last = ruler.last_column();
+    let cycle = finding.cycle();
     let bar = |one: &&WitnessOperation| {
+        let caption = cycle.as_ref().and_then(|cycle| isolation::caption(cycle, &one.label));
         let rejected = if one.outcome == "fail" { " ×" } else { "" };
         let blocked = if is_blocked(one, finding) { " ✕" } else { "" };
         Bar {
             left: ruler.column(one.invoked_at_ns),
             right: one.completed_at_ns.map_or(last, |time| ruler.column(time)),
             close: if one.completed_at_ns.is_some() { ']' } else { '…' },
-            words: plain(&format!("{} {}", one.label, one.text), unicode),
+            words: plain(
+                &format!("{} {}", one.label, caption.as_ref().unwrap_or(&one.text)),
+                unicode,
+            ),
             signs: format!("{rejected}{blocked}"),
         }
     };
