@@ -16,6 +16,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 use tokio::process::Command;
+use whitewater_checker::custom::Test;
 use whitewater_checker::run_folder::{LATEST, PLAN, Part, RunRecord};
 use whitewater_checker::{Verdict, text_of};
 use whitewater_processes::{OWN_PROGRAM, helper_command};
@@ -26,6 +27,7 @@ use crate::console::invocation;
 use crate::console::signals::Signals;
 use crate::engine::error as error_message;
 use crate::engine::plan::Plan;
+use crate::engine::workload::catalogue;
 
 /// How long a run may take in addition to its fault phase. Every phase and the checker have their
 /// own deadlines, so this only catches a run that hangs despite them.
@@ -201,6 +203,13 @@ pub(crate) fn read_plan(path: &Path) -> anyhow::Result<Plan> {
     };
     let plan = Plan::from_json(text.as_bytes()).map_err(wrong)?;
     plan.validate().map_err(wrong)?;
+    if plan.workload.name.split(',').any(|name| name == catalogue::CUSTOM) {
+        let test = path.parent().and_then(|folder| Test::read(folder).ok()?);
+        let command = test.map(|test| format!(": {}", test.command)).unwrap_or_default();
+        let text =
+            format!("{shown} has the operations of a test's own model; run that test{command}");
+        return Err(SetupError::Usage(text).into());
+    }
     Ok(plan.with_family_requirements().map_err(wrong)?)
 }
 

@@ -15,6 +15,7 @@ use anyhow::Context;
 use clap::Args;
 use serde_json::{Value, json};
 use whitewater_checker::analysis::Finding;
+use whitewater_checker::custom::Test;
 use whitewater_checker::rate::Rate;
 use whitewater_checker::run_folder::{
     Environment, FAULTS, HISTORY, LAST_FAILED, PLAN, Part, REPLAY_RUNS, REPLAYS, REPORT, RunRecord,
@@ -273,6 +274,13 @@ impl OriginalRun {
     pub(crate) fn find(store: &Store, name: &str) -> anyhow::Result<Self> {
         let folder = store.find(name)?;
         let record = record_or_reconstruction(&folder)?;
+        if let Some(test) = Test::read(&folder.path)?.filter(|_| record.settings.setup.is_empty()) {
+            return Err(usage(format!(
+                "{} was made by the test {}, and only that test has its server settings and its \
+                 client; to repeat it, run: {}",
+                folder.id, test.name, test.command
+            )));
+        }
         let signature = record.signature.clone().or_else(|| ranking::signature(&record.analysis));
         let Some(signature) = signature else {
             let plan = folder.join(PLAN).display().to_string();

@@ -29,6 +29,7 @@ use crate::engine::machine::tier::Tier;
 use crate::engine::nemesis;
 pub(crate) use crate::engine::plan::for_target::NO_FAULTS;
 use crate::engine::plan::for_target::PlanOptions;
+pub(crate) use crate::engine::plan::timing::parse_duration as duration;
 use crate::engine::plan::{CLIENTS_MAX, KEYS_MAX, NODES_MAX};
 pub(crate) use crate::engine::run::{ANY, CANARY};
 use crate::engine::run::{KeepData, RunOptions};
@@ -576,24 +577,6 @@ const REASONS: [(&str, &str); 7] = [
 /// expected.
 pub(crate) fn reword_parse_error(text: &str) -> String {
     REASONS.iter().fold(text.to_owned(), |result, (theirs, ours)| result.replace(theirs, ours))
-}
-
-/// The longest accepted duration. A plan of this length still fits in memory, and no clock
-/// overflows.
-const LONGEST: Duration = Duration::from_hours(30 * 24);
-
-/// Parses a duration such as 300ms, 20s, 5m or 1m30s.
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    let parsed: jiff::SignedDuration =
-        text.parse().map_err(|_| "expected a duration such as 300ms, 20s or 5m".to_owned())?;
-    match Duration::try_from(parsed) {
-        Ok(duration) if duration > LONGEST => {
-            let hours = LONGEST.as_secs() / 3600;
-            Err(format!("expected a duration of at most {hours}h"))
-        }
-        Ok(duration) if !duration.is_zero() => Ok(duration),
-        _ => Err("expected a duration greater than zero".into()),
-    }
 }
 
 #[cfg(test)]

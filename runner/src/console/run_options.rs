@@ -81,7 +81,16 @@ pub(crate) fn unchecked_run_config(arguments: &RunArguments) -> anyhow::Result<R
     };
     let target = load_target(&arguments.target, &build)?;
     target.set_snapshot_entries(plan.snapshot_entries.unwrap_or(snapshot_interval(plan.seed)));
-    Ok(RunConfig { options, plan, target, build, command, setup, extra_check: None })
+    Ok(RunConfig {
+        options,
+        plan,
+        target,
+        build,
+        command,
+        setup,
+        custom_workload: None,
+        extra_check: None,
+    })
 }
 
 pub(crate) fn target_and_plan(arguments: &RunArguments) -> anyhow::Result<(Arc<dyn Target>, Plan)> {

@@ -4,7 +4,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::description::{ClientSection, TargetFile, read};
+use super::description::{ClientSection, TargetFile, read, read_without_client};
 use super::third_party::{Programs, ThirdPartyTarget};
 use super::{ServerBuild, build};
 use whitewater_checker::text_of;
@@ -91,10 +91,14 @@ pub fn template_for(kind: &str) -> Option<&'static str> {
 }
 
 /// Loads a built-in target by name, or a target file by a path that ends in `.toml`.
-pub(super) fn find(name: &str, build: &ServerBuild) -> Result<ThirdPartyTarget, String> {
+pub(super) fn find(
+    name: &str,
+    build: &ServerBuild,
+    has_client: bool,
+) -> Result<ThirdPartyTarget, String> {
     if let Some(finished) = BUILT_IN.iter().find(|finished| finished.name == name) {
         let file = format!("{name}.toml");
-        let description = parse_target_file(&file, finished.text, build)?;
+        let description = parse_target_file(&file, finished.text, build, has_client)?;
         let programs = unpack(finished)
             .map_err(|error| format!("could not unpack the files of target {name}: {error}"))?;
         return Ok(ThirdPartyTarget::new(name, description, programs, build.clone()));
@@ -108,7 +112,7 @@ pub(super) fn find(name: &str, build: &ServerBuild) -> Result<ThirdPartyTarget, 
         ));
     }
     let text = text_of(path).map_err(|error| format!("could not read {name}: {error}"))?;
-    let description = parse_target_file(name, &text, build)?;
+    let description = parse_target_file(name, &text, build, has_client)?;
     let path = std::path::absolute(path)
         .map_err(|error| format!("could not resolve the path {name}: {error}"))?;
     let folder = path.parent().unwrap_or(Path::new("/")).to_owned();
@@ -122,6 +126,19 @@ pub(super) fn find(name: &str, build: &ServerBuild) -> Result<ThirdPartyTarget, 
     Ok(ThirdPartyTarget::new(&stem, description, Programs::beside(&folder), build))
 }
 
+/// Loads a target from the content of a target file.
+pub(super) fn from_text(
+    name: &str,
+    text: &str,
+    build: &ServerBuild,
+    has_client: bool,
+) -> Result<ThirdPartyTarget, String> {
+    let description = parse_target_file("the test's Server", text, build, has_client)?;
+    let here = std::env::current_dir()
+        .map_err(|error| format!("could not find the current folder: {error}"))?;
+    Ok(ThirdPartyTarget::new(name, description, Programs::beside(&here), build.clone()))
+}
+
 /// Runs the `[build]` command of the target file `name` in the folder `here`, typically a checkout
 /// of another revision.
 ///
@@ -130,7 +147,7 @@ pub(super) fn find(name: &str, build: &ServerBuild) -> Result<ThirdPartyTarget, 
 pub fn build_in_folder(spawner: &Spawner, name: &str, here: &Path) -> Result<PathBuf, String> {
     let text =
         text_of(Path::new(name)).map_err(|error| format!("could not read {name}: {error}"))?;
-    match parse_target_file(name, &text, &ServerBuild::default())?.build {
+    match parse_target_file(name, &text, &ServerBuild::default(), false)?.build {
         Some(wanted) if wanted.program.is_absolute() => Err(format!(
             "[build] program {} is an absolute path, so every revision would use the same file; \
              make it relative to the folder of {name}",
@@ -144,7 +161,13 @@ pub fn build_in_folder(spawner: &Spawner, name: &str, here: &Path) -> Result<Pat
     }
 }
 
-fn parse_target_file(name: &str, text: &str, build: &ServerBuild) -> Result<TargetFile, String> {
+fn parse_target_file(
+    name: &str,
+    text: &str,
+    build: &ServerBuild,
+    has_client: bool,
+) -> Result<TargetFile, String> {
+    let read = if has_client { read_without_client } else { read };
     let read = read(name, text, &|variable| std::env::var(variable).ok());
     let mut description = read.map_err(|flaw| flaw.to_string())?;
     match (&mut description.client, build.etcd_reads) {
@@ -177,7 +200,7 @@ mod tests {
     #[test]
     fn every_built_in_target_loads() {
         for finished in &BUILT_IN {
-            let target = find(finished.name, &ServerBuild::default())
+            let target = find(finished.name, &ServerBuild::default(), false)
                 .unwrap_or_else(|error| panic!("{error}"));
             assert_eq!(target.name(), finished.name);
             assert!(target.profile().offers.has(crate::OperationKind::Cas), "{}", finished.name);
@@ -214,7 +237,7 @@ mod tests {
             ("nats", "[WRN] RAFT [x - S-R5F-y] Corrupt WAL, will truncate", false),
             ("nats", "[WRN] Recovering stream state from index errored: corrupt state file", false),
         ] {
-            let panics = find(name, &ServerBuild::default()).unwrap().profile().panics;
+            let panics = find(name, &ServerBuild::default(), false).unwrap().profile().panics;
             let fits = |pattern: &String| regex::Regex::new(pattern).unwrap().is_match(line);
             assert_eq!(panics.iter().any(fits), is_panic, "{name}: {line}");
         }
@@ -225,14 +248,17 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("Store.TOML");
         std::fs::write(&file, template_for("http").unwrap()).unwrap();
-        assert_eq!(find(file.to_str().unwrap(), &ServerBuild::default()).unwrap().name(), "Store");
+        assert_eq!(
+            find(file.to_str().unwrap(), &ServerBuild::default(), false).unwrap().name(),
+            "Store"
+        );
     }
 
     #[test]
     fn an_unknown_target_name_lists_the_valid_ones() {
-        let error = find("etdc", &ServerBuild::default()).unwrap_err();
+        let error = find("etdc", &ServerBuild::default(), false).unwrap_err();
         assert!(error.contains("unknown target `etdc`: use one of bundled, etcd"), "{error}");
-        let error = find("/nowhere/x.toml", &ServerBuild::default()).unwrap_err();
+        let error = find("/nowhere/x.toml", &ServerBuild::default(), false).unwrap_err();
         assert!(error.contains("read /nowhere/x.toml"), "{error}");
     }
 

@@ -54,7 +54,7 @@ pub use node::{NodeAddress, NodeSetup, Preparation, SetupStep};
 pub use profile::{
     Lifecycle, OperationKind, Profile, Readiness, StatusFields, SupportedOperations,
 };
-use whitewater_processes::{Launch, Spawner};
+use whitewater_processes::{Launch, SetupError, Spawner};
 
 /// The name of the bundled server when it is tested like a third-party one.
 pub const BLACK_BOX: &str = "black-box";
@@ -95,8 +95,43 @@ pub fn by_name(name: &str, build: &ServerBuild) -> Result<Arc<dyn Target>, Strin
         BLACK_BOX => Ok(Arc::new(BlackBox::new(build.clone()))),
         #[cfg(not(feature = "bundled"))]
         BUNDLED | BLACK_BOX => Err(missing_feature(&format!("the target `{name}`"), "cli")),
-        other => Ok(Arc::new(catalogue::find(other, build)?)),
+        other => Ok(Arc::new(catalogue::find(other, build, false)?)),
     }
+}
+
+/// Where a target is defined.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum TargetSource<'a> {
+    /// A built-in target or the path of a target file, as for [`by_name`].
+    Name(&'a str),
+    /// The content of a target file. `{here}` is the current folder.
+    Text {
+        /// The name shown in reports.
+        name: &'a str,
+        /// The TOML.
+        text: &'a str,
+    },
+}
+
+/// Loads a third-party target. If `has_client` is set, the caller brings its own client: the target
+/// file then needs no `[client.*]` section, and [`Target::client`] must not be used.
+///
+/// # Errors
+/// Fails if there is no such target, or its file is invalid.
+pub fn load(
+    source: TargetSource<'_>,
+    build: &ServerBuild,
+    has_client: bool,
+) -> Result<Arc<dyn Target>, SetupError> {
+    let target = match source {
+        TargetSource::Name(name @ (BUNDLED | BLACK_BOX)) => {
+            Err(format!("the target `{name}` exists only on the command line"))
+        }
+        TargetSource::Name(name) => catalogue::find(name, build, has_client),
+        TargetSource::Text { name, text } => catalogue::from_text(name, text, build, has_client),
+    };
+    Ok(Arc::new(target.map_err(SetupError::Usage)?))
 }
 
 /// The liveness guarantees of a target, if they are known.
@@ -311,6 +346,20 @@ pub trait Client: Send {
         _deadline: Duration,
     ) -> BoxFuture<'_, Result<Committed, ClientError>> {
         let reason = "the target has no transactions".into();
+        let error = ClientError { is_indefinite: false, next: Next::GiveUp, reason };
+        Box::pin(std::future::ready(Err(error)))
+    }
+
+    /// Executes an operation of a test's own model on `key`. `invocation` and the result are the
+    /// values of its events in the history; see [`whitewater_checker::custom::EventValue`].
+    fn invoke(
+        &mut self,
+        _node: u32,
+        _key: String,
+        _invocation: serde_json::Value,
+        _deadline: Duration,
+    ) -> BoxFuture<'_, Result<serde_json::Value, ClientError>> {
+        let reason = "the target has no custom operations".into();
         let error = ClientError { is_indefinite: false, next: Next::GiveUp, reason };
         Box::pin(std::future::ready(Err(error)))
     }

@@ -13,6 +13,7 @@ mod harness;
 mod interrupted;
 mod journal;
 mod json_fields;
+mod library;
 mod maelstrom;
 mod mutants;
 mod needs;

@@ -16,9 +16,9 @@ use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
 use tar::{Archive, Builder, EntryType, Header};
 use whitewater_checker::run_folder::{
-    BACKGROUND_FAULTS, CONFORMANCE, EXPLANATION, FAULTS, FIGURES, HISTORY, JUNIT, LOGS, PLAN,
-    PROCESSES, REPLAYS, REPORT, RUN, RUNNER_LOG, SHRUNK_PLAN, STATUS, SUMMARY, TRACES, WITNESS,
-    log, plain_name, trace,
+    BACKGROUND_FAULTS, CONFORMANCE, EVENT_SOURCES, EVENTS, EXPLANATION, FAULTS, FIGURES, HISTORY,
+    JUNIT, LOGS, PLAN, PROCESSES, REPLAYS, REPORT, RUN, RUNNER_LOG, SHRUNK_PLAN, STATUS, SUMMARY,
+    TEST, TRACES, WITNESS, log, plain_name, trace,
 };
 
 use crate::console::exit::SetupError;
@@ -68,6 +68,7 @@ pub(crate) fn is_listed(name: &str) -> bool {
         STATUS.to_string(),
         FAULTS.to_string(),
         PROCESSES.to_string(),
+        EVENTS.to_string(),
         CONFORMANCE.to_string(),
         WITNESS.to_string(),
     ];
@@ -83,6 +84,8 @@ pub(crate) fn is_listed(name: &str) -> bool {
         EXPLANATION,
         BACKGROUND_FAULTS,
         RUNNER_LOG,
+        TEST,
+        EVENT_SOURCES,
     ];
     others.contains(&name) || streams.iter().any(|stream| stream == name) || node_of(name).is_some()
 }

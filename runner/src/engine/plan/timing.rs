@@ -141,6 +141,24 @@ fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
+/// The longest accepted duration. A plan of this length still fits in memory, and no clock
+/// overflows.
+pub(crate) const LONGEST: Duration = Duration::from_hours(30 * 24);
+
+/// Parses a duration such as 300ms, 20s, 5m or 1m30s.
+pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
+    let parsed: jiff::SignedDuration =
+        text.parse().map_err(|_| "expected a duration such as 300ms, 20s or 5m".to_owned())?;
+    match Duration::try_from(parsed) {
+        Ok(duration) if duration > LONGEST => {
+            let hours = LONGEST.as_secs() / 3600;
+            Err(format!("expected a duration of at most {hours}h"))
+        }
+        Ok(duration) if !duration.is_zero() => Ok(duration),
+        _ => Err("expected a duration greater than zero".into()),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

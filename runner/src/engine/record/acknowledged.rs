@@ -17,7 +17,8 @@ impl AcknowledgedWrites {
     pub(crate) fn observe(&mut self, event: &Event) {
         let Process::Client(process) = event.process else { return };
         let only_reads = |steps: &Vec<Value>| steps.iter().all(|step| step[0] == "r");
-        if event.f == "read" || event.f == "txn" && event.value.as_array().is_some_and(only_reads) {
+        let is_read = event.f == "read" || event.value["read_only"] == true;
+        if is_read || event.f == "txn" && event.value.as_array().is_some_and(only_reads) {
             return;
         }
         if event.kind == EventType::Invoke {

@@ -57,7 +57,7 @@ impl Cancellation {
         self.0.send_replace(Some(reason));
     }
 
-    async fn wait(&self) -> CancelReason {
+    pub(crate) async fn wait(&self) -> CancelReason {
         let reason = self.0.subscribe().wait_for(Option::is_some).await.map(|reason| *reason);
         reason.ok().flatten().expect("the sender is alive, and holds a reason")
     }

@@ -11,6 +11,7 @@ use whitewater_target::{ServerBuild, Target};
 
 use crate::engine::machine::tier::Tier;
 use crate::engine::plan::Plan;
+use crate::engine::workload::CustomWorkload;
 
 /// Everything that defines a run.
 pub(crate) struct RunConfig {
@@ -23,6 +24,8 @@ pub(crate) struct RunConfig {
     pub(crate) command: String,
     /// The flags of that command that select and configure the server.
     pub(crate) setup: Vec<String>,
+    /// The source of operations, if a test defines them.
+    pub(crate) custom_workload: Option<Arc<dyn CustomWorkload>>,
     pub(crate) extra_check: Option<ExtraCheck>,
 }
 

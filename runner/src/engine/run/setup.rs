@@ -30,7 +30,9 @@ use crate::engine::proxy::{DialStats, Endpoint, Network, Router};
 use crate::engine::record::Recorder;
 use crate::engine::rng::SeededRng;
 use crate::engine::store::{RunFolder, Store};
-use crate::engine::workload::{Client, ClientPool, ClientSetup, Routing, SharedWorkload, Worker};
+use crate::engine::workload::{
+    Client, ClientPool, ClientSetup, CustomWorkload, Routing, SharedWorkload, Worker,
+};
 use whitewater_disk::{Disks, MetadataRules};
 use whitewater_processes::SetupError;
 use whitewater_processes::monotonic_ns;
@@ -61,6 +63,7 @@ pub(super) struct RunContext {
     /// Detects when an overloaded machine delays the run.
     pub(super) lookout: StarvationMonitor,
     leader: LeaderHint,
+    custom_workload: Option<Arc<dyn CustomWorkload>>,
     nodes: Vec<u32>,
     /// The families that were dropped from the plan because of this machine, with the reasons.
     pub(super) dropped: BTreeMap<&'static str, String>,
@@ -322,6 +325,7 @@ impl RunContext {
             profile,
             lookout,
             leader,
+            custom_workload: order.custom_workload.clone(),
             nodes,
             dropped,
             measured: Arc::default(),
@@ -374,7 +378,9 @@ impl RunContext {
             },
             recorder: self.recorder.clone(),
         });
-        ClientPool::new(workers.collect(), SharedWorkload::new(&plan.workload, plan.nodes))
+        let mut shared = SharedWorkload::new(&plan.workload, plan.nodes);
+        shared.generator.custom.clone_from(&self.custom_workload);
+        ClientPool::new(workers.collect(), shared)
     }
 }
 

@@ -263,6 +263,24 @@ static TRANSACTIONS: WorkloadSpec = WorkloadSpec {
     tolerates_contention: true,
 };
 
+/// The name of the workload that a test defines, and of its operations in the history.
+pub(crate) const CUSTOM: &str = whitewater_checker::custom::F;
+
+/// A test's own operations, which its [`super::CustomWorkload`] generates. The command line cannot
+/// run this workload.
+static TEST_DEFINED: WorkloadSpec = WorkloadSpec {
+    name: CUSTOM,
+    kinds: &[WeightedOperation { function: CUSTOM, percent: 50, needs: Need::Nothing }],
+    next: |_, _, _, _| Action::Read,
+    final_write: None,
+    final_read: Some(Action::Read),
+    to_history: number,
+    // An arbitrary model always needs a search.
+    operations_per_key: 200,
+    unknown_per_key: 4,
+    tolerates_contention: false,
+};
+
 /// The default workload.
 pub(crate) const DEFAULT: &str = "register";
 
@@ -276,7 +294,8 @@ pub(crate) fn names() -> Vec<&'static str> {
 
 /// Looks up a comma-separated list of workloads, skipping unknown names.
 pub(crate) fn specs(names: &str) -> Vec<&'static WorkloadSpec> {
-    let spec = |name: &str| WORKLOADS.iter().copied().find(|spec| spec.name == name);
+    let spec =
+        |name: &str| WORKLOADS.into_iter().chain([&TEST_DEFINED]).find(|spec| spec.name == name);
     names.split(',').filter_map(spec).collect()
 }
 

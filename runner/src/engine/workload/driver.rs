@@ -81,6 +81,9 @@ async fn drive(mut worker: Worker, shared: Arc<Mutex<SharedWorkload>>) -> Worker
                 let (connections, time) = (&mut worker.connections, time_until(deadline_ns));
                 Input::Response(match request {
                     Call::Single(it) => connections.ask(node, it, time).await.map(Reply::Single),
+                    Call::Custom(key, it) => {
+                        connections.invoke(node, key, it.invocation, time).await.map(Reply::Custom)
+                    }
                     Call::Transaction(it) => {
                         connections.transact(node, it, time).await.map(Reply::Committed)
                     }

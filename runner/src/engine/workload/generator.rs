@@ -3,12 +3,15 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use whitewater_target::{Change, TransactionStep};
 
 use super::catalogue::{self, WorkloadSpec};
-use super::{Action, Method, Operation, Outcome, Probing, WorkloadPlan, transactions};
+use super::{
+    Action, CustomWorkload, Method, Operation, Outcome, Probing, WorkloadPlan, transactions,
+};
 use crate::engine::rng::SeededRng;
 
 /// The clients' shared state. The driver must give it to one client at a time.
@@ -86,6 +89,8 @@ pub(crate) struct Generator {
     changes: u64,
     /// The number of audits so far.
     audits: usize,
+    /// The source of operations, if a test defines them.
+    pub(crate) custom: Option<Arc<dyn CustomWorkload>>,
 }
 
 /// The latest acknowledged write, which is where a stale read would show.
@@ -111,6 +116,7 @@ impl Generator {
             acknowledged: Acknowledged::default(),
             changes: 0,
             audits: 0,
+            custom: None,
         }
     }
 
@@ -121,7 +127,17 @@ impl Generator {
     }
 
     pub(super) fn has_reads(&self) -> bool {
-        self.keys.specs.iter().all(|spec| spec.has_reads())
+        match &self.custom {
+            Some(custom) => custom.read().is_some(),
+            None => self.keys.specs.iter().all(|spec| spec.has_reads()),
+        }
+    }
+
+    /// Replaces a read with the one that a test defines, if the test defines the operations.
+    pub(super) fn resolve_read(&self, action: &mut Action) {
+        if let (Action::Read, Some(custom)) = (&action, &self.custom) {
+            *action = Action::Custom(custom.read().unwrap_or_default());
+        }
     }
 
     fn is_by_cas(&self, spec: &WorkloadSpec) -> bool {
@@ -140,9 +156,10 @@ impl Generator {
         let (is_by_cas, has_cas) = (self.is_by_cas(spec), self.has_cas);
         let is_chain = self.is_cas_chain(slot_index);
         let slot = self.keys.take(slot_index);
-        let drawn = match may_change {
-            true => (spec.next)(slot.last_value.clone(), fresh, has_cas, rng),
-            false => Action::Read,
+        let drawn = match (may_change, &self.custom) {
+            (true, Some(custom)) => Action::Custom(custom.next(&slot.key, rng).unwrap_or_default()),
+            (true, None) => (spec.next)(slot.last_value.clone(), fresh, has_cas, rng),
+            (false, _) => Action::Read,
         };
         let drawn = match (drawn, &slot.last_value) {
             (Action::Change(Change::Put(new)), expected @ Some(_)) if is_chain => {
@@ -233,7 +250,7 @@ impl Generator {
     /// Every key that has been used and can be read, oldest first.
     pub(crate) fn readable_keys(&self) -> Vec<String> {
         // A target may keep its lists where a single-key read does not look.
-        match self.has_reads() && !self.is_transactional() {
+        match self.has_reads() && !self.is_transactional() && self.custom.is_none() {
             true => self.keys.used.clone(),
             false => Vec::new(),
         }
@@ -291,7 +308,7 @@ impl Generator {
         }
         let Some(slot) = self.keys.holding(operation.slot, &operation.key) else { return };
         match outcome {
-            _ if operation.action == Action::Read => {}
+            _ if operation.action.is_read_only() => {}
             Outcome::Ok(_) => (slot.refusals, self.changes) = (0, self.changes + 1),
             Outcome::Fail | Outcome::Info if slot.refused_at < self.changes => {
                 (slot.refusals, slot.refused_at) = (slot.refusals + 1, self.changes);
@@ -315,7 +332,7 @@ impl Generator {
             (Outcome::Info, Action::Change(Change::Acquire(_) | Change::Release(_))) => {
                 slot.retire();
             }
-            (Outcome::Info, Action::Change(_)) => slot.unknown = slot.unknown.saturating_add(1),
+            (Outcome::Info, _) => slot.unknown = slot.unknown.saturating_add(1),
             (
                 Outcome::Ok(_),
                 Action::Change(Change::Put(value) | Change::Cas { new: value, .. }),
@@ -343,7 +360,9 @@ impl Generator {
             changes.push(Operation { key, slot: 0, action, method: way, node: None });
         }
         // All workloads that can share a run use the same final read.
-        let Some(look) = &self.keys.specs[0].final_read else { return (changes, looks) };
+        let look = self.keys.specs[0].final_read.as_ref();
+        let look = look.filter(|_| self.custom.is_none() || self.has_reads());
+        let Some(look) = look else { return (changes, looks) };
         for node in self.final_readers() {
             let (action, way) = (look.clone(), Method::Native);
             let look = |key| Operation { key, slot: 0, action: action.clone(), method: way, node };

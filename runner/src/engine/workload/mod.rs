@@ -6,6 +6,7 @@
 
 pub(crate) mod catalogue;
 mod client;
+mod custom;
 mod driver;
 mod generator;
 mod probing;
@@ -22,6 +23,7 @@ use whitewater_target::{Change, Level, OperationKind, SupportedOperations, Trans
 
 use catalogue::{Need, WeightedOperation, WorkloadSpec, number};
 pub(crate) use client::{Call, Client, ClientSetup, IdlePeriod, Input, Reply, Step};
+pub(crate) use custom::{CustomOperation, CustomWorkload};
 pub(crate) use driver::{ClientPool, Worker};
 pub(crate) use generator::{Counts, SharedWorkload, Tally, Task, Work};
 pub(crate) use probing::Probing;
@@ -216,6 +218,7 @@ pub(crate) enum Action {
     Change(Change),
     /// Several steps, each with its own key.
     Transaction(Vec<TransactionStep>),
+    Custom(CustomOperation),
 }
 
 impl Action {
@@ -224,6 +227,7 @@ impl Action {
         match self {
             Action::Read => true,
             Action::Change(_) => false,
+            Action::Custom(operation) => operation.is_read_only,
             Action::Transaction(steps) => steps.iter().all(|step| step.element().is_none()),
         }
     }
@@ -243,6 +247,7 @@ impl Action {
     pub(crate) fn f(&self) -> &'static str {
         let change = match self {
             Action::Read => return "read",
+            Action::Custom(_) => return catalogue::CUSTOM,
             Action::Transaction(_) => return catalogue::TXN,
             Action::Change(change) => change,
         };
@@ -263,6 +268,7 @@ impl Action {
     pub(crate) fn value(&self) -> Value {
         let change = match self {
             Action::Read => return Value::Null,
+            Action::Custom(operation) => return operation.invocation.clone(),
             Action::Transaction(steps) => return transactions::to_history(steps, &[]),
             Action::Change(change) => change,
         };

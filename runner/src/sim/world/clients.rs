@@ -189,6 +189,7 @@ pub(super) fn submit(
 ) {
     let request = match request {
         workload::Call::Single(request) => request,
+        workload::Call::Custom(..) => unreachable!("the simulator runs no test's own operations"),
         workload::Call::Transaction(sent) => {
             let step = |step: &TransactionStep| {
                 let suffix = step.element().map(|it| ListValue::stored_element(it).into());

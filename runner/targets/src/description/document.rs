@@ -146,6 +146,21 @@ pub fn read(
     text: &str,
     environment: &dyn Fn(&str) -> Option<String>,
 ) -> Result<TargetFile, FileError> {
+    let description = read_without_client(file, text, environment)?;
+    if description.client.is_some() || description.profile.manner.is_wired {
+        return Ok(description);
+    }
+    let help = "add one of [client.http], [client.resp], [client.shim], [client.command], \
+                     [client.etcd] or [client.postgres]";
+    Err(FileError::whole(file, "a `[client.*]` section is missing", Some(help.into())))
+}
+
+/// Like [`read`], but the `[client.*]` section is optional.
+pub(crate) fn read_without_client(
+    file: &str,
+    text: &str,
+    environment: &dyn Fn(&str) -> Option<String>,
+) -> Result<TargetFile, FileError> {
     check_size(file, text)?;
     let whole = DeTable::parse(text).map_err(|error| FileError::from_toml(file, text, &error))?;
     let table = whole.get_ref();
@@ -364,15 +379,6 @@ impl Reader<'_> {
 
     fn check_client(&self, table: &DeTable<'_>, description: &TargetFile) -> Result<(), FileError> {
         match (&description.client, &description.errors[..], table.get("errors")) {
-            (None, ..) if !description.profile.manner.is_wired => {
-                let help = "add one of [client.http], [client.resp], [client.shim], [client.command], \
-                     [client.etcd] or [client.postgres]";
-                Err(FileError::whole(
-                    self.file,
-                    "a `[client.*]` section is missing",
-                    Some(help.into()),
-                ))
-            }
             (Some(ClientSection::Etcd(_)), [_, ..], Some(rules)) => {
                 let first = rules.get_ref().get(0).unwrap_or(rules);
                 let says = "[[errors]] cannot be used with [client.etcd], which classifies etcd's \

@@ -23,7 +23,7 @@ mod status;
 pub(crate) use admin::FaultRequests;
 pub use client::EtcdReads;
 pub(crate) use client::{ClientSection, READ_LOCAL, TXN};
-pub(crate) use document::BuildSection;
+pub(crate) use document::{BuildSection, read_without_client};
 pub use document::{SCHEMA, TargetFile, from_toml, read};
 pub use error::{FileError, suggest_names};
 pub(crate) use events::LinePattern;

@@ -15,8 +15,8 @@ use bytes::Bytes;
 use whitewater_checker::MILLISECOND;
 use whitewater_checker::event::{Event, EventType, ObservedValue, Process};
 
-use super::transactions;
 use super::{Action, Method, Operation, Outcome, Probing, Routing, SharedWorkload, Task, Work};
+use super::{CustomOperation, transactions};
 use crate::engine::cluster::node_name;
 use crate::engine::plan::Plan;
 use crate::engine::record::HistoryWriter;
@@ -113,6 +113,8 @@ pub(crate) enum Call {
     /// A request for a session or about one key.
     Single(Request),
     Transaction(Transaction),
+    /// A test's own operation on a key.
+    Custom(String, CustomOperation),
 }
 
 impl Call {
@@ -120,6 +122,7 @@ impl Call {
     pub(crate) fn is_write(&self) -> bool {
         match self {
             Call::Single(request) => matches!(request, Request::Write { .. }),
+            Call::Custom(_, operation) => !operation.is_read_only,
             Call::Transaction(transaction) => !transaction.is_read_only(),
         }
     }
@@ -130,6 +133,8 @@ impl Call {
 pub(crate) enum Reply {
     Single(Answer),
     Committed(Committed),
+    /// The value of the completion in the history.
+    Custom(serde_json::Value),
 }
 
 /// The event that ended a wait.
@@ -215,6 +220,7 @@ impl Attempt {
     fn call(&self) -> Call {
         let key = || self.operation.key.clone();
         match (&self.operation.action, self.change.clone(), self.command) {
+            (Action::Custom(operation), ..) => Call::Custom(key(), operation.clone()),
             (Action::Transaction(steps), _, command) => Call::Transaction(
                 Transaction::new(steps.clone()).in_session(command.unwrap_or_default()),
             ),
@@ -442,9 +448,10 @@ impl Client {
     fn invoke(
         &mut self,
         turn: &mut StepContext<'_>,
-        operation: Operation,
+        mut operation: Operation,
         tried: Option<u32>,
     ) -> Step {
+        turn.shared.generator.resolve_read(&mut operation.action);
         let is_read = operation.action.is_read_only();
         let leader_only = operation.action == Action::Read && self.rng.one_in(LEADER_ONLY_ONCE_IN);
         let is_aimed = operation.node.is_some() && tried.is_none();
@@ -553,6 +560,10 @@ impl Client {
                         None => self.answered(turn, attempt, answer),
                     },
                     Reply::Committed(committed) => self.committed(turn, attempt, &committed),
+                    Reply::Custom(value) => {
+                        turn.history.event(Event { value, ..self.event(&attempt, EventType::Ok) });
+                        self.conclude(turn, attempt, &Outcome::Ok(None))
+                    }
                 };
             }
             Err(ClientError { next: Next::Reread, .. }) if attempt.course.is_loop() => {
@@ -846,7 +857,7 @@ impl OperationProgress {
     fn new(action: &Action, way: Method) -> Self {
         match way {
             Method::Native => OperationProgress::Single(match action {
-                Action::Read | Action::Transaction(_) => None,
+                Action::Read | Action::Transaction(_) | Action::Custom(_) => None,
                 Action::Change(change) => Some(change.clone()),
             }),
             Method::FirstWrite => {

@@ -260,6 +260,7 @@ impl Script {
                     Call::Transaction(Transaction { steps, command, .. }) => {
                         format!("{} as {command:?}", transactions::to_history(steps, &[]))
                     }
+                    Call::Custom(key, operation) => format!("{} on {key}", operation.invocation),
                     Call::Single(Request::OpenSession) => "a session".into(),
                     Call::Single(Request::Get { key, leader_only: true }) => {
                         format!("{key}, as a leader")

@@ -1,0 +1,124 @@
+//! Sends a test's own admin requests and faults, and leaves the others to its target file.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use whitewater_target::{AdminClient, AdminRequest, BoxFuture, Rejoin};
+
+use super::thread::{Callback, Callbacks};
+use crate::api::fault::Fault;
+use crate::api::node::{MembershipChange, Node};
+
+/// The admin requests and faults that a test implements in Rust.
+#[derive(Clone, Default)]
+pub(in crate::api) struct AdminCode {
+    /// Takes the leader and its successor.
+    pub(in crate::api) transfer: Option<Callback<(Node, Node), ()>>,
+    pub(in crate::api) membership: Option<Callback<(Node, MembershipChange), ()>>,
+    pub(in crate::api) faults: Vec<Fault>,
+}
+
+impl AdminCode {
+    pub(super) fn is_empty(&self) -> bool {
+        self.transfer.is_none() && self.membership.is_none() && self.faults.is_empty()
+    }
+}
+
+/// Looks up a node by its id.
+pub(super) type FindNode = Arc<dyn Fn(u32) -> Result<Node, String> + Send + Sync>;
+
+pub(super) struct Operator {
+    pub(super) code: AdminCode,
+    pub(super) from_file: Option<Arc<dyn AdminClient>>,
+    pub(super) node: FindNode,
+    pub(super) callbacks: Callbacks,
+}
+
+impl Operator {
+    fn file(&self) -> Result<&dyn AdminClient, String> {
+        self.from_file.as_deref().ok_or_else(|| "the test has no such request".to_owned())
+    }
+
+    async fn change(
+        &self,
+        node: u32,
+        request: AdminRequest,
+        within: Duration,
+    ) -> Result<(), String> {
+        let find = &*self.node;
+        let (callback, change) = match (request, &self.code.transfer, &self.code.membership) {
+            (AdminRequest::Transfer(Some(to)), Some(transfer), _) => {
+                return self.callbacks.call(transfer, (find(node)?, find(to)?), within).await;
+            }
+            (AdminRequest::AddLearner(it), _, Some(code)) => {
+                (code, MembershipChange::Add(find(it)?))
+            }
+            (AdminRequest::Promote(it), _, Some(code)) => {
+                (code, MembershipChange::Promote(find(it)?))
+            }
+            (AdminRequest::Remove(it), _, Some(code)) => {
+                (code, MembershipChange::Remove(find(it)?))
+            }
+            _ => return self.file()?.ask(node, request, within).await,
+        };
+        self.callbacks.call(callback, (find(node)?, change), within).await
+    }
+
+    async fn fault(
+        &self,
+        name: String,
+        is_start: bool,
+        node: u32,
+        within: Duration,
+    ) -> Result<String, String> {
+        let own = self.code.faults.iter().find(|fault| fault.spec.name == name);
+        match own.and_then(|fault| if is_start { Some(&fault.start) } else { fault.stop.as_ref() })
+        {
+            Some(callback) => self.callbacks.call(callback, (self.node)(node)?, within).await,
+            None if is_start => self.file()?.start_fault(&name, node, within).await,
+            None => self.file()?.stop_fault(&name, node, within).await,
+        }
+    }
+}
+
+impl AdminClient for Operator {
+    fn ask(
+        &self,
+        node: u32,
+        request: AdminRequest,
+        within: Duration,
+    ) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(self.change(node, request, within))
+    }
+
+    fn supports(&self, request: AdminRequest) -> bool {
+        let is_own = match request {
+            AdminRequest::Transfer(to) => to.is_some() && self.code.transfer.is_some(),
+            _ => self.code.membership.is_some(),
+        };
+        is_own || self.file().is_ok_and(|file| file.supports(request))
+    }
+
+    fn rejoin(&self) -> Rejoin {
+        let from_file = self.from_file.as_ref().filter(|_| self.code.membership.is_none());
+        from_file.map_or(Rejoin::WithData, |file| file.rejoin())
+    }
+
+    fn start_fault(
+        &self,
+        name: &str,
+        node: u32,
+        within: Duration,
+    ) -> BoxFuture<'_, Result<String, String>> {
+        Box::pin(self.fault(name.to_owned(), true, node, within))
+    }
+
+    fn stop_fault(
+        &self,
+        name: &str,
+        node: u32,
+        within: Duration,
+    ) -> BoxFuture<'_, Result<String, String>> {
+        Box::pin(self.fault(name.to_owned(), false, node, within))
+    }
+}

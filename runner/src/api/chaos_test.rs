@@ -1,0 +1,314 @@
+//! The builder with which a test describes and starts a run.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+use whitewater_checker::custom::{Call, Model, Violation, check_with};
+use whitewater_target::Level;
+
+use super::adapter::{Callback, RustParts, SharedState, Workload};
+use super::client::{KeyValue, Operations, Transactions};
+use super::error::{ClientError, Error};
+use super::fault::Fault;
+use super::harness::Harness;
+use super::launch::Settings;
+use super::node::{MembershipChange, Node, Status};
+use super::outcome::Outcome;
+use super::server::Server;
+use crate::engine::machine::tier::Tier;
+use crate::engine::phases::CancelReason;
+use crate::engine::plan::for_target::PlanOptions;
+use crate::engine::run::Cancellation;
+use crate::engine::workload::catalogue;
+
+/// One run: it starts a cluster, runs clients, injects faults and checks what happened.
+///
+/// Give it a client with [`key_value`](Self::key_value), [`transactions`](Self::transactions) or
+/// [`model`](Self::model), unless the server's target file has one. Add [`status`](Self::status)
+/// so that faults can aim at the leader. Then call [`run`](Self::run).
+///
+/// ```
+/// use std::time::Duration;
+/// use whitewater::{ChaosTest, Server};
+///
+/// let test = ChaosTest::new(Server::from_file("kv.toml"))
+///     .nodes(5)
+///     .time(Duration::from_secs(60))
+///     .faults(["kill", "partition"]);
+/// # fn run(test: ChaosTest) -> Result<(), whitewater::Error> {
+/// test.run()?.assert_passed();
+/// # Ok(()) }
+/// ```
+#[must_use = "a test does nothing until `run` is called"]
+pub struct ChaosTest(Settings);
+
+impl fmt::Debug for ChaosTest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ChaosTest").field("server", &self.0.server).finish_non_exhaustive()
+    }
+}
+
+impl ChaosTest {
+    /// A test of `server` with 3 nodes, 30 seconds of faults and a random seed.
+    pub fn new(server: Server) -> Self {
+        let plan = PlanOptions {
+            nodes: 3,
+            time: Duration::from_secs(30),
+            workload: catalogue::DEFAULT.to_owned(),
+            faults: Vec::new(),
+            clients: 10,
+            keys: 10,
+            rate: 300,
+            snapshot_entries: None,
+            operation_deadline: Duration::from_secs(1),
+            tier: Tier::Auto,
+            has_server_arguments: false,
+            objectives: Vec::new(),
+            known: Vec::new(),
+        };
+        Self(Settings {
+            server,
+            parts: RustParts::default(),
+            shared: SharedState::default(),
+            plan,
+            workload: None,
+            seed: None,
+            runs_dir: None,
+            fail_fast: false,
+            checks: Vec::new(),
+            progress: None,
+        })
+    }
+
+    /// Reads and writes keys with the client `C`, and checks that the history is linearizable.
+    pub fn key_value<C: KeyValue>(mut self) -> Self {
+        self.0.parts.workload = Some(Workload::key_value::<C>(self.0.shared.clone()));
+        self
+    }
+
+    /// Runs transactions with the client `C`, and checks that the history has this isolation level.
+    pub fn transactions<C: Transactions>(mut self, level: Level) -> Self {
+        self.0.parts.workload = Some(Workload::transactions::<C>(self.0.shared.clone(), level));
+        self
+    }
+
+    /// Runs the operations of the client `C`, and checks that the history is linearizable with
+    /// respect to `model`. Call it as `.model::<MyClient, _>(MyModel)`.
+    ///
+    /// A model's types must implement `serde`'s traits, so add `serde` with the feature `derive` to
+    /// your dependencies.
+    ///
+    /// # Example
+    ///
+    /// A lock whose fencing tokens must increase:
+    ///
+    /// ```no_run
+    #[doc = include_str!("../../examples/fenced_lock/main.rs")]
+    /// ```
+    pub fn model<C: Operations<M>, M: Model + 'static>(mut self, model: M) -> Self {
+        self.0.parts.workload = Some(Workload::model::<C, M>(self.0.shared.clone(), model));
+        self
+    }
+
+    /// Asks each node for its role and term, several times per second. Faults can then aim at the
+    /// leader, and the run checks that no term has two leaders. The node's address bypasses all
+    /// network faults.
+    ///
+    /// ```
+    /// use whitewater::{ChaosTest, Node, Server, Status};
+    /// # async fn get(_: std::net::SocketAddr, _: &str) -> std::io::Result<String> { Ok("leader 7".into()) }
+    ///
+    /// let test = ChaosTest::new(Server::from_file("kv.toml")).status(async |node: &Node| {
+    ///     let text = get(node.address(), "/status").await?;
+    ///     let (role, term) = text.split_once(' ').ok_or("no term")?;
+    ///     Ok(Status::new(role == "leader", term.parse()?))
+    /// });
+    /// ```
+    pub fn status(
+        mut self,
+        status: impl AsyncFn(&Node) -> Result<Status, ClientError> + Send + Sync + 'static,
+    ) -> Self {
+        self.0.parts.status = Some(Callback::new(status));
+        self
+    }
+
+    /// Enables the fault family `transfer`. `transfer` asks the leader, its first argument, to hand
+    /// over to the second. The effect is read from the nodes' status.
+    pub fn transfer_leadership(
+        mut self,
+        transfer: impl AsyncFn(&Node, &Node) -> Result<(), ClientError> + Send + Sync + 'static,
+    ) -> Self {
+        let call = async move |(leader, to): &(Node, Node)| transfer(leader, to).await;
+        self.0.parts.admin.transfer = Some(Callback::new(call));
+        self
+    }
+
+    /// Enables the fault family `membership`. `change` asks the leader, its first argument, to make
+    /// a change. It is repeated until [`Status::members`] shows the effect.
+    pub fn membership(
+        mut self,
+        change: impl AsyncFn(&Node, &MembershipChange) -> Result<(), ClientError>
+        + Send
+        + Sync
+        + 'static,
+    ) -> Self {
+        let call = async move |(leader, it): &(Node, MembershipChange)| change(leader, it).await;
+        self.0.parts.admin.membership = Some(Callback::new(call));
+        self
+    }
+
+    /// Adds a fault of your own. If you also call [`faults`](Self::faults), include `custom` there.
+    pub fn fault(mut self, fault: Fault) -> Self {
+        self.0.parts.admin.faults.push(fault);
+        self
+    }
+
+    /// Adds a check over the whole history. `name` states the invariant. `check` gets every client
+    /// operation in the order of invocation, and returns the violations.
+    ///
+    /// ```
+    /// use whitewater::{Call, CallOutcome, ChaosTest, Server, Violation};
+    ///
+    /// let test = ChaosTest::new(Server::from_file("kv.toml")).check("reads are never empty", |calls| {
+    ///     let is_empty = |call: &&Call| call.outcome == CallOutcome::Ok && call.output == Some("".into());
+    ///     let reads = calls.iter().filter(|call| call.name == "read");
+    ///     reads.filter(is_empty).map(|read| Violation::new("A read returned \"\".", [read])).collect()
+    /// });
+    /// ```
+    pub fn check(
+        mut self,
+        name: &str,
+        check: impl FnOnce(&[Call]) -> Vec<Violation> + Send + Sync + 'static,
+    ) -> Self {
+        let name = name.to_owned();
+        self.0.checks.push(Box::new(move |calls| check_with(&name, calls, check)));
+        self
+    }
+
+    /// The number of nodes, from 1 to 15. The default is 3.
+    pub fn nodes(mut self, nodes: u32) -> Self {
+        self.0.plan.nodes = nodes;
+        self
+    }
+
+    /// The length of the fault phase. The default is 30 seconds, and `WHITEWATER_TIME` overrides it.
+    /// The phase is extended if the faults that a pass requires take longer.
+    pub fn time(mut self, time: Duration) -> Self {
+        self.0.plan.time = time;
+        self
+    }
+
+    /// Fixes the seed. By default, each run has a new one. `WHITEWATER_SEED` overrides it.
+    pub fn seed(mut self, seed: u64) -> Self {
+        self.0.seed = Some(seed);
+        self
+    }
+
+    /// Selects the fault families, such as `kill`, `pause`, `partition`, `link`, `disk`, `power`,
+    /// `clock`, `transfer`, `membership` and `custom`, or `none`. Each must have an effect for the
+    /// run to pass. The default is every family that the server supports and claims to survive.
+    pub fn faults<'a>(mut self, families: impl IntoIterator<Item = &'a str>) -> Self {
+        self.0.plan.faults = families.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Selects the workload of a [`KeyValue`] client or a target file. The default is `register`.
+    /// A client with compare-and-set can also run `append`, `set` and `counter`.
+    pub fn workload(mut self, name: &str) -> Self {
+        self.0.workload = Some(name.to_owned());
+        self
+    }
+
+    /// The number of concurrent clients. The default is 10.
+    pub fn clients(mut self, clients: u32) -> Self {
+        self.0.plan.clients = clients;
+        self
+    }
+
+    /// The number of keys in use at a time. The default is 10.
+    pub fn keys(mut self, keys: u32) -> Self {
+        self.0.plan.keys = keys;
+        self
+    }
+
+    /// The operations per second of all clients together, or 0 for no limit. The default is 300.
+    pub fn rate(mut self, rate: u32) -> Self {
+        self.0.plan.rate = rate;
+        self
+    }
+
+    /// The time after which an operation's outcome is unknown. The default is one second.
+    pub fn operation_timeout(mut self, timeout: Duration) -> Self {
+        self.0.plan.operation_deadline = timeout;
+        self
+    }
+
+    /// Reports violations whose [signature](crate::Finding::signature) starts with this as known.
+    /// They then do not fail the test.
+    pub fn known(mut self, signature: &str) -> Self {
+        self.0.plan.known.push(signature.to_owned());
+        self
+    }
+
+    /// Ends the run as soon as a built-in check is certain of a violation. A model and your own
+    /// checks still run only at the end.
+    pub fn fail_fast(mut self) -> Self {
+        self.0.fail_fast = true;
+        self
+    }
+
+    /// The folder for run folders. The default is `target/whitewater`, and `WHITEWATER_RUNS_DIR`
+    /// overrides it.
+    pub fn runs_dir(mut self, folder: impl Into<PathBuf>) -> Self {
+        self.0.runs_dir = Some(folder.into());
+        self
+    }
+
+    /// Calls `progress` with a line for each phase and fault. It must return quickly. The same
+    /// lines are in the run's `runner.log`.
+    pub fn on_progress(mut self, progress: impl Fn(&str) + Send + Sync + 'static) -> Self {
+        self.0.progress = Some(Box::new(progress));
+        self
+    }
+
+    /// Executes the run, and blocks until it is checked and all servers have stopped. It may be
+    /// called inside an async runtime, and by several tests at once.
+    ///
+    /// # Errors
+    /// Fails if the settings are invalid, the machine cannot execute the run, or the test's own
+    /// code panics. A violation is not an error; see [`Outcome::assert_passed`].
+    pub fn run(self) -> Result<Outcome, Error> {
+        self.0.run(&Harness::current()?)
+    }
+
+    /// Like [`run`](Self::run), but does not block. It works with any executor. Dropping the future,
+    /// for example after a timeout, cancels the run and blocks until its servers have stopped.
+    ///
+    /// # Errors
+    /// See [`run`](Self::run).
+    pub async fn run_async(self) -> Result<Outcome, Error> {
+        let (harness, (finished, result)) = (Harness::current()?, oneshot::channel());
+        let cancellation = self.0.shared.failure.cancellation.clone();
+        let thread =
+            std::thread::Builder::new().spawn(move || drop(finished.send(self.0.run(&harness))));
+        let thread = thread
+            .map_err(|error| Error::Environment(format!("could not start a thread: {error}")))?;
+        let _running = Running { cancellation, thread: Some(thread) };
+        result.await.unwrap_or_else(|_| Err(Error::Internal("whitewater panicked".into())))
+    }
+}
+
+/// Cancels a run and waits for its end when it is dropped.
+struct Running {
+    cancellation: Cancellation,
+    thread: Option<std::thread::JoinHandle<()>>,
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.cancellation.cancel(CancelReason::Test);
+        self.thread.take().map(std::thread::JoinHandle::join);
+    }
+}

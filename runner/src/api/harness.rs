@@ -1,0 +1,102 @@
+//! What the test harness and the environment say about the running test.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use whitewater_checker::custom::Test;
+use whitewater_reports::quoted;
+
+use super::error::Error;
+use crate::engine::plan::timing::parse_duration;
+
+const SEED: &str = "WHITEWATER_SEED";
+const TIME: &str = "WHITEWATER_TIME";
+const RUNS_DIR: &str = "WHITEWATER_RUNS_DIR";
+
+/// The running test, and the settings that the environment overrides.
+#[derive(Debug, Default)]
+pub(super) struct Harness {
+    name: Option<String>,
+    package: Option<String>,
+    pub(super) seed: Option<u64>,
+    pub(super) time: Option<Duration>,
+    pub(super) runs_dir: Option<PathBuf>,
+}
+
+impl Harness {
+    /// Must be called on the test's thread, which the harness names after the test.
+    pub(super) fn current() -> Result<Self, Error> {
+        Self::from(std::thread::current().name(), |name| std::env::var(name).ok())
+    }
+
+    fn from(
+        thread: Option<&str>,
+        variable: impl Fn(&str) -> Option<String>,
+    ) -> Result<Self, Error> {
+        let variable = |name: &str| variable(name).filter(|value| !value.is_empty());
+        let invalid =
+            |name, value: &str, why: &str| Error::Config(format!("{name}={value}: {why}"));
+        let seed =
+            |it: String| it.parse().map_err(|_| invalid(SEED, &it, "expected a whole number"));
+        let time = |it: String| parse_duration(&it).map_err(|why| invalid(TIME, &it, &why));
+        // A runtime's worker threads have names with a dash, which no test has.
+        let thread = thread.filter(|name| *name != "main" && !name.contains('-'));
+        Ok(Self {
+            name: variable("NEXTEST_TEST_NAME").or(thread.map(Into::into)),
+            package: variable("CARGO_PKG_NAME"),
+            seed: variable(SEED).map(seed).transpose()?,
+            time: variable(TIME).map(time).transpose()?,
+            runs_dir: variable(RUNS_DIR).map(Into::into),
+        })
+    }
+
+    /// The test's name, and the command that runs it with this seed.
+    pub(super) fn test(&self, seed: u64) -> Test {
+        let time = self.time.map(|time| format!(" {TIME}={}ms", time.as_millis()));
+        let package = self.package.as_deref().map(|it| format!(" -p {}", quoted(it)));
+        let name =
+            self.name.as_deref().map(|it| format!(" -- --exact --include-ignored {}", quoted(it)));
+        let [time, package, name] = [time, package, name].map(Option::unwrap_or_default);
+        let command = format!("{SEED}={seed}{time} cargo test{package}{name}");
+        Test::new(self.name.as_deref().unwrap_or("(unnamed)"), command)
+    }
+}
+
+/// `whitewater` in Cargo's build folder, or `runs` if this executable is not in one.
+pub(super) fn default_runs_dir() -> PathBuf {
+    let executable = std::env::current_exe().unwrap_or_default();
+    let build_folder = executable.ancestors().find(|folder| folder.join("CACHEDIR.TAG").is_file());
+    build_folder.map_or_else(|| "runs".into(), |folder| folder.join("whitewater"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn harness(thread: &str, variables: &[(&str, &str)]) -> Result<Harness, Error> {
+        let variable = |name: &str| Some(variables.iter().find(|it| it.0 == name)?.1.to_owned());
+        Harness::from(Some(thread), variable)
+    }
+
+    #[test]
+    fn the_printed_command_runs_only_this_test_with_the_same_seed_and_time() {
+        let named = harness("kv::survives", &[("CARGO_PKG_NAME", "kv"), (TIME, "2m"), (SEED, "")]);
+        assert_eq!(
+            named.unwrap().test(7).command,
+            "WHITEWATER_SEED=7 WHITEWATER_TIME=120000ms cargo test -p kv -- --exact --include-ignored kv::survives"
+        );
+        for thread in ["main", "tokio-rt-worker"] {
+            assert_eq!(
+                harness(thread, &[]).unwrap().test(7).command,
+                "WHITEWATER_SEED=7 cargo test"
+            );
+        }
+    }
+
+    #[test]
+    fn an_invalid_variable_is_named_and_not_ignored() {
+        let error = |name, value| harness("t", &[(name, value)]).unwrap_err().to_string();
+        assert_eq!(error(SEED, "abc"), "WHITEWATER_SEED=abc: expected a whole number");
+        assert!(error(TIME, "20").starts_with("WHITEWATER_TIME=20: expected a duration"));
+    }
+}

@@ -1,0 +1,211 @@
+//! Turns a test's settings into a run of the engine, and the finished run into its outcome.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context;
+use whitewater_checker::Options;
+use whitewater_checker::analysis::CheckResult;
+use whitewater_checker::custom::{Call, Test, read_calls};
+use whitewater_processes::PORT_DEFAULT;
+use whitewater_target::Target;
+
+use super::adapter::{RustParts, SharedState, TestTarget};
+use super::error::Error;
+use super::harness::{Harness, default_runs_dir};
+use super::outcome::Outcome;
+use super::server::Server;
+use crate::engine::nemesis::family_names;
+use crate::engine::plan::for_target::{
+    NO_FAULTS, PlanOptions, check_fits, complete_plan, generate_plan, random_seed,
+};
+use crate::engine::plan::timing::LONGEST;
+use crate::engine::plan::{CLIENTS_MAX, KEYS_MAX, NODES_MAX, Plan, snapshot_interval};
+use crate::engine::run::{
+    self, ExtraCheck, KeepData, RunConfig, RunEvent, RunOptions, relative_to_cwd,
+};
+use crate::engine::workload::catalogue;
+
+const CHECK_BUDGET: Duration = Duration::from_secs(60);
+
+pub(super) type HistoryCheck = Box<dyn FnOnce(&[Call]) -> CheckResult + Send + Sync>;
+pub(super) type LineSink = Box<dyn Fn(&str) + Send + Sync>;
+
+/// Everything that a [`ChaosTest`](super::ChaosTest) was told.
+pub(super) struct Settings {
+    pub(super) server: Server,
+    pub(super) parts: RustParts,
+    pub(super) shared: SharedState,
+    pub(super) plan: PlanOptions,
+    /// The workload, if it is not the client's default.
+    pub(super) workload: Option<String>,
+    pub(super) seed: Option<u64>,
+    pub(super) runs_dir: Option<PathBuf>,
+    pub(super) fail_fast: bool,
+    pub(super) checks: Vec<HistoryCheck>,
+    pub(super) progress: Option<LineSink>,
+}
+
+impl Settings {
+    /// Blocks until the run is over.
+    pub(super) fn run(mut self, harness: &Harness) -> Result<Outcome, Error> {
+        let seed = harness.seed.or(self.seed).unwrap_or_else(random_seed);
+        let (test, failure, progress) =
+            (harness.test(seed), self.shared.failure.clone(), self.progress.take());
+        let config = self.into_config(harness, seed, &test)?;
+        let on_start = failure.clone();
+        let sink = move |event: &RunEvent<'_>| {
+            if let RunEvent::Started { folder, .. } = event {
+                // This is all that a test that is killed for its time limit leaves in its output.
+                eprintln!(
+                    "whitewater: seed {seed}, recording into {}",
+                    relative_to_cwd(folder).display()
+                );
+                let marked = test.begin(folder).context("record the name of the test");
+                marked.unwrap_or_else(|error| on_start.set(Error::from_engine(&error)));
+            }
+            progress.iter().zip(event.line()).for_each(|(progress, line)| progress(&line));
+        };
+        let finished = run::execute(config, Arc::new(sink), failure.cancellation.clone());
+        failure.get().map_or(Ok(()), Err)?;
+        finished.map(|run| Outcome::new(&run)).map_err(|error| Error::from_engine(&error))
+    }
+
+    fn into_config(self, harness: &Harness, seed: u64, test: &Test) -> Result<RunConfig, Error> {
+        let target = self.target()?;
+        let plan = self.generate_plan(&*target, seed, harness.time)?;
+        target.set_snapshot_entries(snapshot_interval(seed));
+        let is_plain = self.parts.is_empty() && self.checks.is_empty();
+        let options = RunOptions {
+            runs_dir: harness
+                .runs_dir
+                .clone()
+                .or(self.runs_dir.clone())
+                .unwrap_or_else(default_runs_dir),
+            keep_data: KeepData::Failed,
+            tier: self.plan.tier,
+            address_block: None,
+            port: PORT_DEFAULT,
+            check_budget: CHECK_BUDGET,
+            fail_fast: self.fail_fast.then(|| run::ANY.to_owned()),
+            mutant: None,
+            journal_extension: None,
+            part: None,
+        };
+        Ok(RunConfig {
+            options,
+            plan,
+            target,
+            build: self.server.build(),
+            command: test.command.clone(),
+            // With these flags, the command line can replay and shrink the run.
+            setup: self.server.to_flags().filter(|_| is_plain).unwrap_or_default(),
+            custom_workload: self.parts.workload.as_ref().and_then(|it| it.generator.clone()),
+            extra_check: Some(self.into_checks(test.clone())),
+        })
+    }
+
+    fn target(&self) -> Result<Arc<dyn Target>, Error> {
+        let RustParts { workload, status, admin } = &self.parts;
+        let inner = self.server.load(workload.is_some()).map_err(|error| match error {
+            Error::Config(text) if text.contains("`[client.*]` section is missing") => Error::Config(
+                "the test has no client; call `key_value`, `transactions` or `model`, or add a \
+                 [client.*] section to the target file"
+                    .into(),
+            ),
+            error => error,
+        })?;
+        let profile = inner.profile();
+        let mistake = if profile.manner.is_wired && !self.parts.is_empty() {
+            "Maelstrom nodes have no address, so the test cannot have its own client, status or faults"
+        } else if status.is_some() && profile.tells.any() {
+            "the test has `status`, and its server has a [status.*] section; remove one of them"
+        } else if admin.membership.is_some() && status.is_none() {
+            "`membership` needs `status` with `Status::members`, to see the effect of a change"
+        } else if admin.transfer.is_some() && status.is_none() && !profile.tells.leads {
+            "`transfer_leadership` needs `status`, to see which node leads"
+        } else {
+            return Ok(Arc::new(TestTarget::new(
+                inner,
+                self.parts.clone(),
+                self.shared.failure.clone(),
+            )));
+        };
+        Err(Error::Config(mistake.to_owned()))
+    }
+
+    fn generate_plan(
+        &self,
+        target: &dyn Target,
+        seed: u64,
+        time: Option<Duration>,
+    ) -> Result<Plan, Error> {
+        let default =
+            self.parts.workload.as_ref().map_or(self.plan.workload.as_str(), |it| it.name);
+        let workload = self.workload.clone().unwrap_or(default.to_owned());
+        let options =
+            PlanOptions { workload, time: time.unwrap_or(self.plan.time), ..self.plan.clone() };
+        self.validate(&options, target).map_err(Error::Config)?;
+        let plan = generate_plan(&options, target, seed);
+        let plan = plan
+            .and_then(|plan| complete_plan(plan, &options, target))
+            .map_err(Error::from_setup)?;
+        check_fits(&plan, target, options.tier).map_err(Error::from_setup)?;
+        Ok(plan)
+    }
+
+    /// Rejects the values that the command line's parser would reject.
+    fn validate(&self, options: &PlanOptions, target: &dyn Target) -> Result<(), String> {
+        let counts = [
+            ("nodes", options.nodes, NODES_MAX),
+            ("clients", options.clients, CLIENTS_MAX),
+            ("keys", options.keys, KEYS_MAX),
+        ];
+        if let Some((name, count, most)) =
+            counts.iter().find(|it| !(1..=it.2).contains(&it.1.into()))
+        {
+            return Err(format!("`{name}` is {count}, but must be from 1 to {most}"));
+        }
+        let times = [("time", options.time), ("operation_timeout", options.operation_deadline)];
+        let range = Duration::from_millis(1)..=LONGEST;
+        if let Some((name, time)) = times.iter().find(|it| !range.contains(&it.1)) {
+            return Err(format!("`{name}` is {time:?}, but must be from 1 ms to 30 days"));
+        }
+        let families = [family_names(), vec![NO_FAULTS]].concat();
+        if let Some(name) = options.faults.iter().find(|it| !families.contains(&it.as_str())) {
+            return Err(format!(
+                "unknown fault family `{name}`; use one of {}",
+                families.join(", ")
+            ));
+        }
+        let client = self.parts.workload.as_ref().map(|it| it.name);
+        let workloads = client
+            .filter(|it| *it != catalogue::DEFAULT)
+            .map_or_else(catalogue::names, |it| vec![it]);
+        if let Some(name) = options.workload.split(',').find(|it| !workloads.contains(it)) {
+            return Err(format!(
+                "this client has no workload `{name}`; use one of {}",
+                workloads.join(", ")
+            ));
+        }
+        let mut faults = BTreeSet::new();
+        match target.custom_faults().into_iter().find(|it| !faults.insert(it.name.clone())) {
+            Some(twice) => Err(format!("two faults are named `{}`; rename one", twice.name)),
+            None => Ok(()),
+        }
+    }
+
+    /// The step that runs the model and the test's own checks, and stores their results.
+    fn into_checks(self, test: Test) -> ExtraCheck {
+        let (model, checks) = (self.parts.workload.and_then(|it| it.check), self.checks);
+        Box::new(move |folder: &Path, options: &Options| {
+            let is_needed = model.is_some() || !checks.is_empty();
+            let calls = if is_needed { read_calls(folder)? } else { Vec::new() };
+            let results = model.map(|check| check(&calls, options)).into_iter();
+            let results = results.chain(checks.into_iter().map(|check| check(&calls))).collect();
+            test.finish(folder, &calls, results).context("store the results of the test's checks")
+        })
+    }
+}

@@ -1,0 +1,21 @@
+//! The public API: chaos tests for `cargo test`. Like the command line, it only configures and calls
+//! the [engine](crate::engine).
+
+mod adapter;
+mod chaos_test;
+mod client;
+mod error;
+mod fault;
+mod harness;
+mod launch;
+mod node;
+mod outcome;
+mod server;
+
+pub use chaos_test::ChaosTest;
+pub use client::{Client, Generator, KeyValue, Operations, Transactions};
+pub use error::{ClientError, Error};
+pub use fault::Fault;
+pub use node::{MembershipChange, Node, Status};
+pub use outcome::{Finding, Outcome};
+pub use server::Server;
