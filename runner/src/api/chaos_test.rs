@@ -61,6 +61,7 @@ impl ChaosTest {
             clients: 10,
             keys: 10,
             rate: 300,
+            consistency: None,
             snapshot_entries: None,
             operation_deadline: Duration::from_secs(1),
             tier: Tier::Auto,

@@ -69,12 +69,7 @@ impl Outcome {
             findings: ranking::ranked(&record.analysis).into_iter().map(finding).collect(),
             seed: record.seed,
             folder: run.folder.path.clone(),
-            summary: format!(
-                "{}{}  repeat  {}",
-                run.summary(STYLE),
-                unwritten.unwrap_or_default(),
-                record.settings.command
-            ),
+            summary: run.summary(STYLE) + &unwritten.unwrap_or_default(),
         }
     }
 

@@ -79,6 +79,15 @@ fn generated_types_stay_in_the_rpc_layer() {
 
 #[test]
 fn dependencies_point_down() {
+    /// What only the feature `cli` compiles.
+    const OPTIONAL: [&str; 6] = [
+        "crate::cli",
+        "crate::console",
+        "crate::campaign",
+        "crate::sim",
+        "tonic",
+        "whitewater_server",
+    ];
     let upward = [
         (
             "server/raft/",
@@ -87,10 +96,15 @@ fn dependencies_point_down() {
         ("server/src/", &["whitewater_checker", "whitewater_reports"]),
         ("checker/src/", &["whitewater_server", "whitewater_reports", "tokio"]),
         ("reports/src/", &["whitewater_server", "tokio"]),
+        ("runner/src/engine/", &[&OPTIONAL[..], &["crate::api"]].concat()),
+        ("runner/src/api/", &OPTIONAL),
     ];
     let mut offenders = Vec::new();
     for (path, text) in sources() {
         let path = path.to_str().unwrap();
+        let is_test = path.starts_with("runner/") && path.ends_with("tests.rs");
+        let text =
+            if is_test { "" } else { text.split("#[cfg(test)]\nmod tests {").next().unwrap() };
         let banned = upward.iter().filter(|(folder, _)| path.starts_with(folder));
         for name in banned.flat_map(|(_, names)| names.iter()) {
             if text.contains(&format!("use {name}")) || text.contains(&format!("{name}::")) {
@@ -99,6 +113,19 @@ fn dependencies_point_down() {
         }
     }
     assert_none("imports against the direction of dependencies", offenders);
+}
+
+#[test]
+fn the_engine_does_not_print_exit_or_handle_signals() {
+    // That file is the main function of other processes.
+    let subprocess = "runner/src/engine/cluster/subprocess.rs";
+    assert_no_source("process-wide effects in the engine", |path, text| {
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        let effects =
+            ["print!", "println!", "stdout()", "stderr()", "process::exit", "tokio::signal"];
+        let is_engine = path.starts_with("runner/src/engine/") && !path.ends_with("tests.rs");
+        is_engine && path != subprocess && effects.iter().any(|effect| code.contains(effect))
+    });
 }
 
 #[test]
@@ -113,7 +140,8 @@ fn unsafe_code_is_in_one_file() {
         "these crates do not inherit the workspace lints: {others:?}"
     );
     assert_no_source("unsafe code outside kernel.rs", |path, text| {
-        let is_unsafe = [concat!("unsafe", " {"), concat!("unsafe", " fn")];
+        let is_unsafe =
+            [concat!("unsafe", " {"), concat!("unsafe", " fn"), concat!("#[unsafe", "(")];
         path != home && is_unsafe.iter().any(|code| text.contains(code))
     });
 }

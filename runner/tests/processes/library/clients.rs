@@ -59,7 +59,7 @@ impl KeyValue for Grpc {
 impl Transactions for Grpc {
     async fn transact(&mut self, steps: &[TransactionStep]) -> Result<Vec<Vec<u64>>, ClientError> {
         let committed =
-            self.0.transact(Transaction::new(steps.to_vec()), None).await.map_err(convert)?;
+            self.0.transact(&Transaction::new(steps.to_vec()), None).await.map_err(convert)?;
         let list = |read| if let ListValue::Elements(list) = read { list } else { Vec::new() };
         Ok(committed.reads.into_iter().map(list).collect())
     }
@@ -112,11 +112,31 @@ async fn status_and_admin_requests_in_rust_drive_their_faults_inside_a_runtime()
     }
 }
 
+/// Acknowledges some writes without sending them.
+struct Lossy(Grpc);
+
+impl Client for Lossy {
+    async fn connect(node: &Node) -> Result<Self, ClientError> {
+        Grpc::connect(node).await.map(Lossy)
+    }
+}
+
+impl KeyValue for Lossy {
+    const HAS_CAS: bool = false;
+
+    async fn read(&mut self, key: &str) -> Result<Option<String>, ClientError> {
+        self.0.read(key).await
+    }
+
+    async fn write(&mut self, key: &str, value: &str) -> Result<(), ClientError> {
+        if value.ends_with('7') { Ok(()) } else { self.0.write(key, value).await }
+    }
+}
+
 #[test]
-fn a_key_value_client_finds_a_stale_read() {
-    let outcome = decided(&Bench::new(), || {
-        test("--mutant leader-local-read").key_value::<Grpc>().faults(["partition"]).fail_fast()
-    });
+fn a_key_value_client_finds_lost_writes() {
+    let outcome =
+        decided(&Bench::new(), || test("").key_value::<Lossy>().faults(["none"]).fail_fast());
     assert_eq!(outcome.verdict(), Verdict::Violation, "{outcome}");
     assert_eq!(outcome.findings()[0].check, "linearizability", "{outcome}");
 }
@@ -125,7 +145,7 @@ fn a_key_value_client_finds_a_stale_read() {
 fn a_transaction_client_finds_an_isolation_anomaly() {
     let outcome = decided(&Bench::new(), || {
         let test = test("--mutant txn-write-skew").transactions::<Grpc>(Level::Serializable);
-        test.faults(["none"]).time(Duration::from_secs(3)).rate(0).fail_fast()
+        test.faults(["none"]).time(Duration::from_secs(3)).rate(1_000).fail_fast()
     });
     assert_eq!(outcome.verdict(), Verdict::Violation, "{outcome}");
     assert_eq!(outcome.findings()[0].check, "isolation", "{outcome}");

@@ -76,6 +76,6 @@ fn a_lock_that_forgets_its_tokens_fails_the_test_with_an_explanation() {
     }
     // An exported run keeps the model's result.
     let archive = bench.path("run.tgz");
-    bench.call(&format!("export latest --output {}", archive.display())).expect(0);
+    bench.call(&format!("export latest {}", archive.display())).expect(0);
     bench.call(&format!("check {}", archive.display())).expect(1);
 }
