@@ -207,6 +207,7 @@ const SPECS: [&str; 5] = [
 ];
 /// Places where such a name has another meaning.
 const OTHER_MEANINGS: [(&str, &str); 5] = [
+    // A step of `kv txn`.
     ("runner/src/cli/bundled/kv.rs", "append"),
     // The alias of the `mutation-test` command.
     ("runner/src/cli/mod.rs", "power"),
