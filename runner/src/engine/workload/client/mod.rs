@@ -50,6 +50,8 @@ const WATCHER_PAUSE_LEAST_NS: u64 = 50 * MILLISECOND;
 /// A client that falls further behind schedule than this does not catch up. The rate is an upper
 /// limit, and a burst after each fault would be an extra load.
 const LAG_MAX_NS: u64 = 100 * MILLISECOND;
+/// Clients that run transactions start them in groups of this size. Two of each group write.
+const GROUP_SIZE: u32 = 4;
 /// The attempts at each final operation. Each attempt is a separate operation in the history.
 const FINAL_ATTEMPTS: u32 = 3;
 /// The session id for servers without sessions, which apply a write each time it is sent.
@@ -70,6 +72,9 @@ pub(crate) struct ClientSetup {
     pub(crate) deadline_ns: u64,
     /// The interval between the starts of two operations, or 0 for no rate limit.
     pub(crate) pause_ns: u64,
+    /// Whether clients start their operations in groups. On a fast server, evenly spaced
+    /// transactions would never overlap, and so would not test isolation.
+    pub(crate) is_grouped: bool,
     /// Extra client behaviours. Watchers are numbered after the ordinary clients.
     pub(crate) probing: Probing,
     /// Idle periods that let the session expire, if any.
@@ -101,6 +106,7 @@ impl ClientSetup {
             seed: plan.seed,
             deadline_ns: workload.operation_deadline_ms * MILLISECOND,
             pause_ns,
+            is_grouped: workload.is_transactional(),
             probing: workload.scrutiny,
             idle: None,
         }
@@ -796,6 +802,13 @@ impl Client {
         self.due_ns += self.setup.pause_ns;
         if self.due_ns + LAG_MAX_NS < now_ns || !is_load {
             self.due_ns = now_ns;
+        }
+        if self.setup.is_grouped && self.setup.pause_ns > 0 {
+            // Go back to the last instant at which this client's group was due.
+            let ClientSetup { number, pause_ns, .. } = self.setup;
+            let offset_ns = pause_ns * u64::from(number - number % GROUP_SIZE) / self.process_step;
+            let late_ns = (self.due_ns + pause_ns - offset_ns) % pause_ns;
+            self.due_ns = self.due_ns.saturating_sub(late_ns);
         }
         if let Some(doze) = self.setup.idle
             && is_load

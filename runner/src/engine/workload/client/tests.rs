@@ -300,6 +300,7 @@ fn setup(number: u32, nodes: u32) -> ClientSetup {
         seed: 1,
         deadline_ns: 1_000 * MILLISECOND,
         pause_ns: 0,
+        is_grouped: false,
         probing: Probing::default(),
         idle: None,
     }
@@ -318,6 +319,22 @@ fn pinned_clients_cover_every_node() {
         })
         .collect();
     assert_eq!(homes, (1..=5).collect());
+}
+
+#[test]
+fn grouped_clients_are_due_together_even_if_one_was_delayed() {
+    let mut shared = SharedWorkload::new(&WorkloadPlan::for_tests(), 3);
+    shared.work = Work::Load;
+    let mut next_due = |number, due_ms: u64| {
+        let setup =
+            ClientSetup { pause_ns: 10 * MILLISECOND, is_grouped: true, ..setup(number, 3) };
+        let mut client = Client { due_ns: due_ms * MILLISECOND, ..Client::new(setup) };
+        let (now_ns, history) = (client.due_ns, &mut Vec::new());
+        client.rest(&StepContext { now_ns, shared: &mut shared, history });
+        client.due_ns / MILLISECOND
+    };
+    assert_eq!([next_due(0, 100), next_due(2, 107)], [110, 110]);
+    assert_eq!([next_due(4, 104), next_due(6, 109)], [114, 114]);
 }
 
 /// Defines one test per script, and the list used to check that none is missing.
