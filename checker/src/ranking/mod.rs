@@ -25,6 +25,7 @@ use crate::analysis::{
     Analysis, CheckResult, CheckState, Finding, KNOWN, OperationId, WitnessOperation,
 };
 use crate::linear::UNEXPLAINED;
+use crate::txn::level::Timing;
 use crate::verdict::Verdict;
 pub(crate) use crash::{crash_detail, readable};
 pub use known::{KnownFinding, known_findings};
@@ -194,7 +195,13 @@ pub fn signature(analysis: &Analysis) -> Option<String> {
 }
 
 fn class((check, finding): Found<'_>) -> String {
-    format!("{}/{}", check.name, finding.anomaly)
+    // Whether a cycle needs real time or only one client's order is a matter of luck. Real time
+    // includes each client's order, so a level that respects it gives both one signature.
+    let is_real_time = || check.levels().is_some_and(|it| it.required.timing() == Timing::RealTime);
+    match finding.anomaly.strip_suffix("-process").filter(|_| is_real_time()) {
+        Some(cycle) => format!("{}/{cycle}-realtime", check.name),
+        None => format!("{}/{}", check.name, finding.anomaly),
+    }
 }
 
 /// The most specific signature of a finding. For a crash it extends the check and anomaly class
@@ -308,6 +315,21 @@ mod tests {
     fn order(checks: Vec<CheckResult>) -> Vec<String> {
         let analysis = Analysis::from_checks(checks);
         ranked(&analysis).into_iter().map(|(_, finding)| finding.anomaly.clone()).collect()
+    }
+
+    #[test]
+    fn a_stale_transaction_has_one_signature_whichever_client_wrote() {
+        use crate::txn::{Level, Levels};
+        let of = |anomaly, required| {
+            let summary = Levels::new(required, &[], &[required]).summary();
+            let check = CheckResult { summary, ..broken("isolation", anomaly, 1) };
+            signature(&Analysis::from_checks(vec![check])).unwrap()
+        };
+        for anomaly in ["G-single-process", "G-single-realtime"] {
+            assert_eq!(of(anomaly, Level::StrictSerializable), "isolation/G-single-realtime");
+        }
+        let session = of("G-single-process", Level::StrongSessionSerializable);
+        assert_eq!(session, "isolation/G-single-process");
     }
 
     #[test]
