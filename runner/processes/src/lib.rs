@@ -29,7 +29,7 @@ pub use network::{
 pub use process::SetupError;
 pub use process::server_arguments;
 pub use process::{Child, HELPER_NAME, Launch, OWN_PROGRAM, Pipes, Spawner, helper_command, tie};
-pub use process_tree::{group_cpu_ticks, guard, members, process_cpu_ticks};
+pub use process_tree::{copy_mark_to_limit, group_cpu_ticks, guard, members, process_cpu_ticks};
 pub use time::monotonic_ns;
 
 /// The former name of [`ClockChange`].

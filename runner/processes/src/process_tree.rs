@@ -2,16 +2,20 @@
 //!
 //! A fault must affect every process of a node, including wrapper scripts, workers and daemonized
 //! servers. They are found in /proc: the child's process group, all descendants, and any process
-//! with the child's marker in its environment, which survives double forks and `setsid`. A process
-//! escapes only if it leaves the group, loses its parent and also clears its environment.
+//! with the child's marker in its environment, which survives double forks and `setsid`.
+//!
+//! Some servers, such as PostgreSQL and nginx, overwrite their environment to set a process title.
+//! The marker is therefore also stored in a resource limit that Linux inherits but does not use.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 
@@ -102,7 +106,9 @@ impl ProcessTree {
         let mut kin: BTreeMap<u32, char> = BTreeMap::new();
         let is_kin = |pid: u32, stat: &Stat| {
             !is_reaped && (pid == self.first || stat.group == self.first)
-                || stat.started >= since && carries(pid, |mark| mark == self.mark.as_bytes())
+                || stat.started >= since
+                    && (carries(pid, |mark| mark == self.mark.as_bytes())
+                        || lock_limit(pid) == Some(mark_as_limit(&self.mark)))
         };
         kin.extend(
             all.iter()
@@ -160,8 +166,10 @@ pub fn guard(marks: &str) {
     let mut input = io::stdin();
     while matches!(input.read(&mut sink), Ok(1..)) {}
     let own = std::process::id();
-    let is_marked =
-        |pid: &u32| *pid != own && carries(*pid, |mark| mark.starts_with(marks.as_bytes()));
+    let has_limit = |pid| lock_limit(pid).is_some_and(|it| it >> 32 == mark_as_limit(marks) >> 32);
+    let is_marked = |pid: &u32| {
+        *pid != own && (carries(*pid, |mark| mark.starts_with(marks.as_bytes())) || has_limit(*pid))
+    };
     kill_all(|| processes().into_keys().filter(is_marked).collect());
 }
 
@@ -202,6 +210,30 @@ fn carries(pid: u32, is_such: impl Fn(&[u8]) -> bool) -> bool {
     variables.any(|variable| variable.strip_prefix(&prefix[..]).is_some_and(&is_such))
 }
 
+/// Copies this process's marker to its soft limit on file locks, which has had no effect since
+/// Linux 2.4. Does nothing if there is no marker, or the hard limit is too low for it.
+pub fn copy_mark_to_limit() {
+    if let (Ok(mark), Ok((_, hard))) = (std::env::var(MARK), getrlimit(Resource::RLIMIT_LOCKS)) {
+        let _ = setrlimit(Resource::RLIMIT_LOCKS, mark_as_limit(&mark), hard);
+    }
+}
+
+/// Encodes a marker such as `4711-99-7`. The upper half is a hash of the runner's prefix, and is
+/// never 0, so that no ordinary limit matches. The lower half is the child's number.
+fn mark_as_limit(mark: &str) -> u64 {
+    let (prefix, number) = mark.rsplit_once('-').unwrap_or((mark, ""));
+    let mut hasher = DefaultHasher::new();
+    prefix.hash(&mut hasher);
+    (hasher.finish() >> 34 | 1 << 30) << 32 | u64::from(number.parse::<u32>().unwrap_or(0))
+}
+
+/// A process's soft limit on file locks. Unlike the environment, every user can read it.
+fn lock_limit(pid: u32) -> Option<u64> {
+    let limits = fs::read_to_string(format!("/proc/{pid}/limits")).ok()?;
+    let line = limits.lines().find_map(|line| line.strip_prefix("Max file locks"))?;
+    line.split_whitespace().next()?.parse().ok()
+}
+
 pub(crate) fn pid_of(pid: u32) -> Pid {
     Pid::from_raw(i32::try_from(pid).expect("process ids fit into 31 bits"))
 }
@@ -209,6 +241,20 @@ pub(crate) fn pid_of(pid: u32) -> Pid {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_process_without_its_environment_is_found_by_its_limit() {
+        let mark = format!("{}-1-7", std::process::id());
+        let script = format!("ulimit -Sx {} && echo && read", mark_as_limit(&mark));
+        let mut command = std::process::Command::new("bash");
+        command.args(["-c", &script]).stdin(std::process::Stdio::piped());
+        let mut child = command.stdout(std::process::Stdio::piped()).spawn().unwrap();
+        child.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
+        let found =
+            |mark: String| ProcessTree { first: 0, mark }.living(true).contains_key(&child.id());
+        assert!(found(mark.clone()) && !found(mark + "0"));
+        child.wait().unwrap();
+    }
 
     #[test]
     fn a_name_with_blanks_and_brackets_does_not_shift_the_fields_of_a_process() {

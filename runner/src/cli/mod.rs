@@ -7,7 +7,7 @@
 //! - The standard library's parse errors are replaced by messages that say which input was
 //!   expected.
 
-pub(crate) mod bundled;
+mod bundled;
 mod check;
 mod dispatch;
 mod doctor;

@@ -140,7 +140,8 @@ fn print_conclusion(
     if trouble.is_none() && facts.passed() {
         let words = ["run", "--target", &arguments.target, "--time", "20s"];
         let faults = facts.faults.iter().flat_map(|faults| ["--faults", faults]);
-        let again = command(words.into_iter().chain(faults));
+        let nodes = (arguments.nodes == 1).then_some(["--nodes", "1"]).into_iter().flatten();
+        let again = command(words.into_iter().chain(nodes).chain(faults));
         print(&format!("\nThe target is ready. Next: {again}\n"));
     }
 }

@@ -12,10 +12,13 @@ use std::time::{Duration, Instant};
 use whitewater_checker::Verdict;
 use whitewater_checker::analysis::Analysis;
 use whitewater_checker::ranking;
+use whitewater_processes::SetupError;
 use whitewater_server::AnyMutant;
+use whitewater_target::{BUNDLED, ServerBuild, by_name};
 
 use super::conditions::Conditions;
 use super::{check, simulate, triggered};
+use crate::engine::machine::environment::cores;
 use crate::engine::nemesis::{CUSTOM, FAMILIES, Family, Requirement};
 use crate::engine::plan::timing::Timing;
 use crate::engine::plan::{Plan, PlanSettings, WorkloadPlan};
@@ -259,4 +262,19 @@ impl Summary {
     pub(crate) fn speed(&self) -> f64 {
         self.simulated().as_secs_f64() / self.cpu.as_secs_f64().max(1e-9)
     }
+}
+
+/// The number of threads to use. 0 means one per core.
+pub(crate) fn threads(asked: usize) -> usize {
+    if asked == 0 { cores() as usize } else { asked }
+}
+
+/// A workload, adapted to the bundled server.
+pub(crate) fn workload_of(name: &str, clients: u32, rate: u32) -> Result<WorkloadPlan, SetupError> {
+    let plan = WorkloadPlan { clients, rate, ..WorkloadPlan::named(name) };
+    crate::engine::workload::adapt_to_target(
+        plan,
+        &by_name(BUNDLED, &ServerBuild::default()).map_err(SetupError::Usage)?.profile().offers,
+    )
+    .map_err(SetupError::Usage)
 }

@@ -30,7 +30,9 @@ use whitewater_server::AnyMutant;
 
 use crate::engine::phases::{Ending, PhaseLog};
 use crate::engine::plan::Plan;
-pub(crate) use batch::{Batch, MainFinding, SeedOutcome, Summary, effective_plan, outcome};
+pub(crate) use batch::{
+    Batch, MainFinding, SeedOutcome, Summary, effective_plan, outcome, threads, workload_of,
+};
 use conditions::Conditions;
 pub(crate) use folder::{Origin, save};
 use host::ServerSetup;

@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use whitewater_checker::raft_event::{EventKind, EventSources, Source};
-use whitewater_processes::Launch;
+use whitewater_processes::{Launch, Spawner};
 use whitewater_target::{
     AdminClient, BoxFuture, Client, CustomFault, FaultPolicy, LeaderHint, Level, LogObserver,
     MessageChannel, MessageObserver, NodeSetup, NodeStatus, OperationKind, Preparation, Probe,
@@ -57,6 +57,8 @@ impl TestTarget {
     }
 }
 
+// A method that is added to the trait must be forwarded too.
+#[deny(clippy::missing_trait_methods)]
 impl Target for TestTarget {
     fn profile(&self) -> Profile {
         let mut profile = self.inner.profile();
@@ -127,6 +129,14 @@ impl Target for TestTarget {
 
     fn place_of(&self, key: &str) -> Option<String> {
         self.inner.place_of(key)
+    }
+
+    fn file_error(&self) -> Option<String> {
+        self.inner.file_error()
+    }
+
+    fn minor_version(&self, spawner: &Spawner, program: &Path) -> Option<(u32, u32)> {
+        self.inner.minor_version(spawner, program)
     }
 
     fn launch(&self, node: &NodeSetup) -> Launch {

@@ -17,6 +17,7 @@ use whitewater_target::{BUNDLED, ServerBuild};
 use crate::campaign::child_run::read_plan;
 use crate::campaign::mutation_test::detection::Detection;
 use crate::console::exit::{Exit, Expectation, SetupError, expected, usage};
+use crate::console::flags::seeds;
 use crate::console::flags::{ExplicitFlags, Flag, StoreArguments};
 use crate::console::invocation::program;
 use crate::console::progress::{Verbosity, print, print_error, print_json};
@@ -30,6 +31,7 @@ use crate::engine::workload;
 use crate::sim::{
     Batch, MainFinding, Origin, SeedOutcome, Summary, save, simulate, simulate_with_journals,
 };
+use crate::sim::{threads, workload_of};
 
 const LISTED_MAX: usize = 10;
 
@@ -153,20 +155,6 @@ fn batch(arguments: &SimArguments) -> anyhow::Result<Batch> {
         mutant: arguments.mutant,
         threads: threads(arguments.threads),
     })
-}
-
-/// The number of threads to use. 0 means one per core.
-pub(crate) fn threads(asked: usize) -> usize {
-    if asked == 0 { cores() as usize } else { asked }
-}
-
-pub(crate) fn workload_of(name: &str, clients: u32, rate: u32) -> Result<WorkloadPlan, SetupError> {
-    let plan = WorkloadPlan { clients, rate, ..WorkloadPlan::named(name) };
-    workload::adapt_to_target(
-        plan,
-        &load_target(BUNDLED, &ServerBuild::default())?.profile().offers,
-    )
-    .map_err(SetupError::Usage)
 }
 
 fn print_seed(arguments: &SimArguments, outcome: &SeedOutcome) {
@@ -308,16 +296,6 @@ fn command_line(arguments: &SimArguments, seed: u64) -> String {
     }
     let elsewhere = ["threads", "keep", "journal", "runs_dir", "expect", "json"];
     format!("{} sim {}", program(), given.to_shell_line(&flags, |key| !elsewhere.contains(&key)))
-}
-
-pub(crate) fn seeds(text: &str) -> Result<RangeInclusive<u64>, String> {
-    let wrong = |_| "expected a seed such as 17, or a range such as 1..200".to_owned();
-    let (from, to) = text.split_once("..").unwrap_or((text, text));
-    let (from, to) = (from.parse().map_err(wrong)?, to.parse().map_err(wrong)?);
-    if from > to {
-        return Err(format!("the range {text} is empty; put the lower seed first"));
-    }
-    Ok(from..=to)
 }
 
 #[cfg(test)]

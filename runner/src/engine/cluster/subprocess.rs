@@ -115,6 +115,7 @@ impl ExecNode {
         }
         let signal = if self.is_gentle { Signal::SIGTERM } else { Signal::SIGKILL };
         prctl::set_pdeathsig(signal).context("set the parent-death signal")?;
+        whitewater_processes::copy_mark_to_limit();
         // If the parent died before the request, the signal will never come.
         let parent = getppid().as_raw();
         anyhow::ensure!(

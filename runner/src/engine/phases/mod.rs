@@ -248,6 +248,11 @@ impl<'a> Phases<'a> {
         matches!(self.awaited, Health | Recovery { .. } | LoadEnded | CatchingUp | Agreement)
     }
 
+    /// Whether the clients have started, but the faults have not.
+    pub(crate) fn is_warming_up(&self) -> bool {
+        matches!(self.awaited, Awaited::Service)
+    }
+
     /// The time elapsed in the fault phase, or `None` in any other phase.
     pub(crate) fn faults_for_ns(&self, now_ns: u64) -> Option<u64> {
         match self.awaited {

@@ -68,6 +68,12 @@ pub(crate) fn generate_plan(
     let mut extras = Vec::new();
     if options.faults.is_empty() {
         extras = nemesis::families_by_default(target, options.tier);
+        if options.nodes == 1 {
+            // A single server has no peers to be cut off from.
+            extras.retain(|name| {
+                family(name).is_none_or(|it| it.faults.iter().any(|fault| fault.nodes_min() <= 1))
+            });
+        }
         families =
             extras.extract_if(.., |name| family(name).is_some_and(|it| it.is_default)).collect();
     }

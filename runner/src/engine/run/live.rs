@@ -53,6 +53,9 @@ pub(super) async fn live(
     let mut recorder = stage.recorder.clone();
     let (mut last_tick, mut last_heartbeat) = (Instant::now(), Instant::now());
     loop {
+        if let Some(error) = stage.target.file_error().filter(|_| phases.is_warming_up()) {
+            return Ending::Environment(error);
+        }
         run.poll_nemesis(&mut phases.log);
         if let Some(measured) = stage.measured.get() {
             phases.timing = measured.limits;
@@ -143,11 +146,13 @@ async fn ready(cluster: &Cluster, node: u32) -> Result<(), String> {
     Err(cluster.explain_not_ready().await.unwrap_or(seen))
 }
 
-/// Waits until a node exits unexpectedly, and describes the exit.
-pub(super) async fn early_end(cluster: &Cluster) -> String {
+/// Waits until a node exits unexpectedly or rejects a part of the target file, and describes that.
+pub(super) async fn early_end(stage: &RunContext) -> String {
     loop {
-        if let Some(obituary) = cluster.explain_early_exit() {
-            return obituary;
+        if let Some(reason) =
+            stage.cluster.explain_early_exit().or_else(|| stage.target.file_error())
+        {
+            return reason;
         }
         sleep(TICK).await;
     }
@@ -206,7 +211,7 @@ impl Run<'_> {
         match order {
             PhaseCommand::Start => tokio::select! {
                 brought_up = bring_up(stage) => brought_up?,
-                obituary = early_end(&stage.cluster) => return Err(obituary),
+                obituary = early_end(stage) => return Err(obituary),
             },
             PhaseCommand::Work(each_ns) => self.crew.work(each_ns),
             PhaseCommand::AbortClients => self.crew.abort().await,

@@ -96,7 +96,7 @@ impl<'a> SmokeTest<'a> {
         let stage = self.stage;
         tokio::select! {
             started = self.start() => started?,
-            exit = early_end(&stage.cluster) => return Err(exit),
+            exit = early_end(stage) => return Err(exit),
         }
         if !self.has_written {
             return Ok(());

@@ -1,40 +1,30 @@
-//! The flags of `run`, introspection of clap's flag definitions, and flags that several commands
-//! share.
-//!
-//! Each key in whitewater.toml is a flag of `run` and is validated by that flag's parser. A new
-//! flag is therefore available in the file automatically. Commands that repeat a run are built from
-//! [`ExplicitFlags`].
+//! The flags of `run`.
 
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::LazyLock;
 use std::time::Duration;
 
 use clap::builder::{PossibleValue, PossibleValuesParser, Resettable};
-use clap::error::{ContextKind, ContextValue};
-use clap::parser::ValueSource;
-use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
-use toml::Value;
+use clap::{ArgMatches, Args, Command, FromArgMatches};
 use whitewater_checker::objectives::Objective;
 use whitewater_checker::run_folder::Part;
 use whitewater_checker::txn::Level;
 use whitewater_processes::{Block, PORT_DEFAULT};
 use whitewater_server::AnyMutant;
-use whitewater_target::description::suggest_names;
 use whitewater_target::{BUNDLED, EtcdReads};
 
+use super::StoreArguments;
+use super::explicit::{ExplicitFlags, Flag};
 use crate::console::exit::Expectation;
-use crate::console::invocation::quoted;
 use crate::console::progress::Verbosity;
 use crate::engine::machine::tier::Tier;
 use crate::engine::nemesis;
-pub(crate) use crate::engine::plan::for_target::NO_FAULTS;
+use crate::engine::plan::for_target::NO_FAULTS;
 use crate::engine::plan::for_target::PlanOptions;
-pub(crate) use crate::engine::plan::timing::parse_duration as duration;
+use crate::engine::plan::timing::parse_duration as duration;
 use crate::engine::plan::{CLIENTS_MAX, KEYS_MAX, NODES_MAX};
-pub(crate) use crate::engine::run::{ANY, CANARY};
+use crate::engine::run::{ANY, CANARY};
 use crate::engine::run::{KeepData, RunOptions};
-use crate::engine::store::Store;
 use crate::engine::workload;
 
 #[derive(Debug, Args)]
@@ -292,48 +282,7 @@ pub(crate) const PLAN_FLAGS: [&str; 10] = [
 /// The flags that select and configure the server.
 pub(crate) const SERVER_FLAGS: [&str; 8] =
     ["mutant", "target", "etcd_reads", "server", "other_server", "journal", "tier", "server_arg"];
-/// The flags that whitewater.toml cannot set: output options, and options that differ from run to
-/// run.
-const NOT_IN_FILE: [&str; 8] =
-    ["seed", "search", "plan", "runs_dir", "part", "json", "quiet", "shrink"];
-
-#[derive(Clone, Debug)]
-pub(crate) struct Flag {
-    /// The key in whitewater.toml, such as `operation_deadline`.
-    pub(crate) key: String,
-    /// The long flag name, such as `operation-deadline`.
-    long: String,
-    /// The environment variable that sets this flag.
-    pub(crate) variable: Option<String>,
-    /// The default value. Empty if there is no fixed default.
-    pub(crate) default: String,
-    pub(crate) help: String,
-    /// The allowed values. Empty if the flag does not have a fixed list.
-    pub(crate) values: Vec<String>,
-    pub(crate) takes: Arity,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Arity {
-    /// A switch without a value.
-    Nothing,
-    One,
-    /// Several values, separated by this character.
-    Joined(char),
-    /// One value per occurrence; the flag can be repeated.
-    Repeated,
-}
-
 pub(crate) static RUN: LazyLock<Vec<Flag>> = LazyLock::new(Flag::all::<RunArguments>);
-
-/// The flags that whitewater.toml can set.
-pub(crate) fn configurable() -> impl Iterator<Item = &'static Flag> {
-    RUN.iter().filter(|flag| !NOT_IN_FILE.contains(&flag.key.as_str()))
-}
-
-pub(crate) fn find(key: &str) -> Option<&'static Flag> {
-    configurable().find(|flag| flag.key == key)
-}
 
 /// Parses arguments of `run`, ignoring the environment.
 pub(crate) fn arguments(words: &[String]) -> Result<RunArguments, clap::Error> {
@@ -342,247 +291,12 @@ pub(crate) fn arguments(words: &[String]) -> Result<RunArguments, clap::Error> {
 
 /// Ignores environment variables. They are a separate configuration layer, and a bad one must not
 /// be reported as an error in the file.
-fn matches(words: &[String]) -> Result<ArgMatches, clap::Error> {
+pub(super) fn matches(words: &[String]) -> Result<ArgMatches, clap::Error> {
     let command = RunArguments::augment_args(Command::new("run"))
         .disable_help_flag(true)
         .disable_version_flag(true)
         .mut_args(|argument| argument.env(Resettable::Reset));
     command.try_get_matches_from(std::iter::once("run").chain(words.iter().map(String::as_str)))
-}
-
-impl Flag {
-    pub(crate) fn all<A: Args>() -> Vec<Flag> {
-        let command = A::augment_args(Command::new("it"));
-        command.get_arguments().filter_map(Flag::from_arg).collect()
-    }
-
-    fn from_arg(argument: &Arg) -> Option<Flag> {
-        let defaults = argument.get_default_values().iter();
-        let defaults: Vec<_> = defaults.map(|value| value.to_string_lossy()).collect();
-        let takes = match (argument.get_action(), argument.get_value_delimiter()) {
-            (ArgAction::SetTrue, _) => Arity::Nothing,
-            (_, Some(between)) => Arity::Joined(between),
-            (ArgAction::Append, None) => Arity::Repeated,
-            _ => Arity::One,
-        };
-        let values = argument.get_possible_values();
-        Some(Flag {
-            key: argument.get_id().to_string(),
-            long: argument.get_long()?.to_owned(),
-            variable: argument.get_env().map(|name| name.to_string_lossy().into_owned()),
-            default: if takes == Arity::Nothing { "false".into() } else { defaults.join(",") },
-            help: argument.get_help().map(ToString::to_string).unwrap_or_default(),
-            values: match takes {
-                Arity::Nothing => Vec::new(),
-                _ => values.iter().map(|value| value.get_name().to_owned()).collect(),
-            },
-            takes,
-        })
-    }
-
-    /// Converts a TOML value to this flag's values.
-    pub(crate) fn values_from_toml(&self, value: &Value) -> Result<Vec<String>, String> {
-        let expected = match self.takes {
-            Arity::Nothing => "true or false",
-            Arity::One => "a string or a number",
-            Arity::Joined(_) | Arity::Repeated => "a string or an array of strings",
-        };
-        let wrong = || format!("`{}` must be {expected}", self.key);
-        let one = |value: &Value| match value {
-            Value::String(text) => Ok(text.clone()),
-            Value::Integer(number) => Ok(number.to_string()),
-            Value::Float(number) => Ok(number.to_string()),
-            _ => Err(wrong()),
-        };
-        match (self.takes, value) {
-            (Arity::Nothing, Value::Boolean(is_on)) => Ok(vec![is_on.to_string()]),
-            (Arity::Nothing, _) => Err(wrong()),
-            (Arity::Joined(_) | Arity::Repeated, Value::Array(list)) => {
-                list.iter().map(one).collect()
-            }
-            (_, value) => Ok(vec![one(value)?]),
-        }
-    }
-
-    /// The command-line arguments that set this flag to these values.
-    pub(crate) fn to_args(&self, texts: &[String]) -> Vec<String> {
-        let long = &self.long;
-        match self.takes {
-            Arity::Nothing => {
-                texts.iter().filter(|text| *text == "true").map(|_| format!("--{long}")).collect()
-            }
-            Arity::Joined(between) => {
-                vec![format!("--{long}={}", texts.join(&between.to_string()))]
-            }
-            Arity::One | Arity::Repeated => {
-                texts.iter().map(|text| format!("--{long}={text}")).collect()
-            }
-        }
-    }
-
-    /// Validates values for this flag. Returns an error message and an optional hint if they are
-    /// invalid.
-    pub(crate) fn validate(&self, texts: &[String]) -> Option<(String, Option<String>)> {
-        let is_switch = |text: &&String| matches!(text.as_str(), "true" | "false");
-        if let (Arity::Nothing, Some(text)) = (self.takes, texts.iter().find(|it| !is_switch(it))) {
-            let message = format!("invalid value `{text}` for `{}`", self.key);
-            return Some((message, Some("use true or false".into())));
-        }
-        let error = matches(&self.to_args(texts)).err()?;
-        let value = match error.get(ContextKind::InvalidValue) {
-            Some(ContextValue::String(value)) => value.clone(),
-            _ => texts.join(","),
-        };
-        let message = format!("invalid value `{value}` for `{}`", self.key);
-        Some(match std::error::Error::source(&error) {
-            Some(reason) => {
-                (format!("{message}: {}", reword_parse_error(&reason.to_string())), None)
-            }
-            None => {
-                let known: Vec<&str> = self.values.iter().map(String::as_str).collect();
-                (message, Some(suggest_names(&value, &known)).filter(|_| !known.is_empty()))
-            }
-        })
-    }
-}
-
-/// The flag values that the user set, on the command line or in the environment, by key.
-///
-/// This must be the first field of an arguments struct, because parsing the other fields removes
-/// their values from clap's matches.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct ExplicitFlags(BTreeMap<String, Vec<String>>);
-
-impl Args for ExplicitFlags {
-    fn augment_args(command: Command) -> Command {
-        command
-    }
-
-    fn augment_args_for_update(command: Command) -> Command {
-        command
-    }
-}
-
-impl FromArgMatches for ExplicitFlags {
-    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let is_set = |key: &&clap::Id| {
-            !matches!(matches.value_source(key.as_str()), None | Some(ValueSource::DefaultValue))
-        };
-        let explicit = matches.ids().filter(is_set).map(|key| {
-            let texts = matches.get_raw(key.as_str()).into_iter().flatten();
-            (key.to_string(), texts.map(|text| text.to_string_lossy().into_owned()).collect())
-        });
-        Ok(Self(explicit.collect()))
-    }
-
-    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        *self = Self::from_arg_matches(matches)?;
-        Ok(())
-    }
-}
-
-impl ExplicitFlags {
-    pub(crate) fn set(&mut self, key: &str, text: impl ToString) {
-        self.0.insert(key.to_owned(), vec![text.to_string()]);
-    }
-
-    pub(crate) fn get(&self, key: &str) -> Option<&str> {
-        self.0.get(key)?.first().map(String::as_str)
-    }
-
-    pub(crate) fn add<'a>(&mut self, key: &str, texts: impl Iterator<Item = &'a String>) {
-        self.0.entry(key.to_owned()).or_default().extend(texts.cloned());
-    }
-
-    /// Adds the defaults of the flags in `keys` that were not set, because another build may have
-    /// different defaults.
-    pub(crate) fn fill_defaults(&mut self, flags: &[Flag], keys: &[&str]) {
-        let unset =
-            flags.iter().filter(|flag| !flag.default.is_empty() && !self.0.contains_key(&flag.key));
-        let unset: Vec<_> = unset.filter(|flag| keys.contains(&flag.key.as_str())).collect();
-        unset.into_iter().for_each(|flag| self.set(&flag.key, &flag.default));
-    }
-
-    /// Applies `resolved` to the values that are file paths.
-    pub(crate) fn with_paths(mut self, resolved: impl Fn(&Path) -> PathBuf) -> Self {
-        for key in ["target", "server", "other_server"] {
-            for text in self.0.get_mut(key).into_iter().flatten() {
-                if Path::new(text).is_file() {
-                    *text = resolved(Path::new(text)).display().to_string();
-                }
-            }
-        }
-        self
-    }
-
-    /// The arguments that reproduce these values, in the order of `flags`.
-    pub(crate) fn to_args(&self, flags: &[Flag], is_wanted: impl Fn(&str) -> bool) -> Vec<String> {
-        let wanted = flags.iter().filter(|flag| is_wanted(&flag.key));
-        wanted.filter_map(|flag| Some(flag.to_args(self.0.get(&flag.key)?))).flatten().collect()
-    }
-
-    /// Like [`Self::to_args`], but in the form a person would type: `--flag value`.
-    pub(crate) fn to_split_args(
-        &self,
-        flags: &[Flag],
-        is_wanted: impl Fn(&str) -> bool,
-    ) -> Vec<String> {
-        let apart = |word: String| match word.split_once('=') {
-            // Optional values and values that look like flags need the `=`.
-            Some((flag, value)) if flag != "--fail-fast" && !value.starts_with('-') => {
-                vec![flag.to_owned(), value.to_owned()]
-            }
-            _ => vec![word],
-        };
-        self.to_args(flags, is_wanted).into_iter().flat_map(apart).collect()
-    }
-
-    /// Like [`Self::to_split_args`], but quoted for a shell and joined into one line.
-    pub(crate) fn to_shell_line(&self, flags: &[Flag], is_wanted: impl Fn(&str) -> bool) -> String {
-        let words = self.to_split_args(flags, is_wanted);
-        words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ")
-    }
-}
-
-/// The location of stored runs.
-#[derive(Clone, Debug, Args)]
-pub(crate) struct StoreArguments {
-    /// Folder that holds the run folders
-    #[arg(
-        long,
-        env = "WHITEWATER_RUNS_DIR",
-        default_value = "runs",
-        value_name = "DIR",
-        help_heading = "Output"
-    )]
-    pub(crate) runs_dir: PathBuf,
-}
-
-impl StoreArguments {
-    pub(crate) fn open(&self) -> Store {
-        Store::new(self.runs_dir.clone())
-    }
-
-    pub(crate) fn containing(run: &Path) -> Self {
-        Self { runs_dir: run.parent().unwrap_or(run).to_owned() }
-    }
-}
-
-/// Parse errors of the standard library, each with its replacement.
-const REASONS: [(&str, &str); 7] = [
-    ("invalid digit found in string", "expected a whole number, 0 or more"),
-    ("cannot parse integer from empty string", "expected a whole number, 0 or more"),
-    ("number too large to fit in target type", "expected a smaller number"),
-    ("number too small to fit in target type", "expected a whole number, 0 or more"),
-    ("invalid float literal", "expected a number"),
-    ("cannot parse float from empty string", "expected a number"),
-    ("invalid socket address syntax", "expected an address and a port such as 127.0.0.1:7101"),
-];
-
-/// Replaces the standard library's parse errors in `text` with messages that say which input was
-/// expected.
-pub(crate) fn reword_parse_error(text: &str) -> String {
-    REASONS.iter().fold(text.to_owned(), |result, (theirs, ours)| result.replace(theirs, ours))
 }
 
 #[cfg(test)]
@@ -599,14 +313,6 @@ mod tests {
         assert!(duration("720h").is_ok());
     }
 
-    fn refusal(key: &str, value: &str) -> String {
-        let flag = find(key).unwrap();
-        let refusal = flag.validate(&[value.to_owned()]);
-        refusal
-            .map(|(message, help)| format!("{message}; {}", help.unwrap_or_default()))
-            .unwrap_or_default()
-    }
-
     #[test]
     fn fail_fast_takes_a_signature_or_any() {
         assert_eq!(signature(ANY), Ok(ANY.to_owned()));
@@ -614,43 +320,5 @@ mod tests {
         for wrong in ["", "soon", "/", "vote-once/"] {
             assert!(signature(wrong).is_err(), "{wrong}");
         }
-    }
-
-    #[test]
-    fn values_are_validated_by_the_parsers_of_run() {
-        assert!(
-            refusal("nodes", "0").contains("invalid value `0` for `nodes`: 0 is not in 1..=15")
-        );
-        assert!(refusal("nodes", "many").contains("expected a whole number, 0 or more"));
-        assert!(refusal("time", "20").contains("such as 300ms, 20s or 5m"));
-        let faults = refusal("faults", "kil");
-        assert!(
-            faults.contains("invalid value `kil` for `faults`; did you mean `kill`?"),
-            "{faults}"
-        );
-        assert!(refusal("expect", "violation:vote-onec").contains("did you mean vote-once?"));
-        assert!(refusal("journal", "1").contains("use true or false"));
-        assert_eq!(refusal("journal", "false"), "");
-        assert_eq!(refusal("time", "20s") + &refusal("slo", "p99<50ms"), "");
-    }
-
-    #[test]
-    fn toml_values_become_arguments() {
-        let words = |key: &str, value: &str| {
-            let table: toml::Table = toml::from_str(&format!("it = {value}")).unwrap();
-            let flag = find(key).unwrap();
-            flag.values_from_toml(&table["it"]).map(|texts| flag.to_args(&texts).join(" "))
-        };
-        assert_eq!(words("faults", "['kill', 'pause']").unwrap(), "--faults=kill,pause");
-        assert_eq!(words("faults", "'kill,pause'").unwrap(), "--faults=kill,pause");
-        assert_eq!(words("nodes", "5").unwrap(), "--nodes=5");
-        assert_eq!(words("journal", "true").unwrap(), "--journal");
-        assert_eq!(words("journal", "false").unwrap(), "");
-        let repeated = words("server_arg", "['--a=1', 'b']").unwrap();
-        assert_eq!(repeated, "--server-arg=--a=1 --server-arg=b");
-        for (key, wrong) in [("journal", "'yes'"), ("nodes", "[1]"), ("time", "{ s = 1 }")] {
-            assert!(words(key, wrong).unwrap_err().contains("must be"), "{key}");
-        }
-        assert!(find("seed").is_none() && find("quiet").is_none(), "the campaign sets these");
     }
 }
