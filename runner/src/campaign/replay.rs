@@ -88,27 +88,27 @@ pub(crate) async fn after_run(folder: &Path, times: u32) -> anyhow::Result<Follo
     replay(&arguments, Verbosity::SILENT).await
 }
 
-async fn replay(arguments: &ReplayArguments, loudness: Verbosity) -> anyhow::Result<FollowUp> {
+async fn replay(arguments: &ReplayArguments, verbosity: Verbosity) -> anyhow::Result<FollowUp> {
     let original = OriginalRun::find(&arguments.store.open(), &arguments.run)?;
-    loudness.info(&format!(
+    verbosity.info(&format!(
         "{}: {}, {}",
         original.folder.id,
         original.signature,
         original.plan.size()
     ));
     if original.record.settings.is_simulated() {
-        return in_simulator(arguments, &original, loudness);
+        return in_simulator(arguments, &original, verbosity);
     }
     // Save the rate only if both the plan and the server are unchanged. Otherwise it does not
     // describe the original run.
-    let saves_rate = !original.warn_of_another_build(loudness) && !arguments.witness;
-    on_processes(arguments, &original, saves_rate, loudness).await
+    let saves_rate = !original.warn_of_another_build(verbosity) && !arguments.witness;
+    on_processes(arguments, &original, saves_rate, verbosity).await
 }
 
 fn plan_of(
     arguments: &ReplayArguments,
     original: &OriginalRun,
-    loudness: Verbosity,
+    verbosity: Verbosity,
 ) -> anyhow::Result<PathBuf> {
     if !arguments.witness {
         return Ok(original.folder.join(PLAN));
@@ -121,7 +121,7 @@ fn plan_of(
         ));
     };
     let plan = from_witness(&original.plan, witness);
-    loudness.info(&format!("--witness reduced the plan to {}", plan.size()));
+    verbosity.info(&format!("--witness reduced the plan to {}", plan.size()));
     fs::create_dir_all(original.folder.join(REPLAY_RUNS)).context("create the replay folder")?;
     original.folder.write_json(WITNESS_PLAN, &plan)?;
     Ok(original.folder.join(WITNESS_PLAN))
@@ -131,9 +131,9 @@ async fn on_processes(
     arguments: &ReplayArguments,
     original: &OriginalRun,
     mut saves_rate: bool,
-    loudness: Verbosity,
+    verbosity: Verbosity,
 ) -> anyhow::Result<FollowUp> {
-    let plan = plan_of(arguments, original, loudness)?;
+    let plan = plan_of(arguments, original, verbosity)?;
     let part = Part::Replay { run: original.folder.id.clone() };
     let runs_dir = original.folder.join(REPLAY_RUNS);
     let wanted = original.run_request(plan, runs_dir, part, !arguments.keep_going);
@@ -147,13 +147,13 @@ async fn on_processes(
         }
         let shown = Reproduction::from_run(&ended, &original.signature);
         if saves_rate && ended.record.as_ref().is_some_and(|it| original.has_other_server(it)) {
-            loudness.warn(
+            verbosity.warn(
                 "the server has been rebuilt since the original run; the rate applies to the new \
                  build",
             );
             saves_rate = false;
         }
-        report_run((number, arguments.times), &shown, &ended, loudness);
+        report_run((number, arguments.times), &shown, &ended, verbosity);
         match (shown, ended.folder) {
             (Reproduction::Failed(why), _) => {
                 failed += 1;
@@ -174,7 +174,7 @@ async fn on_processes(
         whitewater_reports::write_all(&original.folder.path).context("write the report")?;
     }
     if !saves_rate {
-        loudness.info(
+        verbosity.info(
             "this rate is not added to the original report, because the plan or the server \
              differs",
         );
@@ -183,8 +183,8 @@ async fn on_processes(
         0 => String::new(),
         failed => format!("; {failed} more could not be executed"),
     };
-    loudness.info(&format!("reproduced in {rate}{failed_too}"));
-    loudness.event(&summary(original, rate, failed));
+    verbosity.info(&format!("reproduced in {rate}{failed_too}"));
+    verbosity.event(&summary(original, rate, failed));
     let exit = interrupted.unwrap_or(match (rate.hits, rate.runs) {
         (0, 0) => Exit::Environment,
         (0, _) => Exit::Undecided,
@@ -197,7 +197,7 @@ fn report_run(
     (number, times): (u32, u32),
     shown: &Reproduction,
     ended: &RunResult,
-    loudness: Verbosity,
+    verbosity: Verbosity,
 ) {
     let took_ms = ended.record.as_ref().map_or(0, |record| record.duration_ms);
     let took = match took_ms {
@@ -207,8 +207,8 @@ fn report_run(
     let folder = ended.folder.as_deref();
     let report = folder.map(|it| format!("  {}", relative_to_cwd(&it.join(REPORT)).display()));
     let report = report.filter(|_| matches!(shown, Reproduction::Same | Reproduction::Other(_)));
-    loudness.info(&format!("{number:4} of {times}  {shown}{took}{}", report.unwrap_or_default()));
-    loudness.event(&json!({
+    verbosity.info(&format!("{number:4} of {times}  {shown}{took}{}", report.unwrap_or_default()));
+    verbosity.event(&json!({
         "event": "run", "number": number, "shown": shown.word(), "other": shown.other(), "run": folder,
         "duration_ms": took_ms,
     }));
@@ -227,7 +227,7 @@ fn summary(original: &OriginalRun, rate: Rate, failed: u32) -> Value {
 fn in_simulator(
     arguments: &ReplayArguments,
     original: &OriginalRun,
-    loudness: Verbosity,
+    verbosity: Verbosity,
 ) -> anyhow::Result<FollowUp> {
     if arguments.witness {
         return Err(usage(
@@ -242,7 +242,7 @@ fn in_simulator(
         .map_err(SetupError::Usage)?;
     let shown = Reproduction::from_seed(&outcome, &original.signature);
     let is_identical = outcome.hash == then;
-    loudness.info(&match is_identical {
+    verbosity.info(&match is_identical {
         true => format!("{shown}: the same run, bit for bit (history {then:016x})"),
         false => format!(
             "{shown}, but the run differs (history {then:016x}, now {:016x}): the server or the \
@@ -250,12 +250,12 @@ fn in_simulator(
             outcome.hash
         ),
     });
-    loudness.event(&json!({
+    verbosity.event(&json!({
         "event": "run", "number": 1, "shown": shown.word(), "run": null, "is_identical": is_identical,
         "other": shown.other(), "duration_ms": outcome.simulated.as_millis() as u64,
     }));
     let rate = Rate { hits: u64::from(shown == Reproduction::Same), runs: 1 };
-    loudness.event(&summary(original, rate, 0));
+    verbosity.event(&summary(original, rate, 0));
     Ok(FollowUp::new(if rate.hits > 0 { Exit::Violation } else { Exit::Undecided }, None))
 }
 
@@ -374,7 +374,7 @@ impl OriginalRun {
     }
 
     /// Warns if the server has changed since the original run, and returns whether it has.
-    pub(crate) fn warn_of_another_build(&self, loudness: Verbosity) -> bool {
+    pub(crate) fn warn_of_another_build(&self, verbosity: Verbosity) -> bool {
         let is_other = |(file, then): &(PathBuf, String)| {
             environment::digest(file).is_some_and(|now| now != *then)
         };
@@ -386,7 +386,7 @@ impl OriginalRun {
                 Some(OWN_PROGRAM) => format!("whitewater itself (originally commit {commit})"),
                 _ => file.display().to_string(),
             };
-            loudness.warn(&format!(
+            verbosity.warn(&format!(
                 "{name} has changed since the original run; the results below apply to the \
                  current version"
             ));

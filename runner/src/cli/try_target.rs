@@ -58,15 +58,15 @@ Examples:
 pub(crate) fn run(arguments: &TryArguments) -> anyhow::Result<Exit> {
     arguments.tier.acquire_privileges()?;
     let folder = Scratch::new("try")?;
-    let mut order = order(arguments, folder.path())?;
+    let mut config = config(arguments, folder.path())?;
     arguments.tier.leave_host_network()?;
     let runtime = tokio::runtime::Runtime::new()?;
-    let results = printed_results(order.target.clone(), arguments.json);
+    let results = printed_results(config.target.clone(), arguments.json);
     let sink = Arc::new(|event: &RunEvent<'_>| event.line().iter().for_each(|it| print_error(it)));
-    let trial = runtime.block_on(smoke_test(&mut order, sink, results));
+    let tested = runtime.block_on(smoke_test(&mut config, sink, results));
     runtime.shutdown_background();
-    let (facts, trouble) = trial?;
-    print_conclusion(arguments, &facts, &*order.target, trouble.as_deref());
+    let (facts, trouble) = tested?;
+    print_conclusion(arguments, &facts, &*config.target, trouble.as_deref());
     let exit = match (&trouble, facts.passed()) {
         (Some(_), _) => Exit::Environment,
         (None, false) => Exit::Usage,
@@ -80,7 +80,7 @@ pub(crate) fn run(arguments: &TryArguments) -> anyhow::Result<Exit> {
 }
 
 /// Builds the options of a fault-free run with one client. Only its setup is used, not its plan.
-fn order(arguments: &TryArguments, folder: &Path) -> anyhow::Result<RunConfig> {
+fn config(arguments: &TryArguments, folder: &Path) -> anyhow::Result<RunConfig> {
     let mut given = arguments.given.clone();
     given.fill_defaults(&Flag::all::<TryArguments>(), &["nodes"]);
     given.set("runs_dir", folder.display());

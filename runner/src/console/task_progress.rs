@@ -60,17 +60,17 @@ struct Shared {
 
 impl TaskProgress {
     /// Starts showing progress, unless `loudness` is quiet.
-    pub(crate) fn start(activity: &str, loudness: Verbosity) -> Self {
+    pub(crate) fn start(activity: &str, verbosity: Verbosity) -> Self {
         // If stdout and stderr are both a terminal, JSON lines and the bar would overwrite each
         // other.
-        let is_bar = io::stderr().is_terminal() && !(loudness.json && io::stdout().is_terminal());
-        let bar = (is_bar && !loudness.quiet).then(ProgressBar::no_length);
+        let is_bar = io::stderr().is_terminal() && !(verbosity.json && io::stdout().is_terminal());
+        let bar = (is_bar && !verbosity.quiet).then(ProgressBar::no_length);
         if let Some(bar) = &bar {
             bar.enable_steady_tick(BAR_TICK);
         }
         let shared = Arc::new(Shared { state: Mutex::default(), bar });
         let (end, is_over) = mpsc::channel();
-        let thread = (!is_bar && !loudness.quiet).then(|| {
+        let thread = (!is_bar && !verbosity.quiet).then(|| {
             let (shared, start) = (shared.clone(), Instant::now());
             thread::spawn(move || {
                 let wait =

@@ -15,7 +15,6 @@ use whitewater_server::mutants::RunSettings;
 use super::detection::{Detection, real};
 use crate::campaign::child_run::{self, RunRequest};
 use crate::console::exit::{Exit, SetupError};
-use crate::console::flags::seeds;
 use crate::console::invocation::current_command;
 use crate::console::progress::{Verbosity, print, print_error, print_json};
 use crate::console::run_options::format_duration;

@@ -6,7 +6,7 @@ use serde_json::json;
 use whitewater_checker::Verdict;
 use whitewater_checker::run_folder::PowerRun;
 
-use super::detection::{Detection, real};
+use super::detection::Detection;
 use crate::console::exit::Exit;
 use crate::console::progress::print_error;
 

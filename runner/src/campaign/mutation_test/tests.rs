@@ -8,11 +8,11 @@ use whitewater_checker::Verdict;
 use whitewater_checker::run_folder::{POWER, PowerRun};
 use whitewater_server::AnyMutant;
 
-use super::detection::{Detection, real};
+use super::detection::Detection;
 use crate::console::exit::Exit;
 
 use super::measurement::PLANS;
-use super::results::{Measured, end, summary};
+use super::results::{HEAD, Measured, end, summary};
 use super::*;
 use crate::cli::{Cli, Command};
 use crate::engine::nemesis::family_names;

@@ -84,7 +84,7 @@ pub(crate) fn run(arguments: &ShrinkArguments) -> anyhow::Result<Exit> {
 pub(crate) async fn after_run(
     folder: &Path,
     budget: Duration,
-    loudness: Verbosity,
+    verbosity: Verbosity,
 ) -> anyhow::Result<FollowUp> {
     let arguments = ShrinkArguments {
         run: folder.display().to_string(),
@@ -94,10 +94,10 @@ pub(crate) async fn after_run(
         store: StoreArguments::containing(folder),
         json: false,
     };
-    shrink(&arguments, loudness).await
+    shrink(&arguments, verbosity).await
 }
 
-async fn shrink(arguments: &ShrinkArguments, loudness: Verbosity) -> anyhow::Result<FollowUp> {
+async fn shrink(arguments: &ShrinkArguments, verbosity: Verbosity) -> anyhow::Result<FollowUp> {
     let original = &OriginalRun::find(&arguments.store.open(), &arguments.run)?;
     let is_simulated = original.record.settings.is_simulated();
     let usual = if is_simulated { MinHits::EXACT } else { MinHits::DEFAULT };
@@ -127,24 +127,24 @@ async fn shrink(arguments: &ShrinkArguments, loudness: Verbosity) -> anyhow::Res
         longest: Duration::ZERO,
         failed: 0,
         has_restarted: false,
-        loudness,
+        verbosity,
     };
-    loudness.info(&format!("{}: {}", original.folder.id, original.signature));
+    verbosity.info(&format!("{}: {}", original.folder.id, original.signature));
     if is_rebuilt {
-        loudness.info(REBUILT);
+        verbosity.info(REBUILT);
     }
     if search.steps.shrink.smallest() != &original.plan {
-        loudness.info(&format!("resuming from {}", search.steps.shrink.smallest().size()));
+        verbosity.info(&format!("resuming from {}", search.steps.shrink.smallest().size()));
     }
     search.steps.shrink.resume();
     if is_simulated {
         search.steps.server = server.unwrap_or_default();
         search.in_simulator(original.mutant()?)?;
     } else {
-        original.warn_of_another_build(loudness);
+        original.warn_of_another_build(verbosity);
         if let Some(exit) = search.on_processes().await? {
             let again = command(["shrink", &original.folder.id]);
-            loudness.info(&format!("interrupted; resume with `{again}`"));
+            verbosity.info(&format!("interrupted; resume with `{again}`"));
             return Ok(FollowUp::new(exit, None));
         }
     }
@@ -211,7 +211,7 @@ struct Search<'a> {
     failed: u32,
     /// The search has already restarted because the server changed.
     has_restarted: bool,
-    loudness: Verbosity,
+    verbosity: Verbosity,
 }
 
 impl Search<'_> {
@@ -232,7 +232,7 @@ impl Search<'_> {
             let other = ended.record.as_ref().filter(|it| self.steps.is_of_another(it));
             // Restart only once, because a server may modify its own files in every run.
             if let Some(record) = other.filter(|_| !self.has_restarted) {
-                self.loudness.info(REBUILT);
+                self.verbosity.info(REBUILT);
                 self.has_restarted = true;
                 let server = record.environment.server_digest.clone();
                 let fresh = SearchState::new(self.original, self.steps.shrink.wanted());
@@ -292,7 +292,7 @@ impl Search<'_> {
     fn record_result(&mut self, plan: &Plan, shown: &Reproduction) -> anyhow::Result<()> {
         if let Reproduction::Failed(reason) = shown {
             self.failed += 1;
-            self.loudness.info(&format!("{shown}"));
+            self.verbosity.info(&format!("{shown}"));
             if self.failed < FAILED_MAX {
                 return Ok(());
             }
@@ -312,8 +312,8 @@ impl Search<'_> {
         };
         let (size, Rate { hits, runs }) = (plan.size(), tries.rate());
         let elapsed_s = self.begun.elapsed().as_secs_f64();
-        self.loudness.info(&format!("[{elapsed_s:7.1}s] {word:8}  {hits} of {runs}  {size}"));
-        self.loudness.event(&json!({
+        self.verbosity.info(&format!("[{elapsed_s:7.1}s] {word:8}  {hits} of {runs}  {size}"));
+        self.verbosity.event(&json!({
             "event": "plan", "fails": word == "fails", "hits": hits, "runs": runs, "size": size,
         }));
         Ok(())
@@ -328,7 +328,7 @@ impl Search<'_> {
             Reproduction::Other(signature) if !self.steps.others.contains_key(signature) => {
                 let run = Some(folder.to_owned());
                 self.steps.others.insert(signature.clone(), OtherViolation { count: 0, run });
-                self.loudness
+                self.verbosity
                     .event(&json!({ "event": "other", "other": signature, "run": folder }));
                 None
             }
@@ -383,7 +383,7 @@ impl Search<'_> {
         let (plan, rate) = match self.steps.shrink.next() {
             Next::Shrunk(plan, rate) => (plan, rate),
             Next::TooRare(rate) => {
-                self.loudness.info(&format!(
+                self.verbosity.info(&format!(
                     "the original plan reproduced the violation in {rate}, but {} are required, \
                      so smaller plans cannot be evaluated; try a lower --min-hits",
                     self.steps.shrink.wanted()
@@ -394,7 +394,7 @@ impl Search<'_> {
             }
             Next::Try(..) => {
                 let again = command(["shrink", &self.original.folder.id]);
-                self.loudness.info(&format!(
+                self.verbosity.info(&format!(
                     "time ran out before any plan was confirmed; continue with `{again}`"
                 ));
                 self.emit_summary("out-of-time", before, None, Rate::default());
@@ -416,22 +416,22 @@ impl Search<'_> {
         self.original.folder.write_json(SHRUNK, &shrunk)?;
         whitewater_reports::write_all(&self.original.folder.path).context("write the report")?;
         if self.longest.is_zero() {
-            self.loudness.info(
+            self.verbosity.info(
                 "nothing left to try; showing the earlier result (use `--anew` to start \
                      again)",
             );
         }
-        self.loudness.info(&format!("{before} -> {after}; {} of {}", rate.hits, rate.runs));
+        self.verbosity.info(&format!("{before} -> {after}; {} of {}", rate.hits, rate.runs));
         for (signature, OtherViolation { count, run }) in &self.steps.others {
             let report = run.as_ref().map(|run| relative_to_cwd(&run.join(REPORT)));
             let report = report.map(|path| format!("  {}", path.display())).unwrap_or_default();
-            self.loudness.info(&format!(
+            self.verbosity.info(&format!(
                 "  also     {signature}: a different violation, seen {count} times{report}"
             ));
         }
-        self.loudness.info(&format!("  repeat   {}", self.again()));
+        self.verbosity.info(&format!("  repeat   {}", self.again()));
         if let Some(newest) = &self.steps.newest {
-            self.loudness
+            self.verbosity
                 .info(&format!("  report   {}", relative_to_cwd(&newest.join(REPORT)).display()));
         }
         self.emit_summary("shrunk", before, Some(after), rate);
@@ -447,7 +447,7 @@ impl Search<'_> {
 
     fn emit_summary(&self, result: &str, before: Size, after: Option<Size>, rate: Rate) {
         let folder = &self.original.folder;
-        self.loudness.event(&json!({
+        self.verbosity.event(&json!({
             "event": "summary", "result": result, "run": folder.path, "signature": self.original.signature,
             "before": before, "after": after, "hits": rate.hits, "runs": rate.runs,
             "plan": after.map(|_| folder.join(SHRUNK_PLAN)), "newest": self.steps.newest,

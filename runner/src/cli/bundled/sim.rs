@@ -23,9 +23,7 @@ use crate::console::invocation::program;
 use crate::console::progress::{Verbosity, print, print_error, print_json};
 use crate::console::run_options::load_target;
 use crate::console::task_progress::TaskProgress;
-use crate::engine::machine::environment::cores;
 use crate::engine::nemesis::{Requirement, default_argument, family, family_names};
-use crate::engine::plan::WorkloadPlan;
 use crate::engine::plan::for_target::restrict_workload;
 use crate::engine::workload;
 use crate::sim::{
@@ -108,8 +106,8 @@ Examples:
 
 pub(crate) fn run(arguments: &SimArguments) -> anyhow::Result<Exit> {
     let batch = batch(arguments)?;
-    let loudness = Verbosity::new(arguments.json);
-    let work = TaskProgress::start("simulating", loudness);
+    let verbosity = Verbosity::new(arguments.json);
+    let work = TaskProgress::start("simulating", verbosity);
     work.update("simulating", 0, batch.seeds.end() - batch.seeds.start() + 1, "seeds");
     let failed = AtomicU64::new(0);
     let on_seed = |outcome: &SeedOutcome| {

@@ -264,14 +264,14 @@ impl<'a> Phases<'a> {
     /// Processes an observation and returns the next step.
     pub(crate) fn step(
         &mut self,
-        sight: PhaseInput,
+        input: PhaseInput,
         shared: &mut SharedWorkload,
         history: &mut impl HistoryWriter,
     ) -> Step {
-        let now_ns = sight.now_ns;
+        let now_ns = input.now_ns;
         self.note_served(shared.tally.total().ok, now_ns);
-        if self.certain.is_none() && sight.certain.is_some() {
-            self.certain = sight.certain;
+        if self.certain.is_none() && input.certain.is_some() {
+            self.certain = input.certain;
             shared.work = Work::Nothing;
             let until_ns = now_ns + EARLY_HEAL_DEADLINE_NS;
             return self.order(PhaseCommand::StopFaults, Awaited::Calm, until_ns);
@@ -286,32 +286,32 @@ impl<'a> Phases<'a> {
             Awaited::Started => {
                 let until_ns = now_ns + self.timing.starts_within_ms() * MILLISECOND;
                 (self.awaited, self.until_ns) = (Awaited::Health, until_ns);
-                self.warm_up(&sight, false, shared, history)
+                self.warm_up(&input, false, shared, history)
             }
-            Awaited::Health => self.warm_up(&sight, is_late, shared, history),
+            Awaited::Health => self.warm_up(&input, is_late, shared, history),
             Awaited::Service => self.faults(now_ns, is_late, shared, history),
-            Awaited::Plan(origin_ns) => self.heal_when_done(&sight, origin_ns, is_late),
-            Awaited::Healing => self.recover(sight, shared, history),
+            Awaited::Plan(origin_ns) => self.heal_when_done(&input, origin_ns, is_late),
+            Awaited::Healing => self.recover(input, shared, history),
             Awaited::Recovery { was_healthy } => {
-                self.end_load(was_healthy, &sight, is_late, shared)
+                self.end_load(was_healthy, &input, is_late, shared)
             }
-            Awaited::EndOfLoad => (is_late || sight.is_idle)
+            Awaited::EndOfLoad => (is_late || input.is_idle)
                 .then(|| self.order(PhaseCommand::AbortClients, Awaited::LoadEnded, 0)),
             Awaited::LoadEnded => {
                 self.log.begin("final", None, history);
                 let until_ns = now_ns + self.timing.recovers_within_ms() * MILLISECOND;
                 (self.awaited, self.until_ns) = (Awaited::CatchingUp, until_ns);
-                self.final_writes(&sight, false, shared)
+                self.final_writes(&input, false, shared)
             }
-            Awaited::CatchingUp => self.final_writes(&sight, is_late, shared),
+            Awaited::CatchingUp => self.final_writes(&input, is_late, shared),
             Awaited::Changes | Awaited::Reads(_) if is_late => {
                 let seconds = self.plan.final_ms() / 1_000;
                 let slow = format!("the final writes and reads took longer than {seconds} s");
                 self.log.incomplete.push(slow);
                 Some(self.quiesce(now_ns, shared, history))
             }
-            Awaited::Changes | Awaited::Reads(_) if !sight.is_idle => {
-                self.give_up_reason(&sight).map(|reason| {
+            Awaited::Changes | Awaited::Reads(_) if !input.is_idle => {
+                self.give_up_reason(&input).map(|reason| {
                     self.log.incomplete.push(format!("in the final phase, {reason}"));
                     self.quiesce(now_ns, shared, history)
                 })
@@ -322,13 +322,13 @@ impl<'a> Phases<'a> {
             Awaited::Rest(unchanged) => self.final_reads(unchanged, now_ns, shared),
             Awaited::Reads(unchanged) => self.after_reads(unchanged, now_ns, shared, history),
             Awaited::Agreement => {
-                let is_settled = sight.view.is_settled(sight.nodes.len(), now_ns);
+                let is_settled = input.view.is_settled(input.nodes.len(), now_ns);
                 self.poll(is_settled || !self.reported.applied, is_late)
             }
             Awaited::FinalPoll => Some(Step::Over(Ending::Complete)),
             Awaited::Calm => {
                 let signature = self.certain.clone().unwrap_or_default();
-                (is_late || sight.are_faults_over).then_some(Step::Over(Ending::Certain(signature)))
+                (is_late || input.are_faults_over).then_some(Step::Over(Ending::Certain(signature)))
             }
         };
         next.unwrap_or(Step::Wait { until_ns: self.until_ns })
@@ -347,26 +347,26 @@ impl<'a> Phases<'a> {
 
     fn warm_up(
         &mut self,
-        sight: &PhaseInput,
+        input: &PhaseInput,
         is_late: bool,
         shared: &mut SharedWorkload,
         history: &mut impl HistoryWriter,
     ) -> Option<Step> {
-        let is_healthy = self.is_healthy(sight);
-        if !is_healthy && !is_late && sight.unexpected_exit.is_none() {
+        let is_healthy = self.is_healthy(input);
+        if !is_healthy && !is_late && input.unexpected_exit.is_none() {
             return None;
         }
-        let first = sight.view.answers.values().next();
+        let first = input.view.answers.values().next();
         self.log.server_version =
             first.map(|(_, status)| status.version.clone()).unwrap_or_default();
         if !is_healthy {
             let trouble =
-                sight.unexpected_exit.clone().unwrap_or_else(|| self.describe_unhealthy(sight));
+                input.unexpected_exit.clone().unwrap_or_else(|| self.describe_unhealthy(input));
             return Some(Step::Over(Ending::Environment(trouble)));
         }
         self.log.begin("warm-up", None, history);
         shared.work = Work::Load;
-        let until_ns = sight.now_ns + self.timing.starts_within_ms() * MILLISECOND;
+        let until_ns = input.now_ns + self.timing.starts_within_ms() * MILLISECOND;
         Some(self.order(PhaseCommand::Work(None), Awaited::Service, until_ns))
     }
 
@@ -390,12 +390,12 @@ impl<'a> Phases<'a> {
 
     fn heal_when_done(
         &mut self,
-        sight: &PhaseInput,
+        input: &PhaseInput,
         origin_ns: u64,
         is_late: bool,
     ) -> Option<Step> {
         if !self.is_cut_short
-            && let Some(reason) = self.give_up_reason(sight)
+            && let Some(reason) = self.give_up_reason(input)
         {
             self.is_cut_short = true;
             self.log.incomplete.push(format!("{reason}, so the remaining faults were skipped"));
@@ -405,14 +405,14 @@ impl<'a> Phases<'a> {
                 self.until_ns,
             ));
         }
-        if is_late && !sight.are_faults_over {
+        if is_late && !input.are_faults_over {
             let cut = "the faults took too long and were stopped early";
             self.log.incomplete.push(cut.into());
-        } else if !sight.are_faults_over {
+        } else if !input.are_faults_over {
             return None;
         }
         let end_ns = origin_ns + self.faults_ns();
-        if sight.now_ns < end_ns && !self.is_cut_short {
+        if input.now_ns < end_ns && !self.is_cut_short {
             return Some(Step::Wait { until_ns: end_ns });
         }
         // Healing has its own timeouts.
@@ -423,28 +423,28 @@ impl<'a> Phases<'a> {
     /// recovery timeout, which applies only from the point when no fault is active.
     fn recover(
         &mut self,
-        sight: PhaseInput,
+        input: PhaseInput,
         shared: &SharedWorkload,
         history: &mut impl HistoryWriter,
     ) -> Option<Step> {
-        self.log.unhealed.extend(sight.unhealed?);
+        self.log.unhealed.extend(input.unhealed?);
         let within_ns = self.timing.recovers_within_ms() * MILLISECOND;
         self.log.begin("recovery", Some(within_ns), history);
         self.since = shared.tally.clone();
         self.awaited = Awaited::Recovery { was_healthy: false };
-        self.until_ns = sight.now_ns + within_ns;
+        self.until_ns = input.now_ns + within_ns;
         None
     }
 
     fn end_load(
         &mut self,
         was_healthy: bool,
-        sight: &PhaseInput,
+        input: &PhaseInput,
         is_late: bool,
         shared: &mut SharedWorkload,
     ) -> Option<Step> {
-        let (now_ns, is_healthy) = (sight.now_ns, was_healthy || self.is_healthy(sight));
-        let commits = sight.view.fresh(now_ns).map(|(_, status)| status.commit);
+        let (now_ns, is_healthy) = (input.now_ns, was_healthy || self.is_healthy(input));
+        let commits = input.view.fresh(now_ns).map(|(_, status)| status.commit);
         self.committed = self.committed.or(commits.max());
         let has_served = self.has_served(shared, |minimum| minimum.after);
         if !(is_late || is_healthy && has_served) {
@@ -466,12 +466,12 @@ impl<'a> Phases<'a> {
 
     fn final_writes(
         &mut self,
-        sight: &PhaseInput,
+        input: &PhaseInput,
         is_late: bool,
         shared: &mut SharedWorkload,
     ) -> Option<Step> {
-        let (view, now_ns, committed) = (&sight.view, sight.now_ns, self.committed.unwrap_or(0));
-        let members = view.members(sight.nodes.iter().copied(), now_ns);
+        let (view, now_ns, committed) = (&input.view, input.now_ns, self.committed.unwrap_or(0));
+        let members = view.members(input.nodes.iter().copied(), now_ns);
         // A commit index of 0 means that the target does not report it. Without a leader, no node
         // can catch up.
         let behind = view.fresh(now_ns).filter(|(node, status)| {
@@ -593,9 +593,9 @@ impl<'a> Phases<'a> {
     }
 
     /// Whether all nodes follow one leader, as far as the target reports it.
-    fn is_healthy(&self, sight: &PhaseInput) -> bool {
+    fn is_healthy(&self, input: &PhaseInput) -> bool {
         !self.reported.leads
-            || sight.view.is_healthy(sight.nodes.len(), self.reported, sight.now_ns)
+            || input.view.is_healthy(input.nodes.len(), self.reported, input.now_ns)
     }
 
     /// Long enough to distinguish a stuck follower from a slow one.
@@ -607,8 +607,8 @@ impl<'a> Phases<'a> {
 
     /// The reason to give up, if any: no majority is running, or nothing has succeeded for longer
     /// than a recovery can take.
-    fn give_up_reason(&self, sight: &PhaseInput) -> Option<String> {
-        if sight.has_lost_majority {
+    fn give_up_reason(&self, input: &PhaseInput) -> Option<String> {
+        if input.has_lost_majority {
             return Some(
                 "so many servers failed and did not recover that no majority was left".into(),
             );
@@ -620,7 +620,7 @@ impl<'a> Phases<'a> {
             // All faults are healed, and the recovery time has already passed.
             self.timing.settles_within_ms()
         };
-        let silent_ms = (sight.now_ns - self.served.1) / MILLISECOND;
+        let silent_ms = (input.now_ns - self.served.1) / MILLISECOND;
         (silent_ms >= patience_ms)
             .then(|| format!("no operation succeeded for {} s", silent_ms / 1_000))
     }
@@ -635,8 +635,8 @@ impl<'a> Phases<'a> {
         shared.tally.has_served(&kinds(&self.plan.workload), &self.since, least.unwrap_or(0))
     }
 
-    fn describe_unhealthy(&self, sight: &PhaseInput) -> String {
-        let states = sight.nodes.iter().map(|node| match sight.view.answers.get(node) {
+    fn describe_unhealthy(&self, input: &PhaseInput) -> String {
+        let states = input.nodes.iter().map(|node| match input.view.answers.get(node) {
             None => format!("n{node} never responded"),
             Some((_, status)) => format!("n{node} is {} in term {}", status.role, status.term),
         });

@@ -52,16 +52,16 @@ const INTERRUPTED_BUDGET: Duration = Duration::from_secs(5);
 /// Checks the run folder, and writes the record and the reports. `noted` is the
 /// result of flushing the history.
 pub(super) async fn conclude(
-    mut order: RunConfig,
-    stage: &RunContext,
+    mut config: RunConfig,
+    context: &RunContext,
     ending: Ending,
     log: PhaseLog,
     noted: io::Result<()>,
 ) -> anyhow::Result<FinishedRun> {
-    let (extra_check, order) = (order.extra_check.take(), &order);
-    let options = options(order, &ending);
+    let (extra_check, config) = (config.extra_check.take(), &config);
+    let options = options(config, &ending);
     let analysis = match noted {
-        Ok(()) => check_folder(extra_check, stage, &ending, options.clone()).await?,
+        Ok(()) => check_folder(extra_check, context, &ending, options.clone()).await?,
         // The history is incomplete, so it cannot be checked. Report only the reason.
         Err(error) => {
             let reason = match &ending {
@@ -71,69 +71,69 @@ pub(super) async fn conclude(
             Analysis::from_checks(vec![error_check("run", "the run was recorded", reason)])
         }
     };
-    let account = RecordInputs {
-        folder: &stage.folder,
-        plan: &order.plan,
-        target: stage.target.name().into(),
+    let inputs = RecordInputs {
+        folder: &context.folder,
+        plan: &config.plan,
+        target: context.target.name().into(),
         is_simulated: false,
-        server: order.build.program.clone(),
-        mutant: order.options.mutant.clone(),
-        unavailable_reason: &|family| unavailable_reason(order, stage, family),
-        command: &order.command,
-        setup: order.setup.clone(),
-        part: order.options.part.clone(),
-        environment: stage.environment.clone(),
-        started: stage.started,
-        time_ns: (stage.origin_ns, monotonic_ns()),
+        server: config.build.program.clone(),
+        mutant: config.options.mutant.clone(),
+        unavailable_reason: &|family| unavailable_reason(config, context, family),
+        command: &config.command,
+        setup: config.setup.clone(),
+        part: config.options.part.clone(),
+        environment: context.environment.clone(),
+        started: context.started,
+        time_ns: (context.origin_ns, monotonic_ns()),
         log,
         ending: &ending,
         options: &options,
     };
-    let record = account.into_record(analysis);
-    let store = Store::new(order.options.runs_dir.clone());
-    store.complete(&stage.folder, &record)?;
-    drop_data(order, stage, record.verdict);
-    let reports = whitewater_reports::write_all(&stage.folder.path)
+    let record = inputs.into_record(analysis);
+    let store = Store::new(config.options.runs_dir.clone());
+    store.complete(&context.folder, &record)?;
+    drop_data(config, context, record.verdict);
+    let reports = whitewater_reports::write_all(&context.folder.path)
         .context("write the reports")
         .and_then(|()| whitewater_reports::write_index(store.root()).context("write the index"));
-    let statistics = Statistics::of_run(&stage.folder.path).unwrap_or_default();
-    let warn = |line: &str| stage.progress.report(RunEvent::Notice(line));
-    retention::compress_run(&stage.folder, warn);
-    if order.options.keep_data != KeepData::Always {
-        retention::trim_data(&stage.folder, warn);
+    let statistics = Statistics::of_run(&context.folder.path).unwrap_or_default();
+    let warn = |line: &str| context.progress.report(RunEvent::Notice(line));
+    retention::compress_run(&context.folder, warn);
+    if config.options.keep_data != KeepData::Always {
+        retention::trim_data(&context.folder, warn);
     }
-    let (folder, warnings) = (stage.folder.clone(), stage.target.warnings());
+    let (folder, warnings) = (context.folder.clone(), context.target.warnings());
     Ok(FinishedRun { folder, record, statistics, ending, warnings, reports: reports.map(drop) })
 }
 
 /// Explains why a fault family was unavailable: because of the target, the machine, or a missing
 /// option.
-fn unavailable_reason(order: &RunConfig, stage: &RunContext, family: &Family) -> Option<String> {
-    let name = stage.target.name();
-    if let Some(why) = unsupported_reason(family.name, &*stage.target, order.options.tier) {
+fn unavailable_reason(config: &RunConfig, context: &RunContext, family: &Family) -> Option<String> {
+    let name = context.target.name();
+    if let Some(why) = unsupported_reason(family.name, &*context.target, config.options.tier) {
         return Some(format!("`{name}` {why}"));
     }
     match family.needs {
-        Requirement::OtherBuild if order.build.other.is_none() => {
+        Requirement::OtherBuild if config.build.other.is_none() => {
             Some("it needs a second build; pass --other-server".to_owned())
         }
-        Requirement::Proxies if stage.cannot_partition() => Some(format!(
+        Requirement::Proxies if context.cannot_partition() => Some(format!(
             "traffic between the nodes of `{name}` cannot be intercepted on this machine"
         )),
-        _ if order.plan.may_have(|it| it.name == family.name) => None,
-        _ => stage
+        _ if config.plan.may_have(|it| it.name == family.name) => None,
+        _ => context
             .dropped
             .get(family.name)
             .cloned()
-            .or_else(|| family.omitted_reason(&*stage.target)),
+            .or_else(|| family.omitted_reason(&*context.target)),
     }
 }
 
-fn options(order: &RunConfig, ending: &Ending) -> Options {
+fn options(config: &RunConfig, ending: &Ending) -> Options {
     let budget = match ending {
-        Ending::Interrupted(_) => order.options.check_budget.min(INTERRUPTED_BUDGET),
+        Ending::Interrupted(_) => config.options.check_budget.min(INTERRUPTED_BUDGET),
         Ending::Complete | Ending::Certain(_) | Ending::Environment(_) => {
-            order.options.check_budget
+            config.options.check_budget
         }
     };
     Options { budget, ..Options::default() }
@@ -141,11 +141,11 @@ fn options(order: &RunConfig, ending: &Ending) -> Options {
 
 async fn check_folder(
     extra_check: Option<ExtraCheck>,
-    stage: &RunContext,
+    context: &RunContext,
     ending: &Ending,
     options: Options,
 ) -> anyhow::Result<Analysis> {
-    let path = stage.folder.path.clone();
+    let path = context.folder.path.clone();
     let check = move || {
         extra_check.map_or(Ok(()), |check| check(&path, &options))?;
         anyhow::Ok(check_run(&path, &options)?)
@@ -182,14 +182,14 @@ fn error_check(name: &str, title: &str, explanation: String) -> CheckResult {
 }
 
 /// Removes the nodes' data unless it is to be kept. Errors are ignored.
-fn drop_data(order: &RunConfig, stage: &RunContext, verdict: Verdict) {
-    let keeps = match order.options.keep_data {
+fn drop_data(config: &RunConfig, context: &RunContext, verdict: Verdict) {
+    let keeps = match config.options.keep_data {
         KeepData::Always => true,
         KeepData::Never => false,
         KeepData::Failed => verdict != Verdict::Pass,
     };
     if !keeps {
-        let _ = fs::remove_dir_all(stage.folder.join(DATA));
+        let _ = fs::remove_dir_all(context.folder.join(DATA));
     }
 }
 

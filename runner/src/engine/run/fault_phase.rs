@@ -38,7 +38,7 @@ impl FaultPhase {
         Self {
             plan: plan.clone(),
             target: context.target.clone(),
-            backend: context.field.clone(),
+            backend: context.backend.clone(),
             recorder: context.recorder.clone(),
             folder: context.folder.path.clone(),
             updates,

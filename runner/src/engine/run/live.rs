@@ -35,39 +35,49 @@ const TICK: Duration = Duration::from_millis(200);
 /// future is cancelled, faults stay active.
 pub(super) async fn live(
     plan: &Plan,
-    stage: &RunContext,
+    context: &RunContext,
     enough: Option<&str>,
     phases: &mut Phases<'_>,
 ) -> Ending {
-    let (news, inbox) = mpsc::unbounded_channel();
-    let (crew, nemesis) = (stage.crew(plan), JoinSet::new());
+    let (updates, inbox) = mpsc::unbounded_channel();
+    let (clients, nemesis) = (context.clients(plan), JoinSet::new());
     let (certain, mut sentinel) = (Arc::<OnceLock<String>>::default(), JoinSet::new());
     if let Some(enough) = enough {
         let certainty = Certainty::new(plan.may_have(|family| family.scope == Scope::Members));
-        let (folder, enough) = (stage.folder.path.clone(), enough.to_owned());
+        let (folder, enough) = (context.folder.path.clone(), enough.to_owned());
         sentinel.spawn(check_continuously(folder, enough, certainty, certain.clone()));
     }
-    let (healed, supervisor, progress) = (None, JoinSet::new(), &stage.progress);
-    let mut run =
-        Run { plan, stage, progress, crew, nemesis, supervisor, healed, certain, news, inbox };
-    let mut recorder = stage.recorder.clone();
+    let (healed, supervisor, progress) = (None, JoinSet::new(), &context.progress);
+    let mut run = Run {
+        plan,
+        context,
+        progress,
+        clients,
+        nemesis,
+        supervisor,
+        healed,
+        certain,
+        updates,
+        inbox,
+    };
+    let mut recorder = context.recorder.clone();
     let (mut last_tick, mut last_heartbeat) = (Instant::now(), Instant::now());
     loop {
-        if let Some(error) = stage.target.file_error().filter(|_| phases.is_warming_up()) {
+        if let Some(error) = context.target.file_error().filter(|_| phases.is_warming_up()) {
             return Ending::Environment(error);
         }
         run.poll_nemesis(&mut phases.log);
-        if let Some(measured) = stage.measured.get() {
+        if let Some(measured) = context.measured.get() {
             phases.timing = measured.limits;
         }
-        let (sight, begun) = (run.observe(phases.awaits_nodes()), phases.log.phases.len());
-        let step = run.crew.with_shared(|shared| phases.step(sight, shared, &mut recorder));
+        let (input, begun) = (run.observe(phases.awaits_nodes()), phases.log.phases.len());
+        let step = run.clients.with_shared(|shared| phases.step(input, shared, &mut recorder));
         if let Some((phase, _)) = phases.log.phases.get(begun) {
             progress.report(RunEvent::Phase(phase));
         }
         match step {
-            Step::Do(order) => {
-                if let Err(reason) = run.execute(order, &mut phases.log).await {
+            Step::Do(command) => {
+                if let Err(reason) = run.execute(command, &mut phases.log).await {
                     return Ending::Environment(reason);
                 }
             }
@@ -91,50 +101,51 @@ pub(super) async fn live(
 
 /// Heals all faults and stops all servers. Returns the log lines that match a panic pattern, each
 /// with its node's name.
-pub(super) async fn tear_down(stage: &RunContext, log: &mut PhaseLog) -> Vec<String> {
-    log.begin("end", None, &mut stage.recorder.clone());
-    stage.field.heal_now();
-    let stubborn = stage.cluster.stop().await;
+pub(super) async fn tear_down(context: &RunContext, log: &mut PhaseLog) -> Vec<String> {
+    log.begin("end", None, &mut context.recorder.clone());
+    context.backend.heal_now();
+    let stubborn = context.cluster.stop().await;
     let notes = stubborn
         .iter()
         .map(|node| format!("n{node} had to be killed, because it did not shut down in time"));
     log.notes.extend(notes);
-    let cluster = stage.cluster.clone();
+    let cluster = context.cluster.clone();
     // Reading long logs can block for a while.
     let complaints = tokio::task::spawn_blocking(move || cluster.finish_output()).await;
-    if let Some(dialled) = &stage.dialled {
-        stage.recorder.event(dialled.fact().event());
+    if let Some(dial_stats) = &context.dial_stats {
+        context.recorder.event(dial_stats.fact().event());
     }
     complaints.unwrap_or_default()
 }
 
 /// Starts all nodes as the target specifies, and waits until they are ready if their status would
 /// not show that.
-pub(super) async fn bring_up(stage: &RunContext) -> Result<(), String> {
-    let (cluster, manner) = (&stage.cluster, &stage.profile.manner);
+pub(super) async fn bring_up(context: &RunContext) -> Result<(), String> {
+    let (cluster, lifecycle) = (&context.cluster, &context.profile.manner);
     for node in cluster.numbers() {
         let started = cluster.start(node);
         started.map_err(|error| {
-            let place = stage.target.place_of("command");
+            let place = context.target.place_of("command");
             let what =
                 "check the program's path, or that it is on PATH; also check `prepare`, if set";
             failed(&format!("start n{node}"), &error) + &target_file_hint(place, "command", what)
         })?;
-        if manner.one_by_one {
+        if lifecycle.one_by_one {
             ready(cluster, node).await?;
         }
     }
     // Normally a reported leader shows that the cluster is up. That is not enough for Maelstrom
     // nodes, which may not all have started, nor for setup commands, which need every node.
     let is_asked_for = ["ready", "setup", "join_after"];
-    let is_asked_for = is_asked_for.iter().any(|key| stage.target.place_of(key).is_some());
-    if (!stage.profile.tells.leads || manner.is_wired || is_asked_for) && !manner.one_by_one {
+    let is_asked_for = is_asked_for.iter().any(|key| context.target.place_of(key).is_some());
+    if (!context.profile.tells.leads || lifecycle.is_wired || is_asked_for) && !lifecycle.one_by_one
+    {
         for node in cluster.numbers() {
             ready(cluster, node).await?;
         }
     }
     cluster.form().await.map_err(|error| {
-        let place = stage.target.place_of("setup").or_else(|| stage.target.place_of("join_after"));
+        let place = context.target.place_of("setup").or_else(|| context.target.place_of("join_after"));
         let what = "check this and `join_after`, the commands that form the cluster once the nodes are \
              up";
         failed("set up the cluster", &error) + &target_file_hint(place, "setup", what)
@@ -147,10 +158,10 @@ async fn ready(cluster: &Cluster, node: u32) -> Result<(), String> {
 }
 
 /// Waits until a node exits unexpectedly or rejects a part of the target file, and describes that.
-pub(super) async fn early_end(stage: &RunContext) -> String {
+pub(super) async fn early_end(context: &RunContext) -> String {
     loop {
         if let Some(reason) =
-            stage.cluster.explain_early_exit().or_else(|| stage.target.file_error())
+            context.cluster.explain_early_exit().or_else(|| context.target.file_error())
         {
             return reason;
         }
@@ -160,9 +171,9 @@ pub(super) async fn early_end(stage: &RunContext) -> String {
 
 struct Run<'a> {
     plan: &'a Plan,
-    stage: &'a RunContext,
+    context: &'a RunContext,
     progress: &'a Progress,
-    crew: ClientPool,
+    clients: ClientPool,
     /// The nemesis runs in its own task, so that a panic in it cannot prevent healing. Dropping the
     /// set cancels it.
     nemesis: JoinSet<()>,
@@ -171,20 +182,20 @@ struct Run<'a> {
     healed: Option<Vec<String>>,
     /// The signature of a certain violation that ends the run early.
     certain: Arc<OnceLock<String>>,
-    news: mpsc::UnboundedSender<FaultUpdate>,
+    updates: mpsc::UnboundedSender<FaultUpdate>,
     inbox: mpsc::UnboundedReceiver<FaultUpdate>,
 }
 
 impl Run<'_> {
     fn observe(&mut self, awaits_nodes: bool) -> PhaseInput {
-        let (cluster, observer) = (&self.stage.cluster, &self.stage.observer);
+        let (cluster, observer) = (&self.context.cluster, &self.context.observer);
         PhaseInput {
             now_ns: monotonic_ns(),
             nodes: cluster.numbers().collect(),
             view: if awaits_nodes { observer.view() } else { ClusterView::default() },
             unexpected_exit: awaits_nodes.then(|| cluster.explain_early_exit()).flatten(),
-            has_lost_majority: self.stage.field.has_lost_majority(),
-            is_idle: self.crew.is_idle(),
+            has_lost_majority: self.context.backend.has_lost_majority(),
+            is_idle: self.clients.is_idle(),
             are_faults_over: self.nemesis.is_empty(),
             unhealed: self.healed.take(),
             certain: self.certain.get().cloned(),
@@ -199,50 +210,51 @@ impl Run<'_> {
         while let Ok(note) = self.inbox.try_recv() {
             self.progress.fault(&note);
         }
-        let measured = self.stage.measured.get().map(|measured| &measured.summary);
+        let measured = self.context.measured.get().map(|measured| &measured.summary);
         if let Some(summary) = measured.filter(|summary| !log.notes.contains(summary)) {
             self.progress.info(summary);
             log.notes.push(summary.clone());
         }
     }
 
-    async fn execute(&mut self, order: PhaseCommand, log: &mut PhaseLog) -> Result<(), String> {
-        let stage = self.stage;
-        match order {
+    async fn execute(&mut self, command: PhaseCommand, log: &mut PhaseLog) -> Result<(), String> {
+        let context = self.context;
+        match command {
             PhaseCommand::Start => tokio::select! {
-                brought_up = bring_up(stage) => brought_up?,
-                obituary = early_end(stage) => return Err(obituary),
+                brought_up = bring_up(context) => brought_up?,
+                reason = early_end(context) => return Err(reason),
             },
-            PhaseCommand::Work(each_ns) => self.crew.work(each_ns),
-            PhaseCommand::AbortClients => self.crew.abort().await,
+            PhaseCommand::Work(each_ns) => self.clients.work(each_ns),
+            PhaseCommand::AbortClients => self.clients.abort().await,
             PhaseCommand::StartFaults => {
-                if stage.target.syncs_first_boot() {
-                    stage.cluster.sync_disks();
+                if context.target.syncs_first_boot() {
+                    context.cluster.sync_disks();
                 }
-                self.nemesis.spawn(FaultPhase::new(self.plan, stage, self.news.clone()).run());
-                let (backend, recorder) = (stage.field.clone(), stage.recorder.clone());
+                self.nemesis.spawn(FaultPhase::new(self.plan, context, self.updates.clone()).run());
+                let (backend, recorder) = (context.backend.clone(), context.recorder.clone());
                 self.supervisor.spawn(async move { backend.supervise(recorder).await });
             }
             PhaseCommand::Lead(node) => {
-                let has_worked = stage.field.transfer_to(node).await;
+                let has_worked = context.backend.transfer_to(node).await;
                 let transfer = json!({ "node": node_name(node), "leads": has_worked });
-                stage.recorder.clone().nemesis("final-transfer", transfer);
+                context.recorder.clone().nemesis("final-transfer", transfer);
             }
             PhaseCommand::Heal => {
                 self.nemesis.shutdown().await;
-                self.healed = Some(stage.field.heal().await);
+                self.healed = Some(context.backend.heal().await);
             }
             PhaseCommand::StopFaults => {
                 self.progress.info("ending the run early: no more faults will be injected");
-                stage.field.stop();
+                context.backend.stop();
             }
             PhaseCommand::Poll => {
                 self.supervisor.shutdown().await;
-                let keys = self.crew.with_shared(|shared| shared.generator.readable_keys());
-                let within_ms = Timing::for_target(&*stage.target).settles_within_ms();
+                let keys = self.clients.with_shared(|shared| shared.generator.readable_keys());
+                let within_ms = Timing::for_target(&*context.target).settles_within_ms();
                 log.final_status =
-                    stage.observer.final_poll(&keys, Duration::from_millis(within_ms)).await;
-                let tells_state = stage.profile.traces || stage.target.place_of("state").is_some();
+                    context.observer.final_poll(&keys, Duration::from_millis(within_ms)).await;
+                let tells_state =
+                    context.profile.traces || context.target.place_of("state").is_some();
                 if tells_state && log.final_status.values().all(|it| it.state_hash.is_none()) {
                     let reason = "no node reported a state hash at the end, so the final states were not \
                          compared";
@@ -255,8 +267,8 @@ impl Run<'_> {
 
     fn snapshot(&self, faults_for_ns: Option<u64>) -> ProgressSnapshot {
         ProgressSnapshot {
-            counts: self.crew.with_shared(|shared| shared.tally.total()),
-            leader: self.stage.observer.view().leader(monotonic_ns()),
+            counts: self.clients.with_shared(|shared| shared.tally.total()),
+            leader: self.context.observer.view().leader(monotonic_ns()),
             faults_for: faults_for_ns.map(Duration::from_nanos),
         }
     }

@@ -73,16 +73,16 @@ pub(crate) fn relative_to_cwd(path: &Path) -> PathBuf {
 /// the caller may be inside another runtime. No server is running when this returns, even after a
 /// panic or a hang.
 pub(crate) fn execute(
-    order: RunConfig,
+    config: RunConfig,
     sink: ProgressSink,
     cancellation: Cancellation,
 ) -> anyhow::Result<FinishedRun> {
-    let (limit, cluster) = (limit(&order), Arc::<OnceLock<Weak<Cluster>>>::default());
+    let (limit, cluster) = (limit(&config), Arc::<OnceLock<Weak<Cluster>>>::default());
     let (finished, result) = mpsc::channel();
     let runtime = tokio::runtime::Runtime::new().context("start the runtime")?;
     let shared = cluster.clone();
     let run = move || {
-        let run = run_phases(order, sink, &cancellation, &shared);
+        let run = run_phases(config, sink, &cancellation, &shared);
         let result = catch_unwind(AssertUnwindSafe(|| runtime.block_on(run)));
         // Dropping the tasks kills the clients' programs. Do not wait for a task that hangs.
         runtime.shutdown_timeout(Duration::from_secs(1));
@@ -102,75 +102,75 @@ pub(crate) fn execute(
 
 /// `cluster` is set as soon as there is one, so that a run that hangs can be aborted.
 async fn run_phases(
-    mut order: RunConfig,
+    mut config: RunConfig,
     sink: ProgressSink,
     cancellation: &Cancellation,
     cluster: &OnceLock<Weak<Cluster>>,
 ) -> anyhow::Result<FinishedRun> {
-    let mut stage = RunContext::create(&mut order, sink).await?;
-    cluster.get_or_init(|| Arc::downgrade(&stage.cluster));
-    let progress = &stage.progress;
+    let mut context = RunContext::create(&mut config, sink).await?;
+    cluster.get_or_init(|| Arc::downgrade(&context.cluster));
+    let progress = &context.progress;
     progress
-        .log_to(&stage.folder.join(RUNNER_LOG))
+        .log_to(&context.folder.join(RUNNER_LOG))
         .with_context(|| format!("create {RUNNER_LOG}"))?;
-    announce(&order.plan, &stage);
-    let timing = Timing::for_target(&*order.target);
-    let rest_ms = match stage.profile.promised.reads {
+    announce(&config.plan, &context);
+    let timing = Timing::for_target(&*config.target);
+    let rest_ms = match context.profile.promised.reads {
         Reads::Stale => timing.settles_within_ms(),
         Reads::Linearizable => 0,
     };
-    let (logs, tells) = (stage.folder.join(LOGS), stage.profile.tells);
-    let mut phases = Phases::new(&order.plan, logs, tells, timing);
+    let (logs, reported) = (context.folder.join(LOGS), context.profile.tells);
+    let mut phases = Phases::new(&config.plan, logs, reported, timing);
     phases.rest_ns = rest_ms * MILLISECOND;
-    phases.rotates_leader = order.plan.may_have(|family| family.name == TRANSFER.name);
-    let enough = order.options.fail_fast.as_deref();
+    phases.rotates_leader = config.plan.may_have(|family| family.name == TRANSFER.name);
+    let enough = config.options.fail_fast.as_deref();
     let ending = tokio::select! {
-        ending = live::live(&order.plan, &stage, enough, &mut phases) => ending,
+        ending = live::live(&config.plan, &context, enough, &mut phases) => ending,
         reason = cancellation.wait() => Ending::Interrupted(reason),
-        failure = stage.recorder.failed() => Ending::Environment(failure),
+        failure = context.recorder.failed() => Ending::Environment(failure),
     };
     let mut log = phases.log;
-    if let Some(measured) = stage.measured.get() {
-        order.plan = measured.plan.clone();
+    if let Some(measured) = context.measured.get() {
+        config.plan = measured.plan.clone();
     }
-    live::tear_down(&stage, &mut log).await;
-    let watched = stage.lookout.stop();
-    stage.environment.pace_ns = watched.pace_ns;
+    live::tear_down(&context, &mut log).await;
+    let watched = context.starvation_monitor.stop();
+    context.environment.pace_ns = watched.pace_ns;
     let starvation = Starvation::from_events(&watched.events);
-    let weakness = starvation.weakness((stage.origin_ns, monotonic_ns()));
-    if let Some(dialled) = &stage.dialled {
-        let summary = dialled.summary(order.plan.nodes as usize);
+    let weakness = starvation.weakness((context.origin_ns, monotonic_ns()));
+    if let Some(dial_stats) = &context.dial_stats {
+        let summary = dial_stats.summary(config.plan.nodes as usize);
         progress.info(&summary);
-        stage.environment.fault_tier += &format!("; {summary}");
+        context.environment.fault_tier += &format!("; {summary}");
         log.incomplete.extend(unblocked_traffic(
-            &order.plan,
-            &dialled.undeclared(),
-            &dialled.uninspected(),
+            &config.plan,
+            &dial_stats.undeclared(),
+            &dial_stats.uninspected(),
         ));
     }
-    log.notes.extend(workload::adaptation_note(&order.plan.workload));
-    log.notes.extend(stage.target.warnings());
-    log.notes.extend(stage.router.iter().flat_map(|router| router.notes()));
-    log.note(&ending, &mut stage.recorder.clone());
-    let noted = stage.recorder.flush();
+    log.notes.extend(workload::adaptation_note(&config.plan.workload));
+    log.notes.extend(context.target.warnings());
+    log.notes.extend(context.router.iter().flat_map(|router| router.notes()));
+    log.note(&ending, &mut context.recorder.clone());
+    let noted = context.recorder.flush();
     weakness.iter().for_each(|weakness| progress.info(weakness));
     progress.report(RunEvent::Checking);
-    conclude::conclude(order, &stage, ending, log, noted).await
+    conclude::conclude(config, &context, ending, log, noted).await
 }
 
 /// Reports the settings of a run that is about to start.
-fn announce(plan: &Plan, stage: &RunContext) {
-    let progress = &stage.progress;
-    progress.report(RunEvent::Started { folder: &stage.folder.path, plan });
+fn announce(plan: &Plan, context: &RunContext) {
+    let progress = &context.progress;
+    progress.report(RunEvent::Started { folder: &context.folder.path, plan });
     let (nodes, clients, seed, faults) =
         (plan.nodes, plan.workload.clients, plan.seed, plan.faults.len());
     let about = if plan.provisional.is_some() { "about " } else { "" };
-    let folder = relative_to_cwd(&stage.folder.path);
+    let folder = relative_to_cwd(&context.folder.path);
     progress.info(&format!(
         "{nodes} nodes, {clients} clients, seed {seed}, {about}{faults} faults planned: {}",
         folder.display()
     ));
-    progress.info(&stage.environment.fault_tier);
+    progress.info(&context.environment.fault_tier);
     workload::adaptation_note(&plan.workload).iter().for_each(|note| progress.info(note));
 }
 
@@ -195,14 +195,14 @@ fn unblocked_traffic(plan: &Plan, undeclared: &[String], unread: &[String]) -> O
 
 /// The hard time limit of a run. Every phase has its own deadline, so only a bug reaches it. It
 /// allows for starting and stopping the nodes one by one, and for an extra check.
-fn limit(order: &RunConfig) -> Duration {
+fn limit(config: &RunConfig) -> Duration {
     const PHASES: Duration = Duration::from_secs(300);
-    let manner = order.target.profile().manner;
-    let nodes = (manner.ready_within + manner.stop_within) * order.plan.nodes;
-    let (plan, timing) = (&order.plan, Timing::for_target(&*order.target));
+    let lifecycle = config.target.profile().manner;
+    let nodes = (lifecycle.ready_within + lifecycle.stop_within) * config.plan.nodes;
+    let (plan, timing) = (&config.plan, Timing::for_target(&*config.target));
     let own = Duration::from_millis(plan.time_ms + plan.overrun_ms(timing) + plan.final_ms());
     // Four waits: for the first leader, the first operations, nodes still down after the faults,
     // and recovery.
     let phases = PHASES + Duration::from_millis(4 * timing.starts_within_ms());
-    own + 2 * order.options.check_budget + phases + nodes
+    own + 2 * config.options.check_budget + phases + nodes
 }

@@ -52,16 +52,16 @@ pub(super) struct RunContext {
     pub(super) recorder: Recorder,
     pub(super) cluster: Arc<Cluster>,
     pub(super) network: Arc<Network>,
-    pub(super) field: Arc<RealBackend>,
+    pub(super) backend: Arc<RealBackend>,
     pub(super) observer: Arc<Observer>,
     pub(super) target: Arc<dyn Target>,
     pub(super) profile: Profile,
     /// Routes messages for nodes that communicate over stdin and stdout.
     pub(super) router: Option<Arc<Router>>,
     /// The connections between nodes, if they are redirected.
-    pub(super) dialled: Option<Arc<DialStats>>,
+    pub(super) dial_stats: Option<Arc<DialStats>>,
     /// Detects when an overloaded machine delays the run.
-    pub(super) lookout: StarvationMonitor,
+    pub(super) starvation_monitor: StarvationMonitor,
     leader: LeaderHint,
     custom_workload: Option<Arc<dyn CustomWorkload>>,
     nodes: Vec<u32>,
@@ -88,36 +88,37 @@ pub(super) struct Measured {
 fn recording(folder: &RunFolder, canary: bool) -> anyhow::Result<(Recorder, StarvationMonitor)> {
     let recorder = Recorder::create(&folder.path).context("create the history")?;
     recorder.event(Fact::Recording { schema_version: SCHEMA_VERSION, canary }.event());
-    let lookout = StarvationMonitor::start(recorder.clone()).context("start a thread")?;
-    Ok((recorder, lookout))
+    let starvation_monitor =
+        StarvationMonitor::start(recorder.clone()).context("start a thread")?;
+    Ok((recorder, starvation_monitor))
 }
 
 /// Describes the machine and the server build for the run's record.
 fn describe_environment(
-    order: &RunConfig,
+    config: &RunConfig,
     node: &NodeSetup,
     folder: &RunFolder,
     fault_tier: String,
 ) -> Environment {
-    let launch = order.target.launch(node);
-    let files = environment::server_files(&launch, order.build.other.as_deref(), &folder.path);
+    let launch = config.target.launch(node);
+    let files = environment::server_files(&launch, config.build.other.as_deref(), &folder.path);
     Environment { fault_tier, ..environment::collect(&folder.path, files) }
 }
 
 /// Rejects network faults that would have no effect. A target file cannot refer to proxy addresses,
 /// so its nodes can be partitioned only if their connections are intercepted.
 fn require_interception(
-    order: &RunConfig,
+    config: &RunConfig,
     (tier, description): &SelectedTier,
 ) -> Result<(), SetupError> {
-    let name = order.target.name();
-    if *tier != Tier::Proxy || name == BUNDLED || !order.plan.needs(Requirement::Proxies) {
+    let name = config.target.name();
+    if *tier != Tier::Proxy || name == BUNDLED || !config.plan.needs(Requirement::Proxies) {
         return Ok(());
     }
     Err(SetupError::Environment(format!(
         "network faults would have no effect on {name}, because its connections are not \
          intercepted; remove partition and link, for example with --faults {} ({})",
-        signal_only_argument(&*order.target),
+        signal_only_argument(&*config.target),
         description
     )))
 }
@@ -126,7 +127,7 @@ fn require_interception(
 /// fails if the user requested it. Otherwise drops it from the plan, and returns the reason.
 async fn check_optional_faults(
     plan: &mut Plan,
-    bench: &SelfTest<'_>,
+    self_test: &SelfTest<'_>,
 ) -> Result<BTreeMap<&'static str, String>, SetupError> {
     let mut dropped = BTreeMap::new();
     for family in FAMILIES
@@ -136,12 +137,12 @@ async fn check_optional_faults(
     {
         let (name, mut advice) = (family.name, "");
         let tested = match family.needs {
-            Requirement::Syncs => bench.syncs().await,
-            Requirement::Clocks => bench.clocks().await,
+            Requirement::Syncs => self_test.syncs().await,
+            Requirement::Clocks => self_test.clocks().await,
             Requirement::Disks => {
                 advice =
                     ", or run with access to /dev/fuse, as root or with user namespaces enabled";
-                bench.power().await
+                self_test.power().await
             }
             _ => continue,
         };
@@ -163,14 +164,17 @@ async fn check_optional_faults(
 type SelectedTier = (Tier, String);
 
 /// Selects the tier. Returns `None` for nodes that do not use the network.
-async fn tier(order: &RunConfig, bench: &SelfTest<'_>) -> anyhow::Result<Option<SelectedTier>> {
-    if order.target.profile().manner.is_wired {
+async fn tier(
+    config: &RunConfig,
+    self_test: &SelfTest<'_>,
+) -> anyhow::Result<Option<SelectedTier>> {
+    if config.target.profile().manner.is_wired {
         return Ok(None);
     }
-    let asked = order.options.tier;
+    let asked = config.options.tier;
     let tried = match asked {
         Tier::Proxy | Tier::Namespaces => None,
-        Tier::Auto | Tier::Redirect => Some(bench.redirect().await),
+        Tier::Auto | Tier::Redirect => Some(self_test.redirect().await),
     };
     let (tier, why) = match (tried, asked) {
         (None, _) => (asked, String::new()),
@@ -187,24 +191,24 @@ async fn tier(order: &RunConfig, bench: &SelfTest<'_>) -> anyhow::Result<Option<
         }
     };
     let chosen = (tier, tier.description().to_owned() + &why);
-    require_interception(order, &chosen)?;
+    require_interception(config, &chosen)?;
     Ok(Some(chosen))
 }
 
 /// Tests the machine's capabilities before the run folder is created. Returns the families that were
 /// dropped, each with the reason, and the selected tier.
 async fn check_machine(
-    order: &mut RunConfig,
+    config: &mut RunConfig,
 ) -> anyhow::Result<(BTreeMap<&'static str, String>, Option<SelectedTier>)> {
     let scratch = tempfile::tempdir().context("create a temporary folder")?;
-    let bench = SelfTest::new(scratch.path()).map_err(SetupError::Environment)?;
-    let dropped = check_optional_faults(&mut order.plan, &bench).await?;
-    Ok((dropped, tier(order, &bench).await?))
+    let self_test = SelfTest::new(scratch.path()).map_err(SetupError::Environment)?;
+    let dropped = check_optional_faults(&mut config.plan, &self_test).await?;
+    Ok((dropped, tier(config, &self_test).await?))
 }
 
 /// Mounts emulated disks for the nodes' data under `folder`, if the plan has power faults.
-fn power(order: &RunConfig, folder: &Path) -> Result<Option<Disks>, SetupError> {
-    let plan = &order.plan;
+fn power(config: &RunConfig, folder: &Path) -> Result<Option<Disks>, SetupError> {
+    let plan = &config.plan;
     if !plan.needs(Requirement::Disks) {
         return Ok(None);
     }
@@ -222,22 +226,22 @@ fn power(order: &RunConfig, folder: &Path) -> Result<Option<Disks>, SetupError> 
 /// Prepares the cluster for the plan's faults, and starts following its output.
 fn configure_cluster(
     mut cluster: Cluster,
-    order: &RunConfig,
+    config: &RunConfig,
     folder: &RunFolder,
 ) -> anyhow::Result<Arc<Cluster>> {
-    if !order.target.profile().traces {
+    if !config.target.profile().traces {
         let recorded =
-            cluster.recorder().record_raft_events(&folder.path, &order.target.event_sources());
+            cluster.recorder().record_raft_events(&folder.path, &config.target.event_sources());
         recorded.context("create the file for Raft events")?;
         cluster.folder = Some(folder.path.clone());
     }
     // Intercepting syncs slows each of them down, so do it only if needed.
-    cluster.intercepts_syncs = order.plan.needs(Requirement::Syncs);
-    if let Some(other) = &order.build.other {
+    cluster.intercepts_syncs = config.plan.needs(Requirement::Syncs);
+    if let Some(other) = &config.build.other {
         cluster.set_other_build(other.clone()).map_err(SetupError::Usage)?;
     }
-    if let Some(power) = power(order, &folder.path)? {
-        order.target.use_namespaces(power.namespaces().collect());
+    if let Some(power) = power(config, &folder.path)? {
+        config.target.use_namespaces(power.namespaces().collect());
         cluster.set_disks(power);
     }
     let cluster = Arc::new(cluster);
@@ -246,12 +250,12 @@ fn configure_cluster(
 }
 
 /// The path of each node's journal, if the nodes write any.
-fn journals(order: &RunConfig, folder: &RunFolder) -> anyhow::Result<BTreeMap<u32, PathBuf>> {
-    let Some(extension) = order.options.journal_extension else { return Ok(BTreeMap::new()) };
+fn journals(config: &RunConfig, folder: &RunFolder) -> anyhow::Result<BTreeMap<u32, PathBuf>> {
+    let Some(extension) = config.options.journal_extension else { return Ok(BTreeMap::new()) };
     let journals = folder.join(JOURNALS);
     std::fs::create_dir(&journals).context("create the journal folder")?;
     let path = |node| (node, journals.join(format!("n{node}.{extension}")));
-    Ok((1..=order.plan.nodes).map(path).collect())
+    Ok((1..=config.plan.nodes).map(path).collect())
 }
 
 impl Drop for RunContext {
@@ -261,44 +265,44 @@ impl Drop for RunContext {
 }
 
 impl RunContext {
-    pub(super) async fn create(order: &mut RunConfig, sink: ProgressSink) -> anyhow::Result<Self> {
-        let (dropped, tier) = check_machine(order).await?;
-        let (order, plan) = (&*order, &order.plan);
+    pub(super) async fn create(config: &mut RunConfig, sink: ProgressSink) -> anyhow::Result<Self> {
+        let (dropped, tier) = check_machine(config).await?;
+        let (config, plan) = (&*config, &config.plan);
         raise_file_limit();
         let (started, origin_ns) = (jiff::Timestamp::now(), monotonic_ns());
-        let target = order.target.clone();
+        let target = config.target.clone();
         let profile = target.profile();
-        let reservation = reserve(order, &profile)?;
-        let folder = Store::new(order.options.runs_dir.clone()).create(started, plan.nodes)?;
+        let reservation = reserve(config, &profile)?;
+        let folder = Store::new(config.options.runs_dir.clone()).create(started, plan.nodes)?;
         let held = folder.lock_running();
         folder.write_json(PLAN, plan)?;
-        let (recorder, lookout) = recording(&folder, order.options.is_canary())?;
+        let (recorder, starvation_monitor) = recording(&folder, config.options.is_canary())?;
         let nodes: Vec<u32> = (1..=plan.nodes).collect();
         let addresses: BTreeMap<u32, SocketAddr> =
             nodes.iter().map(|node| (*node, reservation.node(*node))).collect();
         let active = tier.as_ref().map_or(Tier::Proxy, |(tier, _)| *tier);
         let (network, router, networks, description) =
-            create_network(order, tier, &reservation, &nodes).await?;
+            create_network(config, tier, &reservation, &nodes).await?;
         let place = |node: &u32| (*node, profile.node_address(&reservation, *node));
         let places = Arc::new(nodes.iter().map(place).collect());
-        let journals = journals(order, &folder)?;
+        let journals = journals(config, &folder)?;
         let setups = nodes.iter().map(|node| NodeSetup {
             journal: journals.get(node).cloned(),
             peers: peers(*node, &addresses, (active == Tier::Proxy).then_some(&*network)),
             ..node_setup(*node, &folder, &places, profile.traces)
         });
         let setups: Vec<NodeSetup> = setups.collect();
-        let environment = describe_environment(order, &setups[0], &folder, description);
-        let dialled = (active == Tier::Redirect).then(Arc::<DialStats>::default);
+        let environment = describe_environment(config, &setups[0], &folder, description);
+        let dial_stats = (active == Tier::Redirect).then(Arc::<DialStats>::default);
         let spawner = Spawner::new().context("start the spawning thread")?;
         let mut cluster = Cluster::new(spawner, setups, target.clone(), recorder.clone());
         cluster.isolate(networks).context("start the nodes in their network namespaces")?;
-        if let Some(dialled) = &dialled {
+        if let Some(dial_stats) = &dial_stats {
             cluster.dials =
-                nodes.iter().map(|node| (*node, dialled.handler_for(*node, &network))).collect();
+                nodes.iter().map(|node| (*node, dial_stats.handler_for(*node, &network))).collect();
         }
         cluster.router.clone_from(&router);
-        let cluster = configure_cluster(cluster, order, &folder)?;
+        let cluster = configure_cluster(cluster, config, &folder)?;
         let operator = target.operator(addresses.clone());
         let probe = probe(&*target, &cluster, router.as_deref());
         let leader = LeaderHint::default();
@@ -306,7 +310,7 @@ impl RunContext {
         let watch = ObserverConfig { probe, pace, leader: leader.clone() };
         let observer = Arc::new(Observer::start(cluster.clone(), watch, recorder.clone()));
         let timing = Timing::for_target(&*target);
-        let field =
+        let backend =
             RealBackend::new(cluster.clone(), network.clone(), operator, observer.clone(), timing);
         Ok(Self {
             progress: Progress::new(sink),
@@ -317,15 +321,15 @@ impl RunContext {
             recorder,
             cluster,
             network,
-            field: Arc::new(field),
+            backend: Arc::new(backend),
             observer,
             router,
-            dialled,
+            dial_stats,
             target,
             profile,
-            lookout,
+            starvation_monitor,
             leader,
-            custom_workload: order.custom_workload.clone(),
+            custom_workload: config.custom_workload.clone(),
             nodes,
             dropped,
             measured: Arc::default(),
@@ -337,7 +341,7 @@ impl RunContext {
     /// Whether the nodes cannot be partitioned on this machine.
     pub(super) fn cannot_partition(&self) -> bool {
         let is_carried =
-            self.dialled.is_some() || self.router.is_some() || self.network.has_packets;
+            self.dial_stats.is_some() || self.router.is_some() || self.network.has_packets;
         !is_carried && self.target.name() != BUNDLED
     }
 
@@ -365,7 +369,7 @@ impl RunContext {
         })
     }
 
-    pub(super) fn crew(&self, plan: &Plan) -> ClientPool {
+    pub(super) fn clients(&self, plan: &Plan) -> ClientPool {
         let clients = plan.workload.clients;
         // With stdin/stdout nodes, every caller needs its own client name and only regular clients
         // have one, so there are no watchers.
@@ -400,18 +404,18 @@ fn probe(
 /// Creates the network for the selected tier. Also returns the message router and the nodes'
 /// network namespaces, if any, and a description of the tier.
 async fn create_network(
-    order: &RunConfig,
+    config: &RunConfig,
     tier: Option<SelectedTier>,
     reservation: &Reservation,
     nodes: &[u32],
 ) -> anyhow::Result<(Arc<Network>, Option<Arc<Router>>, BTreeMap<u32, File>, String)> {
-    let (plan, clients) = (&order.plan, order.plan.workload.clients);
+    let (plan, clients) = (&config.plan, config.plan.workload.clients);
     let (rng, block) = (SeededRng::new(plan.seed, PROXY_PURPOSE), reservation.block);
     let mut networks = BTreeMap::new();
     let Some((tier, description)) = tier else {
-        let description = tier::router(order.options.tier)?.to_owned();
+        let description = tier::router(config.options.tier)?.to_owned();
         let network = Arc::new(Network::for_messages(plan.nodes, clients));
-        let listener = order.target.listener();
+        let listener = config.target.listener();
         let router = Some(Arc::new(Router::new(network.clone(), plan.nodes, rng, listener)));
         return Ok((network, router, networks, description));
     };
@@ -469,14 +473,14 @@ fn node_setup(
     NodeSetup { trace: Some(trace), ..first }
 }
 
-fn reserve(order: &RunConfig, profile: &Profile) -> Result<Reservation, SetupError> {
-    let ports = profile.ports_from(order.options.port);
-    if order.options.tier == Tier::Namespaces {
+fn reserve(config: &RunConfig, profile: &Profile) -> Result<Reservation, SetupError> {
+    let ports = profile.ports_from(config.options.port);
+    if config.options.tier == Tier::Namespaces {
         ports.check_derived(1).map_err(SetupError::Usage)?;
         return Ok(Reservation::alone(ports));
     }
     let start = std::process::id().wrapping_mul(7);
-    Reservation::take(order.options.address_block, start, ports, order.plan.nodes)
+    Reservation::take(config.options.address_block, start, ports, config.plan.nodes)
 }
 
 /// Each proxied connection needs two file descriptors. A failure to raise the limit is ignored.

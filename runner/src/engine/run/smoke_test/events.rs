@@ -14,14 +14,14 @@ const BAD_LINES_MAX: usize = 3;
 
 impl SmokeTest<'_> {
     pub(super) fn report_events(&mut self) {
-        if self.stage.profile.traces {
+        if self.context.profile.traces {
             return;
         }
-        if let Err(error) = self.stage.cluster.recorder().flush() {
+        if let Err(error) = self.context.cluster.recorder().flush() {
             let advice = "free some disk space, or choose another folder with --store";
             return self.facts.limited("events", format!("could not be stored: {error}"), advice);
         }
-        let records = EVENTS.read_leniently(&self.stage.folder.path, &mut Vec::new());
+        let records = EVENTS.read_leniently(&self.context.folder.path, &mut Vec::new());
         for (source, counts) in counts(&records) {
             self.facts.good(format!("events from {source}"), counts);
         }
@@ -30,7 +30,7 @@ impl SmokeTest<'_> {
                           docs/events.md has the formats";
             self.facts.wrong("an event", line, advice);
         }
-        let patterns = self.stage.target.log_observer().map(|logs| logs.pattern_matches());
+        let patterns = self.context.target.log_observer().map(|logs| logs.pattern_matches());
         let unmatched = patterns.into_iter().flatten().filter(|(_, matches)| *matches == 0);
         let unmatched: Vec<String> = unmatched.map(|(name, _)| name).collect();
         if !unmatched.is_empty() {
@@ -44,7 +44,7 @@ impl SmokeTest<'_> {
     fn report_enabled_checks(&mut self, records: &[EventRecord]) {
         let mut seen = EventSources::default();
         records.iter().for_each(|record| seen.observe(record));
-        let checks = enabled_checks(&self.stage.target.event_sources(), &seen);
+        let checks = enabled_checks(&self.context.target.event_sources(), &seen);
         let enabled = checks.iter().filter(|check| check.missing.is_none());
         let enabled: Vec<&str> = enabled.map(|check| check.name).collect();
         let listed = if enabled.is_empty() { "none".to_owned() } else { enabled.join(", ") };

@@ -16,7 +16,7 @@ use crate::engine::nemesis::ProcessState;
 impl SmokeTest<'_> {
     /// Runs the tests in turn, until one fails.
     pub(super) async fn faults(&mut self) -> Result<(), String> {
-        let persists = self.stage.profile.promised.persistent;
+        let persists = self.context.profile.promised.persistent;
         if persists {
             self.killed_leader().await?;
         } else {
@@ -36,7 +36,7 @@ impl SmokeTest<'_> {
         if self.nodes.len() < 3 {
             return Ok(());
         }
-        let cluster = &self.stage.cluster;
+        let cluster = &self.context.cluster;
         let asked = self.leader().unwrap_or(self.nodes[0]);
         let others = self.nodes.iter().copied().filter(|node| *node != asked);
         let stopped: Vec<u32> = others.take(self.nodes.len() / 2 + 1).collect();
@@ -69,7 +69,7 @@ impl SmokeTest<'_> {
         self.kill(&[node]).await?;
         if self.nodes.len() > 2 {
             self.without(node, leader.is_some(), start).await;
-            let is_led = self.stage.profile.tells.term && leader.is_some() && before.is_some();
+            let is_led = self.context.profile.tells.term && leader.is_some() && before.is_some();
             if is_led {
                 self.wait("a new term", self.settling(), |it| it.term() != before).await;
             }
@@ -143,15 +143,15 @@ impl SmokeTest<'_> {
 
     /// Restarts killed nodes. Returns whether writes succeed afterwards.
     async fn start_again(&mut self, nodes: &[u32], when: &str) -> Result<bool, String> {
-        let cluster = &self.stage.cluster;
+        let cluster = &self.context.cluster;
         for node in nodes {
             cluster.start(*node).map_err(|error| error.to_string())?;
         }
         for node in nodes {
             let wait = Wait::new(
-                self.stage,
+                self.context,
                 format!("n{node} to start"),
-                self.stage.profile.manner.ready_within,
+                self.context.profile.manner.ready_within,
             );
             if let Err(reason) = wait.during(cluster.finish_after_start(*node)).await {
                 let advice = "after_start: the command must succeed once the node is ready; increase \

@@ -33,20 +33,21 @@ mod waiting;
 /// Smoke-tests the target without executing the plan, and adds to `results`. Returns them and, if
 /// the cluster failed to start, the reason.
 pub(crate) async fn smoke_test(
-    order: &mut RunConfig,
+    config: &mut RunConfig,
     sink: ProgressSink,
     results: TestResults,
 ) -> anyhow::Result<(TestResults, Option<String>)> {
-    let stage = RunContext::create(order, sink).await?;
-    let mut test = SmokeTest::new(&stage, results);
+    let context = RunContext::create(config, sink).await?;
+    let mut test = SmokeTest::new(&context, results);
     test.report_commands();
     let tried = test.run().await;
     let mut facts = test.facts;
-    let processes = stage.cluster.numbers().filter_map(|node| stage.cluster.child(node));
+    let processes = context.cluster.numbers().filter_map(|node| context.cluster.child(node));
     let pids: Vec<u32> = processes.map(|child| child.pid()).collect();
     let mut log = PhaseLog::default();
-    let wait = Wait::new(&stage, "the nodes to stop".to_owned(), stage.profile.manner.stop_within);
-    let complaints = wait.during(tear_down(&stage, &mut log)).await;
+    let wait =
+        Wait::new(&context, "the nodes to stop".to_owned(), context.profile.manner.stop_within);
+    let complaints = wait.during(tear_down(&context, &mut log)).await;
     if tried.is_ok() {
         report_shutdown(&mut facts, &log.notes, &pids);
         report_panics(&mut facts, &complaints);
@@ -55,7 +56,7 @@ pub(crate) async fn smoke_test(
 }
 
 struct SmokeTest<'a> {
-    stage: &'a RunContext,
+    context: &'a RunContext,
     nodes: Vec<u32>,
     client: Box<dyn Client>,
     /// The client's session ID and last sequence number.
@@ -69,11 +70,11 @@ struct SmokeTest<'a> {
 }
 
 impl<'a> SmokeTest<'a> {
-    fn new(stage: &'a RunContext, facts: TestResults) -> Self {
-        let nodes: Vec<u32> = stage.cluster.numbers().collect();
-        let client = stage.connections(0);
+    fn new(context: &'a RunContext, facts: TestResults) -> Self {
+        let nodes: Vec<u32> = context.cluster.numbers().collect();
+        let client = context.connections(0);
         Self {
-            stage,
+            context,
             nodes,
             client,
             session: None,
@@ -85,46 +86,46 @@ impl<'a> SmokeTest<'a> {
     }
 
     fn report_commands(&mut self) {
-        for (node, setup) in self.stage.cluster.setups() {
-            let command = cluster::command_line(&self.stage.target.launch(&setup));
+        for (node, setup) in self.context.cluster.setups() {
+            let command = cluster::command_line(&self.context.target.launch(&setup));
             self.facts.good(format!("command of n{node}"), command);
         }
     }
 
     /// Starts the cluster and runs the tests. Fails if the cluster does not start.
     async fn run(&mut self) -> Result<(), String> {
-        let stage = self.stage;
+        let context = self.context;
         tokio::select! {
             started = self.start() => started?,
-            exit = early_end(stage) => return Err(exit),
+            exit = early_end(context) => return Err(exit),
         }
         if !self.has_written {
             return Ok(());
         }
         let exit = tokio::select! {
             tried = self.tests() => return tried,
-            exit = unexpected_exit(&stage.folder.path) => exit,
+            exit = unexpected_exit(&context.folder.path) => exit,
         };
         let advice = "command: if the log line names a setting or a path, fix it; otherwise this is \
                       a bug in the server";
         self.facts.wrong("the nodes stay up", exit, advice);
         // A paused node would not react to the stop signal.
-        self.nodes.iter().for_each(|node| drop(stage.cluster.resume(*node)));
+        self.nodes.iter().for_each(|node| drop(context.cluster.resume(*node)));
         Ok(())
     }
 
     /// Starts the nodes and waits for a first acknowledged write.
     async fn start(&mut self) -> Result<(), String> {
-        let (stage, start) = (self.stage, Instant::now());
-        let within = stage.profile.manner.ready_within;
-        match Wait::new(stage, "the nodes to start".to_owned(), within)
-            .during(bring_up(stage))
+        let (context, start) = (self.context, Instant::now());
+        let within = context.profile.manner.ready_within;
+        match Wait::new(context, "the nodes to start".to_owned(), within)
+            .during(bring_up(context))
             .await
         {
             Ok(()) => self.first_write(start).await,
             // After a timeout, describe the node that is not ready.
             Err(reason) if start.elapsed() >= within => {
-                return Err(stage.cluster.explain_not_ready().await.unwrap_or(reason));
+                return Err(context.cluster.explain_not_ready().await.unwrap_or(reason));
             }
             Err(reason) => return Err(reason),
         }

@@ -20,7 +20,7 @@ const DIALS: [&str; 2] = [
 
 impl SmokeTest<'_> {
     pub(super) fn report_network(&mut self) {
-        if let Some(router) = self.stage.router.clone() {
+        if let Some(router) = self.context.router.clone() {
             return self.report_messages(&router);
         }
         self.report_connections();
@@ -31,7 +31,7 @@ impl SmokeTest<'_> {
     fn report_messages(&mut self, router: &Router) {
         self.report_links(
             "traffic between nodes",
-            &self.stage.network.pairs(),
+            &self.context.network.pairs(),
             |pairs| format!("messages on {pairs}"),
             [
                 "command: nodes must communicate by messages on stdout with `dest` set to n1, \
@@ -53,13 +53,13 @@ impl SmokeTest<'_> {
 
     fn report_connections(&mut self) {
         let what = "connections between nodes";
-        let network = &self.stage.network;
+        let network = &self.context.network;
         if network.has_packets {
             let sent = |pairs| format!("{pairs} sent packets");
             return self.report_links("traffic between nodes", &network.pairs(), sent, DIALS);
         }
-        let Some(dialled) = &self.stage.dialled else {
-            let target = &*self.stage.target;
+        let Some(dial_stats) = &self.context.dial_stats else {
+            let target = &*self.context.target;
             if target.name() == BUNDLED {
                 self.facts
                     .good(what, "not tracked, because the nodes are given the proxies' addresses");
@@ -74,7 +74,7 @@ impl SmokeTest<'_> {
             );
             return;
         };
-        let undeclared = dialled.undeclared();
+        let undeclared = dial_stats.undeclared();
         if !undeclared.is_empty() {
             self.facts.wrong(
                 what,
@@ -83,9 +83,9 @@ impl SmokeTest<'_> {
             );
             return;
         }
-        let unread = dialled.uninspected();
+        let unread = dial_stats.uninspected();
         if let Some((_, reason)) = unread.first().and_then(|it| it.rsplit_once(": ")) {
-            self.facts.faults = Some(signal_only_argument(&*self.stage.target));
+            self.facts.faults = Some(signal_only_argument(&*self.context.target));
             let mut nodes: Vec<&str> =
                 unread.iter().filter_map(|it| it.split(':').next()).collect();
             nodes.dedup();
@@ -103,7 +103,7 @@ impl SmokeTest<'_> {
             );
             return;
         }
-        self.report_links(what, &dialled.pairs(), |pairs| format!("{pairs} connected"), DIALS);
+        self.report_links(what, &dial_stats.pairs(), |pairs| format!("{pairs} connected"), DIALS);
     }
 
     /// Reports whether partitions would have any traffic to block. `summary` formats the number of
@@ -142,10 +142,10 @@ impl SmokeTest<'_> {
 
     fn report_listeners(&mut self) {
         let what = "listening ports";
-        let setups = self.stage.cluster.setups();
+        let setups = self.context.cluster.setups();
         let mut found = BTreeSet::new();
         for node in &self.nodes {
-            let Some(child) = self.stage.cluster.child(*node) else { continue };
+            let Some(child) = self.context.cluster.child(*node) else { continue };
             match listening_in(child.pid()) {
                 Ok(addresses) => {
                     found.extend(addresses.into_iter().map(|address| (*node, address)))

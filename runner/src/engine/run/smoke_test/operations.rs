@@ -11,7 +11,7 @@ use super::waiting::seconds_waited;
 impl SmokeTest<'_> {
     /// Waits for a first acknowledged write.
     pub(super) async fn first_write(&mut self, start: Instant) {
-        let within = self.stage.profile.manner.ready_within;
+        let within = self.context.profile.manner.ready_within;
         let what = "first acknowledged write";
         let answers = match self.served(start, within.saturating_sub(start.elapsed())).await {
             Ok((node, ms)) => {
@@ -29,7 +29,7 @@ impl SmokeTest<'_> {
         let wants_a_key = |failure: &ClientError| {
             ["returned 401", "returned 403"].iter().any(|code| failure.reason.contains(code))
         };
-        let advice = match self.stage.target.place_of("write") {
+        let advice = match self.context.target.place_of("write") {
             _ if answers.values().any(wants_a_key) => AFTER_START.to_owned(),
             Some(_) => format!("write: check the request and the port; {rest}"),
             None => format!(
@@ -109,7 +109,7 @@ impl SmokeTest<'_> {
     }
 
     pub(super) async fn cas(&mut self) {
-        if !self.stage.profile.offers.has(OperationKind::Cas) {
+        if !self.context.profile.offers.has(OperationKind::Cas) {
             self.facts.limited(
                 "cas",
                 "not defined, so the workload only reads and writes",

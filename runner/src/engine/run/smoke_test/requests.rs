@@ -48,11 +48,11 @@ impl SmokeTest<'_> {
     }
 
     pub(super) fn leader(&self) -> Option<u32> {
-        self.stage.observer.view().leader(monotonic_ns()).map(|(leader, _)| leader)
+        self.context.observer.view().leader(monotonic_ns()).map(|(leader, _)| leader)
     }
 
     pub(super) fn term(&self) -> Option<u64> {
-        let view = self.stage.observer.view();
+        let view = self.context.observer.view();
         view.fresh(monotonic_ns()).map(|(_, status)| status.term).max()
     }
 
@@ -90,7 +90,7 @@ impl SmokeTest<'_> {
     ) -> RequestResult {
         let kind = if matches!(request, Request::Get { .. }) { "read" } else { "write" };
         let through = node.map(|node| format!(" through n{node}")).unwrap_or_default();
-        let mut wait = Wait::new(self.stage, format!("a {kind}{through} to succeed"), within);
+        let mut wait = Wait::new(self.context, format!("a {kind}{through} to succeed"), within);
         let mut definite_since = None;
         loop {
             let mut last = Err(ClientError::unreachable(false, "there is no node"));
@@ -134,7 +134,7 @@ impl SmokeTest<'_> {
     /// Sends a request to one node, and retries for a few election times: the node may have started
     /// last and not know its peers yet.
     pub(super) async fn through(&mut self, node: u32, request: Request) -> RequestResult {
-        let within = self.stage.profile.manner.election * ELECTIONS_TO_JOIN;
+        let within = self.context.profile.manner.election * ELECTIONS_TO_JOIN;
         let is_enough =
             |_, response: &RequestResult| response.as_ref().map_or_else(is_redirect, |_| true);
         self.ask_until(Some(node), request, within, is_enough).await
@@ -142,7 +142,7 @@ impl SmokeTest<'_> {
 
     /// Whether the target allows stale reads.
     pub(super) fn is_stale(&self) -> bool {
-        self.stage.profile.promised.reads == Reads::Stale
+        self.context.profile.promised.reads == Reads::Stale
     }
 
     /// Reads through any node. If stale reads are allowed, retries as [`Self::read_until`] does.
@@ -208,7 +208,7 @@ impl SmokeTest<'_> {
         let all = all.into_iter().take(ANSWERS_SHOWN);
         let summary =
             all.map(|(node, failure)| format!("n{node}: {}", describe(&Err(failure.clone()))));
-        let logged = self.stage.cluster.last_line(first);
+        let logged = self.context.cluster.last_line(first);
         let logged = logged.map(|line| format!("last log line of n{first}: “{line}”"));
         summary.chain(logged).collect::<Vec<_>>().join("; ")
     }
@@ -241,15 +241,15 @@ impl SmokeTest<'_> {
 
     /// Waits for a reported leader, because writes can succeed before any status shows one.
     pub(super) async fn await_leader(&self) -> Option<u32> {
-        let tells = self.stage.profile.tells.leads;
-        let is_seen = |it: &Self| !tells || it.leader().is_some();
+        let reported = self.context.profile.tells.leads;
+        let is_seen = |it: &Self| !reported || it.leader().is_some();
         self.wait("the status to show a leader", self.settling(), is_seen).await;
         self.leader()
     }
 
     /// Waits until a condition holds or time runs out.
     pub(super) async fn wait(&self, what: &str, within: Duration, is_seen: impl Fn(&Self) -> bool) {
-        let mut wait = Wait::new(self.stage, what.to_owned(), within);
+        let mut wait = Wait::new(self.context, what.to_owned(), within);
         while !is_seen(self) && !wait.is_over() {
             wait.show(String::new);
             sleep(AGAIN).await;
@@ -258,11 +258,11 @@ impl SmokeTest<'_> {
 
     /// How long to wait for a working cluster to show something that needs no election.
     pub(super) fn settling(&self) -> Duration {
-        (self.stage.profile.manner.election * 2).max(SETTLE_MIN).min(self.elections())
+        (self.context.profile.manner.election * 2).max(SETTLE_MIN).min(self.elections())
     }
 
     pub(super) fn elections(&self) -> Duration {
-        self.stage.profile.manner.election * ELECTIONS_MAX
+        self.context.profile.manner.election * ELECTIONS_MAX
     }
 
     /// All nodes, with the leader first if it is known.
@@ -274,12 +274,12 @@ impl SmokeTest<'_> {
     }
 
     pub(super) fn patience(&self) -> Duration {
-        self.elections().max(self.stage.profile.manner.ready_within)
+        self.elections().max(self.context.profile.manner.ready_within)
     }
 
     pub(super) async fn kill(&self, nodes: &[u32]) -> Result<(), String> {
         for node in nodes {
-            self.stage.cluster.kill(*node)?;
+            self.context.cluster.kill(*node)?;
         }
         for node in nodes {
             self.until(*node, |state| matches!(state, ProcessState::Down(_))).await?;
@@ -293,7 +293,7 @@ impl SmokeTest<'_> {
         is_it: impl Fn(&ProcessState) -> bool,
     ) -> Result<(), String> {
         let end = Instant::now() + SIGNAL;
-        while !is_it(&self.stage.cluster.process(node)) {
+        while !is_it(&self.context.cluster.process(node)) {
             if Instant::now() >= end {
                 return Err(format!(
                     "n{node} did not react to a signal within {} s",

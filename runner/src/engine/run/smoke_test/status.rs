@@ -11,15 +11,15 @@ use crate::engine::observe::ClusterView;
 
 impl SmokeTest<'_> {
     pub(super) async fn report_status(&mut self) {
-        let tells = self.stage.profile.tells;
-        if self.stage.router.is_some() && !tells.any() {
+        let fields = self.context.profile.tells;
+        if self.context.router.is_some() && !fields.any() {
             return self.facts.good(
                 "status",
                 "none, so faults hit random nodes and leaders and terms are not checked; add \
                  [status.wire] to read them from the messages",
             );
         }
-        if !tells.any() {
+        if !fields.any() {
             self.facts.limited(
                 "status",
                 "not defined, so faults hit random nodes and leaders and terms are not checked",
@@ -28,22 +28,22 @@ impl SmokeTest<'_> {
             return;
         }
         self.await_leader().await;
-        let view = self.stage.observer.view();
+        let view = self.context.observer.view();
         let now_ns = monotonic_ns();
         let reported = self.nodes.iter().map(|node| match view.answers.get(node) {
             None => format!("n{node} reported no status"),
-            Some((_, status)) => match tells.term {
+            Some((_, status)) => match fields.term {
                 true => format!("n{node} {} in term {}", status.role, status.term),
                 false => format!("n{node} {}", status.role),
             },
         });
         let reported: Vec<String> = reported.collect();
-        let by = match tells.source {
+        let by = match fields.source {
             "" => String::new(),
             source => format!(", from [status.{source}]"),
         };
         let reported = reported.join(", ") + &by;
-        match (tells.leads, view.leader(now_ns)) {
+        match (fields.leads, view.leader(now_ns)) {
             (false, _) => self.facts.limited(
                 "leader",
                 format!("{reported}; the status does not identify the leader"),
@@ -66,7 +66,7 @@ impl SmokeTest<'_> {
 
     /// Shows which log line set each node's role, if the status comes from the logs.
     fn report_role_lines(&mut self) {
-        let Some(logs) = self.stage.target.log_observer() else { return };
+        let Some(logs) = self.context.target.log_observer() else { return };
         for node in &self.nodes {
             if let Some(line) = logs.role_line(*node) {
                 self.facts.good(format!("role of n{node}"), format!("set by the line: {line}"));
@@ -80,7 +80,7 @@ impl SmokeTest<'_> {
         let other = |it: &Self| it.leader().filter(|leader| *leader != killed);
         self.wait("a new leader", self.patience(), |it| other(it).is_some()).await;
         let Some(leader) = other(self) else { return };
-        let (took, configured) = (start.elapsed(), self.stage.profile.manner.election);
+        let (took, configured) = (start.elapsed(), self.context.profile.manner.election);
         let what = format!("a new leader after kill -9 of n{killed}");
         let seen = format!("n{leader}, after {} ms", took.as_millis());
         match is_far_off(configured, took) {
@@ -98,8 +98,8 @@ impl SmokeTest<'_> {
 
     /// Tests that all nodes report the same state hash, if the target file has `[state.*]`.
     pub(super) async fn report_states(&mut self) {
-        let Some(_) = self.stage.target.place_of("state") else { return };
-        let states = self.stage.observer.states(&self.nodes).await;
+        let Some(_) = self.context.target.place_of("state") else { return };
+        let states = self.context.observer.states(&self.nodes).await;
         let said =
             states.iter().map(|(node, state)| format!("n{node} {} at {}", state.hash, state.at));
         let said = said.collect::<Vec<_>>().join(", ");
@@ -139,22 +139,22 @@ impl SmokeTest<'_> {
     /// Tests that all nodes agree on the leader and the term, which a run waits for before it
     /// starts.
     async fn report_followers(&mut self) {
-        let tells = self.stage.profile.tells;
+        let fields = self.context.profile.tells;
         let is_healthy =
-            |view: &ClusterView| view.is_healthy(self.nodes.len(), tells, monotonic_ns());
+            |view: &ClusterView| view.is_healthy(self.nodes.len(), fields, monotonic_ns());
         let what = "all nodes to report the same leader and term";
-        self.wait(what, self.elections(), |it| is_healthy(&it.stage.observer.view())).await;
-        let view = self.stage.observer.view();
+        self.wait(what, self.elections(), |it| is_healthy(&it.context.observer.view())).await;
+        let view = self.context.observer.view();
         let now_ns = monotonic_ns();
         if is_healthy(&view) {
             return;
         }
         let Some((leader, term)) = view.leader(now_ns) else { return };
         let differs = view.fresh(now_ns).find_map(|(node, status)| {
-            let is_unnamed = tells.in_log && status.term == 0;
-            let of_term = tells.term && status.term != term && !is_unnamed;
+            let is_unnamed = fields.in_log && status.term == 0;
+            let of_term = fields.term && status.term != term && !is_unnamed;
             let other = status.leader.map_or("nobody".to_owned(), node_name);
-            match (of_term, tells.leader && status.leader != Some(leader)) {
+            match (of_term, fields.leader && status.leader != Some(leader)) {
                 (true, _) => Some((
                     format!(
                         "n{node} reports term {}, but n{leader} is the leader of term {term}",
@@ -174,7 +174,7 @@ impl SmokeTest<'_> {
         self.facts.wrong(
             "followers",
             format!("{seen}, so a run would never start"),
-            format!("[status.{}] {key}: check this against a follower's response", tells.source),
+            format!("[status.{}] {key}: check this against a follower's response", fields.source),
         );
     }
 }

@@ -12,7 +12,7 @@ const ADVICE: &str = "txn: execute the steps in order in one transaction, and re
 
 impl SmokeTest<'_> {
     pub(super) async fn transactions(&mut self) {
-        let Some(level) = self.stage.target.consistency() else { return };
+        let Some(level) = self.context.target.consistency() else { return };
         let what = "a transaction";
         match self.append_and_read(level).await {
             Ok(()) => self.facts.good(
@@ -50,7 +50,8 @@ impl SmokeTest<'_> {
         mut steps: impl FnMut(&mut Self) -> Vec<TransactionStep>,
         is_final: impl Fn(&[ListValue]) -> bool,
     ) -> Result<Vec<ListValue>, String> {
-        let mut wait = Wait::new(self.stage, "a transaction to commit".to_owned(), self.settling());
+        let mut wait =
+            Wait::new(self.context, "a transaction to commit".to_owned(), self.settling());
         loop {
             let mut results = Vec::new();
             for node in self.in_turn() {

@@ -22,9 +22,9 @@ pub(super) struct Wait<'a> {
 
 impl<'a> Wait<'a> {
     /// `what` completes the phrase "waiting for".
-    pub(super) fn new(stage: &'a RunContext, what: String, within: Duration) -> Self {
+    pub(super) fn new(context: &'a RunContext, what: String, within: Duration) -> Self {
         let start = Instant::now();
-        Self { progress: &stage.progress, what, start, within, show_at: start + FIRST }
+        Self { progress: &context.progress, what, start, within, show_at: start + FIRST }
     }
 
     pub(super) fn is_over(&self) -> bool {
