@@ -27,7 +27,7 @@ const NO_SESSION: (u64, u64) = (0, 0);
 
 #[derive(Clone, Debug)]
 pub(crate) enum DirectClient {
-    Bundled(Node<Channel>),
+    Bundled(Box<Node<Channel>>),
     Etcd(EtcdMember<Channel>),
 }
 
@@ -43,7 +43,7 @@ impl DirectClient {
         let channel = connected.map_err(|error| anyhow!("connect to {address}: {error}"))?;
         let origin = Channel::origin(address);
         Ok(match contender {
-            Contender::Bundled => Self::Bundled(Node::with_origin(channel, origin)),
+            Contender::Bundled => Self::Bundled(Box::new(Node::with_origin(channel, origin))),
             Contender::Etcd => Self::Etcd(EtcdMember::with_origin(channel, origin)),
         })
     }

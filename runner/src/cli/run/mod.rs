@@ -59,7 +59,7 @@ fn execute(arguments: &RunArguments) -> anyhow::Result<FinishedRun> {
         config.extra_check = Some(Box::new(move |folder: &Path, _: &Options| {
             let display = locked(&display);
             let work = display.checking.as_ref().expect("the check has begun");
-            Ok(conformance::write(folder, &conformance::replay_all(folder, work))?)
+            conformance::write(folder, &conformance::replay_all(folder, work))
         }));
     }
     let (shown, cancellation) = (display.clone(), Cancellation::default());

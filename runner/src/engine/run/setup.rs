@@ -283,15 +283,8 @@ impl RunContext {
         let active = tier.as_ref().map_or(Tier::Proxy, |(tier, _)| *tier);
         let (network, router, networks, description) =
             create_network(config, tier, &reservation, &nodes).await?;
-        let place = |node: &u32| (*node, profile.node_address(&reservation, *node));
-        let places = Arc::new(nodes.iter().map(place).collect());
-        let journals = journals(config, &folder)?;
-        let setups = nodes.iter().map(|node| NodeSetup {
-            journal: journals.get(node).cloned(),
-            peers: peers(*node, &addresses, (active == Tier::Proxy).then_some(&*network)),
-            ..node_setup(*node, &folder, &places, profile.traces)
-        });
-        let setups: Vec<NodeSetup> = setups.collect();
+        let proxies = (active == Tier::Proxy).then_some(&*network);
+        let setups = node_setups(config, &folder, &reservation, &addresses, proxies)?;
         let environment = describe_environment(config, &setups[0], &folder, description);
         let dial_stats = (active == Tier::Redirect).then(Arc::<DialStats>::default);
         let spawner = Spawner::new().context("start the spawning thread")?;
@@ -455,6 +448,25 @@ fn peers(
         None => Some((*peer, *address)),
     });
     reachable.collect()
+}
+
+/// `proxies` is set if the nodes must be given proxy addresses for their peers.
+fn node_setups(
+    config: &RunConfig,
+    folder: &RunFolder,
+    reservation: &Reservation,
+    addresses: &BTreeMap<u32, SocketAddr>,
+    proxies: Option<&Network>,
+) -> anyhow::Result<Vec<NodeSetup>> {
+    let (profile, journals) = (config.target.profile(), journals(config, folder)?);
+    let place = |node: &u32| (*node, profile.node_address(reservation, *node));
+    let places = Arc::new(addresses.keys().map(place).collect());
+    let setup = |node: &u32| NodeSetup {
+        journal: journals.get(node).cloned(),
+        peers: peers(*node, addresses, proxies),
+        ..node_setup(*node, folder, &places, profile.traces)
+    };
+    Ok(addresses.keys().map(setup).collect())
 }
 
 fn node_setup(
