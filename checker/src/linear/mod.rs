@@ -25,8 +25,8 @@ use crate::model::Model;
 use crate::options::Options;
 use crate::verdict::Verdict;
 pub(crate) use check::{
-    EXPLAIN_TIME, EXPLAINED_MAX, Linearizability, QUICK_PASS_STEPS, UNEXPLAINED, check,
-    search_memory,
+    BEYOND_BUDGET, EXPLAIN_TIME, EXPLAIN_TIME_MIN, EXPLAINED_MAX, Linearizability,
+    QUICK_PASS_STEPS, UNEXPLAINED, check, search_memory,
 };
 pub(crate) use context::{Effect, Traces};
 use machine::{Interned, Problem};

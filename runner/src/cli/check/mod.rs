@@ -18,8 +18,8 @@ use whitewater_checker::history::History;
 use whitewater_checker::options::{Progress, ProgressSink};
 use whitewater_checker::run_folder::{HISTORY, RUN};
 use whitewater_checker::{
-    CheckError, Options, Verdict, check_run_reduced, check_run_with_report, check_source, history,
-    objectives_of_run,
+    CheckError, Options, Verdict, check_run_reduced, check_run_with_report, check_source,
+    check_source_at, history, objectives_of_run,
 };
 use whitewater_processes::OWN_PROGRAM;
 use whitewater_reports::{write_checked, write_history};
@@ -71,6 +71,11 @@ pub(crate) fn run(arguments: &CheckArguments) -> anyhow::Result<Exit> {
     if !is_history && !arguments.assumptions().is_empty() {
         return Err(usage(format!(
             "--absent and --assume apply only to a history file; to use them on a run, check its {HISTORY}"
+        )));
+    }
+    if !is_history && arguments.consistency.is_some() {
+        return Err(usage(format!(
+            "--consistency applies only to a history file, because a run is checked at the level in its plan; to use another level, check its {HISTORY}"
         )));
     }
     let work = Arc::new(TaskProgress::start("reading", Verbosity::new(arguments.json)));
@@ -177,9 +182,14 @@ fn check_history_file(
     let mut source = source.map_err(refused)?;
     source.history.assume(&arguments.assumptions());
     let exported = arguments.export.as_deref().map(|target| export(&source.history, target));
-    let mut judged = Outcome::new(check_source(&name, &source, options).map_err(refused)?);
+    let checked = match arguments.consistency {
+        Some(level) => check_source_at(&name, &source, level, options),
+        None => check_source(&name, &source, options),
+    };
+    let mut judged = Outcome::new(checked.map_err(refused)?);
     if let Some(outputs) = arguments.outputs() {
-        let again = format!("whitewater check {}", arguments.subject);
+        let level = arguments.consistency.map(|level| format!(" --consistency {level}"));
+        let again = format!("whitewater check {}{}", arguments.subject, level.unwrap_or_default());
         let written = write_history(&source.history, &judged.analysis, (&name, &again), outputs);
         judged.unwritten.extend(written.context("write the requested reports").err());
     }
