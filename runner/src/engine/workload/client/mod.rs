@@ -15,8 +15,8 @@ use bytes::Bytes;
 use whitewater_checker::MILLISECOND;
 use whitewater_checker::event::{Event, EventType, ObservedValue, Process};
 
-use super::transactions;
 use super::{Action, Method, Operation, Outcome, Probing, Routing, SharedWorkload, Task, Work};
+use super::{CustomOperation, transactions};
 use crate::engine::cluster::node_name;
 use crate::engine::plan::Plan;
 use crate::engine::record::HistoryWriter;
@@ -50,6 +50,8 @@ const WATCHER_PAUSE_LEAST_NS: u64 = 50 * MILLISECOND;
 /// A client that falls further behind schedule than this does not catch up. The rate is an upper
 /// limit, and a burst after each fault would be an extra load.
 const LAG_MAX_NS: u64 = 100 * MILLISECOND;
+/// Clients that run transactions start them in groups of this size. Two of each group write.
+const GROUP_SIZE: u32 = 4;
 /// The attempts at each final operation. Each attempt is a separate operation in the history.
 const FINAL_ATTEMPTS: u32 = 3;
 /// The session id for servers without sessions, which apply a write each time it is sent.
@@ -70,6 +72,9 @@ pub(crate) struct ClientSetup {
     pub(crate) deadline_ns: u64,
     /// The interval between the starts of two operations, or 0 for no rate limit.
     pub(crate) pause_ns: u64,
+    /// Whether clients start their operations in groups. On a fast server, evenly spaced
+    /// transactions would never overlap, and so would not test isolation.
+    pub(crate) is_grouped: bool,
     /// Extra client behaviours. Watchers are numbered after the ordinary clients.
     pub(crate) probing: Probing,
     /// Idle periods that let the session expire, if any.
@@ -101,6 +106,7 @@ impl ClientSetup {
             seed: plan.seed,
             deadline_ns: workload.operation_deadline_ms * MILLISECOND,
             pause_ns,
+            is_grouped: workload.is_transactional(),
             probing: workload.scrutiny,
             idle: None,
         }
@@ -113,6 +119,8 @@ pub(crate) enum Call {
     /// A request for a session or about one key.
     Single(Request),
     Transaction(Transaction),
+    /// A test's own operation on a key.
+    Custom(String, CustomOperation),
 }
 
 impl Call {
@@ -120,6 +128,7 @@ impl Call {
     pub(crate) fn is_write(&self) -> bool {
         match self {
             Call::Single(request) => matches!(request, Request::Write { .. }),
+            Call::Custom(_, operation) => !operation.is_read_only,
             Call::Transaction(transaction) => !transaction.is_read_only(),
         }
     }
@@ -130,6 +139,8 @@ impl Call {
 pub(crate) enum Reply {
     Single(Answer),
     Committed(Committed),
+    /// The value of the completion in the history.
+    Custom(serde_json::Value),
 }
 
 /// The event that ended a wait.
@@ -215,6 +226,7 @@ impl Attempt {
     fn call(&self) -> Call {
         let key = || self.operation.key.clone();
         match (&self.operation.action, self.change.clone(), self.command) {
+            (Action::Custom(operation), ..) => Call::Custom(key(), operation.clone()),
             (Action::Transaction(steps), _, command) => Call::Transaction(
                 Transaction::new(steps.clone()).in_session(command.unwrap_or_default()),
             ),
@@ -442,9 +454,10 @@ impl Client {
     fn invoke(
         &mut self,
         turn: &mut StepContext<'_>,
-        operation: Operation,
+        mut operation: Operation,
         tried: Option<u32>,
     ) -> Step {
+        turn.shared.generator.resolve_read(&mut operation.action);
         let is_read = operation.action.is_read_only();
         let leader_only = operation.action == Action::Read && self.rng.one_in(LEADER_ONLY_ONCE_IN);
         let is_aimed = operation.node.is_some() && tried.is_none();
@@ -553,6 +566,10 @@ impl Client {
                         None => self.answered(turn, attempt, answer),
                     },
                     Reply::Committed(committed) => self.committed(turn, attempt, &committed),
+                    Reply::Custom(value) => {
+                        turn.history.event(Event { value, ..self.event(&attempt, EventType::Ok) });
+                        self.conclude(turn, attempt, &Outcome::Ok(None))
+                    }
                 };
             }
             Err(ClientError { next: Next::Reread, .. }) if attempt.course.is_loop() => {
@@ -786,6 +803,13 @@ impl Client {
         if self.due_ns + LAG_MAX_NS < now_ns || !is_load {
             self.due_ns = now_ns;
         }
+        if self.setup.is_grouped && self.setup.pause_ns > 0 {
+            // Go back to the last instant at which this client's group was due.
+            let ClientSetup { number, pause_ns, .. } = self.setup;
+            let offset_ns = pause_ns * u64::from(number - number % GROUP_SIZE) / self.process_step;
+            let late_ns = (self.due_ns + pause_ns - offset_ns) % pause_ns;
+            self.due_ns = self.due_ns.saturating_sub(late_ns);
+        }
         if let Some(doze) = self.setup.idle
             && is_load
             && self.idle_rng.below(1_000_000) < doze.in_a_million.into()
@@ -846,7 +870,7 @@ impl OperationProgress {
     fn new(action: &Action, way: Method) -> Self {
         match way {
             Method::Native => OperationProgress::Single(match action {
-                Action::Read | Action::Transaction(_) => None,
+                Action::Read | Action::Transaction(_) | Action::Custom(_) => None,
                 Action::Change(change) => Some(change.clone()),
             }),
             Method::FirstWrite => {
