@@ -31,7 +31,7 @@ pub(crate) fn run_of(history: &History, analysis: &Analysis, name: &str) -> Run 
         ..RunRecord::default()
     };
     let statistics = Statistics::of_recording(&recording);
-    Run { record, recording, statistics, ..Run::default() }
+    Run { record, recording, statistics, is_untimed: !history.has_times, ..Run::default() }
 }
 
 /// The story of a history, without the parts that only a run has.

@@ -32,6 +32,8 @@ pub(crate) struct Run {
     pub(crate) shrunk: Option<Shrunk>,
     /// The Rust test that made the run, if one did.
     pub(crate) test: Option<Test>,
+    /// Whether this is a history without timestamps, whose times only count events.
+    pub(crate) is_untimed: bool,
 }
 
 impl Run {
@@ -46,7 +48,7 @@ impl Run {
         }
         let (folder, replays, shrunk) = (folder.to_owned(), replays(folder), Shrunk::read(folder));
         let test = Test::read(&folder).ok().flatten();
-        Ok(Run { folder, record, recording, statistics, replays, shrunk, test })
+        Ok(Run { folder, record, recording, statistics, replays, shrunk, test, is_untimed: false })
     }
 
     /// Whether this is a standalone history, with no data on nodes, faults or seed.

@@ -180,7 +180,7 @@ fn chips(run: &Run, story: &Story<'_>) -> Vec<Html> {
 fn in_short(run: &Run, story: &Story<'_>) -> [(&'static str, Html); 13] {
     let record = &run.record;
     let settings = &record.settings;
-    let at_ns = story.finding.and_then(|finding| finding.at_ns);
+    let at_ns = story.finding.and_then(|finding| finding.at_ns).filter(|_| !run.is_untimed);
     let phase = record.phases.iter().rev().find(|(_, begin)| Some(*begin) <= at_ns);
     let when = dotted([
         at_ns.map(|at_ns| Clock(record.origin_ns).moment(at_ns)),

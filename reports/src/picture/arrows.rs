@@ -26,17 +26,22 @@ const LABEL_SHARES: [f64; 5] = [0.5, 0.35, 0.65, 0.2, 0.8];
 const LABEL_HEIGHT: f64 = 16.0;
 
 /// Draws the edges whose transactions have an outline.
-pub(super) fn draw(svg: &mut Svg, edges: &[Edge], outline: impl Fn(&str) -> Option<Outline>) {
+pub(super) fn draw(svg: &mut Svg, edges: &[Edge], bars: &[(&str, Outline)]) {
+    let outline = |label: &str| bars.iter().find(|bar| bar.0 == label).map(|bar| bar.1);
+    // Captions are in the rows of the bars, so labels stay between the rows.
+    let is_in_row =
+        |y: f64| bars.iter().any(|(_, bar)| (bar.top - 4.0..bar.bottom + 4.0).contains(&y));
     let mut labels: Vec<(Point, f64)> = Vec::new();
     for (number, edge) in (1..).zip(edges) {
         let Some((from, to)) = outline(&edge.from).zip(outline(&edge.to)) else { continue };
         let (curve, name) = (curve(from, to), format!("{number} · {}", edge.kind.word()));
         let width = 7.0 * name.chars().count() as f64 + 6.0;
         let is_free = |(x, y): &Point| {
-            labels.iter().all(|((other_x, other_y), other_width)| {
-                (x - other_x).abs() > (width + other_width) / 2.0
-                    || (y - other_y).abs() > LABEL_HEIGHT
-            })
+            !is_in_row(*y)
+                && labels.iter().all(|((other_x, other_y), other_width)| {
+                    (x - other_x).abs() > (width + other_width) / 2.0
+                        || (y - other_y).abs() > LABEL_HEIGHT
+                })
         };
         let places = LABEL_SHARES.map(|share| point_on(curve, share));
         let (x, y) = places.into_iter().find(is_free).unwrap_or(places[0]);

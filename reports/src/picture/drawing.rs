@@ -48,7 +48,10 @@ const MOMENT_NS: u64 = 1_500_000_000;
 /// Draws a finding. `None` if the finding has no time. `id` must be unique within the page.
 pub(crate) fn draw(id: &str, run: &Run, finding: &Finding) -> Option<Html> {
     let operations = operations(finding);
-    let (from_ns, to_ns) = window(operations, finding, run.recording.last_ns)?;
+    let (from_ns, to_ns) = match run.is_untimed {
+        true => window_of_positions(operations)?,
+        false => window(operations, finding, run.recording.last_ns)?,
+    };
     // Do not show time before the start of the run.
     let window = (from_ns.max(run.record.origin_ns.min(to_ns.saturating_sub(1))), to_ns);
     let ruler = Ruler::of_operations(operations, window, COLUMNS);
@@ -56,6 +59,7 @@ pub(crate) fn draw(id: &str, run: &Run, finding: &Finding) -> Option<Html> {
     let picture = Picture::of(finding, &run.statistics, ruler, MOST, true);
     let clock = Clock(run.record.origin_ns);
     let mut drawing = Drawing::new(&picture.ruler, clock, &picture.faults);
+    drawing.has_axis = !run.is_untimed;
     drawing.clients(&picture, finding);
     drawing.nodes(picture.nodes.iter().copied(), &run.statistics.nodes);
     if operations.is_empty() {
@@ -90,6 +94,12 @@ fn window(operations: &[WitnessOperation], finding: &Finding, last_ns: u64) -> O
     Some((first.saturating_sub(range / 12), last + right))
 }
 
+/// The window for a history whose times only count events.
+fn window_of_positions(operations: &[WitnessOperation]) -> Option<(u64, u64)> {
+    let times = || operations.iter().flat_map(|it| [Some(it.invoked_at_ns), it.completed_at_ns]);
+    Some((times().flatten().min()?, times().flatten().max()? + 1))
+}
+
 /// The label for the end of an outage: either a success, or the point at which the clients stopped.
 fn served_again(run: &Run, until_ns: u64) -> &'static str {
     let is_success =
@@ -106,6 +116,7 @@ pub(crate) struct Drawing<'a> {
     clock: Clock,
     /// The faults and the positions of their labels.
     faults: Vec<(InForce<'a>, Placed)>,
+    has_axis: bool,
     /// The top of the next lane.
     pub(crate) y: f64,
 }
@@ -129,7 +140,7 @@ impl<'a> Drawing<'a> {
         let (rows, placed) = place(&bars, COLUMNS, shortened);
         let y = TOP + FAULT * rows.len().min(FAULT_ROWS_MAX) as f64 + 8.0;
         let faults = faults.iter().copied().zip(placed).collect();
-        Drawing { svg: Svg::default(), ruler, clock, faults, y }
+        Drawing { svg: Svg::default(), ruler, clock, faults, has_axis: true, y }
     }
 
     fn x(&self, time_ns: u64) -> f64 {
@@ -154,7 +165,7 @@ impl<'a> Drawing<'a> {
             self.svg.line("grid", (LEFT, self.y - 6.0), (RIGHT, self.y - 6.0));
         }
         let place = |of: &str| places.iter().find(|(label, _)| *label == of).map(|(_, it)| *it);
-        arrows::draw(&mut self.svg, &edges, place);
+        arrows::draw(&mut self.svg, &edges, &places);
         if let Some((before, after, gap_ns)) = picture.gap
             && let (Some(from), Some(to)) = (place(&before.label), place(&after.label))
         {
@@ -283,7 +294,9 @@ impl<'a> Drawing<'a> {
     /// Draws the axis and faults behind the lanes and returns the SVG.
     pub(crate) fn finish(self, id: &str, title: &str, description: &str) -> Html {
         let (mut svg, bottom) = (Svg::default(), self.y);
-        for (time_ns, text) in self.ruler.ticks(self.clock, 10) {
+        for (time_ns, text) in
+            self.ruler.ticks(self.clock, 10).into_iter().filter(|_| self.has_axis)
+        {
             let x = self.x(time_ns);
             svg.line("tick", (x, TOP), (x, bottom));
             // Centre the label unless it would overflow the right edge.

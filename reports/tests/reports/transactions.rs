@@ -131,4 +131,13 @@ fn a_history_alone_gets_the_cycle_and_no_verdicts_for_keys() {
     assert_eq!(html.matches("<path class=\"arrow\"").count(), 2);
     assert!(html.contains("violated: strict-serializable · G2-item") && html.contains("2 txn"));
     assert!(html.contains("id=\"levels\"") && !html.contains("id=\"keys\""));
+
+    let mut untimed = source.history;
+    untimed.has_times = false;
+    write_history(&untimed, &analysis, ("h", "whitewater check h"), outputs).unwrap();
+    let has_axis = |html: &str| {
+        let picture = html.split("id=\"witness-picture\"").nth(1).unwrap();
+        picture.split("</svg>").next().unwrap().contains("class=\"axis\"")
+    };
+    assert!(has_axis(&html) && !has_axis(&read(&page)), "positions are not seconds");
 }
