@@ -7,7 +7,9 @@ use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
 
-use crate::analysis::{Analysis, CheckResult, CheckState, Finding, Heading, KeyReport};
+use crate::analysis::{
+    Analysis, CheckResult, CheckState, Finding, Heading, KeyReport, WitnessNote,
+};
 use crate::error::CheckError;
 use crate::history::{self, Function, History, Operation, OperationKind, Outcome, Source, Value};
 use crate::numbers::grouped;
@@ -121,8 +123,12 @@ fn analyze_history(
 ) -> Result<(Analysis, HistoryReport), CheckError> {
     let history = &source.history;
     refuse_custom_operations(name, history)?;
+    let noted = linear::context::note(history)
+        .and_then(|note| Some((note.model.as_ref()?.parse::<Level>().ok()?, note)));
+    let (noted_level, note) = noted.unzip();
+    let level = level.or(noted_level);
     let (mut checks, report) = if level.is_some() || history.has(OperationKind::Transaction) {
-        isolation(name, source, level, options)?
+        isolation(name, source, level.unwrap_or_default(), note.as_ref(), options)?
     } else {
         let (check, report) = linearizability(name, source, None, options)?;
         (vec![check, acknowledged(history, history.census().observations)], report)
@@ -133,25 +139,23 @@ fn analyze_history(
 }
 
 /// Checks a history that has transactions, or for which a level was chosen. In the first case, keys
-/// that no transaction uses are checked for linearizability.
+/// that no transaction uses are checked for linearizability. `note` is the note of a witness file.
 fn isolation(
     name: &str,
     source: &Source,
-    level: Option<Level>,
+    level: Level,
+    note: Option<&WitnessNote>,
     options: &Options,
 ) -> Result<(Vec<CheckResult>, HistoryReport), CheckError> {
     let (history, begun) = (&source.history, Instant::now());
     let is_selected = match history.has(OperationKind::Transaction) {
+        _ if note.is_some() => vec![true; history.keys()],
         true => history.transaction_keys(),
         false => refuse_string_appends(name, history).map(|()| vec![true; history.keys()])?,
     };
     let wrapped = history.with_transactions(name, &is_selected)?;
-    let noted = linear::context::note(history)
-        .and_then(|note| Some((note.model.as_ref()?.parse::<Level>().ok()?, note)));
-    let (noted_level, note) = noted.unzip();
-    let level = level.or(noted_level).unwrap_or_default();
     let txn::Checked { result, models, readers } =
-        txn::check_transactions(name, &wrapped, level, note.as_ref(), options)?;
+        txn::check_transactions(name, &wrapped, level, note, options)?;
     let (mut checks, mut report) = (vec![result], HistoryReport::default());
     if wrapped.has(OperationKind::SingleKey) {
         let options =

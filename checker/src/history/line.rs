@@ -200,8 +200,17 @@ impl Chunk {
         kind: EventType,
         text: &[u8],
     ) -> Option<()> {
-        if self.key_layout != KeyLayout::InSteps || fields.function == custom::NAME.as_bytes() {
+        if fields.function == custom::NAME.as_bytes() {
             return None;
+        }
+        if self.key_layout != KeyLayout::InSteps {
+            // With several steps the file will be read again, so the event itself is not needed.
+            let mut count = 0;
+            scan_steps(text, |part| match part {
+                StepPart::Step(name, ..) => steps::function(name).map(|_| count += 1),
+                StepPart::Element(_) => Some(()),
+            })?;
+            return (count > 1).then(|| self.key_evidence.has_steps = true);
         }
         let scanned = scan_steps(text, |part| {
             match part {

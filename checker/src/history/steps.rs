@@ -269,7 +269,7 @@ impl History {
 
     /// Formats a step of `operation`: `read x → [1, 2]`, `append 5 to x` or `write 5 to x`.
     pub fn step_text(&self, operation: &Operation, step: &Step) -> String {
-        let key = self.key(step.key);
+        let key = self.key_text(step.key);
         let value = || shortened(&self.values.words(step.value));
         match (step.function, self.list(step)) {
             (Function::Read, _) if operation.outcome != Outcome::Ok => format!("read {key}"),
@@ -277,6 +277,17 @@ impl History {
             (Function::Read, None) => format!("read {key} → {}", value()),
             (function, _) => format!("{} {} to {key}", function.word(), value()),
         }
+    }
+
+    /// Formats a key for a sentence. A name that could be taken for a value is marked as a key.
+    pub(crate) fn key_text(&self, key: u32) -> String {
+        let name = self.key(key);
+        let is_plain = name.chars().all(|it| it.is_alphanumeric() || "-_./:".contains(it));
+        shortened(&match name.chars().next() {
+            Some(first) if is_plain && first.is_alphabetic() => name.to_owned(),
+            Some(_) if is_plain => format!("key {name}"),
+            _ => format!("key {name:?}"),
+        })
     }
 
     /// Formats a list. A long one keeps its start and its end.

@@ -117,6 +117,7 @@ impl<'h> Decider<'h> {
             let chains = sorted(&dependencies, &dependencies.chains, &positions);
             let pairs = chains.windows(2).map(|pair| (pair[0], pair[1]));
             dependencies.assumed = pairs.filter(|(one, next)| one.key == next.key).collect();
+            dependencies.assumed.sort_unstable_by_key(|(earlier, _)| earlier.first);
             (graph, found) = analyze(&dependencies, meter)?;
         }
         let time = |node: u32| {

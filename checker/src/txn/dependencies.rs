@@ -59,7 +59,7 @@ pub(super) struct Dependencies<'a, 'h> {
     by_end: Vec<u32>,
     /// For each key, the last version whose position is known.
     tails: Vec<u32>,
-    /// The chains that come after the tails in an unknown order, sorted by key.
+    /// The chains that come after the tails in an unknown order.
     pub(super) chains: Vec<Chain>,
     /// The indices of the reads of each version.
     readers: Lists,
@@ -136,7 +136,6 @@ impl<'a, 'h> Dependencies<'a, 'h> {
                 }
             }
         }
-        chains.sort_by_key(|chain| chain.key);
         chains
     }
 
@@ -173,7 +172,8 @@ impl<'a, 'h> Dependencies<'a, 'h> {
         Lists::new(nodes, |add| self.each_edge(&mut |from, to, _| add(from, to)))
     }
 
-    /// Calls `add` for each edge. Of parallel edges, the one that assumes the least comes first.
+    /// Calls `add` for each edge. Of parallel edges, the one that assumes the least comes first. The
+    /// order does not depend on the numbers of the keys, which are different in a witness file.
     pub(super) fn each_edge(&self, add: &mut impl FnMut(u32, u32, Cause)) {
         self.write_edges(add);
         self.read_edges(add);
@@ -195,10 +195,12 @@ impl<'a, 'h> Dependencies<'a, 'h> {
     }
 
     fn write_edges(&self, add: &mut impl FnMut(u32, u32, Cause)) {
-        for pair in self.seen.orders.iter().flat_map(|order| order.windows(2)) {
-            let (from, to) = (self.all.writer(pair[0]), self.all.writer(pair[1]));
-            if from != to {
-                add(self.commit(from), self.begin(to), Cause::Appended(pair[0], pair[1]));
+        for (write, number) in self.all.writes.iter().zip(0..) {
+            let is_ordered = self.seen.positions[number as usize] != NONE;
+            let next = is_ordered.then(|| self.successor(write.key, number)).flatten();
+            if let Some(next) = next.filter(|&next| self.all.writer(next) != write.at.txn) {
+                let (from, to) = (self.commit(write.at.txn), self.begin(self.all.writer(next)));
+                add(from, to, Cause::Appended(number, next));
             }
         }
     }

@@ -8,11 +8,12 @@ use super::cycle::{Cycle, CycleStep, CycleTransaction, Edge, EdgeKind};
 use super::decide::Link;
 use super::dependencies::Cause;
 use super::input::{StepId, Transactions};
-use super::level::{Isolation, Level, Timing, weakest};
+use super::level::{Isolation, Level, Timing};
 use super::reads::Observations;
 use crate::analysis::{Finding, OperationId, Witness, WitnessFile, WitnessNote, WitnessOperation};
-use crate::history::{Function, NEVER_NS, Value};
-use crate::linear::witness::words::{self, capital, duration, gap_ns, listed};
+use crate::history::{Function, NEVER_NS, Operation, Value};
+use crate::linear::witness::words::{self, capital, duration, gap_ns, listed, shortened};
+use crate::numbers::grouped;
 
 /// A transaction with more steps is shown with only those that the anomaly involves.
 const STEPS_MAX: usize = 32;
@@ -20,11 +21,17 @@ const STEPS_MAX: usize = 32;
 /// The most edges that an explanation spells out.
 const EDGES_MAX: usize = 3;
 
+/// The most transactions in a witness.
+const MEMBERS_MAX: u32 = 1000;
+
 /// The transactions of one finding.
 struct Story<'a, 'h> {
     all: &'a Transactions<'h>,
-    /// All transactions of the witness, in ascending order.
+    /// The transactions that are shown, in ascending order.
     members: Vec<u32>,
+    /// For a garbage read, the writers of everything else that its transaction read. They are only
+    /// in the witness file.
+    sources: Vec<u32>,
     /// The steps that the anomaly involves. Their transactions and those of `links` are essential.
     steps: Vec<StepId>,
     links: Vec<Link>,
@@ -37,14 +44,24 @@ pub(super) fn cycle(
     links: &[Link],
     level: Level,
 ) -> Finding {
+    let (name, headline) = cycle_class(links, level);
+    if all.len() > MEMBERS_MAX {
+        let explanation = format!(
+            "The shortest cycle that was found has {} transactions, which is too many to list. {}",
+            grouped(links.len() as u64),
+            violated(&name, level),
+        );
+        return Finding::new(&name, &headline, explanation);
+    }
     let steps = links.iter().flat_map(|link| ends(all, link.cause)).flatten().collect();
-    let story = Story { all, members: (0..all.len()).collect(), steps, links: links.to_vec() };
+    let members = (0..all.len()).collect();
+    let story = Story { all, members, sources: Vec::new(), steps, links: links.to_vec() };
     let reasons: Vec<String> = links.iter().map(|link| story.reason(link, Some(seen))).collect();
     let labels = links.iter().chain(links.first()).map(|link| story.label(link.from));
-    let path = labels.collect::<Vec<_>>().join(" → ");
+    let path = shortened(&labels.collect::<Vec<_>>().join(" → "));
     let mut sentences = vec![match links.len() {
         ..=EDGES_MAX => format!("{}. This gives the cycle {path}.", capital(&reasons.join("; "))),
-        _ => format!("Each of these transactions must come before the next: {path}."),
+        count => format!("Each of these {count} transactions must come before the next: {path}."),
     }];
     let is_inferred = |link: &Link| match link.cause {
         Cause::Missed(read, _) => {
@@ -54,9 +71,9 @@ pub(super) fn cycle(
         cause => matches!(cause, Cause::Inferred(..)),
     };
     if links.iter().any(is_inferred) {
-        sentences.push("Any other order of these writes also gives a cycle.".to_owned());
+        let assumption = "No read shows the order of these writes, but every order gives a cycle.";
+        sentences.push(assumption.to_owned());
     }
-    let (name, headline) = cycle_class(links, level);
     story.finding((&name, &headline), sentences.join(" "), reasons, level)
 }
 
@@ -98,6 +115,16 @@ pub(super) fn direct(all: &Transactions<'_>, anomaly: Anomaly, level: Level) -> 
     finding
 }
 
+/// The last sentence of an explanation.
+fn violated(name: &str, level: Level) -> String {
+    let levels = match level {
+        Level::RepeatableRead | Level::Serializable => "repeatable-read, serializable".to_owned(),
+        Level::SnapshotIsolation => format!("{level}, repeatable-read"),
+        _ => level.to_string(),
+    };
+    format!("This anomaly, {name}, violates {levels} and all stronger levels.")
+}
+
 fn headline(anomaly: Anomaly) -> &'static str {
     match anomaly {
         Anomaly::Garbage { .. } => "A transaction read a value that nobody wrote.",
@@ -132,7 +159,7 @@ impl<'a, 'h> Story<'a, 'h> {
         let creator = |version: u32| all.creator(version);
         // The steps that are involved, the edges, and the writes whose transactions are evidence.
         let (mut steps, causes, context): (_, _, Vec<u32>) = match anomaly {
-            Anomaly::Garbage { read, .. } => (vec![read], vec![], sources(all, read.txn)),
+            Anomaly::Garbage { read, .. } => (vec![read], vec![], vec![]),
             Anomaly::Future { read, write } | Anomaly::Internal { read, write } => {
                 (vec![read, at(write)], vec![], vec![])
             }
@@ -171,15 +198,23 @@ impl<'a, 'h> Story<'a, 'h> {
         let members = steps.iter().map(|step| step.txn);
         let members: BTreeSet<u32> =
             members.chain(context.iter().map(|&write| all.writer(write))).collect();
-        Story { all, members: members.into_iter().collect(), steps, links }
+        let sources = match anomaly {
+            Anomaly::Garbage { read, .. } => sources(all, read.txn),
+            _ => Vec::new(),
+        };
+        Story { all, members: members.into_iter().collect(), sources, steps, links }
     }
 
     fn label(&self, txn: u32) -> String {
         format!("T{}", self.members.partition_point(|&member| member < txn) + 1)
     }
 
-    fn key(&self, at: StepId) -> &str {
+    fn key_name(&self, at: StepId) -> &str {
         self.all.history.key(self.all.step(at).key)
+    }
+
+    fn key(&self, at: StepId) -> String {
+        self.all.history.key_text(self.all.step(at).key)
     }
 
     fn value(&self, write: u32) -> String {
@@ -342,7 +377,7 @@ impl<'a, 'h> Story<'a, 'h> {
                 Cause::Process => EdgeKind::Process,
                 _ => EdgeKind::RealTime,
             },
-            key: from.map(|at| self.key(at).to_owned()),
+            key: from.map(|at| self.key_name(at).to_owned()),
             reason,
             from_step: from.and_then(shown),
             to_step: to.and_then(shown),
@@ -369,18 +404,18 @@ impl<'a, 'h> Story<'a, 'h> {
                 is_needed: false,
             }
         };
-        let id = |it: &CycleTransaction| OperationId {
-            process: it.process,
-            invoked_at_ns: it.invoked_at_ns,
-            part: None,
+        let id = |&txn: &u32| {
+            let Operation { process, invoked_at_ns, .. } = *self.all.operation(txn);
+            OperationId { process, invoked_at_ns, part: None }
         };
         let note = WitnessNote {
-            proof: transactions.iter().filter(|it| it.essential).map(id).collect(),
+            proof: self.members.iter().filter(|&&txn| self.is_essential(txn)).map(id).collect(),
             model: Some(level.to_string()),
             effects: Vec::new(),
             is_start_open: true,
         };
-        let operations = transactions.iter().map(id).collect();
+        let in_file: BTreeSet<&u32> = self.members.iter().chain(&self.sources).collect();
+        let operations = in_file.into_iter().map(id).collect();
         Witness {
             initial: "absent".to_owned(),
             operations: transactions.iter().zip(&self.members).map(operation).collect(),
@@ -402,10 +437,8 @@ impl<'a, 'h> Story<'a, 'h> {
             edges: edges.collect(),
             violates: Level::ALL.iter().copied().filter(|it| it.covers(level)).collect(),
         };
-        let levels: Vec<String> = weakest(&cycle.violates).iter().map(Level::to_string).collect();
-        let explanation =
-            format!("{explanation} This {name} violates {} and stronger levels.", listed(&levels));
-        let keys: BTreeSet<&str> = self.steps.iter().map(|&step| self.key(step)).collect();
+        let explanation = format!("{explanation} {}", violated(name, level));
+        let keys: BTreeSet<&str> = self.steps.iter().map(|&step| self.key_name(step)).collect();
         let essential = cycle.transactions.iter().filter(|it| it.essential);
         let nodes: BTreeSet<String> = essential.filter_map(|it| it.node.clone()).collect();
         let times =
@@ -421,15 +454,16 @@ impl<'a, 'h> Story<'a, 'h> {
     }
 }
 
-/// The writes that the reads of a transaction show.
+/// The other transactions whose writes a transaction read.
 fn sources(all: &Transactions<'_>, txn: u32) -> Vec<u32> {
-    let mut writes = Vec::new();
+    let mut writers = BTreeSet::new();
     for step in all.steps(txn).iter().filter(|step| step.function == Function::Read) {
         let values = match all.is_register(step.key) {
             true => &[all.history.register_value(step)][..],
             false => all.history.list(step).unwrap_or_default(),
         };
-        writes.extend(values.iter().filter_map(|&value| all.find(step.key, value)));
+        let writes = values.iter().filter_map(|&value| all.find(step.key, value));
+        writers.extend(writes.map(|write| all.writer(write)));
     }
-    writes
+    writers.into_iter().filter(|&writer| writer != txn).collect()
 }

@@ -77,10 +77,11 @@ pub(super) fn search(
         unchecked: dependencies.chains.iter().map(|chain| chain.key).collect(),
         last_cycle: Vec::new(),
     };
+    let by_key = sorted(dependencies, &dependencies.chains, &search.positions);
     while let Some(key) = search.unchecked.pop_first() {
-        let start = dependencies.chains.partition_point(|chain| chain.key < key);
-        let end = dependencies.chains.partition_point(|chain| chain.key <= key);
-        let chains = sorted(dependencies, &dependencies.chains[start..end], &search.positions);
+        let start = by_key.partition_point(|chain| chain.key < key);
+        let end = by_key.partition_point(|chain| chain.key <= key);
+        let chains = sorted(dependencies, &by_key[start..end], &search.positions);
         meter.work(chains.len())?;
         for pair in chains.windows(2) {
             let is_ordered = search.holds(pair[0], pair[1]) || search.holds(pair[1], pair[0]);

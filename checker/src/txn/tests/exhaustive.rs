@@ -80,7 +80,7 @@ fn with_outcomes(case: &Case) -> Vec<Case> {
 fn assert_all_agree(is_register: bool) {
     let mut shapes = vec![Case { is_register: vec![is_register; 2], txns: Vec::new() }];
     let (mut total, mut violating) = (0, 0);
-    for _ in 0..setting("WHITEWATER_TEST_TXN_STEPS", 3) {
+    for _ in 0..setting("WHITEWATER_EXHAUSTIVE", 3) {
         shapes = shapes.iter().flat_map(extensions).collect();
         for case in shapes.iter().flat_map(with_outcomes).flat_map(|case| with_results(&case)) {
             total += 1;

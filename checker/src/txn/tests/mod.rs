@@ -1,6 +1,6 @@
 //! Compares the checker with brute force on small histories, at every level.
 //!
-//! `WHITEWATER_TEST_TXN_SEEDS` sets the number of random histories, and `WHITEWATER_TEST_TXN_STEPS`
+//! `WHITEWATER_RANDOM` sets the number of random histories, and `WHITEWATER_EXHAUSTIVE`
 //! the total number of steps up to which all histories are tried.
 
 mod brute_force;

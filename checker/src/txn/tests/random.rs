@@ -121,9 +121,9 @@ fn small_case(rng: &mut ChaCha8Rng) -> Case {
 }
 
 #[test]
-fn random_histories_agree_with_brute_force() {
+fn random_transactions_agree_with_brute_force() {
     let mut anomalies: BTreeMap<String, u64> = BTreeMap::new();
-    for seed in 0..setting("WHITEWATER_TEST_TXN_SEEDS", 600) {
+    for seed in 0..setting("WHITEWATER_RANDOM", 600) {
         let rng = &mut ChaCha8Rng::seed_from_u64(seed);
         let case = small_case(rng);
         let any = Level::ALL[rng.random_range(0..Level::ALL.len())];
@@ -138,7 +138,7 @@ fn random_histories_agree_with_brute_force() {
 /// These need thousands of decisions, far more than brute force can confirm. The replay does.
 #[test]
 fn long_register_histories_of_a_correct_database_hold() {
-    for seed in 0..setting("WHITEWATER_TEST_TXN_SEEDS", 600) / 200 {
+    for seed in 0..setting("WHITEWATER_RANDOM", 600) / 200 {
         let rng = &mut ChaCha8Rng::seed_from_u64(seed);
         let mut case = Case { is_register: vec![true; 8], txns: workload(rng, 1500, 10, 8) };
         execute(&mut case, Mistakes::default(), rng);

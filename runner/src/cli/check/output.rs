@@ -10,7 +10,8 @@ use whitewater_checker::analysis::{Analysis, CheckResult, CheckState, Finding, W
 use whitewater_checker::objectives::Outcomes;
 use whitewater_checker::ranking::{self, Found};
 use whitewater_checker::run_folder::RUN;
-use whitewater_reports::{counted, group_by_key};
+use whitewater_checker::txn::{Level, Levels};
+use whitewater_reports::{counted, group_by_key, isolation_lines};
 
 use super::record::{StoredVerdict, must_keep};
 
@@ -81,6 +82,9 @@ impl Outcome {
         let Outcome { analysis, report, .. } = self;
         let mut text =
             findings(analysis, is_verbose) + &checks_without_findings(analysis, is_verbose);
+        let levels = analysis.checks.iter().filter_map(CheckResult::levels);
+        let is_mixed = |levels: &Levels| levels.holds != Level::ALL;
+        text.extend(levels.filter(|it| is_verbose || is_mixed(it)).map(|it| level_table(&it)));
         text.extend(report.notes.iter().map(|note| format!("note: {note}\n")));
         text.extend(self.objectives.lines().iter().map(|line| format!("{line}\n")));
         if let Some([then, now]) = &self.recorded {
@@ -126,7 +130,7 @@ fn findings(analysis: &Analysis, is_verbose: bool) -> String {
         1 => text += "1 more finding was counted and is not listed\n",
         unlisted => text += &format!("{unlisted} more findings were counted and are not listed\n"),
     }
-    let has_evidence = !is_verbose && listed.clone().any(|(_, it)| !it.evidence.is_empty());
+    let has_evidence = !is_verbose && listed.clone().any(|(_, it)| !recorded_lines(it).is_empty());
     text + &match (hidden, has_evidence) {
         (0, false) => String::new(),
         (0, true) => "-v shows the lines that prove it\n".to_owned(),
@@ -137,13 +141,38 @@ fn findings(analysis: &Analysis, is_verbose: bool) -> String {
 
 fn in_full((check, finding): Found<'_>, has_evidence: bool) -> String {
     let mut text = headline((check, finding));
-    let evidence = finding.evidence.iter().filter(|_| has_evidence).map(String::as_str);
+    let evidence = recorded_lines(finding).iter().filter(|_| has_evidence).map(String::as_str);
     text.extend(finding.explanation.lines().chain(evidence).map(|line| format!("  {line}\n")));
     for operation in finding.witness.iter().flat_map(|witness| &witness.operations) {
         let place = location(finding, operation);
         text += &format!("    {}  {}{place}\n", operation.label, operation.text);
     }
+    text.extend(isolation_lines(finding).iter().map(|line| format!("  {line}\n")));
     text
+}
+
+/// A finding's evidence, unless that only carries a cycle.
+fn recorded_lines(finding: &Finding) -> &[String] {
+    if finding.cycle().is_some() { &[] } else { &finding.evidence }
+}
+
+/// The result at every isolation level. A row has a level and its variants.
+fn level_table(levels: &Levels) -> String {
+    let cell = |level: &Level| {
+        let state = match level {
+            _ if levels.holds.contains(level) => "holds",
+            _ if levels.violated.contains(level) => "violated",
+            _ => "undecided",
+        };
+        let mark = if *level == levels.required { " (required)" } else { "" };
+        format!("{:22}", format!("{state}{mark}"))
+    };
+    let row = |name: &str, cells: String| format!("{name:22}{}\n", cells.trim_end());
+    let is_variant = |_: &Level, next: &Level| next.name().starts_with("str");
+    let rows = Level::ALL.chunk_by(is_variant);
+    let titles = ["in any order", "strong-session-", "strong- or strict-"];
+    row("isolation level", titles.map(|title| format!("{title:22}")).concat())
+        + &rows.map(|own| row(own[0].name(), own.iter().map(cell).collect())).collect::<String>()
 }
 
 /// The checks that have no findings. They are only counted, unless there are few or `is_verbose` is
@@ -202,7 +231,8 @@ fn line(check: &CheckResult) -> String {
 /// An operation's client and key, and its line and index in the file.
 fn location(finding: &Finding, operation: &WitnessOperation) -> String {
     let mut place = format!("  (client {}", operation.process);
-    if let Some(key) = &finding.key {
+    // The text of a transaction names its keys.
+    if let Some(key) = finding.key.as_ref().filter(|_| operation.f != "txn") {
         place += &format!(", key {key:?}");
     }
     if let Some(line) = operation.line {
@@ -216,6 +246,8 @@ fn location(finding: &Finding, operation: &WitnessOperation) -> String {
 
 #[cfg(test)]
 mod tests {
+    use whitewater_checker::{Options, check_reader};
+
     use super::*;
 
     fn check(name: &str, state: CheckState, findings: usize) -> CheckResult {
@@ -259,6 +291,27 @@ mod tests {
         assert!(long.contains("holds         the promise of held-1: seen\n"), "{long}");
         assert!(long.contains("not exercised the promise of idle: seen\n"), "{long}");
         assert!(!long.contains("-v"), "{long}");
+    }
+
+    #[test]
+    fn an_anomaly_is_followed_by_the_result_at_every_level() {
+        let history = r#"{"process":0,"type":"invoke","value":[["r","x",null],["append","y",1]]}
+{"process":1,"type":"invoke","value":[["r","y",null],["append","x",1]]}
+{"process":0,"type":"ok","value":[["r","x",[]],["append","y",1]]}
+{"process":1,"type":"ok","value":[["r","y",[]],["append","x",1]]}
+"#;
+        let checked = check_reader("file", Box::new(history.as_bytes()), &Options::default());
+        let text = Outcome::new(checked.unwrap()).text(true);
+        let words = text.split(' ').filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ");
+        for expected in [
+            "T1 read x without T2's append of 1",
+            "T2 read y → []; append 1 to x (client 1, line 2)\n",
+            "\nsnapshot-isolation holds holds holds\nrepeatable-read violated\n",
+            "\nserializable violated violated violated (required)\n",
+        ] {
+            assert!(words.contains(expected), "{expected}\n{text}");
+        }
+        assert!(!text.contains("cycle: {"), "{text}");
     }
 
     #[test]
