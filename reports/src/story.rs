@@ -520,7 +520,7 @@ mod tests {
 
     #[test]
     fn a_run_without_command_is_repeated_by_its_plan() {
-        let list = commands(&RunRecord::default(), "runs/x", None);
+        let list = commands(&Run { folder: "runs/x".into(), ..Run::default() });
         assert_eq!(list[0].1, "whitewater run --plan runs/x/plan.json");
         assert!(
             list.iter().all(|(_, line)| !line.contains("shrink")),
@@ -532,7 +532,9 @@ mod tests {
     fn a_violation_is_replayed_and_shrunk_or_its_smallest_plan_is_run() {
         let failed = RunRecord { verdict: Verdict::Violation, ..RunRecord::default() };
         let has = |shrunk: Option<&Shrunk>, wanted: &str| {
-            commands(&failed, "runs/x", shrunk).iter().any(|(_, line)| line == wanted)
+            commands_to_repeat(&failed, ("whitewater", "runs/x"), shrunk)
+                .iter()
+                .any(|(_, line)| line == wanted)
         };
         let shrunk = Shrunk { command: "whitewater run --plan small".into(), ..Shrunk::default() };
         assert!(has(None, "whitewater replay runs/x") && has(None, "whitewater shrink runs/x"));

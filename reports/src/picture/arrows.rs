@@ -71,10 +71,11 @@ fn point_on(curve: [Point; 4], share: f64) -> Point {
 fn curve(from: Outline, to: Outline) -> [Point; 4] {
     let at = |bar: Outline, share: f64| bar.left + share * (bar.right - bar.left).min(REACH);
     if to.top == from.top {
-        // Pass below the row, and further below on the way back.
-        let (x1, x2, y) = (at(from, 0.75), at(to, 0.25), from.bottom);
-        let depth = if x2 > x1 { 0.9 * BEND } else { 1.7 * BEND };
-        return [(x1, y), (x1, y + depth), (x2, y + depth), (x2, y + 2.0)];
+        // Pass below the row, and above it on the way back.
+        let (x1, x2) = (at(from, 0.75), at(to, 0.25));
+        let (y, way) = if x2 > x1 { (from.bottom, 1.0) } else { (from.top, -1.0) };
+        let far = y + way * 0.9 * BEND;
+        return [(x1, y), (x1, far), (x2, far), (x2, y + way * 2.0)];
     }
     let is_down = to.top > from.top;
     let share = if is_down { 0.25 } else { 0.75 };
