@@ -3,7 +3,6 @@
 
 use std::ffi::OsString;
 
-use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 use whitewater_checker::LivenessBounds;
 
@@ -41,7 +40,8 @@ pub(crate) struct ServerSettings {
 
 /// The protections against disruptive elections. Safety does not depend on them, but they hide
 /// voting bugs, because few candidates get as far as a real vote.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Elections {
     /// Pre-vote and CheckQuorum: no node votes during a leader's lease, and a leader without a
@@ -182,8 +182,9 @@ impl ServerSettings {
     pub(crate) fn environment(self) -> Vec<(OsString, OsString)> {
         let segments =
             self.segment_bytes.map(|bytes| (SEGMENT_BYTES.into(), bytes.to_string().into()));
-        let elections = self.elections.to_possible_value().filter(|_| !self.elections.is_usual());
-        let elections = elections.map(|it| (ELECTIONS.into(), it.get_name().into()));
+        let name = serde_json::json!(self.elections);
+        let name = name.as_str().filter(|_| !self.elections.is_usual());
+        let elections = name.map(|name| (ELECTIONS.into(), name.into()));
         segments.into_iter().chain(elections).collect()
     }
 }
