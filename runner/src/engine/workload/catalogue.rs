@@ -253,8 +253,9 @@ pub(crate) const TXN: &str = "txn";
 static TRANSACTIONS: WorkloadSpec = WorkloadSpec {
     name: TXN,
     kinds: &[WeightedOperation { function: TXN, percent: 100, needs: Need::Transactions }],
-    // Every read records a whole list, so a history grows with the square of this limit.
-    operations_per_key: 128,
+    // Short lives keep the lists in the history short. They also make many first appends, which
+    // databases handle with other code than later ones: an insert instead of an update.
+    operations_per_key: 16,
     next: |_, _, _, _| Action::Read,
     final_write: None,
     final_read: Some(Action::Read),

@@ -71,7 +71,7 @@ const HOT_TRANSACTION_KEYS: usize = 4;
 /// One step in this many may use any key.
 const COLD_STEP_ONCE_IN: u64 = 4;
 /// The number of keys in each final transaction.
-const FINAL_TRANSACTION_KEYS: usize = 4;
+const FINAL_TRANSACTION_KEYS: usize = 16;
 
 /// Generates operations and learns from their outcomes. It is pure, so the simulator uses it too.
 #[derive(Clone, Debug)]
