@@ -232,7 +232,7 @@ mod tests {
     #[test]
     fn some_seeds_disable_pre_vote_and_its_guarantee() {
         let usual = LivenessBounds { undisturbed_ms: Some(300), ..LivenessBounds::default() };
-        for kind in Elections::value_variants() {
+        for kind in <Elections as clap::ValueEnum>::value_variants() {
             let settings =
                 (0..40).map(ServerSettings::from_seed).find(|it| it.elections == *kind).unwrap();
             let is_guaranteed = settings.adjust_bounds(usual).undisturbed_ms.is_some();
