@@ -3,7 +3,7 @@
 //! A test starts a cluster of your real server, sends it operations through your own client library,
 //! and injects kills, pauses and network partitions. It then checks the history for
 //! linearizability, and writes an HTML report. It needs Linux, but no Docker, SSH or root, and no
-//! other program.
+//! other program. The server need not use Raft, and may be a single node.
 //!
 //! ```toml
 //! [dev-dependencies]

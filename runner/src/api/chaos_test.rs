@@ -207,9 +207,24 @@ impl ChaosTest {
         self
     }
 
-    /// Selects the fault families, such as `kill`, `pause`, `partition`, `link`, `disk`, `power`,
-    /// `clock`, `transfer`, `membership` and `custom`, or `none`. Each must have an effect for the
-    /// run to pass. The default is every family that the server supports and claims to survive.
+    /// Selects the fault families, or `none`. Each must have an effect for the run to pass.
+    ///
+    /// | Family | Effect | By default |
+    /// |---|---|---|
+    /// | `kill` | SIGKILL, and a restart | Yes |
+    /// | `pause` | SIGSTOP, and SIGCONT | Yes |
+    /// | `partition` | Blocks the traffic between nodes | With several nodes |
+    /// | `link` | Delays, throttles or resets connections | With several nodes |
+    /// | `disk` | Slow or failing fsync. The server may exit, and is then restarted | Yes |
+    /// | `power` | A kill that also loses unsynced writes. Needs FUSE | If the server claims to survive it |
+    /// | `clock` | Clock skew | If the server claims to survive it |
+    /// | `transfer` | A leadership transfer | With [`transfer_leadership`](Self::transfer_leadership) |
+    /// | `membership` | Removes and adds a node | With [`membership`](Self::membership) |
+    /// | `custom` | Your own faults | With [`fault`](Self::fault) |
+    ///
+    /// A server makes that claim with `.settings("promises.survives = ['power', 'clock']")`.
+    /// `docs/faults.md` in Whitewater's repository describes every fault. If a report suggests a
+    /// flag such as `--faults` or `--time`, use the method of that name.
     pub fn faults<'a>(mut self, families: impl IntoIterator<Item = &'a str>) -> Self {
         self.0.plan.faults = families.into_iter().map(Into::into).collect();
         self
@@ -240,7 +255,8 @@ impl ChaosTest {
         self
     }
 
-    /// The time after which an operation's outcome is unknown. The default is one second.
+    /// The time after which an operation's outcome is unknown. The default is one second. Some
+    /// requests are abandoned after 200 ms, so that clients find a new leader quickly.
     pub fn operation_timeout(mut self, timeout: Duration) -> Self {
         self.0.plan.operation_deadline = timeout;
         self
@@ -268,7 +284,7 @@ impl ChaosTest {
     }
 
     /// Calls `progress` with a line for each phase and fault. It must return quickly. The same
-    /// lines are in the run's `runner.log`.
+    /// lines are in the run's `logs/whitewater.log`.
     pub fn on_progress(mut self, progress: impl Fn(&str) + Send + Sync + 'static) -> Self {
         self.0.progress = Some(Box::new(progress));
         self

@@ -64,6 +64,9 @@ impl Error {
 /// or [`ClientError::not_leader`] only if the operation certainly had no effect. If it did have
 /// one, the run reports a violation.
 ///
+/// A read-only operation has no effect, and neither has one whose connection failed. Any error of
+/// theirs is recorded as a failure.
+///
 /// ```
 /// use whitewater::ClientError;
 ///

@@ -31,6 +31,9 @@ pub struct Fault {
 impl Fault {
     /// A fault that `inject` applies to a node. The text that it returns appears in the report as
     /// evidence of the effect. After an error, the fault does not count as effective.
+    ///
+    /// `inject` may block, and has a few seconds to finish. The node's address bypasses all network
+    /// faults.
     pub fn new(
         name: &str,
         inject: impl AsyncFn(&Node) -> Result<String, ClientError> + Send + Sync + 'static,
@@ -38,7 +41,8 @@ impl Fault {
         Self { spec: CustomFault::new(name), start: Callback::new(inject), stop: None }
     }
 
-    /// Makes the fault last until `heal` is called. Otherwise it must end by itself.
+    /// Makes the fault last until `heal` is called. Otherwise it must end by itself, and the
+    /// schedule leaves it a moment to do so.
     pub fn until(
         mut self,
         heal: impl AsyncFn(&Node) -> Result<String, ClientError> + Send + Sync + 'static,

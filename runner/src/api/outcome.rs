@@ -3,6 +3,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use whitewater_checker::custom::CHECK_PREFIX;
 use whitewater_checker::run_folder::REPORT;
 use whitewater_checker::{Verdict, ranking};
 use whitewater_reports::TerminalStyle;
@@ -38,13 +39,15 @@ pub struct Outcome {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Finding {
-    /// The name of the check, such as `linearizability` or `processes`.
+    /// The name of the check, such as `isolation` or `processes`. A model's check is
+    /// `linearizability`. Your own check "tokens increase" is `custom-tokens-increase`.
     pub check: String,
     /// The verdict of that check.
     pub verdict: Verdict,
-    /// The class of anomaly, such as `stale-read` or `panic`.
+    /// The class of anomaly, such as `stale-read` or `panic`. If a model rejects an operation named
+    /// `acquire`, it is `illegal-acquire`. For your own checks, it is `failed`.
     pub anomaly: String,
-    /// Identifies the same failure in other runs. See [`ChaosTest::known`](crate::ChaosTest::known).
+    /// `check/anomaly`, followed by the location for a crash. It is the same in other runs. See [`ChaosTest::known`](crate::ChaosTest::known).
     pub signature: String,
     /// One sentence without concrete values.
     pub headline: String,
@@ -64,22 +67,35 @@ impl Outcome {
             explanation: finding.explanation.clone(),
         };
         let unwritten = run.reports.as_ref().err().map(|error| format!("  warning: {error:#}\n"));
+        let ranked = ranking::ranked(&record.analysis);
+        // The summary explains only the first finding, but a test's own checks must not be hidden.
+        let is_own = |(check, finding): &&ranking::Found<'_>| {
+            check.name.starts_with(CHECK_PREFIX) && std::ptr::eq(*finding, &check.findings[0])
+        };
+        let line = |(check, it): &ranking::Found<'_>| format!("  failed  “{}”: {}\n", check.title, it.explanation);
+        let own: String = ranked.iter().skip(1).filter(is_own).map(line).collect();
         Self {
             verdict: record.verdict,
-            findings: ranking::ranked(&record.analysis).into_iter().map(finding).collect(),
+            findings: ranked.into_iter().map(finding).collect(),
             seed: record.seed,
             folder: run.folder.path.clone(),
-            summary: run.summary(STYLE) + &unwritten.unwrap_or_default(),
+            summary: run.summary(STYLE) + &own + &unwritten.unwrap_or_default(),
         }
     }
 
-    /// The verdict. It is `Undecided` if the run tested too little to pass, and `Error` if the
-    /// cluster never worked.
+    /// The verdict. It is `Error` if the cluster never worked.
+    ///
+    /// It is `Undecided` if the run tested too little to pass, or if the search for a model's order
+    /// took more than a minute. Fewer [`clients`](crate::ChaosTest::clients) or more
+    /// [`keys`](crate::ChaosTest::keys) make that search cheaper.
+    ///
+    /// While the machine is overloaded, a slow server is not a violation. The output then has a
+    /// warning, and the run can still pass.
     pub fn verdict(&self) -> Verdict {
         self.verdict
     }
 
-    /// The findings, most important first.
+    /// The findings, most important first. Each check lists only its first few.
     pub fn findings(&self) -> &[Finding] {
         &self.findings
     }
@@ -89,7 +105,8 @@ impl Outcome {
         self.seed
     }
 
-    /// The run folder, which `whitewater show`, `report` and `check` accept.
+    /// The run folder. It has `summary.md`, `history.jsonl`, and each node's output, as in
+    /// `logs/n1.log`. The commands `whitewater show`, `report` and `check` accept it.
     pub fn folder(&self) -> &Path {
         &self.folder
     }

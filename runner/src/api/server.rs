@@ -36,7 +36,8 @@ impl Server {
     /// A server that runs `program`. In an integration test, `env!("CARGO_BIN_EXE_name")` gives the
     /// path of the package's binary `name`.
     ///
-    /// The program must stay in the foreground, and keep its data in `{dir}`.
+    /// The program must stay in the foreground, and keep its data in `{dir}`. A node counts as
+    /// started once its first port accepts a connection.
     pub fn new(program: impl AsRef<Path>) -> Self {
         Self { file: None, ..Self::from_file("") }.ports(["port"]).program(program)
     }
@@ -104,7 +105,7 @@ impl Server {
     }
 
     /// Adds TOML with any other keys of a target file, such as `[files]`, `[status.log]` or
-    /// `[promises]`. `docs/targets.md` lists them. Only for [`Server::new`].
+    /// `[promises]`. `docs/targets.md` in Whitewater's repository lists them. Only for [`Server::new`].
     pub fn settings(mut self, toml: &str) -> Self {
         self.settings += &format!("{toml}\n");
         self

@@ -1,4 +1,4 @@
-//! Reports the progress of a run to its caller and to its `runner.log`.
+//! Reports the progress of a run to its caller and to its log.
 
 use std::fs::File;
 use std::io::{self, Write};
