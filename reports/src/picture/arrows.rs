@@ -26,17 +26,22 @@ const LABEL_SHARES: [f64; 5] = [0.5, 0.35, 0.65, 0.2, 0.8];
 const LABEL_HEIGHT: f64 = 16.0;
 
 /// Draws the edges whose transactions have an outline.
-pub(super) fn draw(svg: &mut Svg, edges: &[Edge], outline: impl Fn(&str) -> Option<Outline>) {
+pub(super) fn draw(svg: &mut Svg, edges: &[Edge], bars: &[(&str, Outline)]) {
+    let outline = |label: &str| bars.iter().find(|bar| bar.0 == label).map(|bar| bar.1);
+    // Captions are in the rows of the bars, so labels stay between the rows.
+    let is_in_row =
+        |y: f64| bars.iter().any(|(_, bar)| (bar.top - 4.0..bar.bottom + 4.0).contains(&y));
     let mut labels: Vec<(Point, f64)> = Vec::new();
     for (number, edge) in (1..).zip(edges) {
         let Some((from, to)) = outline(&edge.from).zip(outline(&edge.to)) else { continue };
         let (curve, name) = (curve(from, to), format!("{number} · {}", edge.kind.word()));
         let width = 7.0 * name.chars().count() as f64 + 6.0;
         let is_free = |(x, y): &Point| {
-            labels.iter().all(|((other_x, other_y), other_width)| {
-                (x - other_x).abs() > (width + other_width) / 2.0
-                    || (y - other_y).abs() > LABEL_HEIGHT
-            })
+            !is_in_row(*y)
+                && labels.iter().all(|((other_x, other_y), other_width)| {
+                    (x - other_x).abs() > (width + other_width) / 2.0
+                        || (y - other_y).abs() > LABEL_HEIGHT
+                })
         };
         let places = LABEL_SHARES.map(|share| point_on(curve, share));
         let (x, y) = places.into_iter().find(is_free).unwrap_or(places[0]);
@@ -66,10 +71,11 @@ fn point_on(curve: [Point; 4], share: f64) -> Point {
 fn curve(from: Outline, to: Outline) -> [Point; 4] {
     let at = |bar: Outline, share: f64| bar.left + share * (bar.right - bar.left).min(REACH);
     if to.top == from.top {
-        // Pass below the row, and further below on the way back.
-        let (x1, x2, y) = (at(from, 0.75), at(to, 0.25), from.bottom);
-        let depth = if x2 > x1 { 0.9 * BEND } else { 1.7 * BEND };
-        return [(x1, y), (x1, y + depth), (x2, y + depth), (x2, y + 2.0)];
+        // Pass below the row, and above it on the way back.
+        let (x1, x2) = (at(from, 0.75), at(to, 0.25));
+        let (y, way) = if x2 > x1 { (from.bottom, 1.0) } else { (from.top, -1.0) };
+        let far = y + way * 0.9 * BEND;
+        return [(x1, y), (x1, far), (x2, far), (x2, y + way * 2.0)];
     }
     let is_down = to.top > from.top;
     let share = if is_down { 0.25 } else { 0.75 };
