@@ -118,8 +118,7 @@ pub use cli::main;
 #[doc(inline)]
 pub use whitewater_checker::{
     Verdict,
-    custom::{Call, Model, Violation},
-    history::Outcome as CallOutcome,
+    custom::{Call, CallOutcome, Model, Violation},
     txn::Level,
 };
 #[doc(inline)]

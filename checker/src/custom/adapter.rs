@@ -13,8 +13,8 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use super::call::Call;
+use super::call::CallOutcome;
 use super::model::Model;
-use crate::history::Outcome;
 use crate::linear::machine::{Interned, Problem, Step};
 use crate::linear::positions;
 use crate::linear::witness::words::shortened;
@@ -157,13 +157,15 @@ impl<'a, M: Model> Object<'a, M> {
     pub(super) fn new(model: &'a M, all: &[&'a Call]) -> Result<Self, Failure> {
         let (mut calls, mut numbers, mut operations) = (Vec::new(), Vec::new(), Vec::new());
         let mut known = HashMap::new();
-        for &call in all.iter().filter(|call| matches!(call.outcome, Outcome::Ok | Outcome::Info)) {
+        for &call in
+            all.iter().filter(|call| matches!(call.outcome, CallOutcome::Ok | CallOutcome::Unknown))
+        {
             let next = operations.len() as u32;
             let number = *known.entry((&call.input, &call.output)).or_insert(next);
             if number == next {
                 operations.push(decode(model, call)?);
             }
-            if call.outcome == Outcome::Ok || !operations[number as usize].is_read_only {
+            if call.outcome == CallOutcome::Ok || !operations[number as usize].is_read_only {
                 calls.push(call);
                 numbers.push(number);
             }

@@ -11,7 +11,6 @@ use super::model::Model;
 use crate::analysis::{OperationId, WitnessOperation};
 use crate::error::CheckError;
 use crate::event::{Event, EventType, Process};
-use crate::history::Outcome;
 use crate::linear::witness::words::shortened;
 use crate::run_folder::HISTORY;
 
@@ -59,6 +58,28 @@ impl EventValue {
     }
 }
 
+/// Whether a [`Call`] took effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum CallOutcome {
+    /// It took effect, and has an output.
+    Ok,
+    /// It had no effect.
+    Fail,
+    /// It may take effect at any time after its invocation, or never.
+    Unknown,
+}
+
+impl CallOutcome {
+    /// The `type` of its completion in a history.
+    pub(super) fn word(self) -> &'static str {
+        match self {
+            CallOutcome::Ok => "ok",
+            CallOutcome::Fail => "fail",
+            CallOutcome::Unknown => "info",
+        }
+    }
+}
+
 /// A client operation of any workload, from its invocation to its completion.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
@@ -71,9 +92,9 @@ pub struct Call {
     pub name: String,
     /// The operation and its output as reports show them.
     pub text: String,
-    /// `Ok` if it took effect, `Fail` if it did not, and `Info` if that is unknown.
-    pub outcome: Outcome,
-    /// The request: a user's operation, or the `value` of the invocation.
+    /// Whether it took effect.
+    pub outcome: CallOutcome,
+    /// The request as `serde_json`'s `Value`: a user's operation, or the `value` of the invocation.
     pub input: Json,
     /// The response: a user's output, or the `value` of the completion. `None` unless the outcome
     /// is `Ok`.
@@ -121,9 +142,9 @@ impl Call {
     pub(super) fn short_text(&self) -> String {
         let text = shortened(&self.text);
         match self.outcome {
-            Outcome::Ok => text,
-            Outcome::Info => format!("{text} (outcome unknown)"),
-            Outcome::Fail | Outcome::Rejected => format!("{text} (failed)"),
+            CallOutcome::Ok => text,
+            CallOutcome::Unknown => format!("{text} (outcome unknown)"),
+            CallOutcome::Fail => format!("{text} (failed)"),
         }
     }
 
@@ -160,7 +181,7 @@ impl Call {
             key: event.key.clone().unwrap_or_default(),
             name,
             text,
-            outcome: Outcome::Info,
+            outcome: CallOutcome::Unknown,
             input,
             output: None,
             invoked_at_ns: event.time_ns,
@@ -176,12 +197,12 @@ impl Call {
         self.node = event.node.clone().or(self.node.take());
         self.term = event.term;
         self.outcome = match event.kind {
-            EventType::Ok => Outcome::Ok,
-            EventType::Fail => Outcome::Fail,
+            EventType::Ok => CallOutcome::Ok,
+            EventType::Fail => CallOutcome::Fail,
             EventType::Info | EventType::Invoke => return,
         };
         self.completed_at_ns = Some(event.time_ns.max(self.invoked_at_ns));
-        if self.outcome != Outcome::Ok {
+        if self.outcome != CallOutcome::Ok {
             return;
         }
         let value = &event.value;

@@ -7,10 +7,10 @@ use rayon::prelude::*;
 
 use super::adapter::{Failure, Object, STATES_MAX, catch_panic};
 use super::call::Call;
+use super::call::CallOutcome;
 use super::model::Model;
 use super::{explain, window};
 use crate::analysis::{CheckResult, CheckState, Finding};
-use crate::history::Outcome;
 use crate::history_check::{HEADING, in_pool};
 use crate::linear::search::{Budget, Halt, SearchResult, search};
 use crate::linear::{EXPLAIN_TIME, EXPLAINED_MAX, QUICK_PASS_STEPS, search_memory};
@@ -74,7 +74,7 @@ pub fn check_model<M: Model>(model: &M, calls: &[Call], options: &Options) -> Ch
         findings(model, &keys, memory_bytes)
     });
     let operations = || keys.iter().flat_map(|key| &key.calls);
-    if !operations().any(|call| call.outcome == Outcome::Ok) {
+    if !operations().any(|call| call.outcome == CallOutcome::Ok) {
         let headline = "No operation succeeded, so a pass would be meaningless.";
         let explanation = "The history has no output that the model could reject.".to_owned();
         let finding = Finding::new("nothing-acknowledged", headline, explanation);

@@ -21,7 +21,7 @@ mod tests;
 mod user_check;
 mod window;
 
-pub use call::{Call, EventValue, F, calls, read_calls};
+pub use call::{Call, CallOutcome, EventValue, F, calls, read_calls};
 pub use check::check_model;
 pub use model::Model;
 pub(crate) use stored::StoredResults;

@@ -13,76 +13,54 @@ use serde::de::DeserializeOwned;
 ///
 /// # Example
 ///
-/// A lock whose fencing tokens must increase:
+/// A pool from which `Take` may return any item. If the response is lost, any item may be gone, so
+/// there are several possible states. It is often easiest to list every legal output with its
+/// state, and then keep those that match.
 ///
 /// ```
+/// use std::collections::BTreeSet;
 /// use serde::{Deserialize, Serialize};
 /// # use whitewater_checker::custom::Model;
 ///
 /// #[derive(Clone, Debug, Serialize, Deserialize)]
 /// enum Request {
-///     Acquire { owner: u64 },
-///     Release { owner: u64 },
+///     Put(u64),
+///     Take,
 /// }
 ///
-/// #[derive(Clone, Debug, Serialize, Deserialize)]
-/// enum Reply {
-///     Granted { token: u64 },
-///     Released,
-///     Refused,
-/// }
+/// type Items = BTreeSet<u64>;
 ///
-/// #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-/// struct Lock {
-///     holder: Option<u64>,
-///     /// The highest token that a client has seen.
-///     token: u64,
-/// }
+/// struct Pool;
 ///
-/// struct FencedLock;
-///
-/// impl Model for FencedLock {
-///     type State = Lock;
+/// impl Model for Pool {
+///     type State = Items;
 ///     type Operation = Request;
-///     type Output = Reply;
+///     /// The item that was taken, if any.
+///     type Output = Option<u64>;
 ///
-///     fn initial(&self) -> Lock {
-///         Lock { holder: None, token: 0 }
+///     fn initial(&self) -> Items {
+///         Items::new()
 ///     }
 ///
 ///     fn step(
 ///         &self,
-///         lock: &Lock,
+///         items: &Items,
 ///         request: &Request,
-///         reply: Option<&Reply>,
-///     ) -> impl IntoIterator<Item = Lock> {
-///         match (request, reply) {
-///             (&Request::Acquire { owner }, reply) if lock.holder.is_none() => match reply {
-///                 Some(&Reply::Granted { token }) if token > lock.token => {
-///                     Some(Lock { holder: Some(owner), token })
-///                 }
-///                 // The reply was lost, so nobody has seen the new token.
-///                 None => Some(Lock { holder: Some(owner), ..*lock }),
-///                 Some(_) => None,
-///             },
-///             (&Request::Release { owner }, reply) if lock.holder == Some(owner) => {
-///                 let is_legal = matches!(reply, Some(Reply::Released) | None);
-///                 is_legal.then_some(Lock { holder: None, ..*lock })
-///             }
-///             (_, Some(Reply::Refused) | None) => Some(*lock),
-///             _ => None,
-///         }
+///         output: Option<&Option<u64>>,
+///     ) -> impl IntoIterator<Item = Items> {
+///         let legal = match *request {
+///             Request::Put(item) => vec![(None, items | &[item].into())],
+///             Request::Take if items.is_empty() => vec![(None, Items::new())],
+///             Request::Take => items.iter().map(|&it| (Some(it), items - &[it].into())).collect(),
+///         };
+///         let matching = legal.into_iter().filter(move |(it, _)| output.is_none_or(|seen| seen == it));
+///         matching.map(|(_, state)| state)
 ///     }
 /// }
 ///
-/// let free = Lock { holder: None, token: 7 };
-/// let acquire = Request::Acquire { owner: 3 };
-/// let is_allowed = |token| {
-///     let reply = Reply::Granted { token };
-///     FencedLock.step(&free, &acquire, Some(&reply)).into_iter().count() > 0
-/// };
-/// assert!(is_allowed(8));
-/// assert!(!is_allowed(7));
+/// let items = Items::from([1, 2]);
+/// let states = |output| Pool.step(&items, &Request::Take, output).into_iter().count();
+/// assert_eq!([states(Some(&Some(2))), states(Some(&Some(3))), states(None)], [1, 0, 2]);
 /// ```
 pub trait Model: Send + Sync {
     /// The object's state. Equal states must behave in the same way. Reports show it with `Debug`.

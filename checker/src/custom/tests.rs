@@ -7,11 +7,12 @@ use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 
 use super::adapter::Object;
+use super::call::CallOutcome;
 use super::window::{Reduced, smallest};
 use super::*;
 use crate::analysis::{Analysis, CheckResult, CheckState};
 use crate::event::{Event, EventType, Process};
-use crate::history::{NEVER, Outcome};
+use crate::history::NEVER;
 use crate::linear::search::Budget;
 use crate::run_folder::{HISTORY, TEST};
 use crate::statistics::Statistics;
@@ -129,8 +130,9 @@ fn verdicts_and_witnesses_agree_with_brute_force() {
     for round in 0..4_000 {
         let written = random_history(&mut rng, round % 2 == 0);
         let all = calls(&events(&written));
-        let possible = all.iter().filter(|call| call.outcome != Outcome::Fail);
-        let possible: Vec<_> = possible.map(|call| (call, call.outcome == Outcome::Ok)).collect();
+        let possible = all.iter().filter(|call| call.outcome != CallOutcome::Fail);
+        let possible: Vec<_> =
+            possible.map(|call| (call, call.outcome == CallOutcome::Ok)).collect();
         if possible.iter().all(|(_, is_required)| !is_required) {
             continue;
         }

@@ -72,7 +72,9 @@ impl Outcome {
         let is_own = |(check, finding): &&ranking::Found<'_>| {
             check.name.starts_with(CHECK_PREFIX) && std::ptr::eq(*finding, &check.findings[0])
         };
-        let line = |(check, it): &ranking::Found<'_>| format!("  failed  “{}”: {}\n", check.title, it.explanation);
+        let line = |(check, it): &ranking::Found<'_>| {
+            format!("  failed  “{}”: {}\n", check.title, it.explanation)
+        };
         let own: String = ranked.iter().skip(1).filter(is_own).map(line).collect();
         Self {
             verdict: record.verdict,

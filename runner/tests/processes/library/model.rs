@@ -61,7 +61,13 @@ fn a_lock_that_forgets_its_tokens_fails_the_test_with_an_explanation() {
     }
     let panic = catch_unwind(|| outcome.assert_passed()).unwrap_err();
     let message = panic.downcast_ref::<String>().unwrap();
-    for part in ["VIOLATION", "Granted { token:", "A token was reused.", "report.html", "WHITEWATER_SEED=5 cargo test"] {
+    for part in [
+        "VIOLATION",
+        "Granted { token:",
+        "A token was reused.",
+        "report.html",
+        "WHITEWATER_SEED=5 cargo test",
+    ] {
         assert!(message.contains(part), "{part} is not in {message}");
     }
     assert!(std::fs::read_to_string(outcome.report()).unwrap().contains("Granted { token:"));
