@@ -6,6 +6,7 @@
 mod brute_force;
 mod case;
 mod exhaustive;
+mod limits;
 mod random;
 mod replay;
 

@@ -148,3 +148,19 @@ fn long_register_histories_of_a_correct_database_hold() {
         }
     }
 }
+
+/// The timestamps say nothing about the order here, so the search has to revise many decisions. A
+/// jump that skips too much would give a false violation.
+#[test]
+fn serial_register_histories_in_a_random_order_hold() {
+    for seed in 0..setting("WHITEWATER_RANDOM", 600) / 10 {
+        let rng = &mut ChaCha8Rng::seed_from_u64(seed);
+        let (count, keys) = (rng.random_range(10..40), rng.random_range(2..6));
+        let mut case = Case { is_register: vec![true; keys], txns: workload(rng, count, 5, keys) };
+        execute(&mut case, Mistakes { time: 1.0, ..Mistakes::default() }, rng);
+        let text = case.text(|_| true);
+        for level in [Level::Serializable, Level::SnapshotIsolation] {
+            assert_eq!(check_text(&text, level).state, CheckState::Holds, "seed {seed}, {level}");
+        }
+    }
+}
