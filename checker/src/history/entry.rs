@@ -24,18 +24,11 @@ use serde_json::Value as Json;
 
 use super::operation::Function;
 use super::steps::parts;
+pub(crate) use super::value::word;
 use crate::event::{Event, EventType, ObservedValue, Process};
 
 /// The process and the function of an event that gives a key's initial value.
 pub(crate) const INITIAL: &str = "init";
-
-/// A value as plain text, without quotes around a string.
-pub(crate) fn word(value: &Json) -> Cow<'_, str> {
-    match value {
-        Json::String(text) => Cow::Borrowed(text),
-        other => Cow::Owned(other.to_string()),
-    }
-}
 
 /// Reads a field so that null becomes `Some(Null)`, unlike a missing field.
 fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Json>, D::Error> {

@@ -2,7 +2,7 @@
 //!
 //! [`read()`] turns a file into a [`History`], [`History::assume`] resolves its ambiguities, and
 //! [`export`] writes it out again. Keys, nodes and uncommon values are stored once and referred to
-//! by number. Checking a history is the job of [`crate::linear`].
+//! by number. Checking a history is the job of [`crate::linear`] and [`crate::txn`].
 
 mod assemble;
 mod assume;

@@ -7,9 +7,8 @@ use std::borrow::Cow;
 use serde_json::Value as Json;
 
 use super::History;
-use super::entry::word;
 use super::operation::{Function, Operation, OperationKind, Outcome};
-use super::value::{Interner, Value, Values, shortened};
+use super::value::{Interner, Value, Values, shortened, word};
 use crate::error::CheckError;
 use crate::numbers::grouped;
 

@@ -264,6 +264,14 @@ impl Values {
     }
 }
 
+/// A value as plain text, without quotes around a string.
+pub(crate) fn word(value: &Json) -> Cow<'_, str> {
+    match value {
+        Json::String(text) => Cow::Borrowed(text),
+        other => Cow::Owned(other.to_string()),
+    }
+}
+
 /// The longest value that is shown in full. Longer values keep both ends, where differences usually
 /// are.
 const VALUE_CHARS: usize = 80;
