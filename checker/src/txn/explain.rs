@@ -77,7 +77,7 @@ pub(super) fn cycle(
     story.finding((&name, &headline), sentences.join(" "), reasons, level)
 }
 
-/// The name and the headline of a cycle. `level` is a weakest violated level, so it tells which
+/// The name and the headline of a cycle. `level` is a weakest violated level, so it shows which
 /// edges the cycle needs.
 fn cycle_class(links: &[Link], level: Level) -> (String, String) {
     let misses = links.iter().filter(|link| matches!(link.cause, Cause::Missed(..))).count();

@@ -33,7 +33,7 @@ const CHECK_BUDGET: Duration = Duration::from_secs(60);
 pub(super) type HistoryCheck = Box<dyn FnOnce(&[Call]) -> CheckResult + Send + Sync>;
 pub(super) type LineSink = Box<dyn Fn(&str) + Send + Sync>;
 
-/// Everything that a [`ChaosTest`](super::ChaosTest) was told.
+/// The settings of a [`ChaosTest`](super::ChaosTest).
 pub(super) struct Settings {
     pub(super) server: Server,
     pub(super) parts: RustParts,

@@ -134,35 +134,35 @@ fn check_stored_run(
         None => check_run_with_report(&folder.path, options, replayed.clone()),
     };
     let (analysis, report) = checked.map_err(refused)?;
-    let mut judged = Outcome::new((analysis, report.unwrap_or_default()));
+    let mut outcome = Outcome::new((analysis, report.unwrap_or_default()));
     if let Some(outputs) = arguments.outputs() {
-        let written = write_checked(&folder.path, &judged.analysis, outputs);
-        judged.unwritten.extend(written.context("write the requested reports").err());
+        let written = write_checked(&folder.path, &outcome.analysis, outputs);
+        outcome.unwritten.extend(written.context("write the requested reports").err());
     }
-    judged.run = Some(opened.archive().unwrap_or(&folder.path).to_owned());
-    judged.objectives = objectives_of_run(&folder.path).map_err(refused)?;
+    outcome.run = Some(opened.archive().unwrap_or(&folder.path).to_owned());
+    outcome.objectives = objectives_of_run(&folder.path).map_err(refused)?;
     let now = StoredVerdict {
-        verdict: judged.analysis.verdict,
-        broken: judged.analysis.broken(),
-        judged: Some(environment::checker_info(options)),
-        objectives: judged.objectives.clone(),
+        verdict: outcome.analysis.verdict,
+        broken: outcome.analysis.broken(),
+        outcome: Some(environment::checker_info(options)),
+        objectives: outcome.objectives.clone(),
     };
     // An unreadable record must not prevent the check.
     let then = read_record(folder).ok().flatten().map(StoredVerdict::from_record);
     if arguments.write {
-        let is_final = then.as_ref().is_some_and(|then| must_keep(then.verdict, &judged.analysis));
+        let is_final = then.as_ref().is_some_and(|then| must_keep(then.verdict, &outcome.analysis));
         let written = match is_final {
             true => {
                 print_error(&format!("{RUN} was not changed; delete it to have it written again"));
                 Ok(())
             }
-            false => record::write(&store, folder, (&judged.analysis, &now), replayed.as_deref()),
+            false => record::write(&store, folder, (&outcome.analysis, &now), replayed.as_deref()),
         };
-        judged.unwritten.extend(written.err());
+        outcome.unwritten.extend(written.err());
     }
-    judged.unwritten.extend(exported.and_then(Result::err));
-    judged.recorded = then.filter(|then| !then.agrees(&now)).map(|then| [then, now]);
-    Ok(judged)
+    outcome.unwritten.extend(exported.and_then(Result::err));
+    outcome.recorded = then.filter(|then| !then.agrees(&now)).map(|then| [then, now]);
+    Ok(outcome)
 }
 
 /// Checks a history file or standard input.
@@ -186,15 +186,15 @@ fn check_history_file(
         Some(level) => check_source_at(&name, &source, level, options),
         None => check_source(&name, &source, options),
     };
-    let mut judged = Outcome::new(checked.map_err(refused)?);
+    let mut outcome = Outcome::new(checked.map_err(refused)?);
     if let Some(outputs) = arguments.outputs() {
         let level = arguments.consistency.map(|level| format!(" --consistency {level}"));
         let again = format!("whitewater check {}{}", arguments.subject, level.unwrap_or_default());
-        let written = write_history(&source.history, &judged.analysis, (&name, &again), outputs);
-        judged.unwritten.extend(written.context("write the requested reports").err());
+        let written = write_history(&source.history, &outcome.analysis, (&name, &again), outputs);
+        outcome.unwritten.extend(written.context("write the requested reports").err());
     }
-    judged.unwritten.extend(exported.and_then(Result::err));
-    Ok(judged)
+    outcome.unwritten.extend(exported.and_then(Result::err));
+    Ok(outcome)
 }
 
 /// Shows progress in bytes while the history is read, and then in keys.

@@ -17,6 +17,7 @@ pub(crate) enum ClientSection {
     /// The command of a shim, and the names of the operations that it supports.
     Shim(Arguments, Vec<&'static str>),
     /// The etcd v3 gRPC API.
+    #[cfg_attr(not(feature = "etcd"), expect(dead_code, reason = "the parser rejects it"))]
     Etcd(EtcdReads),
     /// SQL statements, sent over the PostgreSQL protocol.
     #[cfg(feature = "postgres")]

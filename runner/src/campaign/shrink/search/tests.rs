@@ -101,9 +101,9 @@ fn a_violation_that_comes_four_times_of_five_is_still_found() {
     let plan = generated(5);
     let needed = plan.faults[4].pick;
     for salt in 0..8 {
-        let mut dice = crate::engine::rng::SeededRng::new(salt, 0);
+        let mut rng = crate::engine::rng::SeededRng::new(salt, 0);
         let mut shrink = Shrink::new(plan.clone(), 5, MinHits::DEFAULT);
-        let (end, _) = searched(&mut shrink, |plan, _| has(plan, needed) && !dice.one_in(5));
+        let (end, _) = searched(&mut shrink, |plan, _| has(plan, needed) && !rng.one_in(5));
         match &end {
             Next::Shrunk(plan, rate) => {
                 assert!(has(plan, needed), "a plan without the causing fault never fails");

@@ -192,8 +192,8 @@ pub(super) fn check_cas(
         Err(_) => facts.limited(
             what,
             describe(miss),
-            "cas: set `value` if the response contains the current value, so that it can be \
-             checked; add an [[errors]] rule with means = \"mismatch\" if this response is a \
+            "cas: set `value` if the response contains the current value (not for SQL), so that it \
+             can be checked; add an [[errors]] rule with means = \"mismatch\" if this response is a \
              mismatch",
         ),
     }
