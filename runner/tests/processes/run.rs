@@ -244,12 +244,13 @@ impl Drop for Loops {
     }
 }
 
+/// The loop removes both markers by which the runner finds the processes of a node.
 #[test]
 fn a_server_that_a_loop_keeps_alive_answers_while_it_is_down() {
     let (_turn, bench) = (turn(), Bench::new());
     let loops = Loops(bench.path("loops"));
     let script = bench.script(&format!(
-        "(setsid env -i PATH=\"$PATH\" \
+        "(setsid prlimit --locks=unlimited: env -i PATH=\"$PATH\" \
          sh -c 'echo $$ >> {0}; while :; do {WHITEWATER} \"$@\"; sleep 0.1; done' loop \"$@\" &)\nsleep 600",
         loops.0.display(),
     ));

@@ -126,8 +126,8 @@ Examples:
   whitewater check last-failed -v                  show every check and finding
   whitewater check history.edn                     check a history from Jepsen or your own test
   whitewater check history.edn --report page.html  also write an HTML report
-  whitewater check txn.edn --consistency serializable  check transactions at this level
   whitewater check register.jsonl --absent '\"\"'    treat an empty string as a missing key
+  whitewater check transactions.edn --consistency snapshot-isolation
 
 Exit codes: 0 pass, 1 violation, 2 invalid input, 3 undecided.";
 
