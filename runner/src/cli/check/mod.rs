@@ -144,7 +144,7 @@ fn check_stored_run(
     let now = StoredVerdict {
         verdict: outcome.analysis.verdict,
         broken: outcome.analysis.broken(),
-        outcome: Some(environment::checker_info(options)),
+        judged: Some(environment::checker_info(options)),
         objectives: outcome.objectives.clone(),
     };
     // An unreadable record must not prevent the check.
