@@ -11,7 +11,8 @@
 //! ```
 //!
 //! The default feature `cli` builds the `whitewater` command, which a test does not need. The
-//! features `etcd` and `postgres` add those clients for target files.
+//! feature `power` adds simulated power losses, and `etcd` and `postgres` add those clients for
+//! target files. A test that needs a missing feature fails with an error that names it.
 //!
 //! # Example
 //!

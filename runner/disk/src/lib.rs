@@ -15,6 +15,9 @@
 //!
 //! The crate knows nothing about servers or faults. It only deals with folders.
 
+// Without FUSE, nothing calls the file operations.
+#![cfg_attr(not(feature = "fuse"), allow(dead_code))]
+
 mod attributes;
 mod folder;
 mod journal;
@@ -23,6 +26,7 @@ mod mount;
 mod pages;
 mod ranges;
 mod renames;
+#[cfg_attr(not(feature = "fuse"), path = "without_fuse.rs")]
 mod serve;
 mod tree;
 
@@ -34,19 +38,12 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::MutexGuard;
 
-use fuser::asynchronous::AsyncAdapter;
-use fuser::{Config, Session, SessionACL};
-
 pub use folder::{Folder, SECTOR_BYTES};
 pub use journal::MetadataRules;
 pub use loss::{Loss, LossKind};
 pub use mount::{enter, mount_over};
 pub use renames::{EntryChange, EntryGroup, EntryLog};
 use serve::Served;
-
-/// The number of threads that serve one node's requests, so that a slow sync does not block the
-/// others.
-const THREADS: usize = 4;
 
 /// The emulated disks of a cluster, by node ID.
 #[derive(Debug)]
@@ -88,14 +85,7 @@ impl Disks {
         };
         let mut served = BTreeMap::new();
         for ((node, path), device) in folders.iter().zip(devices) {
-            let folder = Served::new(Folder::new(path, names)?);
-            let mut config = Config::default();
-            config.n_threads = Some(THREADS);
-            let adapter = AsyncAdapter::on_session_threads(folder.clone());
-            let session = Session::from_fd(adapter, device, SessionACL::All, config)?;
-            // The session ends when the namespace does.
-            drop(session.spawn()?);
-            served.insert(*node, folder);
+            served.insert(*node, Served::start(Folder::new(path, names)?, device)?);
         }
         Ok(Self { folders: served, namespaces })
     }

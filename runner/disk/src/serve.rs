@@ -4,16 +4,19 @@ use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, Permissions};
 use std::io;
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::{PermissionsExt, lchown, symlink};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
+use fuser::asynchronous::AsyncAdapter;
 use fuser::asynchronous::{
     AsyncFilesystem, AttrResponse, DirEntList, DirEntListBuilder, EntryResponse, OpenResponse,
     ReadResponse, RequestContext, Result, SetAttr, StatfsResponse, WriteData,
 };
+use fuser::{Config, Session, SessionACL};
 use fuser::{
     Errno, FallocateFlags, FileAttr, FileHandle, FileType, FopenFlags, Generation, INodeNo,
     InitFlags, KernelConfig, LockOwner, Mode, OpenAccMode, OpenFlags, Owner, RenameFlags,
@@ -42,6 +45,10 @@ const SYNC_LATENCY: Duration = Duration::from_millis(1);
 /// stop the process, which is impossible while the process waits for our reply.
 const KILL_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The number of threads that serve one node's requests, so that a slow sync does not block the
+/// others.
+const THREADS: usize = 4;
+
 /// The FUSE file system for one folder. The runner keeps a clone to cut the power.
 #[derive(Clone, Debug)]
 pub(crate) struct Served {
@@ -67,9 +74,15 @@ fn listing(folder: &Path) -> io::Result<Listing> {
 }
 
 impl Served {
-    pub(crate) fn new(folder: Folder) -> Self {
+    /// Serves the folder on a mounted FUSE device, until the mount's namespace ends.
+    pub(crate) fn start(folder: Folder, device: OwnedFd) -> io::Result<Self> {
         let folder = Arc::new(Mutex::new(folder));
-        Self { folder, listings: Arc::default(), since: Instant::now() }
+        let served = Self { folder, listings: Arc::default(), since: Instant::now() };
+        let mut config = Config::default();
+        config.n_threads = Some(THREADS);
+        let adapter = AsyncAdapter::on_session_threads(served.clone());
+        drop(Session::from_fd(adapter, device, SessionACL::All, config)?.spawn()?);
+        Ok(served)
     }
 
     /// Locks the folder and brings its clock up to date.

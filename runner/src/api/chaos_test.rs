@@ -216,7 +216,7 @@ impl ChaosTest {
     /// | `partition` | Blocks the traffic between nodes | With several nodes |
     /// | `link` | Delays, throttles or resets connections | With several nodes |
     /// | `disk` | Slow or failing fsync. The server may exit, and is then restarted | Yes |
-    /// | `power` | A kill that also loses unsynced writes. Needs FUSE | If the server claims to survive it |
+    /// | `power` | A kill that also loses unsynced writes. Needs FUSE, and the Cargo feature `power` | If the server claims to survive it |
     /// | `clock` | Clock skew | If the server claims to survive it |
     /// | `transfer` | A leadership transfer | With [`transfer_leadership`](Self::transfer_leadership) |
     /// | `membership` | Removes and adds a node | With [`membership`](Self::membership) |

@@ -17,7 +17,7 @@ use super::error::Error;
 use super::harness::{Harness, default_runs_dir};
 use super::outcome::Outcome;
 use super::server::Server;
-use crate::engine::nemesis::family_names;
+use crate::engine::nemesis::{Requirement, family_names};
 use crate::engine::plan::for_target::{
     NO_FAULTS, PlanOptions, check_fits, complete_plan, generate_plan, random_seed,
 };
@@ -153,6 +153,11 @@ impl Settings {
             .and_then(|plan| complete_plan(plan, &options, target))
             .map_err(Error::from_setup)?;
         check_fits(&plan, target, options.tier).map_err(Error::from_setup)?;
+        if plan.needs(Requirement::Disks) && !cfg!(feature = "power") {
+            let text = "`power` faults need the Cargo feature `power`; enable it on your `whitewater` \
+                        dependency, or select the other families with `faults`";
+            return Err(Error::Config(text.into()));
+        }
         Ok(plan)
     }
 

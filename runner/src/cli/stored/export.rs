@@ -50,8 +50,8 @@ Examples:
   # Export a specific run to a specific file
   whitewater export 7f3a stale-read.tgz
 
-The file contains the plan, history, faults, status polls, traces, logs,
-witness, verdict and report. It omits the nodes' data and journals, details of
+The file contains the plan, history, faults, status polls, traces, Raft events,
+logs, witness, verdict and report. It omits the nodes' data and journals, details of
 the machine, and user and host names. Absolute paths keep only their last part.
 
 `check` and `show` accept the file in place of a run. To get its report, run

@@ -110,6 +110,12 @@ async fn status_and_admin_requests_in_rust_drive_their_faults_inside_a_runtime()
             "{faults:?}"
         );
     }
+    // An exported run keeps the files that the checks of Raft events read.
+    let archive = bench.path("run.tgz").display().to_string();
+    bench.call(&format!("export latest {archive}")).expect(0);
+    let files = std::process::Command::new("tar").args(["tzf", &archive]).output().unwrap().stdout;
+    let files = String::from_utf8(files).unwrap();
+    assert!(files.contains("/events.jsonl") && files.contains("/event-sources.json"), "{files}");
 }
 
 /// Acknowledges some writes without sending them.
