@@ -7,13 +7,16 @@ use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
 
-use crate::analysis::{Analysis, CheckResult, CheckState, Finding, Heading, KeyReport};
+use crate::analysis::{
+    Analysis, CheckResult, CheckState, Finding, Heading, KeyReport, WitnessNote,
+};
 use crate::error::CheckError;
-use crate::history::{self, Function, History, Operation, Outcome, Source, Value};
+use crate::history::{self, Function, History, Operation, OperationKind, Outcome, Source, Value};
 use crate::numbers::grouped;
 use crate::object::ModelKind;
 use crate::options::Options;
 use crate::target::{Guarantees, Reads};
+use crate::txn::{self, Level};
 use crate::verdict::Verdict;
 use crate::{linear, notes, object, version_check};
 
@@ -61,7 +64,7 @@ pub fn check_history(
 ) -> Result<(Analysis, HistoryReport), CheckError> {
     in_pool(options, || {
         let source = history::read(path, options)?;
-        analyze_history(&path.display().to_string(), &source, options)
+        analyze_history(&path.display().to_string(), &source, None, options)
     })
 }
 
@@ -73,7 +76,7 @@ pub fn check_reader(
 ) -> Result<(Analysis, HistoryReport), CheckError> {
     in_pool(options, || {
         let source = history::read_from(name, input, options)?;
-        analyze_history(name, &source, options)
+        analyze_history(name, &source, None, options)
     })
 }
 
@@ -83,7 +86,18 @@ pub fn check_source(
     source: &Source,
     options: &Options,
 ) -> Result<(Analysis, HistoryReport), CheckError> {
-    in_pool(options, || analyze_history(name, source, options))
+    in_pool(options, || analyze_history(name, source, None, options))
+}
+
+/// Like [`check_source`], but requires an isolation level other than the default, which is strict
+/// serializability. If the history has no transactions, each operation counts as one.
+pub fn check_source_at(
+    name: &str,
+    source: &Source,
+    level: Level,
+    options: &Options,
+) -> Result<(Analysis, HistoryReport), CheckError> {
+    in_pool(options, || analyze_history(name, source, Some(level), options))
 }
 
 /// Checks a history against the guarantees of a target.
@@ -94,30 +108,120 @@ pub(crate) fn check_with_guarantees(
     options: &Options,
 ) -> Result<Analysis, CheckError> {
     let (check, _) = check_guarantee(promised, "test", source, None, options)?;
-    Ok(Analysis::from_checks(vec![check, acknowledged(&source.history)]))
+    Ok(Analysis::from_checks(vec![
+        check,
+        acknowledged(&source.history, source.history.census().observations),
+    ]))
 }
 
+/// Without a `level`, transactions are checked at the level of a witness file, or at the default.
 fn analyze_history(
     name: &str,
     source: &Source,
+    level: Option<Level>,
     options: &Options,
 ) -> Result<(Analysis, HistoryReport), CheckError> {
-    let (check, report) = linearizability(name, source, None, options)?;
-    let mut checks = vec![check, acknowledged(&source.history)];
-    checks.extend(version_check::check(&source.history));
+    let history = &source.history;
+    refuse_custom_operations(name, history)?;
+    let noted = linear::context::note(history)
+        .and_then(|note| Some((note.model.as_ref()?.parse::<Level>().ok()?, note)));
+    let (noted_level, note) = noted.unzip();
+    let level = level.or(noted_level);
+    let (mut checks, report) = if level.is_some() || history.has(OperationKind::Transaction) {
+        isolation(name, source, level.unwrap_or_default(), note.as_ref(), options)?
+    } else {
+        let (check, report) = linearizability(name, source, None, options)?;
+        (vec![check, acknowledged(history, history.census().observations)], report)
+    };
+    checks.extend(version_check::check(history));
     checks.extend(options.canary.then(canary));
     Ok((Analysis::from_checks(checks), report))
 }
 
+/// Checks a history that has transactions, or for which a level was chosen. In the first case, keys
+/// that no transaction uses are checked for linearizability. `note` is the note of a witness file.
+fn isolation(
+    name: &str,
+    source: &Source,
+    level: Level,
+    note: Option<&WitnessNote>,
+    options: &Options,
+) -> Result<(Vec<CheckResult>, HistoryReport), CheckError> {
+    let (history, begun) = (&source.history, Instant::now());
+    let is_selected = match history.has(OperationKind::Transaction) {
+        _ if note.is_some() => vec![true; history.keys()],
+        true => history.transaction_keys(),
+        false => refuse_string_appends(name, history).map(|()| vec![true; history.keys()])?,
+    };
+    let wrapped = history.with_transactions(name, &is_selected)?;
+    let txn::Checked { result, models, readers } =
+        txn::check_transactions(name, &wrapped, level, note, options)?;
+    let (mut checks, mut report) = (vec![result], HistoryReport::default());
+    if wrapped.has(OperationKind::SingleKey) {
+        let options =
+            Options { budget: options.budget.saturating_sub(begun.elapsed()), ..options.clone() };
+        let (check, own) = check_guarantee(Guarantees::default(), name, source, None, &options)?;
+        checks.push(check);
+        report = own;
+    } else {
+        report.notes.clone_from(&history.notes);
+    }
+    checks.push(acknowledged(history, readers + wrapped.census().observations));
+    let models = models.into_iter().chain((!report.model.is_empty()).then_some(&*report.model));
+    let report = HistoryReport {
+        operations: history.operations.len() as u64,
+        keys: history.keys() as u64,
+        format: source.format.word().to_owned(),
+        model: models.collect::<Vec<_>>().join(","),
+        bytes: source.bytes,
+        parse_ms: source.parse_ms,
+        check_ms: begun.elapsed().as_secs_f64() * 1e3,
+        ..report
+    };
+    Ok((checks, report))
+}
+
+/// The append model also accepts strings that grow, but the isolation check needs lists.
+fn refuse_string_appends(name: &str, history: &History) -> Result<(), CheckError> {
+    let has_append = |key: u32| {
+        let mut own = history.by_key().operations(key).iter();
+        own.any(|&index| history[index].function == Function::Append)
+    };
+    let is_string = |index: &&u32| {
+        history[**index].read_result().is_some_and(|it| history.values.json(it).is_string())
+    };
+    let lists = (0..history.keys() as u32).filter(|&key| has_append(key));
+    let Some(&read) = lists.flat_map(|key| history.by_key().operations(key)).find(is_string) else {
+        return Ok(());
+    };
+    let message = "this read returns a string, but an isolation level can only be checked on lists \
+                   and registers; remove --consistency to check linearizability";
+    let line = history.line(history[read].completed);
+    Err(CheckError::Model { file: name.to_owned(), line, message: message.to_owned() })
+}
+
+fn refuse_custom_operations(name: &str, history: &History) -> Result<(), CheckError> {
+    if !history.has(OperationKind::Custom) {
+        return Ok(());
+    }
+    let is_custom = |operation: &&Operation| operation.kind() == OperationKind::Custom;
+    let Some(operation) = history.operations.iter().find(is_custom) else { return Ok(()) };
+    let message = format!(
+        "`{}` is an operation of a custom model, which only the test that recorded this history \
+         has. Run that test to check it",
+        history.operation_name(operation)
+    );
+    Err(CheckError::Model { file: name.to_owned(), line: history.line(operation.invoked), message })
+}
+
 /// Requires at least one operation that observed the state. Without one, every order is valid and a
 /// pass would be meaningless.
-fn acknowledged(history: &History) -> CheckResult {
+fn acknowledged(history: &History, observations: u64) -> CheckResult {
     let operations = history.operations.len() as u64;
-    let telling = history.census().observations;
     const HEADING: Heading =
         Heading::new("acknowledged", "at least one operation observed a value");
-    let summary = format!("{} of {} operations", grouped(telling), grouped(operations));
-    if telling > 0 {
+    let summary = format!("{} of {} operations", grouped(observations), grouped(operations));
+    if observations > 0 {
         return HEADING.result(CheckState::Undecided, summary, Vec::new());
     }
     let explanation = match operations {
@@ -151,7 +255,7 @@ pub(crate) fn in_pool<R: Send>(options: &Options, run: impl FnOnce() -> R + Send
 }
 
 /// Checks linearizability to the extent that the target guarantees it. `traces` looks up what
-/// happened to an operation's command.
+/// happened to an operation's command. Transactions and custom operations are left out.
 pub(crate) fn check_guarantee(
     promised: Guarantees,
     name: &str,
@@ -159,6 +263,15 @@ pub(crate) fn check_guarantee(
     traces: Option<&linear::Traces<'_>>,
     options: &Options,
 ) -> Result<(CheckResult, HistoryReport), CheckError> {
+    if !source.history.is_single_key() {
+        let (history, from) = source.history.single_key_part();
+        let traces = |operation: u32| traces?(from[operation as usize]);
+        let part = Source { history, ..*source };
+        let (check, report) = check_guarantee(promised, name, &part, Some(&traces), options)?;
+        let why = "the history has no single-key operations";
+        let skipped = HEADING.not_exercised(why, "a single-key workload, such as register");
+        return Ok((if from.is_empty() { skipped } else { check }, report));
+    }
     if promised.reads == Reads::Linearizable {
         return linearizability(name, source, traces, options);
     }

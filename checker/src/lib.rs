@@ -37,6 +37,7 @@
 //! - [`check_history`] and [`check_reader`] check a history in JSON, Jepsen's EDN or log format, or
 //!   Porcupine's record form. Show [`HistoryReport::notes`] to the user: they say if the verdict
 //!   depends on an ambiguity, which [`history::History::assume`] can resolve.
+//! - [`check_source_at`] checks transactions at an isolation level; see [`txn`].
 //! - [`check_run`] checks a run folder: linearizability, Raft's invariants in the nodes' traces,
 //!   process exits, recovery, final states, and whether the run did enough to count as a pass.
 //! - [`linear::check_calls`] checks operations in memory against your own [`model::Model`].
@@ -46,6 +47,7 @@
 //! - [`history`] reads histories, and [`run_folder`] defines the files of a run.
 //! - [`raft_event`] defines the Raft events that nodes provide, and parses them.
 //! - [`linear`] decides linearizability and explains violations. [`object`] has the data types.
+//! - [`custom`] checks a run against a model and checks that a user defines.
 //! - [`analysis`] has the results, and [`verdict`] defines how verdicts combine.
 //! - [`generate`] creates histories for tests and benchmarks.
 
@@ -53,6 +55,7 @@ pub mod analysis;
 pub mod certainty;
 pub mod comparison;
 pub mod conformance;
+pub mod custom;
 mod error;
 pub mod event;
 pub mod fact;
@@ -81,6 +84,7 @@ mod spans;
 pub mod starvation;
 pub mod statistics;
 pub mod target;
+pub mod txn;
 pub mod verdict;
 pub mod version;
 mod version_check;
@@ -88,7 +92,9 @@ mod version_check;
 pub use analysis::KeyReport;
 pub use error::CheckError;
 pub use file::text_of;
-pub use history_check::{HistoryReport, check_history, check_reader, check_source};
+pub use history_check::{
+    HistoryReport, check_history, check_reader, check_source, check_source_at,
+};
 pub use numbers::{MILLISECOND, grouped};
 pub use observed::strength;
 pub use options::Options;

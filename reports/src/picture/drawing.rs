@@ -7,6 +7,7 @@
 use whitewater_checker::analysis::{Finding, WitnessOperation};
 use whitewater_checker::statistics::{InForce, NodeRoles, Operation, Outcome, Span, State};
 
+use super::arrows::{self, Outline};
 use super::ruler::Ruler;
 use super::{
     Bar, Claim, Client, Picture, Placed, Side, is_blocked, kind, operations, place, with_claims,
@@ -31,6 +32,8 @@ const FAULT: f64 = 19.0;
 const FAULT_ROWS_MAX: usize = 4;
 /// The height of a row of operations. `BAR` is the height of the bar in it.
 const ROW: f64 = 50.0;
+/// The height of a row of transactions, with room for the arrows between them.
+const ROW_WITH_ARROWS: f64 = 78.0;
 const BAR: f64 = 26.0;
 const NODE: f64 = 26.0;
 /// The maximum numbers of faults and nodes. More would clutter the picture and make it taller than
@@ -45,7 +48,10 @@ const MOMENT_NS: u64 = 1_500_000_000;
 /// Draws a finding. `None` if the finding has no time. `id` must be unique within the page.
 pub(crate) fn draw(id: &str, run: &Run, finding: &Finding) -> Option<Html> {
     let operations = operations(finding);
-    let (from_ns, to_ns) = window(operations, finding, run.recording.last_ns)?;
+    let (from_ns, to_ns) = match run.is_untimed {
+        true => window_of_positions(operations)?,
+        false => window(operations, finding, run.recording.last_ns)?,
+    };
     // Do not show time before the start of the run.
     let window = (from_ns.max(run.record.origin_ns.min(to_ns.saturating_sub(1))), to_ns);
     let ruler = Ruler::of_operations(operations, window, COLUMNS);
@@ -53,6 +59,7 @@ pub(crate) fn draw(id: &str, run: &Run, finding: &Finding) -> Option<Html> {
     let picture = Picture::of(finding, &run.statistics, ruler, MOST, true);
     let clock = Clock(run.record.origin_ns);
     let mut drawing = Drawing::new(&picture.ruler, clock, &picture.faults);
+    drawing.has_axis = !run.is_untimed;
     drawing.clients(&picture, finding);
     drawing.nodes(picture.nodes.iter().copied(), &run.statistics.nodes);
     if operations.is_empty() {
@@ -87,6 +94,12 @@ fn window(operations: &[WitnessOperation], finding: &Finding, last_ns: u64) -> O
     Some((first.saturating_sub(range / 12), last + right))
 }
 
+/// The window for a history whose times only count events.
+fn window_of_positions(operations: &[WitnessOperation]) -> Option<(u64, u64)> {
+    let times = || operations.iter().flat_map(|it| [Some(it.invoked_at_ns), it.completed_at_ns]);
+    Some((times().flatten().min()?, times().flatten().max()? + 1))
+}
+
 /// The label for the end of an outage: either a success, or the point at which the clients stopped.
 fn served_again(run: &Run, until_ns: u64) -> &'static str {
     let is_success =
@@ -103,6 +116,7 @@ pub(crate) struct Drawing<'a> {
     clock: Clock,
     /// The faults and the positions of their labels.
     faults: Vec<(InForce<'a>, Placed)>,
+    has_axis: bool,
     /// The top of the next lane.
     pub(crate) y: f64,
 }
@@ -126,7 +140,7 @@ impl<'a> Drawing<'a> {
         let (rows, placed) = place(&bars, COLUMNS, shortened);
         let y = TOP + FAULT * rows.len().min(FAULT_ROWS_MAX) as f64 + 8.0;
         let faults = faults.iter().copied().zip(placed).collect();
-        Drawing { svg: Svg::default(), ruler, clock, faults, y }
+        Drawing { svg: Svg::default(), ruler, clock, faults, has_axis: true, y }
     }
 
     fn x(&self, time_ns: u64) -> f64 {
@@ -140,19 +154,20 @@ impl<'a> Drawing<'a> {
     }
 
     fn clients(&mut self, picture: &Picture<'_>, finding: &Finding) {
+        let edges = finding.cycle().map(|cycle| cycle.edges).unwrap_or_default();
+        let row = if edges.is_empty() { ROW } else { ROW_WITH_ARROWS };
         let mut places = Vec::new();
         for client in &picture.clients {
             let asked = client.node.map(|node| format!("→ {}", shortened(node, 14)));
             self.name(&format!("client {}", client.process), &asked.unwrap_or_default());
-            places.extend(self.client(client, finding));
-            self.y += ROW * client.lanes.len() as f64;
+            places.extend(self.client(client, finding, row));
+            self.y += row * client.lanes.len() as f64;
             self.svg.line("grid", (LEFT, self.y - 6.0), (RIGHT, self.y - 6.0));
         }
-        let place = |of: &WitnessOperation| {
-            places.iter().find(|(label, _)| *label == of.label).map(|(_, place)| *place)
-        };
+        let place = |of: &str| places.iter().find(|(label, _)| *label == of).map(|(_, it)| *it);
+        arrows::draw(&mut self.svg, &edges, &places);
         if let Some((before, after, gap_ns)) = picture.gap
-            && let (Some(from), Some(to)) = (place(before), place(after))
+            && let (Some(from), Some(to)) = (place(&before.label), place(&after.label))
         {
             let (before, after) = (&before.label, &after.label);
             let text = format!("{before} ended {} before {after} began", duration(gap_ns));
@@ -160,15 +175,16 @@ impl<'a> Drawing<'a> {
         }
     }
 
-    /// Draws a client's operations and returns the left, right and top of each.
+    /// Draws a client's operations and returns the outline of each. `row` is the height of a row.
     fn client<'b>(
         &mut self,
         client: &'b Client<'_>,
         finding: &Finding,
-    ) -> Vec<(&'b str, (f64, f64, f64))> {
+        row: f64,
+    ) -> Vec<(&'b str, Outline)> {
         let mut places = Vec::new();
         for (operation, placed) in &client.operations {
-            let (left, top) = (self.x(operation.invoked_at_ns), self.y + ROW * placed.row as f64);
+            let (left, top) = (self.x(operation.invoked_at_ns), self.y + row * placed.row as f64);
             let right = operation.completed_at_ns.map_or(RIGHT, |time| self.x(time));
             let right = right.max(left + BAR_WIDTH_MIN);
             let outcome = match operation.outcome.as_str() {
@@ -183,7 +199,8 @@ impl<'a> Drawing<'a> {
                 svg.rect("bar", left, top, right - left, BAR);
                 caption(svg, "caption", (left, right), top + 18.0, placed);
             });
-            places.push((operation.label.as_str(), (left, right, top)));
+            places
+                .push((operation.label.as_str(), Outline { left, right, top, bottom: top + BAR }));
         }
         places
     }
@@ -205,8 +222,8 @@ impl<'a> Drawing<'a> {
     }
 
     /// Draws the decisive real-time ordering as a labelled arrow in the space between the rows.
-    fn gap(&mut self, before: (f64, f64, f64), after: (f64, f64, f64), text: &str) {
-        let ((_, x1, from), (x2, _, to)) = (before, after);
+    fn gap(&mut self, before: Outline, after: Outline, text: &str) {
+        let (x1, from, x2, to) = (before.right, before.top, after.left, after.top);
         let (y1, way, words) = match to < from {
             true => (from, from - 15.0, from - 3.0),
             false => (from + BAR, from + BAR + 15.0, from + BAR + 12.0),
@@ -277,7 +294,9 @@ impl<'a> Drawing<'a> {
     /// Draws the axis and faults behind the lanes and returns the SVG.
     pub(crate) fn finish(self, id: &str, title: &str, description: &str) -> Html {
         let (mut svg, bottom) = (Svg::default(), self.y);
-        for (time_ns, text) in self.ruler.ticks(self.clock, 10) {
+        for (time_ns, text) in
+            self.ruler.ticks(self.clock, 10).into_iter().filter(|_| self.has_axis)
+        {
             let x = self.x(time_ns);
             svg.line("tick", (x, TOP), (x, bottom));
             // Centre the label unless it would overflow the right edge.

@@ -5,12 +5,16 @@
 //! recording are left to the workload's client. The request and response types come from the
 //! bundled server's client library.
 
+#[cfg(feature = "bundled")]
 mod black_box;
 mod build;
+#[cfg(feature = "bundled")]
 mod bundled;
 mod catalogue;
 pub mod description;
 mod faults;
+#[cfg(feature = "etcd")]
+mod grpc;
 mod node;
 mod profile;
 mod readiness;
@@ -31,14 +35,17 @@ use whitewater_checker::raft_event::{EventSources, RaftEvent};
 /// The name of the bundled server, the only target that writes journals.
 pub use whitewater_checker::target::BUNDLED;
 pub use whitewater_checker::target::{Guarantees, Reads};
+pub use whitewater_checker::txn::Level;
 pub use whitewater_client::{
     ANSWER_GRACE, AdminRequest, Answer, Answered, Change, ClientError, GroupStatus, Members, Next,
     NodeStatus, Request,
 };
+pub use whitewater_client::{Committed, ListValue, Transaction, TransactionStep};
 
-pub use black_box::BLACK_BOX;
+#[cfg(feature = "bundled")]
 use black_box::BlackBox;
 pub use build::run_build;
+#[cfg(feature = "bundled")]
 use bundled::Bundled;
 pub use catalogue::{build_in_folder, kinds, template_for};
 pub use description::EtcdReads;
@@ -47,7 +54,10 @@ pub use node::{NodeAddress, NodeSetup, Preparation, SetupStep};
 pub use profile::{
     Lifecycle, OperationKind, Profile, Readiness, StatusFields, SupportedOperations,
 };
-use whitewater_processes::{Launch, Spawner};
+use whitewater_processes::{Launch, SetupError, Spawner};
+
+/// The name of the bundled server when it is tested like a third-party one.
+pub const BLACK_BOX: &str = "black-box";
 
 /// The names of the built-in targets.
 pub fn names() -> impl Iterator<Item = &'static str> {
@@ -79,15 +89,64 @@ pub struct ServerBuild {
 /// Returns a message if there is no such target, or its file is invalid.
 pub fn by_name(name: &str, build: &ServerBuild) -> Result<Arc<dyn Target>, String> {
     match name {
+        #[cfg(feature = "bundled")]
         BUNDLED => Ok(Arc::new(Bundled::new(build.clone()))),
+        #[cfg(feature = "bundled")]
         BLACK_BOX => Ok(Arc::new(BlackBox::new(build.clone()))),
-        other => Ok(Arc::new(catalogue::find(other, build)?)),
+        #[cfg(not(feature = "bundled"))]
+        BUNDLED | BLACK_BOX => Err(missing_feature(&format!("the target `{name}`"), "cli")),
+        other => Ok(Arc::new(catalogue::find(other, build, false)?)),
     }
+}
+
+/// Where a target is defined.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum TargetSource<'a> {
+    /// A built-in target or the path of a target file, as for [`by_name`].
+    Name(&'a str),
+    /// The content of a target file. `{here}` is the current folder.
+    Text {
+        /// The name shown in reports.
+        name: &'a str,
+        /// The TOML.
+        text: &'a str,
+    },
+}
+
+/// Loads a third-party target. If `has_client` is set, the caller brings its own client: the target
+/// file then needs no `[client.*]` section, and [`Target::client`] must not be used.
+///
+/// # Errors
+/// Fails if there is no such target, or its file is invalid.
+pub fn load(
+    source: TargetSource<'_>,
+    build: &ServerBuild,
+    has_client: bool,
+) -> Result<Arc<dyn Target>, SetupError> {
+    let target = match source {
+        TargetSource::Name(name @ (BUNDLED | BLACK_BOX)) => {
+            Err(format!("the target `{name}` exists only on the command line"))
+        }
+        TargetSource::Name(name) => catalogue::find(name, build, has_client),
+        TargetSource::Text { name, text } => catalogue::from_text(name, text, build, has_client),
+    };
+    Ok(Arc::new(target.map_err(SetupError::Usage)?))
 }
 
 /// The liveness guarantees of a target, if they are known.
 pub fn promises(name: &str, nodes: u32) -> Option<LivenessBounds> {
-    (name == BUNDLED).then(|| bundled::promises(nodes))
+    match (name, nodes) {
+        #[cfg(feature = "bundled")]
+        (BUNDLED, nodes) => Some(bundled::promises(nodes)),
+        _ => None,
+    }
+}
+
+/// The error for something that was not compiled in.
+#[allow(dead_code, reason = "unused if all features are enabled")]
+fn missing_feature(what: &str, feature: &str) -> String {
+    format!("{what} needs the Cargo feature `{feature}`; enable it on your `whitewater` dependency")
 }
 
 /// A boxed future, as returned by trait objects.
@@ -100,6 +159,12 @@ pub trait Target: Send + Sync {
 
     /// Its capabilities and guarantees.
     fn profile(&self) -> Profile;
+
+    /// The isolation level that its transactions guarantee. Returns `None` if its clients do not
+    /// support [`Client::transact`].
+    fn consistency(&self) -> Option<Level> {
+        None
+    }
 
     /// The location of a key in the target file, such as `store.toml, line 3`. Returns `None` if
     /// the key is not set or the target has no file.
@@ -149,6 +214,12 @@ pub trait Target: Send + Sync {
     /// Makes the target's client, shim, status and state programs enter these namespaces, so that
     /// they see the same data folders as the nodes.
     fn use_namespaces(&self, _namespaces: Vec<PathBuf>) {}
+
+    /// A mistake in the target file that only the running server can show, such as invalid SQL,
+    /// with its location. Waiting for the cluster to serve requests is then pointless.
+    fn file_error(&self) -> Option<String> {
+        None
+    }
 
     /// Assumptions that its clients made and responses that they ignored, to be shown with the verdict.
     fn warnings(&self) -> Vec<String> {
@@ -264,6 +335,34 @@ pub trait Client: Send {
         request: Request,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<Answer, ClientError>>;
+
+    /// Executes a transaction on a node and waits up to `deadline` for the result. It must not be
+    /// retried. An abort is [`ClientError::aborted`]. If the transaction has appends and may have
+    /// committed, the error must be indefinite.
+    fn transact(
+        &mut self,
+        _node: u32,
+        _transaction: Transaction,
+        _deadline: Duration,
+    ) -> BoxFuture<'_, Result<Committed, ClientError>> {
+        let reason = "the target has no transactions".into();
+        let error = ClientError { is_indefinite: false, next: Next::GiveUp, reason };
+        Box::pin(std::future::ready(Err(error)))
+    }
+
+    /// Executes an operation of a test's own model on `key`. `invocation` and the result are the
+    /// values of its events in the history; see [`whitewater_checker::custom::EventValue`].
+    fn invoke(
+        &mut self,
+        _node: u32,
+        _key: String,
+        _invocation: serde_json::Value,
+        _deadline: Duration,
+    ) -> BoxFuture<'_, Result<serde_json::Value, ClientError>> {
+        let reason = "the target has no custom operations".into();
+        let error = ClientError { is_indefinite: false, next: Next::GiveUp, reason };
+        Box::pin(std::future::ready(Err(error)))
+    }
 }
 
 /// Carries Maelstrom message bodies between a client and nodes that communicate over stdin and

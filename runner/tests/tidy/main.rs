@@ -79,6 +79,15 @@ fn generated_types_stay_in_the_rpc_layer() {
 
 #[test]
 fn dependencies_point_down() {
+    /// What only the feature `cli` compiles.
+    const OPTIONAL: [&str; 6] = [
+        "crate::cli",
+        "crate::console",
+        "crate::campaign",
+        "crate::sim",
+        "tonic",
+        "whitewater_server",
+    ];
     let upward = [
         (
             "server/raft/",
@@ -87,10 +96,15 @@ fn dependencies_point_down() {
         ("server/src/", &["whitewater_checker", "whitewater_reports"]),
         ("checker/src/", &["whitewater_server", "whitewater_reports", "tokio"]),
         ("reports/src/", &["whitewater_server", "tokio"]),
+        ("runner/src/engine/", &[&OPTIONAL[..], &["crate::api"]].concat()),
+        ("runner/src/api/", &OPTIONAL),
     ];
     let mut offenders = Vec::new();
     for (path, text) in sources() {
         let path = path.to_str().unwrap();
+        let is_test = path.starts_with("runner/") && path.ends_with("tests.rs");
+        let text =
+            if is_test { "" } else { text.split("#[cfg(test)]\nmod tests {").next().unwrap() };
         let banned = upward.iter().filter(|(folder, _)| path.starts_with(folder));
         for name in banned.flat_map(|(_, names)| names.iter()) {
             if text.contains(&format!("use {name}")) || text.contains(&format!("{name}::")) {
@@ -99,6 +113,19 @@ fn dependencies_point_down() {
         }
     }
     assert_none("imports against the direction of dependencies", offenders);
+}
+
+#[test]
+fn the_engine_does_not_print_exit_or_handle_signals() {
+    // That file is the main function of other processes.
+    let subprocess = "runner/src/engine/cluster/subprocess.rs";
+    assert_no_source("process-wide effects in the engine", |path, text| {
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        let effects =
+            ["print!", "println!", "stdout()", "stderr()", "process::exit", "tokio::signal"];
+        let is_engine = path.starts_with("runner/src/engine/") && !path.ends_with("tests.rs");
+        is_engine && path != subprocess && effects.iter().any(|effect| code.contains(effect))
+    });
 }
 
 #[test]
@@ -113,7 +140,8 @@ fn unsafe_code_is_in_one_file() {
         "these crates do not inherit the workspace lints: {others:?}"
     );
     assert_no_source("unsafe code outside kernel.rs", |path, text| {
-        let is_unsafe = [concat!("unsafe", " {"), concat!("unsafe", " fn")];
+        let is_unsafe =
+            [concat!("unsafe", " {"), concat!("unsafe", " fn"), concat!("#[unsafe", "(")];
         path != home && is_unsafe.iter().any(|code| text.contains(code))
     });
 }
@@ -198,23 +226,25 @@ fn a_module_with_files_of_its_own_begins_in_its_folder() {
 
 /// The files that define the names of faults, workloads and built-in targets.
 const SPECS: [&str; 5] = [
-    "runner/src/nemesis/",
-    "runner/src/workload/",
+    "runner/src/engine/nemesis/",
+    "runner/src/engine/workload/",
     "runner/targets/src/catalogue.rs",
     // Fault sequences, which are scheduled as a unit.
-    "runner/src/plan/sequences.rs",
+    "runner/src/engine/plan/sequences.rs",
     "runner/src/sim/triggered.rs",
 ];
 /// Places where such a name has another meaning.
-const OTHER_MEANINGS: [(&str, &str); 4] = [
+const OTHER_MEANINGS: [(&str, &str); 5] = [
+    // A step of `kv txn`.
+    ("runner/src/cli/bundled/kv.rs", "append"),
     // The alias of the `mutation-test` command.
-    ("runner/src/cli.rs", "power"),
+    ("runner/src/cli/mod.rs", "power"),
     // A benchmark event.
-    ("runner/src/command/bench.rs", "kill"),
+    ("runner/src/cli/bundled/bench.rs", "kill"),
     // The URL of a known failure.
-    ("runner/src/configuration/mod.rs", "link"),
+    ("runner/src/campaign/configuration/mod.rs", "link"),
     // A lock file that prevents concurrent builds.
-    ("runner/src/command/compare/side.rs", "lock"),
+    ("runner/src/campaign/compare/side.rs", "lock"),
 ];
 
 #[test]

@@ -28,16 +28,16 @@ use super::network::Network;
 use super::record::Recording;
 use super::rng::SimRng;
 use super::volume::{Crash, MemoryVolume};
-use crate::cluster::node_name;
-use crate::nemesis::{FaultBackend, TriggerEvent};
-use crate::observe::{ClusterView, to_status_poll};
-use crate::phases::{Ending, PhaseCommand, PhaseInput, PhaseLog, Phases, Step};
-use crate::record::HistoryWriter;
-use crate::timing::Timing;
-use crate::workload::{Input, SharedWorkload};
+use crate::engine::cluster::node_name;
+use crate::engine::nemesis::{FaultBackend, TriggerEvent};
+use crate::engine::observe::{ClusterView, to_status_poll};
+use crate::engine::phases::{Ending, PhaseCommand, PhaseInput, PhaseLog, Phases, Step};
+use crate::engine::plan::timing::Timing;
+use crate::engine::record::HistoryWriter;
+use crate::engine::workload::{Input, SharedWorkload};
 use clients::{Worker, submit, workers};
 use nemesis::Nemesis;
-use whitewater_target::{AdminRequest, Request, StatusFields};
+use whitewater_target::{AdminRequest, StatusFields};
 
 /// The timeout for a snapshot chunk's acknowledgement. For the last chunk, it includes writing the
 /// snapshot to disk.
@@ -92,7 +92,7 @@ enum Arrival {
     },
     Request {
         call: Call,
-        request: Request,
+        request: crate::engine::workload::Call,
     },
     /// A batch of disk jobs has finished.
     Disk(Vec<Report>),

@@ -17,11 +17,18 @@ pub(crate) enum ClientSection {
     /// The command of a shim, and the names of the operations that it supports.
     Shim(Arguments, Vec<&'static str>),
     /// The etcd v3 gRPC API.
+    #[cfg_attr(not(feature = "etcd"), expect(dead_code, reason = "the parser rejects it"))]
     Etcd(EtcdReads),
+    /// SQL statements, sent over the PostgreSQL protocol.
+    #[cfg(feature = "postgres")]
+    Postgres(Box<super::postgres::PostgresSection>),
 }
 
 /// The name of the read that a node answers from its own state.
 pub(crate) const READ_LOCAL: &str = "read_local";
+
+/// The name of the transaction request, and of the placeholder for its steps.
+pub(crate) const TXN: &str = "txn";
 
 impl ClientSection {
     /// Whether it has the operation with this name. Read and write need not be listed.
@@ -29,14 +36,19 @@ impl ClientSection {
         match self {
             ClientSection::Requests(requests) => requests.contains_key(operation),
             ClientSection::Shim(_, operations) => operations.contains(&operation),
-            ClientSection::Etcd(_) => ["cas", READ_LOCAL].contains(&operation),
+            ClientSection::Etcd(_) => ["cas", READ_LOCAL, TXN].contains(&operation),
+            #[cfg(feature = "postgres")]
+            ClientSection::Postgres(section) => match operation {
+                TXN => section.begin.is_some(),
+                _ => section.operations.contains_key(operation),
+            },
         }
     }
 }
 
 /// The operations that a client section can define, each with the kind that it is read as.
 fn operations() -> impl Iterator<Item = (&'static str, OperationKind)> {
-    OperationKind::ALL.into_iter().chain([(READ_LOCAL, OperationKind::Read)])
+    OperationKind::ALL.into_iter().chain([READ_LOCAL, TXN].map(|name| (name, OperationKind::Read)))
 }
 
 /// The consistency of etcd reads.
@@ -61,13 +73,14 @@ impl EtcdReads {
     }
 }
 
-const KINDS: [&str; 5] = ["http", "resp", "shim", "command", "etcd"];
+const KINDS: [&str; 6] = ["http", "resp", "shim", "command", "etcd", "postgres"];
 const HTTP_KEYS: &str = "get put post delete patch body headers value absent ok swapped before";
 const COMMAND_KEYS: &str = "run value absent ok swapped before";
 
 /// The placeholders that are available in a request.
-fn placeholders_for(offer: OperationKind) -> &'static [&'static str] {
+fn placeholders_for(name: &str, offer: OperationKind) -> &'static [&'static str] {
     match offer {
+        _ if name == TXN => &[TXN, "here"],
         OperationKind::Read | OperationKind::Dequeue => &["key", "here"],
         OperationKind::Cas => &["key", "old", "new", "here"],
         _ => &["key", "value", "here"],
@@ -114,11 +127,28 @@ impl Reader<'_> {
                 let words = self.arguments(command, &self.request_names(&["here"]))?;
                 (ClientSection::Shim(words, offers), command.span())
             }
+            #[cfg(not(feature = "etcd"))]
+            "etcd" => {
+                return Err(self.error(place, crate::missing_feature("[client.etcd]", "etcd")));
+            }
+            #[cfg(feature = "etcd")]
             "etcd" => {
                 let reads = optional(self.table(own, "reads")?, "reads", |reads| {
                     self.choice(reads, &EtcdReads::ALL)
                 })?;
                 (ClientSection::Etcd(reads.unwrap_or_default()), place)
+            }
+            #[cfg(not(feature = "postgres"))]
+            "postgres" => {
+                let message = crate::missing_feature("[client.postgres]", "postgres");
+                return Err(self.error(place, message));
+            }
+            #[cfg(feature = "postgres")]
+            "postgres" => {
+                let single_key = operations().filter(|(name, _)| *name != TXN);
+                let all: Vec<_> =
+                    single_key.map(|(name, it)| (name, placeholders_for(name, it))).collect();
+                (ClientSection::Postgres(self.postgres(own, &all)?.into()), place)
             }
             other => return Err(self.unknown_value(other, place, &KINDS)),
         };
@@ -146,9 +176,13 @@ impl Reader<'_> {
         let mut requests = BTreeMap::new();
         for (name, offer) in operations() {
             let Some((key, request)) = table.get_key_value(name) else { continue };
-            let known = self.request_names(placeholders_for(offer));
+            let known = self.request_names(placeholders_for(name, offer));
             let mut exchange = self.exchange((name, key.span()), request, run, keys, &known)?;
             self.check_complete(offer, &exchange, tells_misses)?;
+            if let Some(before) = exchange.before.as_ref().filter(|_| name == TXN) {
+                let error = self.error(before.exchange.span.clone(), "`txn` cannot have `before`");
+                return Err(error.with_help("use a shim if a transaction needs several requests"));
+            }
             let before = exchange.before.as_mut().map(|before| &mut before.exchange.request);
             for request in before.into_iter().chain([&mut exchange.request]) {
                 let RequestTemplate::Http { headers, .. } = request else { continue };
@@ -182,7 +216,8 @@ impl Reader<'_> {
                 || word == "value"
                     && matches!(offer, OperationKind::Acquire | OperationKind::Release)
         };
-        let mut words = placeholders_for(offer).iter().filter(|word| !is_free(word));
+        let mut words =
+            placeholders_for(&exchange.name, offer).iter().filter(|word| !is_free(word));
         if let Some(word) = words.find(|word| !exchange.request.names(word)) {
             let says = format!("`{}` does not use the placeholder {{{word}}}", exchange.name);
             return Err(self.error(exchange.span.clone(), says).with_help(match *word {

@@ -14,19 +14,23 @@ mod events;
 mod exchange;
 mod notation;
 mod policy;
+#[cfg(feature = "postgres")]
+mod postgres;
 mod reader;
 mod request;
 mod status;
 
 pub(crate) use admin::FaultRequests;
 pub use client::EtcdReads;
-pub(crate) use client::{ClientSection, READ_LOCAL};
-pub(crate) use document::BuildSection;
+pub(crate) use client::{ClientSection, READ_LOCAL, TXN};
+pub(crate) use document::{BuildSection, read_without_client};
 pub use document::{SCHEMA, TargetFile, from_toml, read};
 pub use error::{FileError, suggest_names};
 pub(crate) use events::LinePattern;
 pub(crate) use exchange::NUMBER_FIELDS;
 pub(crate) use notation::{Arguments, Pattern};
+#[cfg(feature = "postgres")]
+pub(crate) use postgres::{PostgresSection, Statement};
 pub(crate) use request::{
     Before, Capture, ErrorClass, ErrorRule, Exchange, Extractor, RequestTemplate, Rule,
 };

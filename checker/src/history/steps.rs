@@ -1,0 +1,303 @@
+//! The steps of transactions: how they are parsed, stored and displayed.
+//!
+//! An [`Operation`] has a fixed size, so it only holds the number of its list in the [`StepTable`].
+
+use std::borrow::Cow;
+
+use serde_json::Value as Json;
+
+use super::History;
+use super::operation::{Function, Operation, OperationKind, Outcome};
+use super::value::{Interner, Value, Values, shortened, word};
+use crate::error::CheckError;
+use crate::numbers::grouped;
+
+/// The most steps in one transaction. Parsing takes about 200 bytes for each.
+pub(super) const STEPS_MAX: usize = 1_000_000;
+
+/// The forms of a step, for error messages.
+const FORMS: &str = r#"["r", key, result], ["append", key, element] or ["w", key, value]"#;
+
+/// A longer list is displayed with only its first and last elements.
+const SHOWN_ELEMENTS_MAX: usize = 8;
+
+/// One read, append or write in a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Step {
+    /// The key's number.
+    pub key: u32,
+    /// [`Function::Read`], [`Function::Append`] or [`Function::Write`].
+    pub function: Function,
+    /// The value that was appended, written or read. It is [`Value::UNTOLD`] if a read returned a
+    /// list, which [`History::list`] provides. Only the reads of an `ok` transaction have results.
+    pub value: Value,
+    /// The range of a list in [`StepTable::elements`].
+    list: (u32, u32),
+}
+
+/// The step lists of all transactions. An invocation and its `ok` each have their own list.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct StepTable {
+    /// The end of each list in `steps`.
+    ends: Vec<u32>,
+    steps: Vec<Step>,
+    elements: Vec<Value>,
+}
+
+impl StepTable {
+    pub(super) fn lists(&self) -> u32 {
+        self.ends.len() as u32
+    }
+
+    /// The length of the longest table, which must fit in 32 bits.
+    pub(super) fn size(&self) -> u64 {
+        self.steps.len().max(self.elements.len()).max(2 * self.ends.len()) as u64
+    }
+
+    pub(super) fn steps(&self, list: Value) -> &[Step] {
+        let Some(list) = list.number().map(|it| it as usize) else { return &[] };
+        let start = list.checked_sub(1).map_or(0, |before| self.ends[before]);
+        &self.steps[start as usize..self.ends[list] as usize]
+    }
+
+    /// Adds an element to the list that the next step returns.
+    #[inline]
+    pub(super) fn push_element(&mut self, element: Value) {
+        self.elements.push(element);
+    }
+
+    /// Adds a step to the open list.
+    #[inline]
+    pub(super) fn push_step(&mut self, function: Function, key: u32, value: Value) {
+        let start = self.steps.last().map_or(0, |step| step.list.1);
+        self.steps.push(Step { key, function, value, list: (start, self.elements.len() as u32) });
+    }
+
+    /// Ends the open list, and returns its number.
+    pub(super) fn close(&mut self) -> Value {
+        self.ends.push(self.steps.len() as u32);
+        Value::direct(u64::from(self.lists() - 1)).unwrap_or(Value::UNTOLD)
+    }
+
+    /// Removes the steps of the open list.
+    pub(super) fn discard(&mut self) {
+        self.steps.truncate(self.ends.last().map_or(0, |&end| end as usize));
+        self.elements.truncate(self.steps.last().map_or(0, |step| step.list.1 as usize));
+    }
+
+    /// Parses the `value` of a transaction into the open list.
+    pub(super) fn parse(
+        &mut self,
+        json: &Json,
+        keys: &mut Interner,
+        values: &mut Values,
+    ) -> Result<(), String> {
+        let steps = json.as_array().ok_or_else(|| {
+            let json = shortened(&json.to_string());
+            format!("invalid txn {json}; expected a list of steps, each of them {FORMS}")
+        })?;
+        for step in steps {
+            let invalid = |why: &str| {
+                format!("{} is not a valid txn step; {why}", shortened(&step.to_string()))
+            };
+            let (function, key, value) =
+                parts(step).ok_or_else(|| invalid(&format!("expected {FORMS}")))?;
+            let value = match (function, value) {
+                _ if key.is_null() => return Err(invalid("its key is null")),
+                (Function::Append, Json::Null) => return Err(invalid("null is not an element")),
+                (Function::Read, Json::Array(elements)) => {
+                    self.elements.extend(elements.iter().map(|element| values.intern(element)));
+                    Value::UNTOLD
+                }
+                _ => values.intern(value),
+            };
+            self.push_step(function, keys.intern(&word(key)), value);
+        }
+        Ok(())
+    }
+
+    /// Appends the lists of a chunk, and translates its keys and values.
+    pub(super) fn absorb(&mut self, other: &Self, keys: &[u32], value: impl Fn(Value) -> Value) {
+        let (steps, elements) = (self.steps.len() as u32, self.elements.len() as u32);
+        self.ends.extend(other.ends.iter().map(|end| steps + end));
+        self.steps.extend(other.steps.iter().map(|step| Step {
+            key: keys[step.key as usize],
+            function: step.function,
+            value: value(step.value),
+            list: (elements + step.list.0, elements + step.list.1),
+        }));
+        self.elements.extend(other.elements.iter().map(|&element| value(element)));
+    }
+
+    /// Replaces a value with null wherever a step read or wrote it.
+    pub(super) fn replace_with_null(&mut self, absent: Value) {
+        let is_absent = |it: &&mut Step| it.value == absent && it.function != Function::Append;
+        self.steps.iter_mut().filter(is_absent).for_each(|step| step.value = Value::NIL);
+    }
+
+    /// Whether a completion repeats the steps of its invocation, apart from the results of reads.
+    pub(super) fn is_same_request(&self, invoked: Value, completed: Value) -> bool {
+        let request =
+            |it: &Step| (it.function, it.key, (it.function != Function::Read).then_some(it.value));
+        self.steps(invoked).iter().map(request).eq(self.steps(completed).iter().map(request))
+    }
+}
+
+pub(super) fn too_many_steps() -> String {
+    format!("this transaction has more than {} steps; split it", grouped(STEPS_MAX as u64))
+}
+
+/// Whether JSON text has more than [`STEPS_MAX`] steps. This needs no memory, unlike parsing it.
+pub(super) fn has_too_many_steps(text: &[u8]) -> bool {
+    let is_step = |at: &usize| {
+        let name = text[at + 1..].trim_ascii_start().strip_prefix(b"\"").unwrap_or_default();
+        name.split(|&byte| byte == b'"').next().and_then(function).is_some()
+    };
+    text.len() > STEPS_MAX && memchr::memchr_iter(b'[', text).filter(is_step).count() > STEPS_MAX
+}
+
+/// Splits a step into its function, key and value.
+pub(super) fn parts(step: &Json) -> Option<(Function, &Json, &Json)> {
+    match step.as_array()?.as_slice() {
+        [Json::String(name), key, value] => Some((function(name.as_bytes())?, key, value)),
+        _ => None,
+    }
+}
+
+#[inline]
+pub(super) fn function(name: &[u8]) -> Option<Function> {
+    match name {
+        b"r" | b"read" => Some(Function::Read),
+        b"w" | b"write" => Some(Function::Write),
+        b"append" => Some(Function::Append),
+        [b':', name @ ..] if name.first() != Some(&b':') => function(name),
+        _ => None,
+    }
+}
+
+impl History {
+    /// The steps of a transaction, in order. Empty for any other operation.
+    pub fn steps(&self, operation: &Operation) -> &[Step] {
+        match operation.kind() {
+            OperationKind::Transaction => self.steps.steps(operation.second),
+            _ => &[],
+        }
+    }
+
+    /// The list that a read returned. `None` if it returned null or a single value.
+    pub fn list(&self, step: &Step) -> Option<&[Value]> {
+        let (start, end) = (step.list.0 as usize, step.list.1 as usize);
+        (step.value == Value::UNTOLD).then(|| &self.steps.elements[start..end])
+    }
+
+    /// The value that a read of a register returned, even if it is a list. [`Value::UNTOLD`] if it
+    /// is a list that nobody wrote.
+    pub(crate) fn register_value(&self, step: &Step) -> Value {
+        let Some(list) = self.list(step) else { return step.value };
+        let json: Json = list.iter().map(|&element| self.values.json(element)).collect();
+        self.values.find_text(&json.to_string()).unwrap_or(Value::UNTOLD)
+    }
+
+    /// The start and the end of a transaction. One precedes another in real time if its end is less
+    /// than the other's start.
+    pub(crate) fn interval(&self, operation: &Operation) -> (u64, u64) {
+        // With equal timestamps, positions would invent an order.
+        match self.has_ties {
+            true => (operation.invoked_at_ns, operation.completed_at_ns),
+            false => (operation.invoked.into(), operation.completed.into()),
+        }
+    }
+
+    /// Turns the single-key operations on the selected keys into transactions with one step. Error
+    /// messages use `file` as the file name.
+    pub(crate) fn with_transactions(
+        &self,
+        file: &str,
+        is_selected: &[bool],
+    ) -> Result<Cow<'_, History>, CheckError> {
+        let mut history = Cow::Borrowed(self);
+        for key in (0..self.keys() as u32).filter(|&key| is_selected[key as usize]) {
+            if self.initial(key) != Value::NIL {
+                let message = "the keys of transactions must start absent. If this value stands \
+                               for an absent key, use --absent instead";
+                let (file, key) = (file.to_owned(), self.key(key).to_owned());
+                return Err(CheckError::Initial { file, key, message: message.to_owned() });
+            }
+            for &index in self.by_key().operations(key) {
+                history.to_mut().wrap_in_transaction(index).map_err(|message| {
+                    let line = self.line(self[index].invoked);
+                    CheckError::Model { file: file.to_owned(), line, message }
+                })?;
+            }
+        }
+        if let Cow::Owned(history) = &mut history {
+            history.reindex();
+        }
+        Ok(history)
+    }
+
+    fn wrap_in_transaction(&mut self, index: u32) -> Result<(), String> {
+        let Operation { function, key, mut value, outcome, .. } = self[index];
+        let name = function.word();
+        match function {
+            Function::Read if outcome != Outcome::Ok => value = Value::NIL,
+            Function::Read if self.values.is_list(value) => {
+                for element in self.values.list(value).unwrap_or_default() {
+                    self.steps.push_element(self.values.intern(&element));
+                }
+                value = Value::UNTOLD;
+            }
+            Function::Read => {}
+            Function::Append | Function::Write if value != Value::UNTOLD => {}
+            Function::Append | Function::Write => return Err(format!("this {name} needs a value")),
+            _ => {
+                return Err(format!(
+                    "key {:?} is checked for isolation, which supports read, write and append, but \
+                     not {name}",
+                    self.key(key)
+                ));
+            }
+        }
+        self.steps.push_step(function, key, value);
+        let operation = &mut self.operations[index as usize];
+        operation.function = if function == Function::Read { function } else { Function::Write };
+        (operation.value, operation.second) = (Value::UNTOLD, self.steps.close());
+        operation.saw = OperationKind::Transaction.marker();
+        Ok(())
+    }
+
+    /// Formats a step of `operation`: `read x → [1, 2]`, `append 5 to x` or `write 5 to x`.
+    pub fn step_text(&self, operation: &Operation, step: &Step) -> String {
+        let key = self.key_text(step.key);
+        let value = || shortened(&self.values.words(step.value));
+        match (step.function, self.list(step)) {
+            (Function::Read, _) if operation.outcome != Outcome::Ok => format!("read {key}"),
+            (Function::Read, Some(list)) => format!("read {key} → {}", self.list_text(list)),
+            (Function::Read, None) => format!("read {key} → {}", value()),
+            (function, _) => format!("{} {} to {key}", function.word(), value()),
+        }
+    }
+
+    /// Formats a key for a sentence. A name that could be taken for a value is marked as a key.
+    pub(crate) fn key_text(&self, key: u32) -> String {
+        let name = self.key(key);
+        let is_plain = name.chars().all(|it| it.is_alphanumeric() || "-_./:".contains(it));
+        shortened(&match name.chars().next() {
+            Some(first) if is_plain && first.is_alphabetic() => name.to_owned(),
+            Some(_) if is_plain => format!("key {name}"),
+            _ => format!("key {name:?}"),
+        })
+    }
+
+    /// Formats a list. A long one keeps its start and its end.
+    pub(crate) fn list_text(&self, list: &[Value]) -> String {
+        let text = |part: &[Value]| {
+            let words = part.iter().map(|&element| shortened(&self.values.words(element)));
+            words.collect::<Vec<_>>().join(", ")
+        };
+        match list.len() {
+            ..=SHOWN_ELEMENTS_MAX => format!("[{}]", text(list)),
+            length => format!("[{}, …, {}]", text(&list[..2]), text(&list[length - 4..])),
+        }
+    }
+}

@@ -1,0 +1,345 @@
+//! Turns the flags of `run`, or a stored plan, into a [`RunConfig`].
+
+use std::ffi::OsString;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use whitewater_checker::run_folder::RunLine;
+use whitewater_target::{BUNDLED, EtcdReads, ServerBuild, Target, by_name};
+
+use crate::campaign::child_run::read_plan;
+use crate::console::exit::{SetupError, usage};
+use crate::console::flags::{self, NO_FAULTS, PLAN_FLAGS, RunArguments, SERVER_FLAGS};
+use crate::console::invocation::program;
+use crate::console::progress::print_error;
+use crate::engine::error::reason;
+use crate::engine::nemesis::{Requirement, family};
+use crate::engine::plan::for_target::{check_fits, complete_plan, generate_plan, random_seed};
+use crate::engine::plan::{Plan, ServerSettings, snapshot_interval};
+use crate::engine::run::{RunConfig, relative_to_cwd};
+use crate::sim::search;
+
+/// Validates the arguments of a run without starting it, for runs that will later execute
+/// unattended.
+pub(crate) fn validate(words: &[String]) -> anyhow::Result<()> {
+    run_config(&flags::arguments(words)?).map(drop)
+}
+
+pub(crate) fn run_config(arguments: &RunArguments) -> anyhow::Result<RunConfig> {
+    if let Some(server) = &arguments.server {
+        check_executable("--server", server)?;
+    }
+    if let Some(server) = &arguments.other_server {
+        check_executable("--other-server", server)?;
+    }
+    unchecked_run_config(arguments)
+}
+
+/// Like [`run_config`], but does not check the executables. A bad one is then reported when it fails to
+/// start.
+pub(crate) fn unchecked_run_config(arguments: &RunArguments) -> anyhow::Result<RunConfig> {
+    let (target, plan) = target_and_plan(arguments)?;
+    if arguments.etcd_reads.is_some() && arguments.target == BUNDLED {
+        return Err(usage(
+            "--etcd-reads needs a target that uses [client.etcd], such as --target etcd",
+        ));
+    }
+    if arguments.journal && arguments.target != BUNDLED {
+        return Err(usage(format!(
+            "--journal needs --target {BUNDLED}: no other server writes journals"
+        )));
+    }
+    let command = format!("{} {}", program(), command_line(arguments, &plan));
+    let options = arguments.run_options();
+    let setup = arguments.given.clone().with_paths(absolute_path);
+    let setup = setup.to_split_args(&flags::RUN, |key| SERVER_FLAGS.contains(&key));
+    let mut server_arguments: Vec<OsString> = arguments.server_arg.iter().map(Into::into).collect();
+    check_fits(&plan, &*target, arguments.tier)?;
+    let swaps = |name: &String| family(name).is_some_and(|it| it.needs == Requirement::OtherBuild);
+    if let Some(name) = plan.families.iter().find(|name| swaps(name))
+        && arguments.other_server.is_none()
+    {
+        return Err(usage(format!(
+            "--faults {name} needs a second build to restart nodes with; add --other-server PATH"
+        )));
+    }
+    let own = plan.server_settings.filter(|_| server_arguments.is_empty());
+    if let Some(entries) = plan.snapshot_entries {
+        server_arguments.extend(target.snapshot_arguments(entries).unwrap_or_default());
+    }
+    // Use absolute paths, because each node runs in its own folder.
+    let build = ServerBuild {
+        program: arguments.server.as_deref().map(absolute_path),
+        other: arguments.other_server.as_deref().map(absolute_path),
+        mutant: arguments.mutant.clone().filter(|_| !options.is_canary()),
+        arguments: server_arguments,
+        arguments_each: own.map(ServerSettings::arguments).unwrap_or_default(),
+        environment: own.map(ServerSettings::environment).unwrap_or_default(),
+        etcd_reads: arguments.etcd_reads.as_deref().and_then(EtcdReads::named),
+    };
+    let target = load_target(&arguments.target, &build)?;
+    target.set_snapshot_entries(plan.snapshot_entries.unwrap_or(snapshot_interval(plan.seed)));
+    Ok(RunConfig {
+        options,
+        plan,
+        target,
+        build,
+        command,
+        setup,
+        custom_workload: None,
+        extra_check: None,
+    })
+}
+
+pub(crate) fn target_and_plan(arguments: &RunArguments) -> anyhow::Result<(Arc<dyn Target>, Plan)> {
+    // An explicit executable overrides the target's build step.
+    let program = arguments.server.as_deref().map(absolute_path);
+    let build = ServerBuild { program, ..ServerBuild::default() };
+    let target = load_target(&arguments.target, &build)?;
+    let options = arguments.plan_options();
+    let plan = match &arguments.plan {
+        Some(path) => read_plan(path)?,
+        None if arguments.search => search_plan(arguments, &*target)?,
+        None => generate_plan(&options, &*target, arguments.seed.unwrap_or_else(random_seed))?,
+    };
+    let plan = complete_plan(plan, &options, &*target)?;
+    Ok((target, plan))
+}
+
+pub(crate) fn load_target(name: &str, build: &ServerBuild) -> Result<Arc<dyn Target>, SetupError> {
+    by_name(name, build).map_err(SetupError::Usage)
+}
+
+/// Picks the candidate plan most likely to reach states that no run in the runs folder has covered.
+fn search_plan(arguments: &RunArguments, target: &dyn Target) -> anyhow::Result<Plan> {
+    let seed = arguments.seed.unwrap_or_else(random_seed);
+    let seeds = search::candidates(seed);
+    let plans = seeds.map(|seed| generate_plan(&arguments.plan_options(), target, seed));
+    let plans = plans.collect::<Result<Vec<_>, _>>()?;
+    let earlier = RunLine::read_all(&arguments.store.runs_dir, &mut Vec::new())?;
+    let seen = earlier.into_iter().flat_map(|run| run.figures.situations).collect();
+    let found = search::choose(plans, &seen);
+    let (plan, forecast) = found.expect("there is a plan for each seed");
+    if !arguments.quiet {
+        print_error(&format!(
+            "search: simulated {} plans and chose seed {}, which adds the most coverage: {} of \
+             its {} cluster states are new",
+            search::CANDIDATES,
+            plan.seed,
+            forecast.new,
+            forecast.covered,
+        ));
+    }
+    Ok(plan)
+}
+
+/// Makes a path absolute without resolving symlinks, because an interpreter finds its packages
+/// through the path it was started with.
+pub(crate) fn absolute_path(path: &Path) -> PathBuf {
+    std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
+}
+
+/// Checks that `server` is an executable file. The error names `flag`.
+pub(crate) fn check_executable(flag: &str, server: &Path) -> Result<(), SetupError> {
+    let wrong = |why: &str| Err(SetupError::Usage(format!("{flag} {}: {why}", server.display())));
+    match fs::metadata(server) {
+        Err(error) => wrong(&format!("{}; pass the path of the server executable", reason(&error))),
+        Ok(metadata) if !metadata.is_file() => {
+            wrong("not a file; pass the path of the server executable")
+        }
+        Ok(_) => match nix::unistd::access(server, nix::unistd::AccessFlags::X_OK) {
+            Ok(()) => Ok(()),
+            Err(_) => wrong("not executable; try `chmod +x`"),
+        },
+    }
+}
+
+/// The arguments that repeat this run. They always include the seed or the plan.
+fn command_line(arguments: &RunArguments, plan: &Plan) -> String {
+    let mut given = arguments.given.clone();
+    if let Some(file) = &arguments.plan {
+        // Resolve `latest`, which will later point to another run.
+        let path = file.canonicalize().unwrap_or_else(|_| file.clone());
+        given.set("plan", relative_to_cwd(&path).display());
+    } else {
+        given.fill_defaults(&flags::RUN, &PLAN_FLAGS);
+        given.set("seed", plan.seed);
+        // Omit --faults unless it was given, because the default also injects extra families.
+        if !arguments.faults.is_empty() {
+            let families = plan.families.join(",");
+            given.set("faults", if families.is_empty() { NO_FAULTS } else { &families });
+        }
+    }
+    let is_repeated = |key: &str| {
+        let others = ["plan", "consistency", "slo", "known", "fail_fast", "expect"];
+        PLAN_FLAGS.contains(&key) || SERVER_FLAGS.contains(&key) || others.contains(&key)
+    };
+    format!("run {}", given.to_shell_line(&flags::RUN, is_repeated))
+}
+
+/// Formats a duration such as `1m30s`, in the form that [`crate::console::flags::duration`] parses.
+pub(crate) fn format_duration(time: Duration) -> String {
+    let time = jiff::SignedDuration::try_from(time).unwrap_or_default();
+    format!("{time:#}").replace(' ', "")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use clap::Parser;
+    use whitewater_target::{
+        Client, Guarantees, LeaderHint, Lifecycle, NodeSetup, Probe, Profile, StatusFields,
+        SupportedOperations,
+    };
+
+    use super::*;
+    use crate::cli::{Cli, Command};
+    use crate::engine::machine::tier::Tier;
+    use crate::engine::nemesis::{Targeting, find};
+    use crate::engine::plan::for_target::adapt_to_target;
+
+    fn parse(line: &str) -> RunArguments {
+        match Cli::try_parse_from(line.split_whitespace()).unwrap().command {
+            Command::Run(arguments) => *arguments,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn draw(arguments: &RunArguments) -> anyhow::Result<Plan> {
+        let target = by_name(BUNDLED, &ServerBuild::default()).unwrap();
+        Ok(generate_plan(&arguments.plan_options(), &*target, arguments.seed.unwrap_or(1))?)
+    }
+
+    #[test]
+    fn the_printed_command_repeats_the_plan() {
+        let arguments = parse(
+            "whitewater run --time 20s --seed 7 --faults kill --clients 4 --journal \
+             --snapshot-entries 100 --operation-deadline 1500ms --rate 0 --slo p99<50ms,served>=99% --fail-fast",
+        );
+        let command = command_line(&arguments, &draw(&arguments).unwrap());
+        assert!(command.contains("--slo 'p99<50ms,served>=99%'"), "{command}");
+        let again = parse(&format!("whitewater {}", command.replace('\'', "")));
+        assert!(again.journal, "{command}");
+        assert_eq!((&again.slo, &again.fail_fast), (&arguments.slo, &Some("any".to_owned())));
+        assert_eq!(draw(&arguments).unwrap(), draw(&again).unwrap(), "{command}");
+    }
+
+    #[test]
+    fn a_plan_from_a_weaker_target_gets_the_guarantees_of_the_bundled_server() {
+        let arguments = parse("whitewater run --time 20s --seed 7 --faults kill");
+        let ours = draw(&arguments).unwrap();
+        let target = |name: &str| by_name(name, &ServerBuild::default()).unwrap();
+        let theirs =
+            adapt_to_target(ours.clone(), &arguments.plan_options(), &*target("ovsdb")).unwrap();
+        assert!(theirs.target.is_some() && theirs.bounds != ours.bounds);
+        let again = adapt_to_target(theirs, &arguments.plan_options(), &*target(BUNDLED)).unwrap();
+        assert!(again.target.is_none() && again.bounds.is_some());
+        assert_eq!(again.bounds, ours.bounds);
+    }
+
+    /// A minimal target with no optional features.
+    struct Plain;
+
+    impl Target for Plain {
+        fn name(&self) -> &str {
+            "plain"
+        }
+
+        fn profile(&self) -> Profile {
+            Profile {
+                ports: vec!["http".into()],
+                ports_apart: true,
+                offers: SupportedOperations::default(),
+                tells: StatusFields::default(),
+                promised: Guarantees { persistent: false, ..Guarantees::default() },
+                manner: Lifecycle::default(),
+                traces: false,
+                panics: Vec::new(),
+            }
+        }
+
+        fn launch(&self, _: &NodeSetup) -> whitewater_processes::Launch {
+            unreachable!("nothing is started")
+        }
+
+        fn client(&self, _: BTreeMap<u32, std::net::SocketAddr>, _: LeaderHint) -> Box<dyn Client> {
+            unreachable!("no client is created")
+        }
+
+        fn probe(&self, _: &BTreeMap<u32, NodeSetup>) -> Option<Arc<dyn Probe>> {
+            unreachable!("no status is polled")
+        }
+    }
+
+    #[test]
+    fn unsupported_features_are_rejected_before_the_run() {
+        let bundled = by_name("bundled", &ServerBuild::default()).unwrap();
+        let cases = [
+            (
+                "--faults membership",
+                "--faults membership: `plain` does not support the admin requests that this fault needs",
+            ),
+            (
+                "--faults kill",
+                "--faults kill: `plain` does not persist its data, so a kill loses data by design",
+            ),
+            (
+                "--faults transfer",
+                "--faults transfer: `plain` does not support the admin requests that this fault needs",
+            ),
+            (
+                "--faults none --snapshot-entries 100",
+                "--snapshot-entries: `plain` has no such setting",
+            ),
+        ];
+        for (flags, expected) in cases {
+            let plan = draw(&parse(&format!("whitewater run {flags}"))).unwrap();
+            assert_eq!(
+                check_fits(&plan, &Plain, Tier::Auto),
+                Err(SetupError::Usage(expected.into()))
+            );
+            assert_eq!(check_fits(&plan, &*bundled, Tier::Auto), Ok(()));
+        }
+        let plan =
+            generate_plan(&parse("whitewater run --time 20s").plan_options(), &Plain, 1).unwrap();
+        assert_eq!(plan.families, ["partition", "pause"]);
+        assert_eq!(plan.workload.without, ["cas"]);
+        assert!(
+            plan.faults
+                .iter()
+                .all(|it| find(&it.fault).unwrap().1.victims.aim == Targeting::Random)
+        );
+        assert_eq!(check_fits(&plan, &Plain, Tier::Auto), Ok(()));
+        let append = parse("whitewater run --workload append");
+        let refused = generate_plan(&append.plan_options(), &Plain, 1).unwrap_err().to_string();
+        assert!(refused.contains("needs a target whose clients can append"), "{refused}");
+    }
+
+    #[test]
+    fn by_default_all_families_are_injected_but_only_the_main_ones_are_required() {
+        let arguments = parse("whitewater run --time 60s --seed 7");
+        let plan = draw(&arguments).unwrap();
+        assert_eq!(plan.requirements.fault_kinds, ["kill", "partition", "pause"]);
+        assert_eq!(plan.extras, ["link", "membership", "transfer", "power", "disk", "clock"]);
+        assert!(plan.server_settings.is_some());
+        let again = parse(&format!("whitewater {}", command_line(&arguments, &plan)));
+        assert_eq!(draw(&again).unwrap(), plan);
+        // Another target keeps only the extras that it supports.
+        let nats = by_name("nats", &ServerBuild::default()).unwrap();
+        let theirs = adapt_to_target(plan, &arguments.plan_options(), &*nats).unwrap();
+        assert_eq!(theirs.extras, ["link", "disk"]);
+        assert_eq!(theirs.validate(), Ok(()));
+        let narrow = draw(&parse("whitewater run --time 60s --seed 7 --faults kill")).unwrap();
+        assert_eq!((narrow.extras.len(), narrow.server_settings), (0, None));
+    }
+
+    #[test]
+    fn none_disables_faults_and_cannot_be_combined() {
+        assert!(draw(&parse("whitewater run --faults none")).unwrap().faults.is_empty());
+        let mixed = draw(&parse("whitewater run --faults none,kill")).unwrap_err();
+        assert!(mixed.to_string().contains("cannot be combined"), "{mixed}");
+    }
+}

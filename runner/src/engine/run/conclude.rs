@@ -1,0 +1,200 @@
+//! Finishes a run: checks it, and writes its record and reports.
+//!
+//! Reports matter most when something went wrong, so each step is attempted even if earlier ones
+//! failed.
+
+use std::fs;
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::Context;
+use whitewater_checker::analysis::{Analysis, CheckResult, CheckState, Finding};
+use whitewater_checker::run_folder::{DATA, REPORT, RunRecord};
+use whitewater_checker::statistics::Statistics;
+use whitewater_checker::{Options, Verdict, check_run};
+use whitewater_processes::monotonic_ns;
+use whitewater_reports::TerminalStyle;
+
+use super::options::{ExtraCheck, KeepData, RunConfig};
+use super::progress::RunEvent;
+use super::relative_to_cwd;
+use super::setup::RunContext;
+use crate::engine::nemesis::{Family, Requirement, unsupported_reason};
+use crate::engine::phases::{Ending, PhaseLog};
+use crate::engine::record::builder::RecordInputs;
+use crate::engine::store::{RunFolder, Store, retention};
+
+/// A run that was executed and checked.
+pub(crate) struct FinishedRun {
+    pub(crate) folder: RunFolder,
+    pub(crate) record: RunRecord,
+    pub(crate) statistics: Statistics,
+    pub(crate) ending: Ending,
+    /// The assumptions that the target's clients made.
+    pub(crate) warnings: Vec<String>,
+    /// The result of writing the reports. An error here must not hide a violation.
+    pub(crate) reports: anyhow::Result<()>,
+}
+
+impl FinishedRun {
+    /// The verdict with its explanation, the seed and the path of the report.
+    pub(crate) fn summary(&self, style: TerminalStyle) -> String {
+        let mut text = whitewater_reports::terminal(&self.record, &self.statistics, style);
+        text.extend(self.warnings.iter().map(|warning| format!("  warning: {warning}\n")));
+        text + &footer(&self.record, &self.folder.join(REPORT))
+    }
+}
+
+/// The check budget after an interrupt, when the user is waiting for the terminal.
+const INTERRUPTED_BUDGET: Duration = Duration::from_secs(5);
+
+/// Checks the run folder, and writes the record and the reports. `noted` is the
+/// result of flushing the history.
+pub(super) async fn conclude(
+    mut config: RunConfig,
+    context: &RunContext,
+    ending: Ending,
+    log: PhaseLog,
+    noted: io::Result<()>,
+) -> anyhow::Result<FinishedRun> {
+    let (extra_check, config) = (config.extra_check.take(), &config);
+    let options = options(config, &ending);
+    let analysis = match noted {
+        Ok(()) => check_folder(extra_check, context, &ending, options.clone()).await?,
+        // The history is incomplete, so it cannot be checked. Report only the reason.
+        Err(error) => {
+            let reason = match &ending {
+                Ending::Environment(reason) => reason.clone(),
+                _ => error.to_string(),
+            };
+            Analysis::from_checks(vec![error_check("run", "the run was recorded", reason)])
+        }
+    };
+    let inputs = RecordInputs {
+        folder: &context.folder,
+        plan: &config.plan,
+        target: context.target.name().into(),
+        is_simulated: false,
+        server: config.build.program.clone(),
+        mutant: config.options.mutant.clone(),
+        unavailable_reason: &|family| unavailable_reason(config, context, family),
+        command: &config.command,
+        setup: config.setup.clone(),
+        part: config.options.part.clone(),
+        environment: context.environment.clone(),
+        started: context.started,
+        time_ns: (context.origin_ns, monotonic_ns()),
+        log,
+        ending: &ending,
+        options: &options,
+    };
+    let record = inputs.into_record(analysis);
+    let store = Store::new(config.options.runs_dir.clone());
+    store.complete(&context.folder, &record)?;
+    drop_data(config, context, record.verdict);
+    let reports = whitewater_reports::write_all(&context.folder.path)
+        .context("write the reports")
+        .and_then(|()| whitewater_reports::write_index(store.root()).context("write the index"));
+    let statistics = Statistics::of_run(&context.folder.path).unwrap_or_default();
+    let warn = |line: &str| context.progress.report(RunEvent::Notice(line));
+    retention::compress_run(&context.folder, warn);
+    if config.options.keep_data != KeepData::Always {
+        retention::trim_data(&context.folder, warn);
+    }
+    let (folder, warnings) = (context.folder.clone(), context.target.warnings());
+    Ok(FinishedRun { folder, record, statistics, ending, warnings, reports: reports.map(drop) })
+}
+
+/// Explains why a fault family was unavailable: because of the target, the machine, or a missing
+/// option.
+fn unavailable_reason(config: &RunConfig, context: &RunContext, family: &Family) -> Option<String> {
+    let name = context.target.name();
+    if let Some(why) = unsupported_reason(family.name, &*context.target, config.options.tier) {
+        return Some(format!("`{name}` {why}"));
+    }
+    match family.needs {
+        Requirement::OtherBuild if config.build.other.is_none() => {
+            Some("it needs a second build; pass --other-server".to_owned())
+        }
+        Requirement::Proxies if context.cannot_partition() => Some(format!(
+            "traffic between the nodes of `{name}` cannot be intercepted on this machine"
+        )),
+        _ if config.plan.may_have(|it| it.name == family.name) => None,
+        _ => context
+            .dropped
+            .get(family.name)
+            .cloned()
+            .or_else(|| family.omitted_reason(&*context.target)),
+    }
+}
+
+fn options(config: &RunConfig, ending: &Ending) -> Options {
+    let budget = match ending {
+        Ending::Interrupted(_) => config.options.check_budget.min(INTERRUPTED_BUDGET),
+        Ending::Complete | Ending::Certain(_) | Ending::Environment(_) => {
+            config.options.check_budget
+        }
+    };
+    Options { budget, ..Options::default() }
+}
+
+async fn check_folder(
+    extra_check: Option<ExtraCheck>,
+    context: &RunContext,
+    ending: &Ending,
+    options: Options,
+) -> anyhow::Result<Analysis> {
+    let path = context.folder.path.clone();
+    let check = move || {
+        extra_check.map_or(Ok(()), |check| check(&path, &options))?;
+        anyhow::Ok(check_run(&path, &options)?)
+    };
+    Ok(match tokio::task::spawn_blocking(check).await.context("check the run")? {
+        Ok(analysis) => analysis,
+        Err(error) => {
+            let unread =
+                error_check("check", "the recorded run can be checked", format!("{error:#}"));
+            let environment = match ending {
+                Ending::Environment(reason) => {
+                    Some(error_check("run", "the run completed as planned", reason.clone()))
+                }
+                Ending::Complete | Ending::Certain(_) | Ending::Interrupted(_) => None,
+            };
+            Analysis::from_checks(environment.into_iter().chain([unread]).collect())
+        }
+    })
+}
+
+fn error_check(name: &str, title: &str, explanation: String) -> CheckResult {
+    CheckResult {
+        name: name.into(),
+        title: title.into(),
+        state: CheckState::Error,
+        findings: vec![Finding {
+            anomaly: "environment".into(),
+            headline: "The run could not be executed.".into(),
+            explanation,
+            ..Finding::default()
+        }],
+        ..CheckResult::default()
+    }
+}
+
+/// Removes the nodes' data unless it is to be kept. Errors are ignored.
+fn drop_data(config: &RunConfig, context: &RunContext, verdict: Verdict) {
+    let keeps = match config.options.keep_data {
+        KeepData::Always => true,
+        KeepData::Never => false,
+        KeepData::Failed => verdict != Verdict::Pass,
+    };
+    if !keeps {
+        let _ = fs::remove_dir_all(context.folder.join(DATA));
+    }
+}
+
+/// The lines below the verdict: the seed and the path of the report.
+pub(crate) fn footer(record: &RunRecord, report: &Path) -> String {
+    let seed = record.known_seed().map(|seed| format!("  seed    {seed}\n")).unwrap_or_default();
+    format!("{seed}  report  {}\n", relative_to_cwd(report).display())
+}

@@ -1,0 +1,275 @@
+//! Drives a run on real processes: observes the cluster and executes the steps that the phases
+//! request.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use serde_json::json;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+use whitewater_checker::certainty::Certainty;
+use whitewater_checker::fault::Scope;
+use whitewater_processes::monotonic_ns;
+
+use super::fail_fast::check_continuously;
+use super::fault_phase::FaultPhase;
+use super::progress::{HEARTBEAT_EVERY, Progress, ProgressSnapshot, RunEvent};
+use super::setup::RunContext;
+use crate::engine::cluster::{Cluster, node_name};
+use crate::engine::error::{failed, target_file_hint};
+use crate::engine::nemesis::FaultUpdate;
+use crate::engine::observe::ClusterView;
+use crate::engine::phases::{Ending, PhaseCommand, PhaseInput, PhaseLog, Phases, Step};
+use crate::engine::plan::Plan;
+use crate::engine::plan::timing::Timing;
+use crate::engine::record::HistoryWriter;
+use crate::engine::workload::ClientPool;
+
+/// The polling interval while waiting for a condition.
+const POLL: Duration = Duration::from_millis(10);
+/// The interval between progress updates.
+const TICK: Duration = Duration::from_millis(200);
+
+/// Drives the run to its end, or until a violation with the signature `enough` is certain. If this
+/// future is cancelled, faults stay active.
+pub(super) async fn live(
+    plan: &Plan,
+    context: &RunContext,
+    enough: Option<&str>,
+    phases: &mut Phases<'_>,
+) -> Ending {
+    let (updates, inbox) = mpsc::unbounded_channel();
+    let (clients, nemesis) = (context.clients(plan), JoinSet::new());
+    let (certain, mut sentinel) = (Arc::<OnceLock<String>>::default(), JoinSet::new());
+    if let Some(enough) = enough {
+        let certainty = Certainty::new(plan.may_have(|family| family.scope == Scope::Members));
+        let (folder, enough) = (context.folder.path.clone(), enough.to_owned());
+        sentinel.spawn(check_continuously(folder, enough, certainty, certain.clone()));
+    }
+    let (healed, supervisor, progress) = (None, JoinSet::new(), &context.progress);
+    let mut run = Run {
+        plan,
+        context,
+        progress,
+        clients,
+        nemesis,
+        supervisor,
+        healed,
+        certain,
+        updates,
+        inbox,
+    };
+    let mut recorder = context.recorder.clone();
+    let (mut last_tick, mut last_heartbeat) = (Instant::now(), Instant::now());
+    loop {
+        if let Some(error) = context.target.file_error().filter(|_| phases.is_warming_up()) {
+            return Ending::Environment(error);
+        }
+        run.poll_nemesis(&mut phases.log);
+        if let Some(measured) = context.measured.get() {
+            phases.timing = measured.limits;
+        }
+        let (input, begun) = (run.observe(phases.awaits_nodes()), phases.log.phases.len());
+        let step = run.clients.with_shared(|shared| phases.step(input, shared, &mut recorder));
+        if let Some((phase, _)) = phases.log.phases.get(begun) {
+            progress.report(RunEvent::Phase(phase));
+        }
+        match step {
+            Step::Do(command) => {
+                if let Err(reason) = run.execute(command, &mut phases.log).await {
+                    return Ending::Environment(reason);
+                }
+            }
+            Step::Wait { until_ns } => {
+                if last_tick.elapsed() >= TICK {
+                    last_tick = Instant::now();
+                    let snapshot = run.snapshot(phases.faults_for_ns(monotonic_ns()));
+                    progress.report(RunEvent::Tick(snapshot));
+                    if last_heartbeat.elapsed() >= HEARTBEAT_EVERY {
+                        last_heartbeat = last_tick;
+                        progress.report(RunEvent::Heartbeat(snapshot));
+                    }
+                }
+                let left = Duration::from_nanos(until_ns.saturating_sub(monotonic_ns()));
+                sleep(left.min(POLL)).await;
+            }
+            Step::Over(ending) => return ending,
+        }
+    }
+}
+
+/// Heals all faults and stops all servers. Returns the log lines that match a panic pattern, each
+/// with its node's name.
+pub(super) async fn tear_down(context: &RunContext, log: &mut PhaseLog) -> Vec<String> {
+    log.begin("end", None, &mut context.recorder.clone());
+    context.backend.heal_now();
+    let stubborn = context.cluster.stop().await;
+    let notes = stubborn
+        .iter()
+        .map(|node| format!("n{node} had to be killed, because it did not shut down in time"));
+    log.notes.extend(notes);
+    let cluster = context.cluster.clone();
+    // Reading long logs can block for a while.
+    let complaints = tokio::task::spawn_blocking(move || cluster.finish_output()).await;
+    if let Some(dial_stats) = &context.dial_stats {
+        context.recorder.event(dial_stats.fact().event());
+    }
+    complaints.unwrap_or_default()
+}
+
+/// Starts all nodes as the target specifies, and waits until they are ready if their status would
+/// not show that.
+pub(super) async fn bring_up(context: &RunContext) -> Result<(), String> {
+    let (cluster, lifecycle) = (&context.cluster, &context.profile.manner);
+    for node in cluster.numbers() {
+        let started = cluster.start(node);
+        started.map_err(|error| {
+            let place = context.target.place_of("command");
+            let what =
+                "check the program's path, or that it is on PATH; also check `prepare`, if set";
+            failed(&format!("start n{node}"), &error) + &target_file_hint(place, "command", what)
+        })?;
+        if lifecycle.one_by_one {
+            ready(cluster, node).await?;
+        }
+    }
+    // Normally a reported leader shows that the cluster is up. That is not enough for Maelstrom
+    // nodes, which may not all have started, nor for setup commands, which need every node.
+    let is_asked_for = ["ready", "setup", "join_after"];
+    let is_asked_for = is_asked_for.iter().any(|key| context.target.place_of(key).is_some());
+    if (!context.profile.tells.leads || lifecycle.is_wired || is_asked_for) && !lifecycle.one_by_one
+    {
+        for node in cluster.numbers() {
+            ready(cluster, node).await?;
+        }
+    }
+    cluster.form().await.map_err(|error| {
+        let place = context.target.place_of("setup").or_else(|| context.target.place_of("join_after"));
+        let what = "check this and `join_after`, the commands that form the cluster once the nodes are \
+             up";
+        failed("set up the cluster", &error) + &target_file_hint(place, "setup", what)
+    })
+}
+
+async fn ready(cluster: &Cluster, node: u32) -> Result<(), String> {
+    let Err(seen) = cluster.ready(node).await else { return Ok(()) };
+    Err(cluster.explain_not_ready().await.unwrap_or(seen))
+}
+
+/// Waits until a node exits unexpectedly or rejects a part of the target file, and describes that.
+pub(super) async fn early_end(context: &RunContext) -> String {
+    loop {
+        if let Some(reason) =
+            context.cluster.explain_early_exit().or_else(|| context.target.file_error())
+        {
+            return reason;
+        }
+        sleep(TICK).await;
+    }
+}
+
+struct Run<'a> {
+    plan: &'a Plan,
+    context: &'a RunContext,
+    progress: &'a Progress,
+    clients: ClientPool,
+    /// The nemesis runs in its own task, so that a panic in it cannot prevent healing. Dropping the
+    /// set cancels it.
+    nemesis: JoinSet<()>,
+    /// Restarts nodes that fail, from the first fault until the final poll.
+    supervisor: JoinSet<()>,
+    healed: Option<Vec<String>>,
+    /// The signature of a certain violation that ends the run early.
+    certain: Arc<OnceLock<String>>,
+    updates: mpsc::UnboundedSender<FaultUpdate>,
+    inbox: mpsc::UnboundedReceiver<FaultUpdate>,
+}
+
+impl Run<'_> {
+    fn observe(&mut self, awaits_nodes: bool) -> PhaseInput {
+        let (cluster, observer) = (&self.context.cluster, &self.context.observer);
+        PhaseInput {
+            now_ns: monotonic_ns(),
+            nodes: cluster.numbers().collect(),
+            view: if awaits_nodes { observer.view() } else { ClusterView::default() },
+            unexpected_exit: awaits_nodes.then(|| cluster.explain_early_exit()).flatten(),
+            has_lost_majority: self.context.backend.has_lost_majority(),
+            is_idle: self.clients.is_idle(),
+            are_faults_over: self.nemesis.is_empty(),
+            unhealed: self.healed.take(),
+            certain: self.certain.get().cloned(),
+        }
+    }
+
+    fn poll_nemesis(&mut self, log: &mut PhaseLog) {
+        while let Some(result) = self.nemesis.try_join_next() {
+            let failed = result.err().map(|error| format!("the nemesis failed: {error}"));
+            log.incomplete.extend(failed);
+        }
+        while let Ok(note) = self.inbox.try_recv() {
+            self.progress.fault(&note);
+        }
+        let measured = self.context.measured.get().map(|measured| &measured.summary);
+        if let Some(summary) = measured.filter(|summary| !log.notes.contains(summary)) {
+            self.progress.info(summary);
+            log.notes.push(summary.clone());
+        }
+    }
+
+    async fn execute(&mut self, command: PhaseCommand, log: &mut PhaseLog) -> Result<(), String> {
+        let context = self.context;
+        match command {
+            PhaseCommand::Start => tokio::select! {
+                brought_up = bring_up(context) => brought_up?,
+                reason = early_end(context) => return Err(reason),
+            },
+            PhaseCommand::Work(each_ns) => self.clients.work(each_ns),
+            PhaseCommand::AbortClients => self.clients.abort().await,
+            PhaseCommand::StartFaults => {
+                if context.target.syncs_first_boot() {
+                    context.cluster.sync_disks();
+                }
+                self.nemesis.spawn(FaultPhase::new(self.plan, context, self.updates.clone()).run());
+                let (backend, recorder) = (context.backend.clone(), context.recorder.clone());
+                self.supervisor.spawn(async move { backend.supervise(recorder).await });
+            }
+            PhaseCommand::Lead(node) => {
+                let has_worked = context.backend.transfer_to(node).await;
+                let transfer = json!({ "node": node_name(node), "leads": has_worked });
+                context.recorder.clone().nemesis("final-transfer", transfer);
+            }
+            PhaseCommand::Heal => {
+                self.nemesis.shutdown().await;
+                self.healed = Some(context.backend.heal().await);
+            }
+            PhaseCommand::StopFaults => {
+                self.progress.info("ending the run early: no more faults will be injected");
+                context.backend.stop();
+            }
+            PhaseCommand::Poll => {
+                self.supervisor.shutdown().await;
+                let keys = self.clients.with_shared(|shared| shared.generator.readable_keys());
+                let within_ms = Timing::for_target(&*context.target).settles_within_ms();
+                log.final_status =
+                    context.observer.final_poll(&keys, Duration::from_millis(within_ms)).await;
+                let tells_state =
+                    context.profile.traces || context.target.place_of("state").is_some();
+                if tells_state && log.final_status.values().all(|it| it.state_hash.is_none()) {
+                    let reason = "no node reported a state hash at the end, so the final states were not \
+                         compared";
+                    log.incomplete.push(reason.to_owned());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn snapshot(&self, faults_for_ns: Option<u64>) -> ProgressSnapshot {
+        ProgressSnapshot {
+            counts: self.clients.with_shared(|shared| shared.tally.total()),
+            leader: self.context.observer.view().leader(monotonic_ns()),
+            faults_for: faults_for_ns.map(Duration::from_nanos),
+        }
+    }
+}

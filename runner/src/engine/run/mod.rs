@@ -1,0 +1,208 @@
+//! Executes one run: start, warm-up, faults, recovery, final reads, quiesce, stop, check and
+//! report.
+//!
+//! [`setup`] creates the folder, addresses, proxies and cluster. [`live`] drives the run.
+//! [`conclude`] checks it and writes the reports. A cancellation, a full disk or a deadline ends only
+//! [`live`]: faults are still healed, servers are stopped, and the recorded part is checked.
+
+mod conclude;
+mod fail_fast;
+mod fault_phase;
+mod live;
+mod options;
+mod progress;
+mod setup;
+#[cfg(feature = "cli")]
+mod smoke_test;
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock, Weak, mpsc};
+use std::thread;
+use std::time::Duration;
+
+use anyhow::Context;
+use tokio::sync::watch;
+use whitewater_checker::MILLISECOND;
+use whitewater_checker::run_folder::{LOGS, RUNNER_LOG};
+use whitewater_checker::starvation::Starvation;
+use whitewater_processes::monotonic_ns;
+use whitewater_target::Reads;
+
+use crate::engine::cluster::Cluster;
+use crate::engine::nemesis::{Requirement, TRANSFER};
+use crate::engine::phases::{CancelReason, Ending, Phases};
+use crate::engine::plan::Plan;
+use crate::engine::plan::timing::Timing;
+use crate::engine::workload;
+pub(crate) use conclude::{FinishedRun, footer};
+pub(crate) use options::*;
+pub(crate) use progress::{ProgressSink, RunEvent};
+use setup::RunContext;
+#[cfg(feature = "cli")]
+pub(crate) use smoke_test::{TestResults, smoke_test};
+
+/// The maximum number of connections to undeclared ports that a message lists.
+const UNDECLARED_SHOWN_MAX: usize = 3;
+
+/// The stack size of a main thread. The futures of a run are large in debug builds.
+const STACK_BYTES: usize = 8 << 20;
+
+/// Ends a run early, from any thread. Clones control the same run.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Cancellation(watch::Sender<Option<CancelReason>>);
+
+impl Cancellation {
+    pub(crate) fn cancel(&self, reason: CancelReason) {
+        self.0.send_replace(Some(reason));
+    }
+
+    pub(crate) async fn wait(&self) -> CancelReason {
+        let reason = self.0.subscribe().wait_for(Option::is_some).await.map(|reason| *reason);
+        reason.ok().flatten().expect("the sender is alive, and holds a reason")
+    }
+}
+
+/// Makes a path relative to the current directory if it is inside it.
+pub(crate) fn relative_to_cwd(path: &Path) -> PathBuf {
+    let here = std::env::current_dir().unwrap_or_default();
+    path.strip_prefix(&here).unwrap_or(path).to_owned()
+}
+
+/// Executes a run, and blocks until it is checked. The run has its own threads and async runtime, so
+/// the caller may be inside another runtime. No server is running when this returns, even after a
+/// panic or a hang.
+pub(crate) fn execute(
+    config: RunConfig,
+    sink: ProgressSink,
+    cancellation: Cancellation,
+) -> anyhow::Result<FinishedRun> {
+    let (limit, cluster) = (limit(&config), Arc::<OnceLock<Weak<Cluster>>>::default());
+    let (finished, result) = mpsc::channel();
+    let runtime = tokio::runtime::Runtime::new().context("start the runtime")?;
+    let shared = cluster.clone();
+    let run = move || {
+        let run = run_phases(config, sink, &cancellation, &shared);
+        let result = catch_unwind(AssertUnwindSafe(|| runtime.block_on(run)));
+        // Dropping the tasks kills the clients' programs. Do not wait for a task that hangs.
+        runtime.shutdown_timeout(Duration::from_secs(1));
+        let _ =
+            finished.send(result.unwrap_or_else(|_| Err(anyhow::anyhow!("whitewater panicked"))));
+    };
+    thread::Builder::new()
+        .name("run".into())
+        .stack_size(STACK_BYTES)
+        .spawn(run)
+        .context("start a thread")?;
+    result.recv_timeout(limit).unwrap_or_else(|_| {
+        cluster.get().and_then(Weak::upgrade).iter().for_each(|cluster| cluster.abort());
+        Err(anyhow::anyhow!("the run is stuck and was aborted"))
+    })
+}
+
+/// `cluster` is set as soon as there is one, so that a run that hangs can be aborted.
+async fn run_phases(
+    mut config: RunConfig,
+    sink: ProgressSink,
+    cancellation: &Cancellation,
+    cluster: &OnceLock<Weak<Cluster>>,
+) -> anyhow::Result<FinishedRun> {
+    let mut context = RunContext::create(&mut config, sink).await?;
+    cluster.get_or_init(|| Arc::downgrade(&context.cluster));
+    let progress = &context.progress;
+    progress
+        .log_to(&context.folder.join(RUNNER_LOG))
+        .with_context(|| format!("create {RUNNER_LOG}"))?;
+    announce(&config.plan, &context);
+    let timing = Timing::for_target(&*config.target);
+    let rest_ms = match context.profile.promised.reads {
+        Reads::Stale => timing.settles_within_ms(),
+        Reads::Linearizable => 0,
+    };
+    let (logs, reported) = (context.folder.join(LOGS), context.profile.tells);
+    let mut phases = Phases::new(&config.plan, logs, reported, timing);
+    phases.rest_ns = rest_ms * MILLISECOND;
+    phases.rotates_leader = config.plan.may_have(|family| family.name == TRANSFER.name);
+    let enough = config.options.fail_fast.as_deref();
+    let ending = tokio::select! {
+        ending = live::live(&config.plan, &context, enough, &mut phases) => ending,
+        reason = cancellation.wait() => Ending::Interrupted(reason),
+        failure = context.recorder.failed() => Ending::Environment(failure),
+    };
+    let mut log = phases.log;
+    if let Some(measured) = context.measured.get() {
+        config.plan = measured.plan.clone();
+    }
+    live::tear_down(&context, &mut log).await;
+    let watched = context.starvation_monitor.stop();
+    context.environment.pace_ns = watched.pace_ns;
+    let starvation = Starvation::from_events(&watched.events);
+    let weakness = starvation.weakness((context.origin_ns, monotonic_ns()));
+    if let Some(dial_stats) = &context.dial_stats {
+        let summary = dial_stats.summary(config.plan.nodes as usize);
+        progress.info(&summary);
+        context.environment.fault_tier += &format!("; {summary}");
+        log.incomplete.extend(unblocked_traffic(
+            &config.plan,
+            &dial_stats.undeclared(),
+            &dial_stats.uninspected(),
+        ));
+    }
+    log.notes.extend(workload::adaptation_note(&config.plan.workload));
+    log.notes.extend(context.target.warnings());
+    log.notes.extend(context.router.iter().flat_map(|router| router.notes()));
+    log.note(&ending, &mut context.recorder.clone());
+    let noted = context.recorder.flush();
+    weakness.iter().for_each(|weakness| progress.info(weakness));
+    progress.report(RunEvent::Checking);
+    conclude::conclude(config, &context, ending, log, noted).await
+}
+
+/// Reports the settings of a run that is about to start.
+fn announce(plan: &Plan, context: &RunContext) {
+    let progress = &context.progress;
+    progress.report(RunEvent::Started { folder: &context.folder.path, plan });
+    let (nodes, clients, seed, faults) =
+        (plan.nodes, plan.workload.clients, plan.seed, plan.faults.len());
+    let about = if plan.provisional.is_some() { "about " } else { "" };
+    let folder = relative_to_cwd(&context.folder.path);
+    progress.info(&format!(
+        "{nodes} nodes, {clients} clients, seed {seed}, {about}{faults} faults planned: {}",
+        folder.display()
+    ));
+    progress.info(&context.environment.fault_tier);
+    workload::adaptation_note(&plan.workload).iter().for_each(|note| progress.info(note));
+}
+
+/// Explains why a run with partitions is incomplete, if some traffic between nodes bypassed the
+/// proxies.
+fn unblocked_traffic(plan: &Plan, undeclared: &[String], unread: &[String]) -> Option<String> {
+    if !plan.needs(Requirement::Proxies) {
+        return None;
+    }
+    let shown = |all: &[String]| all[..all.len().min(UNDECLARED_SHOWN_MAX)].join(", ");
+    match (undeclared, unread) {
+        ([], []) => None,
+        ([], unread) => {
+            Some(format!("{}, so partitions did not block that traffic", shown(unread)))
+        }
+        (undeclared, _) => Some(format!(
+            "{}, which is not in `ports`, so partitions did not block that traffic",
+            shown(undeclared)
+        )),
+    }
+}
+
+/// The hard time limit of a run. Every phase has its own deadline, so only a bug reaches it. It
+/// allows for starting and stopping the nodes one by one, and for an extra check.
+fn limit(config: &RunConfig) -> Duration {
+    const PHASES: Duration = Duration::from_secs(300);
+    let lifecycle = config.target.profile().manner;
+    let nodes = (lifecycle.ready_within + lifecycle.stop_within) * config.plan.nodes;
+    let (plan, timing) = (&config.plan, Timing::for_target(&*config.target));
+    let own = Duration::from_millis(plan.time_ms + plan.overrun_ms(timing) + plan.final_ms());
+    // Four waits: for the first leader, the first operations, nodes still down after the faults,
+    // and recovery.
+    let phases = PHASES + Duration::from_millis(4 * timing.starts_within_ms());
+    own + 2 * config.options.check_budget + phases + nodes
+}

@@ -1,0 +1,503 @@
+//! Creates everything that a run needs, in dependency order.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+
+use anyhow::Context;
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use whitewater_checker::fact::Fact;
+use whitewater_checker::run_folder::{
+    Environment, JOURNALS, PLAN, SCHEMA_VERSION, data, log, trace,
+};
+
+use super::options::RunConfig;
+use super::progress::{Progress, ProgressSink};
+use crate::engine::cluster::{Cluster, mount_disks, node_name, trace_link};
+use crate::engine::machine::environment;
+use crate::engine::machine::self_test::SelfTest;
+use crate::engine::machine::starvation::StarvationMonitor;
+use crate::engine::machine::tier::{self, Tier};
+use crate::engine::nemesis::{
+    FAMILIES, POWER_STRICT, RealBackend, Requirement, signal_only_argument,
+};
+use crate::engine::observe::{Observer, ObserverConfig, PollInterval};
+use crate::engine::plan::Plan;
+use crate::engine::plan::timing::Timing;
+use crate::engine::proxy::{DialStats, Endpoint, Network, Router};
+use crate::engine::record::Recorder;
+use crate::engine::rng::SeededRng;
+use crate::engine::store::{RunFolder, Store};
+use crate::engine::workload::{
+    Client, ClientPool, ClientSetup, CustomWorkload, Routing, SharedWorkload, Worker,
+};
+use whitewater_disk::{Disks, MetadataRules};
+use whitewater_processes::SetupError;
+use whitewater_processes::monotonic_ns;
+use whitewater_processes::{Reservation, Spawner, create_networks};
+use whitewater_target::{BUNDLED, LeaderHint, NodeAddress, NodeSetup, Probe, Profile, Target};
+
+/// Keeps the proxies' random stream separate from the plan's.
+const PROXY_PURPOSE: u64 = 2;
+
+/// A run that is ready to start. Dropping it heals all faults and kills any server that still runs.
+pub(super) struct RunContext {
+    pub(super) progress: Progress,
+    pub(super) folder: RunFolder,
+    pub(super) started: jiff::Timestamp,
+    pub(super) origin_ns: u64,
+    pub(super) environment: Environment,
+    pub(super) recorder: Recorder,
+    pub(super) cluster: Arc<Cluster>,
+    pub(super) network: Arc<Network>,
+    pub(super) backend: Arc<RealBackend>,
+    pub(super) observer: Arc<Observer>,
+    pub(super) target: Arc<dyn Target>,
+    pub(super) profile: Profile,
+    /// Routes messages for nodes that communicate over stdin and stdout.
+    pub(super) router: Option<Arc<Router>>,
+    /// The connections between nodes, if they are redirected.
+    pub(super) dial_stats: Option<Arc<DialStats>>,
+    /// Detects when an overloaded machine delays the run.
+    pub(super) starvation_monitor: StarvationMonitor,
+    leader: LeaderHint,
+    custom_workload: Option<Arc<dyn CustomWorkload>>,
+    nodes: Vec<u32>,
+    /// The families that were dropped from the plan because of this machine, with the reasons.
+    pub(super) dropped: BTreeMap<&'static str, String>,
+    /// Set once the opening faults have measured a server of unknown speed.
+    pub(super) measured: Arc<OnceLock<Measured>>,
+    _reservation: Reservation,
+    /// A lock that shows other processes that the run is in progress.
+    _held: Option<File>,
+}
+
+/// The result of measuring a server's speed.
+pub(super) struct Measured {
+    /// The plan for that speed.
+    pub(super) plan: Plan,
+    /// The timing from which time limits are derived.
+    pub(super) limits: Timing,
+    /// A sentence for the user.
+    pub(super) summary: String,
+}
+
+/// Starts recording the history and monitoring the machine's load.
+fn recording(folder: &RunFolder, canary: bool) -> anyhow::Result<(Recorder, StarvationMonitor)> {
+    let recorder = Recorder::create(&folder.path).context("create the history")?;
+    recorder.event(Fact::Recording { schema_version: SCHEMA_VERSION, canary }.event());
+    let starvation_monitor =
+        StarvationMonitor::start(recorder.clone()).context("start a thread")?;
+    Ok((recorder, starvation_monitor))
+}
+
+/// Describes the machine and the server build for the run's record.
+fn describe_environment(
+    config: &RunConfig,
+    node: &NodeSetup,
+    folder: &RunFolder,
+    fault_tier: String,
+) -> Environment {
+    let launch = config.target.launch(node);
+    let files = environment::server_files(&launch, config.build.other.as_deref(), &folder.path);
+    Environment { fault_tier, ..environment::collect(&folder.path, files) }
+}
+
+/// Rejects network faults that would have no effect. A target file cannot refer to proxy addresses,
+/// so its nodes can be partitioned only if their connections are intercepted.
+fn require_interception(
+    config: &RunConfig,
+    (tier, description): &SelectedTier,
+) -> Result<(), SetupError> {
+    let name = config.target.name();
+    if *tier != Tier::Proxy || name == BUNDLED || !config.plan.needs(Requirement::Proxies) {
+        return Ok(());
+    }
+    Err(SetupError::Environment(format!(
+        "network faults would have no effect on {name}, because its connections are not \
+         intercepted; remove partition and link, for example with --faults {} ({})",
+        signal_only_argument(&*config.target),
+        description
+    )))
+}
+
+/// Checks that the plan's disk, clock and power faults work on this machine. If a family does not,
+/// fails if the user requested it. Otherwise drops it from the plan, and returns the reason.
+async fn check_optional_faults(
+    plan: &mut Plan,
+    self_test: &SelfTest<'_>,
+) -> Result<BTreeMap<&'static str, String>, SetupError> {
+    let mut dropped = BTreeMap::new();
+    for family in FAMILIES
+        .into_iter()
+        .filter(|family| plan.may_have(|it| it.name == family.name))
+        .collect::<Vec<_>>()
+    {
+        let (name, mut advice) = (family.name, "");
+        let tested = match family.needs {
+            Requirement::Syncs => self_test.syncs().await,
+            Requirement::Clocks => self_test.clocks().await,
+            Requirement::Disks => {
+                advice =
+                    ", or run with access to /dev/fuse, as root or with user namespaces enabled";
+                self_test.power().await
+            }
+            _ => continue,
+        };
+        let Err(why) = tested else { continue };
+        let why = format!("{name} faults do not work on this machine: {why}");
+        if plan.families.iter().any(|requested| requested == name) {
+            return Err(SetupError::Environment(format!(
+                "{why}; remove {name} from --faults{advice}"
+            )));
+        }
+        *plan = plan.clone().without_extras(|extra| extra == name);
+        dropped.insert(name, why);
+    }
+    Ok(dropped)
+}
+
+/// The selected tier, never `auto`, and a text that describes it, its limits, and the reason for
+/// any fallback.
+type SelectedTier = (Tier, String);
+
+/// Selects the tier. Returns `None` for nodes that do not use the network.
+async fn tier(
+    config: &RunConfig,
+    self_test: &SelfTest<'_>,
+) -> anyhow::Result<Option<SelectedTier>> {
+    if config.target.profile().manner.is_wired {
+        return Ok(None);
+    }
+    let asked = config.options.tier;
+    let tried = match asked {
+        Tier::Proxy | Tier::Namespaces => None,
+        Tier::Auto | Tier::Redirect => Some(self_test.redirect().await),
+    };
+    let (tier, why) = match (tried, asked) {
+        (None, _) => (asked, String::new()),
+        (Some(Ok(_)), _) => (Tier::Redirect, String::new()),
+        (Some(Err(why)), Tier::Auto) => {
+            (Tier::Proxy, format!(" (redirect does not work on this machine: {why})"))
+        }
+        (Some(Err(why)), _) => {
+            return Err(SetupError::Environment(format!(
+                "--tier redirect does not work on this machine: {why}; use --tier proxy, which \
+                 needs no kernel support"
+            ))
+            .into());
+        }
+    };
+    let chosen = (tier, tier.description().to_owned() + &why);
+    require_interception(config, &chosen)?;
+    Ok(Some(chosen))
+}
+
+/// Tests the machine's capabilities before the run folder is created. Returns the families that were
+/// dropped, each with the reason, and the selected tier.
+async fn check_machine(
+    config: &mut RunConfig,
+) -> anyhow::Result<(BTreeMap<&'static str, String>, Option<SelectedTier>)> {
+    let scratch = tempfile::tempdir().context("create a temporary folder")?;
+    let self_test = SelfTest::new(scratch.path()).map_err(SetupError::Environment)?;
+    let dropped = check_optional_faults(&mut config.plan, &self_test).await?;
+    Ok((dropped, tier(config, &self_test).await?))
+}
+
+/// Mounts emulated disks for the nodes' data under `folder`, if the plan has power faults.
+fn power(config: &RunConfig, folder: &Path) -> Result<Option<Disks>, SetupError> {
+    let plan = &config.plan;
+    if !plan.needs(Requirement::Disks) {
+        return Ok(None);
+    }
+    let folders = (1..=plan.nodes).map(|node| (node, folder.join(data(&node_name(node)))));
+    let is_strict = plan.faults.iter().any(|it| it.fault == POWER_STRICT);
+    let names = if is_strict { MetadataRules::Strict } else { MetadataRules::Journaled };
+    mount_disks(&folders.collect(), names).map(Some).map_err(|error| {
+        SetupError::Environment(format!(
+            "the disks for power faults could not be mounted: {error}; use another --runs-dir, or \
+             list the other families with --faults"
+        ))
+    })
+}
+
+/// Prepares the cluster for the plan's faults, and starts following its output.
+fn configure_cluster(
+    mut cluster: Cluster,
+    config: &RunConfig,
+    folder: &RunFolder,
+) -> anyhow::Result<Arc<Cluster>> {
+    if !config.target.profile().traces {
+        let recorded =
+            cluster.recorder().record_raft_events(&folder.path, &config.target.event_sources());
+        recorded.context("create the file for Raft events")?;
+        cluster.folder = Some(folder.path.clone());
+    }
+    // Intercepting syncs slows each of them down, so do it only if needed.
+    cluster.intercepts_syncs = config.plan.needs(Requirement::Syncs);
+    if let Some(other) = &config.build.other {
+        cluster.set_other_build(other.clone()).map_err(SetupError::Usage)?;
+    }
+    if let Some(power) = power(config, &folder.path)? {
+        config.target.use_namespaces(power.namespaces().collect());
+        cluster.set_disks(power);
+    }
+    let cluster = Arc::new(cluster);
+    cluster.follow_output().context("start a thread")?;
+    Ok(cluster)
+}
+
+/// The path of each node's journal, if the nodes write any.
+fn journals(config: &RunConfig, folder: &RunFolder) -> anyhow::Result<BTreeMap<u32, PathBuf>> {
+    let Some(extension) = config.options.journal_extension else { return Ok(BTreeMap::new()) };
+    let journals = folder.join(JOURNALS);
+    std::fs::create_dir(&journals).context("create the journal folder")?;
+    let path = |node| (node, journals.join(format!("n{node}.{extension}")));
+    Ok((1..=config.plan.nodes).map(path).collect())
+}
+
+impl Drop for RunContext {
+    fn drop(&mut self) {
+        self.cluster.abort();
+    }
+}
+
+impl RunContext {
+    pub(super) async fn create(config: &mut RunConfig, sink: ProgressSink) -> anyhow::Result<Self> {
+        let (dropped, tier) = check_machine(config).await?;
+        let (config, plan) = (&*config, &config.plan);
+        raise_file_limit();
+        let (started, origin_ns) = (jiff::Timestamp::now(), monotonic_ns());
+        let target = config.target.clone();
+        let profile = target.profile();
+        let reservation = reserve(config, &profile)?;
+        let folder = Store::new(config.options.runs_dir.clone()).create(started, plan.nodes)?;
+        let held = folder.lock_running();
+        folder.write_json(PLAN, plan)?;
+        let (recorder, starvation_monitor) = recording(&folder, config.options.is_canary())?;
+        let nodes: Vec<u32> = (1..=plan.nodes).collect();
+        let addresses: BTreeMap<u32, SocketAddr> =
+            nodes.iter().map(|node| (*node, reservation.node(*node))).collect();
+        let active = tier.as_ref().map_or(Tier::Proxy, |(tier, _)| *tier);
+        let (network, router, networks, description) =
+            create_network(config, tier, &reservation, &nodes).await?;
+        let proxies = (active == Tier::Proxy).then_some(&*network);
+        let setups = node_setups(config, &folder, &reservation, &addresses, proxies)?;
+        let environment = describe_environment(config, &setups[0], &folder, description);
+        let dial_stats = (active == Tier::Redirect).then(Arc::<DialStats>::default);
+        let spawner = Spawner::new().context("start the spawning thread")?;
+        let mut cluster = Cluster::new(spawner, setups, target.clone(), recorder.clone());
+        cluster.isolate(networks).context("start the nodes in their network namespaces")?;
+        if let Some(dial_stats) = &dial_stats {
+            cluster.dials =
+                nodes.iter().map(|node| (*node, dial_stats.handler_for(*node, &network))).collect();
+        }
+        cluster.router.clone_from(&router);
+        let cluster = configure_cluster(cluster, config, &folder)?;
+        let operator = target.operator(addresses.clone());
+        let probe = probe(&*target, &cluster, router.as_deref());
+        let leader = LeaderHint::default();
+        let pace = PollInterval::every(profile.manner.poll_every);
+        let watch = ObserverConfig { probe, pace, leader: leader.clone() };
+        let observer = Arc::new(Observer::start(cluster.clone(), watch, recorder.clone()));
+        let timing = Timing::for_target(&*target);
+        let backend =
+            RealBackend::new(cluster.clone(), network.clone(), operator, observer.clone(), timing);
+        Ok(Self {
+            progress: Progress::new(sink),
+            folder,
+            started,
+            origin_ns,
+            environment,
+            recorder,
+            cluster,
+            network,
+            backend: Arc::new(backend),
+            observer,
+            router,
+            dial_stats,
+            target,
+            profile,
+            starvation_monitor,
+            leader,
+            custom_workload: config.custom_workload.clone(),
+            nodes,
+            dropped,
+            measured: Arc::default(),
+            _reservation: reservation,
+            _held: held,
+        })
+    }
+
+    /// Whether the nodes cannot be partitioned on this machine.
+    pub(super) fn cannot_partition(&self) -> bool {
+        let is_carried =
+            self.dial_stats.is_some() || self.router.is_some() || self.network.has_packets;
+        !is_carried && self.target.name() != BUNDLED
+    }
+
+    /// Creates the connections of client `number`, which are subject to that client's network
+    /// faults.
+    pub(super) fn connections(&self, number: u32) -> Box<dyn whitewater_target::Client> {
+        self.connections_by(number, |_| number)
+    }
+
+    /// Like `connections`, but `client` selects whose proxy to use for each node.
+    fn connections_by(
+        &self,
+        number: u32,
+        client: impl Fn(u32) -> u32,
+    ) -> Box<dyn whitewater_target::Client> {
+        let wired = self.router.as_ref().and_then(|router| {
+            self.target.wired_client(router.caller(number), self.leader.clone())
+        });
+        wired.unwrap_or_else(|| {
+            let reach = |node: &u32| {
+                Some((*node, self.network.address(Endpoint::Client(client(*node)), *node)?))
+            };
+            let reached = self.nodes.iter().filter_map(reach).collect();
+            self.target.client(reached, self.leader.clone())
+        })
+    }
+
+    pub(super) fn clients(&self, plan: &Plan) -> ClientPool {
+        let clients = plan.workload.clients;
+        // With stdin/stdout nodes, every caller needs its own client name and only regular clients
+        // have one, so there are no watchers.
+        let watchers = if self.router.is_some() { 0 } else { plan.workload.scrutiny.watchers };
+        let workers = (0..clients + watchers).map(|number| Worker {
+            client: Client::new(ClientSetup::from_plan(plan, number)),
+            connections: match number < clients {
+                true => self.connections(number),
+                false => self.connections_by(number, |node| Routing::watcher_host(node, clients)),
+            },
+            recorder: self.recorder.clone(),
+        });
+        let mut shared = SharedWorkload::new(&plan.workload, plan.nodes);
+        shared.generator.custom.clone_from(&self.custom_workload);
+        ClientPool::new(workers.collect(), shared)
+    }
+}
+
+/// The source of node status: the message listener if there is one, and otherwise the target's
+/// probe.
+fn probe(
+    target: &dyn Target,
+    cluster: &Cluster,
+    router: Option<&Router>,
+) -> Option<Arc<dyn Probe>> {
+    match router.and_then(Router::listener) {
+        Some(listener) => Some(listener.clone()),
+        None => target.probe(&cluster.setups()),
+    }
+}
+
+/// Creates the network for the selected tier. Also returns the message router and the nodes'
+/// network namespaces, if any, and a description of the tier.
+async fn create_network(
+    config: &RunConfig,
+    tier: Option<SelectedTier>,
+    reservation: &Reservation,
+    nodes: &[u32],
+) -> anyhow::Result<(Arc<Network>, Option<Arc<Router>>, BTreeMap<u32, File>, String)> {
+    let (plan, clients) = (&config.plan, config.plan.workload.clients);
+    let (rng, block) = (SeededRng::new(plan.seed, PROXY_PURPOSE), reservation.block);
+    let mut networks = BTreeMap::new();
+    let Some((tier, description)) = tier else {
+        let description = tier::router(config.options.tier)?.to_owned();
+        let network = Arc::new(Network::for_messages(plan.nodes, clients));
+        let listener = config.target.listener();
+        let router = Some(Arc::new(Router::new(network.clone(), plan.nodes, rng, listener)));
+        return Ok((network, router, networks, description));
+    };
+    let addresses = addresses(reservation, nodes);
+    let network = if tier == Tier::Namespaces {
+        let own = nodes.iter().map(|node| block.node(*node));
+        let hosts: Vec<_> = [block.proxies()].into_iter().chain(own).collect();
+        let wired = create_networks(&hosts).context("create network namespaces for the nodes")?;
+        networks = nodes.iter().copied().zip(wired.networks.into_iter().skip(1)).collect();
+        Network::for_packets(addresses, clients, wired.wires, rng)
+            .context("start forwarding packets between the nodes")?
+    } else {
+        let opened = Network::open(block.proxies(), &addresses, clients, rng).await;
+        opened.context("open the proxies")?
+    };
+    Ok((Arc::new(network), None, networks, description))
+}
+
+fn addresses(reservation: &Reservation, nodes: &[u32]) -> BTreeMap<u32, Vec<SocketAddr>> {
+    let all = |node: u32| {
+        let ports = reservation.ports(node).into_iter();
+        ports.map(|port| SocketAddr::new(reservation.block.node(node), port)).collect()
+    };
+    nodes.iter().map(|node| (*node, all(*node))).collect()
+}
+
+/// The peer addresses to give to a node: the real ones, or those of its proxies if connections are
+/// not redirected.
+fn peers(
+    number: u32,
+    addresses: &BTreeMap<u32, SocketAddr>,
+    proxies: Option<&Network>,
+) -> BTreeMap<u32, SocketAddr> {
+    let others = addresses.iter().filter(|(peer, _)| **peer != number);
+    let reachable = others.filter_map(|(peer, address)| match proxies {
+        Some(network) => Some((*peer, network.address(Endpoint::Node(number), *peer)?)),
+        None => Some((*peer, *address)),
+    });
+    reachable.collect()
+}
+
+/// `proxies` is set if the nodes must be given proxy addresses for their peers.
+fn node_setups(
+    config: &RunConfig,
+    folder: &RunFolder,
+    reservation: &Reservation,
+    addresses: &BTreeMap<u32, SocketAddr>,
+    proxies: Option<&Network>,
+) -> anyhow::Result<Vec<NodeSetup>> {
+    let (profile, journals) = (config.target.profile(), journals(config, folder)?);
+    let place = |node: &u32| (*node, profile.node_address(reservation, *node));
+    let places = Arc::new(addresses.keys().map(place).collect());
+    let setup = |node: &u32| NodeSetup {
+        journal: journals.get(node).cloned(),
+        peers: peers(*node, addresses, proxies),
+        ..node_setup(*node, folder, &places, profile.traces)
+    };
+    Ok(addresses.keys().map(setup).collect())
+}
+
+fn node_setup(
+    number: u32,
+    folder: &RunFolder,
+    places: &Arc<BTreeMap<u32, NodeAddress>>,
+    is_instrumented: bool,
+) -> NodeSetup {
+    let name = node_name(number);
+    let data_dir = folder.join(data(&name));
+    let trace = match is_instrumented {
+        true => trace(&name).path(&folder.path),
+        false => trace_link(&folder.path, number),
+    };
+    let first = NodeSetup::first(number, &folder.id, places, data_dir, folder.join(log(&name)));
+    NodeSetup { trace: Some(trace), ..first }
+}
+
+fn reserve(config: &RunConfig, profile: &Profile) -> Result<Reservation, SetupError> {
+    let ports = profile.ports_from(config.options.port);
+    if config.options.tier == Tier::Namespaces {
+        ports.check_derived(1).map_err(SetupError::Usage)?;
+        return Ok(Reservation::alone(ports));
+    }
+    let start = std::process::id().wrapping_mul(7);
+    Reservation::take(config.options.address_block, start, ports, config.plan.nodes)
+}
+
+/// Each proxied connection needs two file descriptors. A failure to raise the limit is ignored.
+fn raise_file_limit() {
+    if let Ok((_, hard)) = getrlimit(Resource::RLIMIT_NOFILE) {
+        let _ = setrlimit(Resource::RLIMIT_NOFILE, hard, hard);
+    }
+}
