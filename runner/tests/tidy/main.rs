@@ -234,7 +234,9 @@ const SPECS: [&str; 5] = [
     "runner/src/sim/triggered.rs",
 ];
 /// Places where such a name has another meaning.
-const OTHER_MEANINGS: [(&str, &str); 5] = [
+const OTHER_MEANINGS: [(&str, &str); 6] = [
+    // A Cargo feature.
+    ("runner/src/api/launch.rs", "power"),
     // A step of `kv txn`.
     ("runner/src/cli/bundled/kv.rs", "append"),
     // The alias of the `mutation-test` command.
