@@ -2,13 +2,18 @@
 //!
 //! Each node gets its own address. Its ports are below the ephemeral range, so they are still free
 //! when the node restarts. A run holds a *block*, 127.x.y.0/24, by listening on the block's last
-//! address, which keeps concurrent runs apart. Servers that may bind 0.0.0.0 get ports that are
-//! free on every address of the machine.
+//! address, which keeps concurrent runs apart. If a port is taken, the run moves to higher ones.
+//!
+//! Servers that may bind 0.0.0.0 need ports that are free on every address of the machine, even
+//! while the server is down. Their run holds each port by binding an abstract Unix socket that is
+//! named after it.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{self, UnixDatagram};
 use std::str::FromStr;
 use std::thread;
 
@@ -174,7 +179,7 @@ impl Ports {
         let moved = Self { first: self.first.saturating_add(distance), ..self };
         let is_below =
             moved.numbers(NODES_MAX).iter().all(|port| *port < FIRST_EPHEMERAL_PORT.into());
-        if self.are_apart && is_below { moved } else { self }
+        if is_below { moved } else { self }
     }
 }
 
@@ -185,6 +190,7 @@ pub struct Reservation {
     pub block: Block,
     ports: Ports,
     _listener: Option<TcpListener>,
+    _port_locks: Vec<UnixDatagram>,
 }
 
 impl Reservation {
@@ -202,7 +208,7 @@ impl Reservation {
     /// nodes use the same ports.
     pub fn alone(ports: Ports) -> Self {
         let ports = Ports { are_apart: false, ..ports };
-        Self { block: Block([10, 0, 0]), ports, _listener: None }
+        Self { block: Block([10, 0, 0]), ports, _listener: None, _port_locks: Vec::new() }
     }
 
     /// Reserves the block `asked`, or else the first free block from number `start`, for `nodes`
@@ -226,7 +232,7 @@ impl Reservation {
         for attempt in 0..BLOCKS_TRIED_MAX {
             let block = nth_block(start.wrapping_add(attempt));
             let beside = ports.beside(u16::try_from(attempt).unwrap_or(0));
-            match Self::try_take(block, beside, nodes, ports.are_apart) {
+            match Self::try_take(block, beside, nodes, true) {
                 Ok(reservation) => return Ok(reservation),
                 Err(error) => last = error.to_string(),
             }
@@ -237,24 +243,53 @@ impl Reservation {
         )))
     }
 
-    /// If `on_every` is set, the ports must be free on every address of this machine.
-    fn try_take(block: Block, ports: Ports, nodes: u32, on_every: bool) -> io::Result<Self> {
-        let everywhere = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
+    /// If `can_move` is set, the ports must also be safe from servers that bind 0.0.0.0.
+    fn try_take(block: Block, ports: Ports, nodes: u32, can_move: bool) -> io::Result<Self> {
+        let (everywhere, on_every) = (Ipv4Addr::UNSPECIFIED.into(), can_move && ports.are_apart);
         let beyond = |number| io::Error::other(format!("n{number} would need a port above 65535"));
         let of = |number| Ok((number, ports.for_node(number).ok_or_else(|| beyond(number))?));
         let nodes: Vec<(u32, Vec<u16>)> = (1..=nodes).map(of).collect::<io::Result<_>>()?;
+        let (reserving, mut locks) = (ports.reservation_port(), Vec::new());
+        // One kind of run locks and then looks for listeners, and the other listens and then looks
+        // for a lock. Of two that start at the same time, at least one therefore sees the other.
         if on_every {
-            bind(SocketAddr::new(everywhere, ports.reservation_port()))?;
+            let all = nodes.iter().flat_map(|(_, ports)| ports).copied().chain([reserving]);
+            let all: BTreeSet<u16> = all.collect();
+            locks = all.into_iter().map(lock_port).collect::<io::Result<_>>()?;
+            bind(SocketAddr::new(everywhere, reserving))?;
         }
-        let listener = bind(SocketAddr::new(block.ip(RESERVATION), ports.reservation_port()))?;
+        let listener = bind(SocketAddr::new(block.ip(RESERVATION), reserving))?;
+        if can_move && !on_every && is_locked(reserving)? {
+            return Err(port_is_reserved(reserving));
+        }
         for (number, ports) in nodes {
             let host = if on_every { everywhere } else { block.node(number) };
             for port in ports {
                 bind(SocketAddr::new(host, port))?;
             }
         }
-        Ok(Self { block, ports, _listener: Some(listener) })
+        Ok(Self { block, ports, _listener: Some(listener), _port_locks: locks })
     }
+}
+
+/// Abstract names have the same scope as ports, the network namespace, and leave no file behind.
+fn lock_name(port: u16) -> io::Result<net::SocketAddr> {
+    net::SocketAddr::from_abstract_name(format!("whitewater-port-{port}"))
+}
+
+fn lock_port(port: u16) -> io::Result<UnixDatagram> {
+    UnixDatagram::bind_addr(&lock_name(port)?).map_err(|error| match error.kind() {
+        ErrorKind::AddrInUse => port_is_reserved(port),
+        kind => io::Error::new(kind, format!("reserve port {port}: {error}")),
+    })
+}
+
+fn is_locked(port: u16) -> io::Result<bool> {
+    Ok(UnixDatagram::unbound()?.connect_addr(&lock_name(port)?).is_ok())
+}
+
+fn port_is_reserved(port: u16) -> io::Error {
+    io::Error::new(ErrorKind::AddrInUse, format!("another run has reserved port {port}"))
 }
 
 fn bind(address: SocketAddr) -> io::Result<TcpListener> {
@@ -436,6 +471,33 @@ mod tests {
         assert!(second.ports(1)[0] >= first.ports(1)[0] + 32, "{first:?} {second:?}");
         let last = Ports::apart(32_736, 2);
         assert_eq!(last.beside(1), last.beside(0), "higher ports are ephemeral");
+    }
+
+    #[test]
+    fn a_port_that_is_taken_on_every_address_is_avoided() {
+        let _squatter = TcpListener::bind("0.0.0.0:7711").unwrap();
+        for ports in [Ports::same(7_711), Ports::apart(7_711, 1)] {
+            assert_ne!(Reservation::take(None, 4715, ports, 3).unwrap().ports(1), [7_711]);
+        }
+    }
+
+    #[test]
+    fn no_run_gets_a_port_of_a_wildcard_server_that_is_down() {
+        let layouts = |first| {
+            let derived = Ports::apart(first, 1).with_derived(0, 1);
+            [Ports::same(first), Ports::apart(first, 1), Ports::apart(first, 2), derived]
+        };
+        let used = |it: &Reservation| -> BTreeSet<u16> {
+            (1..=3).flat_map(|node| it.ports(node)).chain([it.ports.reservation_port()]).collect()
+        };
+        for first in layouts(8_111) {
+            for second in [8_111, 8_112, 8_126, 8_127].into_iter().flat_map(layouts) {
+                let one = Reservation::take(None, 4_800, first, 3).unwrap();
+                let other = Reservation::take(None, 4_900, second, 3).unwrap();
+                let may_share = !first.are_apart && !second.are_apart;
+                assert!(may_share || used(&one).is_disjoint(&used(&other)), "{one:?} {other:?}");
+            }
+        }
     }
 
     #[test]

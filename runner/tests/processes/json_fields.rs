@@ -7,7 +7,7 @@ use std::fs;
 
 use serde_json::Value;
 
-use crate::harness::{Bench, finish, turn};
+use crate::harness::{Bench, Outcome, finish, turn};
 
 /// One `COMMAND EVENT path` per line. EVENT is `-` for output without an event.
 const GOLDEN: &str = include_str!("../json_fields.txt");
@@ -61,10 +61,10 @@ fn names(value: &Value, path: &str, found: &mut BTreeSet<String>) {
 }
 
 /// Returns `COMMAND EVENT path` for every field that a command printed.
-fn printed(command: &str, stdout: &str) -> BTreeSet<String> {
+fn printed(command: &str, outcome: &Outcome) -> BTreeSet<String> {
     let mut all = BTreeSet::new();
-    assert!(!stdout.is_empty(), "{command} printed nothing");
-    for line in stdout.lines() {
+    assert!(!outcome.stdout.is_empty(), "nothing was printed: {outcome:?}");
+    for line in outcome.stdout.lines() {
         let value: Value =
             serde_json::from_str(line).unwrap_or_else(|error| panic!("{error}: {line}"));
         let event = value["event"].as_str().unwrap_or("-").to_owned();
@@ -82,7 +82,7 @@ fn all_printed() -> BTreeSet<String> {
     fs::write(&file, LOST).unwrap();
     let printed = |line: &str| {
         let command = line.split(' ').next().unwrap();
-        printed(command, &bench.call(&format!("{line} --json")).stdout)
+        printed(command, &bench.call(&format!("{line} --json")))
     };
     let real = ["run --quiet --nodes 3 --time 3s --faults kill --rate 200 --seed 1", "doctor"];
     let real = real.map(printed);

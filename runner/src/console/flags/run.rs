@@ -128,7 +128,7 @@ pub(crate) struct RunArguments {
         help_heading = "Network"
     )]
     pub(crate) address_block: Option<Block>,
-    /// Port that every node listens on
+    /// First port for the nodes. If it is taken, higher ports are used, unless --address-block is given
     #[arg(long, env = "WHITEWATER_PORT", default_value_t = PORT_DEFAULT, value_parser = clap::value_parser!(u16).range(1..), help_heading = "Network")]
     pub(crate) port: u16,
     /// How to intercept traffic between nodes for network faults
