@@ -24,7 +24,7 @@ pub struct Options {
     /// The wall-clock limit for the whole linearizability check. Keys that take longer are
     /// undecided.
     pub budget: Duration,
-    /// The memory limit for all searches together, in bytes. The history itself is not counted. Up
+    /// The memory limit for all searches together, in bytes. The history itself is counted only if it has transactions. Up
     /// to 16 MiB, but at most a quarter, is reserved for the program, and a quarter of the rest for
     /// the allocator. Keys that need more are undecided.
     pub memory_bytes: u64,

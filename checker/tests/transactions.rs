@@ -194,6 +194,35 @@ fn a_transaction_with_over_a_million_steps_is_refused() {
 }
 
 #[test]
+fn reading_stops_at_the_limits_in_every_format() {
+    let json =
+        |kind| format!(r#"{{"process":0,"type":"{kind}","value":[["r",1,null],["r",2,null]]}}"#);
+    let edn = |kind| format!("{{:process 0 :type :{kind} :f :txn :value [[:r 1 nil] [:r 2 nil]]}}");
+    let (json, edn) = (["invoke", "ok"].map(json), ["invoke", "ok"].map(edn));
+    let repeated = |events: &[String; 2], end: &str| (events.join(end) + end).repeat(12_000);
+    let read = |text: &str, options: Options| {
+        let input = Box::new(std::io::Cursor::new(text.to_owned()));
+        let source = whitewater_checker::history::read_from("file", input, &options);
+        source.map(|it| it.history.operations.len()).map_err(|error| error.to_string())
+    };
+    let small = || Options { memory_bytes: 1 << 20, ..Options::default() };
+    let short = || Options { budget: Duration::ZERO, ..Options::default() };
+    for text in [
+        repeated(&json, "\n"),
+        repeated(&edn, "\n"),
+        format!("[{}]", repeated(&json, ",")),
+        format!("[{}]", repeated(&edn, " ")),
+    ] {
+        assert_eq!(read(&text, Options::default()), Ok(12_000));
+        assert!(read(&text, small()).unwrap_err().contains("use a larger --memory"));
+        assert!(read(&text, short()).unwrap_err().contains("use a larger --budget"));
+    }
+    // Earlier releases read single-key operations whatever the limits, also in the form of steps.
+    let single = repeated(&edn, "\n").replace(" [:r 2 nil]", "").repeat(2);
+    assert_eq!((read(&single, small()), read(&single, short())), (Ok(24_000), Ok(24_000)));
+}
+
+#[test]
 fn an_exhausted_budget_is_undecided() {
     let default = Options::default;
     for (options, advice) in [

@@ -22,9 +22,17 @@ pub(super) fn utf8(bytes: &[u8]) -> Result<&str, ParseError> {
     std::str::from_utf8(bytes).map_err(|error| (error.valid_up_to(), "not UTF-8".to_owned()))
 }
 
-pub(super) fn parse(bytes: &[u8], keys: KeyLayout, notation: &Notation) -> Chunk {
+/// Is asked before each event, with its offset. An error stops the parser.
+type MayGoOn<'a> = dyn Fn(usize) -> Result<(), String> + 'a;
+
+pub(super) fn parse(
+    bytes: &[u8],
+    keys: KeyLayout,
+    notation: &Notation,
+    may_go_on: &MayGoOn<'_>,
+) -> Chunk {
     let mut chunk = Chunk::new(keys);
-    let taken = utf8(bytes).and_then(|text| take(&mut chunk, text, notation));
+    let taken = utf8(bytes).and_then(|text| take(&mut chunk, text, notation, may_go_on));
     if let Err((at, message)) = taken {
         let (line, column) = LineCounter::new(bytes).locate(at);
         chunk.error = Some(LineError { line, column, message });
@@ -35,7 +43,12 @@ pub(super) fn parse(bytes: &[u8], keys: KeyLayout, notation: &Notation) -> Chunk
 /// This many events are enough to decide whether values contain keys.
 const KEY_EVIDENCE_EVENTS: u32 = 1000;
 
-fn take(chunk: &mut Chunk, text: &str, notation: &Notation) -> Result<(), ParseError> {
+fn take(
+    chunk: &mut Chunk,
+    text: &str,
+    notation: &Notation,
+    may_go_on: &MayGoOn<'_>,
+) -> Result<(), ParseError> {
     let mut places = LineCounter::new(text.as_bytes());
     // The closing bracket of the enclosing list, and the offset of its opening bracket.
     let (mut at, mut list) = (0, None);
@@ -55,6 +68,7 @@ fn take(chunk: &mut Chunk, text: &str, notation: &Notation) -> Result<(), ParseE
             (Some(b'('), None) => (list, at) = (Some((b')', at)), at + 1),
             (Some(&byte), Some((close, _))) if byte == close => (list, at) = (None, at + 1),
             _ => {
+                may_go_on(at).map_err(|message| (at, message))?;
                 chunk.positions += 1;
                 chunk.place = Some(places.locate(at));
                 at = (notation.event)(chunk, text, at)?;

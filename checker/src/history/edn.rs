@@ -334,7 +334,7 @@ mod tests {
     use crate::history::value::Value;
 
     fn read(text: &str) -> Chunk {
-        parse(text.as_bytes(), KeyLayout::Unsure, &NOTATION)
+        parse(text.as_bytes(), KeyLayout::Unsure, &NOTATION, &|_| Ok(()))
     }
 
     #[test]
@@ -360,8 +360,8 @@ mod tests {
             let vector = format!("[{text}]");
             let chunks = [
                 Chunk::from_lines(text.as_bytes(), keys, line),
-                parse(text.as_bytes(), keys, &NOTATION),
-                parse(vector.as_bytes(), keys, &NOTATION),
+                parse(text.as_bytes(), keys, &NOTATION, &|_| Ok(())),
+                parse(vector.as_bytes(), keys, &NOTATION, &|_| Ok(())),
             ];
             for chunk in chunks {
                 assert!(chunk.error.is_none(), "{:?}", chunk.error);

@@ -14,6 +14,7 @@ mod edn;
 mod entry;
 pub mod export;
 mod failure;
+mod limits;
 mod line;
 mod log;
 pub(crate) mod operation;
@@ -30,6 +31,7 @@ mod versioned;
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::ops::Index;
+use std::time::Duration;
 
 use serde_json::Value as Json;
 
@@ -110,6 +112,8 @@ pub struct History {
     pub(crate) has_ties: bool,
     /// Positions cannot express everything that is known about the order of those events.
     pub(crate) has_open_ties: bool,
+    /// The part of the check's budget that reading the transactions has used.
+    pub(crate) reading_time: Duration,
 }
 
 impl History {

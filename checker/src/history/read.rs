@@ -13,10 +13,11 @@ use rayon::prelude::*;
 
 use super::assemble::{Assembler, ReadMode, Stop};
 use super::entry::KeyLayout;
+use super::limits::Limits;
 use super::line::Chunk;
-use super::{Assumption, History, detect, edn, log, records};
+use super::{Assumption, History, detect, edn, log, records, steps};
 use crate::error::CheckError;
-use crate::file::{self, Rewind, Rewindable, Text};
+use crate::file::{self, Rewind, Rewindable};
 use crate::options::{FailedCas, Format, Options, Progress};
 use crate::run_folder::is_run;
 
@@ -47,11 +48,13 @@ pub struct Source {
 
 /// Reads a history from a file or a pipe. Format, compression and encoding are detected from the
 /// content.
+///
+/// Reading transactions fails if it exceeds the time or memory limit of `options`.
 pub fn read(path: &Path, options: &Options) -> Result<Source, CheckError> {
     refuse_single_etcd_client(path)?;
     match file::pipe(path)? {
         Some(pipe) => read_from(&path.display().to_string(), Box::new(pipe), options),
-        None => read_path(path, options, true),
+        None => read_path(path, options, false),
     }
 }
 
@@ -78,12 +81,13 @@ fn refuse_single_etcd_client(path: &Path) -> Result<(), CheckError> {
     Err(CheckError::read(path)(io::Error::new(io::ErrorKind::InvalidData, message)))
 }
 
-/// Reads the history of a run. Runs compress their files atomically, so truncation is an error.
+/// Reads the history of a run. Runs compress their files atomically, so truncation is an error. There
+/// are no limits, because the run's other checks need the history too.
 pub(crate) fn read_file(path: &Path, options: &Options) -> Result<Source, CheckError> {
-    read_path(path, options, false)
+    read_path(path, options, true)
 }
 
-fn read_path(path: &Path, options: &Options, may_be_cut: bool) -> Result<Source, CheckError> {
+fn read_path(path: &Path, options: &Options, is_run: bool) -> Result<Source, CheckError> {
     let file = file::open(path)?;
     let is_compressed = file::uncompressed(path) != path;
     let bytes_total = match file.metadata() {
@@ -91,7 +95,7 @@ fn read_path(path: &Path, options: &Options, may_be_cut: bool) -> Result<Source,
         // The uncompressed size is unknown.
         _ => 0,
     };
-    Reading { file: path.display().to_string(), options, bytes_total, may_be_cut }.read(file)
+    Reading { file: path.display().to_string(), options, bytes_total, is_run }.read(file)
 }
 
 /// Reads a history from any reader. Error messages use `name` as the file name.
@@ -100,7 +104,7 @@ pub fn read_from(
     input: Box<dyn Read + Send>,
     options: &Options,
 ) -> Result<Source, CheckError> {
-    Reading { file: name.to_owned(), options, bytes_total: 0, may_be_cut: true }
+    Reading { file: name.to_owned(), options, bytes_total: 0, is_run: false }
         .read(Rewindable::new(input))
 }
 
@@ -108,8 +112,8 @@ struct Reading<'a> {
     file: String,
     options: &'a Options,
     bytes_total: u64,
-    /// Accept a truncated gzip stream, as a killed recorder leaves it.
-    may_be_cut: bool,
+    /// Any other file may be a truncated gzip stream, as a killed recorder leaves it.
+    is_run: bool,
 }
 
 impl Reading<'_> {
@@ -117,9 +121,9 @@ impl Reading<'_> {
     /// wrong.
     fn read(&self, mut input: impl Rewind) -> Result<Source, CheckError> {
         let begun = Instant::now();
-        let mut manner = ReadMode::default();
+        let (mut manner, limits) = (ReadMode::default(), Limits::new(self.options));
         for _ in 0..READINGS_MAX {
-            match self.once(&mut input, manner) {
+            match self.once(&mut input, manner, &limits) {
                 Err(Stop::Again(other)) => manner = other,
                 Err(Stop::Error(error)) => return Err(error),
                 Ok(source) => {
@@ -132,9 +136,14 @@ impl Reading<'_> {
         panic!("{}: too many passes; the next would use {manner:?}", self.file);
     }
 
-    fn once(&self, input: &mut impl Rewind, manner: ReadMode) -> Result<Source, Stop> {
+    fn once(
+        &self,
+        input: &mut impl Rewind,
+        manner: ReadMode,
+        limits: &Limits,
+    ) -> Result<Source, Stop> {
         let is_cut = AtomicBool::new(false);
-        let (start, mut input) = file::plain_until_cut(input, self.may_be_cut.then_some(&is_cut))
+        let (start, input) = file::plain_until_cut(input, (!self.is_run).then_some(&is_cut))
             .and_then(|text| file::peek(text, detect::PEEK_BYTES))
             .map_err(|error| self.failed(error))?;
         let told = detect::format(&start);
@@ -150,22 +159,22 @@ impl Reading<'_> {
             is_whole,
             ..manner
         };
+        let has_steps = manner.keys == KeyLayout::InSteps || steps::has_several(&start);
+        let limits = (has_steps && !self.is_run).then_some(limits);
+        let input: Box<dyn Read + Send> = match limits {
+            Some(limits) => Box::new(limits.apply(input, is_whole)),
+            None => Box::new(input),
+        };
         let mut assembler = Assembler::new(&self.file, manner);
         let (bytes, tail) = if is_whole {
-            let mut text = Vec::new();
-            input.read_to_end(&mut text).map_err(|error| self.failed(error))?;
-            let notation = if format == Format::Edn { &edn::NOTATION } else { &detect::JSON };
-            let chunk = detect::parse(&text, manner.keys, notation);
-            let bytes = text.len() as u64;
-            drop(text);
-            assembler.take(chunk)?;
-            (bytes, None)
+            (self.whole(input, &mut assembler, (format, manner), limits)?, None)
         } else {
-            let mut lines = Lines::new(Box::new(input), &is_cut);
+            let mut lines = Lines::new(input, &is_cut);
             self.lines(&mut lines, &mut assembler, (format, manner))?;
             (lines.bytes, lines.tail)
         };
         let mut history = assembler.finish(&self.options.initial)?;
+        history.reading_time = limits.map(Limits::used).unwrap_or_default();
         history.notes.extend(
             tail.map(|(behind, what)| {
                 format!("the last line ({}) {what}", history.events + behind)
@@ -205,6 +214,25 @@ impl Reading<'_> {
             history.assume(&[Assumption::Absent("".into())]);
         }
         Ok(Source { history, format, bytes, parse_ms: 0.0 })
+    }
+
+    /// Reads a text that does not have one event per line, and returns its size.
+    fn whole(
+        &self,
+        mut input: impl Read,
+        assembler: &mut Assembler,
+        (format, manner): (Format, ReadMode),
+        limits: Option<&Limits>,
+    ) -> Result<u64, Stop> {
+        let mut text = Vec::new();
+        input.read_to_end(&mut text).map_err(|error| self.failed(error))?;
+        let notation = if format == Format::Edn { &edn::NOTATION } else { &detect::JSON };
+        let may_go_on = |at: usize| limits.map_or(Ok(()), |it| it.check_time(at as u64));
+        let chunk = detect::parse(&text, manner.keys, notation, &may_go_on);
+        let bytes = text.len() as u64;
+        drop(text);
+        assembler.take(chunk)?;
+        Ok(bytes)
     }
 
     fn lines(
@@ -257,7 +285,7 @@ impl Reading<'_> {
 
 /// Splits a stream into chunks at line breaks.
 struct Lines<'a> {
-    input: Text<'a>,
+    input: Box<dyn Read + Send + 'a>,
     /// The start of a line whose end has not been read yet.
     carry: Vec<u8>,
     bytes: u64,
@@ -269,15 +297,17 @@ struct Lines<'a> {
 }
 
 impl<'a> Lines<'a> {
-    fn new(input: Text<'a>, is_cut: &'a AtomicBool) -> Self {
+    fn new(input: Box<dyn Read + Send + 'a>, is_cut: &'a AtomicBool) -> Self {
         Lines { input, carry: Vec::new(), bytes: 0, ended: false, is_cut, tail: None }
     }
 
+    /// The next chunks. A chunk with a long line counts as several.
     fn batch(&mut self, pieces: usize) -> io::Result<Vec<Vec<u8>>> {
-        let mut batch = Vec::with_capacity(pieces);
-        while batch.len() < pieces
+        let (mut batch, mut size) = (Vec::with_capacity(pieces), 0);
+        while size < pieces
             && let Some(piece) = self.piece()?
         {
+            size += (piece.len() / CHUNK_BYTES).max(1);
             batch.push(piece);
         }
         Ok(batch)

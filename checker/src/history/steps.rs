@@ -54,6 +54,11 @@ impl StepTable {
         self.steps.len().max(self.elements.len()).max(2 * self.ends.len()) as u64
     }
 
+    /// The memory of the steps and their lists.
+    fn bytes(&self) -> usize {
+        size_of_val(&self.steps[..]) + size_of_val(&self.elements[..])
+    }
+
     pub(super) fn steps(&self, list: Value) -> &[Step] {
         let Some(list) = list.number().map(|it| it as usize) else { return &[] };
         let start = list.checked_sub(1).map_or(0, |before| self.ends[before]);
@@ -149,11 +154,24 @@ pub(super) fn too_many_steps() -> String {
 
 /// Whether JSON text has more than [`STEPS_MAX`] steps. This needs no memory, unlike parsing it.
 pub(super) fn has_too_many_steps(text: &[u8]) -> bool {
-    let is_step = |at: &usize| {
-        let name = text[at + 1..].trim_ascii_start().strip_prefix(b"\"").unwrap_or_default();
-        name.split(|&byte| byte == b'"').next().and_then(function).is_some()
-    };
-    text.len() > STEPS_MAX && memchr::memchr_iter(b'[', text).filter(is_step).count() > STEPS_MAX
+    text.len() > STEPS_MAX && starts(text).count() > STEPS_MAX
+}
+
+/// The offsets at which steps begin in JSON or EDN text.
+pub(super) fn starts(text: &[u8]) -> impl Iterator<Item = usize> {
+    memchr::memchr_iter(b'[', text).filter(|at| {
+        let name = match text[at + 1..].trim_ascii_start() {
+            [b'"', name @ ..] | name @ [b':', ..] => name,
+            _ => return false,
+        };
+        name.split(|byte| matches!(byte, b'"' | b' ' | b',')).next().and_then(function).is_some()
+    })
+}
+
+/// Whether a text has a step that directly follows another.
+pub(super) fn has_several(text: &[u8]) -> bool {
+    let is_separator = |byte: &&u8| byte.is_ascii_whitespace() || **byte == b',';
+    starts(text).any(|at| text[..at].iter().rev().find(|it| !is_separator(it)) == Some(&b']'))
 }
 
 /// Splits a step into its function, key and value.
@@ -176,6 +194,11 @@ pub(super) fn function(name: &[u8]) -> Option<Function> {
 }
 
 impl History {
+    /// The memory of the operations and their steps.
+    pub(crate) fn transaction_bytes(&self) -> usize {
+        size_of_val(&self.operations[..]) + self.steps.bytes()
+    }
+
     /// The steps of a transaction, in order. Empty for any other operation.
     pub fn steps(&self, operation: &Operation) -> &[Step] {
         match operation.kind() {

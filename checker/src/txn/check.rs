@@ -69,7 +69,8 @@ pub(crate) fn check_transactions(
     options: &Options,
 ) -> Result<Checked, CheckError> {
     let begun = Instant::now();
-    let budget = Budget::new(begun + options.budget, search_memory(options.memory_bytes));
+    let time = options.budget.saturating_sub(history.reading_time);
+    let budget = Budget::new(begun + time, search_memory(options.memory_bytes));
     let counts = Counts::new(history);
     let is_partial = note.is_some();
     let complete = note.filter(|note| !note.is_start_open).map_or(&[][..], |note| &note.proof);
@@ -82,7 +83,7 @@ pub(crate) fn check_transactions(
     let (findings, unlisted) = match decider {
         Ok(decider) => {
             results.decide_all(&decider, &budget);
-            results.findings(&decider, begun + options.budget.mul_f64(BEYOND_BUDGET), options)
+            results.findings(&decider, begun + time.mul_f64(BEYOND_BUDGET), options)
         }
         Err(Refusal::Halted(halt)) => (vec![out_of_budget(halt, required, false)], 0),
         Err(Refusal::Invalid(index, message)) => {
@@ -144,7 +145,8 @@ impl Counts {
     }
 
     fn bytes(&self, history: &History) -> usize {
-        self.operations.len() * BYTES_PER_TRANSACTION
+        history.transaction_bytes()
+            + self.operations.len() * BYTES_PER_TRANSACTION
             + self.steps * BYTES_PER_STEP
             + history.keys() * BYTES_PER_KEY
     }

@@ -72,7 +72,7 @@ pub(crate) struct CheckArguments {
     /// The time limit for checking linearizability or isolation
     #[arg(long, help_heading = LIMITS, env = "WHITEWATER_CHECK_BUDGET", default_value = "60s", value_parser = duration, value_name = "DURATION")]
     budget: Duration,
-    /// The memory limit for the search, for example 4GiB. It is lowered if the process has less
+    /// The memory limit for the search, and for a history of transactions, for example 4GiB. It is lowered if the process has less
     /// [default: 2GiB]
     #[arg(long, help_heading = LIMITS, value_parser = bytes, value_name = "SIZE")]
     pub(crate) memory: Option<u64>,
