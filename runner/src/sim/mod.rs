@@ -107,8 +107,4 @@ pub(crate) fn check(plan: &Plan, run: &Simulated) -> Analysis {
 }
 
 #[cfg(test)]
-mod partial_events;
-#[cfg(test)]
-mod small_plans;
-#[cfg(test)]
 mod tests;

@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use rand_chacha::ChaCha8Rng;
-use rand_chacha::rand_core::{Rng, SeedableRng};
+use chacha20::ChaCha8Rng;
+use chacha20::rand_core::{Rng, SeedableRng};
 use whitewater_checker::analysis::CheckState;
 use whitewater_checker::fault::FaultRecord;
 use whitewater_checker::raft_event::{
@@ -17,8 +17,8 @@ use whitewater_checker::raft_event::{
 use whitewater_checker::{MILLISECOND, check_events};
 use whitewater_raft::event::{Event, Record};
 
-use super::{Batch, simulate};
 use crate::engine::plan::WorkloadPlan;
+use crate::sim::{Batch, simulate};
 
 /// A source, its guarantees, and how many of 1,000 lines are lost.
 type Variant = (Reduction, &'static [Guarantee], u64);

@@ -8,8 +8,8 @@ use std::thread;
 
 use whitewater_checker::Verdict;
 
-use super::outcome;
 use crate::engine::plan::Plan;
+use crate::sim::outcome;
 
 /// Each mutant, with the signature of the violation that its plan produces.
 const PLANS: [(&str, &str); 14] = [
