@@ -21,6 +21,9 @@ const JUST_HEALED_NS: u64 = 1_000_000_000;
 /// An outage is timed from the last success, so its cause may come up to this much later.
 const CAUSE_DELAY_NS: u64 = 1_000_000_000;
 
+/// The fault families whose name already says that a node was restarted.
+const RESTARTING: [&str; 2] = ["kill", "power"];
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Correlation {
     pub(crate) sentences: Vec<String>,
@@ -47,7 +50,12 @@ pub(crate) fn of_finding(statistics: &Statistics, clock: Clock, finding: &Findin
     let mut sentences = Vec::new();
     let span = blocked.and_then(|operation| answering(&statistics.nodes, operation));
     if let Some(operation) = blocked {
-        sentences.extend(came_back(&statistics.nodes, clock, at_ns));
+        let is_restart = fault.is_some_and(|(fault, _)| {
+            RESTARTING.contains(&fault.kind.as_str())
+                && fault.nodes.iter().any(|it| Some(&**it) == hit)
+        });
+        let restart = || restarted(&statistics.nodes, clock, finding).filter(|_| !is_restart);
+        sentences.extend(came_back(&statistics.nodes, clock, at_ns).or_else(restart));
         sentences.extend(answered_by(&statistics.nodes, clock, operation, span));
     } else {
         sentences.extend(leaders_then(&statistics.nodes, at_ns));
@@ -174,6 +182,27 @@ fn came_back(nodes: &[NodeRoles], clock: Clock, at_ns: u64) -> Option<String> {
         clock.moment(back_ns),
         node = reign.node,
         term = reign.term,
+    ))
+}
+
+/// Describes the last restart, during a witness, of the node that gave the impossible answer.
+fn restarted(nodes: &[NodeRoles], clock: Clock, finding: &Finding) -> Option<String> {
+    let blocked = blocked_operation(finding)?;
+    let operations = &finding.witness.as_ref()?.operations;
+    let first = operations.iter().min_by_key(|it| it.invoked_at_ns)?;
+    let roles = nodes.iter().find(|roles| Some(&roles.node) == blocked.node.as_ref())?;
+    let down = roles.spans.iter().rfind(|it| {
+        it.state == State::Down
+            && first.invoked_at_ns <= it.start_ns
+            && it.end_ns <= blocked.invoked_at_ns
+    })?;
+    Some(format!(
+        "{} was down from {} to {}, between {} and {}.",
+        roles.node,
+        clock.moment(down.start_ns),
+        clock.moment(down.end_ns),
+        first.label,
+        blocked.label
     ))
 }
 
@@ -358,6 +387,22 @@ mod tests {
             !described(&nodes, 12).iter().any(|it| it == first),
             "a paused node loses no state"
         );
+    }
+
+    #[test]
+    fn a_restart_during_the_witness_is_mentioned_unless_its_fault_says_so() {
+        let mut node = roles("n1", 4, 9, 20);
+        node.spans.insert(0, span(Role::Follower, State::Down, 3, (8, 9)));
+        let described = |kind, written_s: u64| {
+            let mut finding = stale_read("n1", 10);
+            let (label, invoked_at_ns) = ("A".to_owned(), written_s * S);
+            let write = WitnessOperation { label, invoked_at_ns, ..WitnessOperation::default() };
+            finding.witness.as_mut().unwrap().operations.push(write);
+            let found = found(std::slice::from_ref(&node), &[fault(1, kind, "n1", 7, 9)], &finding);
+            found.sentences[0] == "n1 was down from 8.000 s to 9.000 s, between A and D."
+        };
+        assert!(described("disk", 6));
+        assert!(!described("kill", 6) && !described("disk", 9));
     }
 
     #[test]
