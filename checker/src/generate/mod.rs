@@ -5,10 +5,11 @@
 //! violation changes one result so that no order explains it. The seed determines the whole
 //! history.
 //!
-//! [`Generate`] describes a history of registers or append lists, and [`Accumulating`] one of a
-//! counter or a set.
+//! [`Generate`] describes a history of registers or append lists, [`Accumulating`] one of a
+//! counter or a set, and [`Transactions`] one of transactions.
 
 mod accumulating;
+mod transactions;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
@@ -16,6 +17,7 @@ use std::io::{self, Write};
 use std::str::FromStr;
 
 pub use accumulating::Accumulating;
+pub use transactions::Transactions;
 
 /// The settings for a history of registers or append lists.
 #[derive(Clone, Copy, Debug)]

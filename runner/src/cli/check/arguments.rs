@@ -7,7 +7,7 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
 use serde_json::Value;
 use whitewater_checker::Options;
-use whitewater_checker::generate::Generate;
+use whitewater_checker::generate::{Generate, Transactions};
 use whitewater_checker::history::Assumption;
 use whitewater_checker::object::ModelKind;
 use whitewater_checker::options::{FailedCas, Format, Initial, MEMORY_BYTES_DEFAULT};
@@ -35,9 +35,9 @@ pub(crate) struct CheckArguments {
     #[arg(long, value_name = "violation[:CHECK]")]
     pub(crate) expect: Option<Expectation>,
     /// Write a synthetic history to FILE instead of checking it, for example
-    /// operations=1000000,keys=10000,seed=1
-    #[arg(long, value_name = "SETTINGS")]
-    pub(crate) generate: Option<Generate>,
+    /// operations=1000000,keys=10000,seed=1 or transactions=1000000
+    #[arg(long, value_name = "SETTINGS", value_parser = synthetic)]
+    pub(crate) generate: Option<Synthetic>,
 
     /// The file format [default: detected from the content]
     #[arg(long, help_heading = HISTORY, value_name = "FORMAT", value_parser = Format::ALL.map(Format::word))]
@@ -147,6 +147,20 @@ fn levels() -> impl TypedValueParser<Value = Level> {
     };
     PossibleValuesParser::new(Level::ALL.iter().rev().map(value))
         .try_map(|name| name.parse::<Level>())
+}
+
+/// The settings of a history that `--generate` writes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Synthetic {
+    Operations(Generate),
+    Transactions(Transactions),
+}
+
+fn synthetic(text: &str) -> Result<Synthetic, String> {
+    match text.split(',').any(|setting| setting.starts_with("transactions=")) {
+        true => text.parse().map(Synthetic::Transactions),
+        false => text.parse().map(Synthetic::Operations),
+    }
 }
 
 /// Reads an amount of memory: `512MiB`, `4GiB`, or plain bytes.

@@ -13,7 +13,7 @@ use std::process::Command;
 use std::sync::Arc;
 
 use anyhow::Context;
-use whitewater_checker::generate::{Generate, generate};
+use whitewater_checker::generate::generate;
 use whitewater_checker::history::History;
 use whitewater_checker::options::{Progress, ProgressSink};
 use whitewater_checker::run_folder::{HISTORY, RUN};
@@ -33,6 +33,7 @@ use crate::engine::error::failed;
 use crate::engine::machine::environment;
 use crate::sim::conformance;
 pub(crate) use arguments::CheckArguments;
+use arguments::Synthetic;
 use output::Outcome;
 pub(crate) use output::checks;
 use record::{StoredVerdict, must_keep};
@@ -219,10 +220,13 @@ fn export(history: &History, target: &Path) -> anyhow::Result<()> {
     })
 }
 
-fn write_generated(path: &Path, settings: Generate) -> anyhow::Result<Exit> {
+fn write_generated(path: &Path, settings: Synthetic) -> anyhow::Result<Exit> {
     let write = || {
         let mut file = BufWriter::new(File::create_new(path)?);
-        let planted = generate(settings, &mut file)?;
+        let planted = match settings {
+            Synthetic::Operations(settings) => generate(settings, &mut file)?,
+            Synthetic::Transactions(settings) => settings.write(&mut file).map(|()| true)?,
+        };
         file.flush()?;
         std::io::Result::Ok(planted)
     };
