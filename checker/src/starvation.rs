@@ -98,8 +98,8 @@ impl Starvation {
         let whole_ns = span.1.saturating_sub(span.0);
         (stalled_ns > 0 && stalled_ns >= whole_ns / WEAK_FRACTION).then(|| {
             format!(
-                "the host machine stalled the run for {} of its {}, and time bounds were not \
-                 checked during the stalls",
+                "the host machine stalled the run for {} of its {}, and that time does not count \
+                 against the servers",
                 seconds(stalled_ns),
                 seconds(whole_ns)
             )

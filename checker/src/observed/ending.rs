@@ -217,7 +217,7 @@ fn busy_machine(history: &History) -> Option<String> {
     let unchecked_ns = whole_ns - length_ns(&Starvation::from_history(Some(history)).free(span));
     (unchecked_ns > 0 && unchecked_ns >= whole_ns / 4).then(|| {
         format!(
-            "{BUSY}, so liveness and other time bounds were not checked for {} of the run's {}",
+            "{BUSY}, so the results for liveness and other time bounds leave out {} of the run's {}",
             seconds(unchecked_ns),
             seconds(whole_ns)
         )

@@ -78,6 +78,7 @@ impl ChaosTest {
             seed: None,
             runs_dir: None,
             fail_fast: false,
+            check_budget: whitewater_checker::options::BUDGET_DEFAULT,
             checks: Vec::new(),
             progress: None,
         })
@@ -259,6 +260,13 @@ impl ChaosTest {
     /// requests are abandoned after 200 ms, so that clients find a new leader quickly.
     pub fn operation_timeout(mut self, timeout: Duration) -> Self {
         self.0.plan.operation_deadline = timeout;
+        self
+    }
+
+    /// The time limit for the search for a valid order. The default is one minute. If it is not
+    /// enough, the verdict is undecided.
+    pub fn check_budget(mut self, time: Duration) -> Self {
+        self.0.check_budget = time;
         self
     }
 

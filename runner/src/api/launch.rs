@@ -28,8 +28,6 @@ use crate::engine::run::{
 };
 use crate::engine::workload::catalogue;
 
-const CHECK_BUDGET: Duration = Duration::from_secs(60);
-
 pub(super) type HistoryCheck = Box<dyn FnOnce(&[Call]) -> CheckResult + Send + Sync>;
 pub(super) type LineSink = Box<dyn Fn(&str) + Send + Sync>;
 
@@ -44,6 +42,7 @@ pub(super) struct Settings {
     pub(super) seed: Option<u64>,
     pub(super) runs_dir: Option<PathBuf>,
     pub(super) fail_fast: bool,
+    pub(super) check_budget: Duration,
     pub(super) checks: Vec<HistoryCheck>,
     pub(super) progress: Option<LineSink>,
 }
@@ -88,7 +87,7 @@ impl Settings {
             tier: self.plan.tier,
             address_block: None,
             port: PORT_DEFAULT,
-            check_budget: CHECK_BUDGET,
+            check_budget: self.check_budget,
             fail_fast: self.fail_fast.then(|| run::ANY.to_owned()),
             mutant: None,
             journal_extension: None,
@@ -173,7 +172,11 @@ impl Settings {
         {
             return Err(format!("`{name}` is {count}, but must be from 1 to {most}"));
         }
-        let times = [("time", options.time), ("operation_timeout", options.operation_deadline)];
+        let times = [
+            ("time", options.time),
+            ("operation_timeout", options.operation_deadline),
+            ("check_budget", self.check_budget),
+        ];
         let range = Duration::from_millis(1)..=LONGEST;
         if let Some((name, time)) = times.iter().find(|it| !range.contains(&it.1)) {
             return Err(format!("`{name}` is {time:?}, but must be from 1 ms to 30 days"));

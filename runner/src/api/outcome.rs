@@ -13,6 +13,19 @@ use crate::engine::run::FinishedRun;
 /// The style of the summary. A test harness shows it as plain text.
 const STYLE: TerminalStyle = TerminalStyle { color: false, unicode: true, width: 100 };
 
+/// The flags that the checks' advice can name, each with the method that sets the same.
+const METHODS: [(&str, &str); 9] = [
+    ("--budget", "check_budget"),
+    ("--clients", "clients"),
+    ("--fail-fast", "fail_fast"),
+    ("--faults", "faults"),
+    ("--keys", "keys"),
+    ("--known", "known"),
+    ("--rate", "rate"),
+    ("--time", "time"),
+    ("--workload", "workload"),
+];
+
 /// The verdict of a run, with its findings and its report. `Display` gives the same explanation as
 /// the command line.
 ///
@@ -76,19 +89,21 @@ impl Outcome {
             format!("  failed  “{}”: {}\n", check.title, it.explanation)
         };
         let own: String = ranked.iter().skip(1).filter(is_own).map(line).collect();
+        let summary = run.summary(STYLE) + &own;
+        let methods = methods_for_flags(&summary);
         Self {
             verdict: record.verdict,
             findings: ranked.into_iter().map(finding).collect(),
             seed: record.seed,
             folder: run.folder.path.clone(),
-            summary: run.summary(STYLE) + &own + &unwritten.unwrap_or_default(),
+            summary: summary + &methods + &unwritten.unwrap_or_default(),
         }
     }
 
     /// The verdict. It is `Error` if the cluster never worked.
     ///
     /// It is `Undecided` if the run tested too little to pass, or if the search for a model's order
-    /// took more than a minute. Fewer [`clients`](crate::ChaosTest::clients) or more
+    /// used up its [`check_budget`](crate::ChaosTest::check_budget). Fewer [`clients`](crate::ChaosTest::clients) or more
     /// [`keys`](crate::ChaosTest::keys) make that search cheaper.
     ///
     /// While the machine is overloaded, a slow server is not a violation. The output then has a
@@ -129,8 +144,32 @@ impl Outcome {
     }
 }
 
+/// A line that translates the flags in `text`, which is empty if there are none. The text itself is
+/// not changed, because it also quotes commands and the servers' output.
+fn methods_for_flags(text: &str) -> String {
+    let words: Vec<&str> = text.split(|it: char| it != '-' && !it.is_alphanumeric()).collect();
+    let named = METHODS.iter().filter(|(flag, _)| words.contains(flag));
+    let named: Vec<String> =
+        named.map(|(flag, method)| format!("{flag} is `ChaosTest::{method}`")).collect();
+    if named.is_empty() { String::new() } else { format!("  In a test, {}.\n", named.join(", ")) }
+}
+
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.summary)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_whole_flags_are_translated() {
+        assert_eq!(
+            methods_for_flags("Raise --rate, or --time."),
+            "  In a test, --rate is `ChaosTest::rate`, --time is `ChaosTest::time`.\n"
+        );
+        assert_eq!(methods_for_flags("kv --timeout 5 --keys-dir x"), "");
     }
 }
