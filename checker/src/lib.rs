@@ -53,6 +53,7 @@
 
 pub mod analysis;
 pub mod certainty;
+#[cfg(feature = "campaigns")]
 pub mod comparison;
 pub mod conformance;
 pub mod custom;

@@ -23,6 +23,7 @@ use whitewater_checker::statistics::Statistics;
 use whitewater_checker::{CheckError, objectives_of_run};
 
 mod causes;
+#[cfg(feature = "campaigns")]
 mod comparison;
 mod correlation;
 mod history_page;
@@ -31,10 +32,12 @@ mod index;
 mod isolation;
 mod junit;
 mod load;
+#[cfg(feature = "campaigns")]
 mod night;
 mod page;
 mod palette;
 mod picture;
+#[cfg(feature = "campaigns")]
 mod power;
 mod story;
 mod summary;
@@ -42,6 +45,7 @@ mod svg;
 mod terminal;
 mod words;
 
+#[cfg(feature = "campaigns")]
 pub use comparison::{comparison_headline, comparison_line, comparison_text, write_comparison};
 use html::Html;
 pub use html::live_page;
@@ -49,8 +53,10 @@ pub use index::{Headlines, run_lines, write_index};
 pub use isolation::{evidence, isolation_lines};
 use load::Run;
 pub use load::{record, record_with_analysis, verdict_without_record};
+#[cfg(feature = "campaigns")]
 pub use night::Night;
 pub use palette::fault_look;
+#[cfg(feature = "campaigns")]
 pub use power::{Power, PowerRow, write_power};
 use story::Story;
 pub use story::quoted;

@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use bytes::Bytes;
+use chacha20::ChaCha8Rng;
 use hdrhistogram::Histogram;
 use rand::{Rng, RngExt, SeedableRng};
-use rand_chacha::ChaCha8Rng;
 use serde::Serialize;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;

@@ -1,14 +1,20 @@
 //! The runner's only source of randomness: a ChaCha stream derived from the plan's seed.
 //!
-//! A seed must produce the same plan in every release. `rand` guarantees that for its ChaCha
-//! streams, but not for its ranges and shuffles, so those are implemented here.
+//! A seed must produce the same plan in every release. A ChaCha stream never changes, but the ranges
+//! and shuffles of `rand` may, so those are implemented here.
 
-use rand_chacha::ChaCha8Rng;
-use rand_chacha::rand_core::{Rng, SeedableRng};
+use chacha20::ChaCha8Rng;
+use chacha20::rand_core::{Rng, SeedableRng};
 
 /// A deterministic random number generator.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct SeededRng(ChaCha8Rng);
+
+impl Clone for SeededRng {
+    fn clone(&self) -> Self {
+        Self(ChaCha8Rng::deserialize_state(&self.0.serialize_state()))
+    }
+}
 
 impl SeededRng {
     /// Creates the stream for `seed` and `purpose`. Streams are independent, so drawing more
@@ -68,6 +74,14 @@ mod tests {
             [40, 8, 59, 21, 28, 71, 46, 15],
             "stored plans and printed seeds depend on this stream"
         );
+    }
+
+    #[test]
+    fn a_clone_continues_with_the_same_numbers() {
+        let mut rng = SeededRng::new(1, 2);
+        for _ in 0..200 {
+            assert_eq!(rng.clone().next_u64(), rng.next_u64());
+        }
     }
 
     #[test]

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use chacha20::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
-use rand_chacha::ChaCha8Rng;
 
 use super::case::{Case, Op, Txn};
 use super::{assert_agrees, check_text, setting};

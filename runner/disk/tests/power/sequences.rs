@@ -1,8 +1,8 @@
 //! Generates random sequences of file operations, as commands for `driver.py`.
 
+use chacha20::ChaCha8Rng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
-use rand_chacha::ChaCha8Rng;
 
 /// There are few names, so that operations collide. Any of them can come to name a directory.
 const FILES: [&str; 7] = ["a", "a", "b", "b", "c", "d/a", "e/a"];
