@@ -321,7 +321,7 @@ mod tests {
             Analysis::from_checks(vec![run]).busy_machine().map(str::to_owned)
         };
         assert_eq!(note(4), None);
-        assert!(note(5).unwrap().ends_with("not checked for 6.0 s of the run's 20.0 s"));
+        assert!(note(5).unwrap().ends_with("leave out 6.0 s of the run's 20.0 s"));
     }
 
     /// An old history has no facts, so a second check must recover them from the first one's text.
