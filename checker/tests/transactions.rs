@@ -194,6 +194,11 @@ fn a_transaction_with_over_a_million_steps_is_refused() {
 }
 
 #[test]
+fn a_text_of_unfinished_steps_is_refused() {
+    assert!(refusal(&"[:".repeat(1_000_000)).starts_with("file:1:"));
+}
+
+#[test]
 fn reading_stops_at_the_limits_in_every_format() {
     let json =
         |kind| format!(r#"{{"process":0,"type":"{kind}","value":[["r",1,null],["r",2,null]]}}"#);

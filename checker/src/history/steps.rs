@@ -164,6 +164,8 @@ pub(super) fn starts(text: &[u8]) -> impl Iterator<Item = usize> {
             [b'"', name @ ..] | name @ [b':', ..] => name,
             _ => return false,
         };
+        // Without this bound, a text without separators would take quadratic time.
+        let name = &name[..name.len().min(":append ".len())];
         name.split(|byte| matches!(byte, b'"' | b' ' | b',')).next().and_then(function).is_some()
     })
 }
