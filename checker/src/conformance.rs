@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::analysis::{CheckResult, CheckState, Finding, Heading};
+use crate::analysis::{Assessment, CheckState, Finding, Heading};
 
 /// The format version of a line. Readers reject higher versions.
 pub const SCHEMA_VERSION: u32 = 1;
@@ -64,7 +64,7 @@ pub(crate) enum Journals {
     Replayed(Vec<JournalReplay>),
 }
 
-pub(crate) fn conformance(journals: &Journals) -> CheckResult {
+pub(crate) fn conformance(journals: &Journals) -> Assessment {
     let replays = match journals {
         Journals::Absent => return HEADING.not_exercised("no journals were recorded", "--journal"),
         Journals::Unread => {

@@ -8,7 +8,8 @@ use std::time::Instant;
 use serde::{Deserialize, Serialize};
 
 use crate::analysis::{
-    Analysis, CheckResult, CheckState, Finding, Heading, KeyReport, WitnessNote,
+    Analysis, Assessment, CheckState, Finding, Heading, KeyReport, UNEXPLAINED, WitnessNote,
+    conclude,
 };
 use crate::error::CheckError;
 use crate::history::{self, Function, History, Operation, OperationKind, Outcome, Source, Value};
@@ -108,10 +109,7 @@ pub(crate) fn check_with_guarantees(
     options: &Options,
 ) -> Result<Analysis, CheckError> {
     let (check, _) = check_guarantee(promised, "test", source, None, options)?;
-    Ok(Analysis::from_checks(vec![
-        check,
-        acknowledged(&source.history, source.history.census().observations),
-    ]))
+    Ok(conclude(vec![check, acknowledged(&source.history, source.history.census().observations)]))
 }
 
 /// Without a `level`, transactions are checked at the level of a witness file, or at the default.
@@ -135,7 +133,7 @@ fn analyze_history(
     };
     checks.extend(version_check::check(history));
     checks.extend(options.canary.then(canary));
-    Ok((Analysis::from_checks(checks), report))
+    Ok((conclude(checks), report))
 }
 
 /// Checks a history that has transactions, or for which a level was chosen. In the first case, keys
@@ -146,7 +144,7 @@ fn isolation(
     level: Level,
     note: Option<&WitnessNote>,
     options: &Options,
-) -> Result<(Vec<CheckResult>, HistoryReport), CheckError> {
+) -> Result<(Vec<Assessment>, HistoryReport), CheckError> {
     let (history, begun) = (&source.history, Instant::now());
     let is_selected = match history.has(OperationKind::Transaction) {
         _ if note.is_some() => vec![true; history.keys()],
@@ -216,7 +214,7 @@ fn refuse_custom_operations(name: &str, history: &History) -> Result<(), CheckEr
 
 /// Requires at least one operation that observed the state. Without one, every order is valid and a
 /// pass would be meaningless.
-fn acknowledged(history: &History, observations: u64) -> CheckResult {
+fn acknowledged(history: &History, observations: u64) -> Assessment {
     let operations = history.operations.len() as u64;
     const HEADING: Heading =
         Heading::new("acknowledged", "at least one operation observed a value");
@@ -262,7 +260,7 @@ pub(crate) fn check_guarantee(
     source: &Source,
     traces: Option<&linear::Traces<'_>>,
     options: &Options,
-) -> Result<(CheckResult, HistoryReport), CheckError> {
+) -> Result<(Assessment, HistoryReport), CheckError> {
     if !source.history.is_single_key() {
         let (history, from) = source.history.single_key_part();
         let traces = |operation: u32| traces?(from[operation as usize]);
@@ -295,7 +293,7 @@ fn linearizability(
     source: &Source,
     traces: Option<&linear::Traces<'_>>,
     options: &Options,
-) -> Result<(CheckResult, HistoryReport), CheckError> {
+) -> Result<(Assessment, HistoryReport), CheckError> {
     let history = &source.history;
     let models = object::models(name, history, options.model)?;
     refuse_unknown_values(name, history)?;
@@ -324,17 +322,13 @@ fn linearizability(
         return Ok((HEADING.not_exercised(why, exercise), report));
     }
     // The single finding for all unexplained keys counts as one listed violation.
-    let is_told = |it: &&Finding| it.witness.is_some() || it.anomaly == linear::UNEXPLAINED;
+    let is_told = |it: &&Finding| it.witness.is_some() || it.anomaly == UNEXPLAINED;
     let told = found.findings.iter().filter(is_told).count() as u64;
-    let check = CheckResult {
-        unlisted: found.violations.saturating_sub(told),
-        state: found.verdict.into(),
-        ..HEADING.result(
-            CheckState::Broken,
-            summary(&found, &report, &models.kinds),
-            found.findings,
-        )
-    };
+    let summary = summary(&found, &report, &models.kinds);
+    let check = HEADING.result(CheckState::Broken, summary, found.findings);
+    let check = Assessment { state: found.verdict.into(), ..check }
+        .counting(None, found.violations.saturating_sub(told))
+        .listing(linear::EXPLAINED_MAX);
     Ok((check, report))
 }
 
@@ -392,7 +386,7 @@ fn summary(
 }
 
 /// The positive control: a fake violation.
-pub(crate) fn canary() -> CheckResult {
+pub(crate) fn canary() -> Assessment {
     const HEADING: Heading = Heading::new("canary", "no fake violation was requested");
     let headline = "The checker was asked to report a fake violation.";
     let explanation = "This is the positive control: it shows that a violation reaches the verdict, the report and the exit \

@@ -65,6 +65,8 @@ mod file;
 pub mod generate;
 pub mod history;
 mod history_check;
+#[doc(hidden)]
+pub mod internal;
 pub mod linear;
 pub mod model;
 mod notes;

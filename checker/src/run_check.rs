@@ -2,23 +2,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 use whitewater_raft::event::Record;
 
-use crate::analysis::{Analysis, CheckResult, CheckState, Finding, OperationId};
+use crate::analysis::legacy::{self, facts_of_record};
+use crate::analysis::{Analysis, Assessment, CheckState, Finding, OperationId, Problem, conclude};
 use crate::conformance::{self, JournalReplay, Journals};
 use crate::custom::StoredResults;
 use crate::error::CheckError;
 use crate::event::Event;
 use crate::fault::{FaultRecord, Scope, add_unrecorded};
-use crate::history::{self, History, OperationKind, Outcome};
+use crate::history::{self, History, OperationKind, Outcome, Source};
 use crate::history_check::{HistoryReport, canary, check_guarantee, in_pool};
 use crate::linear::Effect;
 use crate::objectives::Outcomes;
 use crate::observation::{ProcessEvent, StatusPoll};
-use crate::observed::{
-    CUT_OFF, Ending, Observed, RunRequirements, facts_of_record, has_found, link_consequences,
-};
+use crate::observed::{CUT_OFF, Ending, Observed, RunRequirements, has_found, link_consequences};
 use crate::options::Options;
 use crate::promises::LivenessBounds;
 use crate::raft::{
@@ -26,7 +26,7 @@ use crate::raft::{
     RaftChecks, ReadEvent, TraceFiles, fetch, number, stored_events,
 };
 use crate::raft_event::{EventRecord, EventSources, Reduction};
-use crate::ranking::KnownFinding;
+use crate::ranking::{KnownFinding, Operations, apply_known, look_past};
 use crate::run_folder::{
     CONFORMANCE, EVENTS, FAULTS, HISTORY, JOURNALS, PROCESSES, PlanOutline, STATUS, Settings,
     TRACES, event_sources, recorded, trace,
@@ -135,7 +135,7 @@ pub fn check_events(
         (at, format!("{EVENTS}:{}: {}", at.line, json(&events[at.line as usize - 1])))
     };
     let lines = raft.evidence_locations().into_iter().map(text).collect();
-    Analysis::from_checks(raft.results(&EvidenceTexts { lines, operations: BTreeMap::new() }))
+    conclude(raft.results(&EvidenceTexts { lines, operations: BTreeMap::new() }))
 }
 
 fn context(declared: EventSources, faults: &[FaultRecord]) -> EventContext {
@@ -364,8 +364,8 @@ fn check_all(
     checks.extend([ending.healing(&observed.faults), run]);
     checks.extend((options.canary || ending.is_canary).then(canary));
     link_consequences(&mut checks, observed.processes.as_deref(), observed.history());
-    KnownFinding::apply(&observed.known, &mut checks);
-    Ok((Analysis::from_checks(checks), report))
+    apply_known(&observed.known, &mut checks);
+    Ok((conclude(checks), report))
 }
 
 /// Checks what the clients saw: linearizability, isolation, and the checks that a test stored.
@@ -373,18 +373,35 @@ fn client_checks(
     observed: &Observed,
     nodes: &Nodes,
     options: &Options,
-) -> Result<(Vec<CheckResult>, Option<HistoryReport>), CheckError> {
+) -> Result<(Vec<Assessment>, Option<HistoryReport>), CheckError> {
     let Some(source) = &observed.history else { return Ok((observed.stored.checks(false), None)) };
     let (name, history) = (&observed.name, &source.history);
     // The explanation of a violation uses the traces to say what happened to an operation.
     let traces = |operation| effect(history, nodes, operation);
     let promised = observed.target.as_ref().map(|target| target.promises).unwrap_or_default();
+    let without = |ignored: &Operations| {
+        history.without_outcomes(|it| ignored.contains(&(it.process, it.invoked_at_ns)))
+    };
+    let end = Instant::now() + options.budget;
     let (single_key, mut report) = check_guarantee(promised, name, source, Some(&traces), options)?;
     let mut checks = Vec::new();
     if history.is_single_key() || single_key.state != CheckState::NotExercised {
-        checks.push(single_key);
+        checks.push(look_past(single_key, &observed.known, end, |ignored, budget| {
+            let source = Source { history: without(ignored), ..*source };
+            let options = Options { budget, ..options.clone() };
+            let (check, again) =
+                check_guarantee(promised, name, &source, Some(&traces), &options).ok()?;
+            report.undecided = again.undecided;
+            Some(check)
+        }));
     }
-    checks.extend(txn::check(name, history, observed.consistency, options)?);
+    let end = Instant::now() + options.budget;
+    if let Some(isolation) = txn::assess(name, history, observed.consistency, options)? {
+        checks.push(look_past(isolation, &observed.known, end, |ignored, budget| {
+            let options = Options { budget, ..options.clone() };
+            txn::assess(name, &without(ignored), observed.consistency, &options).ok()?
+        }));
+    }
     checks.extend(observed.stored.checks(history.has(OperationKind::Custom)));
     (report.operations, report.keys) = (history.operations.len() as u64, history.keys() as u64);
     report.notes.extend(observed.stored.note());
@@ -413,7 +430,7 @@ pub fn check_names() -> Vec<String> {
 const MISSING: &str = "record-missing";
 
 /// Makes the `run` check undecided if files are missing, because they might show a violation.
-fn with_missing_files(run: CheckResult, missing: &str) -> CheckResult {
+fn with_missing_files(run: Assessment, missing: &str) -> Assessment {
     if missing.is_empty() || run.state == CheckState::Error {
         return run;
     }
@@ -423,13 +440,10 @@ fn with_missing_files(run: CheckResult, missing: &str) -> CheckResult {
              {missing}."
     );
     let finding = Finding::new(MISSING, headline, explanation);
-    CheckResult {
-        state: CheckState::Undecided,
-        summary: if run.findings.is_empty() { missing.to_owned() } else { run.summary },
-        exercise: None,
-        findings: [run.findings, vec![finding]].concat(),
-        ..run
-    }
+    let summary = if run.findings.is_empty() { missing.to_owned() } else { run.summary };
+    let depends_on = legacy::nodes_in(missing);
+    Assessment { summary, exercise: None, ..run }
+        .with([Problem { depends_on, ..Problem::new(CheckState::Undecided, finding) }])
 }
 
 /// Looks up an acknowledged operation's command in the traces. Returns `None` if they have no

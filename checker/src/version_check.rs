@@ -5,21 +5,21 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use crate::analysis::{CheckResult, CheckState, Finding, Heading};
+use crate::analysis::{Assessment, CheckState, Finding, Heading};
 use crate::history::{Function, History, Operation, Outcome, Value};
 use crate::linear::operation_words;
 use crate::numbers::grouped;
 
 const HEADING: Heading = Heading::new("versions", "each update increases the key's version by one");
 
-/// How many violating keys get a finding. The others are only counted.
+/// How many violating keys are listed. The others are only counted.
 const FINDINGS_MAX: usize = 5;
 
 /// An operation with the version that it read or created.
 type Versioned<'a> = (&'a Operation, u64);
 
 /// Returns `None` if the history has no versions.
-pub(crate) fn check(history: &History) -> Option<CheckResult> {
+pub(crate) fn check(history: &History) -> Option<Assessment> {
     let mut by_key: BTreeMap<u32, Vec<Versioned<'_>>> = BTreeMap::new();
     for &(index, version) in &history.versions {
         by_key.entry(history[index].key).or_default().push((&history[index], version));
@@ -31,11 +31,9 @@ pub(crate) fn check(history: &History) -> Option<CheckResult> {
         let name = history.key(key);
         Some(Finding { key: (!name.is_empty()).then(|| name.to_owned()), ..finding })
     };
-    let mut findings: Vec<Finding> = by_key.iter().filter_map(violation).collect();
-    let unlisted = findings.len().saturating_sub(FINDINGS_MAX) as u64;
-    findings.truncate(FINDINGS_MAX);
+    let findings: Vec<Finding> = by_key.iter().filter_map(violation).collect();
     let summary = format!("{} operations with a version", grouped(history.versions.len() as u64));
-    let result = CheckResult { unlisted, ..HEADING.result(CheckState::Broken, summary, findings) };
+    let result = HEADING.result(CheckState::Broken, summary, findings).listing(FINDINGS_MAX);
     (!by_key.is_empty()).then_some(result)
 }
 

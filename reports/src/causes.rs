@@ -6,6 +6,7 @@ use std::ptr;
 use whitewater_checker::Verdict;
 use whitewater_checker::analysis::{Analysis, Finding};
 use whitewater_checker::fault::FaultRecord;
+use whitewater_checker::internal::{power_loss_in, unused_known_entries};
 use whitewater_checker::ranking::{self, Found};
 use whitewater_checker::run_folder::RunRecord;
 use whitewater_checker::statistics::Statistics;
@@ -18,7 +19,7 @@ pub(crate) struct Causes<'a> {
     pub(crate) data_lost: Option<String>,
     /// The first known finding of each signature. Its anomaly class is that signature.
     pub(crate) known: Vec<&'a Finding>,
-    /// A note for each known signature that did not occur.
+    /// A note for each known signature that did not occur or has expired.
     pub(crate) absent: Vec<&'a str>,
     /// Each crash with a finding that follows from it.
     links: Vec<(&'a Finding, Found<'a>)>,
@@ -32,7 +33,6 @@ impl<'a> Causes<'a> {
         let check = ranking::known_findings(analysis);
         let all_known = check.map_or(&[][..], |check| &check.findings);
         let known = group_by_key(all_known.iter().map(|finding| (&finding.anomaly, finding)));
-        let notes = check.iter().flat_map(|check| check.summary.split("; "));
         let is_shown =
             |finding| leading.into_iter().chain(all_known).any(|it| ptr::eq(it, finding));
         let others = ranking::ranked(analysis).into_iter().filter(|found| !is_shown(found.1));
@@ -40,7 +40,7 @@ impl<'a> Causes<'a> {
         Causes {
             data_lost: violation.and_then(|it| data_lost(it, statistics, Clock(record.origin_ns))),
             known: known.into_iter().map(|(_, repeats)| repeats[0]).collect(),
-            absent: notes.filter(|note| note.ends_with("did not occur")).collect(),
+            absent: check.into_iter().flat_map(unused_known_entries).collect(),
             links: others.filter_map(|it| Some((ranking::cause(analysis, it.1)?.1, it))).collect(),
             all_known,
         }
@@ -89,22 +89,13 @@ fn data_lost(finding: &Finding, statistics: &Statistics, clock: Clock) -> Option
     let describe = |fault: &FaultRecord| {
         let from_ns = fault.started_at_ns.filter(|from_ns| *from_ns <= at_ns)?;
         let is_own = |node: &str| finding.nodes.first().is_none_or(|own| own == node);
-        let losses = fault.effects.iter().filter_map(|effect| loss_in(effect));
+        let losses = fault.effects.iter().filter_map(|effect| power_loss_in(effect));
         let losses = losses.filter(|(node, _)| is_own(node));
         let losses: Vec<String> = losses.map(|(node, loss)| format!("{node} {loss}")).collect();
         let (id, when) = (fault.id, clock.moment(from_ns));
         (!losses.is_empty()).then(|| format!("In fault {id} at {when}, {}.", losses.join("; ")))
     };
     faults.rev().find_map(describe)
-}
-
-/// The node and the description of its loss in a fault's effect, such as `n3: exited with signal 9
-/// (power loss: lost 36 bytes not synced (node-id: 36)) after 2 ms`. `None` if nothing was lost.
-fn loss_in(effect: &str) -> Option<(&str, &str)> {
-    let (node, rest) = effect.split_once(": ")?;
-    let (loss, _) = rest.split_once("(power loss: ")?.1.rsplit_once(')')?;
-    let loss = loss.trim_start_matches("after a failed sync, ");
-    (loss.contains('(') && !loss.starts_with("lost none")).then_some((node, loss))
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use whitewater_checker::analysis::{Finding, WitnessOperation};
+use whitewater_checker::internal::names_fault;
 use whitewater_checker::statistics::{InForce, NodeRoles, Reign, Span, State, Statistics, reigns};
 use whitewater_raft::event::Role;
 
@@ -62,10 +63,7 @@ pub(crate) fn of_finding(statistics: &Statistics, clock: Clock, finding: &Findin
         sentences.extend(by_stale_leader(&statistics.nodes, clock, finding));
     }
     // Do not repeat a fault that the explanation already names, as an outage's does.
-    let is_named = |(fault, _): &InForce<'_>| {
-        finding.explanation.contains(&format!("ault {} ({}", fault.id, fault.name))
-    };
-    let unnamed = fault.filter(|fault| !is_named(fault));
+    let unnamed = fault.filter(|(fault, _)| !names_fault(finding, fault));
     sentences.extend(unnamed.map(|fault| fault_then(fault, clock, at_ns)));
     Correlation { sentences, fault: fault.map(|(fault, _)| fault.id) }
 }

@@ -162,7 +162,7 @@ impl<'a> Night<'a> {
 
     fn known(&self, signature: Option<&str>) -> Option<&'a KnownFailure> {
         let (signature, day) = (signature?, self.record.started_at.get(..10).unwrap_or_default());
-        self.record.known.iter().find(|known| known.covers(signature, day))
+        self.record.known.iter().find(|known| known.is_about(signature) && *day <= *known.expires)
     }
 
     fn ended(&self) -> impl Iterator<Item = (&'a CampaignRun, &'a CampaignRunResult)> + use<'a> {

@@ -8,6 +8,7 @@ use std::fmt::Write as _;
 use anstyle::{AnsiColor, Style};
 use whitewater_checker::Verdict;
 use whitewater_checker::analysis::{Finding, Witness};
+use whitewater_checker::internal::is_record_line;
 use whitewater_checker::run_folder::RunRecord;
 use whitewater_checker::statistics::Statistics;
 
@@ -121,12 +122,11 @@ fn details(
     let edges = edges.flat_map(|line| paragraph(&line)).collect();
     // Show server log lines, but leave raw JSON records to the report.
     let log_lines = story.finding.iter().flat_map(|finding| recorded_lines(finding));
-    let log_lines =
-        log_lines.filter(|line| !line.contains(".jsonl:")).take(EVIDENCE_MAX).map(|line| {
-            // In ASCII, the ellipsis of a truncated line takes three columns.
-            let line = shortened(&plain(line, style.unicode), width - 4);
-            format!("| {}", plain(&line, style.unicode))
-        });
+    let log_lines = log_lines.filter(|line| !is_record_line(line)).take(EVIDENCE_MAX).map(|line| {
+        // In ASCII, the ellipsis of a truncated line takes three columns.
+        let line = shortened(&plain(line, style.unicode), width - 4);
+        format!("| {}", plain(&line, style.unicode))
+    });
     let clues = Some(story.correlation.sentences.join(" ")).filter(|clues| !clues.is_empty());
     let clues = clues.map(|clues| paragraph(&format!("Where to look (not proof): {clues}")));
     let again = Some(&record.settings.command).filter(|line| !line.is_empty());

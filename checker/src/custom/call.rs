@@ -113,6 +113,11 @@ pub struct Call {
 }
 
 impl Call {
+    /// The same call with an unknown outcome.
+    pub(super) fn without_outcome(&self) -> Call {
+        Call { outcome: CallOutcome::Unknown, output: None, completed_at_ns: None, ..self.clone() }
+    }
+
     /// Converts the request to a type, such as a [`Model::Operation`].
     ///
     /// # Errors

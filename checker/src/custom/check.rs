@@ -10,12 +10,13 @@ use super::call::Call;
 use super::call::CallOutcome;
 use super::model::Model;
 use super::{explain, window};
-use crate::analysis::{CheckResult, CheckState, Finding};
+use crate::analysis::{Assessment, CheckResult, CheckState, Finding, Problem};
 use crate::history_check::{HEADING, in_pool};
 use crate::linear::search::{Budget, Halt, SearchResult, search};
 use crate::linear::{EXPLAIN_TIME, EXPLAINED_MAX, QUICK_PASS_STEPS, search_memory};
 use crate::numbers::grouped;
 use crate::options::Options;
+use crate::ranking::{KnownFinding, look_past};
 
 /// The minimum time for each explanation.
 const EXPLAIN_TIME_MIN: Duration = Duration::from_secs(1);
@@ -61,6 +62,31 @@ impl Key<'_> {
 /// The result is undecided if the time or memory in `options` runs out, or if no operation
 /// succeeded. It is an error if the model panics.
 pub fn check_model<M: Model>(model: &M, calls: &[Call], options: &Options) -> CheckResult {
+    assess(model, calls, options).into_result()
+}
+
+/// Like [`check_model`], but goes on past the violations that are `known`.
+pub fn check_model_past_known<M: Model>(
+    model: &M,
+    calls: &[Call],
+    known: &[KnownFinding],
+    options: &Options,
+) -> CheckResult {
+    let end = Instant::now() + options.budget;
+    let check = look_past(assess(model, calls, options), known, end, |ignored, budget| {
+        let relax = |call: &Call| match ignored.contains(&(call.process, call.invoked_at_ns)) {
+            true => call.without_outcome(),
+            false => call.clone(),
+        };
+        let calls: Vec<Call> = calls.iter().map(relax).collect();
+        Some(assess(model, &calls, &Options { budget, ..options.clone() }))
+    });
+    // The stored result has no classes for what it only counts, so it lists every violation.
+    let listed_max = check.listed_max.filter(|_| known.is_empty());
+    Assessment { listed_max, ..check }.into_result()
+}
+
+fn assess<M: Model>(model: &M, calls: &[Call], options: &Options) -> Assessment {
     let begun = Instant::now();
     let mut by_key: BTreeMap<&str, Vec<&Call>> = BTreeMap::new();
     for call in calls.iter().filter(|call| call.is_custom) {
@@ -92,17 +118,9 @@ pub fn check_model<M: Model>(model: &M, calls: &[Call], options: &Options) -> Ch
         grouped(count(CheckState::Undecided)),
         begun.elapsed().as_millis(),
     );
-    let state = results.first().map_or(CheckState::Holds, |(state, _)| *state);
-    let total = count(state);
-    let of_state = results.into_iter().filter(|it| it.0 == state).filter_map(|it| it.1);
-    let findings: Vec<Finding> = of_state.take(EXPLAINED_MAX).collect();
-    let unlisted = total - findings.len() as u64;
-    CheckResult {
-        unlisted,
-        state,
-        verdict: state.verdict(),
-        ..HEADING.result(state, summary, findings)
-    }
+    let counted = results.iter().filter(|(_, finding)| finding.is_none()).count() as u64;
+    let problems = results.into_iter().filter_map(|(state, it)| Some(Problem::new(state, it?)));
+    HEADING.holds(summary).with(problems).counting(None, counted).listing(EXPLAINED_MAX)
 }
 
 /// Gives every key a short search, and then shares the remaining time among the open ones.

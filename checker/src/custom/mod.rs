@@ -12,7 +12,7 @@
 
 mod adapter;
 mod call;
-mod check;
+pub(crate) mod check;
 mod explain;
 mod model;
 mod stored;

@@ -6,19 +6,16 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use super::call::{Call, read_calls};
-use crate::analysis::{CheckResult, CheckState, Finding, Heading};
+use crate::analysis::{Assessment, CheckResult, CheckState, Finding, Heading, legacy};
 use crate::error::CheckError;
 use crate::history_check::HEADING;
 use crate::run_folder::{HISTORY, SCHEMA_VERSION, TEST, read_optional, write_json};
 
 const OWN_CHECKS: Heading = Heading::new("custom-checks", "the test's own checks ran");
 
-/// In the summary of a stored result, this precedes the name of the test.
-const STORED_BY: &str = "; stored by the test ";
-
 /// Whether a result of [`crate::check_run`] was computed by a test and only read from the folder.
 pub fn is_stored(check: &CheckResult) -> bool {
-    check.summary.contains(STORED_BY)
+    legacy::is_stored(check)
 }
 
 /// The Rust test that made a run.
@@ -130,7 +127,7 @@ impl StoredResults {
 
     /// The stored checks. If the history has custom operations, the first is always the
     /// linearizability check, which is undecided if its result is missing.
-    pub(crate) fn checks(&self, has_custom_operations: bool) -> Vec<CheckResult> {
+    pub(crate) fn checks(&self, has_custom_operations: bool) -> Vec<Assessment> {
         let heading = if has_custom_operations { HEADING } else { OWN_CHECKS };
         let (test, stored) = match self {
             StoredResults::NoTest if has_custom_operations => {
@@ -140,9 +137,14 @@ impl StoredResults {
             StoredResults::Unusable(test, why) => return vec![unchecked(heading, Some(test), why)],
             StoredResults::Results(test, stored) => (test, stored),
         };
-        let mark = |check: &CheckResult| CheckResult {
-            summary: format!("{}{STORED_BY}{}", check.summary, test.name),
-            ..check.clone()
+        let mark = |check: &CheckResult| {
+            let mut own = Assessment::from_result(check, &[]);
+            // All violations of a user's check have the same class.
+            if let Some(first) = check.findings.first().filter(|_| check.name != HEADING.name) {
+                own.counted.clear();
+                own = own.counting(Some(&first.anomaly), check.unlisted);
+            }
+            Assessment { stored_by: Some(test.name.clone()), ..own }
         };
         let (mut checks, own): (Vec<_>, Vec<_>) =
             stored.iter().map(mark).partition(|check| check.name == HEADING.name);
@@ -167,7 +169,7 @@ impl StoredResults {
     }
 }
 
-fn unchecked(heading: Heading, test: Option<&Test>, reason: &str) -> CheckResult {
+fn unchecked(heading: Heading, test: Option<&Test>, reason: &str) -> Assessment {
     let advice = match test {
         Some(Test { name, command }) => format!("Run the test {name} again: {command}"),
         None => "Run the test that made this run again.".to_owned(),

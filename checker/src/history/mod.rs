@@ -21,6 +21,7 @@ pub(crate) mod operation;
 mod per_key;
 mod read;
 mod records;
+mod relax;
 mod replies;
 mod scan;
 mod segments;

@@ -14,7 +14,7 @@ use super::context::{CheckContext, Decision, Evidence, Traces, verdict};
 use super::search::{Budget, Halt};
 use super::undecided::undecided;
 use super::witness::{ConfirmRequest, Confirmed, file};
-use crate::analysis::{Finding, KeyReport};
+use crate::analysis::{Finding, KeyReport, UNEXPLAINED};
 use crate::history::{History, Ties};
 use crate::object::{Models, model_spec};
 use crate::options::{Options, Progress};
@@ -27,9 +27,6 @@ pub(crate) const QUICK_PASS_STEPS: u64 = 100_000;
 /// How many violations are shrunk and explained. One is enough to act on, and a few show whether
 /// they are all of the same kind.
 pub(crate) const EXPLAINED_MAX: usize = 5;
-
-/// The anomaly name for violations that there was no time to explain.
-pub(crate) const UNEXPLAINED: &str = "unexplained";
 
 /// How long the remaining violations are examined for a different anomaly, so that a known bug does
 /// not hide a new one.
@@ -214,7 +211,6 @@ fn summarize(
     // Sort by key so that the output is deterministic.
     decided.sort_unstable_by_key(|decided| decided.key);
     explain_violations(setting, models, &mut decided, &mut result);
-    let explained = result.findings.len();
     for Decided { key, decision, .. } in &decided {
         let method = match decision.linearizable {
             Some(_) => decision.method,
@@ -228,7 +224,6 @@ fn summarize(
             result.findings.push(undecided(setting, *key, decision, others_violate));
         }
     }
-    result.findings.truncate(explained.max(EXPLAINED_MAX));
     result.verdict = match (result.violations, result.undecided) {
         (0, 0) => Verdict::Pass,
         (0, _) => Verdict::Undecided,
@@ -238,8 +233,8 @@ fn summarize(
     result
 }
 
-/// Explains the first few violations. If time remains, also explains the first violation of each
-/// other anomaly.
+/// Explains the first few violations. If time remains, also explains the others, because they may
+/// show another anomaly.
 fn explain_violations(
     setting: &CheckContext<'_>,
     models: &Models,
@@ -269,12 +264,7 @@ fn explain_violations(
         let explained: Vec<Option<Confirmed>> = group.par_iter_mut().map(explain).collect();
         for (decided, explained) in group.into_iter().zip(explained) {
             match explained {
-                Some(Confirmed::Finding(finding)) => {
-                    let mut known = result.findings.iter();
-                    if is_first || !known.any(|known| known.anomaly == finding.anomaly) {
-                        result.findings.push(*finding);
-                    }
-                }
+                Some(Confirmed::Finding(finding)) => result.findings.push(*finding),
                 Some(Confirmed::Unconfirmed(why)) if is_first || Instant::now() < end => {
                     result.violations -= 1;
                     decided.decision.linearizable = None;

@@ -26,7 +26,7 @@ use crate::options::Options;
 use crate::verdict::Verdict;
 pub(crate) use check::{
     BEYOND_BUDGET, EXPLAIN_TIME, EXPLAIN_TIME_MIN, EXPLAINED_MAX, Linearizability,
-    QUICK_PASS_STEPS, UNEXPLAINED, check, search_memory,
+    QUICK_PASS_STEPS, check, search_memory,
 };
 pub(crate) use context::{Effect, Traces};
 use machine::{Interned, Problem};

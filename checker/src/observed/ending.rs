@@ -6,7 +6,8 @@
 //! supplies the other facts.
 
 use super::{began_ns, facts, phases};
-use crate::analysis::{Analysis, BUSY, CheckResult, CheckState, Finding, Heading};
+use crate::analysis::legacy::{self, BUSY, INCOMPLETE_ADVICE, INCOMPLETE_PREFIX, UNHEALED_ADVICE};
+use crate::analysis::{Analysis, Assessment, CheckState, Finding, Heading, Problem};
 use crate::fact::Fact;
 use crate::fault::FaultRecord;
 use crate::history::History;
@@ -20,12 +21,6 @@ pub(crate) const CUT_OFF: &str = "cut-off";
 
 const RUN: Heading = Heading::new("run", "the run completed as planned");
 const HEALING: Heading = Heading::new("healing", "every fault was healed");
-
-// The text around the runner's reasons. `facts_of_record` strips it to recover them.
-const INCOMPLETE_PREFIX: &str = "The recorded data was checked, but ";
-const INCOMPLETE_ADVICE: &str = " Fix that cause and run again; the server logs may show more.";
-const UNHEALED_ADVICE: &str = ". The final checks are therefore incomplete. Look for the cause in \
-                               the server logs, then run again.";
 
 /// The facts about how a run ended.
 #[derive(Clone, Debug, Default)]
@@ -103,7 +98,7 @@ impl Ending {
     }
 
     /// The `run` check. `is_broken` says whether another check found a violation.
-    pub(crate) fn run(&self, is_broken: bool) -> CheckResult {
+    pub(crate) fn run(&self, is_broken: bool) -> Assessment {
         if !self.has_data {
             let why = "the history does not show how the run ended";
             return RUN.not_exercised(why, "whitewater run");
@@ -141,7 +136,7 @@ impl Ending {
             let missing = self.incomplete.join("; ");
             let explanation = format!("{INCOMPLETE_PREFIX}{missing}.{INCOMPLETE_ADVICE}");
             let headline = "Part of the plan was not executed.";
-            return weak(RUN, all, "incomplete", headline, explanation);
+            return about_nodes(weak(RUN, all, "incomplete", headline, explanation), &missing);
         }
         let notes = [&self.notes[..], &self.dials].concat();
         let summary = if notes.is_empty() { "as planned".to_owned() } else { notes.join("; ") };
@@ -150,7 +145,7 @@ impl Ending {
 
     /// The `healing` check. It does not apply to an unfinished run, which is expected to have
     /// active faults.
-    pub(crate) fn healing(&self, faults: &[FaultRecord]) -> CheckResult {
+    pub(crate) fn healing(&self, faults: &[FaultRecord]) -> Assessment {
         let is_cut = [&self.signal, &self.environment, &self.certain].iter().any(|it| it.is_some());
         if !self.has_ended || is_cut {
             let why = match self.has_data {
@@ -164,7 +159,8 @@ impl Ending {
             // The final checks saw a different cluster from the one they were meant to check.
             let headline = "The cluster could not be restored after the faults.";
             let explanation = trouble.join(". ") + UNHEALED_ADVICE;
-            return weak(HEALING, trouble.join("; "), "unhealed", headline, explanation);
+            let check = weak(HEALING, trouble.join("; "), "unhealed", headline, explanation);
+            return about_nodes(check, &trouble.join("; "));
         }
         let count = faults.iter().filter(|fault| fault.was_injected()).count() as u64;
         if count == 0 {
@@ -175,7 +171,7 @@ impl Ending {
 
     /// If `--fail-fast` ended the run on a violation, withdraws the service-level and run-level
     /// checks that are undecided, because the run never reached their phases.
-    pub(crate) fn excuse(&self, checks: &mut [CheckResult]) {
+    pub(crate) fn excuse(&self, checks: &mut [Assessment]) {
         if self.certain.is_none() || !checks.iter().any(|it| it.state == CheckState::Broken) {
             return;
         }
@@ -190,7 +186,7 @@ impl Ending {
     /// Withdraws the results of a run that could not be executed, since it says nothing about the
     /// target. No check holds, and a cluster that never served (for example, a server that cannot
     /// start) is not a violation. Violations proven by traces remain.
-    pub(crate) fn silence(&self, checks: &mut [CheckResult]) {
+    pub(crate) fn silence(&self, checks: &mut [Assessment]) {
         if self.environment.is_none() {
             return;
         }
@@ -225,29 +221,40 @@ fn busy_machine(history: &History) -> Option<String> {
 }
 
 /// Replaces a check's result with "not exercised".
-fn withdraw(check: &mut CheckResult, why: &str, exercise: &str) {
+fn withdraw(check: &mut Assessment, why: &str, exercise: &str) {
     let why = match check.summary.is_empty() {
         true => why.to_owned(),
         false => format!("{why} ({})", check.summary),
     };
-    *check = CheckResult::not_exercised(&check.name, &check.title, &why, exercise);
+    let Assessment { name, title, .. } = std::mem::take(check);
+    let (state, exercise) = (CheckState::NotExercised, Some(exercise.to_owned()));
+    *check = Assessment { name, title, state, summary: why, exercise, ..Assessment::default() };
 }
 
-/// An undecided result with one finding.
+/// Lets a crash of a node in the runner's `reasons` explain the check's findings.
+fn about_nodes(mut check: Assessment, reasons: &str) -> Assessment {
+    for problem in &mut check.findings {
+        (problem.depends_on, problem.has_other_cause) = (legacy::nodes_in(reasons), false);
+    }
+    check
+}
+
+/// An undecided result with one finding, which no crash explains.
 fn weak(
     heading: Heading,
     summary: String,
     anomaly: &str,
     headline: &str,
     explanation: String,
-) -> CheckResult {
+) -> Assessment {
     let finding = Finding::new(anomaly, headline, explanation);
-    heading.result(CheckState::Undecided, summary, vec![finding])
+    let problem = Problem { has_other_cause: true, ..Problem::new(CheckState::Undecided, finding) };
+    heading.holds(summary).with([problem])
 }
 
 /// The result for a run that `--fail-fast` ended. If the full recording shows no violation, the
 /// live check was wrong and the run is undecided.
-fn ended_early(signature: &str, is_broken: bool) -> CheckResult {
+fn ended_early(signature: &str, is_broken: bool) -> Assessment {
     if is_broken {
         let why =
             format!("--fail-fast ended the run as soon as a violation was certain ({signature})");
@@ -271,40 +278,11 @@ pub(crate) fn has_found(analysis: &Analysis, anomaly: &str) -> bool {
     run.flat_map(|check| &check.findings).any(|finding| finding.anomaly == anomaly)
 }
 
-/// Recovers facts from the check results in `run.json`. This is the only source for old histories
-/// without facts. It parses the wording of both older builds and this one, because `run.json` may
-/// have been rewritten by a later check.
-pub(crate) fn facts_of_record(analysis: &Analysis) -> Vec<Fact> {
-    let mut facts = Vec::new();
-    for check in &analysis.checks {
-        for finding in &check.findings {
-            let explanation = finding.explanation.clone();
-            let signal = || {
-                let text = check.summary.trim_start_matches("cut short by ");
-                text.trim_start_matches("interrupted by ").to_owned()
-            };
-            let trouble = || explanation.trim_end_matches(UNHEALED_ADVICE).to_owned();
-            let incomplete = || {
-                let text = explanation.trim_start_matches("What was recorded was judged. But ");
-                let text = text.trim_start_matches(INCOMPLETE_PREFIX);
-                text.trim_end_matches(INCOMPLETE_ADVICE).trim_end_matches('.').to_owned()
-            };
-            facts.extend(match (check.name.as_str(), finding.anomaly.as_str()) {
-                ("healing", "unhealed") => Some(Fact::Unhealed { trouble: trouble() }),
-                ("run", "interrupted") => Some(Fact::Interrupted { signal: signal() }),
-                ("run", "incomplete") => Some(Fact::Incomplete { reason: incomplete() }),
-                ("run", "environment") => Some(Fact::Environment { reason: explanation.clone() }),
-                ("canary", _) => Some(Fact::Recording { schema_version: 1, canary: true }),
-                _ => None,
-            });
-        }
-    }
-    facts
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::analysis::conclude;
+    use crate::analysis::legacy::facts_of_record;
 
     #[test]
     fn many_short_stalls_are_reported_if_they_leave_much_unchecked() {
@@ -318,7 +296,7 @@ mod tests {
                 history.nemesis.push((0, event));
             }
             let run = Ending::from_history(Some(&history), None).run(false);
-            Analysis::from_checks(vec![run]).busy_machine().map(str::to_owned)
+            conclude(vec![run]).busy_machine().map(str::to_owned)
         };
         assert_eq!(note(4), None);
         assert!(note(5).unwrap().ends_with("leave out 6.0 s of the run's 20.0 s"));
@@ -335,7 +313,7 @@ mod tests {
         ] {
             let mut ending = Ending { has_data: true, has_ended: true, ..Ending::default() };
             ending.take(fact.clone());
-            let analysis = Analysis::from_checks(vec![ending.healing(&[]), ending.run(false)]);
+            let analysis = conclude(vec![ending.healing(&[]), ending.run(false)]);
             assert_eq!(facts_of_record(&analysis), [fact]);
         }
     }

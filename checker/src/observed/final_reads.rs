@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use serde_json::Value as Json;
 
 use super::began_ns;
-use crate::analysis::{CheckResult, CheckState, Finding, Heading};
+use crate::analysis::{Assessment, CheckState, Finding, Heading};
 use crate::history::{Function, History, Operation, Outcome, Value};
 use crate::numbers::grouped;
 use crate::run_folder::HISTORY;
@@ -78,7 +78,7 @@ fn of_key(history: &History, key: u32, final_ns: u64) -> (Vec<&Operation>, Vec<&
 }
 
 /// Checks that no acknowledged write was lost.
-pub(crate) fn durability(history: Option<&History>, final_reads: FinalReads) -> CheckResult {
+pub(crate) fn durability(history: Option<&History>, final_reads: FinalReads) -> Assessment {
     if final_reads == FinalReads::Custom {
         return DURABILITY.not_exercised(CUSTOM.0, CUSTOM.1);
     }
@@ -120,18 +120,14 @@ pub(crate) fn durability(history: Option<&History>, final_reads: FinalReads) -> 
     );
     if let (FinalReads::MayBeStale, Some(first)) = (final_reads, lost.first()) {
         summary.push_str(&format!(", {} of them not visible", grouped(lost.len() as u64)));
-        return DURABILITY.result(
-            CheckState::Undecided,
-            summary,
-            vec![not_visible(history, *first)],
-        );
+        return DURABILITY.holds(summary).with_undecided([not_visible(history, *first)]);
     }
     if !lost.is_empty() {
         summary.push_str(&format!(", {} of them lost", grouped(lost.len() as u64)));
-        return DURABILITY.broken(summary, lost.iter().map(|it| is_lost(history, *it)));
     }
-    if unread > 0 {
-        return DURABILITY.result(CheckState::Undecided, summary, vec![not_read(unread)]);
+    if !lost.is_empty() || unread > 0 {
+        let check = DURABILITY.broken(summary, lost.iter().map(|it| is_lost(history, *it)));
+        return check.with_undecided((unread > 0).then(|| not_read(unread)));
     }
     if keys == 0 && others > 0 {
         return DURABILITY.not_exercised(
@@ -301,7 +297,7 @@ pub(crate) fn agreement(
     history: Option<&History>,
     nodes: &BTreeSet<String>,
     final_reads: FinalReads,
-) -> CheckResult {
+) -> Assessment {
     if final_reads == FinalReads::Custom {
         return AGREEMENT.not_exercised(CUSTOM.0, CUSTOM.1);
     }
@@ -354,10 +350,8 @@ pub(crate) fn agreement(
     // reads from every node only if most keys were read through several.
     let is_usual = 2 * (compared + open) > history.keys() as u64;
     let silent: Vec<String> = nodes.difference(&readers(Some(history))).cloned().collect();
-    if findings.is_empty() && is_usual && !silent.is_empty() {
-        return AGREEMENT.result(CheckState::Undecided, summary, vec![not_asked(silent)]);
-    }
-    AGREEMENT.broken(summary, findings.into_iter())
+    let not_compared = (is_usual && !silent.is_empty()).then(|| not_asked(silent));
+    AGREEMENT.broken(summary, findings.into_iter()).with_undecided(not_compared)
 }
 
 /// The nodes that served a final read. If reads are linearizable, these nodes had applied all
@@ -421,7 +415,7 @@ mod tests {
     use super::*;
     use crate::history::written;
 
-    fn check(script: &str) -> CheckResult {
+    fn check(script: &str) -> Assessment {
         durability(Some(&written::script(script).history), FinalReads::Current)
     }
 
@@ -500,7 +494,7 @@ mod tests {
         assert_eq!(check("write 1 fail\nfinal\nread 1 fail").state, CheckState::NotExercised);
     }
 
-    fn compare(script: &str, nodes: &[&str]) -> CheckResult {
+    fn compare(script: &str, nodes: &[&str]) -> Assessment {
         let nodes = nodes.iter().map(|node| (*node).to_owned()).collect();
         agreement(Some(&written::script(script).history), &nodes, FinalReads::Current)
     }

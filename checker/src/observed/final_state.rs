@@ -12,7 +12,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use crate::analysis::{CheckResult, CheckState, Finding, Heading};
+use crate::analysis::{Assessment, CheckState, Finding, Heading};
 use crate::history::History;
 use crate::observation::StatusPoll;
 use crate::run_folder::STATUS;
@@ -41,7 +41,7 @@ pub(crate) fn final_state(
     nodes: &BTreeSet<String>,
     readers: &BTreeSet<String>,
     bound: Option<CatchingUp>,
-) -> CheckResult {
+) -> Assessment {
     let Some(polls) = polls else {
         return HEADING
             .not_exercised(&format!("no {STATUS}"), "whitewater run, which polls the nodes");
@@ -74,10 +74,11 @@ pub(crate) fn final_state(
         differences.extend(last.values().filter_map(|poll| stuck(polls, &poll.1, &bound)));
     }
     let summary = summary(&last, &by_applied);
-    if !differences.is_empty() {
-        return HEADING.result(CheckState::Broken, summary, differences);
-    }
+    let check = HEADING.result(CheckState::Broken, summary, differences);
     if last.values().all(|(_, poll)| poll.state_hash.is_none() && poll.chain.is_none()) {
+        if check.state == CheckState::Broken {
+            return check;
+        }
         return HEADING.not_exercised(
             "the target reports no state hash",
             "a [state.*] section or a `read_local` request in the target file",
@@ -92,7 +93,7 @@ pub(crate) fn final_state(
         headline,
         "served no final read and may lag behind the others",
     ));
-    HEADING.result(CheckState::Undecided, summary, findings)
+    check.with_undecided(findings)
 }
 
 /// The nodes with a final poll, if they all report the same state, and otherwise none. Without
@@ -106,10 +107,7 @@ pub(crate) fn nodes_if_equal(polls: &[(u32, StatusPoll)]) -> BTreeSet<String> {
 }
 
 /// Adds the keys whose values differ to a finding, if the states were compared with local reads.
-pub(crate) fn with_differing_keys(
-    mut check: CheckResult,
-    history: Option<&History>,
-) -> CheckResult {
+pub(crate) fn with_differing_keys(mut check: Assessment, history: Option<&History>) -> Assessment {
     let events = history.into_iter().flat_map(|history| &history.nemesis);
     let differing = events.map(|(_, event)| event).filter(|event| event.f == "replicas-differ");
     let describe = |event: &crate::event::Event| {
@@ -129,11 +127,15 @@ fn differs(polls: &[&(u32, StatusPoll)]) -> Vec<Finding> {
     let has_hash = |poll: &StatusPoll| poll.chain.is_some() || poll.state_hash.is_some();
     let mut with_hash = polls.iter().filter(|(_, poll)| has_hash(poll));
     let Some(first) = with_hash.next() else { return Vec::new() };
-    with_hash.filter_map(|other| diverged(first, other)).collect()
+    with_hash.filter_map(|other| diverged(first, other, true)).collect()
 }
 
 /// The finding for two nodes at the same applied index whose log hashes or state hashes differ.
-fn diverged(first: &(u32, StatusPoll), second: &(u32, StatusPoll)) -> Option<Finding> {
+fn diverged(
+    first: &(u32, StatusPoll),
+    second: &(u32, StatusPoll),
+    is_final: bool,
+) -> Option<Finding> {
     let (own, other) = (&first.1, &second.1);
     let differ = |hashes: &str, own: &Option<String>, other: &Option<String>| {
         let (own, other) = own.as_ref().zip(other.as_ref()).filter(|(own, other)| own != other)?;
@@ -141,13 +143,20 @@ fn diverged(first: &(u32, StatusPoll), second: &(u32, StatusPoll)) -> Option<Fin
     };
     let hashes = differ("logs with chain hashes", &own.chain, &other.chain)
         .or_else(|| differ("states with hashes", &own.state_hash, &other.state_hash))?;
-    // A server may report a hash without an applied index.
-    let applied = match own.applied {
-        0 => String::new(),
-        index => format!(" having applied index {index},"),
+    let states = format!("{} and {} had {hashes}.", own.node, other.node);
+    let explanation = match (is_final, own.applied) {
+        // A server may report a hash without an applied index.
+        (true, 0) => format!("At the end, {states}"),
+        (true, index) => format!("At the end, having applied index {index}, {states}"),
+        (false, index) => format!(
+            "Having applied index {index}, {states} The difference was no longer visible at the \
+             end of the run."
+        ),
     };
-    let explanation = format!("At the end,{applied} {} and {} had {hashes}.", own.node, other.node);
-    let headline = "Two nodes ended in different states.";
+    let headline = match is_final {
+        true => "Two nodes ended in different states.",
+        false => "Two nodes had different states at the same applied index.",
+    };
     Some(Finding {
         at_ns: Some(other.time_ns),
         nodes: vec![own.node.clone(), other.node.clone()],
@@ -169,15 +178,7 @@ fn differed_before(polls: &[(u32, StatusPoll)]) -> Option<Finding> {
         }
         let state =
             |(line, poll): &(u32, StatusPoll)| (*line, StatusPoll { chain: None, ..poll.clone() });
-        let finding = diverged(&state(earlier), &state(poll))?;
-        Some(Finding {
-            headline: "Two nodes had different states at the same applied index.".to_owned(),
-            explanation: format!(
-                "{} The difference was no longer visible at the end of the run.",
-                finding.explanation.replacen("At the end, having", "Having", 1)
-            ),
-            ..finding
-        })
+        diverged(&state(earlier), &state(poll), false)
     })
 }
 
@@ -311,7 +312,7 @@ mod tests {
         (1, poll)
     }
 
-    fn check(polls: &[(u32, StatusPoll)]) -> CheckResult {
+    fn check(polls: &[(u32, StatusPoll)]) -> Assessment {
         let nodes = ["n1", "n2", "n3"].map(str::to_owned).into();
         final_state(Some(polls), &nodes, &["n1", "n2"].map(str::to_owned).into(), None)
     }
@@ -319,7 +320,7 @@ mod tests {
     type Change = fn(u64, &mut StatusPoll);
 
     /// Checks 12 s of polls in which n1 leads, n2 lags behind and n3 is up to date.
-    fn quiet(change: impl Fn(u64, &mut StatusPoll)) -> CheckResult {
+    fn quiet(change: impl Fn(u64, &mut StatusPoll)) -> Assessment {
         let mut polls = Vec::new();
         for second in 0..=24_u64 {
             for (node, applied) in [("n1", 9), ("n2", 6), ("n3", 9)] {
@@ -347,7 +348,10 @@ mod tests {
         let stuck = quiet(|_, _| {});
         assert_eq!(stuck.state, CheckState::Broken);
         let finding = &stuck.findings[0];
-        assert_eq!((finding.anomaly.as_str(), stuck.findings.len()), ("never-caught-up", 1));
+        assert_eq!(
+            (finding.anomaly.as_str(), stuck.clone().into_result().findings.len()),
+            ("never-caught-up", 1)
+        );
         assert_eq!(finding.nodes, ["n1", "n2"]);
         assert!(
             finding.explanation.contains(

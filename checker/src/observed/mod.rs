@@ -24,7 +24,7 @@ mod transaction_tests;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use crate::analysis::CheckResult;
+use crate::analysis::Assessment;
 use crate::conformance::{Journals, conformance};
 use crate::custom::StoredResults;
 use crate::event::Event;
@@ -39,7 +39,7 @@ use crate::run_folder::Numbered;
 use crate::starvation::Starvation;
 use crate::target::{Reads, TargetOutline};
 use crate::txn::Level;
-pub(crate) use ending::{CUT_OFF, Ending, facts_of_record, has_found};
+pub(crate) use ending::{CUT_OFF, Ending, has_found};
 use final_reads::FinalReads;
 pub(crate) use processes::link_consequences;
 use required_faults::RequiredFaults;
@@ -97,7 +97,7 @@ impl Observed {
     }
 
     /// Runs all black-box checks and returns the results in display order.
-    pub(crate) fn checks(&self) -> Vec<CheckResult> {
+    pub(crate) fn checks(&self) -> Vec<Assessment> {
         let history = self.history();
         let processes = self.processes.as_deref().map(|events| match interrupted_at_ns(history) {
             Some(at_ns) => Cow::Owned(processes::ended_with_the_run(events, at_ns)),

@@ -6,7 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::analysis::{CheckResult, CheckState, Finding, Heading};
+use crate::analysis::legacy::Exit;
+use crate::analysis::{Assessment, CheckState, Finding, Heading};
 use crate::numbers::grouped;
 use crate::observation::{ProcessChange, ProcessEvent};
 use crate::run_folder::PROCESSES;
@@ -27,7 +28,7 @@ const REASONS: [(&str, &str); 8] = [
 ];
 
 /// Checks `processes.jsonl`. `events` is `None` if the file is missing.
-pub(crate) fn outside(events: Option<&[(u32, ProcessEvent)]>) -> CheckResult {
+pub(crate) fn outside(events: Option<&[(u32, ProcessEvent)]>) -> Assessment {
     let Some(events) = events else {
         let exercise = format!("whitewater run, which writes {PROCESSES}");
         return HEADING.not_exercised(&format!("no {PROCESSES}"), &exercise);
@@ -168,28 +169,29 @@ pub(super) fn is_sent(how: &str) -> bool {
 }
 
 /// The signal that ended a process. A wrapper shell reports it as exit code 128 plus the signal
-/// number. Text after a comma describes child processes and is ignored.
+/// number.
 pub(super) fn signal(how: &str) -> Option<u8> {
-    let how = how.split(',').next().unwrap_or(how);
-    let code = how.strip_prefix("exit code ").and_then(|code| code.parse::<u8>().ok());
-    let number = how.strip_prefix("signal ").and_then(|number| number.parse().ok());
-    number.or_else(|| code?.checked_sub(128))
+    match Exit::parse(how)? {
+        Exit::Signal(number) => Some(number),
+        Exit::Code(code) => code.checked_sub(128),
+    }
 }
 
 /// After outside interference, downgrades two kinds of violation to undecided: a failure to
 /// recover, and an unexpected exit of an affected server. A panic remains a violation.
-pub(crate) fn excuse(check: CheckResult, outside: &CheckResult) -> CheckResult {
+pub(crate) fn excuse(mut check: Assessment, outside: &Assessment) -> Assessment {
     let touched: BTreeSet<&String> = outside.findings.iter().flat_map(|it| &it.nodes).collect();
-    let is_excused = |finding: &Finding| match finding.anomaly.as_str() {
-        "no-recovery" => true,
-        "unexpected-exit" => finding.nodes.iter().all(|node| touched.contains(node)),
-        _ => false,
-    };
-    let is_broken = check.state == CheckState::Broken;
-    if touched.is_empty() || !is_broken || !check.findings.iter().all(is_excused) {
-        return check;
+    for problem in check.findings.iter_mut().filter(|it| it.is_violation()) {
+        let is_excused = match problem.anomaly.as_str() {
+            "no-recovery" => !touched.is_empty(),
+            "unexpected-exit" => problem.nodes.iter().all(|node| touched.contains(node)),
+            _ => false,
+        };
+        if is_excused {
+            problem.state = CheckState::Undecided;
+        }
     }
-    CheckResult { state: CheckState::Undecided, ..check }
+    Assessment { state: check.worst().unwrap_or(check.state), ..check }
 }
 
 #[cfg(test)]

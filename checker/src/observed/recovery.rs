@@ -9,9 +9,9 @@
 use super::liveness::OUTAGE_OPERATIONS_MIN;
 use super::phases;
 use super::stuck::{stuck, writes};
-use crate::analysis::{CheckResult, CheckState, Finding, Heading};
+use crate::analysis::{Assessment, CheckState, Finding, Heading, Problem};
 use crate::fault::FaultRecord;
-use crate::history::{History, Operation};
+use crate::history::{History, Operation, Outcome};
 use crate::numbers::MILLISECOND;
 use crate::run_folder::HISTORY;
 use crate::starvation::{Starvation, unproven};
@@ -19,7 +19,7 @@ use crate::starvation::{Starvation, unproven};
 const HEADING: Heading = Heading::new("recovery", "recovers in time after the last fault");
 
 /// Checks the time after the faults. A run without faults does not exercise this check.
-pub(crate) fn recovery(history: Option<&History>, faults: &[FaultRecord]) -> CheckResult {
+pub(crate) fn recovery(history: Option<&History>, faults: &[FaultRecord]) -> Assessment {
     let check = served_again(history, faults);
     if check.state == CheckState::Holds && !faults.iter().any(FaultRecord::was_injected) {
         return HEADING.not_exercised("no fault was injected", "a run with --faults");
@@ -27,7 +27,7 @@ pub(crate) fn recovery(history: Option<&History>, faults: &[FaultRecord]) -> Che
     check
 }
 
-fn served_again(history: Option<&History>, faults: &[FaultRecord]) -> CheckResult {
+fn served_again(history: Option<&History>, faults: &[FaultRecord]) -> Assessment {
     let Some(history) = history else {
         let exercise = "whitewater run, which records the client history";
         return HEADING.not_exercised(&format!("no {HISTORY}"), exercise);
@@ -49,16 +49,18 @@ fn served_again(history: Option<&History>, faults: &[FaultRecord]) -> CheckResul
         .filter(|operation| operation.invoked_at_ns >= began_ns)
         .map(|operation| operation.completed_at_ns - began_ns)
         .min();
+    let stuck_keys = || {
+        let healed = faults.iter().map(|fault| fault.healed_at_ns.unwrap_or(began_ns)).max();
+        let healed_ns = healed.map_or(began_ns, |at_ns| at_ns.min(began_ns));
+        let found = first.and_then(|_| stuck(&history.per_key(u64::MAX), healed_ns));
+        found.map(|(state, finding)| Problem::new(state, finding))
+    };
     if let Some(after_ns) = first
         && after_ns <= allowed_ns
     {
         let summary =
             format!("first success {} after the heal, {} allowed", ms(after_ns), ms(allowed_ns));
-        let healed = faults.iter().map(|fault| fault.healed_at_ns.unwrap_or(began_ns)).max();
-        let healed_ns = healed.map_or(began_ns, |at_ns| at_ns.min(began_ns));
-        let (state, finding) = stuck(&history.per_key(u64::MAX), healed_ns).unzip();
-        let state = state.unwrap_or(CheckState::Holds);
-        return HEADING.result(state, summary, finding.into_iter().collect());
+        return HEADING.holds(summary).with(stuck_keys());
     }
     let recorded_ns = last_ns(history).saturating_sub(began_ns);
     if recorded_ns < allowed_ns {
@@ -73,7 +75,7 @@ fn served_again(history: Option<&History>, faults: &[FaultRecord]) -> CheckResul
         None => (CheckState::Broken, finding),
         Some(text) => (CheckState::Undecided, unproven(finding, &text)),
     };
-    HEADING.result(state, summary, vec![finding])
+    HEADING.result(state, summary, vec![finding]).with(stuck_keys())
 }
 
 /// The successful operations that count as a recovery, and a noun for them. Only writes count if
@@ -81,8 +83,10 @@ fn served_again(history: Option<&History>, faults: &[FaultRecord]) -> CheckResul
 fn proofs(history: &History, span: (u64, u64)) -> (Vec<&Operation>, &'static str) {
     let has_succeeded = |it: &&Operation| it.is_answered();
     let operations = || history.operations.iter();
-    match writes(history.invoked_during(span).iter()).count() >= OUTAGE_OPERATIONS_MIN {
-        true => (writes(operations()).filter(has_succeeded).collect(), "write"),
+    // A cas mismatch changes nothing, and a node may answer it without a majority.
+    let attempts = writes(history.invoked_during(span).iter());
+    match attempts.filter(|it| it.outcome != Outcome::Rejected).count() >= OUTAGE_OPERATIONS_MIN {
+        true => (writes(operations()).filter(|it| it.outcome == Outcome::Ok).collect(), "write"),
         false => (operations().filter(has_succeeded).collect(), "operation"),
     }
 }
@@ -152,7 +156,7 @@ mod tests {
     use crate::history::written::Events;
 
     /// Checks a recovery phase from `began_ms` to `end_ms`, with a deadline of 10 s and one read.
-    fn check(began_ms: u64, read_ms: (u64, u64), outcome: &str, end_ms: u64) -> CheckResult {
+    fn check(began_ms: u64, read_ms: (u64, u64), outcome: &str, end_ms: u64) -> Assessment {
         check_held(began_ms, read_ms, outcome, end_ms, None)
     }
 
@@ -163,7 +167,7 @@ mod tests {
         outcome: &str,
         end_ms: u64,
         held_ms: Option<u64>,
-    ) -> CheckResult {
+    ) -> Assessment {
         let mut events = Events::default();
         events.phase(began_ms * MILLISECOND, "recovery");
         events.phase(end_ms * MILLISECOND, "end");

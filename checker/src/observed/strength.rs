@@ -13,9 +13,9 @@ use super::contention::{CONTENDED_MIN, contended};
 pub use super::required_faults::RequiredFault;
 use super::required_faults::shortfalls;
 use super::{Observed, began_ns, facts, phases};
-use crate::analysis::{CheckResult, CheckState, Finding, Heading};
+use crate::analysis::{Assessment, CheckState, Finding, Heading, Problem, legacy};
 use crate::fact::Fact;
-use crate::fault::{FaultRecord, FaultStatus, OUT_OF_TIME, Scope};
+use crate::fault::{FaultRecord, FaultStatus, Scope};
 use crate::history::{History, OperationKind, Outcome};
 use crate::numbers::{grouped, times};
 use crate::observation::StatusPoll;
@@ -90,7 +90,7 @@ pub(crate) enum RunRequirements {
 }
 
 /// Compares the run with its requirements.
-pub(crate) fn strength(observed: &Observed) -> CheckResult {
+pub(crate) fn strength(observed: &Observed) -> Assessment {
     let required = match &observed.requirements {
         RunRequirements::For(required) => required,
         RunRequirements::Nothing => {
@@ -109,22 +109,22 @@ pub(crate) fn strength(observed: &Observed) -> CheckResult {
         }
     };
     let counts = Counts::of(observed.history());
-    let mut reasons = too_few(required, &counts);
-    reasons.extend(too_little_contention(required, &counts));
+    let mut reasons = Vec::from_iter(too_little_contention(required, &counts));
     reasons.extend(without_effect(required, observed));
     reasons.extend(leader_spared_or_hit(required, &observed.faults));
     reasons.extend(shortfalls(&observed.required_faults, &observed.faults, observed.history()));
-    reasons.extend(skipped(required, &observed.faults));
     let served = Availability::measure(observed);
-    reasons.extend(served.and_then(|served| served.shortfall()));
-    let summary = summary(required, &counts, &observed.faults, served);
-    let findings = reasons.into_iter().map(finding).collect();
-    HEADING.result(CheckState::Undecided, summary, findings)
+    HEADING
+        .holds(summary(required, &counts, &observed.faults, served))
+        .with(too_few(required, &counts))
+        .with(reasons.into_iter().map(weakness))
+        .with(skipped(required, &observed.faults))
+        .with(served.and_then(|served| served.shortfall()).map(weakness))
 }
 
 /// Checks that a new leader was elected after a fault hit the leader. Election bugs cannot show up
 /// otherwise.
-pub(crate) fn failover(observed: &Observed) -> CheckResult {
+pub(crate) fn failover(observed: &Observed) -> Assessment {
     // If the leader is unknown, any fault may have hit it.
     let is_hit = |fault: &&FaultRecord| fault.effective && fault.leader_hit != Some(false);
     let hits: Vec<&FaultRecord> = observed.faults.iter().filter(is_hit).collect();
@@ -187,6 +187,10 @@ fn finding(explanation: String) -> Finding {
     Finding::new("too-weak", headline, explanation)
 }
 
+fn weakness(explanation: String) -> Problem {
+    Problem::new(CheckState::Undecided, finding(explanation))
+}
+
 /// The successful operations of each kind before, during and after the faults.
 #[derive(Debug, Default)]
 struct Counts {
@@ -247,7 +251,7 @@ impl Counts {
     }
 }
 
-fn too_few(required: &Requirements, counts: &Counts) -> Vec<String> {
+fn too_few(required: &Requirements, counts: &Counts) -> Vec<Problem> {
     let mut reasons = Vec::new();
     for (kind, minimum) in &required.operations_ok_min {
         let parts = [
@@ -255,14 +259,18 @@ fn too_few(required: &Requirements, counts: &Counts) -> Vec<String> {
             ("during the faults", counts.needed_during(kind, minimum.during)),
             ("after the faults", minimum.after),
         ];
-        for ((when, least), count) in parts.into_iter().zip(counts.of_kind(kind)) {
+        for (part, ((when, least), count)) in
+            parts.into_iter().zip(counts.of_kind(kind)).enumerate()
+        {
             if count < least {
                 let (count, least) = (grouped(count), grouped(least));
-                reasons.push(format!(
+                let problem = weakness(format!(
                     "Too few {kind} operations succeeded {when}: {count} of the required {least}. \
                      Look at the client errors in the report; if the server is just slow, raise \
                      --time or --clients."
                 ));
+                // A later crash does not explain a shortfall before the faults.
+                reasons.push(Problem { has_other_cause: part == 0, ..problem });
             }
         }
     }
@@ -359,14 +367,14 @@ fn leader_spared_or_hit(required: &Requirements, faults: &[FaultRecord]) -> Vec<
 
 /// Describes the requested faults that were skipped, since the run then differs from its plan.
 /// Families that were not requested are only injected when possible, so they may be skipped.
-fn skipped(required: &Requirements, faults: &[FaultRecord]) -> Option<String> {
+fn skipped(required: &Requirements, faults: &[FaultRecord]) -> Option<Problem> {
     let kinds = &required.fault_kinds;
     let is_asked_for = |fault: &&FaultRecord| kinds.is_empty() || kinds.contains(&fault.kind);
     // The distinct descriptions with their counts.
     let mut texts: Vec<(String, u64)> = Vec::new();
     for fault in faults.iter().filter(is_asked_for) {
         let FaultStatus::Skipped { reason } = &fault.status else { continue };
-        if reason == OUT_OF_TIME {
+        if fault.is_out_of_time() {
             continue;
         }
         let text = format!("{} ({reason})", fault.name);
@@ -379,17 +387,19 @@ fn skipped(required: &Requirements, faults: &[FaultRecord]) -> Option<String> {
         return None;
     }
     let (count, all) = (texts.iter().map(|(_, count)| count).sum(), grouped(faults.len() as u64));
+    let depends_on = texts.iter().flat_map(|(text, _)| legacy::nodes_in(text)).collect();
     let more = if texts.len() > SKIPPED_SHOWN_MAX { ", …" } else { "" };
     let shown = texts.into_iter().take(SKIPPED_SHOWN_MAX).map(|(text, count)| match count {
         1 => text,
         count => format!("{text} {}", times(count)),
     });
     let shown = shown.collect::<Vec<_>>().join(", ");
-    Some(format!(
+    let problem = weakness(format!(
         "{} of {all} planned faults could not be injected: {shown}{more}. Fix the cause given in \
          parentheses, or remove that family from --faults.",
         grouped(count)
-    ))
+    ));
+    Some(Problem { depends_on, ..problem })
 }
 
 fn summary(
@@ -459,7 +469,7 @@ mod tests {
         }
     }
 
-    fn checked(writes: [u64; 3], faults: &[FaultRecord]) -> CheckResult {
+    fn checked(writes: [u64; 3], faults: &[FaultRecord]) -> Assessment {
         strength(&observed(required(), Some(history(writes)), faults))
     }
 
@@ -525,7 +535,7 @@ mod tests {
     }
 
     /// The first sentence of each finding. Panics if no advice follows it.
-    fn reasons(check: &CheckResult) -> Vec<&str> {
+    fn reasons(check: &Assessment) -> Vec<&str> {
         check
             .findings
             .iter()

@@ -195,12 +195,19 @@ fn is_beside(at_ns: u64, moments_ns: &[u64]) -> bool {
     near.into_iter().any(|it| it.abs_diff(at_ns) <= BESIDE_NS)
 }
 
-/// Keeps the operations that write a key's value. Queue and lock operations are excluded.
+/// Whether an operation changes the state if it succeeds. That includes transactions and a user's
+/// operations, unless they only read. A dequeue and the operations of a lock are excluded, because a
+/// correct server may refuse them for any length of time.
+pub(super) fn is_write(operation: &Operation) -> bool {
+    use Function::{Add, Append, Cas, Delete, Enqueue, Remove, Write};
+    matches!(operation.function, Write | Cas | Delete | Append | Add | Remove | Enqueue)
+}
+
+/// Keeps the operations that [write](is_write).
 pub(super) fn writes<'a>(
     operations: impl Iterator<Item = &'a Operation>,
 ) -> impl Iterator<Item = &'a Operation> {
-    use Function::{Add, Append, Cas, Delete, Remove, Write};
-    operations.filter(|it| matches!(it.function, Write | Cas | Delete | Append | Add | Remove))
+    operations.filter(|it| is_write(it))
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::analysis::{CheckResult, CheckState, Finding, Heading};
+use crate::analysis::{Assessment, CheckState, Finding, Heading};
 use crate::fault::{FaultRecord, Scope};
 use crate::numbers::grouped;
 use crate::observation::{GroupPoll, StatusPoll};
@@ -22,7 +22,7 @@ pub(crate) fn terms(
     polls: Option<&[(u32, StatusPoll)]>,
     faults: &[FaultRecord],
     target: Option<&TargetOutline>,
-) -> CheckResult {
+) -> Assessment {
     let idle = |why: &str| {
         HEADING.not_exercised(why, "a [status.*] section with `term` in the target file")
     };

@@ -2,12 +2,12 @@
 
 use super::strength::{Requirements, RunRequirements};
 use super::{Observed, written::S};
-use crate::analysis::{CheckResult, CheckState};
+use crate::analysis::{Assessment, CheckState};
 use crate::history::Source;
 use crate::history::written::{Events, script};
 use crate::txn::Level;
 
-fn check(name: &str, history: Source, consistency: Level) -> CheckResult {
+fn check(name: &str, history: Source, consistency: Level) -> Assessment {
     let requirements = RunRequirements::For(Requirements::default());
     let observed =
         Observed { history: Some(history), consistency, requirements, ..Observed::default() };

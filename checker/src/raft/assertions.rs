@@ -6,7 +6,7 @@ use super::finding::Findings;
 use super::needs::Need;
 use super::node::Line;
 use super::{Check, CheckSummary};
-use crate::analysis::{CheckResult, Heading, SHOWN_MAX};
+use crate::analysis::{Assessment, Heading, SHOWN_MAX};
 use crate::numbers::grouped;
 use crate::raft_event::{Assertion, AssertionKind, EventKind};
 
@@ -92,7 +92,7 @@ impl Check for Assertions {
     }
 
     /// Lists the assertions that had to hold at least once, but never did.
-    fn untested(&self) -> Option<CheckResult> {
+    fn untested(&self) -> Option<Assessment> {
         use AssertionKind::{Always, Reachable, Sometimes};
         let untested = self.known.iter().filter(|((kind, _), known)| {
             matches!(kind, Always | Sometimes | Reachable) && !known.has_held && !known.has_failed

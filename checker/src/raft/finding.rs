@@ -123,16 +123,20 @@ pub(crate) struct EvidenceTexts {
 pub(crate) struct Findings {
     pub(super) shown: Vec<Draft>,
     pub(super) count: u64,
+    /// The number of findings that are not in `shown`, by anomaly class.
+    pub(super) counted: BTreeMap<String, u64>,
 }
 
 impl Findings {
-    /// Counts a finding. Once the list is full, only the first finding of each anomaly is added, so
-    /// that a known failure cannot hide a different one.
+    /// Counts a finding. Once the list is full, only the first finding of each anomaly is kept, which
+    /// bounds the memory.
     pub(crate) fn add(&mut self, draft: Draft) {
         self.count += 1;
         let is_known = |shown: &Draft| shown.finding.anomaly == draft.finding.anomaly;
         if self.shown.len() < SHOWN_MAX || !self.shown.iter().any(is_known) {
             self.shown.push(draft);
+        } else {
+            *self.counted.entry(draft.finding.anomaly).or_default() += 1;
         }
     }
 }

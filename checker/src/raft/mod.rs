@@ -35,7 +35,7 @@ use std::collections::BTreeSet;
 
 use whitewater_raft::NodeId;
 
-use crate::analysis::{CheckResult, CheckState, Finding, Heading, SHOWN_MAX};
+use crate::analysis::{Assessment, CheckState, Finding, Heading, SHOWN_MAX};
 use crate::error::CheckError;
 use crate::numbers::grouped;
 use crate::observation::StatusPoll;
@@ -67,7 +67,7 @@ pub(crate) trait Check {
     fn on_line(&mut self, line: &Line<'_>, found: &mut Findings);
     fn on_assertion(&mut self, _line: &Line<'_>, _assertion: &Assertion, _found: &mut Findings) {}
     /// A further result that lists what the run did not test.
-    fn untested(&self) -> Option<CheckResult> {
+    fn untested(&self) -> Option<Assessment> {
         None
     }
     fn poll(&mut self, _poll: &StatusPoll, _place: LineLocation, _found: &mut Findings) {}
@@ -344,7 +344,7 @@ impl RaftChecks {
         self.checks.iter().flat_map(|(_, found)| &found.shown)
     }
 
-    pub(crate) fn results(self, texts: &EvidenceTexts) -> Vec<CheckResult> {
+    pub(crate) fn results(self, texts: &EvidenceTexts) -> Vec<Assessment> {
         let mut seen = self.nodes.seen;
         seen.merge(&self.polled.seen);
         let has_events = seen.events().next().is_some();
@@ -360,22 +360,22 @@ impl RaftChecks {
                     None => heading.not_exercised(why, exercise),
                 };
             }
-            if let Some(doubt) = check.unproven_finding().filter(|_| found.count == 0) {
-                return heading.result(CheckState::Undecided, summary, vec![doubt]);
-            }
             let unlisted = found.count - found.shown.len() as u64;
             let summary = match unlisted {
                 0 => summary,
                 _ => format!("{summary}; {} more findings of the same kind", grouped(unlisted)),
             };
             let findings = found.shown.into_iter().map(|draft| draft.finding(texts)).collect();
-            CheckResult { unlisted, ..heading.result(CheckState::Broken, summary, findings) }
+            let result = heading.result(CheckState::Broken, summary, findings);
+            let counted = found.counted.into_iter().map(|(class, count)| (Some(class), count));
+            Assessment { counted: counted.collect(), ..result }
+                .with_undecided(check.unproven_finding())
         };
         self.checks.into_iter().map(result).chain(untested).collect()
     }
 }
 
-fn lacks_events(heading: Heading, missing: &str, has_events: bool) -> CheckResult {
+fn lacks_events(heading: Heading, missing: &str, has_events: bool) -> Assessment {
     let why = if has_events { format!("it needs {missing}") } else { "no trace".to_owned() };
     match missing {
         BUNDLED_ONLY => heading.not_exercised(&why, "a run of the bundled server"),

@@ -1,42 +1,81 @@
 //! Known findings: violations that the user has marked, so that a run looks past them.
 //!
 //! A known finding is moved from its check to the `known` check, which never affects the verdict.
-//! Its anomaly class there is its [`full_signature`]. Everything that reads check states, such as
+//! Its anomaly class there is its full signature. Everything that reads check states, such as
 //! the verdict, the ranking and `--fail-fast`, therefore ignores it without further code.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::{AFTER_KNOWN, CheckLevel, OPEN, check_level, full_signature};
-use crate::analysis::{Analysis, CheckResult, CheckState, Finding, KNOWN};
+use super::{CheckLevel, check_level};
+use crate::analysis::legacy::{ABSENT, EXPIRED};
+use crate::analysis::{
+    AFTER_KNOWN, Analysis, Assessment, CheckResult, CheckState, Finding, Heading, KNOWN, Problem,
+    SHOWN_MAX, UNEXPLAINED, conclude,
+};
 use crate::error::CheckError;
 use crate::file;
+use crate::numbers::times;
 use crate::run_folder::PLAN;
 
-/// A violation that is reported but does not fail a run. It is an entry of `known` in `plan.json`.
+/// A violation that is reported but does not fail a run. It is an entry of `[[known]]` in a target
+/// file or in `whitewater.toml`, and of `known` in `plan.json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct KnownFinding {
-    /// A [`full_signature`], or its beginning up to a `/`.
+    /// A [`full_signature`](super::full_signature), or its beginning up to a `/`.
     pub signature: String,
-    /// Why it is accepted, such as a link to its issue. It may be empty.
+    /// Why it is accepted. It may be empty.
     #[serde(default)]
     pub reason: String,
+    /// The person responsible for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
+    /// A link to its issue.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub link: Option<String>,
+    /// The last day on which it counts as known: `2027-01-31`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires: Option<String>,
+    /// Whether that day had passed when the run was planned. It is stored, so that the verdict of a
+    /// run does not depend on when it is checked.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_expired: bool,
+}
+
+/// Whether an entry with the signature `known` covers a finding: the two are equal, or `known` is
+/// the beginning of `signature` up to a `/`.
+pub fn is_covered(known: &str, signature: &str) -> bool {
+    let rest = signature.strip_prefix(known.trim_end_matches('/'));
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 impl KnownFinding {
     /// Marks the findings with this signature as known.
     pub fn new(signature: impl Into<String>, reason: impl Into<String>) -> Self {
-        Self { signature: signature.into(), reason: reason.into() }
+        let (signature, reason) = (signature.into(), reason.into());
+        Self { signature, reason, owner: None, link: None, expires: None, has_expired: false }
     }
 
-    /// Whether this entry covers a finding with the given [`full_signature`].
+    /// Whether this entry covers a finding with the given
+    /// [`full_signature`](super::full_signature).
     pub fn matches(&self, signature: &str) -> bool {
-        let rest = signature.strip_prefix(self.signature.trim_end_matches('/'));
-        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        !self.has_expired && is_covered(&self.signature, signature)
+    }
+
+    /// The reason, owner, link and expiry, as far as they are given.
+    #[doc(hidden)]
+    pub fn details(&self) -> String {
+        let parts = [
+            Some(self.reason.clone()).filter(|reason| !reason.is_empty()),
+            self.owner.as_ref().map(|owner| format!("owner {owner}")),
+            self.expires.as_ref().map(|day| format!("until {day}")),
+            self.link.clone(),
+        ];
+        parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
     }
 
     /// Reads the entries in the plan of a run folder. There are none if it has no plan.
@@ -60,27 +99,26 @@ impl KnownFinding {
 
     /// Moves the violations that `known` covers into a new last check. A violation that follows
     /// from one of them becomes undecided. Does nothing if `known` is empty.
+    ///
+    /// A known violation in a history can hide others, and this function has no history to check
+    /// again. Such a check therefore becomes undecided, unless all of it is marked as known.
+    /// [`check_run`](crate::check_run) does not have this limit.
     pub fn apply(known: &[Self], checks: &mut Vec<CheckResult>) {
         if known.is_empty() {
             return;
         }
-        let is_broken = |check: &CheckResult| {
-            check.state == CheckState::Broken && check_level(&check.name) != CheckLevel::Run
-        };
-        let mut found = Vec::new();
-        let mut taken = Vec::new();
-        for check in checks.iter_mut() {
-            let own = if is_broken(check) { take_known(known, check) } else { Vec::new() };
-            taken.push(!own.is_empty());
-            found.extend(own);
-        }
-        for (check, has_known) in checks.iter_mut().zip(taken) {
-            let has_consequence = mark_consequences(&found, check);
-            if is_broken(check) && (has_known || has_consequence) {
-                reassess(known, check);
+        let typed = checks.iter().map(|check| {
+            let mut own = Assessment::from_result(check, checks);
+            let is_history = ["linearizability", crate::txn::CHECK_NAME].contains(&&*check.name);
+            if is_history && has_only_known_violations(&own, known) && !is_known(known, &own.name) {
+                let reason = "The history was not checked again without them";
+                own.findings.push(may_hide_others(&own.name, reason));
             }
-        }
-        checks.push(known_check(known, found));
+            own
+        });
+        let mut typed = typed.collect();
+        apply_known(known, &mut typed);
+        *checks = conclude(typed).checks;
     }
 }
 
@@ -90,90 +128,136 @@ pub fn known_findings(analysis: &Analysis) -> Option<&CheckResult> {
     analysis.checks.iter().find(|check| check.name == KNOWN)
 }
 
-fn is_violation(finding: &Finding) -> bool {
-    !OPEN.contains(&finding.anomaly.as_str())
+pub(super) fn is_known(known: &[KnownFinding], signature: &str) -> bool {
+    known.iter().any(|entry| entry.matches(signature))
 }
 
-/// Removes the known violations from a check, and returns them with their reasons.
-fn take_known(known: &[KnownFinding], check: &mut CheckResult) -> Vec<Finding> {
-    let mut found = Vec::new();
-    for finding in std::mem::take(&mut check.findings) {
-        let signature = full_signature((check, &finding));
-        match known.iter().find(|it| it.matches(&signature) && is_violation(&finding)) {
-            None => check.findings.push(finding),
-            Some(KnownFinding { reason, .. }) => {
-                let headline = match (finding.headline.trim_end_matches('.'), reason.as_str()) {
-                    (headline, "") => format!("{headline}."),
-                    (headline, reason) => format!("{headline} ({reason})."),
-                };
-                found.push(Finding { anomaly: signature, headline, ..finding });
-            }
-        }
-    }
-    found
+/// Whether the check has violations, and all of them are known.
+pub(super) fn has_only_known_violations(check: &Assessment, known: &[KnownFinding]) -> bool {
+    let mut violations = check.findings.iter().filter(|it| it.is_violation()).peekable();
+    violations.peek().is_some() && violations.all(|it| is_known(known, &check.signature(it)))
 }
 
-/// Marks the findings that follow from a known crash. Returns whether one of them was a violation.
-fn mark_consequences(known: &[Finding], check: &mut CheckResult) -> bool {
-    let mut has_changed = false;
-    for mut finding in std::mem::take(&mut check.findings) {
-        let is_cause = |it: &&Finding| {
-            it.anomaly.starts_with(super::CRASHES) && it.evidence.first() == finding.evidence.last()
-        };
-        if let Some(cause) = known.iter().find(is_cause) {
-            let own = full_signature((check, &finding));
-            finding.explanation +=
-                &format!(" This follows from the known finding {}.", cause.anomaly);
-            if check.state == CheckState::Broken && is_violation(&finding) {
-                finding.explanation += &format!(" To look past it too, mark {own} as known.");
-                (finding.anomaly, has_changed) = (AFTER_KNOWN.to_owned(), true);
-            }
-        }
-        check.findings.push(finding);
-    }
-    has_changed
+/// The undecided finding for a check whose known violations kept it from examining everything.
+pub(super) fn may_hide_others(check: &str, reason: &str) -> Problem {
+    let explanation = format!(
+        "The violations that this check found are known, but there may be others. {reason}. Run \
+         again with a shorter --time or a larger --budget, or mark all of `{check}` as known."
+    );
+    let finding = Finding::new(AFTER_KNOWN, "Known findings may hide others.", explanation);
+    Problem::new(CheckState::Undecided, finding)
 }
 
-/// Sets the state of a violated check from the findings that it has left.
-fn reassess(known: &[KnownFinding], check: &mut CheckResult) {
-    // A check lists only its first findings, and the others may be of another class.
-    if known.iter().any(|it| it.matches(&check.name)) {
-        check.unlisted = 0;
-    }
-    if check.findings.iter().any(is_violation) {
+/// The known violations of a run.
+#[derive(Default)]
+struct Occurred {
+    findings: Vec<Problem>,
+    /// The number of violations of each signature, including those without a finding.
+    counts: BTreeMap<String, u64>,
+}
+
+/// See [`KnownFinding::apply`].
+pub(crate) fn apply_known(known: &[KnownFinding], checks: &mut Vec<Assessment>) {
+    if known.is_empty() {
         return;
     }
-    if check.unlisted > 0 {
-        let explanation = format!(
-            "The listed findings of this check are known, but it has {} more, which may be new. \
-             Run again with a shorter --time, or mark all of `{}` as known.",
-            check.unlisted, check.name
-        );
-        let headline = "Known findings may hide others.";
-        check.findings.push(Finding::new(AFTER_KNOWN, headline, explanation));
+    // The checks of the run itself, such as the positive control, cannot be marked as known.
+    let is_broken = |check: &Assessment| {
+        check.state == CheckState::Broken && check_level(&check.name) != CheckLevel::Run
+    };
+    let mut occurred = Occurred::default();
+    for check in checks.iter_mut().filter(|check| is_broken(check)) {
+        occurred.take_from(check, known);
     }
-    if check.findings.is_empty() {
-        // It did not hold, so it must not be shown as if it had.
-        check.state = CheckState::NotExercised;
-        check.summary = format!("it found only known violations ({})", check.summary);
-    } else {
-        check.state = CheckState::Undecided;
+    let crashes: BTreeSet<&String> = occurred.counts.keys().collect();
+    for check in checks.iter_mut() {
+        mark_consequences(&crashes, check);
+        if is_broken(check) {
+            reassess(check);
+        }
+    }
+    checks.push(occurred.into_check(known));
+}
+
+impl Occurred {
+    /// Moves the known violations out of a check.
+    fn take_from(&mut self, check: &mut Assessment, known: &[KnownFinding]) {
+        let is_all_known = is_known(known, &check.name);
+        for mut problem in std::mem::take(&mut check.findings) {
+            let signature = check.signature(&problem);
+            // Violations of an unknown class are covered only if all classes are.
+            let is_violation =
+                problem.is_violation() || is_all_known && problem.anomaly == UNEXPLAINED;
+            let Some(entry) = known.iter().find(|it| is_violation && it.matches(&signature)) else {
+                check.findings.push(problem);
+                continue;
+            };
+            problem.headline = match (problem.headline.trim_end_matches('.'), entry.details()) {
+                (headline, details) if details.is_empty() => format!("{headline}."),
+                (headline, details) => format!("{headline} ({details})."),
+            };
+            *self.counts.entry(signature.clone()).or_default() += 1;
+            problem.anomaly = signature;
+            self.findings.push(Problem { state: CheckState::NotExercised, ..problem });
+        }
+        for (anomaly, count) in std::mem::take(&mut check.counted) {
+            match anomaly.as_ref().map(|anomaly| check.class_signature(anomaly)) {
+                Some(signature) if is_known(known, &signature) => {
+                    *self.counts.entry(signature).or_default() += count;
+                }
+                None if is_all_known => {}
+                _ => drop(check.counted.insert(anomaly, count)),
+            }
+        }
+    }
+
+    fn into_check(self, known: &[KnownFinding]) -> Assessment {
+        let occurred = self.counts.iter().map(|(signature, count)| match count {
+            1 => format!("{signature} occurred"),
+            _ => format!("{signature} occurred {}", times(*count)),
+        });
+        let unused = known.iter().filter(|it| !self.counts.keys().any(|own| it.matches(own)));
+        let unused = unused.map(|it| match it.expires.as_ref().filter(|_| it.has_expired) {
+            Some(day) => format!("{} expired after {day} and {EXPIRED}", it.signature),
+            None => format!("{} is marked as known but {ABSENT}", it.signature),
+        });
+        let summary = occurred.chain(unused).collect::<Vec<_>>().join("; ");
+        let check = Heading::new(KNOWN, "known findings").holds(summary).listing(SHOWN_MAX);
+        Assessment { state: CheckState::NotExercised, findings: self.findings, ..check }
     }
 }
 
-fn known_check(known: &[KnownFinding], findings: Vec<Finding>) -> CheckResult {
-    let occurred: BTreeSet<&str> = findings.iter().map(|it| it.anomaly.as_str()).collect();
-    let absent = known.iter().filter(|it| !occurred.iter().any(|signature| it.matches(signature)));
-    let absent = absent.map(|it| format!("{} is marked as known but did not occur", it.signature));
-    let parts: Vec<String> =
-        occurred.iter().map(|it| format!("{it} occurred")).chain(absent).collect();
-    CheckResult {
-        name: KNOWN.to_owned(),
-        title: "known findings".to_owned(),
-        state: CheckState::NotExercised,
-        summary: parts.join("; "),
-        findings,
-        ..CheckResult::default()
+/// Marks the findings that follow from a known crash. A violation among them becomes undecided.
+fn mark_consequences(known: &BTreeSet<&String>, check: &mut Assessment) {
+    for mut problem in std::mem::take(&mut check.findings) {
+        if let Some(cause) = problem.cause.clone().filter(|it| known.contains(&it.signature)) {
+            problem.explanation +=
+                &format!(" This follows from the known finding {}.", cause.signature);
+            if problem.is_violation() {
+                let own = check.signature(&problem);
+                problem.explanation += &format!(" To look past it too, mark {own} as known.");
+                problem.anomaly = AFTER_KNOWN.to_owned();
+                (problem.state, problem.crash) = (CheckState::Undecided, None);
+            }
+        }
+        check.findings.push(problem);
+    }
+}
+
+/// Sets the state of a violated check from what it has left.
+fn reassess(check: &mut Assessment) {
+    if check.findings.iter().any(Problem::is_violation) {
+        return;
+    }
+    let count: u64 = check.counted.values().sum();
+    if count > 0 {
+        let reason = format!("It has {count} more, which were only counted");
+        check.findings.push(may_hide_others(&check.name, &reason));
+    }
+    // It did not hold, so it must not be shown as if it had.
+    check.state = check.worst().unwrap_or(CheckState::NotExercised);
+    if check.findings.is_empty() {
+        check.summary = format!("it found only known violations ({})", check.summary);
     }
 }
 
@@ -182,7 +266,7 @@ mod tests {
     use super::*;
     use crate::Verdict;
     use crate::certainty::{Certainty, Look};
-    use crate::ranking::{cause, leading, signature, signatures};
+    use crate::ranking::{cause, full_signature, leading, signature, signatures};
 
     fn finding(anomaly: &str, at_ns: u64, evidence: &[&str]) -> Finding {
         let evidence = evidence.iter().map(|line| (*line).to_owned()).collect();

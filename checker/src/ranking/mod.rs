@@ -16,19 +16,23 @@
 //! `mutants` lead with the same finding. The order does not prove that one finding caused another;
 //! [`cause`] gives the links that the recording does show.
 
-mod crash;
 mod known;
+mod look_past;
+#[cfg(test)]
+mod run_tests;
 
 use std::collections::BTreeSet;
 
 use crate::analysis::{
-    Analysis, CheckResult, CheckState, Finding, KNOWN, OperationId, WitnessOperation,
+    Analysis, CRASHES, CheckResult, CheckState, Finding, KNOWN, OperationId, WitnessOperation,
+    class_signature, is_violation_class, legacy,
 };
-use crate::linear::UNEXPLAINED;
-use crate::txn::level::Timing;
 use crate::verdict::Verdict;
-pub(crate) use crash::{crash_detail, readable};
+pub(crate) use known::apply_known;
+#[doc(hidden)]
+pub use known::is_covered;
 pub use known::{KnownFinding, known_findings};
+pub(crate) use look_past::{Operations, look_past};
 
 /// The level at which a check observes the system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -195,13 +199,7 @@ pub fn signature(analysis: &Analysis) -> Option<String> {
 }
 
 fn class((check, finding): Found<'_>) -> String {
-    // Whether a cycle needs real time or only one client's order is a matter of luck. Real time
-    // includes each client's order, so a level that respects it gives both one signature.
-    let is_real_time = || check.levels().is_some_and(|it| it.required.timing() == Timing::RealTime);
-    match finding.anomaly.strip_suffix("-process").filter(|_| is_real_time()) {
-        Some(cycle) => format!("{}/{cycle}-realtime", check.name),
-        None => format!("{}/{}", check.name, finding.anomaly),
-    }
+    class_signature(&check.name, &finding.anomaly, check.levels().as_ref())
 }
 
 /// The most specific signature of a finding. For a crash it extends the check and anomaly class
@@ -209,41 +207,35 @@ fn class((check, finding): Found<'_>) -> String {
 pub fn full_signature(found: Found<'_>) -> String {
     match found.0.name.as_str() {
         KNOWN => found.1.anomaly.clone(),
-        CRASHES => class(found) + &crash_detail(found.1),
+        CRASHES => class(found) + &legacy::crash(found.1).map(|it| it.detail()).unwrap_or_default(),
         _ => class(found),
     }
 }
 
-/// The name of the check that reports panics and unexpected exits.
-pub(crate) const CRASHES: &str = "processes";
-
-/// The crash that a finding follows from, if the recording shows one. The evidence of a consequence
-/// ends with the first evidence line of its cause.
+/// The crash that a finding follows from, if the recording shows one.
 pub fn cause<'a>(analysis: &'a Analysis, finding: &Finding) -> Option<Found<'a>> {
-    let cited = finding.evidence.last()?;
     let checks = analysis.checks.iter().filter(|it| [CRASHES, KNOWN].contains(&it.name.as_str()));
     let mut crashes = checks.flat_map(|check| check.findings.iter().map(move |it| (check, it)));
-    crashes.find(|found| {
-        found.1.evidence.first() == Some(cited)
-            && found.1 != finding
-            && full_signature(*found).starts_with(CRASHES)
-    })
+    crashes.find(|it| legacy::is_cause(it.1, finding) && full_signature(*it).starts_with(CRASHES))
 }
-
-/// The anomaly class of a violation that follows from a known finding.
-const AFTER_KNOWN: &str = "after-known-finding";
-
-/// Anomaly classes that are undecided. A violated check may list them, but they are not violations.
-const OPEN: [&str; 5] = ["budget", "held-up", "too-little-service", UNEXPLAINED, AFTER_KNOWN];
 
 /// The distinct signatures of all violations, starting with the leading one.
 pub fn signatures(analysis: &Analysis) -> Vec<String> {
-    let found = ranked(analysis).into_iter();
-    let broken = found.filter(|(check, finding)| {
-        check.state.verdict() == Verdict::Violation && !OPEN.contains(&finding.anomaly.as_str())
+    distinct_violations(analysis, class)
+}
+
+/// Like [`signatures`], with the [`full_signature`] of each crash.
+#[doc(hidden)]
+pub fn violation_signatures(analysis: &Analysis) -> Vec<String> {
+    distinct_violations(analysis, full_signature)
+}
+
+fn distinct_violations(analysis: &Analysis, name: fn(Found<'_>) -> String) -> Vec<String> {
+    let broken = ranked(analysis).into_iter().filter(|(check, finding)| {
+        check.state.verdict() == Verdict::Violation && is_violation_class(&finding.anomaly)
     });
     let mut seen = BTreeSet::new();
-    broken.map(class).filter(|signature| seen.insert(signature.clone())).collect()
+    broken.map(name).filter(|signature| seen.insert(signature.clone())).collect()
 }
 
 /// The level at which the named check observes the system.
@@ -271,7 +263,8 @@ fn key((check, finding): Found<'_>) -> (std::cmp::Reverse<CheckState>, CheckLeve
         }
         _ => (0, place(&LATE, |(late, _)| *late == name)),
     };
-    let state = if finding.anomaly == AFTER_KNOWN { CheckState::Undecided } else { check.state };
+    let is_open = check.state == CheckState::Broken && !is_violation_class(&finding.anomaly);
+    let state = if is_open { CheckState::Undecided } else { check.state };
     (std::cmp::Reverse(state), standing, moment_ns, place)
 }
 
@@ -298,7 +291,7 @@ pub fn standing(check: &str) -> CheckLevel {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::analysis::{Witness, WitnessEffect};
+    use crate::analysis::{Assessment, Witness, WitnessEffect, conclude};
 
     const S: u64 = 1_000_000_000;
 
@@ -321,9 +314,9 @@ mod tests {
     fn a_stale_transaction_has_one_signature_whichever_client_wrote() {
         use crate::txn::{Level, Levels};
         let of = |anomaly, required| {
-            let summary = Levels::new(required, &[], &[required]).summary();
-            let check = CheckResult { summary, ..broken("isolation", anomaly, 1) };
-            signature(&Analysis::from_checks(vec![check])).unwrap()
+            let levels = Some(Levels::new(required, &[], &[required]));
+            let check = Assessment::from_result(&broken("isolation", anomaly, 1), &[]);
+            signature(&conclude([Assessment { levels, ..check }])).unwrap()
         };
         for anomaly in ["G-single-process", "G-single-realtime"] {
             assert_eq!(of(anomaly, Level::StrictSerializable), "isolation/G-single-realtime");

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{NIGHTS, Shrunk, if_exists, read_versioned, write_json};
 use crate::error::CheckError;
+use crate::ranking::is_covered;
 use crate::rate::Rate;
 use crate::verdict::Verdict;
 
@@ -210,7 +211,15 @@ impl KnownFailure {
     /// Whether this entry matches a signature and is still valid on a day such as `2027-01-31`.
     #[must_use]
     pub fn covers(&self, signature: &str, day: &str) -> bool {
-        self.signature == signature && *day <= *self.expires
+        is_covered(&self.signature, signature) && *day <= *self.expires
+    }
+
+    /// Whether this entry is about failures with a [`signature`](crate::ranking::signature). It may
+    /// be more specific, and then covers only some of them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_about(&self, signature: &str) -> bool {
+        is_covered(&self.signature, signature) || is_covered(signature, &self.signature)
     }
 }
 

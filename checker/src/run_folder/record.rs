@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{FIGURES, REPLAYS, RUN, RUN_LINES, SCHEMA_VERSION, SHRUNK, if_exists, read_versioned};
-use crate::analysis::{Analysis, CheckState};
+use crate::analysis::{Analysis, CheckState, legacy};
 use crate::error::CheckError;
 use crate::fault::LEGACY_FAMILIES;
 use crate::objectives::Outcomes;
@@ -77,11 +77,10 @@ impl RunRecord {
 
     /// Version 1 recorded a check that was not exercised as a pass, with a remark in its summary.
     fn upgraded(mut self) -> RunRecord {
-        const NOT_CHECKED: &str = "not checked";
         let checks = self.analysis.checks.iter_mut().filter(|_| self.schema_version == 1);
         for check in checks.filter(|check| check.state == CheckState::Holds) {
-            if let Some(why) = check.summary.strip_prefix(NOT_CHECKED) {
-                check.summary = why.trim_start_matches([':', ' ']).to_owned();
+            if let Some(why) = legacy::not_checked(&check.summary) {
+                check.summary = why.to_owned();
                 check.state = CheckState::NotExercised;
             }
         }

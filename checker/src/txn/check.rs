@@ -7,7 +7,9 @@ use super::input::{Refusal, Transactions};
 use super::level::{Level, Levels};
 use super::replay::{Rejection, replay};
 use super::{explain, witness};
-use crate::analysis::{CheckResult, CheckState, Finding, Heading, WitnessNote};
+use crate::analysis::{
+    Assessment, CheckResult, CheckState, Finding, Heading, Problem, WitnessNote,
+};
 use crate::error::CheckError;
 use crate::history::{Function, History, OperationKind, Outcome};
 use crate::linear::search::{Budget, Halt, Meter};
@@ -44,6 +46,16 @@ pub fn check(
     required: Level,
     options: &Options,
 ) -> Result<Option<CheckResult>, CheckError> {
+    Ok(assess(name, history, required, options)?.map(Assessment::into_result))
+}
+
+/// Like [`check`], with a typed result.
+pub(crate) fn assess(
+    name: &str,
+    history: &History,
+    required: Level,
+    options: &Options,
+) -> Result<Option<Assessment>, CheckError> {
     if !history.has(OperationKind::Transaction) {
         return Ok(None);
     }
@@ -53,7 +65,7 @@ pub fn check(
 
 /// The result of the isolation check, with figures for the history's report.
 pub(crate) struct Checked {
-    pub(crate) result: CheckResult,
+    pub(crate) result: Assessment,
     /// `list-append`, `rw-register`, or both.
     pub(crate) models: Vec<&'static str>,
     /// The number of `ok` transactions that read something.
@@ -80,12 +92,12 @@ pub(crate) fn check_transactions(
         Ok(Decider::new(all.with_sources_of(complete), &mut meter)?)
     });
     let mut results = Results { required, is_partial, ..Results::default() };
-    let (findings, unlisted) = match decider {
+    let findings = match decider {
         Ok(decider) => {
             results.decide_all(&decider, &budget);
             results.findings(&decider, begun + time.mul_f64(BEYOND_BUDGET), options)
         }
-        Err(Refusal::Halted(halt)) => (vec![out_of_budget(halt, required, false)], 0),
+        Err(Refusal::Halted(halt)) => vec![(out_of_budget(halt, required, false), 0)],
         Err(Refusal::Invalid(index, message)) => {
             let line = history.line(history[index].invoked);
             return Err(CheckError::Model { file: name.to_owned(), line, message });
@@ -93,11 +105,10 @@ pub(crate) fn check_transactions(
     };
     let levels = results.levels();
     let summary = format!(
-        "{} of {} transactions committed, {:.0} ms; {}",
+        "{} of {} transactions committed, {:.0} ms",
         grouped(counts.committed),
         grouped(counts.operations.len() as u64),
         begun.elapsed().as_secs_f64() * 1e3,
-        levels.summary(),
     );
     let state = match results.rejection {
         _ if levels.violated.contains(&required) => CheckState::Broken,
@@ -109,7 +120,12 @@ pub(crate) fn check_transactions(
             "no committed transaction read a key",
             "a history with a committed transaction that reads",
         ),
-        false => CheckResult { unlisted, ..HEADING.result(state, summary, findings) },
+        false => {
+            let check = Assessment { levels: Some(levels), ..HEADING.holds(summary) };
+            findings.into_iter().fold(check, |check, (finding, more)| {
+                check.counting(Some(&finding.anomaly), more).with([Problem::new(state, finding)])
+            })
+        }
     };
     Ok(Checked { result, models: counts.models, readers: counts.readers })
 }
@@ -222,14 +238,14 @@ impl Results {
         }
     }
 
-    /// The findings for the required level, and the number of further occurrences. Explanations
-    /// should be finished by `end`.
+    /// The findings for the required level, each with its number of further occurrences.
+    /// Explanations should be finished by `end`.
     fn findings(
         &self,
         decider: &Decider<'_>,
         end: Instant,
         options: &Options,
-    ) -> (Vec<Finding>, u64) {
+    ) -> Vec<(Finding, u64)> {
         let required = self.required;
         if !self.is_violated(required) {
             let finding = match (self.rejection, self.halt) {
@@ -237,12 +253,12 @@ impl Results {
                 _ if self.is_holding(required) => self.is_partial.then(partial),
                 (_, halt) => Some(out_of_budget(halt.unwrap_or(Halt::Time), required, true)),
             };
-            return (finding.into_iter().collect(), 0);
+            return finding.map(|finding| (finding, 0)).into_iter().collect();
         }
-        let (mut findings, mut unlisted) = (Vec::new(), 0);
+        let mut findings = Vec::new();
         for found in decider.anomalies().into_iter().filter(|it| required.covers(it.level)) {
-            findings.push((found.level, explain::direct(&decider.all, found.example, found.level)));
-            unlisted += found.count - 1;
+            let finding = explain::direct(&decider.all, found.example, found.level);
+            findings.push((found.level, (finding, found.count - 1)));
         }
         let end = end.min(Instant::now() + EXPLAIN_TIME);
         for (level, violation) in &self.violated {
@@ -258,12 +274,12 @@ impl Results {
             let budget = Budget::new(end, search_memory(options.memory_bytes));
             let shrinking = budget.until(now + (end - now) / 2);
             let finding = witness::finding(decider, *level, violation, [&shrinking, &budget]);
-            findings.push((*level, finding.unwrap_or_else(|_| unexplained(*level))));
+            findings.push((*level, (finding.unwrap_or_else(|_| unexplained(*level)), 0)));
         }
         // Anomalies that need no clock come first, because they hold whatever the target promises
         // about time.
         findings.sort_by_key(|(level, _)| (level.timing(), level.isolation()));
-        (findings.into_iter().map(|(_, finding)| finding).collect(), unlisted)
+        findings.into_iter().map(|(_, finding)| finding).collect()
     }
 }
 

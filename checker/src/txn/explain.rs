@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use super::anomaly::Anomaly;
-use super::carried::cycle_line;
 use super::cycle::{Cycle, CycleStep, CycleTransaction, Edge, EdgeKind};
 use super::decide::Link;
 use super::dependencies::Cause;
 use super::input::{StepId, Transactions};
 use super::level::{Isolation, Level, Timing};
 use super::reads::Observations;
+use crate::analysis::legacy::cycle_line;
 use crate::analysis::{Finding, OperationId, Witness, WitnessFile, WitnessNote, WitnessOperation};
 use crate::history::{Function, NEVER_NS, Operation, Value};
 use crate::linear::witness::words::{self, capital, duration, gap_ns, listed, shortened};

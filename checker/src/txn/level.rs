@@ -1,6 +1,5 @@
 //! Isolation levels, with Elle's names, and the result of a check at each of them.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
@@ -200,10 +199,6 @@ pub struct Levels {
     pub undecided: Vec<Level>,
 }
 
-const REQUIRED: &str = "required";
-const HOLDS: &str = "strongest that hold";
-const VIOLATED: &str = "weakest violated";
-
 impl Levels {
     /// Completes the lists with everything that follows from the given results.
     pub(crate) fn new(required: Level, holds: &[Level], violated: &[Level]) -> Levels {
@@ -230,29 +225,6 @@ impl Levels {
     pub fn weakest_violated(&self) -> Vec<Level> {
         weakest(&self.violated)
     }
-
-    /// The end of a check's summary. [`Levels::from_summary`] reads it back.
-    pub(crate) fn summary(&self) -> String {
-        let parts = [
-            (REQUIRED, vec![self.required]),
-            (HOLDS, self.strongest_holding()),
-            (VIOLATED, self.weakest_violated()),
-            ("weakest undecided", weakest(&self.undecided)),
-        ];
-        let parts = parts.iter().filter(|(_, levels)| !levels.is_empty());
-        let parts = parts.map(|(title, levels)| format!("{title}: {}", names(levels)));
-        parts.collect::<Vec<_>>().join("; ")
-    }
-
-    pub(crate) fn from_summary(summary: &str) -> Option<Levels> {
-        let parts: BTreeMap<&str, &str> =
-            summary.split("; ").filter_map(|part| part.split_once(": ")).collect();
-        let list = |title: &str| -> Vec<Level> {
-            let names = parts.get(title).into_iter().flat_map(|names| names.split(", "));
-            names.filter_map(|name| name.parse().ok()).collect()
-        };
-        Some(Levels::new(*list(REQUIRED).first()?, &list(HOLDS), &list(VIOLATED)))
-    }
 }
 
 #[cfg(test)]
@@ -276,17 +248,5 @@ mod tests {
         for (place, level) in Level::ALL.iter().enumerate() {
             assert!(Level::ALL[place + 1..].iter().all(|&later| !level.implies(later)), "{level}");
         }
-    }
-
-    #[test]
-    fn the_summary_has_the_result_of_every_level() {
-        for &holds in Level::ALL {
-            for &violated in Level::ALL.iter().filter(|&&it| !holds.implies(it)) {
-                let levels = Levels::new(Level::Serializable, &[holds], &[violated]);
-                let summary = format!("5 transactions; {}; a note", levels.summary());
-                assert_eq!(Levels::from_summary(&summary), Some(levels), "{summary}");
-            }
-        }
-        assert_eq!(Levels::from_summary("3 keys, 0 undecided"), None);
     }
 }

@@ -39,7 +39,6 @@
 //! `explain` describes it.
 
 mod anomaly;
-pub(crate) mod carried;
 mod check;
 pub(crate) mod cycle;
 mod decide;
@@ -56,6 +55,6 @@ mod tests;
 mod witness;
 
 pub use check::{CHECK_NAME, check};
-pub(crate) use check::{Checked, check_transactions};
+pub(crate) use check::{Checked, assess, check_transactions};
 pub use cycle::{Cycle, CycleStep, CycleTransaction, Edge, EdgeKind};
 pub use level::{Level, Levels, UnknownLevel};

@@ -65,9 +65,18 @@ impl<'a> CalendarRun<'a> {
 /// The newest campaign's known failures by signature, each with whether it has expired.
 pub(super) type KnownFailures<'a> = BTreeMap<&'a str, (&'a KnownFailure, bool)>;
 
+/// The known failure that is about a signature, preferably one that has not expired.
+pub(super) fn known_failure<'a, 'b>(
+    known: &'b KnownFailures<'a>,
+    signature: &str,
+) -> Option<&'b (&'a KnownFailure, bool)> {
+    let about = known.values().filter(|(failure, _)| failure.is_about(signature));
+    about.min_by_key(|(_, is_expired)| *is_expired)
+}
+
 /// The state to show for a signature, if it is a known failure.
 pub(super) fn state_of_known(known: &KnownFailures<'_>, signature: Option<&str>) -> Option<State> {
-    let (known, is_expired) = *known.get(signature?)?;
+    let (known, is_expired) = *known_failure(known, signature?)?;
     let state = match is_expired {
         true => State::new("bad", "✕ known, expired"),
         false => State::new("warn", "✕ known"),
@@ -189,7 +198,7 @@ fn mark(
 }
 
 fn allowed(mark: Mark, signature: Option<&str>, known: &KnownFailures<'_>) -> Mark {
-    match signature.and_then(|signature| known.get(signature)) {
+    match signature.and_then(|signature| known_failure(known, signature)) {
         Some((_, false)) if mark == Mark::Broken => Mark::Known,
         _ => mark,
     }

@@ -2,7 +2,8 @@
 //! there are no campaigns, the news is about the newest run.
 
 use super::calendar::{
-    CalendarRun, Column, KnownFailures, Mark, Row, address, leading, names, rows, worst,
+    CalendarRun, Column, KnownFailures, Mark, Row, address, known_failure, leading, names, rows,
+    worst,
 };
 use super::entries::Entry;
 use crate::words::counted;
@@ -176,7 +177,8 @@ fn of_mark(row: &Row<'_>, mark: Mark, known: &KnownFailures<'_>) -> Option<Item>
         commits: run.and_then(|run| run.end).map(|end| end.commits.clone()).unwrap_or_default(),
         ..Item::of(run, kind, mark, headline)
     };
-    let entry = run.and_then(CalendarRun::signature).and_then(|signature| known.get(signature));
+    let entry =
+        run.and_then(CalendarRun::signature).and_then(|signature| known_failure(known, signature));
     if let (Mark::Known | Mark::Broken, Some((known, is_expired))) = (mark, entry) {
         let until = if *is_expired { "was allowed until" } else { "is allowed until" };
         let text = format!(" Its owner is {}; it {until} {}.", known.owner, known.expires);

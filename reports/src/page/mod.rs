@@ -14,6 +14,7 @@ use std::path::Path;
 use whitewater_checker::Verdict;
 use whitewater_checker::analysis::{CheckResult, CheckState, Finding, Witness, WitnessOperation};
 use whitewater_checker::fault::{FaultRecord, FaultStatus};
+use whitewater_checker::internal::split_at_gap;
 use whitewater_checker::ranking::known_findings;
 use whitewater_checker::run_folder::{
     FAULTS, HISTORY, INDEX, LATEST, PLAN, PROCESSES, RUN, STATUS, Stream, WITNESS, log, trace,
@@ -137,13 +138,10 @@ fn banner(run: &Run, story: &Story<'_>) -> Html {
 /// The explanation, with the decisive time gap (such as `208 ms later`) in bold.
 fn emphasised(story: &Story<'_>) -> Html {
     let has_gap = |finding: &Finding| finding.witness.as_ref().is_some_and(|it| it.gap.is_some());
-    let text_of = &story.explanation;
-    let later = text_of.find(" later").filter(|_| story.finding.is_some_and(has_gap));
-    let length =
-        later.and_then(|end| Some((text_of[..end].rmatch_indices(' ').nth(1)?.0 + 1, end)));
-    let Some((from, end)) = length else { return text(text_of) };
-    let (strong, after) = text_of[from..].split_at(end + " later".len() - from);
-    [text(&text_of[..from]), tag("b", strong), text(after)].into()
+    match split_at_gap(&story.explanation).filter(|_| story.finding.is_some_and(has_gap)) {
+        Some([before, gap, after]) => [text(before), tag("b", gap), text(after)].into(),
+        None => text(&story.explanation),
+    }
 }
 
 /// One chip for each failed check and each weakness, then one each for all checks that held and all

@@ -9,6 +9,7 @@ use anyhow::Context;
 use whitewater_checker::Options;
 use whitewater_checker::analysis::CheckResult;
 use whitewater_checker::custom::{Call, Test, read_calls};
+use whitewater_checker::ranking::KnownFinding;
 use whitewater_processes::PORT_DEFAULT;
 use whitewater_target::Target;
 
@@ -211,7 +212,8 @@ impl Settings {
         Box::new(move |folder: &Path, options: &Options| {
             let is_needed = model.is_some() || !checks.is_empty();
             let calls = if is_needed { read_calls(folder)? } else { Vec::new() };
-            let results = model.map(|check| check(&calls, options)).into_iter();
+            let known = KnownFinding::read_all(folder)?;
+            let results = model.map(|check| check(&calls, &known, options)).into_iter();
             let results = results.chain(checks.into_iter().map(|check| check(&calls))).collect();
             test.finish(folder, &calls, results).context("store the results of the test's checks")
         })

@@ -297,6 +297,14 @@ pub trait Target: Send + Sync {
         Vec::new()
     }
 
+    /// Like [`Target::known_findings`], with the owner, link and expiry of each.
+    #[doc(hidden)]
+    fn known_entries(&self) -> Vec<whitewater_checker::ranking::KnownFinding> {
+        let entry =
+            |(signature, reason)| whitewater_checker::ranking::KnownFinding::new(signature, reason);
+        self.known_findings().into_iter().map(entry).collect()
+    }
+
     /// Whether everything that a node writes during its first boot counts as synced, so that a
     /// power loss cannot take it.
     fn syncs_first_boot(&self) -> bool {

@@ -6,9 +6,13 @@
 //! receiving requests. Two cases do not depend on election luck and have shorter bounds: a stable
 //! leader that does not serve, and a leaderless majority in which no node campaigns (see `outage`).
 //!
+//! A leader that cannot commit may still serve reads, so the intervals without a successful write
+//! are examined in the same way.
+//!
 //! The check is conservative. Nodes only count if they are known to be healthy (see `stretches`),
 //! and time in which the clients were stalled too is not counted. If the bound is only exceeded
-//! when host stalls are included, the check is undecided ([`crate::starvation`]).
+//! when host stalls are included, the check is undecided ([`crate::starvation`]). It does not hold
+//! if stalls or faults left it little or nothing to examine.
 //! [`crate::promises`] derives the bounds.
 
 mod outage;
@@ -17,13 +21,13 @@ mod stretches;
 use outage::Outage;
 pub(crate) use stretches::Stretches;
 
-use super::stuck::writes;
+use super::stuck::is_write;
 use super::{Observed, began_ns};
-use crate::analysis::{CheckResult, CheckState, Finding, Heading, SHOWN_MAX};
-use crate::history::History;
+use crate::analysis::{Assessment, CheckState, Finding, Heading, SHOWN_MAX};
+use crate::history::{History, Operation, Outcome};
 use crate::numbers::{MILLISECOND, seconds, times};
 use crate::run_folder::{HISTORY, PROCESSES};
-use crate::spans::between;
+use crate::spans::{Span, between, length_ns, overlap_ns};
 use crate::starvation::{Starvation, unproven};
 
 const HEADING: Heading =
@@ -38,7 +42,7 @@ const STILL_NS: u64 = 1_500_000_000;
 pub(crate) const SLOW_ADVICE: &str = "A busy machine can cause this, so it is not a violation. Run \
     again on an idle machine; if it recurs, look at the outages in the report's timeline.";
 
-pub(crate) fn liveness(observed: &Observed) -> CheckResult {
+pub(crate) fn liveness(observed: &Observed) -> Assessment {
     if observed.bounds.is_none() && observed.target.is_some() {
         let why = "no liveness bounds are known for this target";
         return HEADING.not_exercised(why, "a new run, whose plan states the bounds");
@@ -64,46 +68,52 @@ pub(crate) fn liveness(observed: &Observed) -> CheckResult {
         );
     };
     let stretches = Stretches::new(processes, &observed.faults, &observed.nodes);
-    let Outages { longest_ns, broken: mut findings, late } =
-        Outages::of(observed, history, &stretches);
-    if findings.is_empty() {
-        findings = without_changes(observed, history, &stretches);
+    let all = Outages::of(observed, history, &history.operations, &stretches);
+    let writes = Outages::of_writes(observed, history, &stretches, &all, leader_ms * MILLISECOND);
+    let mut summary = format!("longest outage with a healthy majority {}", seconds(all.longest_ns));
+    if writes.longest_ns > all.longest_ns {
+        summary += &format!(", and {} for writes", seconds(writes.longest_ns));
     }
-    let state = if findings.is_empty() { CheckState::Undecided } else { CheckState::Broken };
-    let summary = format!(
-        "longest outage with a healthy majority {}; the limit is {}, or {} without a leader",
-        seconds(longest_ns),
+    summary += &format!(
+        "; the limit is {}, or {} without a leader",
         seconds(service_ms * MILLISECOND),
         seconds(leader_ms * MILLISECOND),
     );
-    let count = findings.len();
-    let summary = match (count, late.len()) {
-        (0, 0) => summary,
-        (0, late) => format!("{summary}; longer than expected {}", times(late as u64)),
-        _ => format!("{summary}; exceeded {}", times(count as u64)),
-    };
-    findings.extend(late);
-    findings.truncate(SHOWN_MAX);
-    let unlisted = count.saturating_sub(SHOWN_MAX) as u64;
-    CheckResult { unlisted, ..HEADING.result(state, summary, findings) }
+    let broken = [all.broken, writes.broken].concat();
+    let late = [all.late, writes.late].concat();
+    match (broken.len() as u64, late.len() as u64) {
+        (0, 0) => return as_far_as_examined(summary, history, &stretches),
+        (0, count) => summary += &format!("; longer than expected {}", times(count)),
+        (count, _) => summary += &format!("; exceeded {}", times(count)),
+    }
+    HEADING.result(CheckState::Broken, summary, broken).with_undecided(late).listing(SHOWN_MAX)
 }
 
-/// Finds outages that affect only writes. A leader that cannot commit may still serve reads.
-fn without_changes(observed: &Observed, history: &History, stretches: &Stretches) -> Vec<Finding> {
-    let mut alone = History::default();
-    alone.operations.extend(writes(history.operations.iter()).cloned());
-    alone.nemesis.clone_from(&history.nemesis);
-    let headline = "A healthy majority served reads, but completed no write within the time limit.";
-    let of_writes = |finding: Finding| Finding {
-        anomaly: "no-change".to_owned(),
-        headline: headline.to_owned(),
-        explanation: format!("Counting only writes: {}", finding.explanation),
-        ..finding
-    };
-    Outages::of(observed, &alone, stretches).broken.into_iter().map(of_writes).collect()
+/// The result if no outage was too long. The check holds only if it could examine at least half of
+/// the time in which clients ran and a majority was healthy.
+fn as_far_as_examined(summary: String, history: &History, stretches: &Stretches) -> Assessment {
+    let healthy: Vec<Span> = stretches.healthy(client_span(history)).collect();
+    let healthy_ns = length_ns(&healthy);
+    if healthy_ns == 0 {
+        let why = "no majority was healthy while the clients ran";
+        return HEADING.not_exercised(why, "a run with time between its faults");
+    }
+    let starvation = Starvation::from_history(Some(history));
+    let free_ns: u64 = healthy.iter().map(|span| length_ns(&starvation.free(*span))).sum();
+    let left_out = format!(
+        "the host machine stalled the run, which left out {} of the {} with a healthy majority",
+        seconds(healthy_ns - free_ns),
+        seconds(healthy_ns)
+    );
+    match free_ns {
+        _ if free_ns == healthy_ns => HEADING.holds(summary),
+        _ if 2 * free_ns >= healthy_ns => HEADING.holds(format!("{summary}; {left_out}")),
+        _ => HEADING.not_exercised(&left_out, "a run on a less busy machine, or a lower --rate"),
+    }
 }
 
 /// The results for all intervals without a successful operation.
+#[derive(Default)]
 struct Outages {
     /// The longest outage during which a majority was healthy.
     longest_ns: u64,
@@ -113,14 +123,20 @@ struct Outages {
 }
 
 impl Outages {
-    fn of(observed: &Observed, history: &History, stretches: &Stretches) -> Outages {
-        let mut outages = Outages { longest_ns: 0, broken: Vec::new(), late: Vec::new() };
-        let gaps = gaps(history);
+    /// Only `counted` end an outage, or show that the cluster was receiving requests in it.
+    fn of(
+        observed: &Observed,
+        history: &History,
+        counted: &[Operation],
+        stretches: &Stretches,
+    ) -> Outages {
+        let mut outages = Outages::default();
+        let gaps = gaps_between(counted, client_span(history));
         let starvation = Starvation::from_history(Some(history));
         for (index, gap) in gaps.iter().copied().enumerate() {
             let Some(stretch) = stretches.longest(gap) else { continue };
             let span = stretch.span;
-            if history.invoked_during(span).len() < OUTAGE_OPERATIONS_MIN {
+            if !has_requests(counted, span) {
                 continue;
             }
             outages.longest_ns = outages.longest_ns.max(stretch.length_ns());
@@ -130,9 +146,10 @@ impl Outages {
                 is_over: index + 1 < gaps.len(),
                 stretch,
                 stalled_ns: stalled_ns(history, span),
+                counted,
                 observed,
             };
-            match outage.check(history) {
+            match outage.check() {
                 Some(broken) => match starvation.describe(span) {
                     None => outages.broken.push(broken),
                     Some(stalls) => match outage.check_parts(history, &starvation.free(span)) {
@@ -145,18 +162,69 @@ impl Outages {
         }
         outages
     }
+
+    /// The outages that affect only writes. One that is at most `margin_ns` longer than what `all`
+    /// reports for the same time is not reported again.
+    fn of_writes(
+        observed: &Observed,
+        history: &History,
+        stretches: &Stretches,
+        all: &Outages,
+        margin_ns: u64,
+    ) -> Outages {
+        // A cas mismatch changes nothing, and a node may answer it without a majority.
+        let is_counted = |it: &&Operation| is_write(it) && it.outcome != Outcome::Rejected;
+        let writes: Vec<Operation> =
+            history.operations.iter().filter(is_counted).copied().collect();
+        let own = Outages::of(observed, history, &writes, stretches);
+        let span = |it: &Finding| (it.at_ns.unwrap_or(0), it.until_ns.unwrap_or(0));
+        let is_new = |finding: &Finding, reported: &[&[Finding]]| {
+            let own = span(finding);
+            let shared = reported.iter().copied().flatten().map(|it| overlap_ns(span(it), own));
+            let shared_ns: u64 = shared.sum();
+            shared_ns == 0 || own.1 - own.0 > shared_ns + margin_ns
+        };
+        let only_writes = |finding: Finding| Finding {
+            explanation: format!("Counting only writes: {}", finding.explanation),
+            ..finding
+        };
+        let broken = own.broken.into_iter().filter(|it| is_new(it, &[&all.broken]));
+        let broken = broken.map(|finding| Finding {
+            anomaly: "no-change".to_owned(),
+            headline: NO_CHANGE.to_owned(),
+            ..only_writes(finding)
+        });
+        let late = own.late.into_iter().filter(|it| is_new(it, &[&all.broken, &all.late]));
+        Outages { broken: broken.collect(), late: late.map(only_writes).collect(), ..own }
+    }
+}
+
+const NO_CHANGE: &str =
+    "A healthy majority served reads, but completed no write within the time limit.";
+
+/// Whether enough of these operations were invoked in `span` for it to count as an outage.
+fn has_requests(operations: &[Operation], (from_ns, to_ns): Span) -> bool {
+    let at = |time_ns| operations.partition_point(|it| it.invoked_at_ns < time_ns);
+    at(to_ns).saturating_sub(at(from_ns)) >= OUTAGE_OPERATIONS_MIN
+}
+
+/// The time in which clients were running, up to the final reads.
+fn client_span(history: &History) -> Span {
+    let begun = || history.operations.iter().map(|operation| operation.invoked_at_ns);
+    let Some(first_ns) = begun().next() else { return (0, 0) };
+    let from_ns = began_ns(history, "warm-up").unwrap_or(first_ns);
+    let end_ns = began_ns(history, "final").unwrap_or(u64::MAX);
+    (from_ns, begun().filter(|at_ns| *at_ns < end_ns).max().unwrap_or(from_ns))
 }
 
 /// The intervals between consecutive successful operations while clients were running.
-pub(crate) fn gaps(history: &History) -> Vec<(u64, u64)> {
-    let begun = || history.operations.iter().map(|operation| operation.invoked_at_ns);
-    let Some(first_ns) = begun().next() else { return Vec::new() };
-    let from_ns = began_ns(history, "warm-up").unwrap_or(first_ns);
-    let end_ns = began_ns(history, "final").unwrap_or(u64::MAX);
-    let to_ns = begun().filter(|at_ns| *at_ns < end_ns).max().unwrap_or(from_ns);
-    let successes = history.operations.iter().filter(|it| it.is_answered());
-    let successes = successes.map(|it| it.completed_at_ns);
-    let mut gaps = between(successes, (from_ns, to_ns));
+pub(crate) fn gaps(history: &History) -> Vec<Span> {
+    gaps_between(&history.operations, client_span(history))
+}
+
+fn gaps_between(operations: &[Operation], span: Span) -> Vec<Span> {
+    let successes = operations.iter().filter(|it| it.is_answered());
+    let mut gaps = between(successes.map(|it| it.completed_at_ns), span);
     gaps.retain(|(from_ns, to_ns)| from_ns < to_ns);
     gaps
 }

@@ -1,10 +1,11 @@
 //! Checks one outage against the liveness bounds and describes it.
 
 use super::stretches::Stretch;
-use super::{OUTAGE_OPERATIONS_MIN, SLOW_ADVICE, stalled_ns};
+use super::{SLOW_ADVICE, has_requests, stalled_ns};
 use crate::analysis::Finding;
+use crate::analysis::legacy::fault_words;
 use crate::fault::FaultRecord;
-use crate::history::History;
+use crate::history::{History, Operation};
 use crate::numbers::{MILLISECOND, seconds};
 use crate::observed::Observed;
 use crate::raft::Leadership;
@@ -28,12 +29,14 @@ pub(super) struct Outage<'a> {
     pub(super) stretch: Stretch,
     /// The time within the stretch in which the clients were stalled. It is added to every bound.
     pub(super) stalled_ns: u64,
+    /// The operations that count: all, or only the writes.
+    pub(super) counted: &'a [Operation],
     pub(super) observed: &'a Observed,
 }
 
 impl Outage<'_> {
     /// The finding if this outage exceeds a bound.
-    pub(super) fn check(&self, history: &History) -> Option<Finding> {
+    pub(super) fn check(&self) -> Option<Finding> {
         let nodes: Vec<u64> = self.stretch.nodes().collect();
         let (reigns, span) = (self.observed.nodes.leaderships(), self.stretch.span);
         let leads = |(id, reign): &(u64, &Leadership)| {
@@ -42,7 +45,7 @@ impl Outage<'_> {
         };
         match !reigns.is_empty() && !reigns.iter().any(leads) {
             true => self.no_campaign().or_else(|| self.no_leader()),
-            false => self.idle_leader(history, &nodes).or_else(|| self.no_service()),
+            false => self.idle_leader(&nodes).or_else(|| self.no_service()),
         }
     }
 
@@ -81,7 +84,7 @@ impl Outage<'_> {
         })
     }
 
-    fn idle_leader(&self, history: &History, nodes: &[u64]) -> Option<Finding> {
+    fn idle_leader(&self, nodes: &[u64]) -> Option<Finding> {
         let reigns =
             self.observed.nodes.leaderships().into_iter().filter(|(id, _)| nodes.contains(id));
         let parts = reigns.filter_map(|(id, reign)| {
@@ -97,7 +100,7 @@ impl Outage<'_> {
                  {lasted} of that time"
             )
         });
-        broken.filter(|_| history.invoked_during(reign).len() >= OUTAGE_OPERATIONS_MIN)
+        broken.filter(|_| has_requests(self.counted, reign))
     }
 
     fn no_service(&self) -> Option<Finding> {
@@ -111,12 +114,10 @@ impl Outage<'_> {
 
     /// Checks each of the given parts of the stretch separately.
     pub(super) fn check_parts(&self, history: &History, parts: &[Span]) -> Option<Finding> {
-        let asked = parts
-            .iter()
-            .filter(|part| history.invoked_during(**part).len() >= OUTAGE_OPERATIONS_MIN);
+        let asked = parts.iter().filter(|part| has_requests(self.counted, **part));
         asked.copied().find_map(|part| {
             let (stretch, stalled_ns) = (self.stretch.within(part), stalled_ns(history, part));
-            Outage { stretch, stalled_ns, ..*self }.check(history)
+            Outage { stretch, stalled_ns, ..*self }.check()
         })
     }
 
@@ -239,13 +240,6 @@ impl Outage<'_> {
 /// Describes the faults active at `at_ns` and a fault injected right afterwards. If there are none,
 /// mentions the most recently healed fault.
 fn in_force(faults: &[FaultRecord], at_ns: u64) -> String {
-    let name = |fault: &FaultRecord| {
-        let nodes = match fault.nodes.is_empty() {
-            true => String::new(),
-            false => format!(": {}", fault.nodes.join(", ")),
-        };
-        format!("fault {} ({}{nodes})", fault.id, fault.name)
-    };
     let (begun, later): (Vec<_>, Vec<_>) = faults
         .iter()
         .filter_map(|fault| Some((fault, fault.injected_at_ns()?)))
@@ -254,12 +248,16 @@ fn in_force(faults: &[FaultRecord], at_ns: u64) -> String {
     let next = later.into_iter().min_by_key(|(_, began_ns)| *began_ns);
     let next = next.filter(|(_, began_ns)| began_ns - at_ns <= NEXT_NS);
     let injected = next.map(|(fault, began_ns)| {
-        format!("{} was injected {} after the outage began", name(fault), seconds(began_ns - at_ns))
+        format!(
+            "{} was injected {} after the outage began",
+            fault_words(fault),
+            seconds(began_ns - at_ns)
+        )
     });
     let in_force: Vec<String> = begun
         .iter()
         .filter(|(fault, _)| fault.healed_at_ns.is_none_or(|healed_ns| healed_ns > at_ns))
-        .map(|(fault, _)| name(fault))
+        .map(|(fault, _)| fault_words(fault))
         .collect();
     let now = match in_force.is_empty() {
         true => "No fault was active at its start".to_owned(),
@@ -269,7 +267,7 @@ fn in_force(faults: &[FaultRecord], at_ns: u64) -> String {
     let healed = healed.filter(|_| in_force.is_empty()).max_by_key(|(_, healed_ns)| *healed_ns);
     let healed =
         healed.filter(|(_, healed_ns)| at_ns - healed_ns <= REACH_NS).map(|(fault, it)| {
-            format!("{} had been healed {} earlier", name(fault), seconds(at_ns - it))
+            format!("{} had been healed {} earlier", fault_words(fault), seconds(at_ns - it))
         });
     match injected.or(healed) {
         Some(more) => format!("{now}; {more}."),

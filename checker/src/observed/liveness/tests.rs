@@ -68,7 +68,7 @@ fn check(
     processes: &[(u32, ProcessEvent)],
     faults: &[FaultRecord],
     traced: &Nodes,
-) -> CheckResult {
+) -> Assessment {
     let (processes, faults) = (Some(processes.to_vec()), faults.to_vec());
     liveness(&Observed { processes, faults, ..observed(silent, traced, PROMISES) })
 }
@@ -117,6 +117,71 @@ fn a_majority_that_serves_only_reads_is_a_violation() {
     assert_eq!(found.state, CheckState::Broken, "{found:?}");
     assert_eq!((found.findings[0].anomaly.as_str(), found.findings.len()), ("no-change", 1));
     assert_eq!(checked(10..15).state, CheckState::Holds);
+}
+
+/// 30 s in which reads succeed, while `write` fails from second 5 to second 25. Each write takes
+/// two seconds, and `other` is one more operation beside every read.
+fn without_writes(write: &str, other: &str, bounds: LivenessBounds) -> Assessment {
+    let mut events = Events::default();
+    events.phase(0, "warm-up");
+    for at_ns in (0..30 * S).step_by(S as usize / 5) {
+        events.operation((at_ns, at_ns + S / 10), other);
+        if at_ns % (2 * S) == 0 {
+            let outcome = if (5 * S..25 * S).contains(&at_ns) { "info" } else { "ok" };
+            events.operation((at_ns + 1, at_ns + S / 10), &format!("{write} {outcome}"));
+        }
+    }
+    events.phase(30 * S, "final");
+    let history = Some(events.source());
+    liveness(&Observed { history, ..observed((0, 0), &Nodes::default(), bounds) })
+}
+
+#[test]
+fn reads_and_cas_mismatches_are_no_progress_for_writes() {
+    let transaction = r#"txn [["append","k",1]]"#;
+    for (write, other) in [
+        ("write 7", "read null ok"),
+        ("write 7", "cas [1,2] fail"),
+        ("enqueue 7", "dequeue null ok"),
+        (transaction, "read null ok"),
+    ] {
+        let found = without_writes(write, other, PROMISES);
+        assert_eq!(found.state, CheckState::Broken, "{write}, {other}: {found:?}");
+        assert_eq!(found.findings[0].anomaly, "no-change");
+    }
+}
+
+#[test]
+fn writes_that_fail_for_longer_than_expected_make_the_check_undecided() {
+    let limit = Some(60_000);
+    let lenient = LivenessBounds { leader_within_ms: limit, service_within_ms: limit, ..PROMISES };
+    let expecting = |ms| LivenessBounds { service_expected_ms: Some(ms), ..lenient };
+    let found = without_writes("write 7", "read null ok", expecting(15_000));
+    assert_eq!((found.state, found.findings.len()), (CheckState::Undecided, 1), "{found:?}");
+    let within = without_writes("write 7", "read null ok", expecting(30_000));
+    assert_eq!(within.state, CheckState::Holds);
+    assert!(within.summary.contains("22.0 s for writes"), "{within:?}");
+}
+
+#[test]
+fn the_check_holds_only_for_the_time_that_it_examined() {
+    let stalled = |for_ms: u64| {
+        let mut observed = observed((0, 0), &Nodes::default(), PROMISES);
+        let fact = Fact::Starved { for_ms, sign: StallSymptom::LateWake };
+        let nemesis = &mut observed.history.as_mut().unwrap().history.nemesis;
+        nemesis.push((0, Event { time_ns: 30 * S, ..fact.event() }));
+        liveness(&observed)
+    };
+    assert_eq!(stalled(30_000).state, CheckState::NotExercised);
+    assert_eq!(stalled(16_000).state, CheckState::NotExercised);
+    let most = stalled(10_000);
+    assert_eq!(most.state, CheckState::Holds);
+    assert!(most.summary.contains("left out 9.8 s of the 29.8 s"), "{most:?}");
+    let no_majority = [fault("kill", &[1, 2, 3], 0, None)];
+    assert_eq!(
+        check((0, 30), &five(), &no_majority, &Nodes::default()).state,
+        CheckState::NotExercised
+    );
 }
 
 #[test]

@@ -8,11 +8,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::life::{Life, identity, lives};
-use crate::analysis::{CheckResult, CheckState, Finding};
+use crate::analysis::{Assessment, CRASHES, Cause, CheckState, Finding, Problem};
 use crate::history::History;
 use crate::observation::{ProcessChange, ProcessEvent};
 use crate::observed::began_ns;
-use crate::ranking::CRASHES;
 use crate::spans::{Span, overlap_ns, union};
 
 /// The checks that become undecided if nodes are missing at the end of a run.
@@ -23,14 +22,12 @@ const NEED_NODES: [&str; 7] =
 struct Outage<'a> {
     node: &'a str,
     span: Span,
-    /// The first evidence line of the crash's finding.
-    citation: String,
+    cause: Cause,
 }
 
-/// Appends the first evidence line of a crash to the evidence of each finding that follows from it.
-/// [`crate::ranking::cause`] reads these links.
+/// Sets the cause of each finding that follows from a crash.
 pub(crate) fn link_consequences(
-    checks: &mut [CheckResult],
+    checks: &mut [Assessment],
     events: Option<&[(u32, ProcessEvent)]>,
     history: Option<&History>,
 ) {
@@ -41,12 +38,12 @@ pub(crate) fn link_consequences(
     let end_ns = history.and_then(|it| began_ns(it, "end")).unwrap_or(u64::MAX - 1);
     for check in checks {
         for finding in &mut check.findings {
-            let Some(span) = span_of((&check.name, check.state), finding, end_ns) else { continue };
+            let Some(span) = span_of(&check.name, finding, end_ns) else { continue };
             let out = out_during(&outages, span);
             let has_majority = 2 * (nodes.len() - out.len()) > nodes.len();
             let causes = out.into_iter().filter(|it| !has_majority || concerns(finding, it.node));
-            if let Some(cause) = causes.min_by_key(|outage| outage.span.0) {
-                finding.evidence.push(cause.citation.clone());
+            if let Some(outage) = causes.min_by_key(|outage| outage.span.0) {
+                finding.cause = Some(outage.cause.clone());
                 reword(&check.name, finding);
             }
         }
@@ -64,7 +61,7 @@ fn reword(check: &str, finding: &mut Finding) {
 }
 
 fn outages<'a>(
-    crashes: &[&Finding],
+    crashes: &[&Problem],
     events: &'a [(u32, ProcessEvent)],
     history: Option<&History>,
 ) -> Vec<Outage<'a>> {
@@ -80,21 +77,19 @@ fn outages<'a>(
         let span = (from_ns, back.map_or(u64::MAX, |event| event.time_ns));
         let own = identity(&first);
         let crash = crashes.iter().find(|crash| identity(crash) == own)?;
-        Some(Outage { node: life.node, span, citation: crash.evidence.first()?.clone() })
+        Some(Outage { node: life.node, span, cause: crash.as_cause() })
     };
     lives(events).into_iter().filter_map(outage).collect()
 }
 
 /// The time that a finding is about. `None` if no crash can explain it.
-fn span_of((check, state): (&str, CheckState), finding: &Finding, end_ns: u64) -> Option<Span> {
+fn span_of(check: &str, finding: &Problem, end_ns: u64) -> Option<Span> {
     if ["liveness", "recovery"].contains(&check) || finding.anomaly == "never-caught-up" {
         let at_ns = finding.at_ns?;
         return Some((at_ns, finding.until_ns.unwrap_or(0).max(at_ns + 1)));
     }
-    let has_other_cause = ["interrupted", "cut-off", "ended-early"].contains(&&*finding.anomaly)
-        || finding.explanation.contains("before the faults");
-    let is_incomplete = state == CheckState::Undecided && NEED_NODES.contains(&check);
-    (is_incomplete && !has_other_cause).then_some((end_ns, end_ns + 1))
+    let is_incomplete = finding.state == CheckState::Undecided && NEED_NODES.contains(&check);
+    (is_incomplete && !finding.has_other_cause).then_some((end_ns, end_ns + 1))
 }
 
 /// The nodes that were out for more than half of `span`, each with its first outage in it.
@@ -110,11 +105,6 @@ fn out_during<'a>(outages: &'a [Outage<'a>], span: Span) -> Vec<&'a Outage<'a>> 
     by_node.into_values().filter(is_mostly_out).map(|own| own[0]).collect()
 }
 
-/// Whether a finding is about a node. Findings about the run name their nodes only in their text.
-fn concerns(finding: &Finding, node: &str) -> bool {
-    let mut words = finding.explanation.split(|c: char| !c.is_alphanumeric());
-    match finding.nodes.is_empty() && finding.at_ns.is_none() {
-        true => words.any(|word| word == node),
-        false => finding.nodes.iter().any(|own| own == node),
-    }
+fn concerns(finding: &Problem, node: &str) -> bool {
+    finding.nodes.iter().chain(&finding.depends_on).any(|own| own == node)
 }

@@ -2,13 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::analysis::Finding;
+use crate::analysis::{CheckState, Crash, Finding, Problem, legacy, readable};
 use crate::history::History;
 use crate::numbers::{grouped, seconds};
 use crate::observation::{ProcessChange, ProcessEvent};
 use crate::observed::liveness::OUTAGE_OPERATIONS_MIN;
 use crate::observed::outside::{is_disk_full, is_sent, machine, signal};
-use crate::ranking::{crash_detail, readable};
 use crate::run_folder::PROCESSES;
 use crate::spans::Span;
 
@@ -91,13 +90,13 @@ impl Life<'_> {
 
     /// This process's distinct failures, the first one first. Each is a panic, another fatal log
     /// line, or an exit that no panic explains.
-    pub(super) fn failures(&self, history: Option<&History>) -> Vec<Finding> {
+    pub(super) fn failures(&self, history: Option<&History>) -> Vec<Problem> {
         let exited_ns = self.exit.map_or(u64::MAX, |exit| exit.at_ns);
         let read = self.said.iter().map(|(line, at_ns, said)| match is_panic(said) {
             true => self.panic(said, *line, Some(*at_ns), history),
             false => self.complaint(said, *line, exited_ns.min(*at_ns)),
         });
-        let mut all: Vec<Finding> = read.collect();
+        let mut all: Vec<Problem> = read.collect();
         if let Some(exit) = self.exit {
             for (first, words) in panics_in(exit.last_words) {
                 if !self.said.iter().any(|(_, _, said)| said.starts_with(first)) {
@@ -129,7 +128,7 @@ impl Life<'_> {
         line: u32,
         read: Option<u64>,
         history: Option<&History>,
-    ) -> Finding {
+    ) -> Problem {
         // If the time of the panic is unknown, the exit time is an upper bound.
         let exited_ns = self.exit.map(|exit| exit.at_ns);
         let at_ns = read.into_iter().chain(exited_ns).min().unwrap_or_default();
@@ -181,7 +180,7 @@ impl Life<'_> {
     }
 
     /// The finding for an unexpected exit or a crash that no panic explains.
-    fn wrong_exit(&self) -> Option<Finding> {
+    fn wrong_exit(&self) -> Option<Problem> {
         let exit = self.exit?;
         let has_panicked = exit.last_words.iter().any(|words| is_panic(words))
             || self.said.iter().any(|(_, _, said)| is_panic(said));
@@ -203,19 +202,22 @@ impl Life<'_> {
             ),
         };
         // The runner puts the most specific line last.
-        let (explanation, fact) = match exit.last_words.last() {
-            Some(words) => (
-                format!("{ended} Last error in its log: {}", sentence(words)),
-                format!("{}, {}", exit.how, logged(words)),
-            ),
-            None => (format!("{ended} Its log shows no fatal error."), exit.how.to_owned()),
+        let last_words = exit.last_words.last();
+        let explanation = match last_words {
+            Some(words) => format!("{ended} Last error in its log: {}", sentence(words)),
+            None => format!("{ended} Its log shows no fatal error."),
         };
-        let finding = Finding::new(anomaly, headline, explanation);
-        Some(self.finding(finding, exit.at_ns, (exit.line, fact)))
+        let message = last_words.map(|words| words.trim().to_owned());
+        let crash = Crash { exit: Some(exit.how.to_owned()), message };
+        Some(self.finding(
+            Finding::new(anomaly, headline, explanation),
+            exit.at_ns,
+            (exit.line, crash),
+        ))
     }
 
     /// The finding for a fatal log line other than a panic.
-    fn complaint(&self, said: &str, line: u32, at_ns: u64) -> Finding {
+    fn complaint(&self, said: &str, line: u32, at_ns: u64) -> Problem {
         let explanation = format!(
             "{} logged a line that matches a `panics` pattern of its target: {}",
             self.node,
@@ -225,28 +227,29 @@ impl Life<'_> {
         self.finding(finding, at_ns, (line, logged(said)))
     }
 
-    /// Adds the time, the node and the evidence to a finding. The evidence starts with `fact` and
-    /// its line number, from which [`crash_detail`] derives the signature.
-    fn finding(&self, finding: Finding, at_ns: u64, (line, fact): (u32, String)) -> Finding {
+    /// Adds the time, the node and the evidence to a finding. `line` is where the crash is recorded.
+    fn finding(&self, finding: Finding, at_ns: u64, (line, crash): (u32, Crash)) -> Problem {
         let node = self.node;
-        let mut evidence = vec![format!("{PROCESSES}:{line}: {node} {fact}")];
+        let mut evidence = vec![legacy::crash_line(&format!("{PROCESSES}:{line}"), node, &crash)];
         if let Some(exit) = self.exit {
-            if !fact.starts_with(exit.how) {
+            if crash.exit.is_none() {
                 evidence.push(format!("{PROCESSES}:{}: {node} {}", exit.line, exit.how));
             }
             evidence.extend(exit.last_words.iter().cloned());
         }
-        Finding { at_ns: Some(at_ns), nodes: vec![node.to_owned()], evidence, ..finding }
+        let nodes = vec![node.to_owned()];
+        let finding = Finding { at_ns: Some(at_ns), nodes, evidence, ..finding };
+        Problem { crash: Some(crash), ..Problem::new(CheckState::Broken, finding) }
     }
 }
 
 /// What repeats of a failure have in common.
-pub(super) fn identity(finding: &Finding) -> String {
-    finding.anomaly.clone() + &crash_detail(finding)
+pub(super) fn identity(failure: &Problem) -> String {
+    failure.as_cause().signature
 }
 
-fn logged(words: &str) -> String {
-    format!("logged: {}", words.trim())
+fn logged(words: &str) -> Crash {
+    Crash { exit: None, message: Some(words.trim().to_owned()) }
 }
 
 /// A log line for an explanation: shortened, and ending like a sentence.
@@ -282,27 +285,27 @@ fn panics_in(last_words: &[String]) -> impl Iterator<Item = (&str, String)> {
 }
 
 /// The Linux numbers of the fatal signals that servers commonly receive (signal(7)).
-const SIGNALS: [(&str, &str); 15] = [
-    ("1", "SIGHUP"),
-    ("2", "SIGINT"),
-    ("3", "SIGQUIT"),
-    ("4", "SIGILL"),
-    ("5", "SIGTRAP"),
-    ("6", "SIGABRT"),
-    ("7", "SIGBUS"),
-    ("8", "SIGFPE"),
-    ("9", "SIGKILL"),
-    ("11", "SIGSEGV"),
-    ("13", "SIGPIPE"),
-    ("14", "SIGALRM"),
-    ("15", "SIGTERM"),
-    ("24", "SIGXCPU"),
-    ("25", "SIGXFSZ"),
+const SIGNALS: [(u8, &str); 15] = [
+    (1, "SIGHUP"),
+    (2, "SIGINT"),
+    (3, "SIGQUIT"),
+    (4, "SIGILL"),
+    (5, "SIGTRAP"),
+    (6, "SIGABRT"),
+    (7, "SIGBUS"),
+    (8, "SIGFPE"),
+    (9, "SIGKILL"),
+    (11, "SIGSEGV"),
+    (13, "SIGPIPE"),
+    (14, "SIGALRM"),
+    (15, "SIGTERM"),
+    (24, "SIGXCPU"),
+    (25, "SIGXFSZ"),
 ];
 
 /// Adds the signal's name to a text like `signal 6`. Other texts are returned unchanged.
 fn named(how: &str) -> String {
-    let number = how.strip_prefix("signal ");
-    let name = SIGNALS.iter().find(|(known, _)| Some(*known) == number);
-    name.map_or_else(|| how.to_owned(), |(number, name)| format!("{name} (signal {number})"))
+    let is_it = |(number, _): &&(u8, &str)| how == format!("signal {number}");
+    let name = SIGNALS.iter().find(is_it);
+    name.map_or_else(|| how.to_owned(), |(_, name)| format!("{name} ({how})"))
 }

@@ -11,11 +11,11 @@ use std::collections::BTreeSet;
 
 use super::outside::is_sent;
 use crate::MILLISECOND;
-use crate::analysis::{CheckResult, CheckState, Finding, Heading};
+use crate::analysis::legacy::Exit;
+use crate::analysis::{Assessment, CRASHES, Heading, Problem};
 use crate::history::History;
 use crate::numbers::grouped;
 use crate::observation::{ProcessChange, ProcessEvent};
-use crate::ranking::CRASHES;
 use crate::run_folder::PROCESSES;
 pub(crate) use consequences::link_consequences;
 use life::{identity, lives};
@@ -32,7 +32,7 @@ const KINDS: [(&[&str], &str); 3] = [
 pub(crate) fn processes(
     events: Option<&[(u32, ProcessEvent)]>,
     history: Option<&History>,
-) -> CheckResult {
+) -> Assessment {
     let Some(events) = events else {
         return HEADING.not_exercised(
             &format!("no {PROCESSES}"),
@@ -67,18 +67,18 @@ pub(crate) fn processes(
         count(|it| matches!(it, ProcessChange::Exited { .. })),
         if counts.is_empty() { "all of them expected".to_owned() } else { counts.join(", ") },
     );
-    HEADING.result(CheckState::Broken, summary, merge_repeats(&failures))
+    HEADING.holds(summary).with(merge_repeats(&failures))
 }
 
 /// One failure of one process.
 struct Failure {
-    finding: Finding,
+    finding: Problem,
     /// The identity of the process's first failure, unless this is the first.
     after: Option<String>,
 }
 
 /// Merges the repeats of each failure into the finding for its first occurrence.
-fn merge_repeats(failures: &[Failure]) -> Vec<Finding> {
+fn merge_repeats(failures: &[Failure]) -> Vec<Problem> {
     let mut groups: Vec<(String, Vec<&Failure>)> = Vec::new();
     for failure in failures {
         let own = identity(&failure.finding);
@@ -100,7 +100,7 @@ fn merge_repeats(failures: &[Failure]) -> Vec<Finding> {
         let after = repeats[0].after.as_ref();
         let after = after.filter(|_| repeats.iter().all(|it| it.after.as_ref() == after));
         if let Some((_, cause)) = groups.iter().find(|(known, _)| Some(known) == after) {
-            finding.evidence.push(cause[0].finding.evidence[0].clone());
+            finding.cause = Some(cause[0].finding.as_cause());
         }
         finding
     });
@@ -120,7 +120,7 @@ pub(crate) fn ended_with_the_run(
         let is_then = event.time_ns + LATE_MAX_NS >= interrupted_at_ns;
         if let ProcessChange::Exited { how, expected, .. } = &mut event.change {
             // The runner had not stopped the server yet, so any other signal is a crash.
-            let is_own = how.starts_with("signal ") && !is_sent(how);
+            let is_own = matches!(Exit::parse(how), Some(Exit::Signal(_))) && !is_sent(how);
             *expected |= is_then && !is_own;
         }
     }

@@ -1,10 +1,10 @@
 //! Tests of the `processes` check and of the links from other findings to crashes.
 
 use super::*;
-use crate::analysis::Analysis;
+use crate::analysis::{CheckState, Finding, conclude};
 use crate::history::written::Events;
 use crate::observed::outside::outside;
-use crate::ranking::{cause, full_signature};
+use crate::ranking::cause;
 
 fn exited(how: &str, expected: bool, last_words: &[&str]) -> (u32, ProcessEvent) {
     let last_words = last_words.iter().map(|word| (*word).to_owned()).collect();
@@ -12,7 +12,7 @@ fn exited(how: &str, expected: bool, last_words: &[&str]) -> (u32, ProcessEvent)
     (7, ProcessEvent { node: "n3".to_owned(), time_ns: 5, pid: 1, change })
 }
 
-fn checked(events: &[(u32, ProcessEvent)]) -> CheckResult {
+fn checked(events: &[(u32, ProcessEvent)]) -> Assessment {
     processes(Some(events), None)
 }
 
@@ -124,7 +124,7 @@ fn a_server_that_survives_a_panic_is_reported_with_its_availability() {
     let described = |events: &[(u32, ProcessEvent)], count, served| {
         let check = processes(Some(events), Some(&asked(count, served)));
         assert_eq!((check.state, check.findings.len()), (CheckState::Broken, 1), "{check:?}");
-        let Finding { headline, explanation, at_ns, .. } = check.findings[0].clone();
+        let Finding { headline, explanation, at_ns, .. } = check.findings[0].finding.clone();
         assert_eq!(at_ns, Some(12 * S), "the time at which the panic was read");
         (headline, explanation)
     };
@@ -205,7 +205,7 @@ fn repeats_are_grouped_and_restarts_are_not_interference() {
     let events = events(all);
     let check = checked(&events);
     assert_eq!(check.summary, "30 starts, 30 exits, 30 panics");
-    let signatures = check.findings.iter().map(|it| full_signature((&check, it)));
+    let signatures = check.findings.iter().map(|it| check.signature(it));
     let expected = ["processes/panic/entry-is-missing", "processes/panic/bad-checksum"];
     assert_eq!(signatures.collect::<Vec<_>>(), expected);
     let first = &check.findings[0];
@@ -217,7 +217,7 @@ fn repeats_are_grouped_and_restarts_are_not_interference() {
 #[test]
 fn a_second_panic_is_a_consequence_unless_it_also_occurs_alone() {
     let has_cause = |all: &[(&str, u64, ProcessChange)]| {
-        let analysis = Analysis::from_checks(vec![checked(&events(all.to_vec()))]);
+        let analysis = conclude(vec![checked(&events(all.to_vec()))]);
         let findings = analysis.checks[0].findings.iter();
         findings.map(|it| cause(&analysis, it).is_some()).collect::<Vec<_>>()
     };
@@ -234,23 +234,26 @@ fn consequences(crashed: &[&str], is_back: bool) -> Vec<String> {
         all.push((node, 10, exited("exit code 1", false, &["bad id"]).1.change));
         all.extend(is_back.then_some((*node, 11, ProcessChange::Ready)));
     }
-    let check = |name: &str, state, span_s: Option<(u64, u64)>, text: &str| {
+    let check = |name: &str, state, span_s: Option<(u64, u64)>, node: &str| {
         let (at_ns, until_ns) = span_s.map(|(from, to)| (from * S, to * S)).unzip();
-        let findings = vec![Finding { at_ns, until_ns, ..Finding::new("x", "", text.into()) }];
-        CheckResult { name: name.into(), state, findings, ..CheckResult::default() }
+        let finding = Finding { at_ns, until_ns, ..Finding::new("x", "", String::new()) };
+        let (depends_on, has_other_cause) = (vec![node.to_owned()], name == "strength");
+        let findings =
+            vec![Problem { depends_on, has_other_cause, ..Problem::new(state, finding) }];
+        Assessment { name: name.into(), state, findings, ..Assessment::default() }
     };
     let events = events(all);
     let mut checks = vec![
         checked(&events),
-        check("liveness", CheckState::Broken, Some((2, 9)), "before the crash"),
-        check("durability", CheckState::Broken, Some((20, 30)), "n1 lost a write"),
-        check("recovery", CheckState::Broken, Some((9, 40)), ""),
-        check("healing", CheckState::Undecided, None, "n1: exited after its restart"),
-        check("agreement", CheckState::Undecided, None, "n12 served no read"),
-        check("strength", CheckState::Undecided, None, "too few before the faults"),
+        check("liveness", CheckState::Broken, Some((2, 9)), "n1"),
+        check("durability", CheckState::Broken, Some((20, 30)), "n1"),
+        check("recovery", CheckState::Broken, Some((9, 40)), "n2"),
+        check("healing", CheckState::Undecided, None, "n1"),
+        check("agreement", CheckState::Undecided, None, "n12"),
+        check("strength", CheckState::Undecided, None, "n1"),
     ];
     link_consequences(&mut checks, Some(&events), None);
-    let analysis = Analysis::from_checks(checks);
+    let analysis = conclude(checks);
     let linked = analysis.checks.iter().filter(|it| cause(&analysis, &it.findings[0]).is_some());
     linked.map(|check| check.name.clone()).collect()
 }

@@ -26,7 +26,10 @@ fn setting(name: &str, default: u64) -> u64 {
 fn check_text(text: &str, level: Level) -> CheckResult {
     let history = source(text).history;
     let note = note(&history);
-    check_transactions("test", &history, level, note.as_ref(), &Options::default()).unwrap().result
+    check_transactions("test", &history, level, note.as_ref(), &Options::default())
+        .unwrap()
+        .result
+        .into_result()
 }
 
 /// Asserts that every level agrees with brute force, and that every witness is valid. Returns the

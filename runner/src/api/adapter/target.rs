@@ -199,6 +199,10 @@ impl Target for TestTarget {
         self.inner.known_findings()
     }
 
+    fn known_entries(&self) -> Vec<whitewater_checker::ranking::KnownFinding> {
+        self.inner.known_entries()
+    }
+
     fn syncs_first_boot(&self) -> bool {
         self.inner.syncs_first_boot()
     }

@@ -9,7 +9,9 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 use whitewater_checker::Options;
 use whitewater_checker::analysis::CheckResult;
-use whitewater_checker::custom::{Call, EventValue, Model, check_model};
+use whitewater_checker::custom::{Call, EventValue, Model};
+use whitewater_checker::internal::check_model_past_known;
+use whitewater_checker::ranking::KnownFinding;
 use whitewater_target::{
     Answer, Answered, BoxFuture, Change, Client as EngineClient, ClientError, Committed, Level,
     ListValue, Next, Request, Transaction,
@@ -27,7 +29,7 @@ use crate::engine::workload::{CustomOperation, CustomWorkload, catalogue};
 const RECENT: usize = 16;
 
 type Connect = dyn Fn(Vec<Node>) -> Box<dyn EngineClient> + Send + Sync;
-type ModelCheck = dyn Fn(&[Call], &Options) -> CheckResult + Send + Sync;
+type ModelCheck = dyn Fn(&[Call], &[KnownFinding], &Options) -> CheckResult + Send + Sync;
 
 /// A test's client, with what the plan and the checker need to know about it.
 #[derive(Clone)]
@@ -69,8 +71,9 @@ impl Workload {
         let (for_clients, for_check) = (own.clone(), own.clone());
         let connect =
             move |nodes| ModelClient(Connections::new(nodes, &shared), for_clients.clone());
-        let check =
-            move |calls: &[Call], options: &Options| check_model(&for_check.model, calls, options);
+        let check = move |calls: &[Call], known: &[KnownFinding], options: &Options| {
+            check_model_past_known(&for_check.model, calls, known, options)
+        };
         Self {
             generator: Some(own),
             check: Some(Arc::new(check)),

@@ -15,12 +15,13 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use serde::de::Error;
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::{Map, Value as Json, json};
 use toml::{Spanned, Value};
+use whitewater_checker::ranking::KnownFinding;
 use whitewater_checker::run_folder::night::KnownFailure;
-use whitewater_target::description::{FileError, from_toml, suggest_names};
+use whitewater_target::description::{FileError, from_toml, known_entries, suggest_names};
 
 use crate::console::exit::SetupError;
 use crate::console::flags::{self, Arity, Flag, PLAN_FLAGS, configurable, duration, find};
@@ -47,27 +48,9 @@ struct Document {
     #[serde(default)]
     profiles: BTreeMap<Spanned<String>, Table>,
     #[serde(default)]
-    known: Vec<Spanned<KnownEntry>>,
-}
-
-/// A `[[known]]` entry as written in the file.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct KnownEntry {
-    signature: String,
-    owner: String,
-    link: String,
-    #[serde(deserialize_with = "day")]
-    expires: String,
-}
-
-/// Deserializes a date, either quoted or as a TOML date.
-fn day<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
-    match Value::deserialize(from)? {
-        Value::String(text) => Ok(text),
-        Value::Datetime(day) => Ok(day.to_string()),
-        _ => Err(D::Error::custom("expected a date such as 2027-01-31")),
-    }
+    /// [`known_entries`] parses these.
+    #[serde(rename = "known")]
+    _known: Option<IgnoredAny>,
 }
 
 #[derive(Clone, Debug)]
@@ -78,7 +61,10 @@ pub(crate) struct Configuration {
     targets: BTreeMap<String, Scenario>,
     scenarios: Vec<(String, Settings)>,
     profiles: Vec<Profile>,
+    /// The entries of `[[known]]` that expire. A campaign never passes because of one.
     pub(crate) known: Vec<KnownFailure>,
+    /// The other entries, as values of `--known` for every run that is not a control.
+    accepted: Vec<String>,
 }
 
 impl Configuration {
@@ -100,14 +86,19 @@ impl Configuration {
         let name = file.display().to_string();
         let document: Document = from_toml(&name, text)?;
         let reader = Reader { file, name: &name, text };
-        let known = document.known.into_iter().map(|known| reader.known(known));
+        let (tracked, accepted): (Vec<_>, Vec<_>) =
+            known_entries(&name, text)?.into_iter().partition(|it| it.expires.is_some());
         let mut configuration = Configuration {
             file: file.to_owned(),
             defaults: reader.settings(&document.defaults, &[])?,
             targets: BTreeMap::new(),
             scenarios: Vec::new(),
             profiles: Vec::new(),
-            known: known.collect::<Result<_, _>>()?,
+            known: tracked.into_iter().map(known_failure).collect(),
+            accepted: accepted
+                .iter()
+                .map(|it| format!("{}={}", it.signature, it.details()))
+                .collect(),
         };
         for (name, table) in &document.targets {
             configuration.targets.insert(name.get_ref().clone(), reader.server(table)?);
@@ -150,6 +141,14 @@ impl Configuration {
             ))),
         }
     }
+}
+
+fn known_failure(entry: KnownFinding) -> KnownFailure {
+    let KnownFinding { signature, reason, owner, link, expires, .. } = entry;
+    let owner = owner.unwrap_or_else(|| "not named".to_owned());
+    // Reports show the link as text unless it is a URL.
+    let link = link.unwrap_or(reason);
+    KnownFailure { signature, owner, link, expires: expires.unwrap_or_default() }
 }
 
 /// The tables in the order in which they appear in the file.
@@ -223,24 +222,6 @@ impl Reader<'_> {
         });
         let settings = self.settings(&others, &[REPOSITORY])?;
         Ok(Scenario { name: String::new(), settings, repository: repository.transpose()? })
-    }
-
-    fn known(&self, known: Spanned<KnownEntry>) -> Result<KnownFailure, FileError> {
-        let span = known.span();
-        let KnownEntry { signature, owner, link, expires } = known.into_inner();
-        // Dates are compared as strings, so reject other valid forms such as `20270131`.
-        let is_date =
-            expires.parse::<jiff::civil::Date>().is_ok_and(|date| date.to_string() == expires);
-        let message = match is_date {
-            false => format!("`{expires}` is not a valid date"),
-            true if !signature.contains('/') => format!("`{signature}` is not a valid signature"),
-            true => return Ok(KnownFailure { signature, owner, link, expires }),
-        };
-        let help = match is_date {
-            false => "use the form 2027-01-31",
-            true => "copy it from the failure's report, for example linearizability/stale-read",
-        };
-        Err(self.flaw(span, message).with_help(help))
     }
 }
 
@@ -432,6 +413,10 @@ impl Configuration {
                 settings.extend(server.settings.clone());
             }
         }
+        if !self.accepted.is_empty() && !own.contains_key("expect") {
+            let none = Setting { texts: Vec::new(), origin: SettingSource::Default };
+            settings.entry("known".to_owned()).or_insert(none).texts.extend(self.accepted.clone());
+        }
         if let Some(server) = server {
             // Replace the name of the `[targets]` table with a target that `run` understands.
             settings.remove("target");
@@ -482,7 +467,7 @@ pub(crate) fn schema() -> Json {
     let own =
         PROFILE_KEYS.iter().map(|(key, message)| ((*key).to_owned(), of_profile_key(key, message)));
     of_profile.extend(own);
-    let known = ["signature", "owner", "link", "expires"];
+    let known = ["signature", "reason", "owner", "link", "expires"];
     let known_keys: Map<String, Json> =
         known.iter().map(|key| ((*key).to_owned(), json!({"type": "string"}))).collect();
     json!({
@@ -500,7 +485,7 @@ pub(crate) fn schema() -> Json {
                 "type": "array",
                 "description": "Known failures",
                 "items": {
-                    "type": "object", "properties": known_keys, "required": known,
+                    "type": "object", "properties": known_keys, "required": ["signature"],
                     "additionalProperties": false,
                 },
             },

@@ -86,6 +86,20 @@ fn errors_show_the_line_a_caret_and_a_hint() {
     assert!(missing.unwrap_err().contains("the key `expires` is missing"));
 }
 
+#[test]
+fn a_known_entry_that_never_expires_is_passed_to_every_run_but_the_controls() {
+    let text = "[scenarios.a]\nknown = ['terms']\n[scenarios.b]\nexpect = 'violation'\n\
+                [[known]]\nsignature = 'processes/panic'\nreason = 'old'\nowner = 'ada'\n\
+                [[known]]\nsignature = 'a/b'\nreason = 'new'\nexpires = 2027-01-31";
+    let configuration = read(text).unwrap();
+    let scenarios = configuration.scenarios(&Profile::default(), &Flags::new(), &|_| None).unwrap();
+    let expected = ["--known=terms", "--known=processes/panic=old, owner ada"];
+    assert_eq!(scenarios[0].run_args(false), expected);
+    assert_eq!(scenarios[1].run_args(false), ["--expect=violation"]);
+    let [tracked] = &configuration.known[..] else { panic!("{:?}", configuration.known) };
+    assert!(tracked.covers("a/b/c", "2027-01-31") && !tracked.covers("a/b", "2027-02-01"));
+}
+
 const LAYERS: &str = "
 [defaults]
 target = 'mine'

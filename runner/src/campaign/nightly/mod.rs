@@ -17,6 +17,8 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use clap::{Args, FromArgMatches};
 use tokio::task::JoinSet;
+use whitewater_checker::Verdict;
+use whitewater_checker::internal::violation_signatures;
 use whitewater_checker::run_folder::night::Campaign as Nights;
 use whitewater_checker::run_folder::night::{
     CampaignRun, CampaignRunResult, Investigation, KnownFailure, SCHEMA_VERSION, Shard,
@@ -26,7 +28,6 @@ use whitewater_checker::run_folder::plan::PlanOutline;
 use whitewater_checker::run_folder::{
     INDEX, PLAN, Part, REPORT, RunRecord, SHRUNK_PLAN, Shrunk, replays, write_whole,
 };
-use whitewater_checker::{Verdict, ranking};
 use whitewater_reports::Night;
 
 use crate::campaign::child_run::{self, FollowUp, RunRequest, RunResult};
@@ -549,7 +550,7 @@ impl Driver<'_> {
 
     fn note(&mut self, at: usize, ended: &RunResult) -> anyhow::Result<()> {
         let verdict = ended.verdict().unwrap_or(Verdict::Error);
-        let signatures = ended.record.as_ref().map(|it| ranking::signatures(&it.analysis));
+        let signatures = ended.record.as_ref().map(|it| violation_signatures(&it.analysis));
         let signatures = signatures.unwrap_or_default();
         let known = (self.record.known.as_slice(), self.allowed);
         let run = &self.record.runs[at];
@@ -596,13 +597,15 @@ impl Driver<'_> {
     }
 }
 
-/// The unknown violations of a run whose main violation is a known failure.
+/// The unknown violations of a run that reports would show as a known failure. They group runs by
+/// the check and anomaly of the main violation, so that may be a crash other than the known one.
 fn beside(known: &[KnownFailure], today: &str, mut signatures: Vec<String>) -> Vec<String> {
-    let is_known = |signature: &String| known.iter().any(|known| known.covers(signature, today));
-    if !signatures.first().is_some_and(is_known) {
+    let class = signatures.first().map(|it| it.split('/').take(2).collect::<Vec<_>>().join("/"));
+    let valid = || known.iter().filter(|known| *today <= *known.expires);
+    if !class.is_some_and(|class| valid().any(|known| known.is_about(&class))) {
         return Vec::new();
     }
-    signatures.retain(|signature| !is_known(signature));
+    signatures.retain(|signature| !valid().any(|known| known.covers(signature, today)));
     signatures
 }
 

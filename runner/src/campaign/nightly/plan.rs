@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use whitewater_checker::Verdict;
+use whitewater_checker::internal::is_covered;
 use whitewater_checker::run_folder::night::{CampaignRun, KnownFailure, Shard, ShardRecord};
 
 use crate::campaign::configuration::{CONTROLS, Scenario};
@@ -197,13 +198,15 @@ impl CampaignPlan {
         spent: Duration,
     ) -> Option<Examination> {
         let signature = |run: &CampaignRun| run.ended.as_ref()?.signature.clone();
-        let mut done: BTreeSet<Option<String>> =
+        let done: BTreeSet<Option<String>> =
             examined.iter().filter_map(|at| runs.get(*at)).map(signature).collect();
-        done.extend(known.iter().map(|known| Some(known.signature.clone())));
+        let is_known = |run: &CampaignRun| {
+            signature(run).is_some_and(|own| known.iter().any(|it| is_covered(&it.signature, &own)))
+        };
         let is_open = |run: &CampaignRun| {
             let has_failed =
                 run.ended.as_ref().is_some_and(|ended| ended.verdict == Verdict::Violation);
-            has_failed && run.expect.is_none() && !done.contains(&signature(run))
+            has_failed && run.expect.is_none() && !done.contains(&signature(run)) && !is_known(run)
         };
         let at = runs.iter().position(is_open)?;
         let time = self.time_budget.saturating_sub(spent) / 4;

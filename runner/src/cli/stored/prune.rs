@@ -13,6 +13,7 @@ use anyhow::Context;
 use clap::Args;
 use jiff::{SignedDuration, Span, SpanRelativeTo, Timestamp};
 use whitewater_checker::Verdict;
+use whitewater_checker::internal::is_covered;
 use whitewater_checker::run_folder::{
     INDEX, LAST_FAILED, LATEST, Part, RunRecord, SHRUNK_PLAN, night,
 };
@@ -265,7 +266,12 @@ fn decisions(runs: &[Candidate], keep: &[Keep], known: &Known, now: Timestamp) -
         });
         let reason = match (&run.checked, failure) {
             (Err(why), _) => Some((*why).to_owned()),
-            (_, Some(failure)) if known.signatures.contains(failure) => {
+            (_, Some(failure))
+                if known
+                    .signatures
+                    .iter()
+                    .any(|it| is_covered(it, failure) || is_covered(failure, it)) =>
+            {
                 Some(format!("{failure} is a known failure"))
             }
             (_, Some(_)) if known.is_partial => {

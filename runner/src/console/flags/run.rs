@@ -154,7 +154,7 @@ pub(crate) struct RunArguments {
     )]
     pub(crate) slo: Vec<Objective>,
     /// Report violations with this SIGNATURE, or with one that starts with it, as known. They then do
-    /// not fail the run. Can be repeated
+    /// not fail the run. With SIGNATURE=REASON, the report shows the reason. Can be repeated
     #[arg(long, value_parser = known_signature, value_name = "SIGNATURE", help_heading = "Checking")]
     pub(crate) known: Vec<String>,
     /// Stop as soon as a violation is certain, or only for the violation with this SIGNATURE.
@@ -228,7 +228,7 @@ fn signature(text: &str) -> Result<String, String> {
 }
 
 fn known_signature(text: &str) -> Result<String, String> {
-    let check = text.split('/').next().unwrap_or_default();
+    let check = text.split(['/', '=']).next().unwrap_or_default();
     let is_users = check.starts_with(whitewater_checker::custom::CHECK_PREFIX);
     match is_users || whitewater_checker::check_names().iter().any(|name| name == check) {
         true => Ok(text.to_owned()),

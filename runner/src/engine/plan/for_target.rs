@@ -51,9 +51,22 @@ pub(crate) fn complete_plan(
     target: &dyn Target,
 ) -> Result<Plan, SetupError> {
     let plan = adapt_to_target(plan, options, target)?.with_objectives(&options.objectives);
-    let given = options.known.iter().map(|signature| (signature.clone(), String::new()));
-    let known = target.known_findings().into_iter().chain(given);
-    Ok(plan.with_known(known.map(|(signature, reason)| KnownFinding::new(signature, reason))))
+    let today = jiff::Timestamp::now().strftime("%Y-%m-%d").to_string();
+    Ok(plan.with_known(known_on(&today, target.known_entries(), &options.known)))
+}
+
+/// The known findings of a run on a day such as `2027-01-31`: the entries of its target, and the
+/// values of `--known`, each of which is `SIGNATURE` or `SIGNATURE=REASON`.
+fn known_on(
+    day: &str,
+    mut entries: Vec<KnownFinding>,
+    given: &[String],
+) -> impl Iterator<Item = KnownFinding> {
+    for entry in &mut entries {
+        entry.has_expired = entry.expires.as_deref().is_some_and(|last| last < day);
+    }
+    let given = given.iter().map(|text| text.split_once('=').unwrap_or((text, "")));
+    entries.into_iter().chain(given.map(|(signature, reason)| KnownFinding::new(signature, reason)))
 }
 
 /// Generates the plan for a seed.

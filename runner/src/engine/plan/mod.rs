@@ -401,8 +401,11 @@ impl Plan {
     /// Adds findings that the run looks past.
     pub(crate) fn with_known(mut self, known: impl Iterator<Item = KnownFinding>) -> Self {
         for finding in known {
-            if !self.known.iter().any(|it| it.signature == finding.signature) {
-                self.known.push(finding);
+            match self.known.iter_mut().find(|it| it.signature == finding.signature) {
+                // A stored plan may be older than the expiry, and `--known` overrides an expiry.
+                Some(old) if old.has_expired || old.expires.is_some() => *old = finding,
+                Some(_) => {}
+                None => self.known.push(finding),
             }
         }
         self

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use toml::de::{DeTable, DeValue};
+use whitewater_checker::ranking::KnownFinding;
 use whitewater_checker::target::{Guarantees, Reads};
 use whitewater_checker::txn::Level;
 
@@ -85,8 +86,7 @@ pub struct TargetFile {
     pub(crate) events: EventsSection,
     pub(crate) admin: AdminSection,
     pub(crate) policy: FaultPolicy,
-    /// The signature and reason of each known finding.
-    pub(crate) known: Vec<(String, String)>,
+    pub(crate) known: Vec<KnownFinding>,
     pub(crate) liveness: Option<Duration>,
     pub(crate) syncs_first_boot: bool,
 }
@@ -318,12 +318,11 @@ impl Reader<'_> {
         let env = optional(table, "env", |env| self.entries(env))?.into_iter().flatten();
         let env = env.map(|(name, it)| Ok((name.get_ref().to_string(), self.text(it, &known)?)));
         let times = table.get("times").and_then(|times| times.get_ref().as_table());
-        let findings = |all| self.list(all, |finding| self.known_finding(finding));
         let description = TargetFile {
             events: optional(table, "events", |events| self.events(events))?.unwrap_or_default(),
             admin: self.admin(table, status.as_ref(), tells)?,
             policy: self.fault_policy(table, profile.promised.persistent)?,
-            known: optional(table, "known", findings)?.unwrap_or_default(),
+            known: self.known(table)?,
             liveness: optional(times, "liveness", |limit| self.parsed(limit, TIME, time))?,
             syncs_first_boot: optional(table, "sync_first_boot", |it| self.boolean(it))?
                 .unwrap_or(false),

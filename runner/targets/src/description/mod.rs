@@ -12,6 +12,7 @@ mod document;
 mod error;
 mod events;
 mod exchange;
+mod known;
 mod notation;
 mod policy;
 #[cfg(feature = "postgres")]
@@ -28,6 +29,8 @@ pub use document::{SCHEMA, TargetFile, from_toml, read};
 pub use error::{FileError, suggest_names};
 pub(crate) use events::LinePattern;
 pub(crate) use exchange::NUMBER_FIELDS;
+#[doc(hidden)]
+pub use known::known_entries;
 pub(crate) use notation::{Arguments, Pattern};
 #[cfg(feature = "postgres")]
 pub(crate) use postgres::{PostgresSection, Statement};

@@ -1,4 +1,4 @@
-//! Parses the keys that say which faults to inject and which findings to look past.
+//! Parses the keys that say which faults to inject.
 
 use toml::de::DeTable;
 
@@ -38,19 +38,7 @@ impl Reader<'_> {
         Ok(policy)
     }
 
-    /// Parses an entry of `[[known]]` into its signature and reason.
-    pub(super) fn known_finding(&self, value: &Value<'_>) -> Result<(String, String), FileError> {
-        let table = self.table(value, "signature reason")?;
-        let signature = self.required(table, "signature", value.span())?;
-        let text = self.string(signature, "a string")?;
-        if text.is_empty() || text.contains(char::is_whitespace) {
-            let error = self.error(signature.span(), "this is not the signature of a finding");
-            return Err(error.with_help("copy it from the report: \"linearizability/stale-read\""));
-        }
-        Ok((text.to_owned(), self.reason(self.required(table, "reason", value.span())?)?))
-    }
-
-    fn reason(&self, value: &Value<'_>) -> Result<String, FileError> {
+    pub(super) fn reason(&self, value: &Value<'_>) -> Result<String, FileError> {
         match self.string(value, "a reason, which the report shows")?.trim() {
             "" => Err(self.error(value.span(), "the reason is empty; the report shows it")),
             reason => Ok(reason.to_owned()),

@@ -1,13 +1,9 @@
 //! Identifies a crash by its message, so that repeats are grouped and different crashes are not.
 //!
 //! The identity leaves out whatever varies between occurrences: times, numbers, addresses, thread
-//! names and directories. It is derived from the finding's first evidence line, which has the form
-//! `processes.jsonl:7: n2 [exit code 1, ]logged: MESSAGE`, so it needs no field in `run.json`.
+//! names and directories.
 
 use serde_json::Value;
-
-use crate::analysis::Finding;
-use crate::run_folder::PROCESSES;
 
 /// The most words of a message that identify it.
 const WORDS_MAX: usize = 16;
@@ -16,21 +12,27 @@ const NOISE: [&str; 9] = ["error", "err", "fatal", "info", "level", "msg", "time
 /// The fields of a JSON log line that say what happened.
 const FIELDS: [&str; 5] = ["msg", "message", "@message", "error", "err"];
 
-/// The part of a crash's signature after its anomaly class, such as `/log.rs:214/no-leader` or
-/// `/exit-code-1/bad-checksum`.
-pub(crate) fn crash_detail(finding: &Finding) -> String {
-    let line = finding.evidence.first().filter(|line| line.starts_with(&PROCESSES.to_string()));
-    let line = line.and_then(|line| line.splitn(3, ' ').nth(2)).unwrap_or_default();
-    // Records of older builds may start with the exit of a process that panicked.
-    if finding.anomaly == "panic" && !line.starts_with("logged: ") {
-        return String::new();
+/// How a server process failed.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Crash {
+    /// How it ended, such as `exit code 1`, if that is the failure. A panic has none.
+    pub(crate) exit: Option<String>,
+    /// The panic, or the last error in its log.
+    pub(crate) message: Option<String>,
+}
+
+impl Crash {
+    /// The part of the signature after the anomaly class, such as `/log.rs:214/no-leader` or
+    /// `/exit-code-1/bad-checksum`.
+    pub(crate) fn detail(&self) -> String {
+        // What follows a comma is about child processes, and varies.
+        let exit = self.exit.as_deref().and_then(|exit| exit.split(',').next());
+        let message = readable(self.message.as_deref().unwrap_or_default());
+        let (location, message) = split_location(&message);
+        let exit = exit.unwrap_or_default().trim().replace(' ', "-");
+        let parts = [exit, location.unwrap_or_default(), slug(message)];
+        parts.iter().filter(|part| !part.is_empty()).map(|part| format!("/{part}")).collect()
     }
-    let (how, message) = line.split_once("logged: ").unwrap_or((line, ""));
-    let how = how.split(',').next().unwrap_or_default().trim().replace(' ', "-");
-    let message = readable(message);
-    let (location, message) = split_location(&message);
-    let parts = [how, location.unwrap_or_default(), slug(message)];
-    parts.iter().filter(|part| !part.is_empty()).map(|part| format!("/{part}")).collect()
 }
 
 /// The message and error of a JSON log line. Other lines are only trimmed.
@@ -72,7 +74,7 @@ fn slug(message: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use crate::analysis::{Finding, legacy};
 
     #[test]
     fn a_crash_is_identified_by_what_does_not_vary() {
@@ -93,8 +95,8 @@ mod tests {
             ("signal 11, and 2 processes that it had started", "/signal-11"),
         ] {
             let evidence = vec![format!("processes.jsonl:7: n2 {line}")];
-            assert_eq!(crash_detail(&Finding { evidence, ..Finding::default() }), detail);
+            let crash = legacy::crash(&Finding { evidence, ..Finding::default() });
+            assert_eq!(crash.unwrap().detail(), detail);
         }
-        assert_eq!(crash_detail(&Finding::default()), "");
     }
 }

@@ -1,21 +1,26 @@
 //! The results of all checks: verdicts, findings and witnesses. Reports are rendered from these
 //! types.
 
+mod assessment;
+mod crash;
+pub(crate) mod legacy;
+
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::txn::carried;
 use crate::txn::cycle::Cycle;
 use crate::txn::level::Levels;
 use crate::verdict::Verdict;
+pub(crate) use assessment::{
+    AFTER_KNOWN, Assessment, CRASHES, Cause, Heading, Problem, SHOWN_MAX, UNEXPLAINED,
+    class_signature, conclude, is_violation_class,
+};
+pub(crate) use crash::{Crash, readable};
 
 /// The `f` of the nemesis event in a witness file that lists the operations that form the proof.
 pub(crate) const NOTE: &str = "witness";
 
 /// The name of the check that holds the known findings. It checks nothing itself.
 pub(crate) const KNOWN: &str = "known";
-
-/// The beginning of the `run` check's note about an overloaded machine.
-pub(crate) const BUSY: &str = "the machine was busy";
 
 /// The result of checking a run or a history.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -61,8 +66,7 @@ impl Analysis {
 
     /// The warning that much of the run was not checked for liveness, because the machine was busy.
     pub fn busy_machine(&self) -> Option<&str> {
-        let run = self.checks.iter().find(|check| check.name == "run")?;
-        run.summary.split("; ").find(|note| note.starts_with(BUSY))
+        self.checks.iter().find(|check| check.name == "run").and_then(legacy::busy_note)
     }
 }
 
@@ -153,7 +157,7 @@ pub struct CheckResult {
     pub verdict: Verdict,
     /// The amount of data examined, such as `1,204 keys, 61,233 operations, 0 undecided, 12 ms`. If
     /// the check was not exercised, the reason.
-    #[serde(flatten, with = "carried::summary")]
+    #[serde(flatten, with = "legacy::summary")]
     pub summary: String,
     /// If the check was not exercised, the kind of run that would exercise it, such as `a run with
     /// --faults kill`.
@@ -169,7 +173,7 @@ pub struct CheckResult {
 impl CheckResult {
     /// For the isolation check: the levels that hold, are violated or are undecided.
     pub fn levels(&self) -> Option<Levels> {
-        Levels::from_summary(&self.summary)
+        legacy::without_levels(&self.summary).1
     }
 
     /// The result of a check that had nothing to examine. `why` is the reason, and `exercise`
@@ -183,58 +187,6 @@ impl CheckResult {
             exercise: Some(exercise.to_owned()),
             ..CheckResult::default()
         }
-    }
-}
-
-/// The maximum number of findings listed per check. A violation usually repeats, and the first
-/// occurrences are the most useful.
-pub(crate) const SHOWN_MAX: usize = 8;
-
-/// The name and title of a check.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Heading {
-    pub(crate) name: &'static str,
-    title: &'static str,
-}
-
-impl Heading {
-    pub(crate) const fn new(name: &'static str, title: &'static str) -> Heading {
-        Heading { name, title }
-    }
-
-    /// See [`CheckResult::not_exercised`].
-    pub(crate) fn not_exercised(self, why: &str, exercise: &str) -> CheckResult {
-        CheckResult::not_exercised(self.name, self.title, why, exercise)
-    }
-
-    /// The result of a check that was exercised. It holds if there are no findings, and otherwise
-    /// has the given `state`.
-    pub(crate) fn result(
-        self,
-        state: CheckState,
-        summary: String,
-        findings: Vec<Finding>,
-    ) -> CheckResult {
-        CheckResult {
-            name: self.name.to_owned(),
-            title: self.title.to_owned(),
-            state: if findings.is_empty() { CheckState::Holds } else { state },
-            summary,
-            findings,
-            ..CheckResult::default()
-        }
-    }
-
-    /// Like [`Heading::result`] for violations. Lists the first [`SHOWN_MAX`] findings and counts
-    /// the rest.
-    pub(crate) fn broken(
-        self,
-        summary: String,
-        findings: impl ExactSizeIterator<Item = Finding>,
-    ) -> CheckResult {
-        let unlisted = findings.len().saturating_sub(SHOWN_MAX) as u64;
-        let shown = findings.take(SHOWN_MAX).collect();
-        CheckResult { unlisted, ..self.result(CheckState::Broken, summary, shown) }
     }
 }
 
@@ -262,7 +214,7 @@ pub struct Finding {
     pub nodes: Vec<String>,
     /// The recorded lines that support the finding, if any. An isolation anomaly has one line that
     /// is not for display; [`Finding::cycle`] decodes it.
-    #[serde(flatten, with = "carried::evidence")]
+    #[serde(flatten, with = "legacy::evidence")]
     pub evidence: Vec<String>,
     /// The smallest failing set of operations.
     pub witness: Option<Witness>,
@@ -277,7 +229,7 @@ pub struct Finding {
 impl Finding {
     /// For an isolation anomaly: its transactions and the dependencies between them.
     pub fn cycle(&self) -> Option<Cycle> {
-        self.evidence.iter().find_map(|line| carried::cycle_in(line))
+        self.evidence.iter().find_map(|line| legacy::cycle_in(line))
     }
 
     /// A finding with only a class, a headline and an explanation.
