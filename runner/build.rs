@@ -4,13 +4,15 @@ use std::path::Path;
 use std::process::Command;
 
 /// The binary's sources. A commit that changes none of them does not cause a rebuild.
-const SOURCES: [&str; 15] = [
+const SOURCES: [&str; 17] = [
     "src",
     "bench/src",
     "client/src",
+    "disk/src",
     "processes/src",
     "redirect/src",
     "targets/kinds",
+    "targets/presets",
     "targets/src",
     "targets/builtin",
     "../Cargo.lock",

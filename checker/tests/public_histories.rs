@@ -1,8 +1,7 @@
 //! Every public history with a known verdict gets that verdict.
 //!
-//! The histories belong to Porcupine, Knossos and Elle and are not in this repository. The tests look for
-//! them in `../shared/histories` next to the workspace, and are skipped with a message if they are
-//! missing.
+//! The histories belong to Porcupine, Knossos and Elle and are not in this repository.
+//! `WHITEWATER_TEST_HISTORIES` names their folder; without it, the tests are skipped.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -17,15 +16,14 @@ use whitewater_checker::{Options, Verdict, check_history, check_reader, check_so
 const BUDGET: Duration = Duration::from_secs(10);
 
 fn folder() -> Option<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/histories");
-    if folder.join("expected.jsonl").is_file() {
-        return Some(folder);
+    let folder = std::env::var_os("WHITEWATER_TEST_HISTORIES").map(PathBuf::from);
+    if folder.is_none() {
+        eprintln!("skipped: WHITEWATER_TEST_HISTORIES is not set");
     }
-    say(&format!("skipped: no public histories in {}", folder.display()));
-    None
+    folder
 }
 
-#[expect(clippy::print_stdout, reason = "a skipped test must say so, and only its output can")]
+#[expect(clippy::print_stdout, reason = "the counts show what was compared")]
 fn say(text: &str) {
     println!("{text}");
 }
@@ -110,9 +108,7 @@ fn good_histories_of_knossos_stay_good_without_errors() {
 #[test]
 fn every_public_history_of_transactions_is_decided_as_known() {
     let Some(folder) = folder().map(|folder| folder.join("transactions")) else { return };
-    let Ok(expected) = std::fs::read_to_string(folder.join("expected.jsonl")) else {
-        return say(&format!("skipped: no public histories in {}", folder.display()));
-    };
+    let expected = std::fs::read_to_string(folder.join("expected.jsonl")).unwrap();
     let options = Options::default();
     for line in expected.lines() {
         let line: serde_json::Value = serde_json::from_str(line).unwrap();

@@ -220,16 +220,21 @@ impl Exit {
     /// Reads the `how` of an exit in `processes.jsonl`. Text after a comma describes child
     /// processes.
     pub fn parse(how: &str) -> Option<Exit> {
-        let own = own_exit(how);
+        let own = how.split(',').next().unwrap_or(how);
         let code = own.strip_prefix("exit code ").and_then(|code| code.parse().ok());
         let signal = own.strip_prefix("signal ").and_then(|number| number.parse().ok());
         code.map(Exit::Code).or(signal.map(Exit::Signal))
     }
+
+    /// Whether a process exited with code 0 and left no child process behind.
+    pub fn is_clean(how: &str) -> bool {
+        how == "exit code 0"
+    }
 }
 
-/// The part of an exit's `how` that is about the process itself.
-pub(crate) fn own_exit(how: &str) -> &str {
-    how.split(',').next().unwrap_or(how)
+/// Whether the `cause` of a `stepdown` in the bundled server's trace is a higher term.
+pub(crate) fn saw_higher_term(cause: &str) -> bool {
+    cause.contains("higher term")
 }
 
 /// The node and the description of its loss in a fault's effect, such as `n3: exited with signal 9

@@ -26,7 +26,7 @@ use super::node::Line;
 use super::{Check, CheckSummary};
 use crate::raft_event::EventKind;
 
-use crate::analysis::Finding;
+use crate::analysis::{Finding, legacy};
 use crate::numbers::MILLISECOND;
 use crate::starvation::{Starvation, unproven};
 
@@ -148,7 +148,7 @@ impl Undisturbed {
         let record = line.record;
         let Some(leading) = self.leaders.remove(&record.node) else { return };
         let Some(rival) = leading.rival else { return };
-        if !line.is_of_leader() || !cause.contains("higher term") {
+        if !line.is_of_leader() || !legacy::saw_higher_term(cause) {
             return;
         }
         let explanation = format!(

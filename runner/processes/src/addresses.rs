@@ -362,12 +362,19 @@ pub fn listening_in(group: u32) -> io::Result<Vec<SocketAddr>> {
 
 /// The inodes of a process's sockets.
 fn sockets(pid: u32) -> io::Result<Vec<u64>> {
-    let links = fs::read_dir(format!("/proc/{pid}/fd"))?;
-    let links = links.filter_map(|entry| fs::read_link(entry.ok()?.path()).ok());
+    let mut links = Vec::new();
+    for entry in fs::read_dir(format!("/proc/{pid}/fd"))?.flatten() {
+        match fs::read_link(entry.path()) {
+            Ok(link) => links.push(link),
+            // Root without CAP_SYS_PTRACE, as in a container, can list the folder but not read it.
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => return Err(error),
+            Err(_) => {}
+        }
+    }
     let inode = |link: std::path::PathBuf| {
         link.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok()
     };
-    Ok(links.filter_map(inode).collect())
+    Ok(links.into_iter().filter_map(inode).collect())
 }
 
 fn of_family(family: i32) -> io::Result<Vec<Listener>> {

@@ -338,8 +338,10 @@ impl Child {
         });
         let child = Self { kin: kin.clone(), shared: shared.clone() };
         thread::Builder::new().name(format!("waiter-{}", kin.first)).spawn(move || {
-            let (mut how, is_expected) = reap(kin.first, &shared);
-            let is_stopping = is_expected && how != "signal 9";
+            let (status, is_expected) = reap(kin.first, &shared);
+            let is_stopping =
+                is_expected && !matches!(status, Ok(WaitStatus::Signaled(_, Signal::SIGKILL, _)));
+            let mut how = describe_exit(status);
             let left = kin.kill_survivors(if is_stopping { STOP_GRACE } else { Duration::ZERO });
             if left > 0 && !is_expected {
                 how += &format!(", and {left} leftover process(es) were killed");
@@ -483,7 +485,7 @@ impl Child {
 }
 
 /// Blocks until the process exits, then reaps it under the lock that `signal` takes.
-fn reap(pid: u32, shared: &Shared) -> (String, bool) {
+fn reap(pid: u32, shared: &Shared) -> (nix::Result<WaitStatus>, bool) {
     let watch_only = WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT;
     loop {
         match wait_event(Some(pid_of(pid).as_raw()), watch_only.bits()) {
@@ -494,14 +496,18 @@ fn reap(pid: u32, shared: &Shared) -> (String, bool) {
         }
     }
     let mut life = shared.life.lock().unwrap_or_else(PoisonError::into_inner);
-    let how = match waitpid(pid_of(pid), None) {
+    let status = waitpid(pid_of(pid), None);
+    life.is_reaped = true;
+    (status, life.is_exit_expected)
+}
+
+fn describe_exit(status: nix::Result<WaitStatus>) -> String {
+    match status {
         Ok(WaitStatus::Exited(_, code)) => format!("exit code {code}"),
         Ok(WaitStatus::Signaled(_, signal, _)) => format!("signal {}", signal as i32),
         Ok(other) => format!("{other:?}"),
         Err(error) => format!("unknown ({error})"),
-    };
-    life.is_reaped = true;
-    (how, life.is_exit_expected)
+    }
 }
 
 #[cfg(target_arch = "x86_64")]

@@ -7,6 +7,7 @@ use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use whitewater_checker::internal::Exit;
 use whitewater_processes::{Launch, Spawner};
 
 use super::description::BuildSection;
@@ -46,7 +47,7 @@ pub fn run_build(
         .map_err(|error| failed(format!("could not create its log file: {error}")))?;
     let how = run(spawner, words, here, &output, within)
         .map_err(|error| failed(format!("could not be started: {error}")))?;
-    if !how.starts_with("exit code 0") {
+    if Exit::parse(&how) != Some(Exit::Code(0)) {
         let mut said = Vec::new();
         let read = output.rewind().and_then(|()| output.read_to_end(&mut said));
         read.map_err(|error| {

@@ -124,7 +124,7 @@ fn a_half_written_run_can_be_checked() {
     );
     fs::write(run.join("history.jsonl"), history).unwrap();
     let outcome = bench.call("check abcd --json");
-    assert!(matches!(outcome.exit, 0 | 3), "a torn last line is not an error: {outcome:?}");
+    assert_eq!(outcome.exit, 3, "a torn last line is neither an error nor a pass: {outcome:?}");
     assert_eq!(outcome.json()["operations"], 1);
     assert!(bench.call("ls").expect(0).stdout.contains("incomplete"));
 }

@@ -5,13 +5,14 @@
 //! `run`.
 
 use std::fs;
-use std::iter;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Mutex;
 use std::thread;
 
-use crate::harness::{ATTEMPTS, Bench, Outcome, finish, processes, prolonged, text, turn};
+use crate::harness::{
+    ATTEMPTS, Bench, Outcome, finish, note_retry, processes, prolonged, text, turn,
+};
 
 /// The number of cases that run in parallel. They mostly wait.
 const AT_A_TIME: usize = 4;
@@ -317,27 +318,39 @@ fn every_misbehaviour_is_reported_and_leaves_no_process() {
     let mut cases: Vec<Case> =
         [answers(), talkers(), shims(), starts(), workloads()].into_iter().flatten().collect();
     cases.sort_by_key(|case| (case.line.starts_with("run"), case.name == "refuses"));
-    let (cases, amiss) = (Mutex::new(cases), Mutex::new(Vec::new()));
+    let (cases, failures) = (Mutex::new(cases), Mutex::new(Vec::new()));
     thread::scope(|scope| {
         for _ in 0..AT_A_TIME {
             scope.spawn(|| {
                 loop {
                     let Some(case) = cases.lock().unwrap().pop() else { return };
-                    if let Err(told) = run_case(&bench, &case, 1) {
-                        amiss.lock().unwrap().push((case, told));
+                    if let Err(failure) = run_case(&bench, &case, 1) {
+                        failures.lock().unwrap().push((case, failure));
                     }
                 }
             });
         }
     });
-    // A busy machine can fail a case, so retry failed cases alone and with more time.
-    let is_wrong = |(case, told): (Case, String)| {
-        let again = (2..=ATTEMPTS).map(|attempt| run_case(&bench, &case, attempt));
-        let told: Vec<String> = iter::once(Err(told)).chain(again).map_while(Result::err).collect();
-        (told.len() == ATTEMPTS as usize).then(|| told.concat())
+    // A busy machine can make a case undecided, so those are repeated alone and with more time.
+    let remaining = |(case, mut failure): (Case, Failure)| {
+        for attempt in 2..=ATTEMPTS {
+            if !failure.is_only_undecided {
+                break;
+            }
+            note_retry(&format!("the case {} was undecided", case.name), &failure.text);
+            failure = run_case(&bench, &case, attempt).err()?;
+        }
+        Some(failure.text)
     };
-    let wrong: Vec<String> = amiss.into_inner().unwrap().into_iter().filter_map(is_wrong).collect();
+    let wrong: Vec<_> = failures.into_inner().unwrap().into_iter().filter_map(remaining).collect();
     assert!(wrong.is_empty(), "{} cases:\n{}", wrong.len(), wrong.join("\n"));
+}
+
+/// A case that did not meet its expectations.
+struct Failure {
+    text: String,
+    /// It was undecided, left no process and recorded no write wrongly as failed.
+    is_only_undecided: bool,
 }
 
 pub(crate) fn has_python() -> bool {
@@ -351,7 +364,7 @@ pub(crate) fn has_python() -> bool {
 }
 
 /// Runs a case in its own folder. Returns the unmet expectations as an error.
-fn run_case(bench: &Bench, case: &Case, attempt: u32) -> Result<(), String> {
+fn run_case(bench: &Bench, case: &Case, attempt: u32) -> Result<(), Failure> {
     let way = case.line.split(' ').next().unwrap();
     let folder = bench.path(&format!("{way}-{}-{attempt}", case.name));
     fs::create_dir(&folder).unwrap();
@@ -372,19 +385,21 @@ fn run_case(bench: &Bench, case: &Case, attempt: u32) -> Result<(), String> {
         .env("TMPDIR", &folder)
         .env("WHITEWATER_RUNS_DIR", folder.join("runs"));
     let outcome = finish(command.spawn().unwrap(), &line);
-    let amiss = unmet_expectations(case, &restart, &folder, &outcome);
-    if amiss.is_empty() {
+    let left = processes(&folder.display().to_string());
+    let left = (!left.is_empty()).then(|| format!("processes {left:?} are left"));
+    let defects: Vec<String> = left.into_iter().chain(failed_for_nothing(&folder)).collect();
+    let is_only_undecided = defects.is_empty() && outcome.exit == 3;
+    let unmet = [unmet_expectations(case, &restart, &outcome), defects].concat();
+    if unmet.is_empty() {
         return Ok(());
     }
     let Outcome { exit, stdout, stderr, .. } = outcome;
-    Err(format!(
-        "\n{}: {}\nexit code {exit}\n{stdout}\n{stderr}",
-        folder.display(),
-        amiss.join("; ")
-    ))
+    let (folder, unmet) = (folder.display(), unmet.join("; "));
+    let text = format!("\n{folder}: {unmet}\nexit code {exit}\n{stdout}\n{stderr}");
+    Err(Failure { text, is_only_undecided })
 }
 
-fn unmet_expectations(case: &Case, restart: &str, folder: &Path, outcome: &Outcome) -> Vec<String> {
+fn unmet_expectations(case: &Case, restart: &str, outcome: &Outcome) -> Vec<String> {
     let told = format!("{}\n{}", outcome.stdout, outcome.stderr);
     // Output for people is wrapped, so also compare with normalized whitespace.
     let words: Vec<&str> = told.split_whitespace().collect();
@@ -394,9 +409,7 @@ fn unmet_expectations(case: &Case, restart: &str, folder: &Path, outcome: &Outco
     let missing =
         expected.filter(is_missing).map(|text| format!("`{text}` is missing from the output"));
     let exit = (outcome.exit != case.exit).then(|| format!("exit code {} was expected", case.exit));
-    let left = processes(&folder.display().to_string());
-    let left = (!left.is_empty()).then(|| format!("processes {left:?} are left"));
-    missing.chain(exit).chain(left).chain(failed_for_nothing(folder)).collect()
+    missing.chain(exit).collect()
 }
 
 /// Writes that were sent and recorded as failed. These servers never refuse a write, although a cas

@@ -81,21 +81,10 @@ impl Bench {
         finish(self.command(arguments).spawn().unwrap(), arguments)
     }
 
-    /// Repeats `whitewater run` until the result is neither undecided nor an environment error.
+    /// Repeats `whitewater run` while it is undecided.
     pub(crate) fn run_decided(&self, arguments: &str) -> Outcome {
         let _turn = if arguments.contains("--nodes") { turn() } else { alone() };
-        let mut outcomes = Vec::new();
-        for attempt in 1..=ATTEMPTS {
-            let outcome = self.call(&prolonged(&format!("run --json {arguments}"), attempt));
-            if !matches!(outcome.exit, 3 | 4) {
-                return outcome;
-            }
-            outcomes.push(format!("{}: exit {}: {}", outcome.line, outcome.exit, outcome.stdout));
-        }
-        let load = fs::read_to_string("/proc/loadavg").unwrap_or_default();
-        panic!(
-            "environment too slow (load average {load}): {ATTEMPTS} runs undecided: {outcomes:#?}"
-        )
+        until_decided(|attempt| self.call(&prolonged(&format!("run --json {arguments}"), attempt)))
     }
 
     /// Returns the latest run folder.
@@ -125,6 +114,27 @@ impl Bench {
         fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
         script
     }
+}
+
+/// Repeats a command while it is undecided, which a busy machine can cause. No other result is
+/// repeated, because that would hide a bug. `call` gets the number of the attempt, from 1.
+pub(crate) fn until_decided(mut call: impl FnMut(u32) -> Outcome) -> Outcome {
+    let mut outcomes = Vec::new();
+    for attempt in 1..=ATTEMPTS {
+        let outcome = call(attempt);
+        if outcome.exit != 3 {
+            return outcome;
+        }
+        note_retry(&format!("`{}` was undecided", outcome.line), &outcome.stdout);
+        outcomes.push(outcome);
+    }
+    let load = fs::read_to_string("/proc/loadavg").unwrap_or_default();
+    panic!("{ATTEMPTS} runs were undecided (load average {load}): {outcomes:#?}")
+}
+
+/// Prints that a test is about to try again. `.ci/run` lists and counts these lines.
+pub(crate) fn note_retry(reason: &str, details: &str) {
+    eprintln!("retried: {reason}\n{details}");
 }
 
 pub(crate) fn signal(child: &Child, signal: Signal) {

@@ -1,6 +1,6 @@
 //! Mutants running as real processes must be detected and correctly explained.
 
-use crate::harness::{Bench, turn};
+use crate::harness::{Bench, note_retry, turn};
 use serde_json::Value;
 
 /// Seeds to try before the bug counts as missed. The first usually finds it.
@@ -26,7 +26,13 @@ fn stale_read(seed: u64) -> Option<Value> {
 
 #[test]
 fn leader_local_read_is_a_stale_read() {
-    let stale = (1..=SEEDS).find_map(stale_read);
+    let stale = (1..=SEEDS).find_map(|seed| {
+        let found = stale_read(seed);
+        if found.is_none() {
+            note_retry(&format!("no client saw the stale read of the mutant with seed {seed}"), "");
+        }
+        found
+    });
     let stale = stale.unwrap_or_else(|| panic!("none in {SEEDS} seeds: whitewater run {RUN}"));
     let witness = &stale["witness"];
     assert!(witness["operations"].as_array().unwrap().len() >= 3, "{stale}");

@@ -2,6 +2,7 @@
 //! `try` suggests the most likely fix first.
 
 use std::fs;
+use std::process::{Command, Stdio};
 use std::thread;
 
 use crate::habits::has_python;
@@ -29,6 +30,21 @@ const NOTE: &str = r#"["sh", "-c", "echo STEP {id} >> {here}/steps"]"#;
 
 /// Runs `line` against needy.py with the given need and extra target file keys, in its own folder.
 fn tried(bench: &Bench, name: &str, need: &str, keys: &str, line: &str) -> Outcome {
+    finish(prepared(bench, name, need, keys, line).spawn().unwrap(), line)
+}
+
+/// The same command without the capability that lets root inspect every process.
+fn without_ptrace(command: &Command) -> Command {
+    let mut wrapped = Command::new("setpriv");
+    wrapped.args(["--bounding-set", "-sys_ptrace", "--inh-caps", "-sys_ptrace"]);
+    wrapped.arg(command.get_program()).args(command.get_args());
+    wrapped.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    wrapped.current_dir(command.get_current_dir().unwrap());
+    wrapped.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    wrapped
+}
+
+fn prepared(bench: &Bench, name: &str, need: &str, keys: &str, line: &str) -> Command {
     let folder = bench.path(name);
     fs::create_dir(&folder).unwrap();
     FILES.iter().for_each(|(name, text)| fs::write(folder.join(name), text).unwrap());
@@ -38,7 +54,7 @@ fn tried(bench: &Bench, name: &str, need: &str, keys: &str, line: &str) -> Outco
     let mut command = bench.command(line);
     command.current_dir(&folder).env("TMPDIR", &folder);
     command.env("WHITEWATER_RUNS_DIR", folder.join("runs"));
-    finish(command.spawn().unwrap(), line)
+    command
 }
 
 #[test]
@@ -133,13 +149,15 @@ fn the_first_suggestion_for_a_slow_server_is_a_longer_restart_time() {
 
 #[test]
 fn unreadable_connections_are_not_blamed_on_the_target_file() {
-    if nix::unistd::geteuid().is_root() {
-        return eprintln!("skipped: root can inspect every process");
-    }
     if has_python() {
         let (_turn, bench) = (turn(), Bench::new());
-        let output = tried(&bench, "shy", "shy", "", "try t.toml").expect(0).stdout;
-        assert!(output.contains("n2 and n3 could not be read (Permission denied)"), "{output}");
+        let mut command = prepared(&bench, "shy", "shy", "", "try t.toml");
+        if nix::unistd::geteuid().is_root() {
+            command = without_ptrace(&command);
+        }
+        let output = finish(command.spawn().unwrap(), "try t.toml").expect(0).stdout;
+        assert!(output.contains("n2 and n3 could not be read"), "{output}");
+        assert!(output.contains("Permission denied"), "{output}");
         assert!(!output.contains("- ports") && !output.contains("foreground"), "{output}");
         assert!(output.contains("--faults kill,pause"), "{output}");
     }

@@ -5,10 +5,8 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::harness::{Bench, Outcome, finish, servers, turn, until};
+use crate::harness::{Bench, Outcome, finish, servers, turn, until, until_decided};
 
-/// Maximum number of campaigns. On a busy machine one is occasionally undecided.
-const ATTEMPTS: u32 = 3;
 const FILE: &str = "[defaults]\nnodes = 3\nrate = 300\n\n[scenarios.kills]\nfaults = [\"kill\"]\n";
 
 fn runs_of(record: &Path) -> Vec<Value> {
@@ -42,26 +40,21 @@ fn killed_and_resumed(bench: &Bench, name: &str) -> (Outcome, [Value; 2]) {
 fn a_killed_campaign_resumes_and_reports_its_controls() {
     let (_turn, bench) = (turn(), Bench::new());
     fs::write(bench.path("whitewater.toml"), FILE).unwrap();
-    let mut undecided = Vec::new();
-    for attempt in 1..=ATTEMPTS {
-        let night = format!("n{attempt}");
+    let mut night = String::new();
+    let outcome = until_decided(|attempt| {
+        night = format!("n{attempt}");
         let (outcome, [before, after]) = killed_and_resumed(&bench, &night);
         assert_eq!(before, after, "finished runs must not be repeated");
-        if outcome.exit == 3 {
-            undecided.push(outcome.stdout);
-            continue;
-        }
-        let outcome = outcome.expect(0);
-        let controls = "canary found, clean pass, mutant found";
-        assert!(outcome.stdout.contains(controls), "{}", outcome.stdout);
-        let folder = bench.path(&format!("runs/nights/{night}"));
-        let runs = runs_of(&folder.join("shard-1-of-1.json"));
-        let names: Vec<&str> = runs.iter().filter_map(|run| run["scenario"].as_str()).collect();
-        assert_eq!(names, ["canary", "clean", "mutant", "kills"]);
-        assert!(runs.iter().all(|run| !run["ended"]["run"].is_null()), "{runs:?}");
-        let junit = fs::read_to_string(folder.join("shard-1-of-1.xml")).unwrap();
-        assert!(junit.contains("kills") && bench.path("runs/index.html").is_file());
-        return;
-    }
-    panic!("environment too slow: {ATTEMPTS} campaigns undecided: {undecided:#?}");
+        outcome
+    });
+    let outcome = outcome.expect(0);
+    let controls = "canary found, clean pass, mutant found";
+    assert!(outcome.stdout.contains(controls), "{}", outcome.stdout);
+    let folder = bench.path(&format!("runs/nights/{night}"));
+    let runs = runs_of(&folder.join("shard-1-of-1.json"));
+    let names: Vec<&str> = runs.iter().filter_map(|run| run["scenario"].as_str()).collect();
+    assert_eq!(names, ["canary", "clean", "mutant", "kills"]);
+    assert!(runs.iter().all(|run| !run["ended"]["run"].is_null()), "{runs:?}");
+    let junit = fs::read_to_string(folder.join("shard-1-of-1.xml")).unwrap();
+    assert!(junit.contains("kills") && bench.path("runs/index.html").is_file());
 }

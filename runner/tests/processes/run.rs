@@ -184,10 +184,7 @@ fn nothing_survives_a_kill_9_of_the_runner_and_the_run_can_be_checked() {
                 (!pids.iter().any(is_left) && bench.servers().is_empty()).then_some(())
             });
             let judged = bench.call("check latest --json");
-            assert!(
-                matches!(judged.exit, 0 | 3),
-                "a truncated run must not be a violation: {judged:?}"
-            );
+            assert_eq!(judged.exit, 3, "a truncated run is undecided: {judged:?}");
             assert!(judged.json()["operations"].as_u64().unwrap() > 0);
         })
     });

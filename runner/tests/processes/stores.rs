@@ -10,7 +10,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::harness::{ATTEMPTS, Bench, finish, turn};
+use crate::harness::{Bench, finish, turn, until_decided};
 
 const TARGET: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stores/store.toml");
 /// The time from one fault to the next, which includes a restart.
@@ -73,22 +73,19 @@ fn plan(faults: &[Fault], slowdown: usize) -> Value {
     })
 }
 
-/// Injects the faults in order, checks the exit code, and returns the fault records. The run is repeated more slowly if it is
-/// undecided, or if an expected violation was not observed.
+/// Injects the faults in order, checks the exit code, and returns the fault records. An undecided
+/// run is repeated more slowly.
 fn run(environment: &[(&str, &str)], faults: &[Fault], exit: i32) -> String {
     let (_turn, bench) = (turn(), Bench::new());
-    let mut outcome = None;
-    for attempt in 1..=ATTEMPTS as usize {
-        std::fs::write(bench.path("plan.json"), plan(faults, attempt).to_string()).unwrap();
+    let outcome = until_decided(|attempt| {
+        let plan = plan(faults, attempt as usize).to_string();
+        std::fs::write(bench.path("plan.json"), plan).unwrap();
         let mut command = bench.command("run --plan plan.json --target");
         command.arg(TARGET).current_dir(bench.path("")).env("PATH", search_path());
         let child = command.envs(environment.iter().copied()).spawn().unwrap();
-        let latest = outcome.insert(finish(child, &format!("{environment:?} {faults:?}")));
-        if latest.exit == exit || latest.exit == 1 {
-            break;
-        }
-    }
-    outcome.unwrap().expect(exit);
+        finish(child, &format!("{environment:?} {faults:?}"))
+    });
+    outcome.expect(exit);
     bench.read("faults.jsonl")
 }
 

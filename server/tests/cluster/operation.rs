@@ -73,6 +73,7 @@ async fn a_tls_cluster_rejects_clients_without_a_certificate_from_its_ca() {
         if error.contains("certificate") {
             return;
         }
+        eprintln!("retried: no TLS handshake within {patience:?}: {error}");
     }
     panic!("{error}");
 }

@@ -28,7 +28,8 @@ use crate::sequences::generate;
 const DRIVER: &str = include_str!("driver.py");
 const DEFAULT_SEEDS: u64 = 80;
 /// Timers and other processes can cause extra writeback and commits. Any run shows a state that
-/// ext4 can leave, so a sequence is repeated before it counts as a failure.
+/// ext4 can leave, so a sequence is repeated if the states differ. It is never repeated if a call
+/// returned a different result.
 const ATTEMPTS: usize = 3;
 
 /// Facts about a directory tree, such as `"d/a size"` and `"d/a page 2"`, with their values.
@@ -112,9 +113,14 @@ impl Comparison {
     fn lose_unsynced(&mut self, commands: &[String]) -> Result<Match, String> {
         let (replies, ours, _) = self.emulate(commands, LossKind::Nothing);
         let expected = self.ext4.run("format 0", commands);
-        if let Some(at) = (0..commands.len()).find(|at| replies[*at] != expected[*at]) {
-            let (command, ours, theirs) = (&commands[at], &replies[at], &expected[at]);
-            return Err(format!("command {at} `{command}` returned {ours}, but on ext4 {theirs}"));
+        for (at, command) in commands.iter().enumerate() {
+            let all = || commands.join("; ");
+            assert_eq!(
+                replies[at],
+                expected[at],
+                "command {at} `{command}` differs from ext4: {}",
+                all()
+            );
         }
         if ours == self.ext4.state("recover now") {
             return Ok(Match::Crash);
@@ -152,9 +158,7 @@ impl Comparison {
             .concat()
         };
         let (_, ours, torn) = self.emulate(&with_write(length), LossKind::TornWrite);
-        if torn == 0 {
-            return Err("the last write was not torn".to_owned());
-        }
+        assert_ne!(torn, 0, "the last write was not torn: {}", commands.join("; "));
         self.ext4.run("format 1000", &with_write(length - torn));
         self.ext4.require("commit");
         compare(&ours, &[self.ext4.state("recover now")]).map(|()| Match::Torn)
@@ -207,7 +211,8 @@ fn a_power_loss_leaves_a_state_that_ext4_can_leave() {
         };
         let mut result = attempt();
         for _ in 1..ATTEMPTS {
-            if result.is_err() {
+            if let Err(why) = &result {
+                eprintln!("retried: the states after seed {seed} differed: {why}");
                 (result, repeats) = (attempt(), repeats + 1);
             }
         }

@@ -24,6 +24,7 @@ use std::{fs, io};
 use nix::sys::signal::Signal;
 use tokio::sync::mpsc;
 use whitewater_checker::fact::Fact;
+use whitewater_checker::internal::Exit;
 use whitewater_checker::observation::ProcessChange;
 use whitewater_disk::{Disks, LossKind};
 
@@ -398,7 +399,10 @@ impl Cluster {
             let last_words = last_words::last_words(&log, unexcused, expected);
             disk.ended(how);
             // The checker takes a bare "signal 6" for a crash, even if the exit is expected.
-            let how = match (excused_from.is_some() && how != "signal 9", &*locked(&allowed_by)) {
+            let how = match (
+                excused_from.is_some() && Exit::parse(how) != Some(Exit::Signal(9)),
+                &*locked(&allowed_by),
+            ) {
                 (true, Some(fault)) => format!("the fault `{fault}` ({how})"),
                 (true, None) => format!("an injected disk error ({how})"),
                 (false, _) => how.to_owned(),
@@ -660,7 +664,7 @@ impl Cluster {
                     format!("it printed “{words}” (see {} for the full log)", log.display())
                 }
             };
-            let has_daemonized = how.starts_with("exit code 0");
+            let has_daemonized = Exit::parse(&how) == Some(Exit::Code(0));
             let advice = match has_daemonized {
                 true => "the flag that keeps it in the foreground may be missing",
                 false => {

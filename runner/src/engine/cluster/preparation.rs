@@ -8,6 +8,7 @@ use std::{fs, io};
 
 use tokio::time::sleep;
 use whitewater_checker::fact::Fact;
+use whitewater_checker::internal::Exit;
 use whitewater_processes::{Child, Launch, Spawner, listening_in};
 use whitewater_target::{Preparation, SetupStep};
 
@@ -196,7 +197,7 @@ pub(super) fn prepare(
 pub(super) fn run_to_end(spawner: &Spawner, launch: &Launch) -> io::Result<()> {
     let log_start = fs::metadata(&launch.log).map_or(0, |log| log.len());
     let how = spawner.run(launch, COMMAND_WITHIN)?;
-    if how == "exit code 0" {
+    if Exit::is_clean(&how) {
         return Ok(());
     }
     let output = last_words::last_words(&launch.log, log_start..u64::MAX, false);

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use nix::errno::Errno;
 use nix::sys::signal::Signal;
 use tokio::net::TcpListener;
+use whitewater_checker::internal::Exit;
 use whitewater_disk::{LossKind, MetadataRules};
 use whitewater_processes::{Child, ClockChange, Launch, OWN_PROGRAM, Spawner};
 use whitewater_redirect::{Answer, Answers, Dial, Dials, Syncs};
@@ -203,7 +204,7 @@ impl<'a> SelfTest<'a> {
 /// possibly before the listener has noticed its connection.
 async fn failure(child: &Child) -> Option<String> {
     let how = child.wait_exit(DEADLINE).await?;
-    if how == "exit code 0" {
+    if Exit::is_clean(&how) {
         tokio::time::sleep(DEADLINE).await;
     }
     Some(how)

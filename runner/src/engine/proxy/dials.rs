@@ -16,9 +16,6 @@ const ELSEWHERE_MAX: usize = 64;
 /// The maximum number of distinct errors that are reported.
 const TROUBLE_MAX: usize = 16;
 
-/// Marks a connection attempt that could not be inspected, and so bypassed the proxies.
-const UNREAD: &str = "not inspected";
-
 /// The connection attempts of all nodes.
 #[derive(Debug, Default)]
 pub(crate) struct DialStats(Mutex<Counts>);
@@ -30,6 +27,8 @@ struct Counts {
     elsewhere_more: u64,
     /// Connections to undeclared ports of other nodes, as (source node, destination node, port).
     undeclared: BTreeSet<(u32, u32, u16)>,
+    /// The first reason why a connection attempt of each node could not be inspected.
+    uninspected: BTreeMap<u32, String>,
     trouble: BTreeMap<String, u64>,
 }
 
@@ -68,11 +67,10 @@ impl DialStats {
         counts.undeclared.iter().map(text).collect()
     }
 
-    /// Describes the connection attempts that could not be inspected. A partition cannot cut them
-    /// either.
-    pub(crate) fn uninspected(&self) -> Vec<String> {
-        let counts = self.counts();
-        counts.trouble.keys().filter(|it| it.contains(UNREAD)).cloned().collect()
+    /// The nodes with connection attempts that could not be inspected, each with the reason. A
+    /// partition cannot cut those either.
+    pub(crate) fn uninspected(&self) -> BTreeMap<u32, String> {
+        self.counts().uninspected.clone()
     }
 
     pub(crate) fn fact(&self) -> Fact {
@@ -170,7 +168,11 @@ impl Dials for NodeDials {
                 }
             }
             Dial::Refused(_, reason) | Dial::Unread(reason) => {
-                let verb = if matches!(dial, Dial::Unread(_)) { UNREAD } else { "refused" };
+                let is_unread = matches!(dial, Dial::Unread(_));
+                if is_unread {
+                    counts.uninspected.entry(self.from).or_insert_with(|| reason.to_string());
+                }
+                let verb = if is_unread { "not inspected" } else { "refused" };
                 let reason = format!("n{}: a connection attempt was {verb}: {reason}", self.from);
                 count(&mut counts.trouble, reason, TROUBLE_MAX);
             }
@@ -222,10 +224,7 @@ mod tests {
         assert_eq!(dialled.undeclared(), ["n1 connected to n2 on port 9000"]);
         assert!(dialled.uninspected().is_empty());
         dials.note(Dial::Unread("permission denied".into()));
-        assert_eq!(
-            dialled.uninspected(),
-            ["n1: a connection attempt was not inspected: permission denied"]
-        );
+        assert_eq!(dialled.uninspected(), [(1, "permission denied".to_owned())].into());
         let text = "1 of 2 pairs of nodes connected through the proxies, and 101 connection attempts \
              went to other addresses";
         assert_eq!(dialled.summary(2), text);

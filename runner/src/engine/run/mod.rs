@@ -15,6 +15,7 @@ mod setup;
 #[cfg(feature = "cli")]
 mod smoke_test;
 
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock, Weak, mpsc};
@@ -176,12 +177,18 @@ fn announce(plan: &Plan, context: &RunContext) {
 
 /// Explains why a run with partitions is incomplete, if some traffic between nodes bypassed the
 /// proxies.
-fn unblocked_traffic(plan: &Plan, undeclared: &[String], unread: &[String]) -> Option<String> {
+fn unblocked_traffic(
+    plan: &Plan,
+    undeclared: &[String],
+    unread: &BTreeMap<u32, String>,
+) -> Option<String> {
     if !plan.needs(Requirement::Proxies) {
         return None;
     }
     let shown = |all: &[String]| all[..all.len().min(UNDECLARED_SHOWN_MAX)].join(", ");
-    match (undeclared, unread) {
+    let describe = |(node, why)| format!("n{node}: a connection attempt was not inspected: {why}");
+    let unread: Vec<String> = unread.iter().map(describe).collect();
+    match (undeclared, &unread[..]) {
         ([], []) => None,
         ([], unread) => {
             Some(format!("{}, so partitions did not block that traffic", shown(unread)))

@@ -11,17 +11,21 @@ mod settings;
 
 use whitewater::{ChaosTest, Outcome, Verdict};
 
-use crate::harness::{ATTEMPTS, Bench, turn};
+use crate::harness::{ATTEMPTS, Bench, note_retry, turn};
 
-/// Repeats a run until it is decided. A busy machine can make one too weak to pass.
+/// Repeats a run while it is undecided. A busy machine can make one too weak to pass.
 fn decided(bench: &Bench, test: impl Fn() -> ChaosTest) -> Outcome {
     let _turn = turn();
-    let mut outcomes = (0..ATTEMPTS).map(|_| test().runs_dir(bench.path("runs")).run().unwrap());
-    let mut undecided = String::new();
-    let is_decided = |outcome: &Outcome| {
-        undecided += &outcome.to_string();
-        matches!(outcome.verdict(), Verdict::Pass | Verdict::Violation)
-    };
-    let outcome = outcomes.find(is_decided);
-    outcome.unwrap_or_else(|| panic!("{ATTEMPTS} runs were undecided: {undecided}"))
+    for _ in 0..ATTEMPTS {
+        let outcome = test().runs_dir(bench.path("runs")).run().unwrap();
+        match outcome.verdict() {
+            Verdict::Pass | Verdict::Violation => return outcome,
+            Verdict::Error => panic!("{outcome}"),
+            Verdict::Undecided => {
+                let name = std::thread::current().name().unwrap_or_default().to_owned();
+                note_retry(&format!("the run of {name} was undecided"), &outcome.to_string());
+            }
+        }
+    }
+    panic!("{ATTEMPTS} runs were undecided")
 }

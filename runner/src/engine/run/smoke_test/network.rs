@@ -84,18 +84,15 @@ impl SmokeTest<'_> {
             return;
         }
         let unread = dial_stats.uninspected();
-        if let Some((_, reason)) = unread.first().and_then(|it| it.rsplit_once(": ")) {
+        if let Some(reason) = unread.values().next() {
             self.facts.faults = Some(signal_only_argument(&*self.context.target));
-            let mut nodes: Vec<&str> =
-                unread.iter().filter_map(|it| it.split(':').next()).collect();
-            nodes.dedup();
-            let (nodes, reason) =
-                (nodes.join(" and "), reason.split(" (").next().unwrap_or(reason));
+            let nodes: Vec<String> = unread.keys().map(|node| format!("n{node}")).collect();
+            let nodes = nodes.join(" and ");
             self.facts.limited(
                 what,
                 format!(
-                    "the connections of {nodes} could not be read ({reason}), so these nodes \
-                     cannot be partitioned; their processes are not inspectable, as happens after \
+                    "the connections of {nodes} could not be read, so these nodes cannot be \
+                     partitioned: {reason}. Their processes are not inspectable, as happens after \
                      setcap, setuid or prctl(PR_SET_DUMPABLE)"
                 ),
                 "no change is needed to test without partitions; otherwise start the server \
