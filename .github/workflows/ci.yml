@@ -8,7 +8,7 @@ concurrency: { group: "ci-${{ github.ref }}", cancel-in-progress: true }
 
 jobs:
   test:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 60
     # As root in Debian, .ci/run installs the optional test dependencies. FUSE, loop devices and
     # network namespaces need a privileged container; without one, their tests are skipped.
@@ -17,5 +17,11 @@ jobs:
       options: --privileged --init
     steps:
       - uses: actions/checkout@v7
+      # The host restricts user namespaces, which the tests need to inject power losses without root.
+      - name: Enable power losses
+        run: |
+          echo 0 >/proc/sys/kernel/apparmor_restrict_unprivileged_userns
+          chmod 666 /dev/fuse
+          setpriv --reuid nobody --regid nogroup --clear-groups unshare --map-root-user --mount true
       - run: rustup component add rustfmt clippy
       - run: .ci/run

@@ -9,7 +9,7 @@ env:
 
 jobs:
   compare:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 45
     steps:
       - uses: actions/checkout@v7
@@ -22,6 +22,18 @@ jobs:
       - if: steps.tool.outputs.cache-hit != 'true' # save now, because a failed job does not save its cache
         uses: actions/cache/save@v6
         with: { path: ~/.cargo/bin/whitewater, key: "whitewater-${{ runner.os }}-${{ env.WHITEWATER_REV }}" }
+      # Power losses need FUSE in a user namespace, which Ubuntu 24.04 restricts. A run that cannot inject them
+      # only lists them as not tested, so this step fails instead.
+      - name: Enable power losses
+        shell: bash
+        run: |
+          sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+          sudo chmod 666 /dev/fuse
+          whitewater doctor --json | tee "$RUNNER_TEMP/doctor.jsonl"
+          if ! jq -es 'any(.family == "power" and .result == "ok")' "$RUNNER_TEMP/doctor.jsonl"; then
+            echo "::error::This runner cannot inject power losses. See 'fault power' above."
+            exit 1
+          fi
       # Exit code 3 means undecided, or that the base fails too. It is allowed here, because ten minutes on a shared
       # runner are often not enough to decide.
       - run: whitewater compare --a "$BASE" --b "$HEAD" --target my-server.toml --time-budget 10m || [ $? = 3 ]

@@ -12,7 +12,7 @@ env:
 
 jobs:
   part:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 90
     strategy:
       fail-fast: false
@@ -35,19 +35,42 @@ jobs:
             runs/nights
           key: whitewater-runs-${{ github.run_id }}-${{ github.run_attempt }}
           restore-keys: whitewater-runs-
+      # Power losses need FUSE in a user namespace, which Ubuntu 24.04 restricts. A run that cannot inject them
+      # only lists them as not tested, so this step fails instead.
+      - name: Enable power losses
+        shell: bash
+        run: |
+          sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+          sudo chmod 666 /dev/fuse
+          whitewater doctor --json | tee "$RUNNER_TEMP/doctor.jsonl"
+          if ! jq -es 'any(.family == "power" and .result == "ok")' "$RUNNER_TEMP/doctor.jsonl"; then
+            echo "::error::This runner cannot inject power losses. See 'fault power' above."
+            exit 1
+          fi
       - run: cargo build --release --locked # your server
-      - run: whitewater nightly --time-budget 60m --shard "$((PART + 1))/$PARTS"
+      - name: Run the shard
+        run: |
+          set +e
+          whitewater nightly --time-budget 60m --shard "$((PART + 1))/$PARTS"
+          code=$?
+          if [ "$code" = 3 ]; then echo "::warning::This shard is undecided."; else exit "$code"; fi
         env:
           PART: ${{ strategy.job-index }} # from 0
           PARTS: ${{ strategy.job-total }}
+      # The artifact contains its own folder, because a download creates none if only one artifact exists.
+      - name: Collect the runs
+        if: always()
+        run: mkdir -p runs parts && mv runs "parts/runs-$PART"
+        env:
+          PART: ${{ matrix.part }}
       - if: always()
         uses: actions/upload-artifact@v7
-        with: { name: "runs-${{ matrix.part }}", path: runs/, retention-days: 30 }
+        with: { name: "runs-${{ matrix.part }}", path: parts/, retention-days: 30 }
 
   index:
     needs: part
     if: always()
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 15
     steps:
       - uses: actions/cache/restore@v6
@@ -63,8 +86,13 @@ jobs:
           key: whitewater-runs-${{ github.run_id }}-${{ github.run_attempt }}
           restore-keys: whitewater-runs-
       - uses: actions/download-artifact@v8
-        with: { path: parts, pattern: "runs-*" }
-      - run: whitewater report --merge parts/* --runs-dir runs --night "github-$GITHUB_RUN_ID"
+        with: { path: parts, pattern: "runs-*", merge-multiple: true }
+      - name: Merge the shards
+        run: |
+          set +e
+          whitewater report --merge parts/* --runs-dir runs --night "github-$GITHUB_RUN_ID"
+          code=$?
+          if [ "$code" = 3 ]; then echo "::warning::The campaign is undecided."; else exit "$code"; fi
       - if: always()
         uses: actions/upload-artifact@v7
         with: { name: index, path: runs/, retention-days: 30 }

@@ -2,6 +2,7 @@
 # Kubernetes provides the shard number (JOB_COMPLETION_INDEX, from 0) but not the total, so --shards is
 # needed. Each shard writes to its own folder on a shared volume. A second job merges them into
 # /runs/index.html.
+# The claim `chaos-runs` must have the access mode ReadWriteMany, because the pods may run on different nodes.
 apiVersion: batch/v1
 kind: CronJob
 metadata:

@@ -9,7 +9,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::harness::{Bench, WHITEWATER, finish};
+use crate::harness::{Bench, Outcome, WHITEWATER, finish};
 
 /// Environment variables that CI systems set for their jobs.
 const CI_VARIABLES: [&str; 8] = [
@@ -95,5 +95,27 @@ fn every_job_finds_its_shard_and_campaign() {
         let found = run_job(&bench, &script, variables);
         assert_eq!(found.len(), 1, "{found:?} of {script}");
         assert!(found[0].ends_with(format!("{campaign}/shard-3-of-4.json")), "{found:?}");
+    }
+}
+
+/// Runs a named step of a GitHub workflow as GitHub does, with a `whitewater` that exits with `code`.
+fn run_step(name: &str, code: i32) -> Outcome {
+    let text = page("github-nightly.yml");
+    let lines = text.lines().skip_while(|line| !line.ends_with(&format!("- name: {name}")));
+    let lines = lines.skip_while(|line| !line.ends_with("run: |")).skip(1);
+    let script: Vec<&str> = lines.take_while(|line| line.starts_with("          ")).collect();
+    let script = format!("whitewater() {{ return {code}; }}\n{}", script.join("\n"));
+    let mut command = Command::new("bash");
+    command.args(["-ec", &script]).stdout(Stdio::piped()).stderr(Stdio::piped());
+    finish(command.spawn().unwrap(), &script)
+}
+
+#[test]
+fn the_github_workflow_warns_of_an_undecided_campaign_and_fails_for_anything_worse() {
+    for step in ["Run the shard", "Merge the shards"] {
+        for (code, expected) in [(0, 0), (1, 1), (3, 0), (4, 4), (70, 70)] {
+            let outcome = run_step(step, code).expect(expected);
+            assert_eq!(outcome.stdout.contains("::warning::"), code == 3, "{outcome:?}");
+        }
     }
 }
