@@ -9,6 +9,7 @@ mod clock;
 mod clock_control;
 #[cfg(target_arch = "x86_64")]
 mod deadline;
+mod file_limit;
 mod netlink;
 mod network;
 mod process;
@@ -31,6 +32,12 @@ pub use process::server_arguments;
 pub use process::{Child, HELPER_NAME, Launch, OWN_PROGRAM, Pipes, Spawner, helper_command, tie};
 pub use process_tree::{copy_mark_to_limit, group_cpu_ticks, guard, members, process_cpu_ticks};
 pub use time::monotonic_ns;
+
+/// Items for Whitewater's own crates. They may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::file_limit::{raise_file_limit, restore_file_limit};
+}
 
 /// The former name of [`ClockChange`].
 #[deprecated(note = "renamed to `ClockChange`")]

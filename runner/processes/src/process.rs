@@ -139,6 +139,7 @@ pub fn helper_command(role: &str) -> Command {
 fn own_command(own: &[OsString]) -> Command {
     let mut command = Command::new(&own[0]);
     command.arg0(HELPER_NAME).args(&own[1..]);
+    crate::file_limit::pass_to(&mut command);
     command
 }
 

@@ -1,6 +1,6 @@
 //! What the test harness and the environment say about the running test.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use whitewater_checker::custom::Test;
@@ -62,11 +62,23 @@ impl Harness {
     }
 }
 
-/// `whitewater` in Cargo's build folder, or `runs` if this executable is not in one.
+/// `whitewater` in Cargo's build folder, or `runs` if there is none.
 pub(super) fn default_runs_dir() -> PathBuf {
     let executable = std::env::current_exe().unwrap_or_default();
-    let build_folder = executable.ancestors().find(|folder| folder.join("CACHEDIR.TAG").is_file());
-    build_folder.map_or_else(|| "runs".into(), |folder| folder.join("whitewater"))
+    let variable = |name: &str| std::env::var_os(name).filter(|it| !it.is_empty()).map(Into::into);
+    build_folder(&executable, variable).map_or_else(|| "runs".into(), |it| it.join("whitewater"))
+}
+
+/// The build folder that contains `executable`, or else that of the package's workspace. A doctest
+/// is built elsewhere, and Cargo tags only a build folder that it has created itself.
+fn build_folder(executable: &Path, variable: impl Fn(&str) -> Option<PathBuf>) -> Option<PathBuf> {
+    let above = |path: &Path, file: &str| {
+        path.ancestors().find(|folder| folder.join(file).is_file()).map(Path::to_owned)
+    };
+    above(executable, "CACHEDIR.TAG").or_else(|| {
+        let workspace = above(&variable("CARGO_MANIFEST_DIR")?, "Cargo.lock")?;
+        Some(workspace.join(variable("CARGO_TARGET_DIR").unwrap_or("target".into())))
+    })
 }
 
 #[cfg(test)]
@@ -91,6 +103,27 @@ mod tests {
                 "WHITEWATER_SEED=7 cargo test"
             );
         }
+    }
+
+    #[test]
+    fn a_doctest_uses_the_build_folder_of_its_workspace() {
+        let root = tempfile::tempdir().unwrap();
+        let (root, package) = (root.path(), root.path().join("kv"));
+        std::fs::create_dir(root.join("out")).unwrap();
+        for file in ["Cargo.lock", "out/CACHEDIR.TAG"] {
+            std::fs::write(root.join(file), "").unwrap();
+        }
+        let found = |executable: &Path, target_dir: Option<&str>| {
+            build_folder(executable, |name| match name {
+                "CARGO_MANIFEST_DIR" => Some(package.clone()),
+                _ => target_dir.map(Into::into),
+            })
+        };
+        let doctest = Path::new("/rustdoctest/rust_out");
+        assert_eq!(found(&root.join("out/debug/test"), None), Some(root.join("out")));
+        assert_eq!(found(doctest, None), Some(root.join("target")));
+        assert_eq!(found(doctest, Some("/build")), Some("/build".into()));
+        assert_eq!(build_folder(doctest, |_| None), None);
     }
 
     #[test]

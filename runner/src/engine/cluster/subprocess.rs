@@ -136,6 +136,7 @@ impl ExecNode {
         if program == OWN_PROGRAM {
             command.arg0(HELPER_NAME);
         }
+        whitewater_processes::internal::restore_file_limit(&mut command);
         let error = command.exec();
         Err(error).with_context(|| format!("start {}", program.display()))
     }

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use anyhow::Context;
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use whitewater_checker::fact::Fact;
 use whitewater_checker::run_folder::{
     Environment, JOURNALS, PLAN, SCHEMA_VERSION, data, log, trace,
@@ -268,7 +267,8 @@ impl RunContext {
     pub(super) async fn create(config: &mut RunConfig, sink: ProgressSink) -> anyhow::Result<Self> {
         let (dropped, tier) = check_machine(config).await?;
         let (config, plan) = (&*config, &config.plan);
-        raise_file_limit();
+        // Each proxied connection needs two file descriptors.
+        whitewater_processes::internal::raise_file_limit();
         let (started, origin_ns) = (jiff::Timestamp::now(), monotonic_ns());
         let target = config.target.clone();
         let profile = target.profile();
@@ -493,11 +493,4 @@ fn reserve(config: &RunConfig, profile: &Profile) -> Result<Reservation, SetupEr
     }
     let start = std::process::id().wrapping_mul(7);
     Reservation::take(config.options.address_block, start, ports, config.plan.nodes)
-}
-
-/// Each proxied connection needs two file descriptors. A failure to raise the limit is ignored.
-fn raise_file_limit() {
-    if let Ok((_, hard)) = getrlimit(Resource::RLIMIT_NOFILE) {
-        let _ = setrlimit(Resource::RLIMIT_NOFILE, hard, hard);
-    }
 }
