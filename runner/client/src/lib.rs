@@ -7,6 +7,7 @@
 
 #[cfg(feature = "grpc")]
 mod caller;
+mod legacy;
 #[cfg(feature = "grpc")]
 mod member;
 #[cfg(feature = "grpc")]

@@ -50,6 +50,21 @@ impl<T: Transport> EtcdMember<T> {
         result.map_err(|status| lost(&status, is_change))
     }
 
+    /// Reads a key from the member's own state, to compare it with other members. The value also
+    /// has the key's revisions. Those count all writes to the store, so they reveal a write that a
+    /// member has missed or applied twice, even if it has been overwritten since.
+    #[doc(hidden)]
+    pub async fn describe_local(
+        &mut self,
+        key: String,
+        time: Duration,
+    ) -> Result<Answer, ClientError> {
+        let request = RangeRequest { key: key.into(), limit: 0, serializable: true };
+        let reply = in_time(Some(time), false, self.0.range(request)).await?;
+        let reply = reply.map_err(|status| lost(&status, false))?.into_inner();
+        Ok(answer(Answered::Value(reply.kvs.first().map(describe)), reply.header.as_ref()))
+    }
+
     /// Executes a transaction, and waits like [`Self::ask`].
     ///
     /// etcd cannot append. So the keys to append to are read first, and one `Txn` then does all
@@ -198,6 +213,13 @@ fn append_unless_changed(request: &mut TxnRequest, key: &str, suffix: &str, held
     request.success.push(RequestOp { request: Some(request_op::Request::RequestPut(put)) });
 }
 
+/// The value comes last, because reports shorten long ones.
+fn describe(pair: &KeyValue) -> Bytes {
+    let KeyValue { create_revision, mod_revision, version, value, .. } = pair;
+    let head = format!("revision {mod_revision} (version {version} since {create_revision}): ");
+    [head.as_bytes(), value].concat().into()
+}
+
 /// The result of each read in a `Txn`.
 fn pairs(reply: TxnResponse) -> Vec<Option<KeyValue>> {
     let pairs = reply.responses.into_iter().filter_map(|it| match it.response {
@@ -248,6 +270,19 @@ mod tests {
         let (suffixes, own_appends) = suffixes(&transaction);
         assert_eq!(suffixes, BTreeMap::from([("a", "1;3;".into()), ("b", "2;".into())]));
         assert_eq!(own_appends, ["", "1;"]);
+    }
+
+    #[test]
+    fn replicas_of_a_key_differ_if_the_value_or_any_revision_does() {
+        let pair = KeyValue { value: "7".into(), ..KeyValue::default() };
+        for other in [
+            KeyValue { value: "8".into(), ..pair.clone() },
+            KeyValue { mod_revision: 1, ..pair.clone() },
+            KeyValue { create_revision: 1, ..pair.clone() },
+            KeyValue { version: 1, ..pair.clone() },
+        ] {
+            assert_ne!(describe(&pair), describe(&other));
+        }
     }
 
     /// Covers the errors that etcd 3.4 to 3.6 return for a put or a transaction.

@@ -305,7 +305,7 @@ fn done(reply: ChangeReply) -> Result<(), ClientError> {
     let ChangeReply { done, indefinite, message, leader_id } = reply;
     let next = match number(leader_id) {
         Some(node) => Next::Leader { node, address: String::new() },
-        None if message.contains("try again") => Next::Later,
+        None if crate::legacy::is_temporary_refusal(&message) => Next::Later,
         None => Next::GiveUp,
     };
     if done {

@@ -135,20 +135,7 @@ pub enum Next {
     GiveUp,
 }
 
-const HELD_BACK: &str = "not sent, as an earlier request is open";
-
 impl ClientError {
-    /// The request was not sent because the client is still waiting for an earlier response. This
-    /// is not the node's fault.
-    pub fn held_back(reason: &str) -> Self {
-        Self { is_indefinite: false, next: Next::Later, reason: format!("{HELD_BACK}: {reason}") }
-    }
-
-    /// Whether this error came from [`Self::held_back`], and so says nothing about the node.
-    pub fn is_held_back(&self) -> bool {
-        self.reason.starts_with(HELD_BACK)
-    }
-
     /// The node could not be reached or did not respond.
     pub fn unreachable(is_indefinite: bool, reason: impl Into<String>) -> Self {
         Self { is_indefinite, next: Next::Elsewhere, reason: reason.into() }

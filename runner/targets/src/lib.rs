@@ -371,6 +371,12 @@ pub trait Client: Send {
         let error = ClientError { is_indefinite: false, next: Next::GiveUp, reason };
         Box::pin(std::future::ready(Err(error)))
     }
+
+    /// Whether the last request was not sent, because the client was still waiting for an earlier
+    /// response. Its error then says nothing about the node.
+    fn was_held_back(&self) -> bool {
+        false
+    }
 }
 
 /// Carries Maelstrom message bodies between a client and nodes that communicate over stdin and
@@ -480,6 +486,11 @@ pub trait AdminClient: Send + Sync {
     /// How a removed node becomes a member again.
     fn rejoin(&self) -> Rejoin {
         Rejoin::WithData
+    }
+
+    /// Asks a node, which need not be the leader, for the members that it knows of.
+    fn members(&self, _node: u32, _deadline: Duration) -> BoxFuture<'_, Result<Members, String>> {
+        Box::pin(std::future::ready(Err("the target has no request that lists members".into())))
     }
 
     /// Injects a [`CustomFault`] into a node. Returns the response, as evidence for the report.

@@ -105,6 +105,11 @@ impl OperationKind {
         Self::ALL.iter().find(|(_, offer)| *offer == self).map_or("", |(name, _)| name)
     }
 
+    /// Whether the operation takes effect only if a condition holds, as the response must say.
+    pub(crate) fn is_conditional(self) -> bool {
+        matches!(self, OperationKind::Cas | OperationKind::Acquire | OperationKind::Release)
+    }
+
     /// Whether the operation returns a value, which may be absent.
     pub(crate) fn has_value(self) -> bool {
         matches!(self, OperationKind::Read | OperationKind::Dequeue)

@@ -60,7 +60,8 @@ impl<C: Client> Connections<C> {
         let set_up = self.shared.set_up.clone();
         let setup = self.send(node, deadline, async |client: &mut C| client.setup().await);
         let waited = tokio::time::timeout_at(deadline, set_up.get_or_try_init(|| setup)).await;
-        waited.map_err(|_| ClientError::held_back("the setup has not finished"))?.map(drop)
+        let late = |_| UserError::failed("not sent, because the setup has not finished").0;
+        waited.map_err(late)?.map(drop)
     }
 
     /// The connection is dropped after an error, because it may be broken or have a response

@@ -62,7 +62,9 @@ impl Reader<'_> {
         let (setup, session) =
             (self.statements(table, "setup")?, self.statements(table, "session")?);
         let begin = optional(table, "begin", |sql| self.statement("begin", sql, &[]))?;
-        let text = |key| optional(table, key, |it| Ok(self.sql_text(it, &[])?.0));
+        let text = |key| {
+            optional(table, key, |it| Ok(self.sql_text(it, self.text(it, &AllowedNames::NONE)?)?.0))
+        };
         let user = text("user")?.unwrap_or_else(|| "postgres".to_owned());
         let (password, database) = (text("password")?, text("database")?);
         for (key, example) in [
@@ -109,17 +111,20 @@ impl Reader<'_> {
         placeholders: &[&str],
     ) -> Result<Statement, FileError> {
         let source = self.string(value, "a string with an SQL statement")?;
-        let (sql, parameters) = self.sql_text(value, placeholders)?;
+        let template = Template::parse_sql(source, placeholders).map_err(|word| {
+            let message = format!("{{{word}}} is sent as a parameter, so it cannot be quoted");
+            let help = format!(
+                "remove the quotes around it; for a literal array or JSON path, write '{{\"{word}\"}}'"
+            );
+            self.error(value.span(), message).with_help(help)
+        })?;
+        let known = AllowedNames { words: placeholders, ..AllowedNames::NONE };
+        let (sql, parameters) =
+            self.sql_text(value, self.validated(template, value.span(), &known)?)?;
         if sql.trim().is_empty() {
             return Err(self.error(value.span(), "the statement is empty"));
         }
         for word in placeholders {
-            if source.contains(&format!("'{{{word}}}'")) {
-                let message = format!("{{{word}}} is sent as a parameter, so it cannot be quoted");
-                return Err(self
-                    .error(value.span(), message)
-                    .with_help("remove the quotes around it"));
-            }
             // Some locks do not record their holder.
             let is_optional = *word == "value" && ["acquire", "release"].contains(&name);
             if !is_optional && !parameters.iter().any(|parameter| parameter.uses(word)) {
@@ -136,14 +141,13 @@ impl Reader<'_> {
         format!("{}, line {line}", self.file)
     }
 
-    /// Parses a string that is sent to the server, and returns it with its parameters.
+    /// The text to send to the server for the template in `value`, and its parameters.
     fn sql_text(
         &self,
         value: &Value<'_>,
-        words: &[&str],
+        template: Template,
     ) -> Result<(String, Vec<Template>), FileError> {
-        let parsed =
-            self.text(value, &AllowedNames { words, ..AllowedNames::NONE })?.to_parameters();
+        let parsed = template.to_parameters();
         match parsed.0.contains('\0') {
             true => {
                 Err(self.error(value.span(), "the PostgreSQL protocol cannot send a NUL character"))

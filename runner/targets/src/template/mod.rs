@@ -1,6 +1,7 @@
 //! Strings with placeholders, such as `{host}:{http}`, `{others.raft}` and `{key|base64}`.
 //!
 //! Only a name in braces is a placeholder. Other braces, as in JSON or in `\d{3}`, are plain text.
+//! So is a name that is no placeholder, if its braces are doubled: `{{user}}` gives `{user}`.
 //! Parsing never fails. [`Template::check`] validates the placeholders against the names that are
 //! allowed in that context, so that expansion cannot fail later.
 //!
@@ -42,11 +43,14 @@ const OFFSET_HELP: &str =
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Template {
     parts: Vec<Part>,
+    is_pattern: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Part {
     Text(String),
+    /// Text that may look like a placeholder, but is known not to be one.
+    Literal(String),
     Placeholder(Placeholder),
 }
 
@@ -197,7 +201,7 @@ impl Template {
         if !plain.is_empty() {
             parts.push(Part::Text(plain));
         }
-        Self { parts }
+        Self { parts, is_pattern }
     }
 
     /// Validates the placeholders and looks up environment variables. Returns the first problem.
@@ -206,7 +210,10 @@ impl Template {
         known: &AllowedNames<'_>,
         environment: &dyn Fn(&str) -> Option<String>,
     ) -> Result<(), PlaceholderError> {
-        let quoted: Vec<bool> = (0..self.parts.len()).map(|at| self.is_in_quotes(at)).collect();
+        let enclosed = |open, close| -> Vec<bool> {
+            (0..self.parts.len()).map(|at| self.is_between(at, open, close)).collect()
+        };
+        let (quoted, doubled) = (enclosed('"', '"'), enclosed('{', '}'));
         let mut seen: Vec<String> = Vec::new();
         for (at, part) in self.parts.iter_mut().enumerate() {
             let hole = match part {
@@ -215,6 +222,7 @@ impl Template {
                     reject_arithmetic(text, known)?;
                     continue;
                 }
+                Part::Literal(_) => continue,
             };
             let wrong = match hole.prefix {
                 Prefix::Environment => match environment(&hole.name).or(hole.fixed.take()) {
@@ -227,7 +235,16 @@ impl Template {
                         format!("set it when you run whitewater: {}=... whitewater ...", hole.name),
                     )),
                 },
-                _ => hole.unknown(known),
+                _ => match hole.unknown(known) {
+                    Some(_) if doubled[at] && !self.is_pattern => {
+                        let name = hole.source[1..hole.source.len() - 1].to_owned();
+                        *part = Part::Literal(name);
+                        continue;
+                    }
+                    unknown => unknown.map(|(says, help)| {
+                        (says, help + &hole.how_to_escape(known, self.is_pattern))
+                    }),
+                },
             };
             let wrong = wrong.or_else(|| hole.wrong_filter(quoted[at]));
             if let Some((says, help)) = wrong {
@@ -240,12 +257,12 @@ impl Template {
         Ok(())
     }
 
-    /// Whether a part is directly enclosed in double quotes.
-    fn is_in_quotes(&self, at: usize) -> bool {
+    /// Whether a part is directly enclosed by these characters.
+    fn is_between(&self, at: usize, open: char, close: char) -> bool {
         let before = at.checked_sub(1).and_then(|at| self.parts.get(at));
         let text = |part: Option<&Part>, is_end: bool| match part {
-            Some(Part::Text(text)) if is_end => text.ends_with('"'),
-            Some(Part::Text(text)) => text.starts_with('"'),
+            Some(Part::Text(text)) if is_end => text.ends_with(open),
+            Some(Part::Text(text)) => text.starts_with(close),
             _ => false,
         };
         text(before, true) && text(self.parts.get(at + 1), false)
@@ -256,7 +273,7 @@ impl Template {
         let mut text = String::new();
         for part in &self.parts {
             match part {
-                Part::Text(plain) => text.push_str(plain),
+                Part::Text(plain) | Part::Literal(plain) => text.push_str(plain),
                 Part::Placeholder(hole) => {
                     let (values, between) = hole.values(scope);
                     let value = hole.filtered(values.join(&between));
@@ -462,6 +479,20 @@ impl Placeholder {
         let before = self.inner().strip_suffix(self.name.as_str()).unwrap_or_default().to_owned();
         let named: Vec<String> = names.iter().map(|name| format!("{before}{name}")).collect();
         Some((says, suggestion(&self.inner(), &named)))
+    }
+
+    /// The end of the hint for an unknown name. It is empty if the name is probably meant as a
+    /// placeholder, because it has a prefix, an offset or a filter, or resembles a valid one.
+    fn how_to_escape(&self, known: &AllowedNames<'_>, is_pattern: bool) -> String {
+        let declared = known.ports.iter().chain(known.lists).map(String::as_str);
+        let names = declared.chain(known.words.iter().copied()).chain(NODE_PLACEHOLDERS);
+        let is_plain = self.prefix == Prefix::Own && self.filters.is_empty();
+        let name = &self.name;
+        match is_plain && split_offset(name).is_none() && nearest(name, names).is_none() {
+            false => String::new(),
+            true if is_pattern => format!("; for literal braces, write \\{{{name}\\}}"),
+            true => format!("; for literal braces, write {{{{{name}}}}}"),
+        }
     }
 
     /// The source text without braces and filters.

@@ -273,3 +273,17 @@ fn a_port_takes_precedence_over_a_word_of_the_same_name() {
     let scope = Scope { addresses: &places, node: 1, words: &words, ..Scope::EMPTY };
     assert_eq!(Template::parse("{raft}").expand(&scope, Escape::Plain), "7000");
 }
+
+#[test]
+fn doubled_braces_make_an_unknown_name_literal() {
+    let known = AllowedNames { words: &["key"], ..AllowedNames::NONE };
+    let words = [("key", "k1".to_owned())];
+    let expanded = |mut template: Template| {
+        template.check(&known, &|_| None).map_err(|error| error.help)?;
+        Ok::<_, String>(template.expand(&Scope { words: &words, ..Scope::EMPTY }, Escape::Plain))
+    };
+    let text = Template::parse("{{user}}{key} ${{HOME}} {{key}} {{a.b|c}}");
+    assert_eq!(expanded(text).unwrap(), "{user}k1 ${HOME} {k1} {a.b|c}");
+    assert!(expanded(Template::parse("{user}")).unwrap_err().ends_with("write {{user}}"));
+    assert!(expanded(Template::parse_pattern("{user}")).unwrap_err().ends_with(r"write \{user\}"));
+}

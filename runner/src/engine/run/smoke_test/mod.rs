@@ -40,6 +40,10 @@ pub(crate) async fn smoke_test(
     let context = RunContext::create(config, sink).await?;
     let mut test = SmokeTest::new(&context, results);
     test.report_commands();
+    // Before any request, the only warnings are those about the file itself.
+    for warning in context.target.warnings() {
+        test.facts.limited("the target file", warning, "correct the key, or remove it");
+    }
     let tried = test.run().await;
     let mut facts = test.facts;
     let processes = context.cluster.numbers().filter_map(|node| context.cluster.child(node));

@@ -26,11 +26,11 @@ impl SmokeTest<'_> {
             format!("none within {} s; last responses: {summary}", seconds_waited(start, within));
         let rest = "add an [[errors]] rule if a response is misclassified, or set `ready` if the nodes \
              need more time";
-        let wants_a_key = |failure: &ClientError| {
-            ["returned 401", "returned 403"].iter().any(|code| failure.reason.contains(code))
-        };
+        let is_rejected = |failure: &ClientError| failure.next == Next::GiveUp;
         let advice = match self.context.target.place_of("write") {
-            _ if answers.values().any(wants_a_key) => AFTER_START.to_owned(),
+            _ if answers.values().any(is_rejected) => {
+                format!("write: check the request; if it is right, see {AFTER_START}")
+            }
             Some(_) => format!("write: check the request and the port; {rest}"),
             None => format!(
                 "[client.…]: check the program, and that it writes its responses to stdout; \
@@ -132,7 +132,7 @@ impl SmokeTest<'_> {
     }
 
     pub(super) async fn absent_key(&mut self) {
-        let result = self.anywhere(get("never-written")).await;
+        let result = self.read_soon("never-written").await;
         check_absent(&mut self.facts, &result);
     }
 }

@@ -1,6 +1,6 @@
 //! Sends the smoke test's requests, with retries.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -91,13 +91,15 @@ impl SmokeTest<'_> {
         let kind = if matches!(request, Request::Get { .. }) { "read" } else { "write" };
         let through = node.map(|node| format!(" through n{node}")).unwrap_or_default();
         let mut wait = Wait::new(self.context, format!("a {kind}{through} to succeed"), within);
-        let mut definite_since = None;
+        let (mut definite_since, mut tried) = (None, BTreeSet::new());
         loop {
             let mut last = Err(ClientError::unreachable(false, "there is no node"));
             let mut is_definite = self.has_written || self.leader().is_some();
             for node in node.map_or_else(|| self.in_turn(), |node| vec![node]) {
                 last = self.ask(node, request.clone()).await;
-                if is_enough(node, &last) {
+                // The result of an earlier request, which was really sent, is more informative.
+                let is_news = tried.insert(node) || last.is_ok() || !self.client.was_held_back();
+                if is_news && is_enough(node, &last) {
                     return last;
                 }
                 is_definite &= match &last {
@@ -129,6 +131,11 @@ impl SmokeTest<'_> {
             response.as_ref().map_or_else(|it| is_cas && is_final(it), |_| true)
         };
         self.ask_until(None, request, self.patience(), is_answered).await
+    }
+
+    /// Reads a key from a cluster that is known to work, and so needs no time for an election.
+    pub(super) async fn read_soon(&mut self, key: &str) -> RequestResult {
+        self.ask_until(None, get(key), self.settling(), |_, response| response.is_ok()).await
     }
 
     /// Sends a request to one node, and retries for a few election times: the node may have started
@@ -188,10 +195,7 @@ impl SmokeTest<'_> {
         let is_done = |node, response: &RequestResult| {
             by = node;
             let Err(failure) = response else { return true };
-            // Keep the error of a write that was really sent, which is more informative.
-            if !(failure.is_held_back() && answers.contains_key(&node)) {
-                answers.insert(node, failure.clone());
-            }
+            answers.insert(node, failure.clone());
             false
         };
         match self.ask_until(None, write, within, is_done).await {
