@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
+use whitewater_checker::fact::Fact;
 use whitewater_target::{NodeStatus, Probe};
 
 use crate::engine::cluster::node_name;
@@ -29,6 +30,8 @@ type Copies = BTreeMap<u32, Option<Vec<u8>>>;
 pub(crate) struct Replicas {
     nodes: Vec<u32>,
     keys: BTreeMap<String, Copies>,
+    /// The number of older keys that were not read.
+    skipped: usize,
 }
 
 impl Replicas {
@@ -40,9 +43,9 @@ impl Replicas {
         keys: &[String],
         within: Duration,
     ) -> Self {
-        let newest = &keys[keys.len().saturating_sub(KEYS_MAX)..];
-        let keys = newest.iter().map(|key| (key.clone(), Copies::new())).collect();
-        let (mut replicas, mut end) = (Self { nodes: nodes.to_vec(), keys }, None);
+        let skipped = keys.len().saturating_sub(KEYS_MAX);
+        let keys = keys[skipped..].iter().map(|key| (key.clone(), Copies::new())).collect();
+        let (mut replicas, mut end) = (Self { nodes: nodes.to_vec(), keys, skipped }, None);
         loop {
             let failed = replicas.read_open_keys(reader).await;
             let is_late = Instant::now() >= *end.get_or_insert(Instant::now() + within);
@@ -83,6 +86,18 @@ impl Replicas {
         statuses: &mut BTreeMap<u32, NodeStatus>,
         history: &mut impl HistoryWriter,
     ) {
+        // A target may keep the lists of transactions where a single-key read does not look.
+        if self.keys.values().flat_map(Copies::values).all(Option::is_none) {
+            let text = "the local reads found no key, so the nodes' states were not compared";
+            history.fact(&Fact::Note { text: text.into() });
+            return;
+        }
+        if self.skipped > 0 {
+            let all = self.skipped + KEYS_MAX;
+            let text =
+                format!("the nodes' states were compared on the newest {KEYS_MAX} of {all} keys");
+            history.fact(&Fact::Note { text });
+        }
         let differing = self.keys.iter().filter(|(_, copies)| !are_equal(copies));
         let is_equal = differing.clone().next().is_none();
         for (key, copies) in differing.take(KEYS_SHOWN_MAX) {
@@ -165,6 +180,23 @@ mod tests {
         let (hashes, history) = compared(1, &[1, 2, 3], Duration::from_secs(600)).await;
         assert!(hashes.iter().all(|hash| hash.is_some() && *hash == hashes[0]), "{hashes:?}");
         assert!(history.is_empty());
+    }
+
+    #[tokio::test]
+    async fn keys_that_were_not_compared_are_reported() {
+        let recorded = async |keys: &[String]| {
+            let reader = Lagging(u32::MAX.into());
+            let mut statuses = BTreeMap::from([(2, NodeStatus::default())]);
+            let mut history = Vec::new();
+            let replicas = Replicas::read(&reader, &[2], keys, Duration::ZERO).await;
+            replicas.record(&mut statuses, &mut history);
+            (statuses[&2].state_hash.is_some(), format!("{history:?}"))
+        };
+        let (has_hash, notes) = recorded(&["k2".to_owned()]).await;
+        assert!(!has_hash && notes.contains("found no key"), "{notes}");
+        let many: Vec<String> = (0..=KEYS_MAX).map(|key| key.to_string()).collect();
+        let (has_hash, notes) = recorded(&many).await;
+        assert!(has_hash && notes.contains("newest 2000 of 2001 keys"), "{notes}");
     }
 
     #[tokio::test]

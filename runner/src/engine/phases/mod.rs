@@ -174,6 +174,8 @@ pub(crate) struct Phases<'a> {
     pub(crate) rotates_leader: bool,
     /// The number of final reads that have failed.
     unread: usize,
+    /// Descriptions of the first few final writes that have failed.
+    write_failures: Vec<String>,
     /// The number of successful operations, and the time of the latest one.
     served: (u64, u64),
     is_cut_short: bool,
@@ -229,6 +231,7 @@ impl<'a> Phases<'a> {
             rest_ns: 0,
             rotates_leader: false,
             unread: 0,
+            write_failures: Vec::new(),
             served: (0, 0),
             is_cut_short: false,
             awaited: Awaited::Beginning,
@@ -317,6 +320,7 @@ impl<'a> Phases<'a> {
                 })
             }
             Awaited::Changes => {
+                self.write_failures = std::mem::take(&mut shared.failures);
                 self.next_reader(unanswered(shared), now_ns + self.rest_ns, now_ns, shared)
             }
             Awaited::Rest(unchanged) => self.final_reads(unchanged, now_ns, shared),
@@ -536,7 +540,7 @@ impl<'a> Phases<'a> {
         if !self.reads.is_empty() {
             return self.next_reader(unchanged, now_ns, now_ns, shared);
         }
-        self.note_missing(unchanged, self.unread);
+        self.note_missing(unchanged, self.unread, &shared.failures);
         Some(self.quiesce(now_ns, shared, history))
     }
 
@@ -555,18 +559,23 @@ impl<'a> Phases<'a> {
         Some(self.sweep(reads, Awaited::Reads(unchanged), now_ns, shared))
     }
 
-    fn note_missing(&mut self, unchanged: usize, unread: usize) {
+    fn note_missing(&mut self, unchanged: usize, unread: usize, read_failures: &[String]) {
+        let failures = if unread > 0 { read_failures } else { &self.write_failures };
+        let why = match failures {
+            [] => String::new(),
+            failures => format!(" ({})", failures.join("; ")),
+        };
         match (unchanged, unread) {
             (0, 0) => {}
             (_, 0) => {
-                let note = format!("the final write failed for {unchanged} keys");
+                let note = format!("the final write failed for {unchanged} keys{why}");
                 self.log.notes.push(note);
             }
             (0, _) => {
-                self.log.incomplete.push(format!("the final read failed for {unread} keys"));
+                self.log.incomplete.push(format!("the final read failed for {unread} keys{why}"));
             }
             _ => self.log.incomplete.push(format!(
-                "the final write failed for {unchanged} keys, and the final read for {unread}"
+                "the final write failed for {unchanged} keys, and the final read for {unread}{why}"
             )),
         }
     }

@@ -22,6 +22,8 @@ pub(crate) struct SharedWorkload {
     pub(crate) work: Work,
     /// The number of listed operations that did not succeed in any attempt.
     pub(crate) unanswered: usize,
+    /// The key, node and last error of the first few of those operations.
+    pub(crate) failures: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,7 +47,23 @@ impl SharedWorkload {
     pub(crate) fn new(plan: &WorkloadPlan, nodes: u32) -> Self {
         let read_at = if plan.reads_at_every_node { (1..=nodes).collect() } else { Vec::new() };
         let generator = Generator { read_at, ..Generator::new(plan) };
-        Self { generator, tally: Tally::default(), work: Work::Nothing, unanswered: 0 }
+        Self {
+            generator,
+            tally: Tally::default(),
+            work: Work::Nothing,
+            unanswered: 0,
+            failures: Vec::new(),
+        }
+    }
+
+    /// Records that a listed operation has failed for good.
+    pub(super) fn give_up(&mut self, operation: &Operation, error: &str) {
+        self.unanswered += operation.action.key_count();
+        if self.failures.len() < FAILURES_SHOWN_MAX {
+            let through = operation.node.map(|node| format!(" through n{node}"));
+            let (name, key) = (operation.action.f(), &operation.key);
+            self.failures.push(format!("{name} of {key}{}: {error}", through.unwrap_or_default()));
+        }
     }
 }
 
@@ -55,6 +73,9 @@ impl Work {
         Work::List(operations.into_iter().map(task).collect())
     }
 }
+
+/// The most failed final operations that are described in the report.
+const FAILURES_SHOWN_MAX: usize = 3;
 
 /// A read-only client reads the most recently written key, except once in this many reads.
 const OTHER_KEY_ONCE_IN: u64 = 4;
@@ -249,8 +270,7 @@ impl Generator {
 
     /// Every key that has been used and can be read, oldest first.
     pub(crate) fn readable_keys(&self) -> Vec<String> {
-        // A target may keep its lists where a single-key read does not look.
-        match self.has_reads() && !self.is_transactional() && self.custom.is_none() {
+        match self.has_reads() && self.custom.is_none() {
             true => self.keys.used.clone(),
             false => Vec::new(),
         }

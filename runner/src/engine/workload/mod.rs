@@ -232,6 +232,10 @@ impl Action {
         }
     }
 
+    fn is_dequeue(&self) -> bool {
+        *self == Action::Change(Change::Dequeue)
+    }
+
     /// The number of keys in a final operation.
     fn key_count(&self) -> usize {
         if let Action::Transaction(steps) = self { steps.len() } else { 1 }

@@ -54,6 +54,9 @@ const LAG_MAX_NS: u64 = 100 * MILLISECOND;
 const GROUP_SIZE: u32 = 4;
 /// The attempts at each final operation. Each attempt is a separate operation in the history.
 const FINAL_ATTEMPTS: u32 = 3;
+/// The consecutive attempts at each dequeue that drains a queue. A drain has many dequeues, and
+/// unlike a read, each ends at its first unknown outcome.
+const DRAIN_ATTEMPTS: u32 = 10;
 /// The session id for servers without sessions, which apply a write each time it is sent.
 const NO_SESSION: u64 = 0;
 /// The base RNG streams for each client's operations and for its idle periods. The client's number
@@ -272,6 +275,8 @@ pub(crate) struct Client {
     sent_ns: u64,
     /// A moving average of the latency of successful writes.
     latency_ns: Option<u64>,
+    /// The error of the latest operation that failed.
+    last_error: String,
     state: State,
 }
 
@@ -315,6 +320,7 @@ impl Client {
             served_by: None,
             sent_ns: 0,
             latency_ns: None,
+            last_error: String::new(),
             state: State::New,
             setup,
         }
@@ -436,7 +442,10 @@ impl Client {
             (None, session) => self.draw(turn, session.is_some()),
             (Some(task), Some(_)) => self.invoke(turn, task.operation, Some(task.tried)),
             // Do not send the write, because every retry would be applied again without a session.
-            (Some(task), None) => self.put_back(turn, task, SESSION_DEADLINE_NS),
+            (Some(task), None) => {
+                self.last_error = "no session could be opened".into();
+                self.put_back(turn, task, SESSION_DEADLINE_NS)
+            }
         }
     }
 
@@ -702,6 +711,7 @@ impl Client {
             true => (EventType::Info, Outcome::Info),
             false => (EventType::Fail, Outcome::Fail),
         };
+        self.last_error.clone_from(&client_error.reason);
         let event = Event { error: Some(client_error.reason), ..self.event(&attempt, kind) };
         turn.history.event(event);
         if is_info {
@@ -740,15 +750,18 @@ impl Client {
         };
         match outcome {
             // The queue may have more elements.
-            Outcome::Ok(Some(element))
-                if operation.action == Action::Change(Change::Dequeue) && !element.is_null() =>
-            {
+            Outcome::Ok(Some(element)) if operation.action.is_dequeue() && !element.is_null() => {
                 return self.put_back(turn, Task { operation, tried: 0 }, 0);
             }
             Outcome::Ok(_) => {}
+            // A dequeue has no value, so it can be repeated even after an unknown outcome.
+            _ if operation.action.is_dequeue() => {
+                let pause_ns = RETRY_PAUSE_NS << tried.min(5);
+                return self.put_back(turn, Task { operation, tried }, pause_ns);
+            }
             // The write cannot be repeated as a new operation, because its value would no longer be
             // unique.
-            Outcome::Info => turn.shared.unanswered += 1,
+            Outcome::Info => turn.shared.give_up(&operation, &self.last_error),
             Outcome::Fail | Outcome::Mismatch(_) => {
                 turn.shared.generator.renew(&mut operation.action);
                 return self.put_back(turn, Task { operation, tried }, RETRY_PAUSE_NS);
@@ -788,9 +801,11 @@ impl Client {
     /// Requeues a failed final operation for the next free client.
     fn put_back(&mut self, turn: &mut StepContext<'_>, task: Task, pause_ns: u64) -> Step {
         let tried = task.tried + 1;
+        let limit =
+            if task.operation.action.is_dequeue() { DRAIN_ATTEMPTS } else { FINAL_ATTEMPTS };
         match &mut turn.shared.work {
-            Work::List(list) if tried < FINAL_ATTEMPTS => list.push_back(Task { tried, ..task }),
-            _ => turn.shared.unanswered += task.operation.action.key_count(),
+            Work::List(list) if tried < limit => list.push_back(Task { tried, ..task }),
+            _ => turn.shared.give_up(&task.operation, &self.last_error),
         }
         Step::Wait { until_ns: turn.now_ns + pause_ns }
     }

@@ -420,3 +420,41 @@ fn a_non_numeric_value_is_not_incremented() {
     let count = Action::Change(Change::Increment("1".into()));
     assert!(OperationProgress::Swapping(Some("x".into())).change(&count).is_err());
 }
+
+/// Drains `k1` from a server without sessions, which gives these responses. `None` is an unknown
+/// outcome, and an empty element means that the queue is empty.
+fn drained(responses: &[Option<&'static str>]) -> SharedWorkload {
+    let mut script = Script::new();
+    script.change("k1", Change::Dequeue);
+    let mut responses = responses.iter();
+    script.step(Input::Woken);
+    while script.step != Step::Idle {
+        let input = match &script.step {
+            Step::Send { request: Call::Single(Request::OpenSession), .. } => {
+                script.answer(Answered::Opened(NO_SESSION))
+            }
+            Step::Send { .. } => match responses.next().expect("no more dequeues") {
+                Some("") => script.answer(Answered::Value(None)),
+                Some(element) => script.answer(Answered::Value(Some((*element).into()))),
+                None => Input::Response(Err(ClientError::unreachable(true, "reset"))),
+            },
+            _ => Input::Woken,
+        };
+        script.step(input);
+    }
+    assert_eq!(responses.len(), 0, "the drain ended early");
+    script.shared
+}
+
+#[test]
+fn a_drain_continues_after_unknown_outcomes_until_the_queue_is_empty() {
+    let element = [None, None, None, None, Some("7")];
+    let shared = drained(&[element.repeat(5), vec![None, Some("")]].concat());
+    assert_eq!((shared.unanswered, shared.failures.len()), (0, 0));
+}
+
+#[test]
+fn a_drain_that_keeps_failing_is_reported_with_its_key_and_error() {
+    let shared = drained(&[None; DRAIN_ATTEMPTS as usize]);
+    assert_eq!((shared.unanswered, shared.failures), (1, vec!["dequeue of k1: reset".to_owned()]));
+}
