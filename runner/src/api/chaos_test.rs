@@ -86,13 +86,13 @@ impl ChaosTest {
 
     /// Reads and writes keys with the client `C`, and checks that the history is linearizable.
     pub fn key_value<C: KeyValue>(mut self) -> Self {
-        self.0.parts.workload = Some(Workload::key_value::<C>(self.0.shared.clone()));
+        self.0.parts.set_workload(Workload::key_value::<C>(self.0.shared.clone()));
         self
     }
 
     /// Runs transactions with the client `C`, and checks that the history has this isolation level.
     pub fn transactions<C: Transactions>(mut self, level: Level) -> Self {
-        self.0.parts.workload = Some(Workload::transactions::<C>(self.0.shared.clone(), level));
+        self.0.parts.set_workload(Workload::transactions::<C>(self.0.shared.clone(), level));
         self
     }
 
@@ -110,7 +110,7 @@ impl ChaosTest {
     #[doc = include_str!("../../examples/fenced_lock/main.rs")]
     /// ```
     pub fn model<C: Operations<M>, M: Model + 'static>(mut self, model: M) -> Self {
-        self.0.parts.workload = Some(Workload::model::<C, M>(self.0.shared.clone(), model));
+        self.0.parts.set_workload(Workload::model::<C, M>(self.0.shared.clone(), model));
         self
     }
 
@@ -149,6 +149,12 @@ impl ChaosTest {
 
     /// Enables the fault family `membership`. `change` asks the leader, its first argument, to make
     /// a change. It is repeated until [`Status::members`] shows the effect.
+    ///
+    /// A removed node is added again with its data. If your server also survives that the node is
+    /// wiped in between and returns with its old id, say so with
+    /// `.settings("promises.survives = ['replacement']")`. Then let every node report
+    /// [`Status::commit`] or [`Status::members`], because a node is wiped only once all voters are
+    /// known to have its removal.
     pub fn membership(
         mut self,
         change: impl AsyncFn(&Node, &MembershipChange) -> Result<(), ClientError>

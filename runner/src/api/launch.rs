@@ -108,17 +108,15 @@ impl Settings {
     }
 
     fn target(&self) -> Result<Arc<dyn Target>, Error> {
-        let RustParts { workload, status, admin } = &self.parts;
-        let inner = self.server.load(workload.is_some()).map_err(|error| match error {
-            Error::Config(text) if text.contains("`[client.*]` section is missing") => Error::Config(
-                "the test has no client; call `key_value`, `transactions` or `model`, or add a \
-                 [client.*] section to the target file"
-                    .into(),
-            ),
-            error => error,
-        })?;
+        let RustParts { workload, status, admin, .. } = &self.parts;
+        let inner = self.server.load()?;
         let profile = inner.profile();
-        let mistake = if profile.manner.is_wired && !self.parts.is_empty() {
+        let has_client =
+            workload.is_some() || profile.manner.is_wired || inner.place_of("client").is_some();
+        let mistake = if !has_client {
+            "the test has no client; call `key_value`, `transactions` or `model`, or add a \
+             [client.*] section to the target file"
+        } else if profile.manner.is_wired && !self.parts.is_empty() {
             "Maelstrom nodes have no address, so the test cannot have its own client, status or faults"
         } else if status.is_some() && profile.tells.any() {
             "the test has `status`, and its server has a [status.*] section; remove one of them"

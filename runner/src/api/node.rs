@@ -89,6 +89,8 @@ pub enum MembershipChange {
     Add(Node),
     /// Make a learner a voter.
     Promote(Node),
-    /// Remove the node. It keeps running, and is added again later.
+    /// Remove the node. It is added again later, with its data. Only if the server
+    /// [claims to survive a replacement](crate::ChaosTest::membership) may it be killed, wiped and
+    /// restarted in between.
     Remove(Node),
 }

@@ -117,8 +117,8 @@ impl Server {
         ServerBuild { program, environment, ..ServerBuild::default() }
     }
 
-    /// Loads the target. `has_client` says that the test brings its own client.
-    pub(super) fn load(&self, has_client: bool) -> Result<Arc<dyn Target>, Error> {
+    /// Loads the target, which need not have a client.
+    pub(super) fn load(&self) -> Result<Arc<dyn Target>, Error> {
         let is_described =
             !self.ports.is_empty() || !self.arguments.is_empty() || !self.settings.is_empty();
         let (text, name) = (self.to_toml(), self.program.as_deref().and_then(Path::file_name));
@@ -132,7 +132,7 @@ impl Server {
                 )));
             }
         };
-        whitewater_target::load(source, &self.build(), has_client).map_err(Error::from_setup)
+        whitewater_target::load(source, &self.build(), true).map_err(Error::from_setup)
     }
 
     /// JSON strings and arrays are also valid TOML. [`Self::build`] replaces the first word of the

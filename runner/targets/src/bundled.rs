@@ -124,7 +124,7 @@ impl Target for Bundled {
     }
 
     fn fault_policy(&self) -> FaultPolicy {
-        FaultPolicy::claiming(&["power", "clock"])
+        FaultPolicy::claiming(&["power", "clock", crate::faults::REPLACEMENT])
     }
 
     fn operator(&self, addresses: BTreeMap<u32, SocketAddr>) -> Option<Arc<dyn AdminClient>> {

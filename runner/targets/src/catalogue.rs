@@ -133,7 +133,11 @@ pub(super) fn from_text(
     build: &ServerBuild,
     has_client: bool,
 ) -> Result<ThirdPartyTarget, String> {
-    let description = parse_target_file("the test's Server", text, build, has_client)?;
+    let mut description = parse_target_file("the test's Server", text, build, has_client)?;
+    if description.build.is_some() {
+        let warning = "[build] has no effect, because `Server::new` names the program to run";
+        description.warnings.push(warning.to_owned());
+    }
     let here = std::env::current_dir()
         .map_err(|error| format!("could not find the current folder: {error}"))?;
     Ok(ThirdPartyTarget::new(name, description, Programs::beside(&here), build.clone()))

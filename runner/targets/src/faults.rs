@@ -11,6 +11,9 @@ pub struct FaultPolicy {
     pub(crate) skipped: BTreeMap<String, String>,
 }
 
+/// The claim that a removed node may be wiped and then added again.
+pub(crate) const REPLACEMENT: &str = "replacement";
+
 impl FaultPolicy {
     /// A policy that claims to survive these families and skips none.
     pub fn claiming(families: &[&str]) -> Self {
@@ -21,6 +24,11 @@ impl FaultPolicy {
     /// Whether the target claims to survive a family that is not injected by default.
     pub fn claims(&self, family: &str) -> bool {
         self.claimed.contains(family)
+    }
+
+    /// Whether a removed node may be wiped and then added again under its old name.
+    pub fn allows_replacement(&self) -> bool {
+        self.claims(REPLACEMENT)
     }
 
     /// The families that the target opts out of, each with its reason.
@@ -67,7 +75,8 @@ pub enum CustomFaultNodes {
 /// How a node that was removed from the cluster becomes a member again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Rejoin {
-    /// It keeps running, and can be added again with its data.
+    /// It can keep running, and be added again with its data. It is wiped only if the target
+    /// [allows that](FaultPolicy::allows_replacement).
     #[default]
     WithData,
     /// It must be wiped and started, and is then added.

@@ -83,7 +83,7 @@ fn after_start_is_suggested_when_needed_and_run_when_set() {
         begun.map(|case| case.join().unwrap())
     });
     let output = never.expect(2).stdout;
-    assert!(output.contains("  - after_start: add the command"), "{output}");
+    assert!(output.contains("if it is right, see after_start: add the command"), "{output}");
 
     let output = once.expect(2).stdout;
     let line = output.lines().find(|line| line.contains("a write after restarting n1"));

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use whitewater_target::{AdminClient, AdminRequest, BoxFuture, Rejoin};
+use whitewater_target::{AdminClient, AdminRequest, BoxFuture, Members, Rejoin};
 
 use super::thread::{Callback, Callbacks};
 use crate::api::fault::Fault;
@@ -100,8 +100,11 @@ impl AdminClient for Operator {
     }
 
     fn rejoin(&self) -> Rejoin {
-        let from_file = self.from_file.as_ref().filter(|_| self.code.membership.is_none());
-        from_file.map_or(Rejoin::WithData, |file| file.rejoin())
+        self.file().map_or(Rejoin::WithData, AdminClient::rejoin)
+    }
+
+    fn members(&self, node: u32, within: Duration) -> BoxFuture<'_, Result<Members, String>> {
+        Box::pin(async move { self.file()?.members(node, within).await })
     }
 
     fn start_fault(

@@ -11,25 +11,33 @@ use std::time::Duration;
 use whitewater_checker::raft_event::{EventKind, EventSources, Source};
 use whitewater_processes::{Launch, Spawner};
 use whitewater_target::{
-    AdminClient, BoxFuture, Client, CustomFault, FaultPolicy, LeaderHint, Level, LogObserver,
-    MessageChannel, MessageObserver, NodeSetup, NodeStatus, OperationKind, Preparation, Probe,
-    Profile, SetupStep, StatusFields, Target,
+    AdminClient, BoxFuture, Client, CustomFault, CustomFaultNodes, FaultPolicy, LeaderHint, Level,
+    LogObserver, MessageChannel, MessageObserver, NodeSetup, NodeStatus, OperationKind,
+    Preparation, Probe, Profile, SetupStep, StatusFields, Target,
 };
 
 use super::operator::{AdminCode, FindNode, Operator};
 use super::thread::{Callback, Callbacks, Failure};
 use super::workloads::Workload;
+use crate::api::fault::Fault;
 use crate::api::node::{Node, Status};
+use crate::engine::nemesis::TRANSFER;
 
 /// The parts of a target that a test implements.
 #[derive(Clone, Default)]
 pub(in crate::api) struct RustParts {
     pub(in crate::api) workload: Option<Workload>,
+    /// Whether the test has set a client more than once.
+    has_replaced_workload: bool,
     pub(in crate::api) status: Option<Callback<Node, Status>>,
     pub(in crate::api) admin: AdminCode,
 }
 
 impl RustParts {
+    pub(in crate::api) fn set_workload(&mut self, workload: Workload) {
+        self.has_replaced_workload |= self.workload.replace(workload).is_some();
+    }
+
     pub(in crate::api) fn is_empty(&self) -> bool {
         self.workload.is_none() && self.status.is_none() && self.admin.is_empty()
     }
@@ -46,6 +54,35 @@ pub(in crate::api) struct TestTarget {
 impl TestTarget {
     pub(in crate::api) fn new(inner: Arc<dyn Target>, parts: RustParts, failure: Failure) -> Self {
         Self { inner, parts, failure, nodes: Arc::default() }
+    }
+
+    /// Describes the parts of the test and of its target file that other parts override.
+    fn overridden(&self) -> Vec<String> {
+        let RustParts { workload, has_replaced_workload, admin, .. } = &self.parts;
+        let mut warnings = Vec::new();
+        if *has_replaced_workload {
+            let text = "Only the last call of `key_value`, `transactions` or `model` has an effect; \
+                        use one test for each";
+            warnings.push(text.to_owned());
+        }
+        for (is_replaced, keys, part) in [
+            (workload.is_some(), &["client", "errors", "consistency"][..], "its own client"),
+            (admin.transfer.is_some(), &[TRANSFER.name], "`transfer_leadership`"),
+        ] {
+            let placed = keys.iter().filter_map(|key| Some((key, self.inner.place_of(key)?)));
+            warnings.extend(placed.filter(|_| is_replaced).map(|(key, place)| {
+                format!("`{key}` has no effect, because the test has {part} ({place})")
+            }));
+        }
+        let is_aimed = |fault: &&Fault| fault.spec.nodes != CustomFaultNodes::Any;
+        let aimed = admin.faults.iter().filter(is_aimed).filter(|_| !self.profile().tells.leads);
+        warnings.extend(aimed.map(|fault| {
+            format!(
+                "The fault `{}` hits any node, because `on_leader` and `on_follower` need `status`",
+                fault.spec.name
+            )
+        }));
+        warnings
     }
 
     fn find_node(&self) -> FindNode {
@@ -168,7 +205,7 @@ impl Target for TestTarget {
     }
 
     fn warnings(&self) -> Vec<String> {
-        self.inner.warnings()
+        [self.overridden(), self.inner.warnings()].concat()
     }
 
     fn snapshot_arguments(&self, entries: u64) -> Option<Vec<OsString>> {
@@ -221,5 +258,61 @@ impl Probe for StatusProbe {
                 self.callbacks.call(&self.status, (self.node)(node)?, within).await?;
             Ok(NodeStatus { node, ..status })
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use whitewater_target::Rejoin;
+
+    use super::*;
+    use crate::api::server::Server;
+    use crate::api::{ClientError, KeyValue};
+
+    struct Unused;
+
+    impl crate::api::Client for Unused {
+        async fn connect(_: &Node) -> Result<Self, ClientError> {
+            Ok(Self)
+        }
+    }
+
+    impl KeyValue for Unused {
+        async fn read(&mut self, _: &str) -> Result<Option<String>, ClientError> {
+            Ok(None)
+        }
+
+        async fn write(&mut self, _: &str, _: &str) -> Result<(), ClientError> {
+            Ok(())
+        }
+    }
+
+    fn target(settings: &str, parts: &RustParts) -> TestTarget {
+        let inner = Server::new("kv").settings(settings).load().unwrap();
+        TestTarget::new(inner, parts.clone(), Failure::default())
+    }
+
+    #[test]
+    fn settings_that_have_no_effect_are_reported() {
+        let mut parts = RustParts::default();
+        parts.set_workload(Workload::key_value::<Unused>(Default::default()));
+        assert_eq!(target("", &parts).warnings(), [""; 0]);
+        parts.set_workload(Workload::key_value::<Unused>(Default::default()));
+        parts.admin.faults.push(Fault::new("slow", async |_: &Node| Ok(String::new())).on_leader());
+        let settings = "promises.consistency = 'serializable'\n\
+                        build = { command = 'make', program = 'kv' }\n\
+                        errors = [{ status = 500, means = 'refused' }]";
+        let warnings = target(settings, &parts).warnings();
+        let expected = ["last call", "`errors`", "`consistency`", "`slow`", "[build]"];
+        assert_eq!(warnings.len(), expected.len(), "{warnings:?}");
+        assert!(warnings.iter().zip(expected).all(|(it, part)| it.contains(part)), "{warnings:?}");
+    }
+
+    #[test]
+    fn rejoin_applies_to_the_membership_changes_of_a_test() {
+        let mut parts = RustParts::default();
+        parts.admin.membership = Some(Callback::new(async |_: &_| Ok(())));
+        let operator = target("admin.rejoin = 'start-empty-then-add'", &parts).operator([].into());
+        assert_eq!(operator.unwrap().rejoin(), Rejoin::StartEmptyThenAdd);
     }
 }

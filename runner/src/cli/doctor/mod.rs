@@ -27,7 +27,10 @@ use crate::console::scratch::Scratch;
 use crate::engine::machine::environment;
 use crate::engine::machine::self_test::{SelfTest, SelfTestResult};
 use crate::engine::machine::tier::Tier;
-use crate::engine::nemesis::{FAMILIES, Family, Requirement, Targeting, unsupported_reason};
+use crate::engine::nemesis::{
+    FAMILIES, Family, REPLACE, Requirement, Targeting, replacement_omitted_reason,
+    unsupported_reason,
+};
 use crate::engine::plan::NODES_MAX;
 use admin::TestCluster;
 use network::{EchoServer, link, partition};
@@ -281,7 +284,8 @@ fn fix(needs: Requirement) -> &'static str {
         Requirement::Syncs => "this fault has the same requirements as the `redirect` tier",
         Requirement::Disks => {
             "this fault needs access to /dev/fuse (`chmod 666 /dev/fuse` as root), and either \
-             root or user namespaces"
+             root or user namespaces (on Ubuntu, `sysctl -w \
+             kernel.apparmor_restrict_unprivileged_userns=0` as root)"
         }
         Requirement::Requests => {
             "run `whitewater cluster --nodes 3` to see why a cluster does not start"
@@ -349,12 +353,12 @@ fn format_family(family: &Family, target: &dyn Target, here: Option<String>) -> 
         (None, None) => when(family, target),
     };
     let faults = family.faults.iter().map(|fault| {
-        let by_hand = if fault.victims.aim == Targeting::ManualOnly {
-            "  (hand-written plans only)"
-        } else {
-            ""
+        let limit = match replacement_omitted_reason(target) {
+            Some(reason) if fault.slug == REPLACE => format!("  (not injected: {reason})"),
+            _ if fault.victims.aim == Targeting::ManualOnly => "  (hand-written plans only)".into(),
+            _ => String::new(),
         };
-        format!("  {:<34}{}{by_hand}\n", fault.slug, fault.name())
+        format!("  {:<34}{}{limit}\n", fault.slug, fault.name())
     });
     format!("{:<12}{when}\n{}", family.name, faults.collect::<String>())
 }

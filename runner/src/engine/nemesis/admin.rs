@@ -11,6 +11,7 @@ use whitewater_target::{AdminRequest, Members, NodeStatus, Rejoin};
 use super::act::{Act, AdminOperation, DesiredState, ProcessState};
 use super::backend::FaultBackend;
 use super::context::{Context, Observation};
+use super::removal::RemovalWatch;
 use crate::engine::observe::ClusterView;
 
 /// The pause before a refused membership request is sent again.
@@ -44,6 +45,8 @@ pub(super) struct PendingRequest {
     begun: Option<(String, Option<u64>)>,
     /// For a replacement: the effects so far, and the earliest time at which the node may start.
     emptied: Option<(Vec<String>, Option<u64>)>,
+    /// For a node that is going to be wiped: which voters have its removal.
+    removal: Option<RemovalWatch>,
     /// For a node that rejoins without its data: whether its disk has been wiped.
     is_wiped: bool,
 }
@@ -72,6 +75,7 @@ impl PendingRequest {
             last_error: String::new(),
             begun: None,
             emptied: None,
+            removal: None,
             is_wiped: false,
         }
     }
@@ -225,7 +229,7 @@ impl PendingRequest {
     }
 
     /// Makes a node a voter again, for servers that only accept it without its old data. Its disk
-    /// is wiped only while its removal is committed.
+    /// is wiped only while its removal is committed, and known to every voter.
     fn rejoin_empty(&mut self, node: u32, context: &mut Context<'_>) -> Option<Observation> {
         let now_ns = context.backend.now_ns();
         let Some((_, members)) = self.committed_members(context.backend) else {
@@ -238,6 +242,11 @@ impl PendingRequest {
                 // The node may be exiting by itself.
                 let _ = context.backend.kill(node, true);
                 return self.timeout(node, true, now_ns);
+            }
+            let removal = self.removal.get_or_insert_with(|| RemovalWatch::new(node, now_ns));
+            if let Err(reason) = removal.poll(context.backend) {
+                let is_late = self.is_late(now_ns, self.within_ns);
+                return is_late.then(|| Observation::no_effect(format!("n{node}: {reason}")));
             }
             if let Err(error) = context.backend.wipe(node) {
                 return Some(Observation::no_effect(format!("n{node}: {error}")));
@@ -270,12 +279,12 @@ impl PendingRequest {
         self.is_late(now_ns, self.within_ns).then(|| Observation::no_effect(reason))
     }
 
-    /// Replaces a node. Its disk is wiped only after its removal is committed, when its votes and
-    /// acknowledgements no longer matter.
+    /// Replaces a node. Its disk is wiped only once every voter has its committed removal, when its
+    /// votes and acknowledgements no longer matter. If that takes too long, it keeps its data.
     fn replace(&mut self, node: u32, context: &mut Context<'_>) -> Option<Observation> {
         let now_ns = context.backend.now_ns();
         let hold = Act::Kill(node);
-        let Some((facts, from_ns)) = &mut self.emptied else {
+        let (Some((facts, from_ns)), Some(removal)) = (&mut self.emptied, &mut self.removal) else {
             let seen = self.reach(node, false, context.backend)?;
             if seen.at_ns.is_none() {
                 return Some(seen);
@@ -285,34 +294,34 @@ impl PendingRequest {
             let is_down = matches!(context.backend.process(node), ProcessState::Down(_));
             let killed = if is_down { Ok(()) } else { context.backend.kill(node, false) };
             self.emptied = Some((seen.effects, None));
+            self.removal = Some(RemovalWatch::new(node, now_ns));
             return killed.err().map(|error| self.not_emptied(node, &error, context));
         };
-        match *from_ns {
-            None => {
-                if let ProcessState::Down(how) = context.backend.process(node) {
-                    facts.push(format!("n{node}: exited with {how}"));
-                    *from_ns = Some(now_ns + QUIET_NS);
-                    if let Err(error) = context.backend.wipe(node) {
-                        return Some(self.not_emptied(node, &error, context));
-                    }
-                }
-                None
-            }
-            Some(from_ns) if now_ns < from_ns => None,
-            Some(_) => {
-                context.active.remove(context.fault, &hold);
-                if let Err(error) = context.start(node) {
-                    return Some(self.not_emptied(
-                        node,
-                        &format!("start failed: {error}"),
-                        context,
-                    ));
-                }
-                let mut effects = std::mem::take(facts);
-                effects.push(format!("n{node}: disk wiped, restarted as a joining node"));
-                Some(Observation { at_ns: Some(now_ns), effects })
-            }
+        if let (None, ProcessState::Down(how)) = (*from_ns, context.backend.process(node)) {
+            facts.push(format!("n{node}: exited with {how}"));
+            *from_ns = Some(now_ns + QUIET_NS);
         }
+        let confirmed = removal.poll(context.backend);
+        let from_ns = from_ns.filter(|from_ns| now_ns >= *from_ns)?;
+        let outcome = match confirmed {
+            Ok(()) => context
+                .backend
+                .wipe(node)
+                .map(|()| "disk wiped, restarted as a joining node".into()),
+            Err(_) if now_ns < from_ns + self.within_ns => return None,
+            Err(reason) => Ok(reason.to_string()),
+        };
+        context.active.remove(context.fault, &hold);
+        let started = outcome.and_then(|outcome: String| {
+            context.start(node).map(|()| outcome).map_err(|error| format!("start failed: {error}"))
+        });
+        Some(match started {
+            Ok(outcome) => {
+                facts.push(format!("n{node}: {outcome}"));
+                Observation { at_ns: Some(now_ns), effects: std::mem::take(facts) }
+            }
+            Err(error) => self.not_emptied(node, &error, context),
+        })
     }
 
     fn not_emptied(&mut self, node: u32, error: &str, context: &mut Context<'_>) -> Observation {

@@ -13,7 +13,7 @@ use crate::engine::observe::{ClusterView, LeaderChange};
 use crate::engine::plan::timing::Timing;
 use crate::engine::proxy::{Endpoint, Rule, TrafficCounters};
 use whitewater_processes::{ClockChange, ClockReading};
-use whitewater_target::{AdminRequest, CustomFault, Rejoin};
+use whitewater_target::{AdminRequest, CustomFault, Members, Rejoin};
 
 pub(crate) trait FaultBackend {
     fn now_ns(&self) -> u64;
@@ -123,6 +123,11 @@ pub(crate) trait FaultBackend {
         node: u32,
         request: AdminRequest,
     ) -> oneshot::Receiver<Result<(), String>>;
+
+    /// Asks any node for the members that it knows of. The result may never arrive.
+    fn request_members(&mut self, _node: u32) -> oneshot::Receiver<Result<Members, String>> {
+        oneshot::channel().1
+    }
 
     /// How a removed node becomes a member again.
     fn rejoin(&self) -> Rejoin {

@@ -18,6 +18,7 @@ mod catalogue;
 mod context;
 mod injector;
 mod real;
+mod removal;
 mod supervisor;
 #[cfg(test)]
 mod tests;
@@ -29,9 +30,10 @@ pub(crate) use action::Healer;
 pub(crate) use active_fault::FaultUpdate;
 pub(crate) use backend::FaultBackend;
 pub(crate) use catalogue::{
-    AdminSupport, CUSTOM, FAMILIES, Family, Fault, PARTITION, POWER_STRICT, Requirement, SWAP,
-    SWAP_NEXT, TRANSFER, Targeting, default_argument, default_families, families_by_default,
-    family, family_names, find, signal_only_argument, unsupported_reason,
+    AdminSupport, CUSTOM, FAMILIES, Family, Fault, PARTITION, POWER_STRICT, REPLACE, Requirement,
+    SWAP, SWAP_NEXT, TRANSFER, Targeting, default_argument, default_families, families_by_default,
+    family, family_names, find, replacement_omitted_reason, signal_only_argument,
+    unsupported_reason, without_replacements,
 };
 #[cfg(test)]
 pub(crate) use catalogue::{KILL, MEMBERSHIP};

@@ -12,13 +12,13 @@ use super::*;
 use crate::engine::observe::{ClusterView, LeaderChange, PollInterval};
 use crate::engine::proxy::{Endpoint, Rule, TrafficCounters};
 use whitewater_processes::{ClockChange, ClockReading};
-use whitewater_target::{AdminRequest, NodeStatus};
+use whitewater_target::{AdminRequest, Members, NodeStatus, Rejoin};
 
 const MS: u64 = 1_000_000;
 
 /// Three nodes. Node 1 is the leader whenever it is running.
 #[derive(Default)]
-struct FakeBackend {
+pub(super) struct FakeBackend {
     now_ns: u64,
     /// The status poll interval, or 0 for continuous polling.
     asked_every_ms: u64,
@@ -33,9 +33,57 @@ struct FakeBackend {
     writes_from_ms: BTreeMap<u32, u64>,
     /// The nodes that have panicked, each with the number of restarts after which it panics again.
     broken_starts: BTreeMap<u32, usize>,
+    membership: Option<FakeMembership>,
+    pub(super) wipes_ms: Vec<u64>,
+}
+
+/// How a follower shows which entries it has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Evidence {
+    Commit,
+    Members,
+    /// It lists its members when it is asked.
+    Request,
+    None,
+}
+
+/// The leader commits each change at once. Followers learn of a removal `lag_ms` later.
+pub(super) struct FakeMembership {
+    rejoin: Rejoin,
+    evidence: Evidence,
+    lag_ms: u64,
+    /// The removed node, and when it was removed.
+    removed: Option<(u32, u64)>,
+}
+
+impl FakeMembership {
+    pub(super) fn new(rejoin: Rejoin, evidence: Evidence, lag_ms: u64) -> Self {
+        Self { rejoin, evidence, lag_ms, removed: None }
+    }
+
+    /// A node's commit index and members.
+    fn known_to(&self, node: u32, now_ns: u64) -> (u64, Members) {
+        let removed = self.removed.filter(|it| node == 1 || now_ns >= it.1 + self.lag_ms * MS);
+        let voters = (1..=3).filter(|voter| removed.is_none_or(|it| it.0 != *voter)).collect();
+        (7 + u64::from(removed.is_some()), Members { voters, ..Members::default() })
+    }
+
+    fn add_to(&self, status: &mut NodeStatus, node: u32, now_ns: u64) {
+        let (commit, members) = self.known_to(node, now_ns);
+        if self.evidence == Evidence::Commit {
+            status.commit = commit;
+        }
+        if node == 1 || self.evidence == Evidence::Members {
+            status.members = members;
+        }
+    }
 }
 
 impl FakeBackend {
+    pub(super) fn with_membership(membership: FakeMembership) -> Self {
+        Self { membership: Some(membership), ..Self::default() }
+    }
+
     fn is_up(&self, node: u32) -> bool {
         !self.down.contains_key(&node) && !self.stopped.contains_key(&node)
     }
@@ -53,7 +101,8 @@ impl FaultBackend for FakeBackend {
     fn view(&self) -> ClusterView {
         let answer = |node: &u32| {
             let role = if *node == 1 { "leader" } else { "follower" };
-            let status = NodeStatus { role: role.into(), term: 1, ..NodeStatus::default() };
+            let mut status = NodeStatus { role: role.into(), term: 1, ..NodeStatus::default() };
+            self.membership.iter().for_each(|it| it.add_to(&mut status, *node, self.now_ns));
             let every_ns = self.asked_every_ms.max(1) * MS;
             (*node, (self.now_ns / every_ns * every_ns, status))
         };
@@ -122,6 +171,7 @@ impl FaultBackend for FakeBackend {
     }
 
     fn wipe(&mut self, _node: u32) -> Result<(), String> {
+        self.wipes_ms.push(self.now_ns / MS);
         Ok(())
     }
 
@@ -142,13 +192,30 @@ impl FaultBackend for FakeBackend {
     fn send_admin_request(
         &mut self,
         _node: u32,
-        _request: AdminRequest,
+        request: AdminRequest,
     ) -> oneshot::Receiver<Result<(), String>> {
+        match (&mut self.membership, request) {
+            (Some(it), AdminRequest::Remove(node)) => it.removed = Some((node, self.now_ns)),
+            (Some(it), AdminRequest::AddLearner(_)) => it.removed = None,
+            _ => {}
+        }
         oneshot::channel().1
+    }
+
+    fn request_members(&mut self, node: u32) -> oneshot::Receiver<Result<Members, String>> {
+        let (waiting, answer) = oneshot::channel();
+        let membership = self.membership.as_ref().filter(|it| it.evidence == Evidence::Request);
+        let members = membership.map(|it| it.known_to(node, self.now_ns).1);
+        waiting.send(members.ok_or_else(|| "not the leader".to_owned())).unwrap();
+        answer
+    }
+
+    fn rejoin(&self) -> Rejoin {
+        self.membership.as_ref().map_or(Rejoin::WithData, |it| it.rejoin)
     }
 }
 
-fn planned(id: u32, fault: &str, (at_ms, duration_ms): (u64, u64)) -> PlannedFault {
+pub(super) fn planned(id: u32, fault: &str, (at_ms, duration_ms): (u64, u64)) -> PlannedFault {
     let fault = fault.into();
     PlannedFault { id, fault, at_ms, duration_ms, pick: 7, ..PlannedFault::default() }
 }
@@ -165,7 +232,7 @@ fn execute(
     execute_on(FakeBackend::default(), faults, moments)
 }
 
-fn execute_on(
+pub(super) fn execute_on(
     mut backend: FakeBackend,
     faults: &[PlannedFault],
     moments: &[(u64, TriggerEvent)],

@@ -170,6 +170,9 @@ pub(crate) fn adapt_to_target(
         return Err(SetupError::Usage(text.into()));
     }
     let mut plan = restrict_workload(plan, target)?.without_extras(is_lacking);
+    if nemesis::replacement_omitted_reason(target).is_some() {
+        nemesis::without_replacements(&mut plan.faults);
+    }
     plan.workload.consistency = plan.workload.consistency.map(|own| level.unwrap_or(own));
     if name == BUNDLED {
         let is_for_other_target = plan.target.take().is_some();
@@ -241,4 +244,51 @@ pub(crate) fn check_fits(plan: &Plan, target: &dyn Target, tier: Tier) -> Result
 /// A random seed that is short enough to type.
 pub(crate) fn random_seed() -> u64 {
     RandomState::new().hash_one(std::process::id()) % 1_000_000
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use whitewater_target::{ServerBuild, TargetSource, load};
+
+    use super::*;
+    use crate::engine::nemesis::{MEMBERSHIP, REPLACE};
+
+    fn target(promises: &str) -> Arc<dyn Target> {
+        let text = format!(
+            "ports = ['a']\ncommand = 'x'\nclient.shim.command = 'x'\n{promises}\n\
+             status.http = {{ get = '/', leads = '/leads' }}\n[admin]\nadd = 'x'\nremove = 'x'\n\
+             members = {{ voters = '/voters', committed = true }}"
+        );
+        load(TargetSource::Text { name: "kv", text: &text }, &ServerBuild::default(), false)
+            .unwrap()
+    }
+
+    #[test]
+    fn neither_a_new_nor_a_stored_plan_replaces_a_node_unless_the_target_survives_that() {
+        let options = PlanOptions {
+            nodes: 3,
+            time: Duration::from_secs(120),
+            workload: workload::catalogue::DEFAULT.to_owned(),
+            consistency: None,
+            faults: vec![MEMBERSHIP.name.to_owned()],
+            clients: 10,
+            keys: 10,
+            rate: 300,
+            snapshot_entries: None,
+            operation_deadline: Duration::from_secs(1),
+            tier: Tier::Auto,
+            has_server_arguments: false,
+            objectives: Vec::new(),
+            known: Vec::new(),
+        };
+        let replaces = |plan: &Plan| plan.faults.iter().any(|it| it.fault == REPLACE);
+        let (plain, claiming) = (target(""), target("promises.survives = ['replacement']"));
+        assert!(!replaces(&generate_plan(&options, &*plain, 1).unwrap()));
+        let stored = generate_plan(&options, &*claiming, 1).unwrap();
+        assert!(replaces(&adapt_to_target(stored.clone(), &options, &*claiming).unwrap()));
+        let adapted = adapt_to_target(stored.clone(), &options, &*plain).unwrap();
+        assert!(!replaces(&adapted) && adapted.faults.len() == stored.faults.len());
+    }
 }

@@ -91,7 +91,12 @@ fn measured(seed: u64, nodes: u32, (election_ms, boot_ms): (u64, u64)) -> Plan {
     let extras = ["link", "membership", "transfer", "power", "disk", "clock", "custom"];
     let rejoin = whitewater_target::Rejoin::AddThenStartEmpty;
     let features = TargetFeatures {
-        admin: AdminSupport { reports_progress: false, transfers_to_any: false, rejoin },
+        admin: AdminSupport {
+            reports_progress: false,
+            transfers_to_any: false,
+            rejoin,
+            replaces: true,
+        },
         custom_faults: vec!["compact".into(), "defragment".into()],
         is_timing_estimated: true,
     };

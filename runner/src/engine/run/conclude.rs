@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use whitewater_checker::analysis::{Analysis, CheckResult, CheckState, Finding};
+use whitewater_checker::fault::Scope;
 use whitewater_checker::run_folder::{DATA, REPORT, RunRecord};
 use whitewater_checker::statistics::Statistics;
 use whitewater_checker::{Options, Verdict, check_run};
@@ -20,7 +21,9 @@ use super::options::{ExtraCheck, KeepData, RunConfig};
 use super::progress::RunEvent;
 use super::relative_to_cwd;
 use super::setup::RunContext;
-use crate::engine::nemesis::{Family, Requirement, unsupported_reason};
+use crate::engine::nemesis::{
+    Family, REPLACE, Requirement, replacement_omitted_reason, unsupported_reason,
+};
 use crate::engine::phases::{Ending, PhaseLog};
 use crate::engine::record::builder::RecordInputs;
 use crate::engine::store::{RunFolder, Store, retention};
@@ -89,7 +92,8 @@ pub(super) async fn conclude(
         ending: &ending,
         options: &options,
     };
-    let record = inputs.into_record(analysis);
+    let mut record = inputs.into_record(analysis);
+    record.settings.families_left_out.extend(omitted_fault(config));
     let store = Store::new(config.options.runs_dir.clone());
     store.complete(&context.folder, &record)?;
     drop_data(config, context, record.verdict);
@@ -127,6 +131,13 @@ fn unavailable_reason(config: &RunConfig, context: &RunContext, family: &Family)
             .cloned()
             .or_else(|| family.omitted_reason(&*context.target)),
     }
+}
+
+/// The fault that a family of this run leaves out, with the reason.
+fn omitted_fault(config: &RunConfig) -> Option<(String, String)> {
+    let reason = replacement_omitted_reason(&*config.target)?;
+    let has_family = config.plan.may_have(|family| family.scope == Scope::Members);
+    has_family.then(|| (REPLACE.to_owned(), reason.to_owned()))
 }
 
 fn options(config: &RunConfig, ending: &Ending) -> Options {

@@ -136,7 +136,7 @@ pub(super) async fn bring_up(context: &RunContext) -> Result<(), String> {
     }
     // Normally a reported leader shows that the cluster is up. That is not enough for Maelstrom
     // nodes, which may not all have started, nor for setup commands, which need every node.
-    let is_asked_for = ["ready", "setup", "join_after"];
+    let is_asked_for = ["ready", "setup", "join_after", "setup_last"];
     let is_asked_for = is_asked_for.iter().any(|key| context.target.place_of(key).is_some());
     if (!context.profile.tells.leads || lifecycle.is_wired || is_asked_for) && !lifecycle.one_by_one
     {

@@ -58,7 +58,7 @@ const KEYS: &str = "kind ports command join order prepare prepare_first setup jo
 #[derive(Clone, Debug)]
 pub struct TargetFile {
     /// The file name. `lines` has the line number of each top-level key, of the kind of client,
-    /// and of each key of the client and admin tables.
+    /// and of each key of the client, admin and promises tables.
     pub(crate) file: String,
     pub(crate) lines: BTreeMap<String, usize>,
     pub(crate) profile: Profile,
@@ -89,6 +89,8 @@ pub struct TargetFile {
     pub(crate) known: Vec<KnownFinding>,
     pub(crate) liveness: Option<Duration>,
     pub(crate) syncs_first_boot: bool,
+    /// A sentence for each key that is accepted but not used.
+    pub(crate) warnings: Vec<String>,
 }
 
 impl TargetFile {
@@ -182,7 +184,9 @@ pub(crate) fn read_without_client(
         }
         false => {}
     }
-    reader.description(table, is_wired)
+    let mut description = reader.description(table, is_wired)?;
+    reader.report_unused_keys(table, &mut description);
+    Ok(description)
 }
 
 /// Collects the placeholders with an offset, such as `http+10000`, from all strings in a value.
@@ -290,7 +294,11 @@ impl Reader<'_> {
         Ok(())
     }
 
-    fn description(mut self, table: &DeTable<'_>, is_wired: bool) -> Result<TargetFile, FileError> {
+    fn description(
+        &mut self,
+        table: &DeTable<'_>,
+        is_wired: bool,
+    ) -> Result<TargetFile, FileError> {
         let errors = |rules| self.list(rules, |rule| self.error_rule(rule));
         let errors: Vec<ErrorRule> = optional(table, "errors", errors)?.unwrap_or_default();
         let status = optional(table, "status", |status| self.status(status, is_wired))?.flatten();
@@ -318,10 +326,12 @@ impl Reader<'_> {
         let env = optional(table, "env", |env| self.entries(env))?.into_iter().flatten();
         let env = env.map(|(name, it)| Ok((name.get_ref().to_string(), self.text(it, &known)?)));
         let times = table.get("times").and_then(|times| times.get_ref().as_table());
+        let admin = self.admin(table, status.as_ref(), tells)?;
         let description = TargetFile {
             events: optional(table, "events", |events| self.events(events))?.unwrap_or_default(),
-            admin: self.admin(table, status.as_ref(), tells)?,
-            policy: self.fault_policy(table, profile.promised.persistent)?,
+            policy: self.fault_policy(table, profile.promised.persistent, &admin)?,
+            admin,
+            warnings: Vec::new(),
             known: self.known(table)?,
             liveness: optional(times, "liveness", |limit| self.parsed(limit, TIME, time))?,
             syncs_first_boot: optional(table, "sync_first_boot", |it| self.boolean(it))?
@@ -518,7 +528,9 @@ impl Reader<'_> {
         let line = |at: usize| self.text[..at].matches('\n').count() + 1;
         // Top-level keys come last, so that they take precedence.
         let admin = table.get("admin").and_then(|admin| admin.get_ref().as_table());
-        let keys = admin.into_iter().flatten().chain(kinds).chain(of_clients).chain(table);
+        let promises = table.get("promises").and_then(|promises| promises.get_ref().as_table());
+        let keys = [promises, admin].into_iter().flatten().flatten();
+        let keys = keys.chain(kinds).chain(of_clients).chain(table);
         keys.map(|(key, _)| (key.get_ref().to_string(), line(key.span().start))).collect()
     }
 }

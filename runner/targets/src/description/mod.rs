@@ -20,6 +20,7 @@ mod postgres;
 mod reader;
 mod request;
 mod status;
+mod unused;
 
 pub(crate) use admin::FaultRequests;
 pub use client::EtcdReads;

@@ -2,15 +2,17 @@
 
 use toml::de::DeTable;
 
+use super::admin::AdminSection;
 use super::error::FileError;
 use super::reader::{Reader, Value, optional};
-use crate::faults::FaultPolicy;
+use crate::faults::{FaultPolicy, REPLACEMENT, Rejoin};
 
 /// The fault families, which are the keys of `[skip]`.
 const FAMILIES: &str =
     "kill pause partition link loss membership transfer swap power disk corruption clock custom";
-/// The families that are injected by default only if the file claims to survive them.
-const CLAIMS: [(&str, &str); 2] = [("power", "power"), ("clock", "clock")];
+/// The faults that are injected by default only if the file claims to survive them.
+const CLAIMS: [(&str, &str); 3] =
+    [("power", "power"), ("clock", "clock"), (REPLACEMENT, REPLACEMENT)];
 
 impl Reader<'_> {
     /// Parses `[skip]` and `survives` under `[promises]`.
@@ -18,6 +20,7 @@ impl Reader<'_> {
         &self,
         top: &DeTable<'_>,
         is_persistent: bool,
+        admin: &AdminSection,
     ) -> Result<FaultPolicy, FileError> {
         let mut policy = FaultPolicy::default();
         let skip = optional(top, "skip", |skip| self.table(skip, FAMILIES))?;
@@ -35,6 +38,10 @@ impl Reader<'_> {
         let promises = top.get("promises").and_then(|promises| promises.get_ref().as_table());
         let claims = optional(promises, "survives", |claims| self.list(claims, claim))?;
         policy.claimed.extend(claims.into_iter().flatten());
+        // A file that says how a wiped node rejoins expects nodes to be wiped.
+        if admin.rejoin != Rejoin::WithData || admin.rejoin_arguments.is_some() {
+            policy.claimed.insert(REPLACEMENT.to_owned());
+        }
         Ok(policy)
     }
 

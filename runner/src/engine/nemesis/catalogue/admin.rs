@@ -5,6 +5,11 @@ use whitewater_target::CustomFaultNodes;
 
 use super::*;
 use crate::engine::nemesis::act::AdminOperation;
+use crate::engine::nemesis::trigger::PlannedFault;
+
+/// The slug of the fault that wipes a node although it could rejoin with its data.
+pub(crate) const REPLACE: &str = "membership-replace-follower";
+const REMOVE: &str = "membership-remove-follower";
 
 /// Membership changes, as when a machine is repaired or replaced. Every fault restores the original
 /// membership: the removed node is added as a learner and then promoted.
@@ -14,10 +19,10 @@ pub(crate) static MEMBERSHIP: Family = Family {
     scope: Scope::Members,
     needs: Requirement::Requests,
     faults: &[
-        Fault { slug: "membership-remove-follower", victims: FOLLOWER, effect: REMOVED },
+        Fault { slug: REMOVE, victims: FOLLOWER, effect: REMOVED },
         Fault { slug: "membership-remove-leader", victims: LEADER, effect: REMOVED },
         Fault {
-            slug: "membership-replace-follower",
+            slug: REPLACE,
             victims: FOLLOWER,
             effect: whole(3, "replace {} with an empty node", |roster, nodes, _| {
                 removal(roster, nodes, |node| Act::Admin(AdminOperation::Replace(node)))
@@ -165,11 +170,18 @@ pub(crate) struct AdminSupport {
     /// Whether a transfer may leave the choice of the new leader to the server.
     pub(crate) transfers_to_any: bool,
     pub(crate) rejoin: Rejoin,
+    /// Whether a removed node may be wiped.
+    pub(crate) replaces: bool,
 }
 
 impl Default for AdminSupport {
     fn default() -> Self {
-        Self { reports_progress: true, transfers_to_any: true, rejoin: Rejoin::WithData }
+        Self {
+            reports_progress: true,
+            transfers_to_any: true,
+            rejoin: Rejoin::WithData,
+            replaces: true,
+        }
     }
 }
 
@@ -180,6 +192,7 @@ impl AdminSupport {
             reports_progress: target.profile().traces,
             transfers_to_any: admin.supports(AdminRequest::Transfer(None)),
             rejoin: admin.rejoin(),
+            replaces: replacement_omitted_reason(target).is_none(),
         }
     }
 
@@ -190,9 +203,25 @@ impl AdminSupport {
                 self.reports_progress
             }
             "transfer-any" => self.transfers_to_any,
+            REPLACE => self.replaces,
             _ => true,
         }
     }
+}
+
+/// Why no node of this target is replaced, if so. A wiped node has forgotten its votes and
+/// acknowledgements, which Raft itself does not tolerate.
+pub(crate) fn replacement_omitted_reason(target: &dyn Target) -> Option<&'static str> {
+    let must_wipe =
+        target.operator(BTreeMap::new()).is_some_and(|it| it.rejoin() != Rejoin::WithData);
+    (!must_wipe && !target.fault_policy().allows_replacement()).then_some(
+        "it wipes a node; to allow that, add \"replacement\" to `survives` in [promises]",
+    )
+}
+
+/// Turns each replacement of a stored plan into a removal that keeps the node's data.
+pub(crate) fn without_replacements(faults: &mut [PlannedFault]) {
+    faults.iter_mut().filter(|it| it.fault == REPLACE).for_each(|it| it.fault = REMOVE.to_owned());
 }
 
 /// Whether the target has every request that this family needs.

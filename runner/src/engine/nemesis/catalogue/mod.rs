@@ -23,7 +23,10 @@ use super::act::{Act, DirectedLink};
 use crate::engine::machine::tier::Tier;
 use crate::engine::proxy::Rule;
 use crate::engine::rng::SeededRng;
-pub(crate) use admin::{AdminSupport, CUSTOM, MEMBERSHIP, TRANSFER};
+pub(crate) use admin::{
+    AdminSupport, CUSTOM, MEMBERSHIP, REPLACE, TRANSFER, replacement_omitted_reason,
+    without_replacements,
+};
 use clock::CLOCK;
 use link::{LINK, LOSS};
 use partition::Cut;

@@ -29,7 +29,7 @@ use crate::engine::proxy::{Network, Rule, TrafficCounters};
 use crate::engine::record::{HistoryWriter, Recorder};
 use sources::{TriggerSources, next_file_event};
 use whitewater_processes::{Child, ClockChange, ClockReading};
-use whitewater_target::{AdminClient, AdminRequest, CustomFault, Rejoin};
+use whitewater_target::{AdminClient, AdminRequest, CustomFault, Members, Rejoin};
 
 const SLEEP_MIN: Duration = Duration::from_millis(1);
 /// How often to poll for events while a trigger is armed.
@@ -345,6 +345,14 @@ impl FaultBackend for &RealBackend {
                 None => Err("this target does not support admin requests".into()),
             });
         });
+        answer
+    }
+
+    fn request_members(&mut self, node: u32) -> oneshot::Receiver<Result<Members, String>> {
+        let (waiting, answer) = oneshot::channel();
+        let Some(operator) = self.operator.clone() else { return answer };
+        let deadline = Duration::from_millis(self.timing().admin_answers_within_ms());
+        tokio::spawn(async move { waiting.send(operator.members(node, deadline).await) });
         answer
     }
 
