@@ -1,9 +1,9 @@
 //! Generates synthetic histories for benchmarks, tests and trying out the checker.
 //!
 //! Simulated clients operate on simulated objects, and every operation takes effect between its
-//! invocation and its completion, so a history is linearizable by construction. Planting a
-//! violation changes one result so that no order explains it. The seed determines the whole
-//! history.
+//! invocation and its completion, so a history is linearizable by construction, unless it has stale
+//! snapshots. Planting a violation changes one result so that no order explains it. The seed
+//! determines the whole history.
 //!
 //! [`Generate`] describes a history of registers or append lists, [`Accumulating`] one of a
 //! counter or a set, and [`Transactions`] one of transactions.
@@ -78,8 +78,8 @@ impl FromStr for Generate {
                 "values" => settings.values = number(value)?,
                 "info" => settings.info_percent = percent(value)?,
                 "cas" => settings.cas_percent = percent(value)?,
-                "cas-tells" => settings.cas_tells = value == "true",
-                "appends" => settings.appends = value == "true",
+                "cas-tells" => settings.cas_tells = boolean(value)?,
+                "appends" => settings.appends = boolean(value)?,
                 "seed" => settings.seed = number(value)?,
                 "plant" => settings.plant = plant(value)?,
                 _ => {
@@ -104,6 +104,10 @@ fn settings(text: &str) -> impl Iterator<Item = Result<(&str, &str), String>> {
 
 fn number(value: &str) -> Result<u64, String> {
     value.parse().map_err(|_| format!("{value:?} is not a number"))
+}
+
+fn boolean(value: &str) -> Result<bool, String> {
+    value.parse().map_err(|_| format!("{value:?} is neither true nor false"))
 }
 
 fn percent(value: &str) -> Result<u32, String> {
