@@ -15,7 +15,7 @@ use crate::history::{Function, History, OperationKind, Outcome};
 use crate::linear::search::{Budget, Halt, Meter};
 use crate::linear::{BEYOND_BUDGET, EXPLAIN_TIME, EXPLAIN_TIME_MIN, search_memory};
 use crate::numbers::grouped;
-use crate::options::Options;
+use crate::options::{Options, Progress, ProgressSink};
 
 /// The name of the isolation check in an [`Analysis`](crate::analysis::Analysis).
 pub const CHECK_NAME: &str = "isolation";
@@ -27,10 +27,15 @@ const BYTES_PER_TRANSACTION: usize = 128;
 const BYTES_PER_STEP: usize = 96;
 const BYTES_PER_KEY: usize = 192;
 
-/// The time for the first search at each level, in addition to a share for each transaction. Only
-/// the required level gets a second search, with the rest of the budget.
+/// The time for the first search at each level, in addition to a share for each transaction. The
+/// required level then gets a second search, with the rest of the budget.
 const FIRST_SEARCH_TIME: Duration = Duration::from_millis(500);
 const FIRST_SEARCH_TIME_PER_TRANSACTION: Duration = Duration::from_micros(5);
+
+/// The time for each transaction in the second search at another level, and the limit for all such
+/// searches together. They never take more than half of the remaining budget.
+const SECOND_SEARCH_TIME_PER_TRANSACTION: Duration = Duration::from_micros(200);
+const SECOND_SEARCHES_TIME_MAX: Duration = Duration::from_secs(6);
 
 /// Checks the transactions of a history at every level. The result's state is about `required`, and
 /// [`CheckResult::levels`] has the others. Returns `None` if the history has no transactions. Error
@@ -86,6 +91,7 @@ pub(crate) fn check_transactions(
     let counts = Counts::new(history);
     let is_partial = note.is_some();
     let complete = note.filter(|note| !note.is_start_open).map_or(&[][..], |note| &note.proof);
+    report(options.progress.as_ref(), 0, history.keys());
     let mut meter = Meter::new(&budget);
     let decider = meter.hold(counts.bytes(history)).map_err(Refusal::from).and_then(|()| {
         let all = Transactions::new(history, counts.operations.clone(), is_partial, &mut meter)?;
@@ -94,7 +100,7 @@ pub(crate) fn check_transactions(
     let mut results = Results { required, is_partial, ..Results::default() };
     let findings = match decider {
         Ok(decider) => {
-            results.decide_all(&decider, &budget);
+            results.decide_all(&decider, &budget, options.progress.as_ref());
             results.findings(&decider, begun + time.mul_f64(BEYOND_BUDGET), options)
         }
         Err(Refusal::Halted(halt)) => vec![(out_of_budget(halt, required, false), 0)],
@@ -128,6 +134,13 @@ pub(crate) fn check_transactions(
         }
     };
     Ok(Checked { result, models: counts.models, readers: counts.readers })
+}
+
+/// All keys are checked together, so they are finished at once. A search has no total.
+fn report(progress: Option<&ProgressSink>, keys: usize, keys_total: usize) {
+    if let Some(progress) = progress {
+        progress.report(Progress::Checking { keys: keys as u64, keys_total: keys_total as u64 });
+    }
 }
 
 #[derive(Default)]
@@ -199,19 +212,29 @@ impl Results {
         Levels::new(self.required, &holds, &violated)
     }
 
-    fn decide_all(&mut self, decider: &Decider<'_>, budget: &Budget) {
+    fn decide_all(
+        &mut self,
+        decider: &Decider<'_>,
+        budget: &Budget,
+        progress: Option<&ProgressSink>,
+    ) {
         let direct = decider.anomalies().into_iter();
         self.violated.extend(direct.map(|found| (found.level, Violation::Direct(found))));
-        let time = FIRST_SEARCH_TIME + FIRST_SEARCH_TIME_PER_TRANSACTION * decider.all.len();
-        self.decide(decider, self.required, budget, Some(time));
-        let mut tried = vec![self.required];
-        for &level in &SEARCH_ORDER {
-            if !tried.iter().any(|other| other.covers(level) && level.covers(*other)) {
-                self.decide(decider, level, budget, Some(time));
-                tried.push(level);
-            }
+        let (required, count) = (self.required, decider.all.len());
+        let is_other = |level: &Level| !(level.covers(required) && required.covers(*level));
+        let others = || SEARCH_ORDER.into_iter().filter(is_other);
+        let first = FIRST_SEARCH_TIME + FIRST_SEARCH_TIME_PER_TRANSACTION * count;
+        for level in [required].into_iter().chain(others()) {
+            self.decide(decider, level, budget, Some(first), progress);
         }
-        self.decide(decider, self.required, budget, None);
+        self.decide(decider, required, budget, None, progress);
+        let now = Instant::now();
+        let rest = SECOND_SEARCHES_TIME_MAX.min(budget.deadline.saturating_duration_since(now) / 2);
+        let second = rest.min(SECOND_SEARCH_TIME_PER_TRANSACTION * count);
+        for level in others().filter(|_| second > first) {
+            self.decide(decider, level, &budget.until(now + rest), Some(second), progress);
+        }
+        report(progress, decider.all.history.keys(), decider.all.history.keys());
     }
 
     /// Decides a level, unless its result already follows from others.
@@ -221,11 +244,15 @@ impl Results {
         level: Level,
         budget: &Budget,
         time: Option<Duration>,
+        progress: Option<&ProgressSink>,
     ) {
         if self.is_holding(level) || self.is_violated(level) {
             return;
         }
-        let search_budget = || budget.until(time.map_or(budget.deadline, |it| Instant::now() + it));
+        let search_budget = || {
+            report(progress, 0, 0);
+            budget.until(time.map_or(budget.deadline, |it| Instant::now() + it))
+        };
         match decider.decide(level, &mut Meter::new(budget), search_budget) {
             Ok(Decision::Violated(violation)) => self.violated.push((level, violation)),
             Ok(Decision::Order(_)) if self.is_partial => self.holds.push(level),

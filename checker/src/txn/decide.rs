@@ -3,13 +3,13 @@
 use std::cell::OnceCell;
 
 use super::anomaly::Occurrences;
-use super::dependencies::{Cause, Dependencies};
-use super::graph::{Components, Lists, components, shortest_cycle};
+use super::dependencies::{Cause, Chain, Dependencies};
+use super::graph::{Components, Lists, components, positions, shortest_cycle};
 use super::input::Transactions;
 use super::level::{Isolation, Level};
 use super::reads::Observations;
 use super::replay::Moment;
-use super::search::{Found, positions, search, sorted};
+use super::search::{Found, plainest_conflict, search};
 use crate::linear::search::{Budget, Halt, Meter};
 
 pub(super) enum Decision {
@@ -22,7 +22,8 @@ pub(super) enum Violation {
     Direct(Occurrences),
     /// The graph has a cycle whatever the search would decide.
     Cycle,
-    /// Every order of the unordered writes gives a cycle. These transactions are on the last one.
+    /// Every order of the unordered writes gives a cycle. These transactions are on those
+    /// cycles.
     Conflict(Vec<u32>),
 }
 
@@ -96,14 +97,17 @@ impl<'h> Decider<'h> {
                 Found::Conflict(near) => return Ok(Decision::Violated(Violation::Conflict(near))),
             }
         }
-        let mut moments = Vec::new();
-        for node in order {
-            let Some(txn) = dependencies.transaction(node) else { continue };
-            let index = self.all.operations[txn as usize];
-            moments.extend((node == dependencies.begin(txn)).then_some(Moment::Begin(index)));
-            moments.extend((node == dependencies.commit(txn)).then_some(Moment::Commit(index)));
-        }
-        Ok(Decision::Order(moments))
+        Ok(Decision::Order(moments(&dependencies, order)))
+    }
+
+    /// For a level with a [`Violation::Conflict`]: another conflict, which may be smaller.
+    pub(super) fn other_conflict(
+        &self,
+        level: Level,
+        meter: &mut Meter<'_>,
+    ) -> Result<Option<Vec<u32>>, Halt> {
+        let dependencies = Dependencies::new(&self.all, self.observations(level, meter)?, level);
+        plainest_conflict(&dependencies, &dependencies.graph(), meter)
     }
 
     /// The shortest cycle of a level that is violated, but not by a direct anomaly. If every order
@@ -114,7 +118,9 @@ impl<'h> Decider<'h> {
         let (mut graph, mut found) = analyze(&dependencies, meter)?;
         if !found.has_cycle {
             let positions = positions(&found.order, graph.len());
-            let chains = sorted(&dependencies, &dependencies.chains, &positions);
+            let commit = |chain: &Chain| dependencies.commit(self.all.writer(chain.first));
+            let mut chains = dependencies.chains.clone();
+            chains.sort_by_cached_key(|chain| (chain.key, positions[commit(chain) as usize]));
             let pairs = chains.windows(2).map(|pair| (pair[0], pair[1]));
             dependencies.assumed = pairs.filter(|(one, next)| one.key == next.key).collect();
             dependencies.assumed.sort_unstable_by_key(|(earlier, _)| earlier.first);
@@ -129,7 +135,19 @@ impl<'h> Decider<'h> {
     }
 }
 
-fn analyze(
+/// The begins and commits among some nodes.
+pub(super) fn moments(dependencies: &Dependencies<'_, '_>, order: Vec<u32>) -> Vec<Moment> {
+    let mut moments = Vec::new();
+    for node in order {
+        let Some(txn) = dependencies.transaction(node) else { continue };
+        let index = dependencies.all.operations[txn as usize];
+        moments.extend((node == dependencies.begin(txn)).then_some(Moment::Begin(index)));
+        moments.extend((node == dependencies.commit(txn)).then_some(Moment::Commit(index)));
+    }
+    moments
+}
+
+pub(super) fn analyze(
     dependencies: &Dependencies<'_, '_>,
     meter: &mut Meter<'_>,
 ) -> Result<(Lists, Components), Halt> {

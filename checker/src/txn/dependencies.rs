@@ -56,7 +56,7 @@ pub(super) struct Dependencies<'a, 'h> {
     pub(super) seen: &'a Observations,
     level: Level,
     /// The committed transactions by completion. Those with an unknown outcome come last.
-    by_end: Vec<u32>,
+    pub(super) by_end: Vec<u32>,
     /// For each key, the last version whose position is known.
     tails: Vec<u32>,
     /// The chains that come after the tails in an unknown order.
@@ -258,17 +258,16 @@ impl<'a, 'h> Dependencies<'a, 'h> {
         }
     }
 
+    /// The reads that show a version.
+    pub(super) fn reads_of(&self, version: u32) -> impl Iterator<Item = StepId> {
+        self.readers.get(version).iter().map(|&read| self.seen.reads[read as usize].at)
+    }
+
     /// The edges that put one chain before another.
-    pub(super) fn order_edges(
-        &self,
-        earlier: Chain,
-        later: Chain,
-        add: &mut impl FnMut(u32, u32, Cause),
-    ) {
+    fn order_edges(&self, earlier: Chain, later: Chain, add: &mut impl FnMut(u32, u32, Cause)) {
         let (from, to) = (self.all.writer(earlier.last), self.all.writer(later.first));
         add(self.commit(from), self.begin(to), Cause::Inferred(earlier.last, later.first));
-        for &read in self.readers.get(earlier.last) {
-            let read = self.seen.reads[read as usize].at;
+        for read in self.reads_of(earlier.last) {
             add(self.begin(read.txn), self.commit(to), Cause::Missed(read, later.first));
         }
     }

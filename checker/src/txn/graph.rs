@@ -1,7 +1,7 @@
-//! A compact directed graph: its topological order, and its shortest cycle.
+//! A compact directed graph: its topological order, and its shortest cycles and paths.
 
 use std::cmp::Reverse;
-use std::collections::VecDeque;
+use std::collections::{BinaryHeap, VecDeque};
 
 use super::input::NONE;
 use crate::linear::search::{Halt, Meter};
@@ -35,6 +35,11 @@ impl Lists {
 
     pub(super) fn len(&self) -> usize {
         self.starts.len() - 1
+    }
+
+    /// The total length of the lists.
+    pub(super) fn members(&self) -> usize {
+        self.members.len()
     }
 
     pub(super) fn get(&self, list: u32) -> &[u32] {
@@ -182,6 +187,62 @@ impl CycleSearch<'_> {
                     }
                 }
             }
+        }
+        Ok(None)
+    }
+}
+
+/// The index of each node in an order, or [`NONE`].
+pub(super) fn positions(order: &[u32], nodes: usize) -> Vec<u32> {
+    let mut positions = vec![NONE; nodes];
+    order.iter().zip(0..).for_each(|(&node, position)| positions[node as usize] = position);
+    positions
+}
+
+/// Dijkstra's algorithm. It keeps its memory, so a short path takes little time in a large graph.
+pub(super) struct PathFinder {
+    /// For each node that was reached: the cost from there, the next node, and that edge's tag.
+    reached: Vec<[u32; 3]>,
+    touched: Vec<u32>,
+}
+
+impl PathFinder {
+    pub(super) fn new(nodes: usize) -> PathFinder {
+        PathFinder { reached: vec![[0; 3]; nodes], touched: Vec::new() }
+    }
+
+    /// The nodes of the cheapest path, each with the tag of the edge that leaves it. The last tag is
+    /// [`NONE`]. `predecessors` passes the source, the cost and the tag of each edge into a node.
+    pub(super) fn cheapest(
+        &mut self,
+        from: u32,
+        to: u32,
+        predecessors: impl Fn(u32, &mut dyn FnMut(u32, u32, u32)),
+        meter: &mut Meter<'_>,
+    ) -> Result<Option<Vec<(u32, u32)>>, Halt> {
+        const UNREACHED: u32 = 0;
+        self.touched.drain(..).for_each(|node| self.reached[node as usize][0] = UNREACHED);
+        self.reached[to as usize] = [1, NONE, NONE];
+        self.touched.push(to);
+        let mut queue = BinaryHeap::from([Reverse((1, to))]);
+        while let Some(Reverse((cost, node))) = queue.pop() {
+            meter.work(1)?;
+            if node == from {
+                let next = |&node: &u32| (node != to).then(|| self.reached[node as usize][1]);
+                let nodes = std::iter::successors(Some(from), next);
+                return Ok(Some(nodes.map(|it| (it, self.reached[it as usize][2])).collect()));
+            }
+            if cost > self.reached[node as usize][0] {
+                continue;
+            }
+            predecessors(node, &mut |before, more, tag| {
+                let (known, cost) = (&mut self.reached[before as usize], cost.saturating_add(more));
+                if known[0] == UNREACHED || cost < known[0] {
+                    *known = [cost, node, tag];
+                    self.touched.push(before);
+                    queue.push(Reverse((cost, before)));
+                }
+            });
         }
         Ok(None)
     }

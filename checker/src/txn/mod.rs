@@ -31,7 +31,8 @@
 //! 2. `reads` derives the order of each list, and finds the anomalies that need no graph.
 //! 3. `dependencies` gives the edges that the level must respect (Adya, 1999; Kingsbury and Alvaro,
 //!    2020). `graph` finds a cycle or a topological order.
-//! 4. If the order of some writes is unknown and matters, `search` chooses it.
+//! 4. If the order of some writes is unknown and matters, `search` chooses it, or shows that
+//!    every choice gives a cycle.
 //! 5. `replay` executes the transactions in the order that was found. It shares nothing with the
 //!    steps above, and a level holds only if it agrees.
 //!

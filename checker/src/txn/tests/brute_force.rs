@@ -20,7 +20,7 @@ struct Execution<'a> {
     versions: Vec<Vec<Vec<u32>>>,
 }
 
-pub(super) fn holds(case: &Case, level: Level) -> bool {
+pub(in crate::txn) fn holds(case: &Case, level: Level) -> bool {
     let phases = vec![Phase::Waiting; case.txns.len()];
     let versions = vec![vec![Vec::new(); case.is_register.len()]];
     Execution { case, level, phases, versions }.can_finish()

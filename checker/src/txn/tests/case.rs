@@ -5,7 +5,7 @@ use serde_json::{Value as Json, json};
 use crate::history::Outcome;
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Op {
+pub(in crate::txn) enum Op {
     /// Appends to a list, or writes a register.
     Put { key: usize, value: u32 },
     /// A register's result has one element, or none if it is absent.
@@ -13,16 +13,16 @@ pub(super) enum Op {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Txn {
-    pub(super) process: u64,
-    pub(super) start: u64,
-    pub(super) end: u64,
-    pub(super) outcome: Outcome,
-    pub(super) ops: Vec<Op>,
+pub(in crate::txn) struct Txn {
+    pub(in crate::txn) process: u64,
+    pub(in crate::txn) start: u64,
+    pub(in crate::txn) end: u64,
+    pub(in crate::txn) outcome: Outcome,
+    pub(in crate::txn) ops: Vec<Op>,
 }
 
 impl Txn {
-    pub(super) fn puts(&self, of_key: usize) -> impl Iterator<Item = u32> {
+    pub(in crate::txn) fn puts(&self, of_key: usize) -> impl Iterator<Item = u32> {
         self.ops.iter().filter_map(move |op| match *op {
             Op::Put { key, value } if key == of_key => Some(value),
             _ => None,
@@ -31,15 +31,15 @@ impl Txn {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Case {
+pub(in crate::txn) struct Case {
     /// Whether each key is a register or a list.
-    pub(super) is_register: Vec<bool>,
-    pub(super) txns: Vec<Txn>,
+    pub(in crate::txn) is_register: Vec<bool>,
+    pub(in crate::txn) txns: Vec<Txn>,
 }
 
 impl Case {
     /// The selected transactions as JSON lines. Without `f`, even a single step is a transaction.
-    pub(super) fn text(&self, is_selected: impl Fn(&Txn) -> bool) -> String {
+    pub(in crate::txn) fn text(&self, is_selected: impl Fn(&Txn) -> bool) -> String {
         let mut lines = Vec::new();
         for txn in self.txns.iter().filter(|txn| is_selected(txn)) {
             for (time, kind) in [(txn.start, "invoke"), (txn.end, txn.outcome.word())] {
@@ -66,7 +66,7 @@ impl Case {
     }
 
     /// The state of a key after a write.
-    pub(super) fn apply(&self, key: usize, state: &mut Vec<u32>, value: u32) {
+    pub(in crate::txn) fn apply(&self, key: usize, state: &mut Vec<u32>, value: u32) {
         if self.is_register[key] {
             state.clear();
         }

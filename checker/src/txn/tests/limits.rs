@@ -14,7 +14,7 @@ fn budget(seconds: u64, bytes: u64) -> Budget {
     Budget::new(Instant::now() + Duration::from_secs(seconds), bytes)
 }
 
-fn ample() -> Budget {
+pub(in crate::txn) fn ample() -> Budget {
     budget(3600, 1 << 30)
 }
 
@@ -30,7 +30,7 @@ fn history(is_register: Vec<bool>, ops: impl Iterator<Item = Vec<Op>>) -> Histor
     source(Case { is_register, txns: ops.zip(0..).map(txn).collect() }.text(|_| true)).history
 }
 
-fn decider(history: &History) -> Decider<'_> {
+pub(in crate::txn) fn decider(history: &History) -> Decider<'_> {
     let (budget, all) = (ample(), (0..history.operations.len() as u32).collect());
     let meter = &mut Meter::new(&budget);
     Decider::new(Transactions::new(history, all, false, meter).unwrap(), meter).unwrap()

@@ -3,12 +3,13 @@
 //! `WHITEWATER_RANDOM` sets the number of random histories, and `WHITEWATER_EXHAUSTIVE`
 //! the total number of steps up to which all histories are tried.
 
-mod brute_force;
-mod case;
+pub(super) mod brute_force;
+pub(super) mod case;
 mod exhaustive;
-mod limits;
-mod random;
+pub(super) mod limits;
+pub(super) mod random;
 mod replay;
+mod stale;
 
 use std::collections::BTreeSet;
 
@@ -19,7 +20,7 @@ use crate::linear::context::note;
 use crate::options::Options;
 use case::Case;
 
-fn setting(name: &str, default: u64) -> u64 {
+pub(super) fn setting(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().expect("a whole number"))
 }
 

@@ -103,7 +103,7 @@ fn damage(case: &Case, key: usize, result: &mut Vec<u32>, rng: &mut ChaCha8Rng) 
     }
 }
 
-fn small_case(rng: &mut ChaCha8Rng) -> Case {
+pub(in crate::txn) fn small_case(rng: &mut ChaCha8Rng) -> Case {
     let (count, clients, keys) =
         (rng.random_range(2..=6), rng.random_range(1..=5), rng.random_range(1..=3));
     let registers = [0.0, 0.5, 1.0][rng.random_range(0..3)];
@@ -117,6 +117,14 @@ fn small_case(rng: &mut ChaCha8Rng) -> Case {
         damage: chance(0.1),
     };
     execute(&mut case, mistakes, rng);
+    case
+}
+
+/// Register transactions that all commit, in an order that has nothing to do with their times.
+pub(in crate::txn) fn serial_case(rng: &mut ChaCha8Rng, count: usize, keys: usize) -> Case {
+    let mut case = Case { is_register: vec![true; keys], txns: workload(rng, count, 5, keys) };
+    case.txns.iter_mut().for_each(|txn| txn.outcome = Outcome::Ok);
+    execute(&mut case, Mistakes { time: 1.0, ..Mistakes::default() }, rng);
     case
 }
 
