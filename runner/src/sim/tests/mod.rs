@@ -393,12 +393,16 @@ fn every_kind_of_trigger_fires_and_injects_its_fault_at_once() {
     }
 }
 
-/// Mutants that only a few seeds expose.
-const RARELY_FOUND: [Mutant; 15] = [
+/// No plan is known to expose this mutant. It needs a follower that is cut off from the leader while
+/// nothing is written, and a write and a read within the rest of the old lease. The script
+/// tests of the Raft core show that its rule causes a stale read.
+const NEVER_FOUND: Mutant = Mutant::LeaseNoVoteRefusal;
+
+/// Mutants that only a few seeds expose. Each must have a small plan that does.
+const RARELY_FOUND: [Mutant; 14] = [
     Mutant::StaleVoteCounted,
     Mutant::LengthBeforeTerm,
     Mutant::LeaseAcrossPause,
-    Mutant::LeaseNoVoteRefusal,
     Mutant::TornTailFatal,
     Mutant::TornTailKept,
     Mutant::FsyncRetried,
@@ -424,10 +428,17 @@ fn a_mutants_report_starts_with_a_check_from_its_spec() {
                 loop {
                     let at = next.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
                     let Some(spec) = CATALOGUE.get(at) else { return };
-                    let result = match RARELY_FOUND.contains(&spec.mutant) {
-                        true => check_main_finding(spec, 1..=2).unwrap_or(Ok(())),
-                        false => check_main_finding(spec, 1..=4)
-                            .unwrap_or_else(|| Err(format!("{}: no seed exposed it", spec.name))),
+                    let missed = |how: &str| Err(format!("{}: {how} exposed it", spec.name));
+                    let result = if spec.mutant == NEVER_FOUND {
+                        check_main_finding(spec, 1..=2).unwrap_or(Ok(()))
+                    } else if !RARELY_FOUND.contains(&spec.mutant) {
+                        check_main_finding(spec, 1..=4).unwrap_or_else(|| missed("no seed"))
+                    } else if small_plans::leading_check(spec.name)
+                        .is_some_and(|it| spec.leads.contains(&it))
+                    {
+                        check_main_finding(spec, 1..=2).unwrap_or(Ok(()))
+                    } else {
+                        missed("no small plan")
                     };
                     wrong.lock().unwrap().extend(result.err());
                 }

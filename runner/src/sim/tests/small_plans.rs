@@ -12,25 +12,41 @@ use crate::engine::plan::Plan;
 use crate::sim::outcome;
 
 /// Each mutant, with the signature of the violation that its plan produces.
-const PLANS: [(&str, &str); 14] = [
+const PLANS: [(&str, &str); 24] = [
     ("ack-before-flush", "boot-equals-disk/disk-forgot"),
     ("ack-beyond-match", "log-matching/unmatched-entry"),
     ("ack-on-append", "answered-after-commit/answered-before-commit"),
+    ("checksum-ignored", "boot-equals-disk/disk-forgot"),
     ("chunk-misplaced", "processes/panic"),
     ("commit-no-min", "append-entries/commit-beyond-match"),
+    ("failed-commits", "exactly-once/failed-but-applied"),
+    ("fixed-timeout", "election-timeouts/equal-timeouts"),
+    ("fsync-ignored", "processes/unexpected-exit"),
+    ("fsync-retried", "processes/unexpected-exit"),
+    ("joint-one-majority", "commit-rule/minority-commit"),
     ("leader-local-read", "read-index/read-unconfirmed"),
+    ("lease-across-pause", "linearizability/stale-read"),
+    ("lease-on-wall-clock", "linearizability/stale-read"),
     ("length-before-term", "election-restriction/vote-for-old-log"),
     ("no-backtrack", "final-state/never-caught-up"),
     ("no-truncate", "log-matching/unmatched-entry"),
     ("quorum-off-by-one", "election-quorum/minority-leader"),
     ("stale-vote-counted", "vote-once/vote-never-given"),
     ("term-volatile", "boot-equals-disk/disk-forgot"),
+    ("torn-tail-fatal", "processes/unexpected-exit"),
+    ("torn-tail-kept", "processes/unexpected-exit"),
     ("truncate-always", "append-entries/needless-truncate"),
     ("vote-volatile", "boot-equals-disk/disk-forgot"),
 ];
 /// The number of seeds to try. A change to the server alters the run of a seed, so the plan's own
 /// seed may stop exposing the bug.
 const SEEDS: u64 = 3;
+
+/// The check that leads the report of a mutant's plan, if it has one.
+pub(super) fn leading_check(mutant: &str) -> Option<&'static str> {
+    let (_, signature) = PLANS.iter().find(|(name, _)| *name == mutant)?;
+    signature.split('/').next()
+}
 
 fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("plans")
