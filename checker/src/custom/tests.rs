@@ -85,6 +85,25 @@ fn check<M: Model>(model: &M, written: &[Written]) -> CheckResult {
     check_model(model, &calls(&events(written)), &Options { threads: 1, ..Options::default() })
 }
 
+#[test]
+fn a_known_violation_of_a_model_hides_no_other() {
+    let signatures = |written: &[Written]| {
+        let known = [ranking::KnownFinding::new("linearizability/illegal-read", "")];
+        let calls = calls(&events(written));
+        let check = check::check_model_past_known(&Dial, &calls, &known, &Options::default());
+        check.findings.into_iter().map(|finding| finding.anomaly).collect::<Vec<_>>()
+    };
+    let written = [
+        ok(10, Request::Write(1), 0),
+        ok(20, Request::Read, 2),
+        ok(30, Request::Write(3), 0),
+        ok(40, Request::Next, 2),
+    ];
+    assert_eq!(check(&Dial, &written).findings.len(), 1);
+    assert_eq!(signatures(&written), ["illegal-read", "illegal-next"]);
+    assert_eq!(signatures(&written[..3]), ["illegal-read"]);
+}
+
 /// Tries every order and every choice of the model. A call is `(call, is_required)`.
 fn has_order(state: u8, left: &[(&Call, bool)]) -> bool {
     let is_next = |at: usize| {

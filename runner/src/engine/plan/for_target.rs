@@ -253,6 +253,17 @@ mod tests {
     use whitewater_target::{ServerBuild, TargetSource, load};
 
     use super::*;
+
+    #[test]
+    fn an_entry_is_known_through_its_last_day() {
+        let mut entry = KnownFinding::new("a/b", "old");
+        entry.expires = Some("2027-01-31".to_owned());
+        let on = |day| {
+            known_on(day, vec![entry.clone()], &["c=why = so".to_owned()]).collect::<Vec<_>>()
+        };
+        assert!(on("2027-01-31")[0].matches("a/b") && !on("2027-02-01")[0].matches("a/b"));
+        assert_eq!(on("2027-02-01")[1], KnownFinding::new("c", "why = so"));
+    }
     use crate::engine::nemesis::{MEMBERSHIP, REPLACE};
 
     fn target(promises: &str) -> Arc<dyn Target> {
