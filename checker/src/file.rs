@@ -12,11 +12,16 @@ use flate2::bufread::MultiGzDecoder;
 use tempfile::SpooledTempFile;
 
 use crate::error::CheckError;
+use crate::history::memory;
 
 const BUFFER_BYTES: usize = 256 << 10;
 
 /// The copy of a stream is kept in memory up to this size, and in a temporary file beyond it.
 const COPY_MEMORY_BYTES: usize = 64 << 20;
+
+/// From this size on, the copy stays in memory only if there is plenty.
+const COPY_UNCHECKED_BYTES: usize = 1 << 20;
+const PLENTY_BYTES: usize = 16 * COPY_MEMORY_BYTES;
 
 /// The suffix of a compressed file.
 const COMPRESSED: &str = ".gz";
@@ -179,12 +184,40 @@ fn decoded<'a>(start: &[u8], bytes: impl Read + Send + 'a) -> io::Result<Text<'a
     text.fill_buf()?;
     text.consume(mark);
     let Some(number) = number else { return Ok(Box::new(text)) };
-    let mut bytes = Vec::new();
-    text.read_to_end(&mut bytes)?;
-    let units = bytes.chunks(2).map(|two| number([two[0], two.get(1).copied().unwrap_or(0)]));
-    let text: Result<String, _> = char::decode_utf16(units).collect();
-    let text = text.map_err(|error| invalid(format!("not UTF-16: {error}")))?;
-    Ok(Box::new(io::Cursor::new(text)))
+    Ok(Box::new(BufReader::new(Utf16 { input: text, number, decoded: io::Cursor::default() })))
+}
+
+/// Converts UTF-16 to UTF-8, one buffer at a time.
+struct Utf16<R> {
+    input: R,
+    number: Number,
+    decoded: io::Cursor<String>,
+}
+
+impl<R: Read> Utf16<R> {
+    fn units(&mut self, bytes: usize) -> io::Result<Vec<u16>> {
+        let mut raw = Vec::new();
+        self.input.by_ref().take(bytes as u64).read_to_end(&mut raw)?;
+        let unit = |two: &[u8]| (self.number)([two[0], two.get(1).copied().unwrap_or(0)]);
+        Ok(raw.chunks(2).map(unit).collect())
+    }
+}
+
+impl<R: Read> Read for Utf16<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.decoded.fill_buf()?.is_empty() {
+            let mut units = self.units(BUFFER_BYTES)?;
+            // The first half of a surrogate pair needs the second.
+            if let Some(0xD800..0xDC00) = units.last() {
+                units.extend(self.units(2)?);
+            }
+            let text = char::decode_utf16(units).collect::<Result<_, _>>().map_err(|error| {
+                io::Error::new(io::ErrorKind::InvalidData, format!("not UTF-16: {error}"))
+            })?;
+            self.decoded = io::Cursor::new(text);
+        }
+        self.decoded.read(buffer)
+    }
 }
 
 /// An input that can be rewound.
@@ -204,11 +237,13 @@ pub(crate) struct Rewindable<R> {
     copy: io::Result<SpooledTempFile>,
     /// Whether reads currently come from the copy.
     is_again: bool,
+    copied_bytes: usize,
 }
 
 impl<R: Read> Rewindable<R> {
     pub(crate) fn new(input: R) -> Self {
-        Rewindable { input, copy: Ok(SpooledTempFile::new(COPY_MEMORY_BYTES)), is_again: false }
+        let copy = Ok(SpooledTempFile::new(COPY_MEMORY_BYTES));
+        Rewindable { input, copy, is_again: false, copied_bytes: 0 }
     }
 }
 
@@ -222,9 +257,15 @@ impl<R: Read> Read for Rewindable<R> {
             self.is_again = false;
         }
         let read = self.input.read(buffer)?;
+        let was_small = self.copied_bytes < COPY_UNCHECKED_BYTES;
+        self.copied_bytes = self.copied_bytes.saturating_add(read);
+        let is_due = was_small && self.copied_bytes >= COPY_UNCHECKED_BYTES;
+        let must_move = is_due && memory::ensure(PLENTY_BYTES).is_err();
         // Most streams are read only once, so a failed copy is not an error yet.
         if let Ok(copy) = &mut self.copy
-            && let Err(error) = copy.write_all(&buffer[..read])
+            && let Err(error) = copy
+                .write_all(&buffer[..read])
+                .and_then(|()| if must_move { copy.roll() } else { Ok(()) })
         {
             self.copy = Err(error);
         }
@@ -309,6 +350,15 @@ mod tests {
         assert_eq!(said(&wide(u16::to_be_bytes).collect::<Vec<_>>()).unwrap(), "{\"é\": 1}");
         assert_eq!(said("\u{feff}{}".as_bytes()).unwrap(), "{}");
         assert_eq!(said(b"{\xE9}").unwrap_err(), "the file is not valid UTF-8");
+    }
+
+    #[test]
+    fn a_surrogate_pair_may_span_two_buffers() {
+        for start in ["ab", "abc"] {
+            let text = start.to_owned() + &"\u{1F30A}".repeat(BUFFER_BYTES / 2);
+            let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            assert!(io::read_to_string(plain(&bytes[..]).unwrap()).unwrap() == text);
+        }
     }
 
     #[test]

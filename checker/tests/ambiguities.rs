@@ -12,9 +12,13 @@ use whitewater_checker::options::Format;
 use whitewater_checker::{Options, check_reader, check_run, check_source};
 
 use crate::check_text;
-use crate::written::{in_each_format, lines, refusal};
+use crate::written::{exported, in_each_format, lines, refusal};
 
-fn check(text: &str, assumptions: &[Assumption], options: &Options) -> (Verdict, String) {
+pub(crate) fn check(
+    text: &str,
+    assumptions: &[Assumption],
+    options: &Options,
+) -> (Verdict, String) {
     let mut source = read_from("file", Box::new(Cursor::new(text.to_owned())), options).unwrap();
     source.history.assume(assumptions);
     let (analysis, report) = check_source("file", &source, options).unwrap();
@@ -120,13 +124,67 @@ fn elements_that_a_final_drain_missed_get_a_note() {
         "1 drain null [2], 2 drain null [3]",
         "1 drain null [2,3], 0 enqueue 4",
         "0 invoke enqueue 4, 0 info enqueue 4, 1 drain null [2,3]",
-        // The dequeue that timed out may have taken 3.
-        "2 invoke dequeue, 2 info dequeue, 1 drain null [2]",
         "1 invoke drain, 1 info drain",
     ] {
         is_clear(&script(rest), "", Pass);
         let text = lines(&script(rest));
         assert_eq!(check(&text, &[Assumption::DrainEmptiesQueue], &Options::default()).0, Pass);
+    }
+}
+
+#[test]
+fn elements_that_a_timeout_may_have_taken_get_a_note() {
+    let start = "0 enqueue 1, 0 enqueue 2, 0 enqueue 3, 1 dequeue null 1";
+    for rest in [
+        "2 invoke dequeue, 2 info dequeue, 1 drain null [2]",
+        "2 invoke drain, 1 drain null [2]",
+        "2 invoke dequeue, 2 info dequeue, 1 dequeue null 2, 1 dequeue",
+    ] {
+        for (_, text) in in_each_format(&format!("{start}, {rest}")) {
+            let (verdict, notes) = check(&text, &[], &Options::default());
+            assert_eq!(verdict, Pass);
+            assert!(notes.starts_with("1 acknowledged element (at line 6) never came"), "{notes}");
+            assert!(notes.contains("1 dequeue (at line 9) with an unknown outcome"), "{notes}");
+        }
+    }
+    is_clear(&format!("{start}, 2 invoke dequeue, 1 drain null [2,3]"), "", Pass);
+    let mut options = Options::default();
+    options.initial.take("[1,2]");
+    let (_, notes) = check(&lines("1 drain null [1]"), &[], &options);
+    assert!(notes.starts_with("some initial elements never came out"), "{notes}");
+}
+
+#[test]
+fn a_dequeue_may_return_a_batch() {
+    for (rest, expected) in [
+        ("1 dequeue null [A,B], 1 dequeue null [C], 1 dequeue null []", Pass),
+        ("1 dequeue null [A], 1 dequeue null B", Pass),
+        ("2 invoke dequeue, 2 info dequeue, 1 dequeue null [C]", Pass),
+        ("1 dequeue null [B,A]", Violation),
+        ("1 dequeue null [A,B], 1 dequeue null [B]", Violation),
+        ("1 dequeue null [A,B], 1 dequeue null []", Violation),
+        ("1 dequeue null [A,9]", Violation),
+    ] {
+        for [a, b, c] in [["1", "2", "3"], ["[0,1]", "[0,2]", "[0,3]"]] {
+            let script = format!("0 enqueue A, 0 enqueue B, 0 enqueue C, {rest}");
+            let script = script.replace('A', a).replace('B', b).replace('C', c);
+            let export = exported(&lines(&script)).1;
+            for text in in_each_format(&script).map(|(_, text)| text).into_iter().chain([export]) {
+                let (verdict, notes) = check(&text, &[], &Options::default());
+                assert_eq!(verdict, expected, "{text}");
+                assert!(notes.contains("batch") && !notes.contains("drain"), "{notes}");
+            }
+        }
+    }
+    is_clear("0 enqueue [1,2], 0 enqueue 1, 1 dequeue null [1,2]", "", Pass);
+}
+
+#[test]
+fn a_batch_that_was_added_as_one_element_gets_a_note() {
+    for script in ["0 enqueue [1,2], 1 dequeue null 1", "0 add [1,2], 1 read null [1,2]"] {
+        let (verdict, notes) = check(&lines(script), &[], &Options::default());
+        assert_eq!(verdict, Violation);
+        assert!(notes.contains("line 1: the list [1,2] counts as one element"), "{notes}");
     }
 }
 

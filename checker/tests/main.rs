@@ -18,7 +18,9 @@ mod public_histories;
 mod raft;
 mod records;
 mod sense;
+mod transaction_forms;
 mod transactions;
+mod unused_input;
 mod values;
 mod written;
 

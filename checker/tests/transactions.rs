@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use whitewater_checker::analysis::{Analysis, CheckState};
-use whitewater_checker::history::{self, Assumption, OperationKind, Source, export};
+use whitewater_checker::history::{self, OperationKind, Source, export};
 use whitewater_checker::linear::operation_words;
 use whitewater_checker::txn::{EdgeKind, Level};
 use whitewater_checker::{CheckError, Options, Verdict, check_source_at};
@@ -14,7 +14,7 @@ use crate::check_text;
 
 /// Events for sequential transactions such as `0 a x 1, r y [2]; 1 info w z 3`. The first word is
 /// the process, `a` is an append, and the outcome is `ok` unless it is given.
-fn events(script: &str) -> Vec<Value> {
+pub(crate) fn events(script: &str) -> Vec<Value> {
     let mut events = Vec::new();
     for text in script.split("; ") {
         let (process, rest) = text.split_once(' ').expect("a process");
@@ -36,7 +36,7 @@ fn events(script: &str) -> Vec<Value> {
     events
 }
 
-fn lines(script: &str) -> String {
+pub(crate) fn lines(script: &str) -> String {
     events(script).iter().map(|event| format!("{event}\n")).collect()
 }
 
@@ -167,7 +167,7 @@ fn bad_input_is_an_error_with_its_line() {
         (lines("0 a x 1, w x 2"), "file:1: key \"x\" has both appends and writes"),
         (lines("0 w x null, r x null"), "file:1: null is written to key \"x\""),
         (lines("0 r x [], a x null"), "null is not an element"),
-        (with(r#"["r","y",null]"#, r#"["r","y"]"#), r#"["r","y"] is not a valid txn step"#),
+        (with(r#"["r","y",null]"#, r#"["w","y"]"#), r#"["w","y"] is not a valid txn step"#),
         (with(r#""r""#, r#""scan""#), r#"["scan","y",null] is not a valid txn step"#),
         (with(r#""y""#, "null"), "its key is null"),
         (with(r#""y""#, r#""z""#), "file:4:1: process 0 completes another operation than the txn"),
@@ -261,7 +261,7 @@ fn a_witness_file_names_its_level_and_never_passes() {
     assert_eq!(check(&witness, Level::ReadCommitted).verdict, Verdict::Undecided);
 }
 
-fn single_key(process: u64, f: &str, key: &str, value: &str) -> String {
+pub(crate) fn single_key(process: u64, f: &str, key: &str, value: &str) -> String {
     let line = |kind: &str| {
         let value = if (f, kind) == ("read", "invoke") { "null" } else { value };
         format!(
@@ -293,17 +293,6 @@ fn a_level_applies_to_a_history_without_transactions() {
     assert_eq!(check(&stale, Level::StrictSerializable).verdict, Verdict::Violation);
     let string = single_key(0, "append", "x", "\"a\"") + &single_key(1, "read", "x", "\"a\"");
     assert!(refusal(&string).contains("file:4: this read returns a string"));
-}
-
-#[test]
-fn registers_that_start_with_a_value_need_absent() {
-    let text = lines("0 r x 0, w x 1; 1 r x 1");
-    let initial = r#"{"process":"init","type":"ok","f":"init","key":"x","value":0}"#;
-    assert!(refusal(&format!("{initial}\n{text}")).contains("use --absent"));
-    let mut source = read(&text).unwrap();
-    source.history.assume(&[Assumption::Absent(0.into())]);
-    let checked = check_source_at("file", &source, Level::default(), &Options::default());
-    assert_eq!(checked.unwrap().0.verdict, Verdict::Pass);
 }
 
 #[test]

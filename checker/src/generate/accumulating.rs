@@ -56,7 +56,7 @@ impl FromStr for Accumulating {
             match name {
                 "model" if matches!(value, "counter" | "set") => settings.is_set = value == "set",
                 "operations" => settings.operations = super::number(value)?,
-                "clients" => settings.clients = super::number(value)?.clamp(1, 10_000),
+                "clients" => settings.clients = clients(value)?,
                 "amounts" => settings.amounts = amounts(value)?,
                 "replies" => settings.replies_percent = super::percent(value)?.into(),
                 "info" => settings.info_percent = super::percent(value)?.into(),
@@ -71,7 +71,17 @@ impl FromStr for Accumulating {
                 }
             }
         }
+        if settings.is_set && (settings.amounts, settings.replies_percent) != ((1, 1), 0) {
+            return Err("amounts and replies apply only to model=counter".to_owned());
+        }
         Ok(settings)
+    }
+}
+
+fn clients(text: &str) -> Result<u64, String> {
+    match super::number(text)? {
+        clients @ 1..=10_000 => Ok(clients),
+        clients => Err(format!("clients must be from 1 to 10000, not {clients}")),
     }
 }
 

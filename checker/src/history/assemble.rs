@@ -3,26 +3,18 @@
 //! Chunks arrive in file order. Events that a correct client cannot have recorded are errors: a
 //! completion without an invocation, a second completion, two open operations in one process, or an
 //! event of a process after its `info`. Only transactions may follow an `info`, as Elle allows.
-//!
-//! # Order of events
-//!
-//! Events are ordered by `index` if they have one, otherwise by time, otherwise by line. Most files
-//! are already in order and are processed as they stream in. At the first event that is out of
-//! order, the reader starts again and sorts.
-//!
-//! A process is sequential, so its own lines are always in order. If its indices or timestamps go
-//! backwards, as after a clock reset, they are not used for ordering at all.
-//!
-//! Events with the same timestamp keep their line order, except that calls come before returns:
-//! intervals are closed, so an operation that ends when another begins overlaps it. [`super::derive`]
-//! handles processes that have several events with one timestamp.
+//! As in Elle, a history of transactions may also have no invocations at all.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
 use super::entry::{KeyEvidence, KeyLayout, is_acknowledgement};
+use super::footprint::{self, Table};
 use super::line::{Chunk, CompactEvent, InitialValue, LineError, NO_KEY, NONE};
+use super::memory::{Memory, Reservation};
 use super::operation::{Function, NEVER, NEVER_NS, NO_NODE, Operation, OperationKind, Outcome};
+use super::order::{OrderField, OrderTracker, SameTimeEvents, TimedEvent, sort};
 use super::replies::{AmbiguousReplies, as_addition};
+use super::unused::{Unused, UnusedInput};
 use super::value::Value;
 use super::{Command, History};
 use crate::error::CheckError;
@@ -37,6 +29,12 @@ const DENSE_PROCESSES: u64 = 1 << 20;
 
 /// The maximum number of events. Positions have 32 bits, and the highest value means "never".
 const EVENTS_MAX: u64 = u32::MAX as u64 - 1;
+
+/// The memory for sorting an event and assembling it afterwards.
+const SORTING_BYTES: usize = 2 * size_of::<CompactEvent>();
+
+/// The memory for indexing an operation or a key.
+const INDEXING_BYTES: usize = 16;
 
 #[derive(Clone, Copy, Debug, Default)]
 enum ProcessState {
@@ -99,7 +97,10 @@ pub(crate) struct Assembler {
     waiting: Vec<CompactEvent>,
     waiting_commands: HashMap<u32, (u64, u64)>,
     silent: Occurrences,
-    has_drain: bool,
+    has_dequeue: bool,
+    /// The first event, if it is the completion of a transaction.
+    uninvoked: Option<CompactEvent>,
+    unused: UnusedInput,
     replies: AmbiguousReplies,
     has_missing_time: bool,
     history: History,
@@ -115,10 +116,46 @@ impl Assembler {
         Assembler { file: file.to_owned(), manner, ..Assembler::default() }
     }
 
-    pub(crate) fn take(&mut self, chunk: Chunk) -> Result<(), Stop> {
+    fn reserve<'a>(&self, memory: &'a Memory, bytes: usize) -> Result<Reservation<'a>, CheckError> {
+        memory.reserve(bytes).map_err(CheckError::read(self.file.as_ref()))
+    }
+
+    /// The memory that taking a chunk may allocate.
+    fn growth(&self, chunk: &Chunk) -> usize {
+        let commands = &self.waiting_commands;
+        let own = [
+            Table::from_vec(&self.waiting),
+            Table::from_vec(&self.initial),
+            Table::new::<[u64; 4]>(commands.len(), commands.capacity()),
+            Table::new::<[u64; 3]>(self.sparse.len(), self.sparse.capacity()),
+        ];
+        let more = chunk.tables().map(|table| table.used).sum();
+        footprint::growth(self.history.tables().chain(own), more)
+    }
+
+    pub(crate) fn take(&mut self, chunk: Chunk, memory: &Memory) -> Result<(), Stop> {
         self.asked.add(chunk.key_evidence);
         self.settle_keys(chunk.error.is_some())?;
         self.check_limits(&chunk)?;
+        let _reserved = self.reserve(memory, self.growth(&chunk))?;
+        self.take_events(&chunk)?;
+        let base = self.base as u32;
+        self.history.tree_bytes = self.history.tree_bytes.max(chunk.tree_bytes);
+        self.unused.absorb(&chunk.unused, base);
+        self.history.ambiguities.labels.extend(chunk.labels);
+        let initial = chunk.initial.into_iter();
+        self.initial.extend(initial.map(|it| InitialValue { line: base + it.line, ..it }));
+        let nemesis = chunk.nemesis.into_iter();
+        self.history.nemesis.extend(nemesis.map(|(position, event)| (base + position, event)));
+        if let Some(LineError { line, column, message }) = chunk.error {
+            return Err(self.error(base + line, column, message).into());
+        }
+        self.base += u64::from(chunk.positions);
+        Ok(())
+    }
+
+    fn take_events(&mut self, chunk: &Chunk) -> Result<(), Stop> {
+        self.waiting.reserve(if self.manner.is_sorted { chunk.events.len() } else { 0 });
         let keys: Vec<u32> =
             chunk.keys.texts().map(|text| self.history.keys.intern(text)).collect();
         let nodes: Vec<u16> = chunk.nodes.texts().map(|name| self.node(name)).collect();
@@ -167,14 +204,6 @@ impl Assembler {
                 taken => taken?,
             }
         }
-        let initial = chunk.initial.into_iter();
-        self.initial.extend(initial.map(|it| InitialValue { position: base + it.position, ..it }));
-        let nemesis = chunk.nemesis.into_iter();
-        self.history.nemesis.extend(nemesis.map(|(position, event)| (base + position, event)));
-        if let Some(LineError { line, column, message }) = chunk.error {
-            return Err(self.error(base + line, column, message).into());
-        }
-        self.base += u64::from(chunk.positions);
         Ok(())
     }
 
@@ -204,15 +233,33 @@ impl Assembler {
 
     /// Builds the history. Operations that are still open count as `info`. `asked` has the initial
     /// values from the options.
-    pub(crate) fn finish(mut self, asked: &Initial) -> Result<History, Stop> {
+    pub(crate) fn finish(mut self, asked: &Initial, memory: &Memory) -> Result<History, Stop> {
         self.settle_keys(self.manner.keys == KeyLayout::InValues)?;
+        let sorting = self.reserve(memory, self.waiting.len() * SORTING_BYTES)?;
         self.take_sorted()?;
+        drop(sorting);
+        let indexed = self.history.operations.len() + self.history.keys();
+        let _indexing = self.reserve(memory, indexed * INDEXING_BYTES)?;
         let notes = self.replies.resolve(&mut self.history.operations, &self.history.values);
         self.history.notes.extend(notes);
         self.set_initial_values(asked)?;
         self.settle_times();
-        if self.has_drain {
-            expand_drains(&mut self.history);
+        if self.has_dequeue {
+            let _reserved = self.reserve(memory, self.history.expansion_bytes())?;
+            let note = self.history.find_batches();
+            self.history.notes.extend(note);
+            self.history.expand_drains();
+        }
+        // Later releases may add fields to the events of a run.
+        if self.asked.is_ours {
+            self.unused.forget(Unused::Field);
+        }
+        self.history.notes.extend(self.unused.notes());
+        if self.uninvoked.is_some() {
+            let note = "the history has no invocations, so the real-time order of its transactions \
+                        is unknown";
+            self.history.notes.push(note.to_owned());
+            self.history.lacks_invocations = true;
         }
         self.history.events = self.base;
         self.history.operations.shrink_to_fit();
@@ -241,6 +288,7 @@ impl Assembler {
         self.history.notes.extend(notes);
         self.history.lines =
             std::iter::once(0).chain(events.iter().map(|event| event.line)).collect();
+        self.history.operations.reserve(events.len() / 2);
         for (event, position) in events.into_iter().zip(1..) {
             let command = self.waiting_commands.remove(&event.position);
             self.event(&CompactEvent { position, ..event }, command)?;
@@ -269,7 +317,9 @@ impl Assembler {
         let addition = event.counting.map(|it| as_addition(event, it, &mut self.history.values));
         let event = addition.as_ref().unwrap_or(event);
         let operation = match event.kind {
+            _ if self.uninvoked.is_some() => self.without_invocation(event)?,
             EventType::Invoke => self.begin(event)?,
+            _ if self.history.operations.is_empty() => self.without_invocation(event)?,
             _ => self.end(event)?,
         };
         self.replies.record(event, operation);
@@ -344,17 +394,19 @@ impl Assembler {
         let all = asked.all.as_ref().map_or(Value::NIL, |json| self.history.intern_initial(json));
         let mut initial = vec![all; self.history.keys.len()];
         let mut told_at: HashMap<u32, u32> = HashMap::new();
-        for InitialValue { position, key, value } in std::mem::take(&mut self.initial) {
-            // The initial value of an unused key does not matter.
-            let Some(key) = self.history.keys.find(&key) else { continue };
+        for InitialValue { line, key, value } in std::mem::take(&mut self.initial) {
+            let Some(key) = self.history.keys.find(&key) else {
+                self.unused.add(Unused::InitialValue, &key, line);
+                continue;
+            };
             let value = self.history.intern_initial(&value);
-            if let Some(first) = told_at.insert(key, position)
+            if let Some(first) = told_at.insert(key, line)
                 && initial[key as usize] != value
             {
                 let name = self.history.keys.text(key);
                 let message =
                     format!("key {name:?} already has a different initial value at line {first}");
-                return Err(self.error(position, 1, message));
+                return Err(self.error(line, 1, message));
             }
             initial[key as usize] = value;
         }
@@ -395,7 +447,7 @@ impl Assembler {
             }
             doing => return Err(self.out_of_turn(event, doing)),
         }
-        self.has_drain |= event.function == Function::Drain;
+        self.has_dequeue |= matches!(event.function, Function::Drain | Function::Dequeue);
         self.has_missing_time |= event.time_ns == NONE;
         self.history.operations.push(Operation {
             process: event.process,
@@ -449,6 +501,29 @@ impl Assembler {
         }
         self.history.ambiguities.errors.extend(event.error_answer.map(|answer| (number, answer)));
         Ok(number)
+    }
+
+    /// Adds a transaction of a history that has only completions.
+    #[cold]
+    fn without_invocation(&mut self, event: &CompactEvent) -> Result<u32, CheckError> {
+        let first = *self.uninvoked.get_or_insert(*event);
+        if event.kind == EventType::Invoke {
+            return Err(self.out_of_turn(&first, ProcessState::Unknown));
+        }
+        if event.operation_kind() != OperationKind::Transaction {
+            return Err(self.out_of_turn(event, ProcessState::Unknown));
+        }
+        let mut event = *event;
+        if event.key == NO_KEY {
+            if event.kind != EventType::Ok {
+                let message = "this transaction has no invocation, so its `value` must be the \
+                               list of steps that it tried";
+                return Err(self.error_at(&event, message.to_owned()));
+            }
+            event.key = self.history.keys.intern("");
+        }
+        self.begin(&event)?;
+        self.end(&event)
     }
 
     /// Completes a transaction or a custom operation.
@@ -602,223 +677,4 @@ fn newer(event: &Event) -> Option<Newer> {
         }
         _ => None,
     }
-}
-
-/// The field that orders the events of a file.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum OrderField {
-    #[default]
-    Unknown,
-    Index,
-    Time,
-    Line,
-}
-
-impl OrderField {
-    fn from_event(event: &CompactEvent) -> OrderField {
-        match (event.index, event.time_ns) {
-            (NONE, NONE) => OrderField::Line,
-            (NONE, _) => OrderField::Time,
-            _ => OrderField::Index,
-        }
-    }
-
-    fn number(self, event: &CompactEvent) -> u64 {
-        match self {
-            OrderField::Index => event.index,
-            OrderField::Time => event.time_ns,
-            OrderField::Line | OrderField::Unknown => 0,
-        }
-    }
-
-    fn is_usable(self, events: &[CompactEvent]) -> bool {
-        let is_single = || {
-            let mut numbers: Vec<u64> = events.iter().map(|event| self.number(event)).collect();
-            numbers.sort_unstable();
-            numbers.windows(2).all(|two| two[0] != two[1])
-        };
-        events.iter().all(|event| self.number(event) != NONE)
-            && (self != OrderField::Index || is_single())
-    }
-
-    fn word(self) -> &'static str {
-        if self == OrderField::Index { "indices" } else { "times" }
-    }
-}
-
-#[derive(Debug, Default)]
-struct OrderTracker {
-    by: OrderField,
-    last: u64,
-}
-
-impl OrderTracker {
-    /// Whether an event comes after the previous ones and uses the same ordering field.
-    #[inline]
-    fn is_next(&mut self, event: &CompactEvent) -> bool {
-        let by = OrderField::from_event(event);
-        let number = by.number(event);
-        let is_first = self.by == OrderField::Unknown;
-        let repeats = by == OrderField::Index && number == self.last;
-        let is_next = is_first || by == self.by && number >= self.last && !repeats;
-        (self.by, self.last) = (by, number);
-        is_next
-    }
-}
-
-/// An event whose index or timestamp is lower than that of its process's previous event.
-struct Regression {
-    event: CompactEvent,
-    /// The line of that previous event.
-    after: u32,
-    /// Whether the numbers go backwards only within processes. If so, the file can be one recording
-    /// whose clock was reset.
-    is_all: bool,
-}
-
-/// Sorts all events of a file. Returns the field that was used, and notes for the user. An error
-/// includes the event that caused it.
-fn sort(events: &mut [CompactEvent]) -> Result<(OrderField, Vec<String>), (CompactEvent, String)> {
-    let mut notes = Vec::new();
-    let mut last_back = None;
-    for by in [OrderField::Index, OrderField::Time].into_iter().filter(|by| by.is_usable(events)) {
-        let is_back = |two: &&[CompactEvent]| by.number(&two[1]) < by.number(&two[0]);
-        let Some(two) = events.windows(2).find(is_back) else { return Ok((by, notes)) };
-        let (line, after) = (two[1].line, two[0].line);
-        let what = by.word();
-        let Some(back) = back(events, by) else {
-            events.sort_by_key(|event| by.number(event));
-            notes.push(format!(
-                "the lines were sorted by their {what}, because they are out of order (line \
-                 {line} is before line {after})"
-            ));
-            return Ok((by, notes));
-        };
-        notes.push(format!(
-            "the {what} of process {} go backwards (line {} is before line {}), so they were not \
-             used to order events",
-            back.event.process, back.event.line, back.after
-        ));
-        last_back = Some((what, back));
-    }
-    match last_back {
-        Some((what, Regression { event, after, is_all: false })) => {
-            let message = format!(
-                "the {what} of process {} go backwards here, compared with line {after}, and \
-                 those of other processes are out of order too, so the order of events is \
-                 unknown. If the lines are in the true order, remove the {what}",
-                event.process
-            );
-            Err((event, message))
-        }
-        _ => Ok((OrderField::Line, notes)),
-    }
-}
-
-/// Finds a process whose numbers go backwards. Returns `None` also if a process starts with a
-/// completion, because then the line order is not the true order.
-fn back(events: &[CompactEvent], by: OrderField) -> Option<Regression> {
-    let mut last: HashMap<u64, (u64, u32)> = HashMap::new();
-    let (mut first, mut is_all, mut before) = (None, true, 0);
-    for event in events {
-        let number = by.number(event);
-        let own = last.insert(event.process, (number, event.line));
-        if own.is_none() && event.kind != EventType::Invoke {
-            return None;
-        }
-        let own = own.filter(|&(own, _)| number < own);
-        is_all &= number >= before || own.is_some();
-        first = first.or(own.map(|(_, after)| (*event, after)));
-        before = number;
-    }
-    first.map(|(event, after)| Regression { event, after, is_all })
-}
-
-#[derive(Clone, Copy, Debug)]
-struct TimedEvent {
-    position: u32,
-    process: u64,
-    operation: u32,
-    is_return: bool,
-}
-
-#[derive(Debug, Default)]
-struct SameTimeEvents {
-    time_ns: u64,
-    /// There is almost always just one.
-    members: Vec<TimedEvent>,
-    /// At some timestamp, a process completed one operation and invoked the next while other
-    /// processes also had events.
-    has_ties: bool,
-}
-
-impl SameTimeEvents {
-    /// Adds an event. If it starts a new timestamp, returns new positions for the events of the
-    /// previous one, so that calls come before returns.
-    #[inline]
-    fn add(&mut self, time_ns: u64, member: TimedEvent) -> Vec<(u32, TimedEvent)> {
-        let mut before = Vec::new();
-        if time_ns != self.time_ns {
-            before = self.rearranged();
-            self.members.clear();
-        }
-        self.time_ns = time_ns;
-        self.members.push(member);
-        before
-    }
-
-    /// The events with their correct positions. Empty if they are already correct, or if positions
-    /// cannot express their order.
-    fn rearranged(&mut self) -> Vec<(u32, TimedEvent)> {
-        let members = &self.members;
-        if members.windows(2).all(|two| !two[0].is_return || two[1].is_return) {
-            return Vec::new();
-        }
-        let processes: HashSet<u64> = members.iter().map(|member| member.process).collect();
-        if processes.len() < members.len() {
-            self.has_ties |= processes.len() > 1;
-            return Vec::new();
-        }
-        let (returns, calls): (Vec<TimedEvent>, Vec<TimedEvent>) =
-            members.iter().partition(|member| member.is_return);
-        let positions = members.iter().map(|member| member.position);
-        positions.zip(calls.into_iter().chain(returns)).collect()
-    }
-}
-
-/// Replaces each successful drain with one operation per element.
-///
-/// A client drains a queue one element at a time, and completes once with the list. Jepsen's
-/// `expand-queue-drain-ops` turns that into consecutive dequeues at the time of the completion.
-/// Here each element gets the drain's whole interval, because other clients may dequeue in between,
-/// and records its position in the list.
-///
-/// A drain that failed or took nothing stays a single operation without effect. A drain with an
-/// unknown outcome may take any number of elements at any later time.
-fn expand_drains(history: &mut History) {
-    let is_several = |operation: &Operation| {
-        operation.function == Function::Drain && operation.outcome == Outcome::Ok
-    };
-    let before = std::mem::take(&mut history.operations);
-    let mut moved: Vec<u32> = Vec::with_capacity(before.len());
-    let mut after = Vec::with_capacity(before.len());
-    for operation in before {
-        moved.push(after.len() as u32);
-        if !is_several(&operation) {
-            after.push(operation);
-            continue;
-        }
-        let taken = history.values.list(operation.value).unwrap_or_default();
-        if taken.is_empty() {
-            after.push(Operation { value: Value::UNTOLD, ..operation });
-            continue;
-        }
-        for (place, element) in taken.iter().enumerate() {
-            let value = history.values.intern(element);
-            let second = Value::direct(place as u64).unwrap_or(Value::UNTOLD);
-            after.push(Operation { value, second, ..operation });
-        }
-    }
-    history.operations = after;
-    history.renumber(&moved);
 }

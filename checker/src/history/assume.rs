@@ -10,8 +10,9 @@ use std::fmt;
 use serde_json::Value as Json;
 
 use super::failure::ErrorAnswer;
+use super::groups::Labels;
 use super::value::Interner;
-use super::{Function, History, NEVER, NONE, Operation, Outcome, Value};
+use super::{Function, History, NEVER, NONE, Operation, Outcome, Step, Value};
 
 /// A statement about how a history was recorded. Apply it with [`History::assume`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,11 +36,14 @@ pub enum Assumption {
     OneLock,
     /// Timestamps give the order of events, even if the events have indices.
     TimeOrder,
+    /// The `key` field of a transaction is only a label, not an independent group of keys.
+    KeysAreLabels,
 }
 
 impl Assumption {
     /// The assumptions that take no value, in the order in which they are applied.
     pub const NAMED: &'static [Assumption] = &[
+        Assumption::KeysAreLabels,
         Assumption::CompletionsAreReplies,
         Assumption::NullIsUnknown,
         Assumption::ErrorsAreAnswers,
@@ -62,6 +66,7 @@ impl Assumption {
             Assumption::ValuesNameLocks => "values-name-locks",
             Assumption::OneLock => "one-lock",
             Assumption::TimeOrder => "time-order",
+            Assumption::KeysAreLabels => "keys-are-labels",
         }
     }
 
@@ -77,6 +82,26 @@ impl Assumption {
             Assumption::ValuesNameLocks => "The value of an acquire or release names the lock",
             Assumption::OneLock => "All acquires and releases refer to the same lock",
             Assumption::TimeOrder => "Order events by timestamp instead of by index",
+            Assumption::KeysAreLabels => {
+                "The key field of a transaction does not name a group of keys"
+            }
+        }
+    }
+
+    /// The reason why the assumption may apply to nothing in a history.
+    fn reason_for_no_effect(&self) -> &'static str {
+        match self {
+            Assumption::Absent(_) => "no read, write, cas or dequeue has that value",
+            Assumption::ErrorsAreAnswers | Assumption::ErrorsAreFailures => {
+                "no single-key operation has an error that could still be an answer"
+            }
+            Assumption::CompletionsAreReplies => "every update completes with its own value",
+            Assumption::NullIsUnknown => "no read returned null",
+            Assumption::DrainEmptiesQueue => "no drain succeeded",
+            Assumption::ValuesNameLocks => "it needs a history of only locks, with values",
+            Assumption::OneLock => "it needs a history of only locks",
+            Assumption::TimeOrder => "the timestamps give no other valid order",
+            Assumption::KeysAreLabels => "no `key` field puts a transaction into a group",
         }
     }
 }
@@ -109,11 +134,12 @@ pub(crate) struct Ambiguities {
     pub(crate) requested: Vec<(u32, (Value, Value))>,
     /// Lock operations had values like `[11, "ann"]`, and the first member was used as the key.
     pub(crate) has_lock_pairs: bool,
+    pub(crate) labels: Labels,
 }
 
 impl History {
-    /// Reinterprets the history. The order of the assumptions does not matter, and an assumption
-    /// that applies to no operation has no effect.
+    /// Reinterprets the history. The order of the assumptions does not matter. One that applies to
+    /// no operation has no effect, and adds a line to [`History::notes`].
     ///
     /// ```
     /// use whitewater_checker::history::{Assumption, read_from};
@@ -132,7 +158,7 @@ impl History {
         let named = Assumption::NAMED.iter().filter(|named| assumptions.contains(named));
         let absent = assumptions.iter().filter(|it| matches!(it, Assumption::Absent(_)));
         for assumption in named.chain(absent) {
-            match assumption {
+            let has_effect = match assumption {
                 Assumption::Absent(value) => self.replace_with_null(value),
                 Assumption::ErrorsAreAnswers => self.resolve_errors(true),
                 Assumption::ErrorsAreFailures => self.resolve_errors(false),
@@ -142,6 +168,11 @@ impl History {
                 Assumption::ValuesNameLocks => self.key_locks_by_value(),
                 Assumption::OneLock => self.merge_locks(),
                 Assumption::TimeOrder => self.order_by_time(),
+                Assumption::KeysAreLabels => self.merge_groups(),
+            };
+            if !has_effect {
+                let reason = assumption.reason_for_no_effect();
+                self.notes.push(format!("{assumption} had no effect, because {reason}"));
             }
             self.reindex();
         }
@@ -161,7 +192,8 @@ impl History {
         }
     }
 
-    fn resolve_errors(&mut self, are_answers: bool) {
+    fn resolve_errors(&mut self, are_answers: bool) -> bool {
+        let has_errors = !self.ambiguities.errors.is_empty();
         for (index, answer) in std::mem::take(&mut self.ambiguities.errors) {
             let operation = &mut self.operations[index as usize];
             (operation.outcome, operation.saw) = (Outcome::Fail, Value::UNTOLD);
@@ -169,22 +201,26 @@ impl History {
                 answer.apply(operation);
             }
         }
+        has_errors
     }
 
-    fn replace_with_null(&mut self, absent: &Json) {
+    pub(super) fn replace_with_null(&mut self, absent: &Json) -> bool {
         use Function::{Cas, Dequeue, Read, Write};
-        let absent = self.values.intern(absent);
-        self.steps.replace_with_null(absent);
+        let (is_list, absent) = (absent.is_array(), self.values.intern(absent));
+        let members = is_list.then(|| self.values.members(absent));
+        let mut has_occurred = self.steps.replace_with_null(absent, members.as_deref());
         let operations = self.operations.iter_mut();
         let values = operations
             .filter(|it| matches!(it.function, Read | Write | Cas | Dequeue) && it.is_single_key())
             .flat_map(|it| [&mut it.value, &mut it.second, &mut it.saw]);
         for value in values.chain(&mut self.initial).filter(|value| **value == absent) {
-            *value = Value::NIL;
+            (*value, has_occurred) = (Value::NIL, true);
         }
+        has_occurred
     }
 
-    fn restore_requested_values(&mut self) {
+    fn restore_requested_values(&mut self) -> bool {
+        let has_updates = !self.ambiguities.requested.is_empty();
         for (index, (value, second)) in std::mem::take(&mut self.ambiguities.requested) {
             let operation = &mut self.operations[index as usize];
             // Only an increment and a cas have a meaning if the invocation has no value.
@@ -193,25 +229,35 @@ impl History {
                 (operation.value, operation.second) = (value, second);
             }
         }
+        has_updates
     }
 
-    fn drop_null_reads(&mut self) {
+    fn drop_null_reads(&mut self) -> bool {
+        let is_kept =
+            |it: &Operation, step: &Step| it.outcome != Outcome::Ok || !step.is_null_read();
+        let is_changed = |it: &Operation| self.steps(it).iter().any(|step| !is_kept(it, step));
+        let mut has_dropped = self.operations.iter().any(is_changed);
+        self.retain_steps(is_kept, |_, _| true);
         for operation in
             self.operations.iter_mut().filter(|it| it.read_result() == Some(Value::NIL))
         {
-            operation.outcome = Outcome::Fail;
+            (operation.outcome, has_dropped) = (Outcome::Fail, true);
         }
+        has_dropped
     }
 
+    /// A lock has no initial value. If one is given, it must remain so that the model refuses it.
     fn has_only_locks(&self) -> bool {
-        self.is_single_key() && self.census().has_only(&[Function::Acquire, Function::Release])
+        self.is_single_key()
+            && self.initial.iter().all(|value| *value == Value::NIL)
+            && self.census().has_only(&[Function::Acquire, Function::Release])
     }
 
     /// Gives each lock name its own key. A release without a value refers to the lock that its
     /// process acquired last.
-    fn key_locks_by_value(&mut self) {
-        if !self.has_only_locks() {
-            return;
+    fn key_locks_by_value(&mut self) -> bool {
+        if !self.has_only_locks() || self.operations.iter().all(|it| it.value == Value::NIL) {
+            return false;
         }
         let mut keys = Interner::default();
         let mut held: HashMap<(u64, u32), Value> = HashMap::new();
@@ -226,11 +272,12 @@ impl History {
         }
         (self.keys, self.initial) = (keys, Vec::new());
         self.ambiguities.has_lock_pairs = false;
+        true
     }
 
-    fn merge_locks(&mut self) {
+    fn merge_locks(&mut self) -> bool {
         if !self.has_only_locks() {
-            return;
+            return false;
         }
         let mut keys = Interner::default();
         for operation in &mut self.operations {
@@ -238,12 +285,14 @@ impl History {
         }
         (self.keys, self.initial) = (keys, Vec::new());
         self.ambiguities.has_lock_pairs = false;
+        true
     }
 
     /// The successful drain of a key that completed last. Of its parts, the last one.
     pub(crate) fn final_drain(&self, key: u32) -> Option<u32> {
         let is_drain = |index: &u32| {
             (self[*index].function, self[*index].outcome) == (Function::Drain, Outcome::Ok)
+                && !self[*index].is_batch()
         };
         let drains = self.by_key().operations(key).iter().copied().filter(is_drain);
         drains.max_by_key(|&index| self[index].completed)
@@ -251,11 +300,11 @@ impl History {
 
     /// Adds a dequeue that finds the queue empty during each final drain. The queue model then
     /// decides whether timed-out dequeues can account for the elements that never came out.
-    fn add_empty_dequeues(&mut self) {
+    fn add_empty_dequeues(&mut self) -> bool {
         let mut drains: Vec<u32> =
             (0..self.keys() as u32).filter_map(|key| self.final_drain(key)).collect();
         if drains.is_empty() || self.events >= u64::from(NEVER / 2) {
-            return;
+            return false;
         }
         drains.sort_unstable();
         self.double_positions();
@@ -280,6 +329,7 @@ impl History {
             }
         }
         self.renumber(&moved);
+        true
     }
 
     /// Renumbers the events so that there is room to insert one after each. An inserted event is

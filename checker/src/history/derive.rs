@@ -83,8 +83,7 @@ impl History {
     /// transactions with one step.
     pub(crate) fn transaction_keys(&self) -> Vec<bool> {
         let mut is_used = vec![false; self.keys()];
-        let steps = self.operations.iter().flat_map(|operation| self.steps(operation));
-        steps.for_each(|step| is_used[step.key as usize] = true);
+        self.all_steps().for_each(|step| is_used[step.key as usize] = true);
         is_used
     }
 
@@ -96,7 +95,7 @@ impl History {
         let from: Vec<u32> =
             (0..self.operations.len() as u32).filter(|&index| is_kept(&self[index])).collect();
         if from.is_empty() {
-            return (History::default(), from);
+            return (History { notes: self.notes.clone(), ..History::default() }, from);
         }
         let (mut keys, mut initial) = (Interner::default(), Vec::new());
         let operations = from.iter().map(|&index| {
@@ -164,10 +163,10 @@ impl History {
     }
 
     /// Orders the events by timestamp, if that differs from the order of their indices. Does nothing
-    /// if the timestamps of a process go backwards.
-    pub(super) fn order_by_time(&mut self) {
+    /// if the timestamps of a process go backwards. Returns whether the order changed.
+    pub(super) fn order_by_time(&mut self) -> bool {
         if self.disputed_line.is_none() {
-            return;
+            return false;
         }
         let events = events_of(self.operations.iter());
         let mut by_time = events.clone();
@@ -178,7 +177,7 @@ impl History {
             before.is_none_or(|before| before < event.position)
         };
         if !by_time.iter().all(&mut goes_on) {
-            return;
+            return false;
         }
         let mut place_of: Vec<u32> = (0..=self.events as u32).collect();
         for (event, place) in by_time.iter().zip(events) {
@@ -192,6 +191,7 @@ impl History {
         (self.has_ties, self.disputed_line) = (true, None);
         self.moved.clear();
         self.indices.clear();
+        true
     }
 
     /// Moves each event to a new position, and also returns the original index of each operation.

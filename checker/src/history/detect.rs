@@ -23,13 +23,13 @@ pub(super) fn utf8(bytes: &[u8]) -> Result<&str, ParseError> {
 }
 
 /// Is asked before each event, with its offset. An error stops the parser.
-type MayGoOn<'a> = dyn Fn(usize) -> Result<(), String> + 'a;
+type MayGoOn<'a> = dyn FnMut(&Chunk, usize) -> Result<(), String> + 'a;
 
 pub(super) fn parse(
     bytes: &[u8],
     keys: KeyLayout,
     notation: &Notation,
-    may_go_on: &MayGoOn<'_>,
+    may_go_on: &mut MayGoOn<'_>,
 ) -> Chunk {
     let mut chunk = Chunk::new(keys);
     let taken = utf8(bytes).and_then(|text| take(&mut chunk, text, notation, may_go_on));
@@ -47,7 +47,7 @@ fn take(
     chunk: &mut Chunk,
     text: &str,
     notation: &Notation,
-    may_go_on: &MayGoOn<'_>,
+    may_go_on: &mut MayGoOn<'_>,
 ) -> Result<(), ParseError> {
     let mut places = LineCounter::new(text.as_bytes());
     // The closing bracket of the enclosing list, and the offset of its opening bracket.
@@ -68,7 +68,7 @@ fn take(
             (Some(b'('), None) => (list, at) = (Some((b')', at)), at + 1),
             (Some(&byte), Some((close, _))) if byte == close => (list, at) = (None, at + 1),
             _ => {
-                may_go_on(at).map_err(|message| (at, message))?;
+                may_go_on(chunk, at).map_err(|message| (at, message))?;
                 chunk.positions += 1;
                 chunk.place = Some(places.locate(at));
                 at = (notation.event)(chunk, text, at)?;

@@ -14,7 +14,7 @@ use serde::de::value::MapDeserializer;
 use serde_json::{Value as Json, json};
 
 use super::detect::{Notation, utf8};
-use super::entry::{Entry, KeyLayout, word};
+use super::entry::{Entry, KeyLayout, is_known, word};
 use super::line::{Chunk, ParseError};
 use super::steps;
 
@@ -37,6 +37,8 @@ fn event(chunk: &mut Chunk, text: &str, at: usize) -> Result<usize, ParseError> 
     let has_key = fields.iter().any(|(name, value_at, _)| {
         name == "value" && text[*value_at..].starts_with('#') && tag(*value_at).ends_with("tuple")
     });
+    let names = fields.iter().map(|(name, ..)| name);
+    let unknown = names.filter(|name| !is_known(name)).cloned().collect();
     let fields = fields.into_iter().map(|(name, _, value)| match &*name {
         // The JSON format wraps this field, to distinguish null from a missing field.
         "saw" => (name, json!({ "is": value })),
@@ -44,7 +46,8 @@ fn event(chunk: &mut Chunk, text: &str, at: usize) -> Result<usize, ParseError> 
     });
     let mut entry = Entry::deserialize(MapDeserializer::new(fields))
         .map_err(|error: serde_json::Error| (at, error.to_string()))?;
-    if has_key {
+    entry.unknown = unknown;
+    if has_key && !entry.is_grouped() {
         entry.take_key(KeyLayout::InValues);
     }
     chunk.entry(entry).map_err(|(_, message)| (at, message))?;
@@ -78,6 +81,11 @@ impl<'a> Reader<'a> {
     pub(super) fn next(&mut self) -> Result<Option<Json>, ParseError> {
         self.skip()?;
         if self.at >= self.text.len() { Ok(None) } else { self.value().map(Some) }
+    }
+
+    /// The text that has not been read yet.
+    pub(super) fn rest(&self) -> &'a str {
+        &self.text[self.at..]
     }
 
     #[inline]
@@ -334,7 +342,7 @@ mod tests {
     use crate::history::value::Value;
 
     fn read(text: &str) -> Chunk {
-        parse(text.as_bytes(), KeyLayout::Unsure, &NOTATION, &|_| Ok(()))
+        parse(text.as_bytes(), KeyLayout::Unsure, &NOTATION, &mut |_, _| Ok(()))
     }
 
     #[test]
@@ -360,8 +368,8 @@ mod tests {
             let vector = format!("[{text}]");
             let chunks = [
                 Chunk::from_lines(text.as_bytes(), keys, line),
-                parse(text.as_bytes(), keys, &NOTATION, &|_| Ok(())),
-                parse(vector.as_bytes(), keys, &NOTATION, &|_| Ok(())),
+                parse(text.as_bytes(), keys, &NOTATION, &mut |_, _| Ok(())),
+                parse(vector.as_bytes(), keys, &NOTATION, &mut |_, _| Ok(())),
             ];
             for chunk in chunks {
                 assert!(chunk.error.is_none(), "{:?}", chunk.error);

@@ -17,13 +17,16 @@
 //! has another form, the file is read again, and all transactions keep their steps.
 
 use std::borrow::Cow;
+use std::fmt;
 
-use serde::de::{DeserializeOwned, Error};
+use serde::de::value::MapAccessDeserializer;
+use serde::de::{DeserializeOwned, DeserializeSeed, Error, IntoDeserializer, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value as Json;
 
+use super::groups::{Group, Labels};
 use super::operation::Function;
-use super::steps::parts;
+use super::steps::{are_steps, parts};
 pub(crate) use super::value::word;
 use crate::event::{Event, EventType, ObservedValue, Process};
 
@@ -45,15 +48,13 @@ pub(crate) fn is_acknowledgement(value: &Json) -> bool {
     }
 }
 
-/// Reads a field that does not affect the verdict. It may be quoted, and is dropped if it has the
+/// Reads a field that does not affect the verdict. It may be quoted. Returns `None` if it has the
 /// wrong type.
-fn annotation<'de, D: Deserializer<'de>, T: DeserializeOwned>(
-    deserializer: D,
-) -> Result<Option<T>, D::Error> {
-    Ok(match Json::deserialize(deserializer)? {
-        Json::String(text) => serde_json::from_str(&text).ok(),
-        other => serde_json::from_value(other).ok(),
-    })
+pub(super) fn annotation<T: DeserializeOwned>(field: Option<&Json>) -> Option<T> {
+    match field? {
+        Json::String(text) => serde_json::from_str(text).ok(),
+        other => T::deserialize(other).ok(),
+    }
 }
 
 fn time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
@@ -64,20 +65,22 @@ fn index<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::E
     whole(deserializer, "index must be a non-negative integer")
 }
 
-/// Reads a non-negative integer or null. `expected` is the error message.
+/// Reads a non-negative integer or null. Jepsen writes -1 if it has no number. `expected` is the
+/// error message.
 fn whole<'de, D: Deserializer<'de>>(
     deserializer: D,
     expected: &str,
 ) -> Result<Option<u64>, D::Error> {
     let value = Json::deserialize(deserializer)?;
     match value.as_u64() {
-        None if !value.is_null() => Err(Error::custom(format!("{expected}, not {value}"))),
+        None if !value.is_null() && value != -1 => {
+            Err(Error::custom(format!("{expected}, not {value}")))
+        }
         number => Ok(number),
     }
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
-#[serde(expecting = "an event: an object with process, type and f")]
 pub(crate) struct Entry<'a> {
     pub(crate) process: Json,
     #[serde(rename = "type")]
@@ -89,9 +92,11 @@ pub(crate) struct Entry<'a> {
     /// `None` if the field is missing, which is different from null.
     #[serde(default, deserialize_with = "present")]
     pub(crate) value: Option<Json>,
-    /// Jepsen calls this `time`, also in nanoseconds.
-    #[serde(default, alias = "time", deserialize_with = "time")]
+    #[serde(default, deserialize_with = "time")]
     pub(crate) time_ns: Option<u64>,
+    /// Jepsen's name for `time_ns`.
+    #[serde(default, deserialize_with = "time")]
+    pub(crate) time: Option<u64>,
     #[serde(default, deserialize_with = "index")]
     pub(crate) index: Option<u64>,
     pub(crate) error: Option<Json>,
@@ -99,26 +104,142 @@ pub(crate) struct Entry<'a> {
     pub(crate) rejected: Option<bool>,
     pub(crate) saw: Option<ObservedValue>,
     pub(crate) node: Option<Json>,
-    #[serde(default, deserialize_with = "annotation")]
-    pub(crate) term: Option<u64>,
-    #[serde(default, deserialize_with = "annotation")]
-    pub(crate) command: Option<(u64, u64)>,
+    pub(crate) term: Option<Json>,
+    pub(crate) command: Option<Json>,
+    /// The names of all other fields.
+    #[serde(skip)]
+    pub(crate) unknown: Vec<Cow<'a, str>>,
 }
 
-impl Entry<'_> {
-    /// Whether this is a transaction: its `f` says so, or its value is a list of steps.
+/// Whether [`Entry`] has a field with this name.
+#[inline]
+pub(super) fn is_known(name: &str) -> bool {
+    matches!(
+        name,
+        "process"
+            | "type"
+            | "f"
+            | "key"
+            | "value"
+            | "time_ns"
+            | "time"
+            | "index"
+            | "error"
+            | "rejected"
+            | "saw"
+            | "node"
+            | "term"
+            | "command"
+    )
+}
+
+/// Parses an [`Entry`] and collects the names of its unknown fields.
+struct EntryVisitor;
+
+impl<'a> Visitor<'a> for EntryVisitor {
+    type Value = Entry<'a>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an event: an object with process, type and f")
+    }
+
+    fn visit_map<A: MapAccess<'a>>(self, fields: A) -> Result<Entry<'a>, A::Error> {
+        let mut fields = NamedFields { fields, unknown: Vec::new() };
+        let mut entry = Entry::deserialize(MapAccessDeserializer::new(&mut fields))?;
+        entry.unknown = fields.unknown;
+        Ok(entry)
+    }
+}
+
+struct NamedFields<'a, A> {
+    fields: A,
+    unknown: Vec<Cow<'a, str>>,
+}
+
+impl<'a, A: MapAccess<'a>> MapAccess<'a> for NamedFields<'a, A> {
+    type Error = A::Error;
+
+    fn next_key_seed<K: DeserializeSeed<'a>>(
+        &mut self,
+        seed: K,
+    ) -> Result<Option<K::Value>, A::Error> {
+        #[derive(Deserialize)]
+        struct Name<'a>(#[serde(borrow)] Cow<'a, str>);
+
+        let Some(Name(name)) = self.fields.next_key()? else { return Ok(None) };
+        let key = seed.deserialize(name.as_ref().into_deserializer()).map(Some);
+        if !is_known(&name) {
+            self.unknown.push(name);
+        }
+        key
+    }
+
+    fn next_value_seed<V: DeserializeSeed<'a>>(&mut self, seed: V) -> Result<V::Value, A::Error> {
+        self.fields.next_value_seed(seed)
+    }
+}
+
+impl<'a> Entry<'a> {
+    pub(super) fn from_json(text: &'a [u8]) -> serde_json::Result<Self> {
+        let mut parser = serde_json::Deserializer::from_slice(text);
+        let entry = parser.deserialize_map(EntryVisitor)?;
+        parser.end().map(|()| entry)
+    }
+
+    /// The error, unless it is empty.
+    pub(super) fn error(&self) -> Option<&Json> {
+        self.error.as_ref().filter(|it| !matches!(it, Json::Null | Json::Bool(false)) && *it != "")
+    }
+
+    /// The fields that have no effect on this event.
+    pub(super) fn unused_fields(&self) -> impl Iterator<Item = &str> {
+        let is_mismatch = self.f == "cas"
+            && self.error().is_none()
+            && (self.kind == EventType::Fail || self.value == Some(false.into()));
+        let (term, command) = (self.term.as_ref(), self.command.as_ref());
+        let known = [
+            ("time", self.time.zip(self.time_ns).is_some_and(|(time, time_ns)| time != time_ns)),
+            ("saw", self.saw.is_some() && !is_mismatch),
+            ("rejected", self.rejected == Some(true) && !is_mismatch),
+            ("term", term.is_some() && annotation::<u64>(term).is_none()),
+            ("command", command.is_some() && annotation::<(u64, u64)>(command).is_none()),
+        ];
+        let known = known.into_iter().filter_map(|(name, is_unused)| is_unused.then_some(name));
+        self.unknown.iter().map(|name| &**name).chain(known)
+    }
+
+    /// Whether this is a transaction: its `f` says so, or its value has a list of steps.
     pub(crate) fn is_transaction(&self) -> bool {
-        let steps = self.value.as_ref().and_then(Json::as_array).map_or(&[][..], Vec::as_slice);
-        self.f == "txn" || !steps.is_empty() && steps.iter().all(|step| parts(step).is_some())
+        self.f == "txn" || self.value.as_ref().is_some_and(are_steps) || self.is_grouped()
+    }
+
+    /// Whether the value is `[group, steps]`.
+    pub(super) fn is_grouped(&self) -> bool {
+        match self.value.as_ref().and_then(Json::as_array).map(Vec::as_slice) {
+            Some([group, steps]) => {
+                are_steps(steps) || self.f == "txn" && steps.is_array() && !group.is_array()
+            }
+            _ => false,
+        }
+    }
+
+    /// Removes the group from a transaction, which leaves only the steps in its value.
+    pub(super) fn take_group(&mut self) -> Group {
+        let field = self.key.take();
+        if self.is_grouped() {
+            self.take_key(KeyLayout::InValues);
+        }
+        Group { field, pair: self.key.take() }
     }
 
     /// Unwraps a transaction with a single step into that operation. Returns false for any other
     /// transaction.
-    pub(crate) fn unwrap_transaction(&mut self) -> bool {
+    pub(super) fn unwrap_transaction(&mut self, labels: &mut Labels) -> bool {
+        let group = self.take_group();
         let steps = self.value.as_ref().and_then(Json::as_array).map(Vec::as_slice);
         let Some([step]) = steps else { return false };
         let Some((function, key, value)) = parts(step) else { return false };
-        let (key, value) = (key.clone(), value.clone());
+        let (key, value) = (group.key(key, labels).into(), value.clone());
         (self.f, self.key, self.value) = (function.word().into(), Some(key), Some(value));
         true
     }
@@ -131,12 +252,12 @@ impl Entry<'_> {
             f: self.f.into_owned(),
             key: self.key.as_ref().map(word),
             value: self.value.unwrap_or_default(),
-            time_ns: self.time_ns.unwrap_or(0),
+            time_ns: self.time_ns.or(self.time).unwrap_or(0),
             error: self.error.as_ref().map(word),
             saw: self.saw,
             node: self.node.as_ref().map(word),
-            term: self.term,
-            command: self.command,
+            term: annotation(self.term.as_ref()),
+            command: annotation(self.command.as_ref()),
         }
     }
 }
@@ -184,14 +305,16 @@ pub(crate) struct KeyEvidence {
     /// A transaction could not be unwrapped into a single-key operation.
     pub(crate) has_steps: bool,
     pub(crate) has_unwrapped: bool,
+    pub(crate) has_invocation: bool,
     /// The file is one of our own runs or witnesses.
     pub(crate) is_ours: bool,
 }
 
 impl KeyEvidence {
     /// Our own transactions are never unwrapped, because their target declares an isolation level.
+    /// Nor are those without invocations, which only the isolation check can use.
     fn has_transactions(self) -> bool {
-        self.has_steps || self.has_unwrapped && self.is_ours
+        self.has_steps || self.has_unwrapped && (self.is_ours || !self.has_invocation)
     }
 
     pub(crate) fn count(&mut self, function: Function, event: &Entry<'_>) {
@@ -228,6 +351,7 @@ impl KeyEvidence {
         self.lock_pairs += other.lock_pairs;
         self.has_steps |= other.has_steps;
         self.has_unwrapped |= other.has_unwrapped;
+        self.has_invocation |= other.has_invocation;
         self.is_ours |= other.is_ours;
     }
 }

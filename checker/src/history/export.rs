@@ -23,7 +23,9 @@ pub fn edn(history: &History, out: &mut dyn Write) -> io::Result<()> {
         if !told(operation) {
             continue;
         }
-        events.push((operation.invoked, index as u32, true));
+        if !history.lacks_invocations {
+            events.push((operation.invoked, index as u32, true));
+        }
         if operation.completed != NEVER {
             events.push((operation.completed, index as u32, false));
         } else if operation.kind() == OperationKind::Transaction {
@@ -55,7 +57,7 @@ pub fn edn(history: &History, out: &mut dyn Write) -> io::Result<()> {
                 ("custom", format!("{}, :key {key}", custom(history, operation)))
             }
             OperationKind::SingleKey => (
-                operation.new_sum().map_or(operation.function.word(), |_| "add-and-get"),
+                name(operation),
                 match history.is_single_key() {
                     true if one_object => value(),
                     true => format!("[{key} {}]", value()),
@@ -85,6 +87,14 @@ pub fn edn(history: &History, out: &mut dyn Write) -> io::Result<()> {
         writeln!(out, "{{{}}}", fields.join(", "))?;
     }
     out.flush()
+}
+
+fn name(operation: &Operation) -> &'static str {
+    match operation.new_sum() {
+        Some(_) => "add-and-get",
+        None if operation.is_batch() => Function::Dequeue.word(),
+        None => operation.function.word(),
+    }
 }
 
 fn steps(history: &History, operation: &Operation, is_invocation: bool) -> String {

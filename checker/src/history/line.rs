@@ -11,13 +11,16 @@ use serde_json::{Map, Value as Json};
 use super::counting::Counting;
 use super::custom::{self, CustomOperation};
 use super::entry::{
-    Entry, INITIAL, KeyEvidence, KeyLayout, is_acknowledgement, reveals_key_layout,
+    Entry, INITIAL, KeyEvidence, KeyLayout, annotation, is_acknowledgement, reveals_key_layout,
     takes_no_argument, word,
 };
 use super::failure::ErrorAnswer;
+use super::footprint::Table;
+use super::groups::Labels;
 use super::operation::{Function, NO_NODE, OperationKind};
 use super::scan::{Fields, Scalar, StepPart, scan, scan_steps};
 use super::steps::{self, StepTable};
+use super::unused::{Unused, UnusedInput};
 use super::value::{Interner, Value, Values};
 use crate::error::without_place;
 use crate::event::{Event, EventType};
@@ -88,7 +91,7 @@ pub(crate) struct LineError {
 
 #[derive(Clone, Debug)]
 pub(crate) struct InitialValue {
-    pub(crate) position: u32,
+    pub(crate) line: u32,
     pub(crate) key: String,
     pub(crate) value: Json,
 }
@@ -110,12 +113,40 @@ pub(crate) struct Chunk {
     pub(crate) place: Option<(u32, u32)>,
     pub(crate) key_layout: KeyLayout,
     pub(crate) key_evidence: KeyEvidence,
+    pub(crate) labels: Labels,
+    /// See [`History::tree_bytes`](super::History::tree_bytes).
+    pub(crate) tree_bytes: usize,
+    pub(crate) unused: UnusedInput,
     pub(crate) error: Option<LineError>,
 }
 
 impl Chunk {
     pub(crate) fn new(keys_are: KeyLayout) -> Chunk {
         Chunk { key_layout: keys_are, ..Chunk::default() }
+    }
+
+    /// The tables that grow with the length of the text.
+    pub(super) fn tables(&self) -> impl Iterator<Item = Table> {
+        let own = [
+            Table::from_vec(&self.events),
+            Table::from_vec(&self.commands),
+            Table::from_vec(&self.nemesis),
+            Table::from_vec(&self.initial),
+            Table::new::<[String; 3]>(self.labels.len(), self.labels.capacity()),
+        ];
+        let texts = self.keys.tables().into_iter().chain(self.values.0.tables());
+        own.into_iter().chain(texts).chain(self.steps.tables())
+    }
+
+    /// The line and column of the current event.
+    #[inline]
+    fn current_place(&self) -> (u32, u32) {
+        self.place.unwrap_or((self.positions, 1))
+    }
+
+    /// Counts a part of the current event or line as unused.
+    pub(super) fn ignore(&mut self, what: Unused, name: &str) {
+        self.unused.add(what, name, self.current_place().0);
     }
 
     /// Parses whole lines with `take`, and stops at the first error.
@@ -155,11 +186,10 @@ impl Chunk {
                 "this integer does not fit in 64 bits and would be rounded; record it as a string";
             return Err((at, message.to_owned()));
         }
-        let entry: Entry<'_> =
-            serde_json::from_slice(line).map_err(|error| match memchr(0, line) {
-                Some(at) => (at, "unexpected zero byte; expected JSON in UTF-8".to_owned()),
-                None => json_error(line, &error),
-            })?;
+        let entry = Entry::from_json(line).map_err(|error| match memchr(0, line) {
+            Some(at) => (at, "unexpected zero byte; expected JSON in UTF-8".to_owned()),
+            None => json_error(line, &error),
+        })?;
         self.entry(entry).map_err(|(field, message)| match message == NO_FUNCTION {
             true => missing_field(line, &message),
             false => (place_of(line, field), message),
@@ -186,8 +216,13 @@ impl Chunk {
         }
         let (value, second) = self.scanned_value(function, kind, fields.value)?;
         let saw = match fields.saw {
-            Some(saw) if function == Function::Cas => self.scalar(saw)?,
-            _ => Value::UNTOLD,
+            None => Value::UNTOLD,
+            Some(saw)
+                if (function, kind, fields.error) == (Function::Cas, EventType::Fail, b"") =>
+            {
+                self.scalar(saw)?
+            }
+            Some(_) => return None,
         };
         self.push(fields, (function, kind), [value, second, saw])?;
         self.key_evidence.plainly += u32::from(reveals_key_layout(function, kind));
@@ -200,7 +235,10 @@ impl Chunk {
         kind: EventType,
         text: &[u8],
     ) -> Option<()> {
-        if fields.function == custom::NAME.as_bytes() {
+        if fields.function == custom::NAME.as_bytes()
+            || fields.key.is_some()
+            || fields.saw.is_some()
+        {
             return None;
         }
         if self.key_layout != KeyLayout::InSteps {
@@ -234,15 +272,15 @@ impl Chunk {
             self.steps.discard();
             return None;
         }
-        self.push_transaction(fields, kind)
+        self.push_transaction(fields, kind).map(|_| ())
     }
 
     /// Adds a transaction whose steps are the open list of the step table.
-    fn push_transaction(&mut self, fields: &Fields<'_>, kind: EventType) -> Option<()> {
-        // Only the invocation says what a transaction without an `ok` tried to do.
-        if matches!(kind, EventType::Fail | EventType::Info) {
-            self.steps.discard();
-        }
+    fn push_transaction(
+        &mut self,
+        fields: &Fields<'_>,
+        kind: EventType,
+    ) -> Option<&mut CompactEvent> {
         let list = self.steps.close();
         let steps = self.steps.steps(list);
         let is_read_only = steps.iter().all(|step| step.function == Function::Read);
@@ -253,7 +291,7 @@ impl Chunk {
         };
         let function = if is_read_only { Function::Read } else { Function::Write };
         let values = [Value::UNTOLD, list, OperationKind::Transaction.marker()];
-        self.push_at(key, fields, (function, kind), values).map(|_| ())
+        self.push_at(key, fields, (function, kind), values)
     }
 
     /// Adds an event with its two values and the value that a rejected cas saw.
@@ -284,7 +322,11 @@ impl Chunk {
         };
         let place = self.events.len() as u32;
         self.commands.extend(fields.command.map(|command| (place, command)));
-        let (line, column) = self.place.unwrap_or((self.positions, 1));
+        let (line, column) = self.current_place();
+        self.key_evidence.has_invocation |= kind == EventType::Invoke;
+        if !fields.error.is_empty() && matches!(kind, EventType::Invoke | EventType::Ok) {
+            self.ignore(Unused::Error, "");
+        }
         self.events.push(CompactEvent {
             process,
             time_ns: fields.time_ns.unwrap_or(NONE),
@@ -348,17 +390,29 @@ impl Chunk {
         let has_steps = self.key_layout == KeyLayout::InSteps;
         if event.process == "nemesis" && !event.f.is_empty() {
             self.key_evidence.is_ours |= matches!(&*event.f, "recording" | "phase" | "witness");
+            let is_operation =
+                event.is_transaction() || Function::from_name(event.f.as_bytes()).is_some();
+            if is_operation && event.kind == EventType::Ok {
+                self.ignore(Unused::Process, "nemesis");
+            }
             self.nemesis.push((self.positions, event.into_nemesis_event()));
             return Ok(());
+        }
+        if event.process.is_number() {
+            event.unused_fields().for_each(|name| self.ignore(Unused::Field, name));
         }
         if event.f == custom::NAME && !event.process.is_string() {
             return self.custom(&event);
         }
-        if has_steps && (event.is_transaction() || event.f.is_empty()) {
-            return self.transaction(&event);
+        // A `fail` or an `info` need not repeat the steps.
+        let is_bare = matches!(event.kind, EventType::Fail | EventType::Info)
+            && event.key.is_none()
+            && event.process.is_number();
+        if has_steps && (event.is_transaction() || event.f.is_empty() || is_bare) {
+            return self.transaction(event);
         }
         if event.is_transaction() {
-            if event.f.is_empty() || !event.unwrap_transaction() {
+            if event.f.is_empty() || !event.unwrap_transaction(&mut self.labels) {
                 // Nobody sees this error: it stops the chunk, and the file is read again.
                 self.key_evidence.has_steps = true;
                 return Err(("value", "unexpected transaction".to_owned()));
@@ -368,8 +422,12 @@ impl Chunk {
         match (&event.process, Function::from_name(event.f.as_bytes())) {
             _ if event.f.is_empty() => Err(("f", NO_FUNCTION.to_owned())),
             (Json::String(name), _) if name == INITIAL => self.initially(event),
-            // Ignore named processes, such as extra nemeses, unless they perform client operations.
-            (Json::String(_), None) => Ok(()),
+            // A named process with only `info` events is another nemesis.
+            (Json::String(_), None) if event.kind == EventType::Info => Ok(()),
+            (Json::String(name), None) => {
+                self.ignore(Unused::Process, name);
+                Ok(())
+            }
             (_, Some(_)) if has_steps && event.key.is_none() => {
                 let f = &event.f;
                 Err(("f", format!("in a history with transactions, a {f} needs a `key` field")))
@@ -378,14 +436,24 @@ impl Chunk {
         }
     }
 
-    fn transaction(&mut self, event: &Entry<'_>) -> Result<(), FieldError> {
-        let process = client(event)?;
-        if matches!(event.kind, EventType::Invoke | EventType::Ok) {
-            let steps = event.value.as_ref().unwrap_or(&Json::Null);
-            let parsed = self.steps.parse(steps, &mut self.keys, &mut self.values);
-            parsed.map_err(|message| ("value", message))?;
+    fn transaction(&mut self, mut event: Entry<'_>) -> Result<(), FieldError> {
+        let (process, group) = (client(&event)?, event.take_group());
+        let steps = event.value.as_ref().unwrap_or(&Json::Null);
+        let key_number = |key: &Json| self.keys.intern(&group.key(key, &mut self.labels));
+        match self.steps.parse(steps, key_number, &mut self.values) {
+            Ok(()) => {}
+            // The invocation says what the transaction tried to do.
+            Err(_) if matches!(event.kind, EventType::Fail | EventType::Info) => {
+                self.steps.discard()
+            }
+            Err(message) => return Err(("value", message)),
         }
-        with_fields(event, process, |fields| self.push_transaction(fields, event.kind));
+        let is_short = |step: &Json| step.as_array().is_some_and(|parts| parts.len() == 2);
+        let is_silent = event.kind == EventType::Ok
+            && steps.as_array().is_some_and(|it| it.iter().any(is_short));
+        with_fields(&event, process, |fields| {
+            self.push_transaction(fields, event.kind).map(|taken| taken.is_silent = is_silent)
+        });
         Ok(())
     }
 
@@ -439,6 +507,8 @@ impl Chunk {
         with_fields(&event, process, |fields| {
             if let Some(taken) = self.push(fields, (function, event.kind), [value, second, saw]) {
                 (taken.is_rejected, taken.is_silent) = (event.rejected == Some(true), is_silent);
+                // It says that the cas failed for another reason than a mismatch.
+                taken.has_error |= event.rejected == Some(false) && event.saw.is_none();
             }
         });
         Ok(())
@@ -455,7 +525,7 @@ impl Chunk {
         }
         let key = event.key.as_ref().map(word).unwrap_or_default().into_owned();
         let value = event.value.unwrap_or_default();
-        self.initial.push(InitialValue { position: self.positions, key, value });
+        self.initial.push(InitialValue { line: self.current_place().0, key, value });
         Ok(())
     }
 
@@ -510,19 +580,18 @@ fn client(event: &Entry<'_>) -> Result<u64, FieldError> {
 
 /// Calls `add` with the fields of a client's event, apart from its value.
 fn with_fields<R>(event: &Entry<'_>, process: u64, add: impl FnOnce(&Fields<'_>) -> R) -> R {
-    let is_error = |error: &Json| !matches!(error, Json::Null | Json::Bool(false)) && error != "";
     let (key, node) = (event.key.as_ref().map(word), event.node.as_ref().map(word));
-    let error = event.error.as_ref().filter(|error| is_error(error)).map(word);
+    let error = event.error().map(word);
     add(&Fields {
         process: Some(process),
         function: event.f.as_bytes(),
         key: key.as_deref().map(str::as_bytes),
-        time_ns: event.time_ns,
+        time_ns: event.time_ns.or(event.time),
         index: event.index,
         error: error.as_deref().unwrap_or_default().as_bytes(),
         node: node.as_deref().map(str::as_bytes),
-        term: event.term,
-        command: event.command,
+        term: annotation(event.term.as_ref()),
+        command: annotation(event.command.as_ref()),
         ..Fields::default()
     })
 }

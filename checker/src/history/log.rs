@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A line is an event if it has a process, a type, a function and a value, in this order. All other
-//! lines, including the nemesis's, are skipped. A `fail` or `info` may end with an error such as
+//! lines, including the nemesis's, are skipped, and a note counts those with part of an event. A `fail` or `info` may end with an error such as
 //! `:timed-out`.
 
 use std::ops::Range;
@@ -17,22 +17,26 @@ use super::edn;
 use super::entry::Entry;
 use super::line::{Chunk, ParseError};
 use super::operation::Function;
+use super::unused::Unused;
 use crate::event::EventType;
 
 pub(super) fn line(chunk: &mut Chunk, line: &[u8]) -> Result<(), ParseError> {
-    let Some(found) = event_in(line) else { return Ok(()) };
+    let Some(found) = event_in(line) else {
+        if is_part_of_event(line) {
+            chunk.ignore(Unused::LogLine, "");
+        }
+        return Ok(());
+    };
     let error = |message: String| (found.rest, message);
     let rest =
         std::str::from_utf8(&line[found.rest..]).map_err(|_| error("not UTF-8".to_owned()))?;
     let mut reader = edn::Reader::new(rest, 0);
     let mut value = reader.next().map_err(|(_, message)| error(message))?;
-    let mut failure = None;
-    if matches!(found.kind, EventType::Fail | EventType::Info) {
-        // An error such as `:timed-out` follows the value, or replaces it.
-        failure = reader.next().ok().flatten();
-        if failure.is_none() && rest.starts_with(':') {
-            failure = value.take();
-        }
+    // An error such as `:timed-out` follows the value, or replaces it.
+    let mut failure = failure(reader.rest());
+    let has_failed = matches!(found.kind, EventType::Fail | EventType::Info);
+    if has_failed && failure.is_none() && rest.starts_with(':') {
+        failure = value.take();
     }
     let event = Entry {
         process: found.process,
@@ -43,6 +47,34 @@ pub(super) fn line(chunk: &mut Chunk, line: &[u8]) -> Result<(), ParseError> {
         ..Entry::default()
     };
     chunk.entry(event).map_err(|(_, message)| error(message))
+}
+
+/// The error in the text that follows a value: one EDN value, or else all of the text.
+fn failure(text: &str) -> Option<Json> {
+    let mut reader = edn::Reader::new(text, 0);
+    match (reader.next(), reader.next()) {
+        (Ok(value), Ok(None)) => value,
+        _ => Some(text.trim().into()),
+    }
+}
+
+/// Whether a line that is not an event has a client's number before a type, or a type other than
+/// `:info` before a function.
+fn is_part_of_event(line: &[u8]) -> bool {
+    let words: Vec<&[u8]> = words(line).into_iter().map(|word| &line[word]).collect();
+    let is_suspect = |at: usize| {
+        let before = at.checked_sub(1).map_or(&b""[..], |before| words[before]);
+        let has_client = !before.is_empty() && before.iter().all(u8::is_ascii_digit);
+        let has_function = words.get(at + 1).is_some_and(|next| next.starts_with(b":"));
+        // Jepsen also logs events as maps, in its analysis.
+        let is_other = before == b":nemesis" || before.ends_with(b":type");
+        match words[at].strip_prefix(b":").and_then(EventType::of_word) {
+            Some(EventType::Info) => has_client,
+            Some(_) => has_client || has_function && !is_other,
+            None => false,
+        }
+    };
+    (0..words.len()).any(is_suspect)
 }
 
 /// The text after the process, type and function. Returns `None` if the line is not an event.

@@ -6,6 +6,7 @@
 
 mod assemble;
 mod assume;
+mod batches;
 mod counting;
 mod custom;
 mod derive;
@@ -14,18 +15,25 @@ mod edn;
 mod entry;
 pub mod export;
 mod failure;
+mod footprint;
+mod groups;
+mod initial;
 mod limits;
 mod line;
 mod log;
+pub(crate) mod memory;
 pub(crate) mod operation;
+mod order;
 mod per_key;
 mod read;
 mod records;
 mod relax;
 mod replies;
+mod retries;
 mod scan;
 mod segments;
 mod steps;
+mod unused;
 mod value;
 mod versioned;
 
@@ -39,6 +47,7 @@ use serde_json::Value as Json;
 use crate::event::Event;
 use crate::spans::Span;
 use assume::Ambiguities;
+use footprint::Table;
 use steps::StepTable;
 use value::Interner;
 
@@ -70,7 +79,8 @@ pub struct Command {
 /// The operations of the clients and the events of the nemesis.
 ///
 /// - `operations` is ordered by invocation.
-/// - Every invocation and completion has a different position.
+/// - Every invocation and completion has a different position. If the file has no invocations, a
+///   transaction has the position of its completion for both.
 #[derive(Clone, Debug, Default)]
 pub struct History {
     /// The client operations, ordered by invocation.
@@ -113,6 +123,15 @@ pub struct History {
     pub(crate) has_ties: bool,
     /// Positions cannot express everything that is known about the order of those events.
     pub(crate) has_open_ties: bool,
+    /// The file has only the completions of transactions, so their real-time order is unknown.
+    pub(crate) lacks_invocations: bool,
+    /// Set if reads are relative to the initial values, with the initial elements of each list; see
+    /// [`initial`].
+    subtracted: Option<HashMap<u32, Vec<Value>>>,
+    /// The value that each alias stands for; see [`retries`].
+    aliases: HashMap<Value, Value>,
+    /// The memory that the largest event takes as a JSON tree, if it is large.
+    pub(crate) tree_bytes: usize,
     /// The part of the check's budget that reading the transactions has used.
     pub(crate) reading_time: Duration,
 }
@@ -201,6 +220,11 @@ impl History {
         &self.by_key
     }
 
+    /// The single-key operations of a key, ordered by invocation.
+    pub(crate) fn operations_of(&self, key: u32) -> impl Iterator<Item = &Operation> + Clone {
+        self.by_key.operations(key).iter().map(|&index| &self[index])
+    }
+
     /// Sets the value that a key has before its first operation.
     pub(crate) fn set_initial(&mut self, key: u32, json: &Json) {
         let value = self.intern_initial(json);
@@ -214,6 +238,30 @@ impl History {
             self.values.intern(member);
         }
         self.values.intern(json)
+    }
+
+    /// The tables that grow with the length of the history.
+    fn tables(&self) -> impl Iterator<Item = Table> {
+        let Ambiguities { errors, requested, labels, .. } = &self.ambiguities;
+        let own = [
+            Table::from_vec(&self.operations),
+            Table::from_vec(&self.commands),
+            Table::from_vec(&self.nemesis),
+            Table::from_vec(&self.indices),
+            Table::from_vec(&self.lines),
+            Table::from_vec(&self.by_key.indices),
+            Table::from_vec(errors),
+            Table::from_vec(requested),
+            Table::new::<[String; 3]>(labels.len(), labels.capacity()),
+            Table::new::<[u32; 3]>(self.moved.len(), self.moved.capacity()),
+        ];
+        let texts = self.keys.tables().into_iter().chain(self.values.0.tables());
+        own.into_iter().chain(texts).chain(self.steps.tables())
+    }
+
+    /// The approximate memory of a copy of the history.
+    pub(crate) fn bytes(&self) -> usize {
+        self.tables().map(|table| table.used).sum()
     }
 
     /// Rebuilds the data that is derived from the operations.

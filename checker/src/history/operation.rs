@@ -259,6 +259,16 @@ impl Operation {
         self.second.number().filter(|_| self.function == Function::Drain)
     }
 
+    /// Whether this drain was recorded as a dequeue that returns a batch of elements. Unlike a real
+    /// drain, it does not try to empty the queue.
+    pub(crate) fn is_batch(&self) -> bool {
+        self.function == Function::Drain && self.saw == Value::NIL
+    }
+
+    pub(super) fn make_batch(&mut self) {
+        (self.function, self.saw) = (Function::Drain, Value::NIL);
+    }
+
     /// The sum that an add-and-get returned. It is stored in `second`.
     #[inline]
     pub(crate) fn new_sum(&self) -> Option<Value> {

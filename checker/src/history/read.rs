@@ -13,9 +13,11 @@ use rayon::prelude::*;
 
 use super::assemble::{Assembler, ReadMode, Stop};
 use super::entry::KeyLayout;
+use super::footprint::{self, PARSED_FACTOR};
 use super::limits::Limits;
 use super::line::Chunk;
-use super::{Assumption, History, detect, edn, log, records, steps};
+use super::memory::Memory;
+use super::{History, detect, edn, log, records, steps};
 use crate::error::CheckError;
 use crate::file::{self, Rewind, Rewindable};
 use crate::options::{FailedCas, Format, Options, Progress};
@@ -29,6 +31,9 @@ const CHUNKS_PER_THREAD: usize = 4;
 
 /// The maximum line length, so that a file without line breaks cannot exhaust memory.
 const LINE_BYTES_MAX: usize = 256 << 20;
+
+/// While a whole text is parsed, memory is reserved for this much of it at a time.
+const RESERVED_TEXT_BYTES: usize = 256 << 10;
 
 /// The maximum number of passes over a file. Each pass corrects one assumption about it.
 const READINGS_MAX: usize = 8;
@@ -49,7 +54,8 @@ pub struct Source {
 /// Reads a history from a file or a pipe. Format, compression and encoding are detected from the
 /// content.
 ///
-/// Reading transactions fails if it exceeds the time or memory limit of `options`.
+/// Reading fails if the process has too little memory. Reading transactions also fails if it exceeds
+/// the time or memory limit of `options`.
 pub fn read(path: &Path, options: &Options) -> Result<Source, CheckError> {
     refuse_single_etcd_client(path)?;
     match file::pipe(path)? {
@@ -81,8 +87,8 @@ fn refuse_single_etcd_client(path: &Path) -> Result<(), CheckError> {
     Err(CheckError::read(path)(io::Error::new(io::ErrorKind::InvalidData, message)))
 }
 
-/// Reads the history of a run. Runs compress their files atomically, so truncation is an error. There
-/// are no limits, because the run's other checks need the history too.
+/// Reads the history of a run. Runs compress their files atomically, so truncation is an error. The
+/// limits of `options` do not apply, because the run's other checks need the history too.
 pub(crate) fn read_file(path: &Path, options: &Options) -> Result<Source, CheckError> {
     read_path(path, options, true)
 }
@@ -95,7 +101,8 @@ fn read_path(path: &Path, options: &Options, is_run: bool) -> Result<Source, Che
         // The uncompressed size is unknown.
         _ => 0,
     };
-    Reading { file: path.display().to_string(), options, bytes_total, is_run }.read(file)
+    let memory = Memory::default();
+    Reading { file: path.display().to_string(), options, memory, bytes_total, is_run }.read(file)
 }
 
 /// Reads a history from any reader. Error messages use `name` as the file name.
@@ -104,13 +111,20 @@ pub fn read_from(
     input: Box<dyn Read + Send>,
     options: &Options,
 ) -> Result<Source, CheckError> {
-    Reading { file: name.to_owned(), options, bytes_total: 0, is_run: false }
-        .read(Rewindable::new(input))
+    Reading {
+        file: name.to_owned(),
+        options,
+        memory: Memory::default(),
+        bytes_total: 0,
+        is_run: false,
+    }
+    .read(Rewindable::new(input))
 }
 
 struct Reading<'a> {
     file: String,
     options: &'a Options,
+    memory: Memory,
     bytes_total: u64,
     /// Any other file may be a truncated gzip stream, as a killed recorder leaves it.
     is_run: bool,
@@ -126,7 +140,8 @@ impl Reading<'_> {
             match self.once(&mut input, manner, &limits) {
                 Err(Stop::Again(other)) => manner = other,
                 Err(Stop::Error(error)) => return Err(error),
-                Ok(source) => {
+                Ok(mut source) => {
+                    source.history.notes.extend(self.unused_option(&source.history));
                     let parse_ms = begun.elapsed().as_secs_f64() * 1e3;
                     return Ok(Source { parse_ms, ..source });
                 }
@@ -134,6 +149,13 @@ impl Reading<'_> {
             input.restart().map_err(|error| self.failed(error))?;
         }
         panic!("{}: too many passes; the next would use {manner:?}", self.file);
+    }
+
+    fn unused_option(&self, history: &History) -> Option<String> {
+        let meaning = self.options.failed_cas?.word();
+        history.unexplained_cas_failures.is_empty().then(|| {
+            format!("--failed-cas {meaning} had no effect, because no cas failed without a reason")
+        })
     }
 
     fn once(
@@ -169,11 +191,11 @@ impl Reading<'_> {
         let (bytes, tail) = if is_whole {
             (self.whole(input, &mut assembler, (format, manner), limits)?, None)
         } else {
-            let mut lines = Lines::new(input, &is_cut);
+            let mut lines = Lines::new(input, &is_cut, &self.memory);
             self.lines(&mut lines, &mut assembler, (format, manner))?;
             (lines.bytes, lines.tail)
         };
-        let mut history = assembler.finish(&self.options.initial)?;
+        let mut history = assembler.finish(&self.options.initial, &self.memory)?;
         history.reading_time = limits.map(Limits::used).unwrap_or_default();
         history.notes.extend(
             tail.map(|(behind, what)| {
@@ -191,47 +213,73 @@ impl Reading<'_> {
     /// Reads a history that has one record per operation.
     fn records(
         &self,
-        mut input: impl Read,
+        input: impl Read,
         format: Format,
         is_cut: &AtomicBool,
     ) -> Result<Source, Stop> {
-        let mut text = Vec::new();
-        input.read_to_end(&mut text).map_err(|error| self.failed(error))?;
+        let text = self.all(input).map_err(|error| self.failed(error))?;
         if is_cut.load(Ordering::Relaxed) {
             let message = "the compressed file is truncated. A history with one record per \
                            operation must be complete, because a missing write looks like a violation";
             return Err(self.failed(io::Error::new(io::ErrorKind::InvalidData, message)).into());
         }
-        let (parsed, bytes) = (records::parse(&text), text.len() as u64);
+        let parsed = records::parse(&text, &self.memory).map_err(|error| self.failed(error))?;
+        let bytes = text.len() as u64;
         drop(text);
         let manner =
             ReadMode { is_mismatch: true, is_sorted: true, is_whole: true, keys: KeyLayout::Apart };
         let mut assembler = Assembler::new(&self.file, manner);
-        assembler.take(parsed.chunk)?;
-        let mut history = assembler.finish(&self.options.initial)?;
+        assembler.take(parsed.chunk, &self.memory)?;
+        let mut history = assembler.finish(&self.options.initial, &self.memory)?;
         history.notes.extend(parsed.notes);
         if parsed.is_empty_absent {
-            history.assume(&[Assumption::Absent("".into())]);
+            history.replace_with_null(&"".into());
+            history.reindex();
         }
         Ok(Source { history, format, bytes, parse_ms: 0.0 })
+    }
+
+    /// Reads all of a text into memory.
+    fn all(&self, mut input: impl Read) -> io::Result<Vec<u8>> {
+        let mut text = Vec::new();
+        // The extra byte shows that the file has ended, without another allocation.
+        let mut more = usize::try_from(self.bytes_total).unwrap_or(0).min(LINE_BYTES_MAX) + 1;
+        loop {
+            let _reserved = self.memory.reserve(text.len() + more)?;
+            text.try_reserve_exact(more)?;
+            if input.by_ref().take(more as u64).read_to_end(&mut text)? < more {
+                return Ok(text);
+            }
+            more = text.len().max(CHUNK_BYTES);
+        }
     }
 
     /// Reads a text that does not have one event per line, and returns its size.
     fn whole(
         &self,
-        mut input: impl Read,
+        input: impl Read,
         assembler: &mut Assembler,
         (format, manner): (Format, ReadMode),
         limits: Option<&Limits>,
     ) -> Result<u64, Stop> {
-        let mut text = Vec::new();
-        input.read_to_end(&mut text).map_err(|error| self.failed(error))?;
+        let text = self.all(input).map_err(|error| self.failed(error))?;
         let notation = if format == Format::Edn { &edn::NOTATION } else { &detect::JSON };
-        let may_go_on = |at: usize| limits.map_or(Ok(()), |it| it.check_time(at as u64));
-        let chunk = detect::parse(&text, manner.keys, notation, &may_go_on);
+        let tree = footprint::tree_bytes(&text, b"process", separator(format));
+        let more = PARSED_FACTOR * RESERVED_TEXT_BYTES.min(text.len()) + tree / 2;
+        let (mut reserved_until, mut reserved) = (0, Ok(()));
+        let mut may_go_on = |chunk: &Chunk, at: usize| {
+            if at >= reserved_until {
+                reserved = self.memory.reserve(footprint::growth(chunk.tables(), more)).map(drop);
+                reserved_until = at + RESERVED_TEXT_BYTES;
+                reserved.as_ref().map_err(ToString::to_string)?;
+            }
+            limits.map_or(Ok(()), |it| it.check_time(at as u64))
+        };
+        let chunk = detect::parse(&text, manner.keys, notation, &mut may_go_on);
+        reserved.map_err(|error| self.failed(error))?;
         let bytes = text.len() as u64;
         drop(text);
-        assembler.take(chunk)?;
+        assembler.take(Chunk { tree_bytes: tree, ..chunk }, &self.memory)?;
         Ok(bytes)
     }
 
@@ -248,9 +296,11 @@ impl Reading<'_> {
         };
         let mut take = |chunk: Chunk| {
             let is_bad = chunk.error.is_some();
-            match assembler.take(chunk) {
+            match assembler.take(chunk, &self.memory) {
                 // The error may only mean that a map spans several lines.
-                Err(Stop::Error(_)) if is_bad && format == Format::Edn => {
+                Err(Stop::Error(CheckError::Malformed { .. }))
+                    if is_bad && format == Format::Edn =>
+                {
                     let keys = KeyLayout::Unsure;
                     Err(Stop::Again(ReadMode { is_whole: true, keys, ..manner }))
                 }
@@ -261,15 +311,21 @@ impl Reading<'_> {
         let mut parsed: Vec<Chunk> = Vec::new();
         let mut batch = lines.batch(batch_chunks).map_err(|error| self.failed(error))?;
         while !batch.is_empty() {
-            let parse = |piece: &Vec<u8>| Chunk::from_lines(piece, manner.keys, take_line);
+            let parse = |piece: &Vec<u8>| {
+                let tree = footprint::tree_bytes(piece, b"\n", separator(format));
+                let tables = PARSED_FACTOR * piece.len().min(2 * CHUNK_BYTES);
+                let _reserved = self.memory.reserve(tables + tree)?;
+                Ok(Chunk { tree_bytes: tree, ..Chunk::from_lines(piece, manner.keys, take_line) })
+            };
             let (next_parsed, next_batch) = rayon::join(
-                || batch.par_iter().map(parse).collect::<Vec<Chunk>>(),
+                || batch.par_iter().map(parse).collect::<io::Result<Vec<Chunk>>>(),
                 || -> Result<_, Stop> {
                     parsed.drain(..).try_for_each(&mut take)?;
                     Ok(lines.batch(batch_chunks).map_err(|error| self.failed(error))?)
                 },
             );
-            (parsed, batch) = (next_parsed, next_batch?);
+            batch = next_batch?;
+            parsed = next_parsed.map_err(|error| self.failed(error))?;
             if let Some(progress) = &self.options.progress {
                 let (bytes, bytes_total) = (lines.bytes, self.bytes_total);
                 progress.report(Progress::Reading { bytes, bytes_total });
@@ -283,6 +339,11 @@ impl Reading<'_> {
     }
 }
 
+/// The byte between the members of a list.
+fn separator(format: Format) -> u8 {
+    if matches!(format, Format::Jsonl | Format::Json) { b',' } else { b' ' }
+}
+
 /// Splits a stream into chunks at line breaks.
 struct Lines<'a> {
     input: Box<dyn Read + Send + 'a>,
@@ -292,13 +353,14 @@ struct Lines<'a> {
     ended: bool,
     /// The stream is known to be truncated.
     is_cut: &'a AtomicBool,
+    memory: &'a Memory,
     /// A remark about the last line, with that line's distance from the last position.
     tail: Option<(u64, &'static str)>,
 }
 
 impl<'a> Lines<'a> {
-    fn new(input: Box<dyn Read + Send + 'a>, is_cut: &'a AtomicBool) -> Self {
-        Lines { input, carry: Vec::new(), bytes: 0, ended: false, is_cut, tail: None }
+    fn new(input: Box<dyn Read + Send + 'a>, is_cut: &'a AtomicBool, memory: &'a Memory) -> Self {
+        Lines { input, carry: Vec::new(), bytes: 0, ended: false, is_cut, memory, tail: None }
     }
 
     /// The next chunks. A chunk with a long line counts as several.
@@ -316,8 +378,11 @@ impl<'a> Lines<'a> {
     /// The next chunk: whole lines, or a last line without a line break.
     fn piece(&mut self) -> io::Result<Option<Vec<u8>>> {
         let mut bytes = std::mem::take(&mut self.carry);
-        bytes.reserve(CHUNK_BYTES);
         while !self.ended {
+            let is_full = bytes.capacity() - bytes.len() < CHUNK_BYTES;
+            let growth = if is_full { 2 * bytes.capacity() } else { 0 };
+            let _reserved = self.memory.reserve(growth + CHUNK_BYTES)?;
+            bytes.try_reserve(CHUNK_BYTES)?;
             let (known, wanted) = (bytes.len(), CHUNK_BYTES as u64);
             let read = (&mut self.input).take(wanted).read_to_end(&mut bytes)?;
             self.bytes += read as u64;
@@ -381,6 +446,33 @@ pub fn in_store(folder: &Path) -> Option<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::linear::search::headroom::Limit;
+
+    #[test]
+    fn every_format_stops_before_memory_runs_out() {
+        let long = "1, ".repeat(400_000);
+        let json = format!(r#"{{"process":0,"type":"invoke","f":"write","value":[{long}1]}}"#);
+        let edn = format!("{{:process 0 :type :invoke :f :write :value [{long}]}}");
+        for text in [
+            format!("{json}\n"),
+            format!("[{json}]"),
+            format!("{edn}\n"),
+            format!("[{edn}]"),
+            format!("0 :invoke :write [{long}]\n"),
+            format!(
+                r#"{{"call":0,"input":{{"op":"get"}}}} {{"call":1,"input":{{"op":"put","value":[{long}1]}}}}"#
+            ),
+        ] {
+            let read = |memory| {
+                let (file, options) = ("file".to_owned(), &Options::default());
+                let reading = Reading { file, options, memory, bytes_total: 0, is_run: false };
+                reading.read(Rewindable::new(text.as_bytes())).map(|_| ())
+            };
+            let error = read(Memory::new(|| vec![(Limit::Cgroup, 50 << 20)])).unwrap_err();
+            assert!(error.to_string().contains("limit of the cgroup"), "{error}");
+            read(Memory::new(|| vec![(Limit::Cgroup, 200 << 20)])).unwrap();
+        }
+    }
 
     #[test]
     fn the_best_file_of_a_store_is_its_history() {

@@ -51,40 +51,52 @@ pub(super) fn scan<'a>(line: &'a [u8], fields: &mut Fields<'a>) -> Option<()> {
     (cursor.at == line.len()).then_some(())
 }
 
+/// Sets a field, unless the line has already set it.
+#[inline]
+fn once<T>(field: &mut Option<T>, value: T) -> Option<()> {
+    field.replace(value).is_none().then_some(())
+}
+
+#[inline]
+fn text_once<'a>(field: &mut &'a [u8], text: &'a [u8]) -> Option<()> {
+    std::mem::replace(field, text).is_empty().then_some(())
+}
+
 /// Scans one field. Generated JSON has no space between a name and its colon.
 #[inline]
 fn field<'a>(cursor: &mut Cursor<'a>, fields: &mut Fields<'a>) -> Option<()> {
     cursor.skip_space();
     match cursor.bytes.get(cursor.at + 1)? {
-        b'p' if cursor.eat(b"\"process\":") => fields.process = Some(cursor.number()?),
-        b't' if cursor.eat(b"\"type\":") => fields.kind = cursor.string()?,
-        b'f' if cursor.eat(b"\"f\":") => fields.function = cursor.string()?,
-        b'k' if cursor.eat(b"\"key\":") => fields.key = Some(cursor.word()?),
+        b'p' if cursor.eat(b"\"process\":") => once(&mut fields.process, cursor.number()?)?,
+        b't' if cursor.eat(b"\"type\":") => text_once(&mut fields.kind, cursor.string()?)?,
+        b'f' if cursor.eat(b"\"f\":") => text_once(&mut fields.function, cursor.string()?)?,
+        b'k' if cursor.eat(b"\"key\":") => once(&mut fields.key, cursor.word()?)?,
         b'v' if cursor.eat(b"\"value\":") => match cursor.nested_list() {
+            _ if fields.value.is_some() || fields.steps.is_some() => return None,
             None => fields.value = Some(cursor.value()?),
-            steps if fields.steps.is_none() => fields.steps = steps,
-            _ => return None,
+            steps => fields.steps = steps,
         },
-        b't' if cursor.eat(b"\"time_ns\":") => fields.time_ns = Some(cursor.number()?),
-        b't' if cursor.eat(b"\"time\":") => fields.time_ns = Some(cursor.number()?),
-        b'i' if cursor.eat(b"\"index\":") => fields.index = Some(cursor.number()?),
+        b't' if cursor.eat(b"\"time_ns\":") => once(&mut fields.time_ns, cursor.number()?)?,
+        b't' if cursor.eat(b"\"time\":") => once(&mut fields.time_ns, cursor.number()?)?,
+        b'i' if cursor.eat(b"\"index\":") => once(&mut fields.index, cursor.number()?)?,
         // Some recorders write the field on every line.
         b'e' if cursor.eat(b"\"error\":") => {
-            fields.error = match cursor.scalar()? {
+            let error: &[u8] = match cursor.scalar()? {
                 Scalar::Null => b"",
                 Scalar::Text(quoted) => &quoted[1..quoted.len() - 1],
                 Scalar::Number(_) => return None,
             };
+            text_once(&mut fields.error, error)?;
         }
-        b'n' if cursor.eat(b"\"node\":") => fields.node = Some(cursor.word()?),
-        b't' if cursor.eat(b"\"term\":") => fields.term = Some(cursor.number()?),
+        b'n' if cursor.eat(b"\"node\":") => once(&mut fields.node, cursor.word()?)?,
+        b't' if cursor.eat(b"\"term\":") => once(&mut fields.term, cursor.number()?)?,
         b's' if cursor.eat(b"\"saw\":{\"is\":") => {
-            fields.saw = Some(cursor.scalar()?);
+            once(&mut fields.saw, cursor.scalar()?)?;
             cursor.take(b'}')?;
         }
         b'c' if cursor.eat(b"\"command\":") => match cursor.value()? {
             (Scalar::Number(session), Some(Scalar::Number(sequence))) => {
-                fields.command = Some((session, sequence));
+                once(&mut fields.command, (session, sequence))?;
             }
             _ => return None,
         },
@@ -358,6 +370,9 @@ mod tests {
             br#"{"process":1} x"#,
             br#"{"process":1,}"#,
             br#"{"unknown":1}"#,
+            br#"{"type":"ok","type":"fail"}"#,
+            br#"{"value":1,"value":[[2]]}"#,
+            br#"{"time":1,"time_ns":2}"#,
         ] {
             assert!(scanned(line).is_none(), "{}", String::from_utf8_lossy(line));
         }

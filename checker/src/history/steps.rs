@@ -3,12 +3,14 @@
 //! An [`Operation`] has a fixed size, so it only holds the number of its list in the [`StepTable`].
 
 use std::borrow::Cow;
+use std::ops::Range;
 
 use serde_json::Value as Json;
 
-use super::History;
+use super::footprint::Table;
 use super::operation::{Function, Operation, OperationKind, Outcome};
-use super::value::{Interner, Value, Values, shortened, word};
+use super::value::{Value, Values, shortened};
+use super::{History, memory};
 use crate::error::CheckError;
 use crate::numbers::grouped;
 
@@ -35,7 +37,23 @@ pub struct Step {
     list: (u32, u32),
 }
 
-/// The step lists of all transactions. An invocation and its `ok` each have their own list.
+impl Step {
+    pub(crate) fn is_null_read(&self) -> bool {
+        self.function == Function::Read && self.value == Value::NIL
+    }
+
+    /// The same read with a result that is not a list.
+    pub(super) fn with_value(self, value: Value) -> Step {
+        Step { value, ..self }
+    }
+
+    /// The same read without the first elements of its list.
+    pub(super) fn without_first(self, elements: usize) -> Step {
+        Step { list: (self.list.0 + elements as u32, self.list.1), ..self }
+    }
+}
+
+/// The step lists of all transactions. An invocation and its completion each have their own list.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StepTable {
     /// The end of each list in `steps`.
@@ -59,10 +77,28 @@ impl StepTable {
         size_of_val(&self.steps[..]) + size_of_val(&self.elements[..])
     }
 
-    pub(super) fn steps(&self, list: Value) -> &[Step] {
-        let Some(list) = list.number().map(|it| it as usize) else { return &[] };
+    pub(super) fn tables(&self) -> [Table; 3] {
+        [Table::from_vec(&self.ends), Table::from_vec(&self.steps), Table::from_vec(&self.elements)]
+    }
+
+    #[inline]
+    fn range(&self, list: Value) -> Range<usize> {
+        let Some(list) = list.number().map(|it| it as usize) else { return 0..0 };
         let start = list.checked_sub(1).map_or(0, |before| self.ends[before]);
-        &self.steps[start as usize..self.ends[list] as usize]
+        start as usize..self.ends[list] as usize
+    }
+
+    pub(super) fn steps(&self, list: Value) -> &[Step] {
+        &self.steps[self.range(list)]
+    }
+
+    pub(super) fn steps_mut(&mut self, list: Value) -> &mut [Step] {
+        let range = self.range(list);
+        &mut self.steps[range]
+    }
+
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Step> {
+        self.steps.iter_mut()
     }
 
     /// Adds an element to the list that the next step returns.
@@ -90,11 +126,11 @@ impl StepTable {
         self.elements.truncate(self.steps.last().map_or(0, |step| step.list.1 as usize));
     }
 
-    /// Parses the `value` of a transaction into the open list.
+    /// Parses the `value` of a transaction into the open list. `key_number` interns a key.
     pub(super) fn parse(
         &mut self,
         json: &Json,
-        keys: &mut Interner,
+        mut key_number: impl FnMut(&Json) -> u32,
         values: &mut Values,
     ) -> Result<(), String> {
         let steps = json.as_array().ok_or_else(|| {
@@ -116,7 +152,7 @@ impl StepTable {
                 }
                 _ => values.intern(value),
             };
-            self.push_step(function, keys.intern(&word(key)), value);
+            self.push_step(function, key_number(key), value);
         }
         Ok(())
     }
@@ -134,10 +170,24 @@ impl StepTable {
         self.elements.extend(other.elements.iter().map(|&element| value(element)));
     }
 
-    /// Replaces a value with null wherever a step read or wrote it.
-    pub(super) fn replace_with_null(&mut self, absent: Value) {
-        let is_absent = |it: &&mut Step| it.value == absent && it.function != Function::Append;
-        self.steps.iter_mut().filter(is_absent).for_each(|step| step.value = Value::NIL);
+    /// Replaces a value with null wherever a step read or wrote it. `members` has its members if it
+    /// is a list. Returns whether it occurred.
+    pub(super) fn replace_with_null(&mut self, absent: Value, members: Option<&[Value]>) -> bool {
+        let mut has_occurred = false;
+        for step in self.steps.iter_mut().filter(|step| step.function != Function::Append) {
+            let list = &self.elements[step.list.0 as usize..step.list.1 as usize];
+            if step.value == absent || step.value == Value::UNTOLD && Some(list) == members {
+                (step.value, has_occurred) = (Value::NIL, true);
+            }
+        }
+        has_occurred
+    }
+
+    /// Replaces an element in the result of one read.
+    pub(super) fn replace_element(&mut self, list: Value, at: usize, (old, new): (Value, Value)) {
+        let (start, end) = self.steps(list)[at].list;
+        let elements = self.elements[start as usize..end as usize].iter_mut();
+        elements.filter(|element| **element == old).for_each(|element| *element = new);
     }
 
     /// Whether a completion repeats the steps of its invocation, apart from the results of reads.
@@ -176,10 +226,18 @@ pub(super) fn has_several(text: &[u8]) -> bool {
     starts(text).any(|at| text[..at].iter().rev().find(|it| !is_separator(it)) == Some(&b']'))
 }
 
-/// Splits a step into its function, key and value.
+/// Whether a value is a list of one or more steps.
+pub(super) fn are_steps(json: &Json) -> bool {
+    json.as_array().is_some_and(|it| !it.is_empty() && it.iter().all(|step| parts(step).is_some()))
+}
+
+/// Splits a step into its function, key and value. A read may omit a value of null.
 pub(super) fn parts(step: &Json) -> Option<(Function, &Json, &Json)> {
     match step.as_array()?.as_slice() {
         [Json::String(name), key, value] => Some((function(name.as_bytes())?, key, value)),
+        [Json::String(name), key] if function(name.as_bytes()) == Some(Function::Read) => {
+            Some((Function::Read, key, &Json::Null))
+        }
         _ => None,
     }
 }
@@ -209,6 +267,34 @@ impl History {
         }
     }
 
+    /// The steps of all transactions.
+    pub(crate) fn all_steps(&self) -> impl Iterator<Item = &Step> {
+        self.operations.iter().flat_map(|operation| self.steps(operation))
+    }
+
+    /// Removes steps of transactions, and elements of the lists that they read. `keeps_element`
+    /// gets a key and an element.
+    pub(super) fn retain_steps(
+        &mut self,
+        keeps_step: impl Fn(&Operation, &Step) -> bool,
+        keeps_element: impl Fn(u32, Value) -> bool,
+    ) {
+        let mut kept = StepTable::default();
+        for index in 0..self.operations.len() {
+            let operation = self.operations[index];
+            if operation.kind() != OperationKind::Transaction {
+                continue;
+            }
+            for step in self.steps(&operation).iter().filter(|step| keeps_step(&operation, step)) {
+                let elements = self.list(step).unwrap_or_default().iter().copied();
+                kept.elements.extend(elements.filter(|&element| keeps_element(step.key, element)));
+                kept.push_step(step.function, step.key, step.value);
+            }
+            self.operations[index].second = kept.close();
+        }
+        self.steps = kept;
+    }
+
     /// The list that a read returned. `None` if it returned null or a single value.
     pub fn list(&self, step: &Step) -> Option<&[Value]> {
         let (start, end) = (step.list.0 as usize, step.list.1 as usize);
@@ -218,9 +304,10 @@ impl History {
     /// The value that a read of a register returned, even if it is a list. [`Value::UNTOLD`] if it
     /// is a list that nobody wrote.
     pub(crate) fn register_value(&self, step: &Step) -> Value {
-        let Some(list) = self.list(step) else { return step.value };
-        let json: Json = list.iter().map(|&element| self.values.json(element)).collect();
-        self.values.find_text(&json.to_string()).unwrap_or(Value::UNTOLD)
+        if self.list(step).is_none() {
+            return step.value;
+        }
+        self.values.find_text(&self.result_json(step).to_string()).unwrap_or(Value::UNTOLD)
     }
 
     /// The start and the end of a transaction. One precedes another in real time if its end is less
@@ -228,26 +315,24 @@ impl History {
     pub(crate) fn interval(&self, operation: &Operation) -> (u64, u64) {
         // With equal timestamps, positions would invent an order.
         match self.has_ties {
+            _ if self.lacks_invocations => (0, operation.completed.into()),
             true => (operation.invoked_at_ns, operation.completed_at_ns),
             false => (operation.invoked.into(), operation.completed.into()),
         }
     }
 
-    /// Turns the single-key operations on the selected keys into transactions with one step. Error
-    /// messages use `file` as the file name.
+    /// Turns the single-key operations on the selected keys into transactions with one step, and
+    /// makes all reads refer to the right attempt and relative to the initial values. Error messages use `file` as the file name.
     pub(crate) fn with_transactions(
         &self,
         file: &str,
         is_selected: &[bool],
     ) -> Result<Cow<'_, History>, CheckError> {
         let mut history = Cow::Borrowed(self);
+        if self.has(OperationKind::SingleKey) || !self.initial.is_empty() {
+            memory::ensure(2 * self.bytes()).map_err(CheckError::read(file.as_ref()))?;
+        }
         for key in (0..self.keys() as u32).filter(|&key| is_selected[key as usize]) {
-            if self.initial(key) != Value::NIL {
-                let message = "the keys of transactions must start absent. If this value stands \
-                               for an absent key, use --absent instead";
-                let (file, key) = (file.to_owned(), self.key(key).to_owned());
-                return Err(CheckError::Initial { file, key, message: message.to_owned() });
-            }
             for &index in self.by_key().operations(key) {
                 history.to_mut().wrap_in_transaction(index).map_err(|message| {
                     let line = self.line(self[index].invoked);
@@ -257,6 +342,14 @@ impl History {
         }
         if let Cow::Owned(history) = &mut history {
             history.reindex();
+        }
+        let dirty_reads = history.dirty_reads();
+        if !dirty_reads.is_empty() {
+            memory::ensure(self.bytes()).map_err(CheckError::read(file.as_ref()))?;
+            history.to_mut().give_aliases(&dirty_reads);
+        }
+        if (0..).zip(is_selected).any(|(key, is_it)| *is_it && self.initial(key) != Value::NIL) {
+            history.to_mut().subtract_initial_values(file)?;
         }
         Ok(history)
     }
@@ -294,13 +387,15 @@ impl History {
     /// Formats a step of `operation`: `read x → [1, 2]`, `append 5 to x` or `write 5 to x`.
     pub fn step_text(&self, operation: &Operation, step: &Step) -> String {
         let key = self.key_text(step.key);
-        let value = || shortened(&self.values.words(step.value));
-        match (step.function, self.list(step)) {
-            (Function::Read, _) if operation.outcome != Outcome::Ok => format!("read {key}"),
-            (Function::Read, Some(list)) => format!("read {key} → {}", self.list_text(list)),
-            (Function::Read, None) => format!("read {key} → {}", value()),
-            (function, _) => format!("{} {} to {key}", function.word(), value()),
+        match step.function {
+            Function::Read if operation.outcome != Outcome::Ok => format!("read {key}"),
+            Function::Read => format!("read {key} → {}", self.result_text(step)),
+            function => format!("{} {} to {key}", function.word(), self.value_text(step.value)),
         }
+    }
+
+    pub(super) fn value_text(&self, value: Value) -> String {
+        shortened(&self.values.words(value))
     }
 
     /// Formats a key for a sentence. A name that could be taken for a value is marked as a key.
@@ -317,7 +412,7 @@ impl History {
     /// Formats a list. A long one keeps its start and its end.
     pub(crate) fn list_text(&self, list: &[Value]) -> String {
         let text = |part: &[Value]| {
-            let words = part.iter().map(|&element| shortened(&self.values.words(element)));
+            let words = part.iter().map(|&element| self.value_text(element));
             words.collect::<Vec<_>>().join(", ")
         };
         match list.len() {

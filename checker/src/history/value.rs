@@ -10,6 +10,7 @@ use std::hash::BuildHasher;
 use hashbrown::{DefaultHashBuilder, HashTable};
 use serde_json::Value as Json;
 
+use super::footprint::Table;
 use super::segments;
 
 /// A set of strings, numbered from 0 in order of first appearance.
@@ -66,6 +67,15 @@ impl Interner {
 
     pub(crate) fn len(&self) -> usize {
         self.ends.len()
+    }
+
+    pub(super) fn tables(&self) -> [Table; 3] {
+        [
+            Table::new::<u8>(self.bytes.len(), self.bytes.capacity()),
+            Table::from_vec(&self.ends),
+            // A slot has a control byte, and one slot in eight stays free.
+            Table::new::<[u8; 6]>(self.table.len(), self.table.capacity()),
+        ]
     }
 
     pub(crate) fn texts(&self) -> impl Iterator<Item = &str> {
@@ -152,6 +162,11 @@ impl Values {
         Value::in_table(self.0.intern(&index))
     }
 
+    /// A second code for a value. Its text ends with a space, which compact JSON never does.
+    pub(super) fn alias(&mut self, value: Value) -> Value {
+        self.intern_text(&format!("{} ", self.words(value)))
+    }
+
     /// Like [`Values::intern_text`], but returns `None` if the value is not in the table.
     pub(crate) fn find_text(&self, text: &str) -> Option<Value> {
         if !segments::is_long_list(text) {
@@ -209,7 +224,7 @@ impl Values {
     pub fn words(&self, value: Value) -> String {
         match (value.number(), self.text(value)) {
             (Some(number), _) => number.to_string(),
-            (_, Some(text)) => text.into_owned(),
+            (_, Some(text)) => text.trim_end().to_owned(),
             _ => "absent".to_owned(),
         }
     }

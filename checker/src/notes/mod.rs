@@ -4,61 +4,116 @@
 //! the other interpretation, and [`Checked::note`] checks that history too. If the result differs,
 //! the note states the other verdict and the option that selects it.
 
+mod guess;
 mod initial;
+mod queue;
 mod spelling;
+mod transactions;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::time::{Duration, Instant};
 
-use crate::history::{Assumption, Function, History, Operation, Outcome, Value};
+use crate::history::{Assumption, Function, History, NEVER, Operation, Outcome, Value, memory};
 use crate::linear::{self, Linearizability};
 use crate::numbers::grouped;
 use crate::object::{self, ModelKind, Models, model_spec};
 use crate::options::{FailedCas, Options};
+use crate::txn::level::{Level, Timing};
 use crate::verdict::Verdict;
 
 /// The time limit for each alternative, so that a note does not hold up a quick verdict for long.
 const ALTERNATIVE_TIME: Duration = Duration::from_secs(10);
 
-/// A history with the result of its linearizability check.
+/// The memory that checking an alternative needs, as a multiple of the history's size.
+const ALTERNATIVE_COPIES: usize = 4;
+
+const TIES: &str = "some operations end and begin at the same timestamp, and were treated as \
+                    concurrent. If the order of the lines is the true order, there may be a violation";
+
+/// A history with the result of its check.
 pub(crate) struct Checked<'a> {
     pub(crate) history: &'a History,
-    pub(crate) models: &'a Models,
-    pub(crate) result: &'a Linearizability,
+    pub(crate) checker: Checker<'a>,
+    pub(crate) result: Conclusion,
     pub(crate) options: &'a Options,
     /// The end of the time budget.
     pub(crate) until: Instant,
 }
 
+/// Checks a variant of a history. Returns `None` if the variant is invalid.
+pub(crate) type CheckAgain<'a> = dyn Fn(History, &Options) -> Option<Verdict> + 'a;
+
+/// The check that gave a result.
+pub(crate) enum Checker<'a> {
+    Linearizability(&'a Models),
+    Isolation {
+        level: Level,
+        /// The history as the check saw it, with single-key operations turned into transactions.
+        transactions: &'a History,
+        /// For each witness, the lines at which its transactions were invoked.
+        witnesses: Vec<BTreeSet<u64>>,
+        again: &'a CheckAgain<'a>,
+    },
+}
+
+/// The part of a check's result that notes compare.
+#[derive(Clone, Copy)]
+pub(crate) struct Conclusion {
+    verdict: Verdict,
+    /// The number of keys that are not linearizable.
+    violations: u64,
+    rests_on_ties: bool,
+}
+
+impl From<Verdict> for Conclusion {
+    fn from(verdict: Verdict) -> Self {
+        Conclusion { verdict, violations: 0, rests_on_ties: false }
+    }
+}
+
+impl From<&Linearizability> for Conclusion {
+    fn from(result: &Linearizability) -> Self {
+        let Linearizability { verdict, violations, rests_on_ties, .. } = *result;
+        Conclusion { verdict, violations, rests_on_ties }
+    }
+}
+
 impl Checked<'_> {
     pub(crate) fn notes(&self) -> Vec<String> {
-        let ties = self.result.rests_on_ties.then(|| {
-            "some operations end and begin at the same timestamp, and were treated as concurrent. \
-             If the order of the lines is the true order, there may be a violation"
-                .to_owned()
-        });
         let notes = [
             self.completions(),
-            spelling::other_spellings(self.history),
+            self.other_spellings(),
             self.initial_or_absent(),
+            self.added_batch(),
             self.other_model(),
             self.failed_cas(),
             self.errors_as_answers(),
             self.errors_as_failures(),
             self.undrained(),
-            ties,
+            self.ties(),
             self.time_order(),
             self.null_as_unknown(),
+            self.keys_as_labels(),
             self.values_as_locks(),
             self.one_lock(),
         ];
         notes.into_iter().flatten().collect()
     }
 
-    /// The model of all keys. `None` for a run with several workloads, which is never ambiguous.
+    /// The model of all keys. `None` for transactions, and for a run with several workloads, which
+    /// is never ambiguous.
     fn model(&self) -> Option<ModelKind> {
-        (self.models.kinds.len() == 1).then(|| self.models.kinds[0])
+        let Checker::Linearizability(models) = self.checker else { return None };
+        (models.kinds.len() == 1).then(|| models.kinds[0])
+    }
+
+    /// The transactions that were checked for isolation.
+    fn transactions(&self) -> Option<&History> {
+        match self.checker {
+            Checker::Linearizability(_) => None,
+            Checker::Isolation { transactions, .. } => Some(transactions),
+        }
     }
 
     fn is_register(&self) -> bool {
@@ -69,31 +124,37 @@ impl Checked<'_> {
         self.result.verdict == Verdict::Violation
     }
 
-    /// Checks a variant of the history. Returns `None` if it does not fit the model.
-    fn check(&self, history: &History, model: ModelKind) -> Option<Linearizability> {
-        let models = object::models("", history, Some(model)).ok()?;
+    /// The options for checking an alternative. `None` if there is no time or memory for it.
+    fn alternative_options(&self) -> Option<Options> {
         let budget = self.until.saturating_duration_since(Instant::now()).min(ALTERNATIVE_TIME);
-        if budget.is_zero() {
-            return Some(Linearizability { verdict: Verdict::Undecided, ..Default::default() });
-        }
-        let options = Options { budget, progress: None, ..self.options.clone() };
-        Some(linear::check(history, &models, None, &options))
+        let fits = memory::ensure(ALTERNATIVE_COPIES * self.history.bytes()).is_ok();
+        (fits && !budget.is_zero()).then(|| Options {
+            budget,
+            progress: None,
+            ..self.options.clone()
+        })
     }
 
-    fn check_assuming(&self, assumption: &Assumption) -> Option<Linearizability> {
-        let (model, mut history) = (self.model()?, self.history.clone());
-        history.assume(std::slice::from_ref(assumption));
-        self.check(&history, model)
+    /// Checks a changed copy of the history. Returns `None` if the copy is invalid.
+    fn check(&self, change: impl FnOnce(&mut History)) -> Option<Conclusion> {
+        let Some(options) = self.alternative_options() else {
+            return Some(Verdict::Undecided.into());
+        };
+        let variant = || {
+            let mut variant = self.history.clone();
+            change(&mut variant);
+            variant.reading_time = Duration::ZERO;
+            variant
+        };
+        match self.checker {
+            Checker::Linearizability(_) => check_as(self.model()?, &variant(), &options),
+            Checker::Isolation { again, .. } => again(variant(), &options).map(Conclusion::from),
+        }
     }
 
     /// Completes "If CONDITION, ..." with the result of an alternative and the option that selects
     /// it. Returns `None` if the alternative makes no difference.
-    fn note(
-        &self,
-        condition: &str,
-        other: &Linearizability,
-        option: impl Display,
-    ) -> Option<String> {
+    fn note(&self, condition: &str, other: Conclusion, option: impl Display) -> Option<String> {
         let consequence = match (self.result.verdict, other.verdict) {
             (Verdict::Violation, Verdict::Violation)
                 if other.violations < self.result.violations =>
@@ -113,7 +174,8 @@ impl Checked<'_> {
 
     /// The whole note for an assumption: the observation, and then the alternative.
     fn suggest(&self, observed: &str, condition: &str, assumption: &Assumption) -> Option<String> {
-        let note = self.note(condition, &self.check_assuming(assumption)?, assumption)?;
+        let other = self.check(|history| history.assume(std::slice::from_ref(assumption)))?;
+        let note = self.note(condition, other, assumption)?;
         Some(format!("{observed}. {note}"))
     }
 
@@ -123,7 +185,7 @@ impl Checked<'_> {
         noun: &str,
         operations: impl Iterator<Item = &'a Operation>,
     ) -> Option<String> {
-        let lines: Vec<u64> = operations.map(|it| self.history.line(it.completed)).collect();
+        let lines: Vec<u64> = operations.map(|it| self.history.line(last_event(it))).collect();
         let line = lines.iter().min()?;
         Some(match lines.len() {
             1 => format!("1 {noun} (at line {line})"),
@@ -145,9 +207,10 @@ impl Checked<'_> {
     fn other_model(&self) -> Option<String> {
         let model = self.model().filter(|_| self.options.model.is_none() && self.is_violation())?;
         let other: ModelKind = model_spec(model).other?.parse().ok()?;
-        let result = self.check(self.history, other).filter(|it| it.verdict == Verdict::Pass)?;
+        let result = check_as(other, self.history, &self.alternative_options()?)
+            .filter(|it| it.verdict == Verdict::Pass)?;
         let condition = format!("it is {} {other}", other.article());
-        let note = self.note(&condition, &result, format_args!("--model {other}"))?;
+        let note = self.note(&condition, result, format_args!("--model {other}"))?;
         Some(format!("the object was checked as {} {model}. {note}", model.article()))
     }
 
@@ -171,12 +234,11 @@ impl Checked<'_> {
             ),
             _ => return None,
         };
-        let mut history = self.history.clone();
-        for &index in ambiguous {
-            history.operations[index as usize].outcome = outcome;
-        }
-        let result = self.check(&history, self.model()?).filter(|it| it.verdict == wanted)?;
-        let note = self.note(condition, &result, format_args!("--failed-cas {}", option.word()))?;
+        let change = |history: &mut History| {
+            ambiguous.iter().for_each(|&at| history.operations[at as usize].outcome = outcome);
+        };
+        let result = self.check(change).filter(|it| it.verdict == wanted)?;
+        let note = self.note(condition, result, format_args!("--failed-cas {}", option.word()))?;
         let failed =
             self.counted("cas operation", ambiguous.iter().map(|&at| &self.history[at]))?;
         Some(format!("{failed} failed without an error. {note}"))
@@ -207,19 +269,16 @@ impl Checked<'_> {
         self.is_violation().then(|| self.suggest(&observed, condition, &assumption))?
     }
 
-    /// Looks for elements that a final drain should have returned, as Jepsen's `total-queue` does.
-    fn undrained(&self) -> Option<String> {
-        if self.is_violation() || !self.history.census().has(Function::Drain) {
-            return None;
-        }
-        let keys = 0..self.history.keys() as u32;
-        let missing: Vec<&Operation> = keys.flat_map(|key| undrained(self.history, key)).collect();
-        let observed = format!(
-            "{} never came out of the queue, for example {}, although a later drain succeeded",
-            self.counted("acknowledged element", missing.iter().copied())?,
-            self.history.values.words(missing[0].value),
-        );
-        self.suggest(&observed, "the last drain emptied the queue", &Assumption::DrainEmptiesQueue)
+    fn ties(&self) -> Option<String> {
+        let rests_on_ties = match self.checker {
+            Checker::Linearizability(_) => self.result.rests_on_ties,
+            Checker::Isolation { level, .. } => {
+                self.history.has_ties
+                    && (level.timing(), self.result.verdict) == (Timing::RealTime, Verdict::Pass)
+                    && self.check(|history| history.has_ties = false)?.verdict != Verdict::Pass
+            }
+        };
+        rests_on_ties.then(|| TIES.to_owned())
     }
 
     /// Indices take precedence over timestamps, but some recorders use them only to number lines.
@@ -232,17 +291,38 @@ impl Checked<'_> {
     }
 
     fn null_as_unknown(&self) -> Option<String> {
-        if !self.is_violation() || !self.is_register() {
+        if !self.is_violation() || !self.is_register() && self.transactions().is_none() {
             return None;
         }
+        let is_list = transactions::lists(self.transactions().unwrap_or(self.history));
         let from_errors: BTreeSet<u32> = self.errors(true).map(|it| it.invoked).collect();
         let is_null = |it: &&Operation| {
             it.read_result() == Some(Value::NIL) && !from_errors.contains(&it.invoked)
         };
-        let reads = self.counted("read", self.history.operations.iter().filter(is_null))?;
+        let single = self.history.operations.iter().filter(is_null).map(|it| (it, it.key));
+        let steps = transactions::reads(self.history).filter(|(_, step)| step.is_null_read());
+        let reads = single.chain(steps.map(|(operation, step)| (operation, step.key)));
+        let reads: Vec<&Operation> =
+            reads.filter(|(_, key)| !is_list[*key as usize]).map(|(read, _)| read).collect();
+        // A witness without such a read would remain, so a second search would be wasted.
+        if let Checker::Isolation { witnesses, .. } = &self.checker {
+            let has_read = |lines: &BTreeSet<u64>| {
+                reads.iter().any(|read| lines.contains(&self.history.line(read.invoked)))
+            };
+            witnesses.iter().all(has_read).then_some(())?;
+        }
+        let reads = self.counted("read", reads.into_iter())?;
         let observed = format!("{reads} found the key absent");
         let condition = "null means that the result is unknown, as in Knossos";
         self.suggest(&observed, condition, &Assumption::NullIsUnknown)
+    }
+
+    fn keys_as_labels(&self) -> Option<String> {
+        let observed =
+            "transactions have a `key` field, which was read as an independent group of keys";
+        let has_groups = !self.history.ambiguities.labels.is_empty();
+        let condition = "all transactions share their keys";
+        has_groups.then(|| self.suggest(observed, condition, &Assumption::KeysAreLabels))?
     }
 
     /// Only an invocation can name a lock. A value that appears first in a completion, such as a
@@ -276,20 +356,13 @@ impl Checked<'_> {
     }
 }
 
-/// The enqueues of a key that completed before its final drain began, and whose element no client
-/// is known to have received.
-fn undrained(history: &History, key: u32) -> Vec<&Operation> {
-    let Some(drain) = history.final_drain(key) else { return Vec::new() };
-    let operations = history.by_key().operations(key).iter().map(|&index| &history[index]);
-    let (enqueues, dequeues): (Vec<&Operation>, Vec<&Operation>) = operations
-        .filter(|operation| operation.outcome == Outcome::Ok)
-        .partition(|operation| operation.function == Function::Enqueue);
-    let mut received: HashMap<Value, i64> = HashMap::new();
-    dequeues.iter().for_each(|dequeue| *received.entry(dequeue.value).or_default() += 1);
-    let is_missing = |enqueue: &&Operation| {
-        let left = received.entry(enqueue.value).or_default();
-        *left -= 1;
-        *left < 0
-    };
-    enqueues.into_iter().filter(|it| it.ended_before(&history[drain])).filter(is_missing).collect()
+/// Checks linearizability. Returns `None` if the history does not fit the model.
+fn check_as(model: ModelKind, history: &History, options: &Options) -> Option<Conclusion> {
+    let models = object::models("", history, Some(model)).ok()?;
+    Some((&linear::check(history, &models, None, options)).into())
+}
+
+/// The position of an operation's completion, or of its invocation if the outcome is unknown.
+fn last_event(operation: &Operation) -> u32 {
+    if operation.completed == NEVER { operation.invoked } else { operation.completed }
 }

@@ -4,14 +4,26 @@ use std::collections::HashSet;
 
 use serde_json::Value as Json;
 
-use crate::history::{Function, History, Operation, Outcome, Value};
+use super::{Checked, transactions};
+use crate::history::{Function, History, Operation, Outcome, Step, Value};
+
+impl Checked<'_> {
+    pub(super) fn other_spellings(&self) -> Option<String> {
+        match self.transactions() {
+            // A transaction that reads a value that nobody wrote is always a violation.
+            Some(history) => self.is_violation().then(|| other_spellings(history))?,
+            None => other_spellings(self.history),
+        }
+    }
+}
 
 /// Looks for an observed value that matches a written one only if a number and its string form are
 /// treated as equal.
-pub(super) fn other_spellings(history: &History) -> Option<String> {
+fn other_spellings(history: &History) -> Option<String> {
     let texts = || history.values.0.texts();
     let has_numbers = texts().any(|text| !text.starts_with('"'))
-        || history.operations.iter().any(|operation| operation.value.number().is_some());
+        || history.operations.iter().any(|operation| operation.value.number().is_some())
+        || !history.is_single_key();
     // An append list can be recorded as one string, so its members are compared as text anyway.
     let is_by_looks = history.census().has(Function::Append);
     if is_by_looks || !has_numbers || !texts().any(has_number_as_text) {
@@ -20,18 +32,25 @@ pub(super) fn other_spellings(history: &History) -> Option<String> {
     let mut given: HashSet<(u32, String)> = HashSet::new();
     let keys = (0..history.keys() as u32).map(|key| (key, history.initial(key)));
     let gives = |operation: &Operation| Some((operation.key, operation.stored_value()?));
-    for (key, value) in keys.chain(history.operations.iter().filter_map(gives)) {
-        given.extend(members(history, value).map(|json| (key, json.to_string())));
+    let writes = history.all_steps().filter(|step| step.function != Function::Read);
+    let writes = writes.map(|step| (step.key, step.value));
+    for (key, value) in keys.chain(history.operations.iter().filter_map(gives)).chain(writes) {
+        given.extend(members(history.values.json(value)).map(|json| (key, json.to_string())));
     }
-    let found = |operation: &Operation| {
-        let is_given = |json: &Json| given.contains(&(operation.key, json.to_string()));
-        observed_values(operation).into_iter().find_map(|(value, position)| {
-            let mut members = members(history, value).filter(|json| !is_given(json));
-            let pair = members.find_map(|json| Some((other(&json).filter(is_given)?, json)));
-            Some((history.line(position), pair?))
-        })
+    let found = |(key, json, position): (u32, Json, u32)| {
+        let is_given = |json: &Json| given.contains(&(key, json.to_string()));
+        let mut members = members(json).filter(|json| !is_given(json));
+        let pair = members.find_map(|json| Some((other(&json).filter(is_given)?, json)))?;
+        Some((history.line(position), pair))
     };
-    let (line, (given, told)) = history.operations.iter().find_map(found)?;
+    let single = history.operations.iter().filter(|it| it.is_single_key()).flat_map(|operation| {
+        observed_values(operation)
+            .map(|(value, at)| (operation.key, history.values.json(value), at))
+    });
+    let read =
+        |(it, step): (&Operation, &Step)| (step.key, history.result_json(step), it.completed);
+    let (line, (given, told)) =
+        single.chain(transactions::reads(history).map(read)).find_map(found)?;
     let what = match given.is_number() {
         true => "a string, but clients wrote it to this key as the number",
         false => "a number, but clients wrote it to this key as the string",
@@ -43,8 +62,8 @@ pub(super) fn other_spellings(history: &History) -> Option<String> {
 }
 
 /// The members of a list, or the value itself.
-fn members(history: &History, value: Value) -> impl Iterator<Item = Json> + use<> {
-    let members = match history.values.json(value) {
+fn members(json: Json) -> impl Iterator<Item = Json> {
+    let members = match json {
         Json::Array(members) => members,
         other => vec![other],
     };

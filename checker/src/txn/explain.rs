@@ -230,11 +230,7 @@ impl<'a, 'h> Story<'a, 'h> {
 
     /// `T1 read x as [1, 2]`
     fn read(&self, read: StepId) -> String {
-        let (history, step) = (self.all.history, self.all.step(read));
-        let result = match history.list(step) {
-            Some(list) => history.list_text(list),
-            None => words::value(history, step.value),
-        };
+        let result = self.all.history.result_text(self.all.step(read));
         format!("{} read {} as {result}", self.label(read.txn), self.key(read))
     }
 
@@ -276,7 +272,11 @@ impl<'a, 'h> Story<'a, 'h> {
         let writer = |write: u32| self.label(all.writer(write));
         let (read, but) = match anomaly {
             Anomaly::Garbage { read, value: Value::UNTOLD } => {
-                (read, "but no transaction gave it that value".to_owned())
+                let start = match all.history.initial(all.step(read).key) {
+                    Value::NIL => String::new(),
+                    value => format!("it started as {} and ", words::value(all.history, value)),
+                };
+                (read, format!("but {start}no transaction gave it that value"))
             }
             Anomaly::Garbage { read, value } => {
                 let value = words::value(all.history, value);
@@ -325,7 +325,14 @@ impl<'a, 'h> Story<'a, 'h> {
                 (reads[0], format!("and {other}. Then {why}"))
             }
         };
-        format!("{}, {but}.", self.read(read))
+        let advice = match anomaly {
+            Anomaly::Aborted { .. } | Anomaly::DirtyUpdate { .. } => {
+                " (If the failed transaction may have committed, as after a timeout, record it as \
+                 info.)"
+            }
+            _ => "",
+        };
+        format!("{}, {but}.{advice}", self.read(read))
     }
 
     fn is_essential(&self, txn: u32) -> bool {

@@ -110,7 +110,7 @@ fn invalid_fields_are_reported_with_their_location() {
         ),
         ("\"time_ns\":1", "\"time\":1.5", "time must be a non-negative integer | not 1.5"),
         ("\"time_ns\":1", "\"time\":\"now\"", "time must be a non-negative integer | \"now\""),
-        ("\"time_ns\":1", "\"index\":-1", "index must be a non-negative integer, not -1"),
+        ("\"time_ns\":1", "\"index\":-2", "index must be a non-negative integer, not -2"),
         ("write", "nap", "unknown operation `nap`; expected one of read, write"),
         ("write", "cas", "cas needs a value of [from, to], not 1"),
         (

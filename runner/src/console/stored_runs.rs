@@ -36,8 +36,9 @@ impl Store {
         match (found.len(), name.is_empty()) {
             (1, false) => Ok(found.remove(0)),
             (0, _) | (_, true) => Err(SetupError::Usage(format!(
-                "no run `{name}` in {}; pass a folder, an id prefix (see `{}`), {LATEST} or \
-                 {LAST_FAILED}",
+                "{}no run `{name}` in {}; for a run, pass a folder, an id prefix (see `{}`), \
+                 {LATEST} or {LAST_FAILED}",
+                if as_folder.exists() { "" } else { "no such file or folder, and " },
                 self.root().display(),
                 invocation::command(["ls"])
             ))

@@ -32,6 +32,37 @@ fn a_folder_that_is_not_a_run_is_rejected_and_unchanged() {
 }
 
 #[test]
+fn check_names_a_missing_file_and_the_options_that_it_ignores() {
+    let bench = Bench::new();
+    for options in ["", "--consistency serializable", "--absent 0"] {
+        refused(&bench, &format!("check history.edn {options}"), 2, &["no such file"]);
+    }
+    let file = bench.path("history.jsonl").display().to_string();
+    let written =
+        bench.call(&format!("check {file} --generate operations=9 --model set")).expect(0);
+    assert!(written.stdout.contains("ignores --model"), "{}", written.stdout);
+    let checked = bench.call(&format!("check {file} --initial 7 --initial null")).expect(0);
+    assert!(checked.stdout.contains("--initial 7 had no effect"), "{}", checked.stdout);
+}
+
+#[test]
+fn a_history_that_exceeds_an_rlimit_is_an_error_and_not_an_abort() {
+    let bench = Bench::new();
+    let (file, elements) = (bench.path("history.jsonl"), "0,".repeat(20_000_000));
+    let line = format!(r#"{{"process":0,"type":"invoke","f":"write","value":[{elements}0]}}"#);
+    fs::write(&file, line + "\n").unwrap();
+    let script = r#"ulimit -v 600000 && exec "$0" check --threads 1 "$1""#;
+    let mut command = Command::new("sh");
+    command
+        .args(["-c", script, WHITEWATER])
+        .arg(file)
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
+    let outcome = finish(command.spawn().unwrap(), script).expect(4);
+    assert!(outcome.stderr.contains("ulimit -v"), "{}", outcome.stderr);
+}
+
+#[test]
 fn an_invalid_environment_value_names_its_variable() {
     let bench = Bench::new();
     let mut command = bench.command("run");

@@ -15,22 +15,28 @@ pub(super) fn is_request(input: &Json) -> bool {
     input["Type"].is_string() && (input.get("Txn").is_some() || input.get("Range").is_some())
 }
 
-/// Returns `None` for a request that neither reads nor changes the current value of a key.
-pub(super) fn translate(record: &Record) -> Result<Option<Translated>, String> {
+/// The type of a request that neither reads nor changes the current value of a key.
+pub(super) fn ignored(input: &Json) -> Option<&str> {
+    match input["Type"].as_str()? {
+        "range" if is_set(&input["Range"]["Revision"]) => Some("range at a revision"),
+        // A put with a lease is refused, so no key can depend on these leases.
+        request @ ("leaseGrant" | "leaseRevoke" | "defragment" | "compact") => Some(request),
+        _ => None,
+    }
+}
+
+pub(super) fn translate(record: &Record) -> Result<Translated, String> {
     let Record { input, output, .. } = record;
     let mut operation = match input["Type"].as_str().unwrap_or_default() {
-        "range" if is_set(&input["Range"]["Revision"]) => return Ok(None),
         "range" => get(&input["Range"], &output["Range"])?,
         "txn" => transaction(&input["Txn"], &output["Txn"])?,
-        // A put with a lease is refused, so no key can depend on these leases.
-        "leaseGrant" | "leaseRevoke" | "defragment" | "compact" => return Ok(None),
         other => return Err(unsupported(&format!("a request of type {other:?}"))),
     };
     let is_answered = output["Range"].is_object() || output["Txn"].is_object();
     if is_set(&output["Error"]) || !is_answered {
         operation.outcome = EventType::Info;
     }
-    Ok(Some(operation))
+    Ok(operation)
 }
 
 fn transaction(request: &Json, response: &Json) -> Result<Translated, String> {

@@ -11,9 +11,13 @@ use serde_json::{Value as Json, json};
 use super::{Object, Record, Translated};
 use crate::event::EventType;
 use crate::history::Function;
+use crate::history::entry::is_acknowledgement;
 use crate::history::failure::ErrorAnswer;
 
 const OPERATION: &[&str] = &["op", "f", "operation", "kind", "type"];
+const VALUE: &[&str] = &["value", "val"];
+const FROM: &[&str] = &["expected", "expect", "old", "oldvalue", "from", "arg1"];
+const TO: &[&str] = &["new", "newvalue", "to", "arg2"];
 const FOUND: &[&str] = &["found", "exists"];
 const SUCCESS: &[&str] = &["swapped", "succeeded", "success", "ok"];
 const UNKNOWN: [&str; 5] = ["unknown", "timeout", "timedout", "indeterminate", "failed"];
@@ -69,6 +73,18 @@ fn take_operation(input: &mut Object) -> Result<String, String> {
     })
 }
 
+/// Removes the arguments that an operation takes from the input, and returns them as one value.
+fn take_request(function: Option<Function>, input: &mut Object) -> Option<Json> {
+    use Function::{Cas, Delete, Dequeue, Drain, Read};
+    if let Some(Read | Dequeue | Drain | Delete) = function {
+        return None;
+    }
+    match (function == Some(Cas)).then(|| input.take(FROM)).flatten() {
+        Some(from) => Some(json!([from, input.take(TO).or_else(|| input.take(VALUE))])),
+        None => input.take(VALUE).or_else(|| input.take(&["arg1"])),
+    }
+}
+
 impl Conventions {
     pub(super) fn observe(&mut self, Record { input, output, rest }: Record) {
         let mut input = input_fields(input, rest);
@@ -103,17 +119,7 @@ impl Conventions {
         let name = take_operation(&mut input)?;
         let function = Function::from_name(name.as_bytes());
         let key = input.take(&["key"]);
-        let from = input.take(&["expected", "expect", "old", "oldvalue", "from"]);
-        let (arg1, arg2) = (input.take(&["arg1"]), input.take(&["arg2"]));
-        let (to, value) = (input.take(&["new", "newvalue", "to"]), input.take(&["value", "val"]));
-        let request = match (function, from.or_else(|| arg1.clone())) {
-            (Some(Function::Cas), Some(from)) => Some(json!([from, to.or(arg2).or(value)])),
-            (Some(Function::Read | Function::Dequeue | Function::Drain | Function::Delete), _) => {
-                None
-            }
-            _ => value.or(arg1),
-        };
-        let mut translated = Translated::new(&name, key, request);
+        let mut translated = Translated::new(&name, key, take_request(function, &mut input));
         let is_missing = record.output.is_null() && self.with_object.contains(&name);
         let mut output = match record.output {
             object @ Json::Object(_) => Object::new(object),
@@ -128,7 +134,10 @@ impl Conventions {
         if is_missing {
             translated.outcome = EventType::Info;
         }
-        refuse_unknown_fields(&input).and(refuse_unknown_fields(&output)).map(|()| translated)
+        for object in [input, output] {
+            translated.unused.extend(unused_fields(object, &name)?);
+        }
+        Ok(translated)
     }
 
     /// Sets the outcome and the result of an operation from its output.
@@ -143,11 +152,12 @@ impl Conventions {
         let found = output.take(FOUND).and_then(|it| it.as_bool());
         let success = SUCCESS.iter().filter_map(|name| output.take(&[name])?.as_bool());
         let success = success.collect::<Vec<bool>>().first().copied();
-        let (value, current) = (output.take(&["value", "val"]), output.take(&["current"]));
+        let value = output.take(VALUE);
         let is_refused = success == Some(false);
         let is_flag_used = self.with_success.contains(&operation.function);
         // An unknown operation is reported when its event is added.
         let Some(function) = function else { return Ok(()) };
+        let has_value = value.as_ref().is_some_and(|it| !is_empty(it) && !is_acknowledgement(it));
         if flags.contains(&Some(Json::Bool(true))) {
             operation.outcome = EventType::Info;
         } else if let Some(error) = error {
@@ -159,7 +169,7 @@ impl Conventions {
             let missing = "the output of a cas must say whether it succeeded, as in {\"ok\": true}";
             if !success.ok_or(missing)? {
                 operation.outcome = EventType::Fail;
-                operation.saw = current.filter(|it| !is_empty(it));
+                operation.saw = output.take(&["current"]).filter(|it| !is_empty(it));
             }
         } else if function == Function::Contains {
             operation.result = found.or(success).map(Json::Bool).or(value);
@@ -180,6 +190,15 @@ impl Conventions {
         } else {
             operation.result = if found == Some(false) { Some(Json::Null) } else { value };
         }
+        if !function.value_is_answer() && operation.outcome != EventType::Info {
+            let unused = [
+                ("value", has_value && operation.result.is_none()),
+                ("found", found == Some(true)),
+            ];
+            let unused = unused.into_iter().filter(|(_, is_unused)| *is_unused);
+            let name = |(field, _)| format!("output.{field} of {}", operation.function);
+            operation.unused = unused.map(name).collect();
+        }
         Ok(())
     }
 }
@@ -189,19 +208,25 @@ fn is_empty(json: &Json) -> bool {
     json.is_null() || *json == false || *json == 0 || *json == ""
 }
 
-fn refuse_unknown_fields(object: &Object) -> Result<(), String> {
+/// The names of the fields that are left over and not empty. Fails if the meaning of one is unknown.
+fn unused_fields(object: Object, operation: &str) -> Result<Vec<String>, String> {
     let is_label = |name: &str| {
         name == "id"
             || ["client", "request", "req", "seq", "node", "server", "metadata", "opid", "index"]
                 .iter()
                 .any(|label| name.starts_with(label))
     };
-    match object.0.iter().find(|(name, value)| !is_empty(value) && !is_label(name)) {
-        None => Ok(()),
-        Some((name, value)) => Err(format!(
+    let is_of_others =
+        |name: &str| name == "current" || [VALUE, FROM, TO].iter().any(|it| it.contains(&name));
+    let left = object.0.into_iter().filter(|(_, value)| !is_empty(value));
+    let name = |(name, value): (String, Json)| match name {
+        _ if is_label(&name) => Ok(name),
+        _ if is_of_others(&name) => Ok(format!("{name} of {operation}")),
+        _ => Err(format!(
             "the field `{name}` ({value}) is not supported, and it may change the meaning of this \
              operation. An input can have op, key, value, expected and new; an output can have \
              value, found, ok, unknown and error. Remove the field if it does not matter"
         )),
-    }
+    };
+    left.map(name).collect()
 }

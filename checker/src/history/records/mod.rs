@@ -13,14 +13,18 @@ mod etcd;
 mod key_value;
 
 use std::collections::{BTreeMap, HashMap};
+use std::io;
 
 use serde_json::Value as Json;
 
 use super::detect::{LineCounter, length};
 use super::entry::{Entry, KeyLayout};
-use super::line::{Chunk, LineError};
+use super::footprint::{self, PARSED_FACTOR};
+use super::line::{Chunk, CompactEvent, LineError};
+use super::unused::Unused;
 use crate::error::without_place;
 use crate::event::{EventType, ObservedValue};
+use crate::history::memory::Memory;
 
 /// The fields of a JSON object. Names are in lower case, without `_` and `-`.
 struct Object(BTreeMap<String, Json>);
@@ -56,18 +60,21 @@ struct Translated {
     result: Option<Json>,
     error: Option<Json>,
     saw: Option<Json>,
+    /// The fields that have a value but no effect.
+    unused: Vec<String>,
 }
 
 impl Translated {
     fn new(function: &str, key: Option<Json>, request: Option<Json>) -> Translated {
         let (function, outcome) = (function.to_owned(), EventType::Ok);
-        Translated { function, key, request, outcome, result: None, error: None, saw: None }
+        let (result, error, saw, unused) = Default::default();
+        Translated { function, key, request, outcome, result, error, saw, unused }
     }
 }
 
-#[derive(Clone, Copy)]
 struct Interval {
-    client: u64,
+    /// A number, a name, or null.
+    client: Json,
     call: u64,
     /// `None` if the operation never returned.
     returned: Option<u64>,
@@ -107,50 +114,80 @@ fn objects(text: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
     })
 }
 
-pub(super) fn parse(text: &[u8]) -> Parsed {
+/// Fails only for lack of memory. An invalid record becomes the error of the chunk.
+pub(super) fn parse(text: &[u8], memory: &Memory) -> io::Result<Parsed> {
     let mut parsed =
         Parsed { chunk: Chunk::new(KeyLayout::Apart), notes: Vec::new(), is_empty_absent: false };
-    if let Err(((line, column), message)) = read(text, &mut parsed) {
-        parsed.chunk = Chunk::new(KeyLayout::Apart);
-        parsed.chunk.error = Some(LineError { line, column, message });
+    match read(text, memory, &mut parsed) {
+        Ok(()) => {}
+        Err(RecordError::Memory(error)) => return Err(error),
+        Err(RecordError::Invalid(error)) => {
+            parsed.chunk = Chunk::new(KeyLayout::Apart);
+            parsed.chunk.error = Some(error);
+        }
     }
-    parsed
+    Ok(parsed)
 }
 
-/// An error message with the line and column of its record.
-type RecordError = ((u32, u32), String);
+enum RecordError {
+    Invalid(LineError),
+    Memory(io::Error),
+}
 
-fn read(text: &[u8], parsed: &mut Parsed) -> Result<(), RecordError> {
+/// Converts a message with the line and column of its record.
+impl From<((u32, u32), String)> for RecordError {
+    fn from(((line, column), message): ((u32, u32), String)) -> Self {
+        RecordError::Invalid(LineError { line, column, message })
+    }
+}
+
+fn read(text: &[u8], memory: &Memory, parsed: &mut Parsed) -> Result<(), RecordError> {
+    let reserve = |bytes| memory.reserve(bytes).map(drop).map_err(RecordError::Memory);
     let records = || {
         let mut places = LineCounter::new(text);
         objects(text).map(move |(at, object)| {
             let place = places.locate(at);
-            split(object, place).map_err(|message| (place, message))
+            // Translating a record copies parts of its tree.
+            reserve(PARSED_FACTOR * object.len() + 2 * footprint::tree_bytes(object, b"\0", b','))?;
+            split(object, place).map_err(|message| RecordError::from((place, message)))
         })
     };
     // The meaning of a record can depend on the others, so the text is parsed twice. That takes
     // much less memory than keeping every record as a JSON tree.
     let mut conventions = key_value::Conventions::default();
-    let mut is_etcd = false;
+    let (mut is_etcd, mut count) = (false, 0);
     for record in records() {
         let (_, record) = record?;
-        is_etcd |= etcd::is_request(&record.input);
+        (is_etcd, count) = (is_etcd || etcd::is_request(&record.input), count + 1);
         conventions.observe(record);
     }
-    let mut operations = Vec::new();
+    // The table is only touched as it fills, so until then a cgroup does not count it.
+    let table = memory.reserve(count * size_of::<(Interval, Translated)>());
+    let (table, mut operations) = (table.map_err(RecordError::Memory)?, Vec::with_capacity(count));
     for record in records() {
         let (interval, record) = record?;
-        let translated = match is_etcd {
-            true => etcd::translate(&record),
-            false => conventions.translate(record).map(Some),
-        };
-        let translated = translated.map_err(|message| (interval.place, message))?;
-        operations.extend(translated.map(|translated| (interval, translated)));
+        let (place, unused) = (interval.place, &mut parsed.chunk.unused);
+        if is_etcd && let Some(request) = etcd::ignored(&record.input) {
+            unused.add(Unused::Request, request, place.0);
+            continue;
+        }
+        let translated =
+            if is_etcd { etcd::translate(&record) } else { conventions.translate(record) };
+        let mut translated = translated.map_err(|message| (place, message))?;
+        for name in std::mem::take(&mut translated.unused) {
+            unused.add(Unused::Field, &name, place.0);
+        }
+        operations.push((interval, translated));
     }
+    drop(table);
     parsed.is_empty_absent = !is_etcd && conventions.is_empty_absent();
     parsed.notes = if is_etcd { vec![etcd::NOTE.to_owned()] } else { conventions.notes() };
+    reserve(count * EVENTS_BYTES + text.len())?;
     add_events(&mut parsed.chunk, operations)
 }
+
+/// The memory for the two events of a record, and for putting them in order.
+const EVENTS_BYTES: usize = 2 * size_of::<CompactEvent>() + 128;
 
 fn split(object: &[u8], place: (u32, u32)) -> Result<(Interval, Record), String> {
     let json = serde_json::from_slice(object)
@@ -171,9 +208,9 @@ fn split(object: &[u8], place: (u32, u32)) -> Result<(Interval, Record), String>
     if let Some(returned) = returned.filter(|&returned| returned < call) {
         return Err(format!("this operation returns at {returned}, before its call at {call}"));
     }
-    let client = rest.take(&["clientid", "client", "process"]).and_then(|it| it.as_u64());
+    let client = rest.take(&["clientid", "client", "process"]).unwrap_or_default();
     let output = rest.take(&["output"]).unwrap_or_default();
-    let interval = Interval { client: client.unwrap_or(0), call, returned, place };
+    let interval = Interval { client, call, returned, place };
     Ok((interval, Record { input, output, rest }))
 }
 
@@ -182,7 +219,7 @@ fn add_events(
     chunk: &mut Chunk,
     mut operations: Vec<(Interval, Translated)>,
 ) -> Result<(), RecordError> {
-    operations.sort_by_key(|(interval, _)| interval.call);
+    operations.sort_unstable_by_key(|(interval, _)| (interval.call, interval.place));
     let mut events = Vec::with_capacity(2 * operations.len());
     for (index, (interval, operation)) in operations.iter_mut().enumerate() {
         interval.returned = interval.returned.filter(|_| operation.outcome != EventType::Info);
@@ -190,6 +227,7 @@ fn add_events(
         events.extend(interval.returned.map(|time| (time, true, index)));
     }
     events.sort_unstable();
+    chunk.events.reserve(events.len());
     let processes = assign_processes(operations.iter().map(|(interval, _)| interval));
     for (time, is_return, index) in events {
         let (interval, operation) = &mut operations[index];
@@ -206,7 +244,13 @@ fn add_events(
             (entry.kind, entry.error) = (operation.outcome, operation.error.take());
             entry.value = operation.result.take();
             entry.saw = operation.saw.take().map(|is| ObservedValue { is });
-            entry.rejected = Some(true);
+            entry.rejected =
+                (entry.kind == EventType::Fail && entry.error.is_none()).then_some(true);
+        }
+        if entry.is_transaction() {
+            let message = "a record cannot hold a transaction; write it as an `invoke` event and \
+                           an `ok` event";
+            return Err((interval.place, message.to_owned()).into());
         }
         chunk.positions += 1;
         chunk.place = Some(interval.place);
@@ -217,17 +261,28 @@ fn add_events(
 
 /// Gives each operation a process number; `intervals` is ordered by call. A process has at most one
 /// open operation, but Porcupine does not require that of a client. A client keeps its own number
-/// if that is free, and otherwise gets an unused one.
+/// if that is free, and otherwise gets an unused one. A record without a client belongs to no
+/// session, so it also gets an unused number.
 fn assign_processes<'a>(intervals: impl Iterator<Item = &'a Interval> + Clone) -> Vec<u64> {
-    let mut unused = intervals.clone().map(|it| it.client).max().unwrap_or(0);
+    let highest = intervals.clone().filter_map(|it| it.client.as_u64()).max();
+    let mut next = highest.map_or(0, |highest| highest.wrapping_add(1));
+    let mut unused = move || {
+        next = next.wrapping_add(1);
+        next.wrapping_sub(1)
+    };
+    let mut named: HashMap<&Json, u64> = HashMap::new();
     let mut busy_until: HashMap<u64, u64> = HashMap::new();
-    let assign = |interval: &Interval| {
-        if busy_until.get(&interval.client).is_some_and(|&until| until >= interval.call) {
-            unused = unused.wrapping_add(1);
-            return unused;
+    let assign = |interval: &'a Interval| {
+        let client = match interval.client.as_u64() {
+            Some(number) => number,
+            None if interval.client.is_null() => return unused(),
+            None => *named.entry(&interval.client).or_insert_with(&mut unused),
+        };
+        if busy_until.get(&client).is_some_and(|&until| until >= interval.call) {
+            return unused();
         }
-        busy_until.insert(interval.client, interval.returned.unwrap_or(u64::MAX));
-        interval.client
+        busy_until.insert(client, interval.returned.unwrap_or(u64::MAX));
+        client
     };
     intervals.map(assign).collect()
 }

@@ -1,13 +1,37 @@
 //! How much more memory this process can allocate before the operating system stops it.
 //!
 //! Exceeding an rlimit aborts the process, and exceeding a cgroup limit or the machine's memory gets
-//! it killed. A search must stop before that and report the key as undecided. The limits are read
+//! it killed. Reading and searching must stop before that. The limits are read
 //! from `/proc` and `/sys/fs/cgroup`, so none are found on other systems.
 
 use std::path::{Path, PathBuf};
 
 /// Reads a file, or returns `None` if it does not exist. Tests replace the file system with it.
 type Read<'a> = dyn Fn(&Path) -> Option<String> + 'a;
+
+/// A limit that the operating system sets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Limit {
+    AddressSpace,
+    Data,
+    Cgroup,
+    Machine,
+}
+
+impl Limit {
+    pub(crate) fn is_rlimit(self) -> bool {
+        matches!(self, Limit::AddressSpace | Limit::Data)
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Limit::AddressSpace => "the limit on the address space (ulimit -v)",
+            Limit::Data => "the limit on the data size (ulimit -d)",
+            Limit::Cgroup => "the memory limit of the cgroup",
+            Limit::Machine => "the free memory of this machine",
+        }
+    }
+}
 
 /// The files of a cgroup's memory controller.
 struct Controller {
@@ -33,23 +57,29 @@ const CGROUP_V2: Controller = Controller {
 };
 
 /// Returns the bytes left under the tightest limit, or `None` if no limit is known.
-pub(super) fn bytes() -> Option<u64> {
-    smallest(&|path| std::fs::read_to_string(path).ok())
+pub(crate) fn bytes() -> Option<u64> {
+    limits().into_iter().map(|(_, left)| left).min()
 }
 
-fn smallest(read: &Read<'_>) -> Option<u64> {
+/// Returns the bytes left under each limit that is known.
+pub(crate) fn limits() -> Vec<(Limit, u64)> {
+    limits_in(&|path| std::fs::read_to_string(path).ok())
+}
+
+fn limits_in(read: &Read<'_>) -> Vec<(Limit, u64)> {
     let field = |file: &str, name: &str| number_after(&read(Path::new(file))?, name);
     let rlimit = |limit: &str, usage: &str| {
         let used = 1024 * field("/proc/self/status", usage)?;
         Some(field("/proc/self/limits", limit)?.saturating_sub(used))
     };
-    let limits = [
-        rlimit("Max address space", "VmSize:"),
-        rlimit("Max data size", "VmData:"),
-        field("/proc/meminfo", "MemAvailable:").map(|kib| 1024 * kib),
-    ];
     let cgroups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
-    limits.into_iter().flatten().chain(cgroups.lines().filter_map(|line| cgroup(line, read))).min()
+    let limits = [
+        (Limit::AddressSpace, rlimit("Max address space", "VmSize:")),
+        (Limit::Data, rlimit("Max data size", "VmData:")),
+        (Limit::Cgroup, cgroups.lines().filter_map(|line| cgroup(line, read)).min()),
+        (Limit::Machine, field("/proc/meminfo", "MemAvailable:").map(|kib| 1024 * kib)),
+    ];
+    limits.into_iter().filter_map(|(limit, left)| Some((limit, left?))).collect()
 }
 
 /// Returns the bytes left in the cgroup that a line of `/proc/self/cgroup` names, and in its
@@ -82,9 +112,10 @@ mod tests {
     use super::*;
 
     fn headroom(files: &[(&str, &str)]) -> Option<u64> {
-        smallest(&|path| {
+        let limits = limits_in(&|path| {
             files.iter().find(|(name, _)| Path::new(name) == path).map(|file| file.1.to_owned())
-        })
+        });
+        limits.into_iter().map(|(_, left)| left).min()
     }
 
     #[test]

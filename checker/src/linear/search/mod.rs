@@ -12,7 +12,7 @@
 pub(super) mod budget;
 mod cuts;
 mod fingerprint;
-mod headroom;
+pub(crate) mod headroom;
 mod just_in_time;
 mod walk;
 mod wgl;

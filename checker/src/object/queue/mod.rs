@@ -53,7 +53,10 @@ pub(crate) const UNORDERED_SPEC: ModelSpec = ModelSpec {
     name: "unordered-queue",
     plural: "unordered queues",
     // Jepsen tests that drain a queue ask which elements came out, not in which order.
-    matches: |history| history.census().has(Function::Drain),
+    matches: |history| {
+        history.census().has(Function::Drain)
+            && history.operations.iter().any(|it| it.function == Function::Drain && !it.is_batch())
+    },
     other: None,
     ..SPEC
 };

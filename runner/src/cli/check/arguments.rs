@@ -207,6 +207,53 @@ impl CheckArguments {
         named.chain(self.absent.iter().map(absent)).collect()
     }
 
+    /// The names and values of the options that say how to interpret a history.
+    pub(super) fn history_options(&self) -> Vec<(&'static str, String)> {
+        let options = [
+            ("--format", Vec::from_iter(self.format.clone())),
+            ("--model", self.model.iter().map(ModelKind::to_string).collect()),
+            ("--consistency", self.consistency.iter().map(Level::to_string).collect()),
+            ("--initial", self.initial.clone()),
+            ("--absent", self.absent.clone()),
+            ("--failed-cas", Vec::from_iter(self.failed_cas.clone())),
+            ("--assume", self.assume.clone()),
+        ];
+        let each = |(name, values): (_, Vec<_>)| values.into_iter().map(move |value| (name, value));
+        options.into_iter().flat_map(each).collect()
+    }
+
+    /// The options that were given and that only affect a check.
+    pub(super) fn checking_options(&self) -> Vec<&'static str> {
+        let others = [
+            ("--expect", self.expect.is_some()),
+            ("--events", self.events.is_some()),
+            ("--memory", self.memory.is_some()),
+            ("--threads", self.threads != 0),
+            ("--verbose", self.verbose),
+            ("--json", self.json),
+            ("--report", self.report.is_some()),
+            ("--junit", self.junit.is_some()),
+            ("--export", self.export.is_some()),
+            ("--write", self.write),
+        ];
+        let others = others.into_iter().filter_map(|(name, is_given)| is_given.then_some(name));
+        self.history_options().into_iter().map(|(name, _)| name).chain(others).collect()
+    }
+
+    /// A note for each `--initial` that a later one replaces.
+    pub(super) fn overridden_initial_values(&self) -> impl Iterator<Item = String> {
+        let used = self.options().initial;
+        let is_overridden = move |text: &&String| {
+            let mut own = Initial::default();
+            own.take(text);
+            own.all.is_some() && own.all != used.all
+                || own.keys.iter().any(|(key, value)| used.keys.get(key) != Some(value))
+        };
+        let note =
+            |text| format!("--initial {text} had no effect, because a later one replaces it");
+        self.initial.iter().filter(is_overridden).map(note)
+    }
+
     /// The report files to write, if any were requested.
     pub(super) fn outputs(&self) -> Option<Outputs<'_>> {
         let (page, junit) = (self.report.as_deref(), self.junit.as_deref());

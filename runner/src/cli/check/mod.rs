@@ -26,6 +26,7 @@ use whitewater_reports::{write_checked, write_history};
 
 use crate::cli::stored::archive::{self, OpenedRun};
 use crate::console::exit::{Exit, SetupError, expected, usage};
+use crate::console::invocation;
 use crate::console::progress::{Verbosity, print, print_error, print_json};
 use crate::console::stored_runs::read_record;
 use crate::console::task_progress::TaskProgress;
@@ -56,10 +57,25 @@ pub(crate) fn run(arguments: &CheckArguments) -> anyhow::Result<Exit> {
         ));
     }
     if let Some(settings) = arguments.generate {
+        let unused = arguments.checking_options();
+        if !unused.is_empty() {
+            print(&format!(
+                "note: --generate checks nothing, so it ignores {}\n",
+                unused.join(", ")
+            ));
+        }
         return write_generated(path, settings);
     }
     let is_archive = archive::is_archive(path);
-    let is_history = is_standard_input || path.exists() && !path.is_dir() && !is_archive;
+    // If a path cannot be examined, reading it gives the reason.
+    let is_forbidden =
+        path.try_exists().is_err_and(|it| it.kind() == io::ErrorKind::PermissionDenied);
+    let is_history =
+        is_standard_input || is_forbidden || path.exists() && !path.is_dir() && !is_archive;
+    // A mistyped file name must not be taken for a run whose options are wrong.
+    if !is_history && !path.exists() {
+        arguments.store.open().find(&arguments.subject)?;
+    }
     if arguments.write && is_archive {
         return Err(usage("--write needs a run folder; an exported archive cannot be changed"));
     }
@@ -136,6 +152,7 @@ fn check_stored_run(
     };
     let (analysis, report) = checked.map_err(refused)?;
     let mut outcome = Outcome::new((analysis, report.unwrap_or_default()));
+    outcome.report.notes.extend(arguments.overridden_initial_values());
     if let Some(outputs) = arguments.outputs() {
         let written = write_checked(&folder.path, &outcome.analysis, outputs);
         outcome.unwritten.extend(written.context("write the requested reports").err());
@@ -188,9 +205,11 @@ fn check_history_file(
         None => check_source(&name, &source, options),
     };
     let mut outcome = Outcome::new(checked.map_err(refused)?);
+    outcome.report.notes.extend(arguments.overridden_initial_values());
     if let Some(outputs) = arguments.outputs() {
-        let level = arguments.consistency.map(|level| format!(" --consistency {level}"));
-        let again = format!("whitewater check {}{}", arguments.subject, level.unwrap_or_default());
+        let options = arguments.history_options();
+        let options = options.iter().flat_map(|(name, value)| [*name, value]);
+        let again = invocation::command(["check", &arguments.subject].into_iter().chain(options));
         let written = write_history(&source.history, &outcome.analysis, (&name, &again), outputs);
         outcome.unwritten.extend(written.context("write the requested reports").err());
     }

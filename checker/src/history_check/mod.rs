@@ -1,5 +1,8 @@
 //! Checks a history on its own, without the rest of a run.
 
+mod isolation;
+mod uncertain;
+
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::Path;
@@ -8,18 +11,20 @@ use std::time::Instant;
 use serde::{Deserialize, Serialize};
 
 use crate::analysis::{
-    Analysis, Assessment, CheckState, Finding, Heading, KeyReport, UNEXPLAINED, WitnessNote,
-    conclude,
+    Analysis, Assessment, CheckState, Finding, Heading, KeyReport, UNEXPLAINED, conclude,
 };
 use crate::error::CheckError;
-use crate::history::{self, Function, History, Operation, OperationKind, Outcome, Source, Value};
+use crate::history::{
+    self, Function, History, Operation, OperationKind, Outcome, Source, Value, memory,
+};
+use crate::notes::{Checked, Checker};
 use crate::numbers::grouped;
 use crate::object::ModelKind;
 use crate::options::Options;
 use crate::target::{Guarantees, Reads};
-use crate::txn::{self, Level};
+use crate::txn::Level;
 use crate::verdict::Verdict;
-use crate::{linear, notes, object, version_check};
+use crate::{linear, object, version_check};
 
 pub(crate) const HEADING: Heading = Heading::new(
     "linearizability",
@@ -126,7 +131,7 @@ fn analyze_history(
     let (noted_level, note) = noted.unzip();
     let level = level.or(noted_level);
     let (mut checks, report) = if level.is_some() || history.has(OperationKind::Transaction) {
-        isolation(name, source, level.unwrap_or_default(), note.as_ref(), options)?
+        isolation::isolation(name, source, level.unwrap_or_default(), note.as_ref(), options)?
     } else {
         let (check, report) = linearizability(name, source, None, options)?;
         (vec![check, acknowledged(history, history.census().observations)], report)
@@ -136,66 +141,10 @@ fn analyze_history(
     Ok((conclude(checks), report))
 }
 
-/// Checks a history that has transactions, or for which a level was chosen. In the first case, keys
-/// that no transaction uses are checked for linearizability. `note` is the note of a witness file.
-fn isolation(
-    name: &str,
-    source: &Source,
-    level: Level,
-    note: Option<&WitnessNote>,
-    options: &Options,
-) -> Result<(Vec<Assessment>, HistoryReport), CheckError> {
-    let (history, begun) = (&source.history, Instant::now());
-    let is_selected = match history.has(OperationKind::Transaction) {
-        _ if note.is_some() => vec![true; history.keys()],
-        true => history.transaction_keys(),
-        false => refuse_string_appends(name, history).map(|()| vec![true; history.keys()])?,
-    };
-    let wrapped = history.with_transactions(name, &is_selected)?;
-    let txn::Checked { result, models, readers } =
-        txn::check_transactions(name, &wrapped, level, note, options)?;
-    let (mut checks, mut report) = (vec![result], HistoryReport::default());
-    if wrapped.has(OperationKind::SingleKey) {
-        let options =
-            Options { budget: options.budget.saturating_sub(begun.elapsed()), ..options.clone() };
-        let (check, own) = check_guarantee(Guarantees::default(), name, source, None, &options)?;
-        checks.push(check);
-        report = own;
-    } else {
-        report.notes.clone_from(&history.notes);
-    }
-    checks.push(acknowledged(history, readers + wrapped.census().observations));
-    let models = models.into_iter().chain((!report.model.is_empty()).then_some(&*report.model));
-    let report = HistoryReport {
-        operations: history.operations.len() as u64,
-        keys: history.keys() as u64,
-        format: source.format.word().to_owned(),
-        model: models.collect::<Vec<_>>().join(","),
-        bytes: source.bytes,
-        parse_ms: source.parse_ms,
-        check_ms: begun.elapsed().as_secs_f64() * 1e3,
-        ..report
-    };
-    Ok((checks, report))
-}
-
-/// The append model also accepts strings that grow, but the isolation check needs lists.
-fn refuse_string_appends(name: &str, history: &History) -> Result<(), CheckError> {
-    let has_append = |key: u32| {
-        let mut own = history.by_key().operations(key).iter();
-        own.any(|&index| history[index].function == Function::Append)
-    };
-    let is_string = |index: &&u32| {
-        history[**index].read_result().is_some_and(|it| history.values.json(it).is_string())
-    };
-    let lists = (0..history.keys() as u32).filter(|&key| has_append(key));
-    let Some(&read) = lists.flat_map(|key| history.by_key().operations(key)).find(is_string) else {
-        return Ok(());
-    };
-    let message = "this read returns a string, but an isolation level can only be checked on lists \
-                   and registers; remove --consistency to check linearizability";
-    let line = history.line(history[read].completed);
-    Err(CheckError::Model { file: name.to_owned(), line, message: message.to_owned() })
+/// The note for a history in which no key is checked for linearizability.
+fn unused_model(options: &Options) -> Option<String> {
+    let model = options.model?;
+    Some(format!("--model {model} had no effect, because no key is checked for linearizability"))
 }
 
 fn refuse_custom_operations(name: &str, history: &History) -> Result<(), CheckError> {
@@ -262,10 +211,14 @@ pub(crate) fn check_guarantee(
     options: &Options,
 ) -> Result<(Assessment, HistoryReport), CheckError> {
     if !source.history.is_single_key() {
+        if source.history.has(OperationKind::SingleKey) {
+            memory::ensure(2 * source.history.bytes()).map_err(CheckError::read(name.as_ref()))?;
+        }
         let (history, from) = source.history.single_key_part();
         let traces = |operation: u32| traces?(from[operation as usize]);
         let part = Source { history, ..*source };
-        let (check, report) = check_guarantee(promised, name, &part, Some(&traces), options)?;
+        let (check, mut report) = check_guarantee(promised, name, &part, Some(&traces), options)?;
+        report.notes.extend(unused_model(options).filter(|_| from.is_empty()));
         let why = "the history has no single-key operations";
         let skipped = HEADING.not_exercised(why, "a single-key workload, such as register");
         return Ok((if from.is_empty() { skipped } else { check }, report));
@@ -297,11 +250,13 @@ fn linearizability(
     let history = &source.history;
     let models = object::models(name, history, options.model)?;
     refuse_unknown_values(name, history)?;
+    memory::ensure(working_bytes(history)).map_err(CheckError::read(name.as_ref()))?;
     let begun = Instant::now();
     let found = linear::check(history, &models, traces, options);
     let check_ms = begun.elapsed().as_secs_f64() * 1e3;
     let until = begun + options.budget;
-    let notes = notes::Checked { history, models: &models, result: &found, options, until }.notes();
+    let (checker, result) = (Checker::Linearizability(&models), (&found).into());
+    let notes = Checked { history, checker, result, options, until }.notes();
     let report = HistoryReport {
         operations: history.operations.len() as u64,
         keys: history.keys() as u64,
@@ -330,6 +285,20 @@ fn linearizability(
         .counting(None, found.violations.saturating_sub(told))
         .listing(linear::EXPLAINED_MAX);
     Ok((check, report))
+}
+
+/// The memory that checking linearizability needs apart from the searches, which have their own
+/// limit.
+fn working_bytes(history: &History) -> usize {
+    const BYTES_PER_KEY: usize = 256;
+    const BYTES_PER_OPERATION: usize = 192;
+    let longest =
+        (0..history.keys() as u32).map(|key| history.by_key().operations(key).len()).max();
+    let at_once =
+        (longest.unwrap_or(0) * rayon::current_num_threads()).min(history.operations.len());
+    // Equal timestamps are checked in two orders, each with its own copy of the history.
+    let copies = if history.has_ties { 3 * history.bytes() } else { 0 };
+    history.keys() * BYTES_PER_KEY + at_once * BYTES_PER_OPERATION + copies + 2 * history.tree_bytes
 }
 
 /// Refuses an update with an unknown outcome whose value was not recorded, because it could explain
