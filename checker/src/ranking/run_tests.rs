@@ -62,7 +62,8 @@ impl Run {
         let folder = tempfile::tempdir().unwrap();
         let text: String = self.lines.iter().map(|line| format!("{line}\n")).collect();
         std::fs::write(HISTORY.path(folder.path()), text).unwrap();
-        let plan = json!({"known": [{"signature": known}]});
+        let plan =
+            json!({"known": Vec::from_iter(known.split(' ').map(|it| json!({"signature": it})))});
         std::fs::write(folder.path().join(PLAN), plan.to_string()).unwrap();
         check_run(folder.path(), options).unwrap()
     }
@@ -102,6 +103,31 @@ fn a_known_violation_hides_no_other_on_its_key() {
         "{found:?}"
     );
     assert_eq!(run.own_check("linearizability").state, CheckState::NotExercised);
+}
+
+#[test]
+fn every_model_is_checked_past_its_known_violations() {
+    for operations in [
+        "enqueue 1, enqueue 2, dequeue 2, dequeue 1, enqueue 3, dequeue 3, dequeue 3",
+        "enqueue 1, enqueue 2, drain [2,1], enqueue 3, drain [3,4]",
+        "acquire 1, acquire 2, release 2, release 1, acquire 3, acquire 4",
+        "add 1, read 2, add 1, read 2, read 1",
+        "add 1, add 2, read [2], read [1,2,3]",
+        "append 1, append 2, read [2,1], read [1,2,3]",
+        "write 1, cas [1,2], cas [1,3], read 3, read 404",
+    ] {
+        let run = Run::default().on("k", operations);
+        let (mut known, mut state) = (vec!["terms".to_owned()], CheckState::Broken);
+        while state == CheckState::Broken {
+            let analysis = run.check(&known.join(" "), &Options::default());
+            let found = signatures(&analysis);
+            assert!(found.iter().all(|it| !known.contains(it)), "{operations}: {found:?}");
+            known.extend(found);
+            state = analysis.checks[0].state;
+        }
+        assert!(known.len() > 1, "{operations}");
+        assert_eq!(state, CheckState::NotExercised, "{operations}: {known:?}");
+    }
 }
 
 #[test]

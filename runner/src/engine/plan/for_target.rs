@@ -253,6 +253,7 @@ mod tests {
     use whitewater_target::{ServerBuild, TargetSource, load};
 
     use super::*;
+    use crate::engine::nemesis::{MEMBERSHIP, REPLACE};
 
     #[test]
     fn an_entry_is_known_through_its_last_day() {
@@ -264,7 +265,6 @@ mod tests {
         assert!(on("2027-01-31")[0].matches("a/b") && !on("2027-02-01")[0].matches("a/b"));
         assert_eq!(on("2027-02-01")[1], KnownFinding::new("c", "why = so"));
     }
-    use crate::engine::nemesis::{MEMBERSHIP, REPLACE};
 
     fn target(promises: &str) -> Arc<dyn Target> {
         let text = format!(
