@@ -59,6 +59,7 @@ pub mod conformance;
 pub mod custom;
 mod error;
 pub mod event;
+mod evidence;
 pub mod fact;
 pub mod fault;
 mod file;

@@ -340,14 +340,15 @@ fn check_all(
         raft.polls(&observed.reliable_polls().unwrap_or_default(), files);
     }
     raft.end(history.into_iter().flat_map(|history| answered(history, files + 1)));
-    let (mut checks, report) = client_checks(&observed, &raft.nodes, options)?;
+    let (mut checks, mut report) = client_checks(&observed, &raft.nodes, options)?;
     let lines = fetch(&raft.evidence_locations())?;
     let operations =
         history.map_or_else(BTreeMap::new, |it| operations(it, &raft.commands_found()));
     let cut =
         raft.truncated_traces(observed.traced, observed.status.as_deref().unwrap_or_default());
     observed.nodes = raft.take_exact_nodes();
-    observed.missing.append(&mut raft.unreadable);
+    observed.missing.extend(raft.problems.unread_lines());
+    report.iter_mut().for_each(|report| report.notes.extend(raft.problems.notes()));
     observed.nodes.end_with(observed.processes.as_deref().unwrap_or_default());
     if !cut.is_empty() {
         observed.nodes.forget_elections();

@@ -209,7 +209,9 @@ fn element(verdict: Verdict) -> Option<&'static str> {
 }
 
 fn of_check(check: &CheckResult, analysis: &Analysis) -> Option<Ending> {
-    if ranking::known_findings(analysis) == Some(check) {
+    // Known findings and warnings do not affect the verdict.
+    let has_warnings = check.state == CheckState::NotExercised && !check.findings.is_empty();
+    if has_warnings || ranking::known_findings(analysis) == Some(check) {
         let texts = check.findings.iter().map(|it| format!("{} {}", it.headline, it.explanation));
         return ending("skipped", "", &check.summary, &texts.collect::<Vec<_>>().join("\n\n"));
     }

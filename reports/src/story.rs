@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use whitewater_checker::Verdict;
 use whitewater_checker::analysis::{Analysis, CheckResult, CheckState, Finding};
 use whitewater_checker::fault::{FaultRecord, FaultStatus};
+use whitewater_checker::internal::evidence_check;
 use whitewater_checker::run_folder::{Figures, PLAN, RunRecord, Settings, Shrunk, WITNESS};
 use whitewater_checker::statistics::Statistics;
 use whitewater_checker::txn::Level;
@@ -250,7 +251,17 @@ fn weaknesses(run: &Run) -> Vec<String> {
         run.record.settings.mutant.is_some().then(|| "the server was a mutant".to_owned()),
         busy_machine(run),
     ];
-    found.into_iter().flatten().collect()
+    let evidence = evidence_check(&run.record.analysis).into_iter().flat_map(|it| &it.findings);
+    let evidence = evidence.map(|finding| finding.headline.trim_end_matches('.').to_owned());
+    found.into_iter().flatten().chain(evidence).collect()
+}
+
+/// Explains each kind of evidence from the servers that could not be used, unless it is what the
+/// report leads with.
+pub(crate) fn evidence_warnings<'a>(analysis: &'a Analysis, story: &Story<'_>) -> Vec<&'a str> {
+    let all = evidence_check(analysis).into_iter().flat_map(|check| &check.findings);
+    let others = all.filter(|it| story.finding.is_none_or(|leading| !std::ptr::eq(leading, *it)));
+    others.map(|finding| finding.explanation.as_str()).collect()
 }
 
 /// The warning that time bounds went unchecked for much of a run. Records of older builds do not
@@ -381,7 +392,8 @@ pub(crate) fn untested(run: &Run, story: &Story<'_>) -> Vec<((String, String), V
     let checks = run.record.analysis.checks.iter();
     let known = ranking::known_findings(&run.record.analysis);
     let idle = checks.filter(|it| it.state == CheckState::NotExercised && Some(*it) != known);
-    let idle = idle.map(|check| {
+    // The findings of `evidence` are among the weaknesses.
+    let idle = idle.filter(|check| check.findings.is_empty()).map(|check| {
         of(&check.summary, check.exercise.clone().unwrap_or_default(), check.title.clone())
     });
     let weak = story.weaknesses.iter().map(|it| of(it, String::new(), "weakness".to_owned()));

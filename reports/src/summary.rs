@@ -5,7 +5,9 @@ use crate::isolation::{isolation_lines, recorded_lines};
 use crate::load::Run;
 use crate::palette::{state_style, verdict_style};
 use crate::picture::characters;
-use crate::story::{Story, as_executed, busy_machine, families_untested_in_words, lasted, sorted};
+use crate::story::{
+    Story, as_executed, busy_machine, evidence_warnings, families_untested_in_words, lasted, sorted,
+};
 use crate::words::{Clock, dotted, duration, thousands};
 use whitewater_checker::analysis::Finding;
 use whitewater_checker::run_folder::REPORT;
@@ -47,6 +49,9 @@ fn head(run: &Run, story: &Story<'_>) -> String {
     text.extend(story.finding.map(|finding| consequences(finding, story)));
     if let Some(warning) = busy_machine(run) {
         text.push_str(&format!("\n**Warning:** {}.\n", plain(&warning)));
+    }
+    for warning in evidence_warnings(&run.record.analysis, story) {
+        text.push_str(&format!("\n**Warning:** {}\n", plain(warning)));
     }
     if let Some(seen) = &story.client_impact {
         let parts = [seen.lead(), &seen.headline, &seen.finding.explanation, &seen.relation];

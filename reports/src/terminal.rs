@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 use anstyle::{AnsiColor, Style};
 use whitewater_checker::Verdict;
 use whitewater_checker::analysis::{Finding, Witness};
-use whitewater_checker::internal::is_record_line;
+use whitewater_checker::internal::{evidence_check, is_record_line};
 use whitewater_checker::run_folder::RunRecord;
 use whitewater_checker::statistics::Statistics;
 
@@ -18,7 +18,9 @@ use crate::isolation::{self, isolation_lines, recorded_lines};
 use crate::load::Run;
 use crate::palette::verdict_style;
 use crate::picture::characters;
-use crate::story::{Story, as_executed, checks_in_words, families_untested_briefly, lasted};
+use crate::story::{
+    Story, as_executed, checks_in_words, evidence_warnings, families_untested_briefly, lasted,
+};
 use crate::words::{Clock, clean, counted, duration, plain, shortened, thousands, wrapped};
 
 /// The maximum number of server log lines shown. The report has all of them.
@@ -38,7 +40,11 @@ pub fn terminal(record: &RunRecord, statistics: &Statistics, style: TerminalStyl
         notes.push(checks_in_words(&record.analysis));
         notes.extend(isolation::satisfied(&record.analysis));
         notes.extend(families_untested_briefly(record, statistics));
+        let evidence = evidence_check(&record.analysis).filter(|it| !it.summary.is_empty());
+        notes.extend(evidence.map(|check| format!("note: {}", check.summary)));
     }
+    let warnings = evidence_warnings(&record.analysis, &story);
+    notes.extend(warnings.iter().map(|warning| format!("warning: {warning}")));
     notes.extend(record.analysis.busy_machine().map(|note| format!("warning: {note}")));
     notes.extend(story.causes.absent.iter().map(|note| format!("note: {note}")));
     let notes = notes.iter().flat_map(|text| wrapped(&plain(text, style.unicode), style.width - 2));

@@ -53,9 +53,15 @@ impl Check for Assertions {
             "the server evaluated no assertion that can fail",
             "a server with Antithesis SDK assertions; see docs/events.md",
         ];
+        let summary = match self.known.len() {
+            ..ASSERTIONS_MAX => "{} of {} assertions could have failed",
+            _ => {
+                "{} of the first {} assertions could have failed; of further ones, only failures count"
+            }
+        };
         CheckSummary::new("assertions", "the server's own assertions hold")
             .exercised_if(counts[0] > 0, idle)
-            .with_summary("{} of {} assertions could have failed", &counts)
+            .with_summary(summary, &counts)
     }
 
     fn on_line(&mut self, _line: &Line<'_>, _found: &mut Findings) {}

@@ -84,8 +84,8 @@ impl Check for DurableFirst {
 #[derive(Debug, Default)]
 pub(crate) struct BootEqualsDisk {
     restarts: u64,
-    /// Each node's latest vote that a candidate received.
-    received: BTreeMap<NodeId, Logged<HardState>>,
+    /// Each node's votes that a candidate received, in the order of their terms.
+    received: BTreeMap<NodeId, Vec<Logged<HardState>>>,
     polled: PolledVotes,
 }
 
@@ -100,9 +100,13 @@ impl BootEqualsDisk {
             let is_of_earlier_boot = node.term.value > 0 && !node.term.by.is_same_boot(&line.by);
             return is_of_earlier_boot.then_some((node.term, node.vote));
         }
-        // A vote that was received after the boot line may have been cast after it.
-        let vote = *self.received.get(&line.record.node)?;
-        (!node.was_wiped && vote.by.at_ns < line.record.after_ns)
+        // Only a vote that was received before the node read its disk is from an earlier process. A
+        // line that may have waited in a buffer does not show when that was.
+        let started_ns = line.record.started_ns.filter(|_| !line.nodes.is_complete);
+        let booted_ns = started_ns.unwrap_or(line.record.after_ns);
+        let votes = self.received.get(&line.record.node)?;
+        let vote = *votes.iter().rfind(|vote| vote.by.at_ns < booted_ns)?;
+        (!node.was_wiped && line.record.boot > 1)
             .then_some((Logged { value: vote.value.term, by: vote.by }, vote))
     }
 
@@ -110,9 +114,9 @@ impl BootEqualsDisk {
         let (node, term) = (line.record.node, line.term());
         let Some(voter) = line.event.peer.filter(|voter| *voter != node) else { return };
         let vote = Logged { value: HardState { term, vote: Some(node) }, by: line.by };
-        let known = self.received.entry(voter).or_insert(vote);
-        if known.value.term < term {
-            *known = vote;
+        let known = self.received.entry(voter).or_default();
+        if known.last().is_none_or(|last| last.value.term < term) {
+            known.push(vote);
         }
     }
 }

@@ -139,6 +139,18 @@ impl Findings {
             *self.counted.entry(draft.finding.anomaly).or_default() += 1;
         }
     }
+
+    /// Adds the findings of a Raft group.
+    pub(super) fn add_group(&mut self, group: &str, found: Findings) {
+        for mut draft in found.shown {
+            draft.finding.explanation += &format!(" This was in Raft group {group}.");
+            self.add(draft);
+        }
+        for (anomaly, count) in found.counted {
+            self.count += count;
+            *self.counted.entry(anomaly).or_default() += count;
+        }
+    }
 }
 
 /// A node's name in files and reports.

@@ -15,6 +15,7 @@ mod completeness;
 mod durability;
 mod elections;
 mod finding;
+mod groups;
 mod log_matching;
 mod log_terms;
 mod majority;
@@ -35,17 +36,19 @@ use std::collections::BTreeSet;
 
 use whitewater_raft::NodeId;
 
-use crate::analysis::{Assessment, CheckState, Finding, Heading, SHOWN_MAX};
+use crate::analysis::{Assessment, CheckState, Finding, Heading};
 use crate::error::CheckError;
+use crate::evidence::SourceProblems;
 use crate::numbers::grouped;
 use crate::observation::StatusPoll;
 use crate::promises::LivenessBounds;
+use crate::raft_event::problem::{EvidenceLimit, SourceProblem};
 use crate::raft_event::{Assertion, EventKind, EventRecord, EventSources, Source};
-use crate::run_folder::source_file;
 use crate::starvation::Starvation;
 pub(crate) use answers::ClientResponse;
 pub(crate) use finding::{CommandId, Evidence, EvidenceTexts, LineLocation, number};
 use finding::{Draft, Findings};
+use groups::{GROUPS_MAX, Group, Groups};
 pub use needs::CheckSupport;
 use needs::{BUNDLED_ONLY, Need};
 pub(crate) use node::{Leadership, Line, Nodes};
@@ -134,6 +137,15 @@ pub(crate) struct EventContext {
     pub(crate) is_volatile: bool,
 }
 
+impl EventContext {
+    /// The state of the nodes before the first line of their logs or traces.
+    fn nodes(&self) -> Nodes {
+        let mut nodes = Nodes::of_source(self.declared.primary(), &self.declared);
+        nodes.do_members_change = self.do_members_change;
+        nodes
+    }
+}
+
 /// Lists the checks that use events, and says for each whether the target enables it. `declared`
 /// is the target's declaration, and `seen` holds the events that it has given so far.
 pub fn enabled_checks(declared: &EventSources, seen: &EventSources) -> Vec<CheckSupport> {
@@ -145,17 +157,67 @@ pub fn enabled_checks(declared: &EventSources, seen: &EventSources) -> Vec<Check
     all.checks.iter().map(support).collect()
 }
 
+/// All checks with their findings, in the order in which they are reported.
+type Checks = Vec<(Box<dyn Check>, Findings)>;
+
+fn all_checks(promises: &LivenessBounds, starvation: Starvation, has_history: bool) -> Checks {
+    let checks: Vec<Box<dyn Check>> = vec![
+        Box::new(elections::Elections::default()),
+        Box::new(elections::Quorums::default()),
+        Box::new(votes::VoteOnce::default()),
+        Box::new(votes::VoteForCandidate::default()),
+        Box::new(votes::ElectionRestriction::default()),
+        Box::new(log_matching::LogMatching::default()),
+        Box::new(state_machine::StateMachineSafety::default()),
+        Box::new(state_machine::Monotonic::default()),
+        Box::new(commit::CommitImmutable::default()),
+        Box::new(completeness::LeaderCompleteness::default()),
+        Box::new(commit::CommitRule::default()),
+        Box::new(members::MembersAgree::default()),
+        Box::new(durability::DurableFirst::default()),
+        Box::new(durability::BootEqualsDisk::default()),
+        Box::new(reads::ReadIndex::default()),
+        Box::new(log_matching::LeaderAppendOnly::default()),
+        Box::new(log_matching::AppendEntries::default()),
+        Box::new(durability::Snapshots::default()),
+        Box::new(undisturbed::Undisturbed::new(promises.undisturbed_ms, starvation)),
+        Box::new(timeouts::ElectionTimeouts::new(promises.timeouts_ms)),
+        Box::new(answers::AnsweredAfterCommit::default()),
+        Box::new(answers::ExactlyOnce::new(has_history)),
+        Box::new(assertions::Assertions::default()),
+    ];
+    checks.into_iter().map(|check| (check, Findings::default())).collect()
+}
+
+/// Shows a third-party server's event, and those derived from it, to the checks that can use them.
+fn check_event(
+    (checks, nodes): (&mut Checks, &mut Nodes),
+    derived: &[(LineLocation, EventRecord)],
+    (place, record): (LineLocation, &EventRecord),
+) {
+    let all = derived.iter().map(|(place, record)| (*place, record)).chain([(place, record)]);
+    for line in all.map(|(place, record)| Line::new(record, place, nodes)) {
+        for (check, found) in checks.iter_mut().filter(|it| !it.0.needs().is_empty()) {
+            check.on_line(&line, found);
+        }
+    }
+    let by = Line::new(record, place, nodes).by;
+    nodes.take_partial(record, by);
+}
+
 pub(crate) struct RaftChecks {
-    /// In the order in which they are reported.
-    checks: Vec<(Box<dyn Check>, Findings)>,
+    /// For status polls, and for events without a Raft group. In the end they get all findings.
+    checks: Checks,
+    groups: Groups,
+    /// The indexes of the checks that had findings which cannot be trusted.
+    withdrawn: BTreeSet<usize>,
     pub(crate) nodes: Nodes,
     /// The nodes according to their status polls, which are not ordered with their other events.
     polled: Nodes,
     pairs: StatusPairs,
     context: EventContext,
     has_restarted: bool,
-    /// The first lines of traces and assertion files that could not be read.
-    pub(crate) unreadable: Vec<String>,
+    pub(crate) problems: SourceProblems,
     /// The number of the bundled server's lines.
     lines: u64,
     is_pre_vote_off: bool,
@@ -169,40 +231,16 @@ impl RaftChecks {
         starvation: Starvation,
         has_history: bool,
     ) -> RaftChecks {
-        let checks: Vec<Box<dyn Check>> = vec![
-            Box::new(elections::Elections::default()),
-            Box::new(elections::Quorums::default()),
-            Box::new(votes::VoteOnce::default()),
-            Box::new(votes::VoteForCandidate::default()),
-            Box::new(votes::ElectionRestriction::default()),
-            Box::new(log_matching::LogMatching::default()),
-            Box::new(state_machine::StateMachineSafety::default()),
-            Box::new(state_machine::Monotonic::default()),
-            Box::new(commit::CommitImmutable::default()),
-            Box::new(completeness::LeaderCompleteness::default()),
-            Box::new(commit::CommitRule::default()),
-            Box::new(members::MembersAgree::default()),
-            Box::new(durability::DurableFirst::default()),
-            Box::new(durability::BootEqualsDisk::default()),
-            Box::new(reads::ReadIndex::default()),
-            Box::new(log_matching::LeaderAppendOnly::default()),
-            Box::new(log_matching::AppendEntries::default()),
-            Box::new(durability::Snapshots::default()),
-            Box::new(undisturbed::Undisturbed::new(promises.undisturbed_ms, starvation)),
-            Box::new(timeouts::ElectionTimeouts::new(promises.timeouts_ms)),
-            Box::new(answers::AnsweredAfterCommit::default()),
-            Box::new(answers::ExactlyOnce::new(has_history)),
-            Box::new(assertions::Assertions::default()),
-        ];
-        let checks = checks.into_iter().map(|check| (check, Findings::default())).collect();
         RaftChecks {
-            checks,
+            checks: all_checks(promises, starvation, has_history),
+            groups: Groups::default(),
+            withdrawn: BTreeSet::new(),
             nodes: Nodes::default(),
             polled: Nodes::default(),
             pairs: StatusPairs::default(),
             context: EventContext::default(),
             has_restarted: false,
-            unreadable: Vec::new(),
+            problems: SourceProblems::default(),
             lines: 0,
             is_pre_vote_off: promises.is_pre_vote_off(),
         }
@@ -214,10 +252,8 @@ impl RaftChecks {
         context: EventContext,
         records: impl Iterator<Item = ReadEvent>,
     ) -> Result<(), CheckError> {
-        let declared = &context.declared;
-        self.polled = Nodes::of_source(Source::Status, declared);
-        let mut partial = Nodes::of_source(declared.primary(), declared);
-        partial.do_members_change = context.do_members_change;
+        self.polled = Nodes::of_source(Source::Status, &context.declared);
+        let mut partial = context.nodes();
         self.context = context;
         for record in records {
             let (place, record) = record?;
@@ -241,9 +277,7 @@ impl RaftChecks {
 
     fn partial_event(&mut self, nodes: &mut Nodes, place: LineLocation, mut record: EventRecord) {
         self.has_restarted |= record.boot > 1;
-        if record.event.kind == EventKind::Gap && record.source != Source::Log {
-            self.note_unreadable(&record);
-        }
+        self.problems.observe(&record);
         if let Some(assertion) = &record.event.assertion {
             let line = Line::new(&record, place, nodes);
             for (check, found) in &mut self.checks {
@@ -251,38 +285,53 @@ impl RaftChecks {
             }
             return;
         }
-        if self.lines > 0 || self.context.is_volatile && self.has_restarted {
-            return;
-        }
-        let (nodes, derived) = match record.source {
-            Source::Runner if record.event.kind == EventKind::Wiped => {
-                self.polled.prepare(&mut record);
-                return nodes.prepare(&mut record);
+        let is_primary = record.source == self.context.declared.primary();
+        let is_truncation = record.event.problem.as_deref() == Some(&SourceProblem::Truncated);
+        match record.event.kind {
+            _ if self.lines > 0 => {}
+            EventKind::Wiped if record.event.group.is_none() => {
+                self.groups.wipe(record.node);
+                [nodes, &mut self.polled].into_iter().for_each(|it| it.wipe(record.node));
             }
-            Source::Status => match self.pairs.derive(place, &record) {
-                Some(derived) => (&mut self.polled, derived),
-                None => return,
-            },
-            source if source == self.context.declared.primary() => (nodes, Vec::new()),
-            _ => return,
-        };
-        nodes.prepare(&mut record);
-        let all = derived.iter().map(|(place, record)| (*place, record)).chain([(place, &record)]);
-        for line in all.map(|(place, record)| Line::new(record, place, nodes)) {
-            for (check, found) in self.checks.iter_mut().filter(|it| !it.0.needs().is_empty()) {
-                check.on_line(&line, found);
+            // The new content may repeat old events, or come from another process.
+            EventKind::Gap if is_primary && is_truncation => {
+                self.groups.wipe(record.node);
+                nodes.wipe(record.node);
+            }
+            EventKind::Gap => {}
+            _ if !is_primary && record.source != Source::Status => {}
+            _ if self.context.is_volatile && self.has_restarted => {
+                self.problems.add(&record, SourceProblem::NotPersistent);
+            }
+            _ if is_primary => self.primary_event(nodes, place, record),
+            _ => {
+                let Some(derived) = self.pairs.derive(place, &record) else { return };
+                self.polled.prepare(&mut record, false);
+                check_event((&mut self.checks, &mut self.polled), &derived, (place, &record));
             }
         }
-        let by = Line::new(&record, place, nodes).by;
-        nodes.take_partial(&record, by);
     }
 
-    fn note_unreadable(&mut self, record: &EventRecord) {
-        let file = source_file(record.source, &finding::name(record.node), record.boot);
-        if let Some(file) = file.filter(|_| self.unreadable.len() < SHOWN_MAX) {
-            let cause = record.event.cause.as_deref().unwrap_or("lines were skipped");
-            self.unreadable.push(format!("{file}:{} could not be read ({cause})", record.line));
+    /// Checks an event of the log or the trace in its Raft group.
+    fn primary_event(&mut self, nodes: &mut Nodes, place: LineLocation, mut record: EventRecord) {
+        let new = || Group {
+            checks: all_checks(&LivenessBounds::default(), Starvation::default(), false),
+            nodes: self.context.nodes(),
+        };
+        let (checks, nodes) = match record.event.group.as_ref().map(|it| self.groups.get(it, new)) {
+            None => (&mut self.checks, nodes),
+            Some(Some(group)) => (&mut group.checks, &mut group.nodes),
+            Some(None) => {
+                let (limit, max) = (EvidenceLimit::Groups, GROUPS_MAX as u64);
+                return self.problems.add(&record, SourceProblem::Limit { limit, max });
+            }
+        };
+        if record.event.kind == EventKind::Wiped {
+            return nodes.wipe(record.node);
         }
+        let has_lost_lines = self.problems.has_lost_lines(&record);
+        nodes.prepare(&mut record, has_lost_lines);
+        check_event((checks, nodes), &[], (place, &record));
     }
 
     /// Takes the node states that other checks may rely on. Those of a third-party server are too
@@ -305,10 +354,34 @@ impl RaftChecks {
         for (check, found) in &mut self.checks {
             check.end(&self.nodes, found);
         }
+        self.collect_findings();
         // Only the bundled server traces commands.
         for answered in answered.filter(|_| self.lines > 0) {
             for (check, found) in &mut self.checks {
                 check.answered(&answered, &self.nodes, found);
+            }
+        }
+    }
+
+    /// Ends the checks of the groups and takes their findings. Withdraws all findings that may only
+    /// be due to a misreading of the events.
+    fn collect_findings(&mut self) {
+        let Self { checks, groups, problems, withdrawn, context, .. } = self;
+        problems.groups = groups.by_name.len() as u64;
+        for (index, (check, all)) in checks.iter_mut().enumerate() {
+            let name = check.summary().heading.name;
+            let inputs = needs::inputs(check.needs(), context.declared.primary(), |_| true);
+            let mut trusted = |found: &mut Findings, has_group| {
+                let found = std::mem::take(found);
+                let is_withdrawn = found.count > 0 && problems.withdraws(name, &inputs, has_group);
+                withdrawn.extend(is_withdrawn.then_some(index));
+                if is_withdrawn { Findings::default() } else { found }
+            };
+            *all = trusted(all, false);
+            for (group, Group { checks, nodes }) in &mut groups.by_name {
+                let (check, found) = &mut checks[index];
+                check.end(nodes, found);
+                all.add_group(group, trusted(found, true));
             }
         }
     }
@@ -344,34 +417,69 @@ impl RaftChecks {
         self.checks.iter().flat_map(|(_, found)| &found.shown)
     }
 
-    pub(crate) fn results(self, texts: &EvidenceTexts) -> Vec<Assessment> {
-        let mut seen = self.nodes.seen;
+    pub(crate) fn results(mut self, texts: &EvidenceTexts) -> Vec<Assessment> {
+        let mut seen = std::mem::take(&mut self.nodes.seen);
         seen.merge(&self.polled.seen);
-        let has_events = seen.events().next().is_some();
-        let untested: Vec<_> = self.checks.iter().filter_map(|it| it.0.untested()).collect();
-        let result = |(check, found): (Box<dyn Check>, Findings)| {
-            let CheckSummary { heading, summary, not_exercised: idle } = check.summary();
-            let lacks_pre_vote = self.is_pre_vote_off && check.needs_pre_vote();
-            let idle = idle.map(|own| if lacks_pre_vote { NO_PRE_VOTE } else { own });
-            if let Some([why, exercise]) = idle.filter(|_| found.count == 0) {
-                let missing = needs::missing(check.needs(), &self.context.declared, &seen);
-                return match missing.filter(|_| self.lines == 0 && check.needs_trace()) {
-                    Some(missing) => lacks_events(heading, &missing, has_events),
+        self.groups.by_name.values().for_each(|group| seen.merge(&group.nodes.seen));
+        let checks = std::mem::take(&mut self.checks);
+        let untested: Vec<_> = checks.iter().filter_map(|it| it.0.untested()).collect();
+        let results = checks.into_iter().enumerate();
+        let results = results.map(|(index, check)| self.result(index, check, &seen, texts));
+        results.chain(untested).chain(self.problems.assessment()).collect()
+    }
+
+    /// The result of the check with this index. `seen` holds the kinds of event in the run.
+    fn result(
+        &self,
+        index: usize,
+        (check, found): (Box<dyn Check>, Findings),
+        seen: &EventSources,
+        texts: &EvidenceTexts,
+    ) -> Assessment {
+        let CheckSummary { heading, summary, not_exercised: idle } =
+            self.groups.summarize(index, check.summary());
+        let lacks_pre_vote = self.is_pre_vote_off && check.needs_pre_vote();
+        let idle = idle.map(|own| if lacks_pre_vote { NO_PRE_VOTE } else { own });
+        let (declared, is_withdrawn) = (&self.context.declared, self.withdrawn.contains(&index));
+        let missing = needs::missing(check.needs(), declared, seen);
+        let mut result = match idle.filter(|_| found.count == 0 && !is_withdrawn) {
+            Some([why, exercise]) => {
+                match missing.as_ref().filter(|_| self.lines == 0 && check.needs_trace()) {
+                    Some(missing) => {
+                        return lacks_events(heading, missing, seen.events().next().is_some());
+                    }
                     None => heading.not_exercised(why, exercise),
-                };
+                }
             }
-            let unlisted = found.count - found.shown.len() as u64;
-            let summary = match unlisted {
-                0 => summary,
-                _ => format!("{summary}; {} more findings of the same kind", grouped(unlisted)),
-            };
-            let findings = found.shown.into_iter().map(|draft| draft.finding(texts)).collect();
-            let result = heading.result(CheckState::Broken, summary, findings);
-            let counted = found.counted.into_iter().map(|(class, count)| (Some(class), count));
-            Assessment { counted: counted.collect(), ..result }
-                .with_undecided(check.unproven_finding())
+            None => {
+                exercised(heading, summary, found, texts).with_undecided(check.unproven_finding())
+            }
         };
-        self.checks.into_iter().map(result).chain(untested).collect()
+        if is_withdrawn {
+            result.state = result.state.max(CheckState::Undecided);
+        }
+        let is_used = |need: &Need| missing.is_some() || need.is_met(declared, seen);
+        self.problems
+            .qualify(&mut result, &needs::inputs(check.needs(), declared.primary(), is_used));
+        result
+    }
+}
+
+fn exercised(
+    heading: Heading,
+    summary: String,
+    found: Findings,
+    texts: &EvidenceTexts,
+) -> Assessment {
+    let summary = match found.count - found.shown.len() as u64 {
+        0 => summary,
+        unlisted => format!("{summary}; {} more findings of the same kind", grouped(unlisted)),
+    };
+    let findings = found.shown.into_iter().map(|draft| draft.finding(texts)).collect();
+    let counted = found.counted.into_iter().map(|(class, count)| (Some(class), count));
+    Assessment {
+        counted: counted.collect(),
+        ..heading.result(CheckState::Broken, summary, findings)
     }
 }
 

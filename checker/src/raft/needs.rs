@@ -23,14 +23,13 @@ pub struct CheckSupport {
 pub(super) const BUNDLED_ONLY: &str = "the bundled server's trace";
 
 impl Need {
+    pub(super) fn is_met(&self, declared: &EventSources, seen: &EventSources) -> bool {
+        self.lacking([declared, seen], declared.primary()).is_empty()
+    }
+
     fn lacking(&self, sources: [&EventSources; 2], primary: Source) -> Vec<String> {
         let is_lacking = |(kind, fields): &&(EventKind, &[&str])| {
-            let source = match kind {
-                EventKind::Status => Source::Status,
-                EventKind::Assertion => Source::Assertions,
-                _ => primary,
-            };
-            !sources.iter().any(|it| it.provides(source, *kind, fields))
+            !sources.iter().any(|it| it.provides(source_of(*kind, primary), *kind, fields))
         };
         let describe = |(kind, fields): &(EventKind, &[&str])| match fields {
             [] => format!("`{kind}` events"),
@@ -53,5 +52,23 @@ pub(super) fn missing(
     match lacking.min_by_key(Vec::len) {
         None => Some(BUNDLED_ONLY.to_owned()),
         Some(lacking) => (!lacking.is_empty()).then(|| lacking.join(" and ")),
+    }
+}
+
+/// The events of the needs that are used, each with its source.
+pub(super) fn inputs(
+    needs: &[Need],
+    primary: Source,
+    is_used: impl Fn(&Need) -> bool,
+) -> Vec<(Source, EventKind, &'static [&'static str])> {
+    let events = needs.iter().filter(|need| is_used(need)).flat_map(|need| need.1);
+    events.map(|(kind, fields)| (source_of(*kind, primary), *kind, *fields)).collect()
+}
+
+fn source_of(kind: EventKind, primary: Source) -> Source {
+    match kind {
+        EventKind::Status => Source::Status,
+        EventKind::Assertion => Source::Assertions,
+        _ => primary,
     }
 }

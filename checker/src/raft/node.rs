@@ -175,8 +175,6 @@ pub(crate) struct Node {
     /// Whether the source is complete and no line of this boot was lost. This field and the
     /// following ones, up to `knows_snapshot`, are used only for third-party servers.
     pub(super) is_whole: bool,
-    /// The last `seq` in this boot.
-    pub(super) seq: u64,
     /// Whether the last of `processes` belongs to this boot.
     pub(super) has_span: bool,
     /// Whether the runner ever deleted or damaged the node's data.

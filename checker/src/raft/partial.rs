@@ -16,23 +16,23 @@ use super::node::{Candidacy, Logged, Node, Nodes, ProcessSpan};
 use crate::raft_event::{EventKind, EventRecord, RaftEvent};
 
 impl Nodes {
-    /// Notes restarts and lost lines, and completes a `leader` event from its campaign. Call it
-    /// before the checks see the record.
-    pub(super) fn prepare(&mut self, record: &mut EventRecord) {
+    /// Notes that a node may have forgotten anything.
+    pub(super) fn wipe(&mut self, node: NodeId) {
+        let node = self.nodes.entry(node).or_default();
+        node.restart(0, false);
+        node.was_wiped = true;
+    }
+
+    /// Notes restarts, and completes a `leader` event from its campaign. Call it before the checks
+    /// see the record. `has_lost_lines` says that an earlier line of its boot may be missing.
+    pub(super) fn prepare(&mut self, record: &mut EventRecord, has_lost_lines: bool) {
         let node = self.nodes.entry(record.node).or_default();
         let event = &mut record.event;
-        if event.kind == EventKind::Wiped {
-            node.restart(0, false);
-            node.was_wiped = true;
-            return;
-        }
         if node.boot != record.boot {
             node.restart(record.boot, self.is_durable);
             node.is_whole = self.is_complete;
         }
-        let is_skipped = event.seq.is_some_and(|seq| seq != node.seq.saturating_add(1));
-        node.seq = event.seq.unwrap_or(node.seq);
-        if is_skipped || event.kind == EventKind::Gap {
+        if has_lost_lines {
             (node.is_whole, node.log) = (false, LogTerms::default());
         }
         if event.kind == EventKind::Leader {

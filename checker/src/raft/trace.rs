@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::BufRead;
 use std::path::{Path, PathBuf};
 
+use memchr::memmem;
 use rayon::prelude::*;
 use serde::de::DeserializeOwned;
 use whitewater_raft::event::{Event, Record};
@@ -16,6 +17,7 @@ use super::finding::{LineLocation, name};
 use crate::error::{CheckError, without_place};
 use crate::file::{self, Plain};
 use crate::raft_event::EventRecord;
+use crate::raft_event::problem::SourceProblem;
 use crate::run_folder::{EVENTS, TRACES, source_file, traces};
 
 /// The lines that are parsed at a time: enough to keep all cores busy, and few enough to need
@@ -179,7 +181,7 @@ pub(crate) fn fetch(
             continue;
         }
         let mut input = file::text(path)?;
-        let mut at = 0;
+        let (mut at, rewritten) = (0, rewritten_files(path));
         for place in wanted {
             let mut line = Vec::new();
             while at < place.line {
@@ -191,17 +193,37 @@ pub(crate) fn fetch(
                 let text = String::from_utf8_lossy(&line);
                 format!("{}:{}: {}", short(path), place.line, text.trim_end())
             };
-            texts.insert(place, original(path, &line).unwrap_or_else(own));
+            texts.insert(place, original(path, &line, &rewritten).unwrap_or_else(own));
         }
     }
     Ok(texts)
 }
 
+/// If `path` holds a run's stored events, the servers' files whose line numbers have changed since
+/// they were read.
+fn rewritten_files(path: &Path) -> BTreeSet<String> {
+    let mut files = BTreeSet::new();
+    let Some(folder) = path.parent().filter(|it| EVENTS.path(it) == path) else { return files };
+    let has_problem = memmem::Finder::new(b"\"problem\":");
+    EVENTS.each_line(folder, &mut Vec::new(), |line| {
+        let record = has_problem.find(line).and_then(|_| serde_json::from_slice(line).ok());
+        let is_truncation =
+            |it: &EventRecord| it.event.problem.as_deref() == Some(&SourceProblem::Truncated);
+        files.extend(record.filter(is_truncation).as_ref().and_then(file_of));
+        true
+    });
+    files
+}
+
+fn file_of(record: &EventRecord) -> Option<String> {
+    source_file(record.source, &name(record.node), record.boot)
+}
+
 /// The line of a server's log or trace that a stored event came from, if it is still there.
-fn original(path: &Path, stored: &[u8]) -> Option<String> {
+fn original(path: &Path, stored: &[u8], rewritten: &BTreeSet<String>) -> Option<String> {
     const CHARS_MAX: usize = 600;
     let record: EventRecord = serde_json::from_slice(stored).ok()?;
-    let name = source_file(record.source, &name(record.node), record.boot)?;
+    let name = file_of(&record).filter(|name| !rewritten.contains(name))?;
     let (mut input, mut line) = (file::text(&path.with_file_name(&name)).ok()?, Vec::new());
     for _ in 0..record.line {
         line.clear();

@@ -6,6 +6,7 @@ use whitewater_raft::{Chain, Index, Membership, NodeId, Position, Term};
 
 use super::assertion::Assertion;
 use super::kind::EventKind;
+use super::problem::SourceProblem;
 use crate::observation::StatusPoll;
 
 /// Defines [`RaftEvent`], in which each of these fields is optional.
@@ -44,6 +45,8 @@ macro_rules! optional_fields {
 optional_fields! {
     /// The line's number within the boot, from 1. A skipped number shows that a line was lost.
     seq: u64,
+    /// The Raft group, if a node belongs to several. Each group is checked on its own.
+    group: String,
     /// The node's current term.
     term: Term,
     /// The node's current role.
@@ -110,6 +113,9 @@ optional_fields! {
     cause: String,
     /// The content of an [`EventKind::Assertion`].
     assertion: Box<Assertion>,
+    /// The content of an [`EventKind::Gap`]. A gap that has only a `cause` is an unreadable line.
+    #[doc(hidden)]
+    problem: Box<SourceProblem>,
 }
 
 fn position(index: Option<Index>, term: Option<Term>) -> Option<Position> {
@@ -184,6 +190,13 @@ impl RaftEvent {
     }
 }
 
+#[doc(hidden)]
+impl From<SourceProblem> for RaftEvent {
+    fn from(problem: SourceProblem) -> RaftEvent {
+        RaftEvent { problem: Some(Box::new(problem)), ..RaftEvent::new(EventKind::Gap) }
+    }
+}
+
 /// Where an event comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -220,6 +233,9 @@ pub struct EventRecord {
     pub after_ns: u64,
     /// The line was written, or the poll was answered, at or before this time.
     pub time_ns: u64,
+    /// For a `boot` event, a time just before the process was started. Its line may be much later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub started_ns: Option<u64>,
     /// What happened.
     pub event: RaftEvent,
 }
@@ -232,6 +248,6 @@ impl EventRecord {
         (after_ns, time_ns): (u64, u64),
         event: RaftEvent,
     ) -> EventRecord {
-        EventRecord { node, boot, source, line, after_ns, time_ns, event }
+        EventRecord { node, boot, source, line, after_ns, time_ns, started_ns: None, event }
     }
 }

@@ -74,9 +74,10 @@ kinds! {
     Command "command" "" "",
     /// The server declared or evaluated an assertion.
     Assertion "assertion" "" "",
-    /// The runner could not read a line, or skipped lines. `cause` says why.
+    /// Evidence is missing or could not be used, such as a line that is not a valid event.
     Gap "gap" "" "",
-    /// The runner deleted or damaged the node's data on purpose.
+    /// The runner deleted or damaged the node's data on purpose, or the node replaced its member of
+    /// one Raft group.
     Wiped "wiped" "" "",
 }
 

@@ -9,7 +9,8 @@ mod assertion;
 mod bundled;
 mod event;
 mod kind;
-mod parse;
+pub(crate) mod parse;
+pub(crate) mod problem;
 mod reduction;
 mod sources;
 

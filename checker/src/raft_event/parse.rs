@@ -1,5 +1,7 @@
 //! Builds events from a server's output: trace lines, the groups of a log pattern, and assertions.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Map, Value};
 use whitewater_raft::{Chain, NodeId};
 
@@ -52,7 +54,8 @@ impl EventKind {
     /// # Errors
     /// Fails if a field is unknown, or if a required one is missing.
     pub fn check_fields(self, names: &[&str]) -> Result<(), EventError> {
-        let is_known = |name: &str| name == "seq" || self.fields().any(|field| field == name);
+        let is_known =
+            |name: &str| self.fields().chain(["seq", "group"]).any(|field| field == name);
         if let Some(name) = names.iter().find(|name| !is_known(name)) {
             let (name, known) = (shortened(name), listed(self.fields()));
             return Err(EventError(format!(
@@ -64,6 +67,92 @@ impl EventKind {
             None => Ok(()),
         }
     }
+}
+
+/// Builds events, and remembers the ids in them that belong to no node.
+pub struct NodeLookup<'a> {
+    ids: NodeIds<'a>,
+    /// The ids whose fields were left out.
+    pub unknown: BTreeSet<String>,
+}
+
+impl std::fmt::Debug for NodeLookup<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("NodeLookup").field("unknown", &self.unknown).finish_non_exhaustive()
+    }
+}
+
+impl<'a> NodeLookup<'a> {
+    /// A lookup that has seen no id yet.
+    pub fn new(ids: NodeIds<'a>) -> Self {
+        NodeLookup { ids, unknown: BTreeSet::new() }
+    }
+
+    /// Like [`RaftEvent::from_fields`].
+    ///
+    /// # Errors
+    /// Fails if that does.
+    pub fn event<'f>(
+        &mut self,
+        kind: EventKind,
+        fields: impl IntoIterator<Item = (&'f str, &'f str)>,
+    ) -> Result<RaftEvent, EventError> {
+        let fields = fields.into_iter().map(|(name, text)| (name.to_owned(), text.into()));
+        RaftEvent::from_values(kind, &fields.collect(), self)
+    }
+
+    /// Like [`RaftEvent::from_trace_line`].
+    ///
+    /// # Errors
+    /// Fails if that does.
+    pub fn trace_line(&mut self, line: &[u8]) -> Result<Option<RaftEvent>, EventError> {
+        const EXAMPLE: &str = r#"{"event":"vote","term":3,"peer":2}"#;
+        if bounded(line)?.is_empty() {
+            return Ok(None);
+        }
+        let mut fields: Map<String, Value> = serde_json::from_slice(line).map_err(|error| {
+            let error = shortened(&without_place(&error));
+            EventError(format!("expected a JSON object such as {EXAMPLE}: {error}"))
+        })?;
+        let Some(Value::String(name)) = fields.remove("event") else {
+            return Err(EventError(format!("the line needs an `event` name, as in {EXAMPLE}")));
+        };
+        let is_absent = |name: &str, value: &Value| value.is_null() && name != "vote";
+        fields.retain(|name, value| !name.starts_with('_') && !is_absent(name, value));
+        RaftEvent::from_values(name.parse()?, &fields, self).map(Some)
+    }
+
+    fn node(&mut self, id: &str) -> Option<NodeId> {
+        let node = (self.ids)(id);
+        if node.is_none() {
+            self.unknown.insert(id.to_owned());
+        }
+        node
+    }
+
+    /// For a field that may name nobody, which gives 0.
+    fn node_or_nobody(&mut self, id: &str) -> Option<NodeId> {
+        if matches!(id, "" | "0") { (self.ids)(id).or(Some(0)) } else { self.node(id) }
+    }
+}
+
+/// The assertions in a line that an Antithesis SDK wrote. An error ends them.
+pub fn assertions_in(line: &[u8]) -> impl Iterator<Item = Result<RaftEvent, EventError>> {
+    let (items, error) = match bounded(line) {
+        Ok(line) => (line, None),
+        Err(error) => (&[][..], Some(Err(error))),
+    };
+    let event = |item: Result<SdkLine, serde_json::Error>| match item {
+        Ok(item) => item.into_assertion().map(|assertion| {
+            let assertion = Some(Box::new(assertion));
+            Ok(RaftEvent { assertion, ..RaftEvent::new(EventKind::Assertion) })
+        }),
+        Err(error) => {
+            let error = shortened(&without_place(&error));
+            Some(Err(EventError(format!("expected the JSON output of an Antithesis SDK: {error}"))))
+        }
+    };
+    serde_json::Deserializer::from_slice(items).into_iter().filter_map(event).chain(error)
 }
 
 impl RaftEvent {
@@ -79,8 +168,7 @@ impl RaftEvent {
         fields: impl IntoIterator<Item = (&'a str, &'a str)>,
         ids: NodeIds<'_>,
     ) -> Result<RaftEvent, EventError> {
-        let fields = fields.into_iter().map(|(name, text)| (name.to_owned(), text.into()));
-        RaftEvent::from_values(kind, &fields.collect(), ids)
+        NodeLookup::new(ids).event(kind, fields)
     }
 
     /// Parses a line of a `{trace}` file. Returns `None` for a blank line.
@@ -88,20 +176,7 @@ impl RaftEvent {
     /// # Errors
     /// Fails if the line is too long, is not a JSON object, or is not a valid event.
     pub fn from_trace_line(line: &[u8], ids: NodeIds<'_>) -> Result<Option<RaftEvent>, EventError> {
-        const EXAMPLE: &str = r#"{"event":"vote","term":3,"peer":2}"#;
-        if bounded(line)?.is_empty() {
-            return Ok(None);
-        }
-        let mut fields: Map<String, Value> = serde_json::from_slice(line).map_err(|error| {
-            let error = shortened(&without_place(&error));
-            EventError(format!("expected a JSON object such as {EXAMPLE}: {error}"))
-        })?;
-        let Some(Value::String(name)) = fields.remove("event") else {
-            return Err(EventError(format!("the line needs an `event` name, as in {EXAMPLE}")));
-        };
-        let is_absent = |name: &str, value: &Value| value.is_null() && name != "vote";
-        fields.retain(|name, value| !name.starts_with('_') && !is_absent(name, value));
-        RaftEvent::from_values(name.parse()?, &fields, ids).map(Some)
+        NodeLookup::new(ids).trace_line(line)
     }
 
     /// Parses a line of the file that an Antithesis SDK writes. Most lines have at most one
@@ -110,24 +185,13 @@ impl RaftEvent {
     /// # Errors
     /// Fails if the line is too long or malformed.
     pub fn from_assertion_line(line: &[u8]) -> Result<Vec<RaftEvent>, EventError> {
-        let mut events = Vec::new();
-        for item in serde_json::Deserializer::from_slice(bounded(line)?).into_iter::<SdkLine>() {
-            let item = item.map_err(|error| {
-                let error = shortened(&without_place(&error));
-                EventError(format!("expected the JSON output of an Antithesis SDK: {error}"))
-            })?;
-            events.extend(item.into_assertion().map(|assertion| RaftEvent {
-                assertion: Some(Box::new(assertion)),
-                ..RaftEvent::new(EventKind::Assertion)
-            }));
-        }
-        Ok(events)
+        assertions_in(line).collect()
     }
 
     fn from_values(
         kind: EventKind,
         fields: &Map<String, Value>,
-        ids: NodeIds<'_>,
+        ids: &mut NodeLookup<'_>,
     ) -> Result<RaftEvent, EventError> {
         kind.check_fields(&fields.keys().map(String::as_str).collect::<Vec<_>>())?;
         let mut event = RaftEvent::new(kind);
@@ -151,7 +215,12 @@ impl RaftEvent {
     }
 
     /// Sets one field. The error says which kind of value was expected.
-    fn set(&mut self, name: &str, value: &Value, ids: NodeIds<'_>) -> Result<(), &'static str> {
+    fn set(
+        &mut self,
+        name: &str,
+        value: &Value,
+        ids: &mut NodeLookup<'_>,
+    ) -> Result<(), &'static str> {
         match name {
             "role" => {
                 let role = text(value)?.to_lowercase().replace('-', "_");
@@ -159,13 +228,15 @@ impl RaftEvent {
                 self.role = Some(serde_json::from_value(role.into()).map_err(|_| expected)?);
             }
             "cause" => self.cause = Some(shortened(&text(value)?)),
+            "group" => self.group = Some(shortened(&text(value)?)).filter(|it| !it.is_empty()),
             "hash" => self.hash = Some(hash(value)?),
             "state_hash" => self.state_hash = Some(hash(value)?),
-            "peer" => self.peer = ids(&text(value)?),
-            "vote" => {
-                let id = if value.is_null() { String::new() } else { text(value)? };
-                self.vote = ids(&id).or(matches!(&*id, "" | "0").then_some(0));
+            "peer" if self.kind == EventKind::Follower => {
+                self.peer = ids.node_or_nobody(&text(value)?).filter(|node| *node > 0);
             }
+            "peer" => self.peer = ids.node(&text(value)?),
+            "vote" if value.is_null() => self.vote = Some(0),
+            "vote" => self.vote = ids.node_or_nobody(&text(value)?),
             "peers" => self.peers = nodes(value, ids)?,
             "voters" => self.voters = nodes(value, ids)?,
             "old_voters" => self.old_voters = nodes(value, ids)?,
@@ -234,9 +305,9 @@ fn hash(value: &Value) -> Result<Chain, &'static str> {
 }
 
 /// Returns `None` if an ID is unknown, or if two IDs belong to one node, as after its replacement.
-fn nodes(value: &Value, ids: NodeIds<'_>) -> Result<Option<Vec<NodeId>>, &'static str> {
+fn nodes(value: &Value, ids: &mut NodeLookup<'_>) -> Result<Option<Vec<NodeId>>, &'static str> {
     const EXPECTED: &str = "a list of at most 256 nodes";
-    let names: Vec<String> = match value {
+    let names: BTreeSet<String> = match value {
         Value::Array(items) => items.iter().map(text).collect::<Result<_, _>>()?,
         Value::String(list) => {
             list.split([',', ' ']).filter(|id| !id.is_empty()).map(str::to_owned).collect()
@@ -246,7 +317,7 @@ fn nodes(value: &Value, ids: NodeIds<'_>) -> Result<Option<Vec<NodeId>>, &'stati
     if names.len() > NODES_MAX {
         return Err(EXPECTED);
     }
-    let mut nodes: Vec<NodeId> = names.iter().filter_map(|name| ids(name)).collect();
+    let mut nodes: Vec<NodeId> = names.iter().filter_map(|name| ids.node(name)).collect();
     nodes.sort_unstable();
     nodes.dedup();
     Ok((nodes.len() == names.len()).then_some(nodes))

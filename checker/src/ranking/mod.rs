@@ -49,7 +49,7 @@ pub enum CheckLevel {
 
 /// The checks whose findings are timed by when the problem was noticed, with their level. Within a
 /// level, this order breaks ties. All other checks are server-side.
-const LATE: [(&str, CheckLevel); 15] = [
+const LATE: [(&str, CheckLevel); 16] = [
     ("linearizability", CheckLevel::Clients),
     (crate::txn::CHECK_NAME, CheckLevel::Clients),
     ("agreement", CheckLevel::Clients),
@@ -61,6 +61,7 @@ const LATE: [(&str, CheckLevel); 15] = [
     ("healing", CheckLevel::Run),
     ("nemesis", CheckLevel::Run),
     ("run", CheckLevel::Run),
+    (crate::evidence::CHECK_NAME, CheckLevel::Run),
     // The cause of a weak run comes before the weakness itself.
     ("failover", CheckLevel::Run),
     ("strength", CheckLevel::Run),

@@ -2,7 +2,7 @@
 //!
 //! Events show every election, however short. Status polls fill in what the events leave out, such
 //! as a follower's term. The two arrive with different delays, so a change that leads back to an
-//! earlier stage of the same boot is ignored.
+//! earlier stage of the same boot is ignored. Of several Raft groups, only the first is shown.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -33,6 +33,7 @@ struct Turns {
     records: Vec<Record>,
     nodes: BTreeMap<NodeId, Current>,
     shows_leaders: bool,
+    group: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -47,6 +48,10 @@ struct Current {
 impl Turns {
     fn add(&mut self, record: &EventRecord) {
         let event = &record.event;
+        if event.group.as_ref().is_some_and(|it| self.group.get_or_insert_with(|| it.clone()) != it)
+        {
+            return;
+        }
         let old = self.nodes.get(&record.node).copied().unwrap_or_default();
         let term = event.term.unwrap_or(old.term);
         let is_same_boot = old.boot == record.boot;

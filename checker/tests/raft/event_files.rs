@@ -30,7 +30,7 @@ fn the_checker_reads_everything_that_the_trace_crate_writes() {
     let trace = Trace::new(file.try_clone().unwrap());
     let events = [
         Event::boot(1).last(4, 1).number("vote", 0).state_hash(&7),
-        Event::campaign(2),
+        Event::campaign(2).group("a\"\\ é"),
         Event::vote(2, 3),
         Event::vote_received(2, 3),
         Event::leader(2).nodes("peers", [1, 3]),
@@ -56,6 +56,7 @@ fn the_checker_reads_everything_that_the_trace_crate_writes() {
     assert!(events.iter().zip(1..).all(|(event, seq)| event.seq == Some(seq)));
     assert_eq!((events[0].vote, events[0].last_index), (Some(0), Some(4)));
     assert!(events[6].hash.is_some() && events[6].hash == events[11].hash);
+    assert_eq!(events[1].group.as_deref(), Some("a\"\\ é"));
     assert_eq!(events[16].voters, Some(vec![1, 2, 3]));
 }
 
@@ -164,6 +165,11 @@ fn a_finding_quotes_the_log_if_it_is_there() {
     let evidence = &result(&analysis, "leader-per-term").findings[0].evidence;
     assert!(evidence[0].starts_with("events.jsonl:1: {"), "{evidence:?}");
     assert_eq!(evidence[1], "logs/n2.log:2: became leader at term 2");
+    let truncated = r#"1 leader term=2; 2 leader term=2; 2 gap problem={"kind":"truncated"}"#;
+    EVENTS.write(run.path(), &records(truncated)).unwrap();
+    let analysis = checked(run.path());
+    let evidence = &result(&analysis, "leader-per-term").findings[0].evidence;
+    assert!(evidence[1].starts_with("events.jsonl:2: {"), "the log has other lines now");
 }
 
 #[test]

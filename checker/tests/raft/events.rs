@@ -23,7 +23,7 @@ pub(crate) fn records(script: &str) -> Vec<EventRecord> {
                 continue;
             }
             "status" => Source::Status,
-            "wiped" => Source::Runner,
+            "wiped" if words.len() == 2 => Source::Runner,
             _ => Source::Log,
         };
         let mut fields = Map::from_iter([("event".to_owned(), words[1].into())]);
@@ -85,6 +85,22 @@ fn detects(signature: &str, guarantees: &[Guarantee], script: &str) {
     records(&bad).iter().for_each(|record| seen.observe(record));
     let support = enabled_checks(&declared(guarantees), &seen);
     assert_eq!(support.iter().find(|it| it.name == name).unwrap().missing, None);
+}
+
+#[test]
+fn a_late_boot_line_is_compared_only_with_votes_from_before_its_process() {
+    let forgets = |guarantees, script, started_ns| {
+        let mut events = records(script);
+        events.last_mut().unwrap().started_ns = started_ns;
+        !signatures(&check_events(&declared(guarantees), &events, &[])).is_empty()
+    };
+    assert!(!forgets(&[], "2 vote_received term=3 peer=1; 1 boot term=2", None), "a first boot");
+    let late = "1 restart; 2 vote_received term=3 peer=1; 1 boot term=2";
+    assert!(!forgets(&[], late, Some(10)) && forgets(&[], late, Some(26)));
+    assert!(forgets(&[Complete], late, Some(10)), "the line was written in time");
+    let both =
+        "2 vote_received term=3 peer=1; 1 restart; 2 vote_received term=4 peer=1; 1 boot term=2";
+    assert!(forgets(&[], both, Some(20)), "a later vote hides no earlier one");
 }
 
 #[test]

@@ -166,6 +166,17 @@ impl Event {
         self.number("term", term)
     }
 
+    /// Adds the Raft group, if a node belongs to several. Each group is checked on its own, and all
+    /// groups of a process share one [`Trace`].
+    pub fn group(self, group: impl std::fmt::Display) -> Event {
+        let escaped = |it: char| match it {
+            '"' | '\\' | ..' ' => format!("\\u{:04x}", u32::from(it)),
+            _ => it.to_string(),
+        };
+        let name: String = group.to_string().chars().map(escaped).collect();
+        self.field("group", format_args!("\"{name}\""))
+    }
+
     /// Adds the term of the entry that the event is about.
     pub fn entry_term(self, term: u64) -> Event {
         self.number("entry_term", term)

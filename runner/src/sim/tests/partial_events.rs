@@ -130,11 +130,10 @@ fn check_variants(trace: &[Record], faults: &[FaultRecord], seed: u64) -> BTreeS
             replace_numbers_by_gaps(&mut events);
         }
         for check in check_events(&declared, &events, faults).checks {
-            assert!(
-                check.findings.is_empty(),
-                "seed {seed}, {variant:?}: {:#?}",
-                check.findings[0]
-            );
+            let mut findings = check.findings.iter();
+            let wrong =
+                findings.find(|it| !["skipped-lines", "unreadable-line"].contains(&&*it.anomaly));
+            assert!(wrong.is_none(), "seed {seed}, {variant:?}: {wrong:#?}");
             held.extend((check.state == CheckState::Holds).then_some(check.name));
         }
     }
