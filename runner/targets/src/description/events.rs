@@ -34,12 +34,13 @@ pub(crate) struct EventsSection {
 pub(crate) struct LinePattern {
     /// Its key and location, for messages.
     pub(crate) name: String,
-    /// The event that a line stands for, or `None` if the line gives a node's id.
+    /// The event that a line stands for, or `None` if the line gives a node's id or its Raft group.
     pub(crate) event: Option<EventKind>,
     pub(crate) pattern: Pattern,
-    /// The pattern applies only once this one has matched in the same boot.
+    /// The pattern applies only once this one has matched in the same boot. It takes the fields that
+    /// it lacks from the latest such match.
     pub(crate) after: Option<Pattern>,
-    /// The names of its groups.
+    /// The names of its groups, and of those in `after` that are fields of the event.
     pub(crate) groups: Vec<String>,
     /// The groups that are hexadecimal.
     pub(crate) hex: Vec<&'static str>,
@@ -113,16 +114,27 @@ impl Reader<'_> {
         let (value, after) = match value.get_ref().is_table() {
             true => {
                 let table = self.table(value, "match after")?;
-                let after = optional(table, "after", |after| self.pattern(after, &known))?;
+                let after =
+                    optional(table, "after", |after| self.pattern_and_sample(after, &known))?;
                 (self.required(table, "match", value.span())?, after)
             }
             false => (value, None),
         };
         let (pattern, sample) = self.pattern_and_sample(value, &known)?;
-        let groups: Vec<&str> = sample.capture_names().flatten().collect();
+        let (after, after_sample) = after.unzip();
+        let mut groups: Vec<&str> = sample.capture_names().flatten().collect();
+        let is_field = |name: &&str| event.is_some_and(|it| it.fields().any(|own| own == *name));
+        groups.extend(
+            after_sample.iter().flat_map(|it| it.capture_names()).flatten().filter(is_field),
+        );
+        groups.sort_unstable();
+        groups.dedup();
         let checked = match (event, &groups[..]) {
             (Some(event), _) => event.check_fields(&groups).map_err(|error| error.to_string()),
-            (None, ["id"] | ["id", "node"] | ["node", "id"]) => Ok(()),
+            (
+                None,
+                ["group"] | ["id"] | ["id", "node"] | ["group", "id"] | ["group", "id", "node"],
+            ) => Ok(()),
             (None, _) => Err("a pattern in `ids` needs the group `id`, and may have `node`".into()),
         };
         let help = "each named group is a field, as in 'became leader at term (?<term>\\d+)'";
