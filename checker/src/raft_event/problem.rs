@@ -76,7 +76,7 @@ pub enum SourceProblem {
     FailedRequest {
         /// The request.
         request: ProbeRequest,
-        /// Why it last failed.
+        /// Why it failed.
         error: String,
     },
     /// Status responses were discarded because of a malformed value.

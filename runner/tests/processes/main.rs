@@ -7,6 +7,7 @@ mod ci_jobs;
 mod cli;
 mod comparison;
 mod errors;
+mod evidence;
 mod finished;
 mod habits;
 mod harness;

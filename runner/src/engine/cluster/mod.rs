@@ -11,6 +11,7 @@ mod last_words;
 mod output;
 mod power;
 mod preparation;
+mod requests;
 mod subprocess;
 
 use std::collections::BTreeMap;
@@ -38,6 +39,7 @@ pub(crate) use output::{open_log, trace_link};
 pub(crate) use power::mount_disks;
 use preparation::AfterStartState;
 pub(crate) use preparation::command_line;
+use requests::RequestResults;
 
 use crate::engine::error::target_file_hint;
 use crate::engine::nemesis::{DiskFault, ProcessState};
@@ -72,6 +74,8 @@ pub(crate) struct Cluster {
     pub(crate) router: Option<Arc<Router>>,
     /// The run folder, if the nodes may write traces of events and assertions into it.
     pub(crate) folder: Option<PathBuf>,
+    /// The results of the requests that observe the nodes.
+    pub(crate) requests: RequestResults,
     target: Arc<dyn Target>,
     /// The emulated disks, if the run has power losses.
     power: Option<Arc<Disks>>,
@@ -113,7 +117,7 @@ struct Node {
 
 impl Node {
     fn new(setup: NodeSetup, target: &dyn Target, recorder: Recorder) -> Self {
-        let output = NodeOutput::new(setup.number, setup.log.clone(), target, recorder);
+        let output = NodeOutput::new(&setup, target, recorder);
         let excuses = Arc::new(Excuses::new(setup.log.clone()));
         Self {
             disk: Arc::new(NodeDisk::new(setup.data_dir.clone(), excuses.clone())),
@@ -160,6 +164,7 @@ impl Cluster {
         Self {
             nodes: setups.into_iter().map(node).collect(),
             folder: None,
+            requests: RequestResults::default(),
             spawner,
             isolated: BTreeMap::new(),
             dials: BTreeMap::new(),

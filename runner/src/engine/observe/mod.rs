@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use whitewater_checker::internal::ProbeRequest;
 use whitewater_checker::observation::{GroupPoll, ProcessChange, StatusPoll};
 use whitewater_checker::raft_event::{EventRecord, RaftEvent, Source};
 
@@ -18,7 +19,7 @@ use crate::engine::cluster::{Cluster, node_name};
 use crate::engine::observe::replicas::Replicas;
 use crate::engine::record::Recorder;
 use whitewater_processes::monotonic_ns;
-use whitewater_target::{LeaderHint, NodeStatus, Probe, StateHash, StatusFields};
+use whitewater_target::{BoxFuture, LeaderHint, NodeStatus, Probe, StateHash, StatusFields};
 
 /// A node that does not respond within this time is paused, dead or overloaded.
 const POLL_DEADLINE: Duration = Duration::from_millis(300);
@@ -222,7 +223,8 @@ impl Observer {
         let reader = cluster.target().local_reader(&cluster.setups()).filter(|_| !keys.is_empty());
         let reader = reader.filter(|_| answers.values().all(|it| it.state_hash.is_none()));
         if let Some(reader) = &reader {
-            let replicas = Replicas::read(&**reader, &nodes, keys, within).await;
+            let reader = LocalReader { inner: &**reader, cluster };
+            let replicas = Replicas::read(&reader, &nodes, keys, within).await;
             replicas.record(&mut answers, &mut self.shared.recorder.clone());
         }
         if self.shared.watch.probe.is_some() || reader.is_some() {
@@ -241,7 +243,9 @@ impl Observer {
         loop {
             let mut seen = BTreeMap::new();
             for node in nodes {
-                if let Ok(Some(state)) = probe.state(*node, FINAL_DEADLINE).await {
+                let state = probe.state(*node, FINAL_DEADLINE).await;
+                self.shared.cluster.requests.note(*node, ProbeRequest::State, &state);
+                if let Ok(Some(state)) = state {
                     seen.insert(*node, state);
                 }
             }
@@ -252,6 +256,32 @@ impl Observer {
             }
             tokio::time::sleep(self.shared.watch.pace.every).await;
         }
+    }
+}
+
+/// Notes the results of local reads.
+struct LocalReader<'a> {
+    inner: &'a dyn Probe,
+    cluster: &'a Cluster,
+}
+
+impl Probe for LocalReader<'_> {
+    fn status(&self, node: u32, deadline: Duration) -> BoxFuture<'_, Result<NodeStatus, String>> {
+        self.inner.status(node, deadline)
+    }
+
+    fn read_local(
+        &self,
+        node: u32,
+        key: &str,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Result<Option<Vec<u8>>, String>> {
+        let read = self.inner.read_local(node, key, deadline);
+        Box::pin(async move {
+            let value = read.await;
+            self.cluster.requests.note(node, ProbeRequest::LocalRead, &value);
+            value
+        })
     }
 }
 
@@ -324,7 +354,11 @@ fn note_stop(shared: &Shared, node: u32, stopped_pid: &mut Option<u32>) {
 
 impl Shared {
     async fn status(&self, node: u32, deadline: Duration) -> Result<NodeStatus, String> {
-        self.cluster.status(node, self.watch.probe.as_deref(), deadline).await
+        let status = self.cluster.status(node, self.watch.probe.as_deref(), deadline).await;
+        if self.watch.probe.is_some() {
+            self.cluster.requests.note(node, ProbeRequest::Status, &status);
+        }
+        status
     }
 
     /// Whether a status may be left over from an earlier process of the node.
@@ -346,9 +380,11 @@ impl Shared {
         let Some(mut event) = poll.as_ref().and_then(RaftEvent::from_status) else { return };
         let reported = |field, value: u64| fields.contains(&field).then_some(value);
         event.vote = reported("vote", status.voted_for);
-        event.last_index = reported("last_index", status.last_index);
-        event.last_term = reported("last_term", status.last_term);
-        event.snapshot_index = reported("snapshot_index", status.snapshot_index);
+        // A number that is missing from the response is 0 too.
+        let known = |field, value| reported(field, value).filter(|value| *value > 0);
+        event.last_index = known("last_index", status.last_index);
+        event.last_term = known("last_term", status.last_term);
+        event.snapshot_index = known("snapshot_index", status.snapshot_index);
         let (process, origin) = ((node.into(), boot), (Source::Status, 0));
         self.recorder.raft_event(EventRecord::new(process, origin, (sent_ns, now_ns), event));
     }

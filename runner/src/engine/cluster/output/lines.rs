@@ -18,6 +18,8 @@ const KEPT_BYTES: u64 = 256 << 20;
 const BLOCK_BYTES: u64 = 512;
 /// The most that one call reads.
 const READ_BYTES: u64 = 1 << 20;
+/// How much of what was last read is compared with the file, to notice that it was rewritten.
+const TAIL_BYTES: usize = 1 << 10;
 
 /// Punches a hole at the start of a log that uses more than `bytes_max`, which does not disturb the
 /// writer. Returns whether it did so.
@@ -56,12 +58,38 @@ pub(super) struct Line<'a> {
     pub(super) written_ns: (u64, u64),
 }
 
+/// Why reading does not continue where it stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Jump {
+    /// A part of the file was discarded before it was read.
+    OverHole,
+    /// The file was truncated, rewritten or replaced.
+    ToStart,
+}
+
+/// The result of one read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Progress {
+    /// The number of bytes that are still unread.
+    pub(super) unread: u64,
+    /// If this is set, no line was read.
+    pub(super) jump: Option<Jump>,
+}
+
+impl Progress {
+    pub(super) fn has_more(self) -> bool {
+        self.unread > 0 || self.jump.is_some()
+    }
+}
+
 /// A read position in a growing file, which need not exist yet.
 #[derive(Debug)]
 pub(super) struct LineReader {
     pub(super) path: PathBuf,
     file: Option<File>,
     offset: u64,
+    /// The bytes just before `offset`.
+    tail: Vec<u8>,
     /// The start of a line whose end has not been read yet.
     rest: Vec<u8>,
     pub(super) lines: u64,
@@ -69,49 +97,67 @@ pub(super) struct LineReader {
     caught_up_ns: u64,
     /// The same for `rest`.
     rest_ns: u64,
-    /// Whether a part of the file was discarded before it was read.
-    pub(super) has_hole: bool,
+    /// Whether the file was truncated. A writer that keeps its offset then leaves a hole, in which
+    /// nothing is lost.
+    was_truncated: bool,
 }
 
 impl LineReader {
     /// Call this before the file's first line can be written.
     pub(super) fn new(path: PathBuf) -> Self {
         let now_ns = monotonic_ns();
-        let (file, rest) = (None, Vec::new());
         Self {
             path,
-            file,
+            file: None,
             offset: 0,
-            rest,
+            tail: Vec::new(),
+            rest: Vec::new(),
             lines: 0,
             caught_up_ns: now_ns,
             rest_ns: now_ns,
-            has_hole: false,
+            was_truncated: false,
         }
     }
 
-    /// Passes on the complete lines in the next part of the file. Returns the number of bytes that
-    /// are still unread.
-    pub(super) fn read(&mut self, mut each: impl FnMut(Line<'_>)) -> io::Result<u64> {
+    /// The number of bytes that were read, or `None` if the file has never existed.
+    pub(super) fn position(&self) -> Option<u64> {
+        self.file.as_ref().map(|_| self.offset)
+    }
+
+    /// Makes the next read start at the beginning of the file.
+    pub(super) fn rewind(&mut self) {
+        self.lines = 0;
+        self.seek(0);
+    }
+
+    fn seek(&mut self, offset: u64) {
+        (self.offset, self.tail, self.rest) = (offset, Vec::new(), Vec::new());
+    }
+
+    /// Passes on the complete lines in the next part of the file.
+    pub(super) fn read(&mut self, mut each: impl FnMut(Line<'_>)) -> io::Result<Progress> {
         let began_ns = monotonic_ns();
-        let (bytes, unread) = self.next_bytes()?;
+        let (bytes, progress) = self.next_bytes()?;
         let now_ns = monotonic_ns();
         for part in bytes.split_inclusive(|byte| *byte == b'\n') {
-            if self.rest.is_empty() {
-                self.rest_ns = self.caught_up_ns;
-            }
             self.offset += part.len() as u64;
             let text = part.strip_suffix(b"\n");
+            let mut new = text.unwrap_or(part);
+            if self.rest.is_empty() {
+                self.rest_ns = self.caught_up_ns;
+                // A hole reads as zeros where it does not fill a block.
+                new = &new[new.iter().take_while(|byte| **byte == 0).count()..];
+            }
             let room = (LINE_BYTES_MAX + 1).saturating_sub(self.rest.len());
-            self.rest.extend(text.unwrap_or(part).iter().take(room));
+            self.rest.extend(new.iter().take(room));
             if text.is_some() {
                 self.emit(now_ns, &mut each);
             }
         }
-        if unread == 0 {
+        if !progress.has_more() {
             self.caught_up_ns = began_ns;
         }
-        Ok(unread)
+        Ok(progress)
     }
 
     /// Passes on the last line, if it has no line ending. Its writer must have exited.
@@ -135,23 +181,44 @@ impl LineReader {
         self.rest.clear();
     }
 
-    /// The next bytes, and how many more follow them.
-    fn next_bytes(&mut self) -> io::Result<(Vec<u8>, u64)> {
+    fn next_bytes(&mut self) -> io::Result<(Vec<u8>, Progress)> {
         let file = match self.file.take().map_or_else(|| File::open(&self.path), Ok) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok((Vec::new(), 0)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Default::default()),
             file => self.file.insert(file?),
         };
-        let length = file.metadata()?.len();
+        let metadata = file.metadata()?;
+        let length = metadata.len();
         if length <= self.offset {
-            return Ok((Vec::new(), 0));
+            let is_replaced = self.path.metadata().is_ok_and(|now| now.ino() != metadata.ino());
+            self.file.take_if(|_| is_replaced);
+            let has_changed = is_replaced || length < self.offset;
+            return Ok(if has_changed { self.start_again() } else { Default::default() });
         }
         let data = lseek(&*file, self.offset.cast_signed(), Whence::SeekData);
         let data = data.map_or(self.offset, i64::cast_unsigned).min(length);
-        self.has_hole |= data > self.offset;
-        self.offset = data;
-        let mut bytes = vec![0; (length - data).min(READ_BYTES) as usize];
-        let count = file.read_at(&mut bytes, data)?;
+        if data > self.offset {
+            self.seek(data);
+            let jump = (!self.was_truncated).then_some(Jump::OverHole);
+            return Ok((Vec::new(), Progress { unread: length - data, jump }));
+        }
+        let known = self.tail.len();
+        let mut bytes = vec![0; known + (length - data).min(READ_BYTES) as usize];
+        let count = file.read_at(&mut bytes, data - known as u64)?;
         bytes.truncate(count);
-        Ok((bytes, if count == 0 { 0 } else { length - data - count as u64 }))
+        if !bytes.starts_with(&self.tail) {
+            return Ok(self.start_again());
+        }
+        self.tail = bytes[count.saturating_sub(TAIL_BYTES)..].to_vec();
+        bytes.drain(..known);
+        let unread = if bytes.is_empty() { 0 } else { length - data - bytes.len() as u64 };
+        Ok((bytes, Progress { unread, jump: None }))
+    }
+
+    fn start_again(&mut self) -> (Vec<u8>, Progress) {
+        // Replacing an empty file loses nothing.
+        let jump = (self.offset > 0).then_some(Jump::ToStart);
+        self.was_truncated |= jump.is_some();
+        self.rewind();
+        (Vec::new(), Progress { unread: 1, jump })
     }
 }

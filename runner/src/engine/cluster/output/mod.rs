@@ -2,10 +2,13 @@
 //!
 //! Each line is read once. A log line goes to the search for panics, and to the target's log
 //! observer, which derives status and Raft events from it. Lines rarely have a usable timestamp, so
-//! each gets the interval between the two reads that surround it.
+//! each gets the interval between the two reads that surround it. Whatever cannot be read or used is
+//! recorded as a [`SourceProblem`].
 
 mod lines;
+mod missing;
 mod panics;
+mod sink;
 #[cfg(test)]
 mod tests;
 
@@ -16,18 +19,20 @@ use std::{fs, io, thread};
 
 use regex::bytes::RegexSet;
 use whitewater_checker::fact::Fact;
+use whitewater_checker::internal::{EvidenceLimit, SourceProblem};
 use whitewater_checker::observation::ProcessChange;
-use whitewater_checker::raft_event::{EventKind, EventRecord, RaftEvent, Source, node_number};
+use whitewater_checker::raft_event::{EventKind, EventRecord, LINE_BYTES_MAX, RaftEvent, Source};
 use whitewater_checker::run_folder::{SERVER_OUTPUT, source_file};
 use whitewater_processes::monotonic_ns;
-use whitewater_target::{LogObserver, Target};
+use whitewater_target::{LogObserver, NodeSetup, Target};
 
 use super::excuses::Excuses;
 use super::{Cluster, locked, node_name};
 use crate::engine::record::Recorder;
 pub(crate) use lines::open_log;
-use lines::{FILE_BYTES_MAX, Line, LineReader, bound};
-use panics::PanicScanner;
+use lines::{FILE_BYTES_MAX, Jump, LineReader, Progress, bound};
+use panics::{COMPLAINTS_MAX, PanicScanner};
+use sink::EventSink;
 
 /// The Antithesis SDKs write their assertions to the file that this variable names.
 const ASSERTIONS_VARIABLE: &str = "ANTITHESIS_SDK_LOCAL_OUTPUT";
@@ -35,64 +40,95 @@ const ASSERTIONS_VARIABLE: &str = "ANTITHESIS_SDK_LOCAL_OUTPUT";
 const FOLLOW_EVERY: Duration = Duration::from_millis(10);
 /// A trace or assertion file is abandoned if this much of it is unread.
 const BACKLOG_BYTES_MAX: u64 = 64 << 20;
-/// The most bad lines that are recorded for one process.
-const BAD_LINES_MAX: u32 = 10;
 
 /// The files of one node.
 pub(super) struct NodeOutput {
     log: LineReader,
     panics: PanicScanner,
     observer: Option<Arc<dyn LogObserver>>,
-    /// The current process's trace and assertion files, each with whether it is still followed.
-    files: Vec<(Source, LineReader, bool)>,
+    /// The current process's trace and assertion files.
+    files: Vec<JsonFile>,
     sink: EventSink,
     pub(super) pid: u32,
     /// Every log line that matched a `panics` pattern.
     complaints: Vec<String>,
     /// Whether the beginning of the log was discarded.
     is_cut: bool,
+    /// Whether a part of the current process's log was discarded before it was read.
+    has_hole: bool,
 }
 
-/// Records the events of a node's current process.
-struct EventSink {
-    recorder: Recorder,
-    node: u32,
-    /// The number of the node's starts so far.
-    boot: u64,
-    bad_lines: u32,
+/// A trace or an assertion file.
+struct JsonFile {
+    source: Source,
+    reader: LineReader,
+    is_abandoned: bool,
 }
 
-impl EventSink {
-    /// Records the events of a line, or a gap if the line is unusable.
-    fn record(&mut self, source: Source, line: &Line<'_>, events: Result<Vec<RaftEvent>, String>) {
-        self.bad_lines += u32::from(events.is_err());
-        let gap = |reason| (self.bad_lines <= BAD_LINES_MAX).then(|| RaftEvent::gap(reason));
-        for event in events.unwrap_or_else(|reason| gap(reason).into_iter().collect()) {
-            let (process, origin) = ((self.node.into(), self.boot), (source, line.number));
-            self.recorder.raft_event(EventRecord::new(process, origin, line.written_ns, event));
-        }
+impl JsonFile {
+    fn new(source: Source, path: PathBuf) -> Self {
+        Self { source, reader: LineReader::new(path), is_abandoned: false }
     }
 
-    /// Records an event that no line states.
-    fn record_now(&self, origin: (Source, u64), event: RaftEvent) {
-        let (process, now_ns) = ((self.node.into(), self.boot), monotonic_ns());
-        self.recorder.raft_event(EventRecord::new(process, origin, (now_ns, now_ns), event));
+    /// Reads the next part. Returns whether more is waiting.
+    fn read(&mut self, sink: &mut EventSink) -> bool {
+        if self.is_abandoned {
+            return false;
+        }
+        let source = self.source;
+        let problem = match self.reader.read(|line| sink.json_line(source, &line, false)) {
+            Ok(progress) if progress.unread <= BACKLOG_BYTES_MAX => {
+                record_jump(sink, source, progress);
+                return progress.has_more();
+            }
+            Ok(_) => SourceProblem::Overrun,
+            Err(error) => SourceProblem::UnreadableFile { error: error.to_string() },
+        };
+        sink.problem((source, self.reader.lines + 1), problem);
+        self.is_abandoned = true;
+        false
+    }
+
+    /// Call this after the last read, when the writer has exited.
+    fn finish(mut self, sink: &mut EventSink) {
+        let source = self.source;
+        match self.reader.position().filter(|_| source == Source::Assertions) {
+            Some(0) => sink.problem((source, 0), SourceProblem::EmptyFile),
+            // Processes that do not append overwrite each other's lines, also behind the reader.
+            Some(..=BACKLOG_BYTES_MAX) => {
+                self.reader.rewind();
+                while self.read(sink) {}
+            }
+            _ => {}
+        }
+        if !self.is_abandoned {
+            self.reader.take_rest(|line| sink.json_line(source, &line, true));
+        }
+    }
+}
+
+fn record_jump(sink: &EventSink, source: Source, progress: Progress) {
+    match progress.jump {
+        Some(Jump::OverHole) => sink.problem((source, 0), SourceProblem::Overrun),
+        Some(Jump::ToStart) => sink.problem((source, 0), SourceProblem::Truncated),
+        None => {}
     }
 }
 
 impl NodeOutput {
-    pub(super) fn new(node: u32, log: PathBuf, target: &dyn Target, recorder: Recorder) -> Self {
+    pub(super) fn new(setup: &NodeSetup, target: &dyn Target, recorder: Recorder) -> Self {
         // The patterns were validated when the target was loaded.
         let patterns = RegexSet::new(target.profile().panics).unwrap_or_default();
         Self {
-            log: LineReader::new(log),
+            log: LineReader::new(setup.log.clone()),
             panics: PanicScanner::new(patterns),
             observer: target.log_observer(),
             files: Vec::new(),
-            sink: EventSink { recorder, node, boot: 0, bad_lines: 0 },
+            sink: EventSink::new(recorder, setup.number, setup.places.len()),
             pid: 0,
             complaints: Vec::new(),
             is_cut: false,
+            has_hole: false,
         }
     }
 
@@ -104,7 +140,7 @@ impl NodeOutput {
         has_trace: bool,
         is_wiped: bool,
     ) -> io::Result<Vec<(&'static str, PathBuf)>> {
-        (self.sink.boot, self.sink.bad_lines) = (self.sink.boot + 1, 0);
+        self.sink.begin_boot();
         self.observer.iter().for_each(|observer| observer.node_started(self.sink.node, is_wiped));
         let Some(folder) = folder else { return Ok(Vec::new()) };
         fs::create_dir_all(folder.join(SERVER_OUTPUT))?;
@@ -113,14 +149,15 @@ impl NodeOutput {
             std::path::absolute(folder.join(name.unwrap_or_default()))
         };
         let (trace, assertions) = (path(Source::Trace)?, path(Source::Assertions)?);
-        self.files = vec![(Source::Assertions, LineReader::new(assertions.clone()), true)];
+        self.files = vec![JsonFile::new(Source::Assertions, assertions.clone())];
         if has_trace {
             fs::File::create(&trace)?;
             let link = trace_link(folder, self.sink.node);
             // There is none before the first start.
             let _ = fs::remove_file(&link);
-            std::os::unix::fs::symlink(&trace, link)?;
-            self.files.push((Source::Trace, LineReader::new(trace), true));
+            std::os::unix::fs::symlink(&trace, &link)?;
+            // A server that rotates its trace replaces the link.
+            self.files.push(JsonFile::new(Source::Trace, link));
         }
         Ok(vec![(ASSERTIONS_VARIABLE, assertions)])
     }
@@ -128,27 +165,24 @@ impl NodeOutput {
     /// Reads the next part of each file. Returns whether more is waiting.
     fn read(&mut self) -> io::Result<bool> {
         let Self { log, panics, observer, sink, .. } = self;
-        let mut has_more = 0 < log.read(|line| {
+        let mut has_more = false;
+        for file in &mut self.files {
+            has_more |= file.read(sink);
+        }
+        let progress = log.read(|line| {
             panics.push(&line);
-            if let Some(observer) = observer {
-                let events = observer.line(sink.node, &String::from_utf8_lossy(line.bytes));
-                sink.record(Source::Log, &line, events);
+            let Some(observer) = observer else { return };
+            if line.bytes.len() > LINE_BYTES_MAX {
+                sink.event(Source::Log, &line, SourceProblem::LongLine.into());
+            }
+            match observer.line(sink.node, &String::from_utf8_lossy(line.bytes)) {
+                Ok(events) => events.into_iter().for_each(|it| sink.event(Source::Log, &line, it)),
+                Err(error) => sink.bad_line(Source::Log, &line, error),
             }
         })?;
-        for (source, file, is_followed) in self.files.iter_mut().filter(|(.., it)| *it) {
-            let read = file.read(|line| sink.record(*source, &line, parse(*source, line.bytes)));
-            let problem = match read {
-                Ok(unread) if unread <= BACKLOG_BYTES_MAX => {
-                    has_more |= unread > 0;
-                    continue;
-                }
-                Ok(_) => "the file grew faster than it could be read".to_owned(),
-                Err(error) => format!("the file could not be read: {error}"),
-            };
-            sink.record_now((*source, file.lines + 1), RaftEvent::gap(problem));
-            *is_followed = false;
-        }
-        Ok(has_more)
+        record_jump(sink, Source::Log, progress);
+        self.has_hole |= progress.jump == Some(Jump::OverHole);
+        Ok(has_more || progress.has_more())
     }
 
     /// Records the log lines that indicate a bug, and returns the first new one.
@@ -168,7 +202,7 @@ impl NodeOutput {
         let problem = loop {
             match self.read() {
                 Ok(true) => drop(self.record_panics(excuses, false)),
-                Ok(false) if !std::mem::take(&mut self.log.has_hole) => break None,
+                Ok(false) if !std::mem::take(&mut self.has_hole) => break None,
                 Ok(false) => {
                     break Some(
                         "it grew too fast, and was discarded before it was read".to_owned(),
@@ -183,19 +217,32 @@ impl NodeOutput {
             self.sink.recorder.event(Fact::Incomplete { reason }.event());
         }
         // A torn line can show a panic, but an event in it could have a wrong number.
-        self.log.take_rest(|line| self.panics.push(&line));
+        self.log.take_rest(|line| {
+            self.panics.push(&line);
+            if self.observer.is_some() {
+                self.sink.event(Source::Log, &line, SourceProblem::TornLine.into());
+            }
+        });
         self.record_panics(excuses, true);
-        self.files.clear();
+        if std::mem::take(&mut self.panics.has_skipped) {
+            let (limit, max) = (EvidenceLimit::Panics, COMPLAINTS_MAX as u64);
+            self.sink.problem((Source::Log, 0), SourceProblem::Limit { limit, max });
+        }
+        for mut file in self.files.drain(..) {
+            while file.read(&mut self.sink) {}
+            file.finish(&mut self.sink);
+        }
+        self.sink.end_boot();
     }
 
     /// Records that the node's data was deleted or corrupted, so that it may have forgotten anything.
     pub(super) fn record_data_loss(&self) {
-        self.sink.record_now((Source::Runner, 0), RaftEvent::new(EventKind::Wiped));
+        self.sink.event_now((Source::Runner, 0), RaftEvent::new(EventKind::Wiped));
     }
 
     /// Limits the disk space of the files. If the file system cannot punch holes, they keep growing.
     fn trim(&mut self) {
-        self.files.iter().for_each(|(_, file, _)| drop(bound(&file.path, FILE_BYTES_MAX)));
+        self.files.iter().for_each(|file| drop(bound(&file.reader.path, FILE_BYTES_MAX)));
         if matches!(bound(&self.log.path, FILE_BYTES_MAX), Ok(true)) && !self.is_cut {
             self.is_cut = true;
             let (node, most) = (self.sink.node, FILE_BYTES_MAX >> 30);
@@ -204,14 +251,6 @@ impl NodeOutput {
             self.sink.recorder.event(Fact::Note { text }.event());
         }
     }
-}
-
-fn parse(source: Source, line: &[u8]) -> Result<Vec<RaftEvent>, String> {
-    let events = match source {
-        Source::Trace => RaftEvent::from_trace_line(line, &node_number).map(Vec::from_iter),
-        _ => RaftEvent::from_assertion_line(line),
-    };
-    events.map_err(|error| error.to_string())
 }
 
 /// The value of `{trace}`. It links to the current process's file, so that a configuration file
@@ -257,8 +296,32 @@ impl Cluster {
             complaints.extend(output.complaints.iter().map(|line| format!("n{number}: {line}")));
             self.folder.iter().for_each(|it| drop(fs::remove_file(trace_link(it, *number))));
         }
+        let has_served = !self.recorder.acknowledged_writes().is_empty();
+        self.unused_sources(has_served).into_iter().for_each(|it| self.recorder.raft_event(it));
         // This fails unless the folder is empty.
         self.folder.iter().for_each(|folder| drop(fs::remove_dir(folder.join(SERVER_OUTPUT))));
         complaints
+    }
+
+    /// The problems that only the whole run shows: what was never seen, and what never succeeded.
+    /// `has_served` says whether the cluster has acknowledged a write.
+    pub(crate) fn unused_sources(&self, has_served: bool) -> Vec<EventRecord> {
+        // It is no news that a node that could not start has no status.
+        let has_run = |node| self.boots(node) > 0 && locked(&self.node(node).failure).is_none();
+        let failed = self.requests.failures().into_iter().filter(|(node, _)| has_run(*node));
+        let mut all: Vec<_> = failed.map(|(node, it)| (node, Source::Status, it)).collect();
+        if has_served {
+            let seen =
+                self.nodes.iter().map(|(node, it)| (*node, locked(&it.output).sink.seen.clone()));
+            let (declared, has_trace) =
+                (self.target.event_sources(), self.target.writes_event_trace());
+            all.extend(missing::missing_events(&declared, has_trace, &seen.collect()));
+        }
+        let now_ns = monotonic_ns();
+        let record = |(node, source, problem): (u32, Source, SourceProblem)| {
+            let process = (node.into(), if node > 0 { self.boots(node) } else { 0 });
+            EventRecord::new(process, (source, 0), (now_ns, now_ns), problem.into())
+        };
+        all.into_iter().map(record).collect()
     }
 }

@@ -22,18 +22,21 @@ pub(super) struct PanicScanner {
     pending: VecDeque<(bool, u64, String)>,
     /// The number of matches reported for the current process.
     count: usize,
+    /// Whether a match of the current process was not reported because of a limit.
+    pub(super) has_skipped: bool,
 }
 
 impl PanicScanner {
     pub(super) fn new(patterns: RegexSet) -> Self {
-        Self { patterns, pending: VecDeque::new(), count: 0 }
+        Self { patterns, pending: VecDeque::new(), count: 0, has_skipped: false }
     }
 
     pub(super) fn push(&mut self, line: &Line<'_>) {
+        let is_match = self.patterns.is_match(line.bytes.trim_ascii_end());
         if self.count >= COMPLAINTS_MAX || self.pending.len() >= PENDING_MAX {
+            self.has_skipped |= is_match;
             return;
         }
-        let is_match = self.patterns.is_match(line.bytes.trim_ascii_end());
         if is_match || !self.pending.is_empty() {
             let text =
                 String::from_utf8_lossy(&line.bytes[..line.bytes.len().min(QUOTED_BYTES_MAX)]);
@@ -55,6 +58,7 @@ impl PanicScanner {
                 break;
             }
             let end = end.min(lines.len());
+            self.has_skipped |= is_excused != Some(true) && self.count >= COMPLAINTS_MAX;
             if is_excused != Some(true) && self.count < COMPLAINTS_MAX {
                 self.count += 1;
                 found.push(lines[at..end].iter().map(|it| it.trim()).collect::<Vec<_>>().join(" "));

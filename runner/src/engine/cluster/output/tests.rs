@@ -6,9 +6,9 @@ use std::io::Write;
 use tempfile::TempDir;
 use whitewater_checker::raft_event::{EventSources, LINE_BYTES_MAX};
 use whitewater_checker::run_folder::EVENTS;
-use whitewater_target::{BUNDLED, ServerBuild, by_name};
+use whitewater_target::{BUNDLED, NodeAddress, ServerBuild, by_name};
 
-use super::panics::COMPLAINTS_MAX;
+use super::sink::BAD_LINES_MAX;
 use super::*;
 
 /// A started node with these `panics` patterns.
@@ -30,7 +30,10 @@ impl Fixture {
         let recorder = Recorder::create(folder.path()).unwrap();
         recorder.record_raft_events(folder.path(), &EventSources::default()).unwrap();
         let target = by_name(BUNDLED, &ServerBuild::default()).unwrap();
-        let mut output = NodeOutput::new(1, path.clone(), &*target, recorder);
+        let address = NodeAddress { host: [127, 0, 0, 1].into(), ports: vec![("p".into(), 1)] };
+        let places = Arc::new((1..=3).map(|node| (node, address.clone())).collect());
+        let setup = NodeSetup::first(1, "c", &places, "data".into(), path.clone());
+        let mut output = NodeOutput::new(&setup, &*target, recorder);
         output.panics = PanicScanner::new(RegexSet::new(patterns).unwrap());
         output.begin_boot(Some(folder.path()), true, false).unwrap();
         Self { log: appending(&path), excuses: Excuses::new(path), output, folder }
@@ -62,6 +65,21 @@ impl Fixture {
         self.output.sink.recorder.flush().unwrap();
         EVENTS.read_leniently(self.folder.path(), &mut Vec::new())
     }
+
+    fn assertions(&self) -> PathBuf {
+        self.folder.path().join(source_file(Source::Assertions, "n1", 1).unwrap())
+    }
+
+    /// Each event as its term, the message of its assertion, or the kind of its problem.
+    fn summary(&self) -> Vec<String> {
+        let describe = |record: &EventRecord| {
+            let event = serde_json::to_value(&record.event).unwrap();
+            let texts = [&event["problem"]["kind"], &event["assertion"]["message"]];
+            let text = texts.into_iter().find_map(|it| it.as_str());
+            text.map_or_else(|| event["term"].to_string(), str::to_owned)
+        };
+        self.events().iter().map(describe).collect()
+    }
 }
 
 #[test]
@@ -75,7 +93,8 @@ fn an_oversized_log_loses_its_beginning_and_stays_writable() {
     assert!(bound(&path, 1 << 20).unwrap());
     assert_eq!(node.logs("data corruption at 7\n"), ["data corruption at 7"]);
     assert_eq!(path.metadata().unwrap().len(), 500 * 4_096 + 21);
-    assert!(node.output.log.has_hole, "the discarded part was never read");
+    assert!(node.output.has_hole, "the discarded part was never read");
+    assert_eq!(node.summary(), ["overrun"]);
 }
 
 #[test]
@@ -106,6 +125,8 @@ fn only_matching_lines_are_reported_and_only_a_few_for_each_process() {
         assert_eq!(node.logs(&"panic: x\n".repeat(9)).len(), COMPLAINTS_MAX);
         node.restart();
         assert_eq!(node.logs("panic: x\n").len(), COMPLAINTS_MAX + 1);
+        node.restart();
+        assert_eq!(node.summary(), ["limit"]);
     }
     assert!(Fixture::new(&[]).logs("panic: x\n").is_empty());
 }
@@ -135,11 +156,8 @@ fn a_trace_line_gets_its_boot_its_number_and_the_time_in_which_it_was_written() 
     node.traces("{\"event\":\"term\",\"term\":4}\n");
     let events = node.events();
     let found: Vec<_> = events.iter().map(|it| (it.boot, it.line, it.event.term)).collect();
-    assert_eq!(
-        found,
-        [(1, 1, Some(1)), (1, 2, Some(2)), (2, 1, Some(4))],
-        "a torn line is dropped"
-    );
+    assert_eq!(found, [(1, 1, Some(1)), (1, 2, Some(2)), (1, 3, None), (2, 1, Some(4))]);
+    assert_eq!(node.summary()[2], "torn_line");
     assert!(events[1].after_ns < between_ns && between_ns < events[1].time_ns);
 }
 
@@ -148,9 +166,105 @@ fn bad_and_endless_trace_lines_become_a_few_gaps() {
     let mut node = Fixture::new(&[]);
     node.traces(&format!("{}\n", "x".repeat(3 * LINE_BYTES_MAX)));
     node.traces(&"not json\n".repeat(100));
+    node.restart();
+    let problems: Vec<_> = node.events().into_iter().map(|it| *it.event.problem.unwrap()).collect();
+    assert_eq!(problems.len() as u64, BAD_LINES_MAX + 1);
+    let error = "the line is longer than 1 MiB".to_owned();
+    assert_eq!(problems[0], SourceProblem::UnreadableLine { error });
+    let count = 101 - BAD_LINES_MAX;
+    assert_eq!(problems.last(), Some(&SourceProblem::MoreUnreadableLines { count }));
+}
+
+fn term(term: u64) -> String {
+    format!("{{\"event\":\"term\",\"term\":{term}}}\n")
+}
+
+fn assertion(message: &str) -> String {
+    let fields = r#""assert_type":"always","hit":true,"must_hit":true,"condition":false"#;
+    format!("{{\"antithesis_assert\":{{\"message\":\"{message}\",{fields}}}}}\n")
+}
+
+#[test]
+fn a_file_is_read_again_if_it_is_rewritten_with_any_length() {
+    for terms in [&[][..], &[7], &[7, 8], &[7, 8, 9]] {
+        let mut node = Fixture::new(&[]);
+        node.traces(&(term(1) + &term(2)));
+        let text: String = terms.iter().copied().map(term).collect();
+        fs::write(trace_link(node.folder.path(), 1), text).unwrap();
+        node.read();
+        node.traces(&term(10));
+        let expected = ["1", "2", "truncated"].map(str::to_owned).into_iter();
+        let expected = expected.chain(terms.iter().chain(&[10]).map(u64::to_string));
+        assert_eq!(node.summary(), expected.collect::<Vec<_>>());
+    }
+}
+
+#[test]
+fn a_rotated_trace_is_read_to_its_end_before_its_successor() {
+    let mut node = Fixture::new(&[]);
+    node.traces(&term(1));
+    let link = trace_link(node.folder.path(), 1);
+    appending(&link).write_all(term(2).as_bytes()).unwrap();
+    fs::rename(&link, link.with_extension("old")).unwrap();
+    node.traces(&term(3));
+    node.read();
+    assert_eq!(node.summary(), ["1", "2", "truncated", "3"]);
+}
+
+#[test]
+fn a_truncated_log_is_still_searched_also_behind_a_hole() {
+    let mut node = Fixture::new(&["^panic"]);
+    let mut writer = OpenOptions::new().write(true).open(&node.output.log.path).unwrap();
+    writer.write_all("noise\n".repeat(2_000).as_bytes()).unwrap();
+    node.read();
+    writer.set_len(0).unwrap();
+    writer.write_all(b"panic: x\n").unwrap();
+    assert_eq!(node.logs("").len(), 1);
+    assert_eq!((node.summary(), node.output.has_hole), (vec!["truncated".to_owned()], false));
+}
+
+#[test]
+fn an_assertion_is_found_wherever_a_second_process_writes_it() {
+    let mut node = Fixture::new(&[]);
+    let others: Vec<String> = (0..20).map(|number| number.to_string()).collect();
+    let text: String = others.iter().map(|it| assertion(it)).collect();
+    fs::write(node.assertions(), assertion("old") + &text).unwrap();
+    node.read();
+    let mut file = OpenOptions::new().write(true).open(node.assertions()).unwrap();
+    file.write_all(assertion("new").as_bytes()).unwrap();
+    node.restart();
+    assert_eq!(node.summary(), [&["old".to_owned()], &others[..], &["new".to_owned()]].concat());
+}
+
+#[test]
+fn the_end_of_an_assertion_file_is_used_as_far_as_it_is_complete() {
+    let (a, b) = (assertion("a"), assertion("b"));
+    for (text, expected) in [
+        (a.trim().to_owned(), &["a"][..]),
+        (a.trim().to_owned() + &b[..30], &["a", "torn_line"]),
+        (a.trim().to_owned() + "?\n" + &b, &["a", "unreadable_line", "b"]),
+        (a.clone() + "?", &["a", "unreadable_line"]),
+        (String::new(), &["empty_file"]),
+    ] {
+        let mut node = Fixture::new(&[]);
+        fs::write(node.assertions(), &text).unwrap();
+        node.restart();
+        assert_eq!(node.summary(), expected, "{text}");
+    }
+}
+
+#[test]
+fn each_id_that_is_not_a_node_of_the_run_is_reported_once() {
+    let mut node = Fixture::new(&[]);
+    for peer in ["3", "\"n2\"", "4", "0", "\"east\"", "4"] {
+        node.traces(&format!("{{\"event\":\"vote\",\"term\":1,\"peer\":{peer}}}\n"));
+    }
+    node.restart();
+    node.traces("{\"event\":\"follower\",\"peer\":0}\n{\"event\":\"boot\",\"vote\":0}\n");
     let events = node.events();
-    assert_eq!(events.len(), BAD_LINES_MAX as usize);
-    assert!(events.iter().all(|it| it.event.kind == EventKind::Gap));
-    assert_eq!(events[0].event.cause.as_deref(), Some("the line is longer than 1 MiB"));
-    assert_eq!(events[1].line, 2);
+    let problems: Vec<_> =
+        events.iter().filter_map(|it| it.event.problem.as_deref().cloned()).collect();
+    assert_eq!(problems, ["4", "0", "east"].map(|id| SourceProblem::unknown_node(id, false)));
+    let boot = events.last().unwrap();
+    assert!(boot.started_ns.is_some_and(|it| events[0].time_ns < it && it <= boot.after_ns));
 }

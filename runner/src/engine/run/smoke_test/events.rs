@@ -3,14 +3,12 @@
 use std::collections::BTreeMap;
 
 use whitewater_checker::enabled_checks;
+use whitewater_checker::internal::{Severity, SourceProblems};
 use whitewater_checker::raft_event::{EventKind, EventRecord, EventSources, Source};
-use whitewater_checker::run_folder::{EVENTS, source_file};
+use whitewater_checker::run_folder::EVENTS;
 
 use super::SmokeTest;
-use crate::engine::cluster::node_name;
-
-/// At most this many unreadable lines are listed.
-const BAD_LINES_MAX: usize = 3;
+use super::results::TestResults;
 
 impl SmokeTest<'_> {
     pub(super) fn report_events(&mut self) {
@@ -25,19 +23,8 @@ impl SmokeTest<'_> {
         for (source, counts) in counts(&records) {
             self.facts.good(format!("events from {source}"), counts);
         }
-        for line in bad_lines(&records) {
-            let advice = "fix the pattern under [events], or the line that the server writes; \
-                          docs/events.md has the formats";
-            self.facts.wrong("an event", line, advice);
-        }
-        let patterns = self.context.target.log_observer().map(|logs| logs.pattern_matches());
-        let unmatched = patterns.into_iter().flatten().filter(|(_, matches)| *matches == 0);
-        let unmatched: Vec<String> = unmatched.map(|(name, _)| name).collect();
-        if !unmatched.is_empty() {
-            let seen =
-                format!("{}; some need faults that `try` does not inject", unmatched.join(", "));
-            self.facts.good("patterns that never matched", seen);
-        }
+        let unused = self.context.cluster.unused_sources(true);
+        report_problems(&mut self.facts, records.iter().chain(&unused));
         self.report_enabled_checks(&records);
     }
 
@@ -75,42 +62,54 @@ fn counts(records: &[EventRecord]) -> Vec<(&'static str, String)> {
     sources.into_iter().filter_map(of_source).collect()
 }
 
-/// The first lines that could not be read, each with its file, line number and cause.
-fn bad_lines(records: &[EventRecord]) -> Vec<String> {
-    let describe = |record: &EventRecord| {
-        let cause =
-            record.event.cause.as_deref().filter(|_| record.event.kind == EventKind::Gap)?;
-        let node = node_name(u32::try_from(record.node).ok()?);
-        let file = source_file(record.source, &node, record.boot)?;
-        Some(format!("{file}:{} could not be read: {cause}", record.line))
-    };
-    records.iter().filter_map(describe).take(BAD_LINES_MAX).collect()
+/// Reports what a run would say about its evidence.
+fn report_problems<'a>(facts: &mut TestResults, records: impl Iterator<Item = &'a EventRecord>) {
+    let mut problems = SourceProblems::default();
+    records.for_each(|record| problems.observe(record));
+    for report in problems.reports() {
+        let what = "evidence";
+        match report.severity {
+            Severity::Note => facts.good(what, report.details),
+            Severity::Warning if report.anomaly != "unreadable-line" => {
+                facts.limited(what, report.details, report.advice);
+            }
+            _ => facts.wrong(what, report.details, report.advice),
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use whitewater_checker::internal::SourceProblem;
     use whitewater_checker::raft_event::RaftEvent;
 
     use super::*;
 
     #[test]
-    fn events_are_counted_by_source_and_bad_lines_are_located() {
-        let record = |source, line, kind| {
-            EventRecord::new((2, 1), (source, line), (0, 1), RaftEvent::new(kind))
-        };
-        let mut bad = record(Source::Trace, 7, EventKind::Gap);
-        bad.event.cause = Some("no `event` field".into());
+    fn events_are_counted_by_source_and_problems_are_located() {
+        let record = |source, line, event| EventRecord::new((2, 1), (source, line), (0, 1), event);
+        let missing =
+            |event, is_expected| SourceProblem::MissingEvent { event, is_expected }.into();
         let records = [
-            record(Source::Log, 1, EventKind::Vote),
-            record(Source::Log, 2, EventKind::Vote),
-            record(Source::Status, 0, EventKind::Status),
-            bad,
+            record(Source::Log, 1, RaftEvent::new(EventKind::Vote)),
+            record(Source::Log, 2, RaftEvent::new(EventKind::Vote)),
+            record(Source::Status, 0, RaftEvent::new(EventKind::Status)),
+            record(Source::Log, 0, missing(EventKind::Purge, false)),
+            record(Source::Log, 0, missing(EventKind::Boot, true)),
+            record(Source::Trace, 7, RaftEvent::gap("no `event` field")),
         ];
         assert_eq!(counts(&records), [("the logs", "2 vote".to_owned())]);
-        let [line] = &bad_lines(&records)[..] else { panic!("expected one bad line") };
-        assert!(
-            line.ends_with("n2-boot1.trace.jsonl:7 could not be read: no `event` field"),
-            "{line}"
-        );
+        let mut facts = TestResults::default();
+        report_problems(&mut facts, records.iter());
+        let lines: Vec<String> = facts.tried.iter().map(|it| it.line()).collect();
+        let expected = [
+            ("WRONG", "n2-boot1.trace.jsonl:7 could not be read (no `event` field)"),
+            ("limited", ": boot"),
+            ("ok", ": purge"),
+        ];
+        assert_eq!(lines.len(), expected.len());
+        for (line, (start, end)) in lines.iter().zip(expected) {
+            assert!(line.starts_with(start) && line.ends_with(end), "{line}");
+        }
     }
 }
