@@ -31,7 +31,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use whitewater_checker::LivenessBounds;
-use whitewater_checker::raft_event::{EventSources, RaftEvent};
+use whitewater_checker::internal::SourceProblem;
+use whitewater_checker::raft_event::{EventSources, RaftEvent, Source};
 /// The name of the bundled server, the only target that writes journals.
 pub use whitewater_checker::target::BUNDLED;
 pub use whitewater_checker::target::{Guarantees, Reads};
@@ -268,6 +269,19 @@ pub trait Target: Send + Sync {
     /// bundled server's format, which [`Profile::traces`] stands for.
     fn writes_event_trace(&self) -> bool {
         false
+    }
+
+    /// The node for each id in the trace of this node, if the target file maps them.
+    #[doc(hidden)]
+    fn trace_ids(&self, _node: &NodeSetup) -> Option<BTreeMap<String, u32>> {
+        None
+    }
+
+    /// What it could not use of the nodes' logs, status responses and member lists so far.
+    /// `has_served` says whether the cluster has acknowledged a write.
+    #[doc(hidden)]
+    fn source_problems(&self, _has_served: bool) -> Vec<(Source, SourceProblem)> {
+        Vec::new()
     }
 
     /// The receiver of the nodes' log lines, which is always the same instance. Returns `None` if

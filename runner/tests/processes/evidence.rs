@@ -25,6 +25,19 @@ fn unwrapped(text: &str) -> String {
 }
 
 #[test]
+fn a_double_vote_is_found_once_the_ids_are_mapped() {
+    let (bench, _turn) = (Bench::new(), turn());
+    let script = r#"printf '{"event":"vote","term":3,"peer":"s%d"}\n' 0 1 >> "$TRACE""#;
+    let sections = "env = { TRACE = '{trace}' }\n[events.trace]\nnode_id = 's{id-1}'";
+    let run = bench.call(&format!("run --target {} {RUN}", target(&bench, script, sections)));
+    let output = unwrapped(&run.expect(1).stdout);
+    assert!(
+        output.contains("voted for n1 in term 3, and later in the same term for n2"),
+        "{output}"
+    );
+}
+
+#[test]
 fn every_output_names_what_was_not_used() {
     let (bench, _turn) = (Bench::new(), turn());
     let script = r#"echo '{"event":"vote","term":3,"peer":"east"}' >> "$TRACE""#;

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use whitewater_checker::internal::SourceProblem;
 use whitewater_checker::raft_event::{EventKind, EventSources, Source};
 use whitewater_processes::{Launch, Spawner};
 use whitewater_target::{
@@ -218,6 +219,14 @@ impl Target for TestTarget {
 
     fn writes_event_trace(&self) -> bool {
         self.inner.writes_event_trace()
+    }
+
+    fn trace_ids(&self, node: &NodeSetup) -> Option<BTreeMap<String, u32>> {
+        self.inner.trace_ids(node)
+    }
+
+    fn source_problems(&self, has_served: bool) -> Vec<(Source, SourceProblem)> {
+        self.inner.source_problems(has_served)
     }
 
     fn log_observer(&self) -> Option<Arc<dyn LogObserver>> {

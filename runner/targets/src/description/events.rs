@@ -25,6 +25,8 @@ pub(crate) struct EventsSection {
     pub(crate) guarantees: Vec<Guarantee>,
     /// A node's id in the log, if it is known in advance.
     pub(crate) node_id: Option<Template>,
+    /// A node's id in the trace, if it is not its number or name.
+    pub(crate) trace_node_id: Option<Template>,
     pub(crate) trace_guarantees: Vec<Guarantee>,
     pub(crate) trace_events: Vec<EventKind>,
 }
@@ -44,6 +46,7 @@ pub(crate) struct LinePattern {
     pub(crate) groups: Vec<String>,
     /// The groups that are hexadecimal.
     pub(crate) hex: Vec<&'static str>,
+    pub(crate) is_of_preset: bool,
 }
 
 impl Reader<'_> {
@@ -61,6 +64,7 @@ impl Reader<'_> {
     fn events_table(&self, table: &DeTable<'_>) -> Result<EventsSection, FileError> {
         let preset = optional(table, "preset", |name| self.preset(name))?;
         let mut section = preset.unwrap_or_default();
+        section.patterns.iter_mut().for_each(|pattern| pattern.is_of_preset = true);
         let mut fields = vec!["id"];
         fields.extend(EventKind::of_servers().flat_map(EventKind::fields));
         fields.retain(|field| !["role", "cause", "hash", "state_hash"].contains(field));
@@ -81,7 +85,12 @@ impl Reader<'_> {
         section.patterns.sort_by_key(|pattern| pattern.event);
         section.guarantees = self.guarantees(table)?.unwrap_or(section.guarantees);
         section.node_id = optional(table, "node_id", |id| self.text(id, &self.node_names()))?;
-        if let Some(trace) = optional(table, "trace", |it| self.table(it, "guarantees events"))? {
+        // Without patterns, the id can only be meant for the trace.
+        section.trace_node_id = section.node_id.clone().filter(|_| section.patterns.is_empty());
+        let trace = optional(table, "trace", |it| self.table(it, "guarantees events node_id"))?;
+        if let Some(trace) = trace {
+            let id = optional(trace, "node_id", |id| self.text(id, &self.node_names()))?;
+            section.trace_node_id = id.or(section.trace_node_id);
             let kinds: Vec<_> = EventKind::of_servers().map(|kind| (kind.name(), kind)).collect();
             let events = |events| self.list(events, |event| self.choice(event, &kinds));
             section.trace_guarantees = self.guarantees(trace)?.unwrap_or_default();
@@ -142,6 +151,14 @@ impl Reader<'_> {
         let line = self.text[..value.span().start].matches('\n').count() + 1;
         let name = format!("{key} ({}, line {line})", self.file);
         let groups = groups.into_iter().map(str::to_owned).collect();
-        Ok(LinePattern { name, event, pattern, after, groups, hex: hex.to_vec() })
+        Ok(LinePattern {
+            name,
+            event,
+            pattern,
+            after,
+            groups,
+            hex: hex.to_vec(),
+            is_of_preset: false,
+        })
     }
 }

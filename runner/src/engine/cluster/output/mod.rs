@@ -124,7 +124,7 @@ impl NodeOutput {
             panics: PanicScanner::new(patterns),
             observer: target.log_observer(),
             files: Vec::new(),
-            sink: EventSink::new(recorder, setup.number, setup.places.len()),
+            sink: EventSink::new(recorder, setup, target.trace_ids(setup)),
             pid: 0,
             complaints: Vec::new(),
             is_cut: false,
@@ -310,6 +310,8 @@ impl Cluster {
         let has_run = |node| self.boots(node) > 0 && locked(&self.node(node).failure).is_none();
         let failed = self.requests.failures().into_iter().filter(|(node, _)| has_run(*node));
         let mut all: Vec<_> = failed.map(|(node, it)| (node, Source::Status, it)).collect();
+        let of_target = self.target.source_problems(has_served).into_iter();
+        all.extend(of_target.map(|(source, problem)| (0, source, problem)));
         if has_served {
             let seen =
                 self.nodes.iter().map(|(node, it)| (*node, locked(&it.output).sink.seen.clone()));

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::hash::BuildHasher;
 
 use whitewater_checker::internal::{EvidenceLimit, NodeLookup, SourceProblem, assertions_in};
-use whitewater_checker::raft_event::{
-    EventError, EventKind, EventRecord, NodeIds, RaftEvent, Source, node_number,
-};
+use whitewater_checker::raft_event::{EventError, EventKind, EventRecord, RaftEvent, Source};
 use whitewater_processes::monotonic_ns;
+use whitewater_target::NodeSetup;
 
 use super::lines::Line;
+use crate::engine::cluster::node_name;
 use crate::engine::record::Recorder;
 
 /// The most bad lines that are recorded for one process and source. Further ones are counted.
@@ -28,8 +28,10 @@ pub(super) struct EventSink {
     pub(super) boot: u64,
     /// The kinds of event that each source has given in any boot.
     pub(super) seen: BTreeSet<(Source, EventKind)>,
-    /// The number of nodes in the run.
-    nodes: u64,
+    /// The node for each id that a trace may use.
+    ids: BTreeMap<String, u32>,
+    /// Whether the target file gives those ids.
+    is_mapped: bool,
     process: Process,
 }
 
@@ -44,9 +46,17 @@ struct Process {
 }
 
 impl EventSink {
-    pub(super) fn new(recorder: Recorder, node: u32, nodes: usize) -> Self {
+    /// `mapped` holds the ids of the trace, if they are not the nodes' numbers.
+    pub(super) fn new(
+        recorder: Recorder,
+        setup: &NodeSetup,
+        mapped: Option<BTreeMap<String, u32>>,
+    ) -> Self {
+        let (nodes, is_mapped) = (setup.places.keys().copied(), mapped.is_some());
+        let mut ids: BTreeMap<_, _> = nodes.clone().map(|node| (node_name(node), node)).collect();
+        ids.extend(mapped.unwrap_or_else(|| nodes.map(|node| (node.to_string(), node)).collect()));
         let (seen, process) = Default::default();
-        Self { recorder, node, boot: 0, seen, nodes: nodes as u64, process }
+        Self { recorder, node: setup.number, boot: 0, seen, ids, is_mapped, process }
     }
 
     /// Call this before a process is started.
@@ -81,16 +91,14 @@ impl EventSink {
     }
 
     fn trace_line(&mut self, line: &Line<'_>) -> Result<(), EventError> {
-        let nodes = self.nodes;
-        let ids: NodeIds<'_> = &|id| node_number(id).filter(|node| *node <= nodes);
-        let mut lookup = NodeLookup::new(ids);
-        if let Some(event) = lookup.trace_line(line.bytes)? {
-            self.event(Source::Trace, line, event);
-        }
-        for id in lookup.unknown {
+        let ids = |id: &str| self.ids.get(id).copied().map(u64::from);
+        let mut lookup = NodeLookup::new(&ids);
+        let (event, unknown) = (lookup.trace_line(line.bytes)?, lookup.unknown);
+        event.into_iter().for_each(|event| self.event(Source::Trace, line, event));
+        for id in unknown {
             let problem = match self.process.unknown_ids.len() {
                 _ if self.process.unknown_ids.contains(&id) => continue,
-                ..UNKNOWN_IDS_MAX => SourceProblem::unknown_node(&id, false),
+                ..UNKNOWN_IDS_MAX => SourceProblem::unknown_node(&id, self.is_mapped),
                 UNKNOWN_IDS_MAX => {
                     let (limit, max) = (EvidenceLimit::UnknownIds, UNKNOWN_IDS_MAX as u64);
                     SourceProblem::Limit { limit, max }

@@ -3,11 +3,15 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
+use whitewater_checker::internal::{ProbeRequest, SourceProblem};
 use whitewater_processes::monotonic_ns;
 
 use super::SmokeTest;
 use crate::engine::cluster::node_name;
 use crate::engine::observe::ClusterView;
+
+/// Enough for two requests for the member list to time out.
+const MEMBERS_WITHIN: Duration = Duration::from_secs(11);
 
 impl SmokeTest<'_> {
     pub(super) async fn report_status(&mut self) {
@@ -53,6 +57,7 @@ impl SmokeTest<'_> {
                 self.facts.good("leader", format!("{reported}; the leader is n{leader}"));
                 self.report_role_lines();
                 self.report_followers().await;
+                self.report_members().await;
             }
             (true, None) => self.facts.wrong(
                 "leader",
@@ -62,6 +67,29 @@ impl SmokeTest<'_> {
                 "[status.…] leads: check that it matches the leader's response",
             ),
         }
+    }
+
+    /// Tests that the leader lists its members, if the target file has `[admin.members]`.
+    async fn report_members(&mut self) {
+        let Some(_) = self.context.target.place_of("members") else { return };
+        let voters = |it: &Self| {
+            let (_, status) = it.context.observer.view().answers.remove(&it.leader()?)?;
+            Some(status.members.voters_words()).filter(|voters| !voters.is_empty())
+        };
+        self.wait("the member list", MEMBERS_WITHIN, |it| voters(it).is_some()).await;
+        if let Some(voters) = voters(self) {
+            return self.facts.good("members", format!("the voters are {voters}"));
+        }
+        let error = |(_, problem)| match problem {
+            SourceProblem::FailedRequest { request: ProbeRequest::Members, error } => Some(error),
+            _ => None,
+        };
+        let error = self.context.target.source_problems(false).into_iter().find_map(error);
+        self.facts.wrong(
+            "members",
+            error.unwrap_or_else(|| "the leader did not list any".to_owned()),
+            "[admin.members]: check the request and `voters`; the response must arrive within 5 s",
+        );
     }
 
     /// Shows which log line set each node's role, if the status comes from the logs.
