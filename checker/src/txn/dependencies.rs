@@ -61,8 +61,8 @@ pub(super) struct Dependencies<'a, 'h> {
     tails: Vec<u32>,
     /// The chains that come after the tails in an unknown order.
     pub(super) chains: Vec<Chain>,
-    /// The indices of the reads of each version.
-    readers: Lists,
+    /// The indices of the reads of each version. Only the chains of registers have readers.
+    readers: Option<Lists>,
     /// Pairs of chains that are taken to be in this order.
     pub(super) assumed: Vec<(Chain, Chain)>,
 }
@@ -73,8 +73,11 @@ impl<'a, 'h> Dependencies<'a, 'h> {
         let committed = (0..all.len()).filter(|&txn| seen.is_committed[txn as usize]);
         let mut by_end: Vec<u32> = committed.collect();
         by_end.sort_by_cached_key(|&txn| all.history.interval(all.operation(txn)).1);
-        let readers = Lists::new(all.versions(), |add| {
-            seen.reads.iter().zip(0..).for_each(|(read, index)| add(index, read.version));
+        let has_registers = (0..all.history.keys() as u32).any(|key| all.is_register(key));
+        let readers = (has_registers && level.isolation() >= Isolation::Snapshot).then(|| {
+            Lists::new(all.versions(), |add| {
+                seen.reads.iter().zip(0..).for_each(|(read, index)| add(index, read.version));
+            })
         });
         let (tails, chains, assumed) = Default::default();
         let mut graph = Dependencies { all, seen, level, by_end, tails, chains, readers, assumed };
@@ -258,9 +261,10 @@ impl<'a, 'h> Dependencies<'a, 'h> {
         }
     }
 
-    /// The reads that show a version.
+    /// The reads that show the last version of a chain.
     pub(super) fn reads_of(&self, version: u32) -> impl Iterator<Item = StepId> {
-        self.readers.get(version).iter().map(|&read| self.seen.reads[read as usize].at)
+        let reads = self.readers.iter().flat_map(move |readers| readers.get(version));
+        reads.map(|&read| self.seen.reads[read as usize].at)
     }
 
     /// The edges that put one chain before another.

@@ -52,7 +52,8 @@ impl Variable {
 
 #[derive(Default)]
 pub(super) struct Clauses {
-    literals: HashMap<Choice, u32>,
+    /// The first literal of each pair of spans.
+    literals: HashMap<(u32, u32), u32>,
     choices: Vec<Choice>,
     variables: Vec<Variable>,
     clauses: Vec<Clause>,
@@ -99,19 +100,18 @@ impl Clauses {
 
     /// Decides between a choice and its opposite, neither of which is true yet.
     pub(super) fn decide(&mut self, choice: Choice) {
-        if !self.literals.contains_key(&choice) {
-            for choice in [choice, choice.reversed()] {
-                self.literals.insert(choice, self.choices.len() as u32);
-                self.choices.push(choice);
-                self.watchers.push(Vec::new());
-            }
-            self.variables.push(Variable::new(self.literals[&choice], 0, NONE));
-        } else {
-            assert_eq!(self.variable(self.literals[&choice]).value, NONE, "its edges are in order");
+        let pair = (choice.earlier.min(choice.later), choice.earlier.max(choice.later));
+        let new = self.choices.len() as u32;
+        let literal = *self.literals.entry(pair).or_insert(new);
+        if literal == new {
+            self.choices.extend([choice, choice.reversed()]);
+            self.watchers.extend([Vec::new(), Vec::new()]);
+            self.variables.push(Variable { value: NONE, ..Variable::new(new, 0, NONE) });
         }
+        let Variable { value, saved, .. } = *self.variable(literal);
+        assert_eq!(value, NONE, "the edges of a true literal are in order");
         self.decisions += 1;
-        let literal = self.variable(self.literals[&choice]).saved;
-        self.assign(literal, self.decisions, NONE);
+        self.assign(saved, self.decisions, NONE);
     }
 
     fn imply(&mut self, literal: u32, reason: u32) {

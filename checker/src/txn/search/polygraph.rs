@@ -30,7 +30,7 @@ impl Span {
 }
 
 /// The choice that one span comes before another.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Choice {
     pub(super) earlier: u32,
     pub(super) later: u32,
