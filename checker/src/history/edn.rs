@@ -32,13 +32,15 @@ fn event(chunk: &mut Chunk, text: &str, at: usize) -> Result<usize, ParseError> 
         let message = "expected an event, a map such as {:process 0, :type :invoke, :f :read}";
         return Err((at, message.to_owned()));
     }
-    let fields = reader.fields()?;
+    let mut fields = reader.fields()?;
     let tag = |value_at: usize| Reader::new(text, value_at).token();
     let has_key = fields.iter().any(|(name, value_at, _)| {
         name == "value" && text[*value_at..].starts_with('#') && tag(*value_at).ends_with("tuple")
     });
     let names = fields.iter().map(|(name, ..)| name);
     let unknown = names.filter(|name| !is_known(name)).cloned().collect();
+    // Deserializing would copy the value, which may be large.
+    let value = fields.iter_mut().find(|(name, ..)| name == "value").map(|(.., it)| it.take());
     let fields = fields.into_iter().map(|(name, _, value)| match &*name {
         // The JSON format wraps this field, to distinguish null from a missing field.
         "saw" => (name, json!({ "is": value })),
@@ -46,7 +48,7 @@ fn event(chunk: &mut Chunk, text: &str, at: usize) -> Result<usize, ParseError> 
     });
     let mut entry = Entry::deserialize(MapDeserializer::new(fields))
         .map_err(|error: serde_json::Error| (at, error.to_string()))?;
-    entry.unknown = unknown;
+    (entry.value, entry.unknown) = (value, unknown);
     if has_key && !entry.is_grouped() {
         entry.take_key(KeyLayout::InValues);
     }

@@ -6,8 +6,9 @@ use memchr::{memchr_iter, memmem};
 /// into the memory that is always kept spare.
 const WINDOW_BYTES: usize = 16 << 10;
 
-/// The most memory that a member of a list, a list and a map take in a JSON tree.
-const MEMBER_BYTES: usize = 96;
+/// The most memory that a member of a list, a list and a map take in a JSON tree. That includes the
+/// smaller blocks that a list has outgrown, which the allocator may not be able to reuse.
+const MEMBER_BYTES: usize = 128;
 const LIST_BYTES: usize = 128;
 const MAP_BYTES: usize = 704;
 
@@ -74,6 +75,6 @@ mod tests {
         let bytes = |text: String| tree_bytes(text.as_bytes(), b"\n", b',');
         assert_eq!(bytes(event(100).repeat(10_000)), 0);
         let tree = 1_000_000 * size_of::<serde_json::Value>();
-        assert!((2 * tree..4 * tree).contains(&bytes(event(1_000_000).repeat(3))));
+        assert!((3 * tree..5 * tree).contains(&bytes(event(1_000_000).repeat(3))));
     }
 }

@@ -470,7 +470,7 @@ mod tests {
             };
             let error = read(Memory::new(|| vec![(Limit::Cgroup, 50 << 20)])).unwrap_err();
             assert!(error.to_string().contains("limit of the cgroup"), "{error}");
-            read(Memory::new(|| vec![(Limit::Cgroup, 200 << 20)])).unwrap();
+            read(Memory::new(|| vec![(Limit::Cgroup, 400 << 20)])).unwrap();
         }
     }
 

@@ -291,7 +291,7 @@ fn linearizability(
 /// limit.
 fn working_bytes(history: &History) -> usize {
     const BYTES_PER_KEY: usize = 256;
-    const BYTES_PER_OPERATION: usize = 192;
+    const BYTES_PER_OPERATION: usize = 128;
     let longest =
         (0..history.keys() as u32).map(|key| history.by_key().operations(key).len()).max();
     let at_once =
