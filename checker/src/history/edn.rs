@@ -86,6 +86,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The text that has not been read yet.
+    #[inline]
     pub(super) fn rest(&self) -> &'a str {
         &self.text[self.at..]
     }

@@ -50,6 +50,7 @@ pub(crate) fn is_acknowledgement(value: &Json) -> bool {
 
 /// Reads a field that does not affect the verdict. It may be quoted. Returns `None` if it has the
 /// wrong type.
+#[inline]
 pub(super) fn annotation<T: DeserializeOwned>(field: Option<&Json>) -> Option<T> {
     match field? {
         Json::String(text) => serde_json::from_str(text).ok(),
@@ -187,8 +188,20 @@ impl<'a> Entry<'a> {
     }
 
     /// The error, unless it is empty.
+    #[inline]
     pub(super) fn error(&self) -> Option<&Json> {
         self.error.as_ref().filter(|it| !matches!(it, Json::Null | Json::Bool(false)) && *it != "")
+    }
+
+    /// A quick test that is false for most events. Then [`Self::unused_fields`] is empty.
+    #[inline]
+    pub(super) fn may_have_unused_fields(&self) -> bool {
+        !self.unknown.is_empty()
+            || self.time.is_some() && self.time_ns.is_some()
+            || self.saw.is_some()
+            || self.rejected.is_some()
+            || self.term.is_some()
+            || self.command.is_some()
     }
 
     /// The fields that have no effect on this event.
@@ -209,11 +222,13 @@ impl<'a> Entry<'a> {
     }
 
     /// Whether this is a transaction: its `f` says so, or its value has a list of steps.
+    #[inline]
     pub(crate) fn is_transaction(&self) -> bool {
         self.f == "txn" || self.value.as_ref().is_some_and(are_steps) || self.is_grouped()
     }
 
     /// Whether the value is `[group, steps]`.
+    #[inline]
     pub(super) fn is_grouped(&self) -> bool {
         match self.value.as_ref().and_then(Json::as_array).map(Vec::as_slice) {
             Some([group, steps]) => {

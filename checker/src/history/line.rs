@@ -145,6 +145,7 @@ impl Chunk {
     }
 
     /// Counts a part of the current event or line as unused.
+    #[cold]
     pub(super) fn ignore(&mut self, what: Unused, name: &str) {
         self.unused.add(what, name, self.current_place().0);
     }
@@ -398,7 +399,7 @@ impl Chunk {
             self.nemesis.push((self.positions, event.into_nemesis_event()));
             return Ok(());
         }
-        if event.process.is_number() {
+        if event.may_have_unused_fields() && event.process.is_number() {
             event.unused_fields().for_each(|name| self.ignore(Unused::Field, name));
         }
         if event.f == custom::NAME && !event.process.is_string() {

@@ -51,6 +51,9 @@ pub(super) fn line(chunk: &mut Chunk, line: &[u8]) -> Result<(), ParseError> {
 
 /// The error in the text that follows a value: one EDN value, or else all of the text.
 fn failure(text: &str) -> Option<Json> {
+    if text.is_empty() {
+        return None;
+    }
     let mut reader = edn::Reader::new(text, 0);
     match (reader.next(), reader.next()) {
         (Ok(value), Ok(None)) => value,

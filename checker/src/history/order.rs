@@ -27,6 +27,7 @@ pub(super) enum OrderField {
 }
 
 impl OrderField {
+    #[inline]
     fn from_event(event: &CompactEvent) -> OrderField {
         match (event.index, event.time_ns) {
             (NONE, NONE) => OrderField::Line,
@@ -35,6 +36,7 @@ impl OrderField {
         }
     }
 
+    #[inline]
     fn number(self, event: &CompactEvent) -> u64 {
         match self {
             OrderField::Index => event.index,
@@ -204,6 +206,7 @@ impl SameTimeEvents {
 
     /// The events with their correct positions. Empty if they are already correct, or if positions
     /// cannot express their order.
+    #[inline]
     pub(super) fn rearranged(&mut self) -> Vec<(u32, TimedEvent)> {
         let members = &self.members;
         if members.windows(2).all(|two| !two[0].is_return || two[1].is_return) {

@@ -227,6 +227,7 @@ pub(super) fn has_several(text: &[u8]) -> bool {
 }
 
 /// Whether a value is a list of one or more steps.
+#[inline]
 pub(super) fn are_steps(json: &Json) -> bool {
     json.as_array().is_some_and(|it| !it.is_empty() && it.iter().all(|step| parts(step).is_some()))
 }
