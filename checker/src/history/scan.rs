@@ -194,10 +194,11 @@ impl<'a> Cursor<'a> {
         (self.next()? == expected).then_some(())
     }
 
-    /// Consumes `text` if it comes next, and returns whether it did.
+    /// Consumes `text` if it comes next, and returns whether it did. The constant length keeps the
+    /// comparison from becoming a call of `memcmp`.
     #[inline]
-    fn eat(&mut self, text: &[u8]) -> bool {
-        let is_here = self.bytes.get(self.at..).is_some_and(|rest| rest.starts_with(text));
+    fn eat<const N: usize>(&mut self, text: &[u8; N]) -> bool {
+        let is_here = self.bytes.get(self.at..).and_then(<[u8]>::first_chunk) == Some(text);
         self.at += if is_here { text.len() } else { 0 };
         is_here
     }
