@@ -8,3 +8,4 @@ pub use crate::evidence::{ProblemReport, Severity, SourceProblems, evidence_chec
 pub use crate::raft_event::parse::{NodeLookup, assertions_in};
 pub use crate::raft_event::problem::{EvidenceLimit, GroupSign, ProbeRequest, SourceProblem};
 pub use crate::ranking::{is_covered, violation_signatures};
+pub use crate::run_check::check_run_reduced_with_report;

@@ -193,7 +193,7 @@ pub enum Progress {
     Checking {
         /// The number of keys that are finished.
         keys: u64,
-        /// Keys in the history.
+        /// Keys in the history, or 0 during a search of transactions, whose length is unknown.
         keys_total: u64,
     },
 }

@@ -38,7 +38,7 @@ use crate::txn;
 use crate::version::Newer;
 
 /// Checks a run folder. A check whose files are missing is reported as not exercised. An incomplete
-/// last line, left by a killed runner, is ignored.
+/// last line, as a killed runner leaves it, is not an error, but such a run cannot pass.
 ///
 /// # Errors
 /// Fails if a file is unreadable or malformed, or if the folder has none of the files of a run.
@@ -95,6 +95,18 @@ pub fn check_run_reduced(
     options: &Options,
     reduction: Reduction,
 ) -> Result<Analysis, CheckError> {
+    check_run_reduced_with_report(folder, options, reduction).map(|(analysis, _)| analysis)
+}
+
+/// Like [`check_run_reduced`], but also returns the statistics and notes of the history check.
+///
+/// # Errors
+/// See [`check_run`].
+pub fn check_run_reduced_with_report(
+    folder: &Path,
+    options: &Options,
+    reduction: Reduction,
+) -> Result<(Analysis, Option<HistoryReport>), CheckError> {
     in_pool(options, || {
         let observed = Observed { traced: 0, ..read(folder, options)? };
         let records = match reduction {
@@ -114,8 +126,7 @@ pub fn check_run_reduced(
             Err(error) => vec![Err(error)],
         });
         let fetch = |places: &_| fetch(&paths, places);
-        let checked = check_all(observed, (reduction.sources(), events), files, fetch, options);
-        checked.map(|(analysis, _)| analysis)
+        check_all(observed, (reduction.sources(), events), files, fetch, options)
     })
 }
 
@@ -176,9 +187,20 @@ fn read(folder: &Path, options: &Options) -> Result<Observed, CheckError> {
         // killed run.
         record: record.filter(|it| !has_found(it, CUT_OFF)).map(|record| facts_of_record(&record)),
         missing,
+        torn: torn_ends(folder)?,
         traced,
         ..Observed::default()
     })
+}
+
+fn torn_ends(folder: &Path) -> Result<Vec<String>, CheckError> {
+    let all = [
+        STATUS.torn_end(folder)?,
+        PROCESSES.torn_end(folder)?,
+        FAULTS.torn_end(folder)?,
+        EVENTS.torn_end(folder)?,
+    ];
+    Ok(all.into_iter().flatten().collect())
 }
 
 /// Returns a description of each file that the run wrote but that is now missing, and the number of
@@ -360,7 +382,9 @@ fn check_all(
     ending.excuse(&mut checks);
     let is_broken = checks.iter().any(|check| check.state == CheckState::Broken);
     let missing = cut.iter().map(|node| format!("the trace of n{node} ends before the run did"));
-    let missing: Vec<String> = observed.missing.iter().cloned().chain(missing).collect();
+    let torn = observed.torn.iter().filter(|_| ending.has_ended);
+    let missing: Vec<String> =
+        observed.missing.iter().chain(torn).cloned().chain(missing).collect();
     let run = with_missing_files(ending.run(is_broken), &missing.join(", "));
     checks.extend([ending.healing(&observed.faults), run]);
     checks.extend((options.canary || ending.is_canary).then(canary));

@@ -48,6 +48,21 @@ fn state(analysis: &Analysis, name: &str) -> CheckState {
 }
 
 #[test]
+fn a_finished_run_with_an_incomplete_last_line_is_undecided() {
+    for name in ["status.jsonl", "processes.jsonl", "faults.jsonl", "events.jsonl"] {
+        let folder = tempfile::tempdir().unwrap();
+        let text = history(&["warm-up", "end"], 1, &[RECORDING, Fact::End {}]);
+        fs::write(folder.path().join("history.jsonl"), text).unwrap();
+        assert_eq!(state(&judged(folder.path()), "run"), CheckState::Holds);
+        fs::write(folder.path().join(name), r#"{"node":"#).unwrap();
+        let analysis = judged(folder.path());
+        let run = analysis.checks.iter().find(|check| check.name == "run").unwrap();
+        assert_eq!(run.state, CheckState::Undecided);
+        assert_eq!(run.summary, format!("{name}:1 is incomplete"));
+    }
+}
+
+#[test]
 fn every_ending_is_derived_from_the_history_alone() {
     use CheckState::{Broken, Error, Holds, NotExercised, Undecided};
     let text = || "n3 is no voter again".to_owned();

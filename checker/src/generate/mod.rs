@@ -73,8 +73,8 @@ impl FromStr for Generate {
             let (name, value) = setting?;
             match name {
                 "operations" => settings.operations = number(value)?,
-                "keys" => settings.keys = number(value)?.max(1),
-                "clients" => settings.clients = number(value)?.clamp(1, 10_000) as u32,
+                "keys" => settings.keys = count(value, u64::MAX)?,
+                "clients" => settings.clients = count(value, 10_000)? as u32,
                 "values" => settings.values = number(value)?,
                 "info" => settings.info_percent = percent(value)?,
                 "cas" => settings.cas_percent = percent(value)?,
@@ -108,6 +108,14 @@ fn number(value: &str) -> Result<u64, String> {
 
 fn boolean(value: &str) -> Result<bool, String> {
     value.parse().map_err(|_| format!("{value:?} is neither true nor false"))
+}
+
+fn count(text: &str, most: u64) -> Result<u64, String> {
+    match number(text)? {
+        0 => Err("expected at least 1 key and 1 client, but found 0".to_owned()),
+        count if count > most => Err(format!("{text} is more than the limit of {most}")),
+        count => Ok(count),
+    }
 }
 
 fn percent(value: &str) -> Result<u32, String> {

@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use serde_json::{Value as Json, json};
 
-use super::{Random, number, percent, settings};
+use super::{Random, count, number, percent, settings};
 
 /// A list is replaced by a new one after this many appends, which keeps reads short.
 const APPENDS_PER_KEY: u64 = 32;
@@ -71,8 +71,8 @@ impl FromStr for Transactions {
         for setting in settings(text) {
             match setting? {
                 ("transactions", value) => parsed.count = number(value)?,
-                ("keys", value) => parsed.keys = number(value)?.clamp(1, 1_000_000),
-                ("clients", value) => parsed.clients = number(value)?.clamp(1, 10_000),
+                ("keys", value) => parsed.keys = count(value, 1_000_000)?,
+                ("clients", value) => parsed.clients = count(value, 10_000)?,
                 ("info", value) => parsed.info_percent = percent(value)?,
                 ("model", value) => {
                     parsed.has_registers = is_second(value, ["list-append", "rw-register"])?

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::time::Instant;
 
-use super::{HistoryReport, acknowledged, check_guarantee, uncertain, unused_model};
+use super::{HistoryReport, acknowledged, check_guarantee, unused_model};
 use crate::analysis::{Assessment, CheckState, WitnessNote, conclude};
 use crate::error::CheckError;
 use crate::history::{Function, History, OperationKind, Source};
@@ -80,13 +80,6 @@ fn check_isolation(
     let (history, begun) = (&source.history, Instant::now());
     let txn::Checked { result, models, readers } =
         txn::check_transactions(name, wrapped, level, note, options)?;
-    let result = uncertain::with_dirty_reads(result, wrapped, |history| {
-        let budget = options.budget.saturating_sub(begun.elapsed());
-        let options = Options { budget, ..options.clone() };
-        let checked = txn::check_transactions(name, history, level, note, &options).ok();
-        checked.and_then(|it| it.result.levels).map_or_else(Vec::new, |levels| levels.violated)
-    });
-    let result = uncertain::without_real_time(result, history);
     let (mut checks, mut report) = (vec![result], HistoryReport::default());
     if wrapped.has(OperationKind::SingleKey) {
         let options =

@@ -1,7 +1,6 @@
 //! Checks a history on its own, without the rest of a run.
 
 mod isolation;
-mod uncertain;
 
 use std::collections::BTreeMap;
 use std::io::Read;

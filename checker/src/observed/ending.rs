@@ -27,7 +27,7 @@ const HEALING: Heading = Heading::new("healing", "every fault was healed");
 pub(crate) struct Ending {
     /// Whether the history has any facts or phases.
     has_data: bool,
-    has_ended: bool,
+    pub(crate) has_ended: bool,
     /// Whether the clients were ever started.
     has_served: bool,
     /// Whether the positive control was requested.

@@ -72,6 +72,8 @@ pub(crate) struct Observed {
     pub(crate) record: Option<Vec<Fact>>,
     /// Descriptions of recorded data that has since gone missing.
     pub(crate) missing: Vec<String>,
+    /// Descriptions of last lines that could not be read. Only a finished run must have none.
+    pub(crate) torn: Vec<String>,
     /// The number of nodes that should have written a trace.
     pub(crate) traced: u32,
     /// The node states reconstructed from the traces.

@@ -152,6 +152,24 @@ impl<T: DeserializeOwned> Stream<T> {
         Ok(Some(items))
     }
 
+    /// Describes the last line if it cannot be parsed. The readers ignore such a line, because a
+    /// killed runner leaves one.
+    pub(crate) fn torn_end(&self, folder: &Path) -> Result<Option<String>, CheckError> {
+        let path = self.path(folder);
+        if !path.exists() {
+            return Ok(None);
+        }
+        let mut last = None;
+        for (number, line) in (1u64..).zip(file::text(&path)?.split(b'\n')) {
+            let line = line.map_err(CheckError::read(&path))?;
+            if !line.iter().all(u8::is_ascii_whitespace) {
+                last = Some((number, line));
+            }
+        }
+        let torn = last.filter(|(_, line)| serde_json::from_slice::<T>(line).is_err());
+        Ok(torn.map(|(number, _)| format!("{self}:{number} is incomplete")))
+    }
+
     /// The lenient reader. Returns the lines that could be parsed.
     pub fn read_leniently(&self, folder: &Path, remarks: &mut Vec<String>) -> Vec<T> {
         let mut items = Vec::new();

@@ -6,7 +6,7 @@ use super::decide::{Decider, Decision, Violation};
 use super::input::{Refusal, Transactions};
 use super::level::{Level, Levels};
 use super::replay::{Rejection, replay};
-use super::{explain, witness};
+use super::{explain, uncertain, witness};
 use crate::analysis::{
     Assessment, CheckResult, CheckState, Finding, Heading, Problem, WitnessNote,
 };
@@ -79,6 +79,25 @@ pub(crate) struct Checked {
 
 /// Checks the operations that are transactions. `note` is the note of a witness file.
 pub(crate) fn check_transactions(
+    name: &str,
+    history: &History,
+    required: Level,
+    note: Option<&WitnessNote>,
+    options: &Options,
+) -> Result<Checked, CheckError> {
+    let begun = Instant::now();
+    let checked = check_levels(name, history, required, note, options)?;
+    let result = uncertain::with_dirty_reads(checked.result, history, |history| {
+        let budget = options.budget.saturating_sub(begun.elapsed());
+        let options = Options { budget, ..options.clone() };
+        let checked = check_levels(name, history, required, note, &options).ok();
+        checked.and_then(|it| it.result.levels).map_or_else(Vec::new, |levels| levels.violated)
+    });
+    Ok(Checked { result: uncertain::without_real_time(result, history), ..checked })
+}
+
+/// Decides every level, taking the history at its word.
+fn check_levels(
     name: &str,
     history: &History,
     required: Level,

@@ -53,6 +53,7 @@ mod replay;
 mod search;
 #[cfg(test)]
 mod tests;
+mod uncertain;
 mod witness;
 
 pub use check::{CHECK_NAME, check};

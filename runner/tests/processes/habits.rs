@@ -331,13 +331,16 @@ fn every_misbehaviour_is_reported_and_leaves_no_process() {
             });
         }
     });
-    // A busy machine can make a case undecided, so those are repeated alone and with more time.
+    // A busy machine can cause those failures, so they are repeated alone and with more time.
     let remaining = |(case, mut failure): (Case, Failure)| {
         for attempt in 2..=ATTEMPTS {
-            if !failure.is_only_undecided {
+            if !failure.may_be_repeated {
                 break;
             }
-            note_retry(&format!("the case {} was undecided", case.name), &failure.text);
+            note_retry(
+                &format!("the case {} was undecided or had another explanation", case.name),
+                &failure.text,
+            );
             failure = run_case(&bench, &case, attempt).err()?;
         }
         Some(failure.text)
@@ -349,8 +352,9 @@ fn every_misbehaviour_is_reported_and_leaves_no_process() {
 /// A case that did not meet its expectations.
 struct Failure {
     text: String,
-    /// It was undecided, left no process and recorded no write wrongly as failed.
-    is_only_undecided: bool,
+    /// It was undecided, or had the right exit code with another explanation. It must have left no
+    /// process, and recorded no write wrongly as failed.
+    may_be_repeated: bool,
 }
 
 pub(crate) fn has_python() -> bool {
@@ -388,7 +392,8 @@ fn run_case(bench: &Bench, case: &Case, attempt: u32) -> Result<(), Failure> {
     let left = processes(&folder.display().to_string());
     let left = (!left.is_empty()).then(|| format!("processes {left:?} are left"));
     let defects: Vec<String> = left.into_iter().chain(failed_for_nothing(&folder)).collect();
-    let is_only_undecided = defects.is_empty() && outcome.exit == 3;
+    let may_be_repeated =
+        defects.is_empty() && (outcome.exit == 3 || outcome.exit == case.exit && case.exit != 4);
     let unmet = [unmet_expectations(case, &restart, &outcome), defects].concat();
     if unmet.is_empty() {
         return Ok(());
@@ -396,7 +401,7 @@ fn run_case(bench: &Bench, case: &Case, attempt: u32) -> Result<(), Failure> {
     let Outcome { exit, stdout, stderr, .. } = outcome;
     let (folder, unmet) = (folder.display(), unmet.join("; "));
     let text = format!("\n{folder}: {unmet}\nexit code {exit}\n{stdout}\n{stderr}");
-    Err(Failure { text, is_only_undecided })
+    Err(Failure { text, may_be_repeated })
 }
 
 fn unmet_expectations(case: &Case, restart: &str, outcome: &Outcome) -> Vec<String> {

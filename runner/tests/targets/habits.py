@@ -121,6 +121,8 @@ def serve(habit, number, folder, nodes):
         os._exit(0)
     if habit == "background":
         os.setsid()
+        while True:  # if it served, that would race with its parent's exit
+            time.sleep(60)
     if habit == "ignores-term":
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
     if habit == "talks-aside":

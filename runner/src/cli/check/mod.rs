@@ -15,11 +15,12 @@ use std::sync::Arc;
 use anyhow::Context;
 use whitewater_checker::generate::generate;
 use whitewater_checker::history::History;
+use whitewater_checker::internal::check_run_reduced_with_report;
 use whitewater_checker::options::{Progress, ProgressSink};
 use whitewater_checker::run_folder::{HISTORY, RUN};
 use whitewater_checker::{
-    CheckError, Options, Verdict, check_run_reduced, check_run_with_report, check_source,
-    check_source_at, history, objectives_of_run,
+    CheckError, Options, Verdict, check_run_with_report, check_source, check_source_at, history,
+    objectives_of_run,
 };
 use whitewater_processes::OWN_PROGRAM;
 use whitewater_reports::{write_checked, write_history};
@@ -145,9 +146,7 @@ fn check_stored_run(
     let replayed = (arguments.events.is_none() && conformance::has_journals(&folder.path))
         .then(|| conformance::replay_all(&folder.path, work));
     let checked = match arguments.events {
-        Some(subset) => {
-            check_run_reduced(&folder.path, options, subset.into()).map(|it| (it, None))
-        }
+        Some(subset) => check_run_reduced_with_report(&folder.path, options, subset.into()),
         None => check_run_with_report(&folder.path, options, replayed.clone()),
     };
     let (analysis, report) = checked.map_err(refused)?;
@@ -223,6 +222,7 @@ fn sink(work: Arc<TaskProgress>) -> ProgressSink {
         Progress::Reading { bytes, bytes_total } => {
             work.update("reading", bytes, bytes_total, "bytes");
         }
+        Progress::Checking { keys_total: 0, .. } => work.update("searching for an order", 0, 0, ""),
         Progress::Checking { keys, keys_total } if keys == keys_total => {
             work.update("analyzing the result", 0, 0, "");
         }

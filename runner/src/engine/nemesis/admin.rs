@@ -196,7 +196,9 @@ impl PendingRequest {
         backend: &mut dyn FaultBackend,
     ) -> Option<Observation> {
         let now_ns = backend.now_ns();
-        if let Some((leader, members)) = self.committed_members(backend) {
+        let committed = self.committed_members(backend);
+        let is_known = committed.is_some();
+        if let Some((leader, members)) = committed {
             let Some(admin_request) = next_request(node, is_to_vote, &members) else {
                 let index = match members.index {
                     0 => String::new(),
@@ -215,7 +217,17 @@ impl PendingRequest {
                 self.ask(leader, admin_request, backend);
             }
         }
-        self.timeout(node, is_to_vote, now_ns)
+        match is_known {
+            true => self.timeout(node, is_to_vote, now_ns),
+            false => self.members_unknown(now_ns),
+        }
+    }
+
+    /// Gives up once it is late, if no leader reports a committed membership.
+    fn members_unknown(&self, now_ns: u64) -> Option<Observation> {
+        let (seconds, error) = (self.within_ns / 1_000_000_000, self.last_error());
+        let reason = format!("no leader reported a committed membership after {seconds} s{error}");
+        self.is_late(now_ns, self.within_ns).then(|| Observation::no_effect(reason))
     }
 
     /// The leader and its membership, if that is committed and was reported after the latest request.
@@ -233,7 +245,7 @@ impl PendingRequest {
     fn rejoin_empty(&mut self, node: u32, context: &mut Context<'_>) -> Option<Observation> {
         let now_ns = context.backend.now_ns();
         let Some((_, members)) = self.committed_members(context.backend) else {
-            return self.timeout(node, true, now_ns);
+            return self.members_unknown(now_ns);
         };
         let is_member = members.contains(node);
         if !is_member && !self.is_wiped {

@@ -106,12 +106,10 @@ impl<'a> SmokeTest<'a> {
         if !self.has_written {
             return Ok(());
         }
-        let exit = tokio::select! {
+        let (exit, advice) = tokio::select! {
             tried = self.tests() => return tried,
             exit = unexpected_exit(&context.folder.path) => exit,
         };
-        let advice = "command: if the log line names a setting or a path, fix it; otherwise this is \
-                      a bug in the server";
         self.facts.wrong("the nodes stay up", exit, advice);
         // A paused node would not react to the stop signal.
         self.nodes.iter().for_each(|node| drop(context.cluster.resume(*node)));

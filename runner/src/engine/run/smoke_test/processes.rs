@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use tokio::time::sleep;
+use whitewater_checker::internal::Exit;
 use whitewater_checker::observation::ProcessChange;
 use whitewater_checker::run_folder::PROCESSES;
 use whitewater_processes::members;
@@ -13,21 +14,33 @@ use super::results::TestResults;
 /// The interval between looks for an exit.
 const POLL: Duration = Duration::from_millis(100);
 
-/// Waits until a node exits although the test did not kill it, and describes the exit. `folder` is
-/// the run folder.
-pub(super) async fn unexpected_exit(folder: &Path) -> String {
+/// Waits until a node exits although the test did not kill it. Returns a description of the exit,
+/// and advice. `folder` is the run folder.
+pub(super) async fn unexpected_exit(folder: &Path) -> (String, &'static str) {
     loop {
         for event in PROCESSES.read_leniently(folder, &mut Vec::new()) {
             if let ProcessChange::Exited { how, expected: false, last_words } = event.change {
                 let lines: Vec<&str> = last_words.iter().map(|line| line.trim()).collect();
                 let node = event.node;
-                return match lines.is_empty() {
+                let exit = match lines.is_empty() {
                     true => format!("{node} ended with {how} and printed nothing"),
                     false => format!("{node} ended with {how}: it printed “{}”", lines.join(" | ")),
                 };
+                return (exit, advice_for(&how));
             }
         }
         sleep(POLL).await;
+    }
+}
+
+fn advice_for(how: &str) -> &'static str {
+    match Exit::parse(how) {
+        // A daemon may acknowledge the first write before its parent has exited.
+        Some(Exit::Code(0)) => "command: add the flag that keeps the server in the foreground",
+        _ => {
+            "command: if the log line names a setting or a path, fix it; otherwise this is a bug \
+             in the server"
+        }
     }
 }
 
@@ -60,5 +73,16 @@ pub(super) fn report_panics(facts: &mut TestResults, complaints: &[String]) {
             format!("{first} ({} matching lines)", complaints.len()),
             "panics: use only patterns that indicate a bug; if this line does, you have found one",
         );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_that_daemonizes_late_is_not_called_buggy() {
+        let daemon = advice_for("exit code 0, and 1 leftover process(es) were killed");
+        assert!(daemon.contains("foreground") && advice_for("exit code 1").contains("bug"));
     }
 }
