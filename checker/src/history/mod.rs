@@ -377,7 +377,7 @@ pub(crate) mod written {
             {
                 self.0.push(Event {
                     time_ns,
-                    key: Some(words.get(4).unwrap_or(&"k").to_string()),
+                    key: (words[0] != "txn").then(|| words.get(4).unwrap_or(&"k").to_string()),
                     node: words.get(3).map(ToString::to_string),
                     ..Event::new(process, kind, words[0], value)
                 });
