@@ -191,7 +191,7 @@ impl Assessment {
         CheckResult { name, title, state, verdict, summary, exercise, findings, unlisted }
     }
 
-    /// Recovers as much as the released type tells. `all` are the results that may hold the crashes
+    /// Recovers the facts that the released type has. `all` are the results that may hold the crashes
     /// that its findings follow from.
     pub(crate) fn from_result(check: &CheckResult, all: &[CheckResult]) -> Assessment {
         let crash = |finding: &Finding| Problem {

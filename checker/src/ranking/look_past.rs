@@ -3,7 +3,7 @@
 //! A check of a history stops at the first violation on a key, or at the weakest violated isolation
 //! level. If every violation that it found is known, the operations that prove them are given an
 //! unknown outcome, and the check runs again. That only allows more orders, so whatever it then
-//! finds is a violation in the real history too. If this does not come to an end within the budget,
+//! finds is a violation in the real history too. If this does not finish within the budget,
 //! the check is undecided.
 
 use std::collections::BTreeSet;
