@@ -68,7 +68,8 @@ fn etcd_that_reads_from_any_member_is_caught() {
 fn pysyncobj_passes_a_run_with_partitions() {
     let variable = "WHITEWATER_TEST_PYSYNCOBJ";
     let Some(python) = installed(variable, "python3", &["-c", "import pysyncobj"]) else { return };
-    let line =
-        "--target pysyncobj --nodes 3 --time 8s --seed 2 --faults partition --clients 6 --rate 80";
+    // It serves about 40 operations per second, so too few cas operations would succeed on registers.
+    let line = "--target pysyncobj --nodes 3 --time 16s --seed 2 --workload append --faults partition \
+                --clients 6 --rate 80";
     run(&format!("{line}{python}"), 0);
 }
