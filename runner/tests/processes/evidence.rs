@@ -4,7 +4,7 @@ use std::fs;
 
 use crate::harness::{Bench, turn};
 
-const SERVER: &str = include_str!("../../targets/builtin/minimal.py");
+const SERVER: &str = include_str!("../../crates/targets/builtin/minimal.py");
 const CLIENT: &str = "[client.http]\nread = { get = '/keys/{key}', value = '/value' }\n\
                       write = { put = '/keys/{key}', body = '{value}' }\n";
 const RUN: &str = "--nodes 2 --time 2s --faults none --rate 200 --clients 4 --seed 1";

@@ -19,7 +19,7 @@ const AT_A_TIME: usize = 4;
 pub(crate) const FILES: [(&str, &str); 3] = [
     ("habits.py", include_str!("../targets/habits.py")),
     ("habits_shim.py", include_str!("../targets/habits_shim.py")),
-    ("minimal.py", include_str!("../../targets/builtin/minimal.py")),
+    ("minimal.py", include_str!("../../crates/targets/builtin/minimal.py")),
 ];
 const HTTP: &str = r#"
 [client.http]

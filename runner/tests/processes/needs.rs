@@ -10,7 +10,7 @@ use crate::harness::{Bench, Outcome, finish, turn};
 
 const FILES: [(&str, &str); 2] = [
     ("needy.py", include_str!("../targets/needy.py")),
-    ("minimal.py", include_str!("../../targets/builtin/minimal.py")),
+    ("minimal.py", include_str!("../../crates/targets/builtin/minimal.py")),
 ];
 const CLIENT: &str = r#"
 [client.http]

@@ -7,8 +7,8 @@ use std::process::Command;
 
 use crate::harness::{Bench, turn};
 
-const TARGET: &str = include_str!("../../targets/builtin/postgres.toml");
-const SCRIPT: &str = include_str!("../../targets/builtin/postgres.sh");
+const TARGET: &str = include_str!("../../crates/targets/builtin/postgres.toml");
+const SCRIPT: &str = include_str!("../../crates/targets/builtin/postgres.sh");
 const RUN: &str = "--nodes 1 --workload txn --seed 1 --rate 200";
 
 fn has_postgres() -> bool {

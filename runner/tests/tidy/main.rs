@@ -69,8 +69,12 @@ fn no_file_is_a_grab_bag() {
 
 #[test]
 fn generated_types_stay_in_the_rpc_layer() {
-    let doors =
-        ["server/src/rpc/", "runner/client/src/node.rs", "runner/client/src/member.rs", "proto/"];
+    let doors = [
+        "server/src/rpc/",
+        "runner/crates/client/src/node.rs",
+        "runner/crates/client/src/member.rs",
+        "proto/",
+    ];
     assert_no_source("generated types used outside the RPC layer", |path, text| {
         let is_door = doors.iter().any(|door| path.starts_with(door)) || path.contains("/tests/");
         !is_door && text.contains(concat!("whitewater_", "proto"))
@@ -130,7 +134,7 @@ fn the_engine_does_not_print_exit_or_handle_signals() {
 
 #[test]
 fn unsafe_code_is_in_one_file() {
-    let home = "runner/redirect/src/kernel.rs";
+    let home = "runner/crates/redirect/src/kernel.rs";
     let crates = CRATES.map(|sources| root().join(sources).with_file_name("Cargo.toml"));
     let inherits =
         |path: &PathBuf| fs::read_to_string(path).unwrap().contains("[lints]\nworkspace = true\n");
@@ -186,12 +190,12 @@ const CRATES: [&str; 12] = [
     "checker/trace/src",
     "reports/src",
     "runner/src",
-    "runner/redirect/src",
-    "runner/disk/src",
-    "runner/processes/src",
-    "runner/client/src",
-    "runner/targets/src",
-    "runner/bench/src",
+    "runner/crates/redirect/src",
+    "runner/crates/disk/src",
+    "runner/crates/processes/src",
+    "runner/crates/client/src",
+    "runner/crates/targets/src",
+    "runner/crates/bench/src",
 ];
 
 #[test]
@@ -228,7 +232,7 @@ fn a_module_with_files_of_its_own_begins_in_its_folder() {
 const SPECS: [&str; 5] = [
     "runner/src/engine/nemesis/",
     "runner/src/engine/workload/",
-    "runner/targets/src/catalogue.rs",
+    "runner/crates/targets/src/catalogue.rs",
     // Fault sequences, which are scheduled as a unit.
     "runner/src/engine/plan/sequences.rs",
     "runner/src/sim/triggered.rs",

@@ -521,7 +521,7 @@ fn one_node_cannot_be_partitioned() {
 /// These plans target known bugs in specific releases.
 #[test]
 fn the_built_in_target_plans_are_valid_and_need_no_leader() {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/targets/builtin");
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/crates/targets/builtin");
     let mut found = 0;
     for entry in std::fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
